@@ -1,14 +1,16 @@
 """A pooled handler in a Django test uses the test's database, in this process or in a child."""
 
 import os
+import sqlite3
 import sys
+from contextlib import closing, suppress
 from pathlib import Path
 
 import django
 import qwerq
 from django.conf import settings
-from django.db import connection, connections
-from django.test import SimpleTestCase, TransactionTestCase
+from django.db import IntegrityError, connection, connections, models, transaction
+from django.test import SimpleTestCase, TestCase, TransactionTestCase
 from django.test.runner import DiscoverRunner
 from qwerq import testing
 
@@ -38,10 +40,40 @@ def drain(queue: str, inline_pools: bool | None = None) -> None:
 
 @worker.handler("reports", pool=qwerq.ProcessPool())
 def query_undeclared_database(_: qwerq.Message[bytes]) -> None:
-    try:
-        connections["undeclared"].cursor()
-    except RuntimeError as error:
-        Path("refusal").write_text(str(error))
+    cursor = connections["undeclared"].cursor()
+    assert cursor.execute("select total from reports").fetchall() == [(7,)]
+    with suppress(RuntimeError):
+        cursor.execute("delete from reports")
+
+
+class Scan(models.Model):
+    image = models.BinaryField()
+
+    class Meta:
+        app_label = "shop"
+
+
+scans = Scan.objects.db_manager("memory")
+
+
+@worker.handler("scans", pool=qwerq.ProcessPool())
+def crash_once(message: qwerq.Message[bytes]) -> None:
+    original = scans.get()
+    with suppress(IntegrityError), transaction.atomic("memory"):
+        scans.create(image=b"rolled back")
+        scans.create(pk=original.pk)
+    with transaction.atomic("memory"):
+        scans.create(image=b"attempt %d" % message.attempt)
+        if message.attempt == 1:
+            os._exit(1)
+
+
+def scan_with_a_crash() -> list[bytes]:
+    cursor = connections["memory"].cursor()
+    cursor.execute("create table shop_scan (id integer primary key, image blob)")
+    scans.create(image=b"original")
+    drain("scans")
+    return [scan.image for scan in scans.all()]
 
 
 def runs_inline(inline_pools: bool | None) -> bool:
@@ -63,15 +95,24 @@ class OnDisk(TransactionTestCase):
 class InMemory(TransactionTestCase):
     databases = frozenset({"default", "memory"})
 
-    def test_inline_is_the_default(self) -> None:
-        assert runs_inline(None)
+    def test_a_child_shares_the_database_and_can_crash(self) -> None:
+        assert scan_with_a_crash() == [b"original", b"attempt 2"]
+        assert not Path("cache.db").exists()
+
+
+class InMemoryTransaction(TestCase):
+    databases = frozenset({"default", "memory"})
+
+    def test_a_child_shares_the_transaction_and_can_crash(self) -> None:
+        assert scan_with_a_crash() == [b"original", b"attempt 2"]
 
 
 class WithoutDatabase(SimpleTestCase):
-    def test_a_child_cannot_reach_a_real_database(self) -> None:
-        drain("reports")
-        assert "not a test database" in Path("refusal").read_text()
-        assert not Path("reports.db").exists()
+    def test_a_child_reads_a_real_database_but_cannot_write_it(self) -> None:
+        with closing(sqlite3.connect("reports.db")) as real:
+            real.execute("create table reports as select 7 as total")
+            drain("reports")
+            assert real.execute("select total from reports").fetchall() == [(7,)]
 
 
 if __name__ == "__main__":

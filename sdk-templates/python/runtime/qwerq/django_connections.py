@@ -13,7 +13,6 @@ from collections.abc import Callable, Generator, Iterable
 from contextlib import ExitStack, closing, contextmanager
 from contextvars import ContextVar
 from functools import cache, partial
-from importlib import import_module
 from typing import Any
 
 from .django_savepoints import nested_connection
@@ -24,11 +23,7 @@ __all__ = [
     "ORM",
     "AsyncConnections",
     "SharedConnections",
-    "databases_under_test",
-    "has_test_environment",
     "shared_connections",
-    "use_databases",
-    "uses_memory_database",
     "with_fresh_connections",
 ]
 
@@ -47,85 +42,6 @@ def with_fresh_connections(function: Callable[[Any], Any], argument: Any) -> Any
         return function(argument) if shared is None else shared.call(function, argument)
     finally:
         _close_stale(_connections(initialized_only=True))
-
-
-def _is_django_test() -> bool:
-    """Whether this process may be running Django tests, with any test runner."""
-    return "django.test" in sys.modules and _is_configured()
-
-
-def has_test_environment() -> bool:
-    """Whether Django's test runner or pytest-django is running tests in this process."""
-    state = getattr(sys.modules.get("django.test.utils"), "_TestState", None)
-    return hasattr(state, "saved_data")
-
-
-def uses_memory_database() -> bool:
-    """Whether the current Django test may query a database that exists only in this process."""
-    if not _is_django_test():
-        return False
-    shared = shared_connections.get() or SharedConnections.of_this_thread()
-    return any(_is_in_memory(one) and _allows_queries(one) for one in shared._connections)
-
-
-def _is_in_memory(connection: Any) -> bool:
-    return bool(connection.vendor == "sqlite" and connection.is_in_memory_db())
-
-
-def _allows_queries(connection: Any) -> bool:
-    # `SimpleTestCase` and pytest-django forbid queries by replacing these methods.
-    return (
-        type(connection.cursor).__name__ != "_DatabaseFailure"
-        and getattr(connection.ensure_connection, "__name__", "") != "_blocking_wrapper"
-    )
-
-
-def databases_under_test() -> dict[str, dict[str, Any]]:
-    """Returns the settings that locate each database of a Django test, or nothing outside tests."""
-    if not _is_django_test():
-        return {}
-    # The test runner changes these settings in memory, so a child would load the real ones.
-    keys = "NAME", "HOST", "PORT", "USER", "PASSWORD"
-    databases = sys.modules[ORM].connections.databases
-    return {
-        alias: {key: settings[key] for key in keys if key in settings}
-        for alias, settings in databases.items()
-    }
-
-
-def use_databases(databases: dict[str, dict[str, Any]], *, refuse_real: bool) -> None:
-    """Points a pool's child at the databases that `databases_under_test` has returned.
-
-    A test runner replaces only the databases that its tests declare. With `refuse_real`, connecting
-    to any other raises `RuntimeError`.
-    """
-    connections = import_module(ORM).connections
-    # Importing the main module may have opened a connection.
-    connections.close_all()
-    real: set[str] = set()
-    for alias, settings in connections.databases.items():
-        location = databases.get(alias, {})
-        is_replaced = any(settings.get(key) != value for key, value in location.items())
-        if not is_replaced and settings.get("NAME") != settings.get("TEST", {}).get("NAME"):
-            real.add(alias)
-        settings.update(location)
-    if refuse_real and real:
-        _refuse_connections(real)
-
-
-def _refuse_connections(aliases: set[str]) -> None:
-    wrapper = import_module("django.db.backends.base.base").BaseDatabaseWrapper
-    connect = wrapper.connect
-
-    def connect_unless_real(connection: Any) -> None:
-        if connection.alias in aliases and not _is_in_memory(connection):
-            raise RuntimeError(
-                f"the database {connection.alias!r} is not a test database; list it in the test's "
-                "`databases`, or create the test broker with `inline_pools=True`"
-            )
-        connect(connection)
-
-    wrapper.connect = connect_unless_real
 
 
 class SharedConnections:

@@ -12,7 +12,7 @@ import pickle
 import signal
 import sys
 import threading
-from asyncio import Future, Task
+from asyncio import Future
 from contextlib import suppress
 from functools import partial
 from queue import SimpleQueue
@@ -35,6 +35,7 @@ from .process_protocol import (
     Report,
     Setup,
 )
+from .process_sqlite import STATEMENT, StatementRunner
 
 __all__ = ["PROCESS_NAME", "Child"]
 
@@ -67,7 +68,8 @@ class Child:
         self.exited: Future[str] = self.loop.create_future()
         self._outcome: Future[Outcome] = self.loop.create_future()
         self._host: Host | None = None
-        self._calls: set[Task[Any]] = set()
+        self._statements: StatementRunner | None = None
+        self._calls: set[Future[Any]] = set()
         self._outgoing: SimpleQueue[bytes | None] = SimpleQueue()
 
         # A fork would inherit the worker's sockets, and locks that its threads hold.
@@ -139,6 +141,7 @@ class Child:
     async def _ask(self, request: Setup | Load | Job) -> Outcome:
         """Sends a request and waits for its outcome. Cancelling the wait kills the child."""
         self._outcome = self.loop.create_future()
+        statements = self._statements = StatementRunner()
         self._send(request)
         events: list[Future[Any]] = [self._outcome, self.exited]
         try:
@@ -147,6 +150,9 @@ class Child:
             self._kill()
             await asyncio.wait([self.exited])
             raise
+        finally:
+            self._statements = None
+            await statements.close()
         if not self._outcome.done():
             raise ChildProcessError(f"the handler's process {self.exited.result()}")
         return self._outcome.result()
@@ -166,7 +172,9 @@ class Child:
     def _received(self, item: Outcome | Call) -> None:
         if isinstance(item, Outcome):
             self._outcome.set_result(item)
-        elif self._host is None:
+        elif item.method == STATEMENT and self._statements is not None:
+            self._statements.run(*item.arguments).add_done_callback(partial(self._answer, item))
+        elif item.method == STATEMENT or self._host is None:
             self._send(_no_job(item))
         else:
             call = getattr(self._host, item.method)(*item.arguments)
@@ -174,7 +182,7 @@ class Child:
             self._calls.add(task)
             task.add_done_callback(partial(self._answer, item))
 
-    def _answer(self, call: Call, task: Task[Any]) -> None:
+    def _answer(self, call: Call, task: Future[Any]) -> None:
         self._calls.discard(task)
         try:
             self._send(_no_job(call) if task.cancelled() else Reply(call.number, task.result()))

@@ -7,7 +7,6 @@ import sys
 from collections.abc import Callable
 
 from .attempt import awaited
-from .django_connections import uses_memory_database
 from .report import warn_once
 from .stand_in_state import UnderTest
 
@@ -20,9 +19,6 @@ def runs_inline(test: UnderTest | None, queue: str) -> bool:
         return False
     if test.inline_pools is not None:
         return test.inline_pools
-    # A child can connect to any other test database.
-    if uses_memory_database():
-        return True
     # A plain script that uses the test broker has no mocks to lose.
     if "pytest" not in sys.modules and "unittest" not in sys.modules:
         return False

@@ -17,8 +17,9 @@ from functools import cache
 from typing import TYPE_CHECKING, Any
 
 from .attempt import awaited, is_async, unwrapped
-from .django_connections import use_databases, with_fresh_connections
+from .django_connections import with_fresh_connections
 from .failure import Verdict, verdict_of
+from .process_databases import ChildDatabases
 from .process_pickle import Code, dumps, load_code
 from .process_protocol import Failure, Job, Load, Outcome, Setup
 from .process_proxies import MessageProxy, Parent
@@ -45,7 +46,7 @@ def main(pipe: Connection) -> None:
             # Each job starts with the context variables that the initializer has set.
             outcome = copy_context().run(_run, parent, request)
         else:
-            outcome = _prepare(request)
+            outcome = _prepare(parent, request)
         for stream in (sys.stdout, sys.stderr):
             with suppress(Exception):
                 stream.flush()
@@ -80,10 +81,10 @@ def _die_with_worker() -> None:
     threading.Thread(target=watch, args=[os.getppid()], name="qwerq watchdog", daemon=True).start()
 
 
-def _prepare(request: Setup | Load) -> Outcome:
+def _prepare(parent: Parent, request: Setup | Load) -> Outcome:
     try:
         if isinstance(request, Setup):
-            _set_up(request)
+            _set_up(parent, request)
         else:
             _load(request.handler)
     except BaseException as error:
@@ -91,15 +92,16 @@ def _prepare(request: Setup | Load) -> Outcome:
     return Outcome()
 
 
-def _set_up(setup: Setup) -> None:
+def _set_up(parent: Parent, setup: Setup) -> None:
     if setup.main is not None:
         _import_main(setup.main)
-    if setup.uses_django and setup.databases:
-        use_databases(setup.databases, refuse_real=setup.is_django_test)
+    databases = ChildDatabases(setup.databases, parent.call) if setup.databases else None
     if setup.uses_django and not importlib.import_module("django.apps").apps.ready:
         importlib.import_module("django").setup()
     if (initialize := load_code(setup.initializer)) is not None:
         _completed(initialize())
+    if databases is not None:
+        databases.end_setup()
 
 
 @cache

@@ -15,9 +15,9 @@ from typing import Any
 
 from .client import Client
 from .delivery import Message
-from .django_connections import databases_under_test, has_test_environment
 from .errors import checked_count
 from .process_child import PROCESS_NAME, Child
+from .process_databases import databases_under_test
 from .process_host import Host
 from .process_inline import InlineInitializer
 from .process_pickle import CannotStartError, Code, code_of
@@ -137,10 +137,9 @@ class PooledHandler:
         if child is None:
             main = self._initializer.main or self._handler.main
             uses_django = "django.apps" in sys.modules and sys.modules["django.apps"].apps.ready
+            databases = await databases_under_test() if uses_django else {}
             child = self._children.start()
-            databases = databases_under_test()
-            setup = Setup(main, uses_django, self._initializer, databases, has_test_environment())
-            await child.prepare(setup)
+            await child.prepare(Setup(main, uses_django, self._initializer, databases))
         if self._handler not in child.handlers:
             await child.prepare(Load(self._handler))
             child.handlers.add(self._handler)

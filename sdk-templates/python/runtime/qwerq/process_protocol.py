@@ -21,6 +21,7 @@ __all__ = [
     "UNGUARDED",
     "UNGUARDED_STATUS",
     "Call",
+    "Database",
     "Failure",
     "Job",
     "Load",
@@ -84,6 +85,15 @@ def _unpickled(data: bytes) -> Exception | None:
     return error if isinstance(error, Exception) and not isinstance(error, StopIteration) else None
 
 
+class Database(NamedTuple):
+    """A database of a Django test."""
+
+    location: dict[str, Any]
+    """The settings that a test runner may have replaced, such as `NAME`."""
+    is_protected: bool
+    """Whether it is the project's own database, and the test is not allowed to query it."""
+
+
 class Setup(NamedTuple):
     """Prepares a new child."""
 
@@ -91,10 +101,8 @@ class Setup(NamedTuple):
     """The `__main__.py` module to import first, because it may configure Django."""
     uses_django: bool
     initializer: Code
-    databases: dict[str, dict[str, Any]]
-    """In a Django test, the settings of its databases."""
-    is_django_test: bool
-    """Whether a test runner is active. A production worker may also import `django.test`."""
+    databases: dict[str, Database]
+    """In a Django test, its databases by alias."""
 
 
 class Load(NamedTuple):
@@ -122,7 +130,7 @@ class Outcome(NamedTuple):
 
 
 class Call(NamedTuple):
-    """Asks the worker to run a method of `process_host.Host`."""
+    """Asks the worker to run a method of `process_host.Host`, or a statement of a test."""
 
     number: int
     method: str

@@ -133,8 +133,7 @@ class StandIn:
         `QWERQ_BINARY`, and raises `RuntimeError` if that fails.
 
         `inline_pools=True` runs handlers that have a `ProcessPool` in the test's process, where
-        its mocks apply. `False` runs them in child processes. The default is `True` in a Django
-        test that uses an in-memory SQLite database, and otherwise `False` with a warning.
+        its mocks apply. `False` runs them in child processes. So does the default, with a warning.
         """
         self._under_test = UnderTest(inline_pools)
         self._hooks = hooks
@@ -303,6 +302,8 @@ class StandIn:
     def _lend(self, kept: Kept | None, *, is_last_attempt: bool) -> _Lent:
         if kept is not None:
             kept.state = "in-flight"
+            # The last exception keeps its handler's variables alive, such as a locked file.
+            self._under_test.errors.pop((bytes(kept.sent.id), kept.error), None)
         return _Lent(asyncio.get_running_loop().create_future(), kept, [], is_last_attempt)
 
     def _encode(

@@ -6,6 +6,7 @@ import asyncio
 import os
 import sys
 import time
+import weakref
 
 import pool_jobs
 import pytest
@@ -89,3 +90,20 @@ def test_a_drain_works_while_the_clock_is_frozen_and_jumps(
     asyncio.run(main())
     assert sizes == [2, 1]
     assert not caplog.text
+
+
+def test_a_failed_attempt_frees_its_variables_before_the_retry() -> None:
+    worker = qwerq.Worker()
+    locks: weakref.WeakSet[asyncio.Lock] = weakref.WeakSet()
+
+    @worker.handler("notes")
+    async def fail_once(message: qwerq.Message[bytes]) -> None:
+        assert not locks
+        lock = asyncio.Lock()
+        locks.add(lock)
+        if message.attempt == 1:
+            raise qwerq.Retry("busy")
+
+    with testing.SyncStandIn() as broker:
+        broker.client.queue("notes").publish(b"")
+        broker.drain(worker)
