@@ -19,6 +19,7 @@
 //! | `lost ack a` | the ack is not durable yet; only a `crash` can follow |
 //! | `+31s` | advances the clock and runs the timers |
 //! | `heard`, `close`, `drop` | the newest consumer shows activity, closes gracefully, or loses its connection |
+//! | `leave` | the newest consumer unsubscribes, but keeps its leases |
 //! | `pause` | the newest consumer does not read what it got, until it is `heard` |
 //! | `unheard`, `listen` | the broker does not read from the newest consumer for now; it does again |
 //! | `group h`, `delete h`, `queue r` | creates a group, deletes a group, or creates another queue |

@@ -29,6 +29,8 @@ fn a_successor_continues_in_order() {
     for (ending, expected) in [
         ("close", "a #1; b #1; c #1; d #1"),
         ("credit x0; release b; release a; close", "a #1; b #1; c #1; d #1"),
+        ("leave; release b; nack a 5s; close; +5s", "a #2; b #1; c #1; d #1"),
+        ("leave; release b; nack a 5s; close", "b #1; c #1; d #1"),
         ("drop", "a #2; b #1; c #1; d #1"),
         ("+31s; drop", "a #2; b #2; c #1; d #1"),
         ("drop; crash", "a #2; b #1; c #1; d #1"),

@@ -130,9 +130,9 @@ impl Dispatch {
         let failure = Failure { cause: Cause::Nack, now, not_before, error };
         let proposal = self.end_attempt(state, counter, &failure);
 
-        // This is how a stopping worker returns a message whose handler it has cancelled.
-        if delay_ms == Some(0)
-            && let Proposal::AttemptEnded { group, ended } = &proposal
+        // This is how a stopping consumer returns the message that it was handling. Once its delay
+        // has passed, it must not wait behind the messages that were prefetched after it.
+        if let Proposal::AttemptEnded { group, ended } = &proposal
             && self.leases.get(counter).is_some_and(|lease| self.has_left(lease))
         {
             self.interrupt_attempt(*group, ended.seq);

@@ -258,6 +258,7 @@ impl Scenario {
             ["pause"] => self.dispatch.throttle(SessionId(self.sessions)),
             ["unheard"] => self.dispatch.suspend_lease_expiry(SessionId(self.sessions)),
             ["listen"] => self.dispatch.resume_lease_expiry(self.now, SessionId(self.sessions)),
+            ["leave"] => _ = self.dispatch.unsubscribe(self.newest, true),
             ["close"] => self.disconnect(true),
             ["drop"] => self.disconnect(false),
             ["queue", name] => self.commit(self.state.create_queue(name, QueueOptions::default())),

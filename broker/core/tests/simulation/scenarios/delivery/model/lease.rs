@@ -68,7 +68,7 @@ impl Model {
         let lease = self.in_force(session, id)?.clone();
         let not_before =
             delay_ms.map_or_else(|| self.backoff(now, &lease), |delay| now + delay..=now + delay);
-        if delay_ms == Some(0) && self.subscriber(&lease).is_some_and(|holder| !holder.open) {
+        if self.subscriber(&lease).is_some_and(|holder| !holder.open) {
             self.interrupt_attempt(&lease);
         }
         Some(self.end_attempt(id, Cause::Nack, now, not_before, error))
