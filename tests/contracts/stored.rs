@@ -397,3 +397,21 @@ fn filters_and_redrives_use_the_active_version_if_it_keeps_the_value() {
         assert_eq!(bank.counts(), [json!([0, 0, 0]), json!([1, 0, 0])], "{new}");
     }
 }
+
+#[test]
+fn a_redrive_keeps_the_version_if_the_type_of_a_new_list_has_a_break() {
+    for (old, new, body, value) in [
+        ("message T { int64 c = 1; }", "message T { sint64 c = 1; }", r#"{"t":{"c":991}}"#, "991"),
+        ("enum T { A = 0; B = 1; }", "enum T { B = 0; A = 1; }", r#"{"t":"B"}"#, "B"),
+    ] {
+        let bank = Bank::new();
+        bank.register("pay", &format!("{old} T t = 1;"));
+        bank.run(&format!("publish pay {body}"));
+        bank.register("pay", &format!("{new} repeated T t = 1;"));
+
+        bank.run("consume pay -n 1 --reject no");
+        contains_all(&bank.run("dlq redrive pay"), &["keep contract version 1"]);
+        let printed = bank.run("peek pay");
+        assert!(printed.contains(&format!("\"{value}\"")), "{printed}");
+    }
+}

@@ -140,6 +140,11 @@ impl<'a> Comparison<'a> {
             let is_joined = read.info.oneof.is_some_and(|oneof| joined_oneofs.contains(&oneof));
             if gets_other_field || is_joined || !has_same_form(written, read) {
                 self.report(Effect::Misread, Some(written), Some(read));
+                // Filters and redrives accept a field that has only become repeated, so they must
+                // also learn of any difference inside its message or enum type.
+                if self.writer.type_name(written.info) == self.reader.type_name(read.info) {
+                    self.compare_types(written, read, part);
+                }
                 continue;
             }
             if is_renamed {
