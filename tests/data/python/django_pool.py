@@ -15,11 +15,12 @@ from django.test.runner import DiscoverRunner
 from qwerq import testing
 
 SQLITE = "django.db.backends.sqlite3"
+PASSWORD = os.environ.get("REPORTS_PASSWORD", "")
 settings.configure(
     DATABASES={
         "default": {"ENGINE": SQLITE, "NAME": "shop.db", "TEST": {"NAME": "test.db"}},
         "memory": {"ENGINE": SQLITE, "NAME": "cache.db"},
-        "undeclared": {"ENGINE": SQLITE, "NAME": "reports.db"},
+        "undeclared": {"ENGINE": SQLITE, "NAME": "reports.db", "PASSWORD": PASSWORD},
     }
 )
 django.setup()
@@ -42,8 +43,10 @@ def drain(queue: str, inline_pools: bool | None = None) -> None:
 def query_undeclared_database(_: qwerq.Message[bytes]) -> None:
     cursor = connections["undeclared"].cursor()
     assert cursor.execute("select total from reports").fetchall() == [(7,)]
-    with suppress(RuntimeError):
-        cursor.execute("delete from reports")
+    cursor.execute("with a as (select '; delete') select (replace(total, 7, 8)) from reports")
+    for prefix in ("", "/* it's old */", "-- old\n", "with a as (select 1)"):
+        with suppress(RuntimeError):
+            cursor.execute(f"{prefix} update reports set total = 0")
 
 
 class Scan(models.Model):
@@ -59,6 +62,8 @@ scans = Scan.objects.db_manager("memory")
 @worker.handler("scans", pool=qwerq.ProcessPool())
 def crash_once(message: qwerq.Message[bytes]) -> None:
     original = scans.get()
+    cursor = connections["memory"].cursor()
+    assert cursor.execute("select %(a)s", {"a": memoryview(b"a")}).fetchall() == [(b"a",)]
     with suppress(IntegrityError), transaction.atomic("memory"):
         scans.create(image=b"rolled back")
         scans.create(pk=original.pk)
@@ -115,5 +120,17 @@ class WithoutDatabase(SimpleTestCase):
             assert real.execute("select total from reports").fetchall() == [(7,)]
 
 
+@worker.handler("logins", pool=qwerq.ProcessPool())
+def expect_rotated_password(_: qwerq.Message[bytes]) -> None:
+    assert connections["undeclared"].settings_dict["PASSWORD"] == "rotated"
+
+
+def check_that_a_child_keeps_its_settings_outside_of_tests() -> None:
+    """Until the runner starts, this process is like a worker that only imports `django.test`."""
+    os.environ["REPORTS_PASSWORD"] = "rotated"
+    drain("logins")
+
+
 if __name__ == "__main__":
+    check_that_a_child_keeps_its_settings_outside_of_tests()
     sys.exit(DiscoverRunner().run_tests(["__main__"]))

@@ -20,8 +20,13 @@ __all__ = ["ChildDatabases", "databases_under_test"]
 
 _LOCATION = "NAME", "HOST", "PORT", "USER", "PASSWORD"
 
+_COMMENT_OR_QUOTE = re.compile(r"""--[^\n]*|/\*.*?\*/|'[^']*'|"[^"]*"|`[^`]*`""", re.DOTALL)
+
 _WRITE = re.compile(
-    r"\s*(ALTER|CREATE|DELETE|DROP|INSERT|MERGE|REPLACE|TRUNCATE|UPDATE)\b", re.IGNORECASE
+    r"\s*(ALTER|CREATE|DELETE|DROP|INSERT|MERGE|REPLACE|TRUNCATE|UPDATE)\b"
+    # A write may be inside a common table expression, or follow it.
+    r"|\s*WITH\b.*[()]\s*(DELETE|UPDATE|(INSERT|MERGE|REPLACE)\s+(INTO|OR))\b",
+    re.IGNORECASE | re.DOTALL,
 )
 
 
@@ -115,7 +120,8 @@ class ChildDatabases:
 def _refuse_writes(
     execute: Callable[..., Any], sql: Any, params: Any, many: bool, context: dict[str, Any]
 ) -> Any:
-    if _WRITE.match(str(sql)):
+    statements = _COMMENT_OR_QUOTE.sub(" ", str(sql)).split(";")
+    if any(_WRITE.match(statement) for statement in statements):
         raise RuntimeError(
             f"a test cannot write to {context['connection'].alias!r}, which is not a test "
             "database; list it in the test's `databases`"

@@ -147,6 +147,8 @@ class _Cursor:
 
 def _picklable(params: Mapping[str, Any] | list[Any] | None) -> Any:
     """Replaces each `memoryview`, as which Django passes a `BinaryField`."""
-    if params is None or isinstance(params, Mapping):
-        return params
+    if params is None:
+        return None
+    if isinstance(params, Mapping):
+        return dict(zip(params, _picklable(list(params.values())), strict=True))
     return [value.tobytes() if isinstance(value, memoryview) else value for value in params]
