@@ -1,7 +1,9 @@
 // The test broker beside a test's own tools: fake timers and stack traces.
 
 import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
 import { mock } from "node:test";
+import { promisify } from "node:util";
 
 import { Worker, connectClient } from "../src/index.js";
 import { TestBroker } from "../src/testing.js";
@@ -74,6 +76,25 @@ test("an_open_client_under_fake_timers_does_not_keep_the_process_alive", async (
   } finally {
     mock.reset();
   }
+});
+
+test("an_empty_fetch_returns_if_timers_were_faked_only_during_the_import", async () => {
+  // This process has already imported the client.
+  const script = `
+    const real = setTimeout;
+    globalThis.setTimeout = () => {};
+    const { connectClient } = await import("../src/index.js");
+    const { TestBroker } = await import("../src/testing.js");
+    globalThis.setTimeout = real;
+    const client = await connectClient("test", { dial: new TestBroker().dial });
+    console.log(JSON.stringify(await client.fetch("notes")));
+    await client.close();`;
+  const { stdout } = await promisify(execFile)(
+    process.execPath,
+    ["--input-type=module", "--eval", script],
+    { cwd: new URL(".", import.meta.url), timeout: 60_000 },
+  );
+  assert.equal(stdout, "[]\n");
 });
 
 test("the_message_of_a_loop_that_has_ended_keeps_its_backoff", async () => {

@@ -13,6 +13,7 @@ from google.protobuf.duration_pb2 import Duration
 from google.protobuf.message import Message
 from google.protobuf.timestamp_pb2 import Timestamp
 
+from acme_types.acme.money_pb2 import Money
 from queues.shop_pb2 import Order, Values
 
 NOON = datetime(2026, 3, 1, 12, 0, 0, 5, timezone(timedelta(hours=9)))
@@ -101,3 +102,7 @@ def test_a_uuid_becomes_its_text_in_a_field_a_list_and_a_map_key() -> None:
 
 def test_a_filter_of_strings_passes_the_type_check() -> None:
     assert list(Values(tags=filter(str.isalpha, ["a", "1"])).tags) == ["a"]
+
+
+def test_a_field_named_like_the_uuid_import_passes_the_type_check() -> None:
+    assert Money(_uuid="a")._uuid == "a"
