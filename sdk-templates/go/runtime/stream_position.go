@@ -2,10 +2,7 @@
 
 package qwerq
 
-import (
-	"fmt"
-	"time"
-)
+import "fmt"
 
 // notePosition records where a reader resumes if it reconnects before its next message. The caller
 // must hold Client.mu.
@@ -13,16 +10,12 @@ func (s *Subscription) notePosition(ack *wireConsumeAck) {
 	if s.serve || s.options.tail || ack.Group != "" {
 		return
 	}
-	requested := s.toWire().StartAt
 	if ack.StartOffset == nil {
-		// A broker before 0.1.4 reports no offset, so the current time stands in for the end.
-		if requested == nil || requested.End != nil {
-			now := Time(time.Now())
-			s.position = now.toWire()
-		}
+		// A broker before 0.1.4 reports no offset. Resuming by a slow clock would replay events.
 		return
 	}
 
+	requested := s.toWire().StartAt
 	if requested != nil && requested.Offset != nil && ack.EndOffset != nil && *requested.Offset > *ack.EndOffset {
 		const text = "it expected offset %d, and continues at %d; if the stream was restored or recreated, rebuild the reader's state"
 		why := fmt.Sprintf(text, *requested.Offset, *ack.StartOffset)

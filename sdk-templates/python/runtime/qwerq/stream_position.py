@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from time import time
 from typing import Any
 
 from .delivery import StoredMessage
@@ -13,13 +12,13 @@ from .wire import ConsumeAck, StartAt
 __all__ = ["log_deliveries", "resume_position"]
 
 
-def resume_position(queue: str, requested: StartAt | None, ack: ConsumeAck) -> StartAt:
+def resume_position(queue: str, requested: StartAt | None, ack: ConsumeAck) -> StartAt | None:
     """Returns where a reader resumes if it reconnects before its next message."""
-    start = requested or StartAt(end=True)
     if ack.start_offset is None:
-        # A broker before 0.1.4 reports no offset, so the current time stands in for the end.
-        return StartAt(time_ms=int(time() * 1000)) if start.end else start
+        # A broker before 0.1.4 reports no offset. Resuming by a slow clock would replay events.
+        return requested
 
+    start = requested or StartAt(end=True)
     if ack.end_offset is not None and (start.offset or 0) > ack.end_offset:
         warn(
             f"a reader resumes beyond the end of the stream: it expected offset {start.offset}, "

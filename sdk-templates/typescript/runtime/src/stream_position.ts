@@ -9,13 +9,12 @@ import type { ConsumeAck } from "./wire_pb.js";
 export function resumePosition(
   log: Log,
   queue: string,
-  requested: StartAt | undefined,
+  start: StartAt | undefined,
   { startOffset, endOffset }: ConsumeAck,
-): StartAt {
-  const start = requested ?? "end";
+): StartAt | undefined {
   if (startOffset === undefined) {
-    // A broker before 0.1.4 reports no offset, so the current time stands in for the end.
-    return start === "end" ? { time: new Date() } : start;
+    // A broker before 0.1.4 reports no offset. Resuming by a slow clock would replay events.
+    return start;
   }
 
   if (typeof start === "object" && "offset" in start && start.offset > (endOffset ?? Infinity)) {

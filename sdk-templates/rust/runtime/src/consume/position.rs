@@ -1,7 +1,5 @@
 //! The position of a stream reader without a group.
 
-use std::time::SystemTime;
-
 use qwerq_proto::wire;
 
 use crate::client::shared::{AnyBuffer, Open};
@@ -16,16 +14,10 @@ impl Open {
             return;
         }
 
-        let requested = buffer.position().or(self.options.start_at).unwrap_or(StartAt::End);
-        let Some(start) = ack.start_offset else {
-            // A broker before 0.1.4 reports no offset, so the current time stands in for the end.
-            if requested == StartAt::End {
-                buffer.set_position(StartAt::Time(SystemTime::now()));
-            }
-            return;
-        };
+        // A broker before 0.1.4 reports no offset. Resuming by a slow clock would replay events.
+        let Some(start) = ack.start_offset else { return };
 
-        if let StartAt::Offset(offset) = requested
+        if let Some(StartAt::Offset(offset)) = buffer.position().or(self.options.start_at)
             && ack.end_offset.is_some_and(|end| offset > end)
         {
             log.warn(format_args!(
