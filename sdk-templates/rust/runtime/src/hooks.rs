@@ -12,6 +12,7 @@ use crate::call::status::Status;
 use crate::call::{CallInfo, Replied};
 use crate::error::Error;
 use crate::publish::message::{Headers, Message, Published};
+use crate::publish::outbox_row::HEADERS_MAX;
 use crate::worker::ctx::Ctx;
 use crate::worker::failure::Failure;
 
@@ -164,7 +165,13 @@ impl HookList {
     pub(crate) fn before_call(&self, queue: &str, request: &mut Message) -> Vec<CallEnd> {
         let mut publishing = Publishing { queue, headers: Headers::new() };
         let ends = self.0.iter().filter_map(|hooks| hooks.before_call(&mut publishing)).collect();
-        publishing.add_headers_to(request);
+
+        // Tracing must not make a valid call fail.
+        let given = &request.options.headers;
+        let added = publishing.headers.iter().filter(|(name, _)| given.get(name).is_none()).count();
+        if given.len() + added <= HEADERS_MAX {
+            publishing.add_headers_to(request);
+        }
         ends
     }
 

@@ -4,6 +4,7 @@
 #![expect(clippy::unwrap_used, reason = "tests panic when something is not as scripted")]
 
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use crate::support::{Peer, broker, connect, delivered, message};
 use opentelemetry::Context;
@@ -14,7 +15,7 @@ use opentelemetry_sdk::error::OTelSdkResult;
 use opentelemetry_sdk::trace::{SdkTracerProvider, SpanData, SpanExporter};
 use qwerq::otel::OpenTelemetry;
 use qwerq::proto::{Opcode, wire};
-use qwerq::{App, Client, ContractInfo, Ctx, Failure, Raw, Service};
+use qwerq::{App, Client, ContractInfo, Ctx, Failure, Message, Raw, Service};
 
 #[derive(Debug, Clone, Default)]
 struct Spans(Arc<Mutex<Vec<SpanData>>>);
@@ -115,6 +116,7 @@ async fn handlers_and_responders_continue_the_trace_of_the_sender() {
 
     // The tracer provider is global, so this cannot be a test of its own.
     a_call_continues_the_trace(&client, &mut peer, &spans).await;
+    a_call_with_64_headers_gets_no_trace_header(client, &mut peer).await;
     app.abort();
 }
 
@@ -144,4 +146,14 @@ async fn a_call_continues_the_trace(client: &Client, peer: &mut Peer, spans: &Sp
         assert_eq!(pair[1].parent_span_id, pair[0].span_context.span_id(), "{}", pair[1].name);
     }
     assert_eq!(spans.0.lock().unwrap().len(), chain.len(), "the hooks for messages do not run");
+}
+
+async fn a_call_with_64_headers_gets_no_trace_header(client: Client, peer: &mut Peer) {
+    let mut request = Message::new("tea");
+    for number in 0..64 {
+        request = request.header(format!("h{number}"), "1");
+    }
+    tokio::spawn(async move { client.call("prices", request, Duration::ZERO).await });
+    let (_, call) = peer.expect::<wire::Call>(Opcode::Call).await;
+    assert_eq!(call.headers.len(), 64);
 }

@@ -15,7 +15,7 @@ use crate::publish::all::KEY_BYTES_MAX;
 use crate::publish::flow_control::check_length;
 use crate::publish::message::{Headers, Message, PublishOptions};
 
-const HEADERS_MAX: usize = 64;
+pub(crate) const HEADERS_MAX: usize = 64;
 const HEADER_BYTES_MAX: usize = 32 << 10;
 /// These mark a redriven copy. They are dropped, so that a handler can forward all headers.
 const REDRIVE_MARKS: [&str; 2] = ["qwerq-redrive-group", "qwerq-redrive-offset"];
