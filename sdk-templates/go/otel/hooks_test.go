@@ -3,6 +3,7 @@ package qwerqotel_test
 import (
 	"context"
 	"errors"
+	"strconv"
 	"testing"
 	"time"
 
@@ -127,6 +128,27 @@ func TestACallContinuesTheTrace(t *testing.T) {
 	}
 	if spans := s.spans.GetSpans(); len(spans) != len(chain) {
 		t.Errorf("the hooks for messages ran too: %v", spans)
+	}
+}
+
+func TestACallWith64HeadersGetsNoTraceHeader(t *testing.T) {
+	s := begin(t)
+	go s.client.Serve(t.Context(), "prices", func(_ context.Context, request *qwerq.Request) (qwerq.Reply, error) {
+		if len(request.Headers) != 64 {
+			t.Errorf("the call has %d headers", len(request.Headers))
+		}
+		return qwerq.Reply{}, nil
+	})
+	var headers []qwerq.PublishOption
+	for i := range 64 {
+		headers = append(headers, qwerq.AddHeader(strconv.Itoa(i), "1"))
+	}
+	var err error = qwerq.ErrNoResponders
+	for errors.Is(err, qwerq.ErrNoResponders) {
+		_, err = s.client.Call(t.Context(), "prices", nil, headers...)
+	}
+	if err != nil {
+		t.Fatal(err)
 	}
 }
 

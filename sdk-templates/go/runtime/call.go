@@ -54,7 +54,12 @@ func (c *Client) call(ctx context.Context, to destination, payload []byte, optio
 		for _, option := range options {
 			option(&o)
 		}
+		given := o.headers
 		request.addHeaders(&o)
+		if len(o.headers) > headersMax {
+			// Tracing must not make a valid call fail.
+			o.headers = given
+		}
 		return c.sendCall(ctx, to, payload, o.headers)
 	})
 }

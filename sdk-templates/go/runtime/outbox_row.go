@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	outboxHeadersMax      = 64
+	headersMax            = 64
 	outboxHeaderBytesMax  = 32 << 10
 	outboxMessageBytesMax = 16<<20 - 64<<10
 )
@@ -97,8 +97,8 @@ func isRedriveMark(header Header) bool {
 func outboxHeaders(headers Headers) (map[string]string, error) {
 	// A handler that forwards all headers of its message must also work on a redriven copy.
 	headers = slices.DeleteFunc(slices.Clone(headers), isRedriveMark)
-	if len(headers) > outboxHeadersMax {
-		return nil, Fail(ErrInvalidHeader, fmt.Sprintf("the message has %d headers; use at most %d", len(headers), outboxHeadersMax))
+	if len(headers) > headersMax {
+		return nil, Fail(ErrInvalidHeader, fmt.Sprintf("the message has %d headers; use at most %d", len(headers), headersMax))
 	}
 	byName, size := make(map[string]string, len(headers)), 0
 	for _, header := range headers {

@@ -14,9 +14,9 @@ from .message_id import MessageId
 from .publish import PublishOptions, encode_item
 from .publisher import KEY_BYTES_MAX
 
-__all__ = ["row_of"]
+__all__ = ["HEADERS_MAX", "row_of"]
 
-_HEADERS_MAX = 64
+HEADERS_MAX = 64
 _HEADER_BYTES_MAX = 32 << 10
 _MESSAGE_BYTES_MAX = (16 << 20) - (64 << 10)
 
@@ -81,9 +81,9 @@ def _options(options: Mapping[str, Any]) -> dict[str, object]:
 
 def _headers(headers: Mapping[str, str]) -> dict[str, str]:
     headers = {name: value for name, value in headers.items() if name not in _REDRIVE_MARKS}
-    if len(headers) > _HEADERS_MAX:
+    if len(headers) > HEADERS_MAX:
         raise RefusedError(
-            "invalid-header", f"the message has {len(headers)} headers; use at most {_HEADERS_MAX}"
+            "invalid-header", f"the message has {len(headers)} headers; use at most {HEADERS_MAX}"
         )
     if any(not name or name.startswith("qwerq-") for name in headers):
         raise RefusedError(

@@ -13,6 +13,7 @@ from .delivery import raw
 from .durations import Duration, milliseconds, seconds
 from .errors import DecodeError, UnavailableError, from_wire
 from .hooks import run_around
+from .outbox_row import HEADERS_MAX
 from .queue import payload_of
 from .request import Request as Asked
 from .responder import Request, Responder, headers_of
@@ -84,7 +85,7 @@ class Service(Generic[I, O]):
             "around_call",
             self.name,
             added,
-            lambda: self._send(request, limit, {**added, **(headers or {})}),
+            lambda: self._send(request, limit, _call_headers(added, headers or {})),
         )
 
     call = __call__
@@ -137,3 +138,9 @@ class Service(Generic[I, O]):
 
     def __repr__(self) -> str:
         return f"<Service {self.name!r} from {self._types[0]} to {self._types[1]}>"
+
+
+def _call_headers(added: Mapping[str, str], given: Mapping[str, str]) -> Mapping[str, str]:
+    """Adds the hooks' headers if they fit, so that tracing does not make a valid call fail."""
+    merged = {**added, **given}
+    return merged if len(merged) <= HEADERS_MAX else given

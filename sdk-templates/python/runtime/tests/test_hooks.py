@@ -260,6 +260,30 @@ def test_a_call_continues_the_trace_and_runs_no_message_hooks(
     assert events == []
 
 
+def test_a_call_with_64_headers_gets_none_from_hooks(run: Run, tmp_path: Path) -> None:
+    class Traced(qwerq.Hooks):
+        async def around_call(
+            self, queue: str, headers: dict[str, str], next: Callable[[], Awaitable[Any]]
+        ) -> Any:
+            headers["trace"] = "1"
+            return await next()
+
+    full = {f"h{number}": "1" for number in range(64)}
+
+    async def main(address: str) -> None:
+        async with qwerq.connect(address, hooks=[Traced()]) as client:
+            await client.service("prices")(b"tea", headers=full)
+
+    sent = [{"name": name, "value": "1"} for name in full]
+    steps: list[dict[str, Any]] = [
+        {"accept": {}},
+        {"expect": "CALL", "with": {"headers": sent}},
+        {"answer": "CALL_RESPONSE"},
+    ]
+    with support.broker(tmp_path, steps) as address:
+        run(main(address))
+
+
 def test_baggage_reaches_the_handler_and_times_have_fine_buckets(run: Run) -> None:
     baggage = pytest.importorskip("opentelemetry.baggage")
     context = pytest.importorskip("opentelemetry.context")

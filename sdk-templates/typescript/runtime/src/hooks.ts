@@ -4,6 +4,7 @@
 import type { CallOptions, Handler, Replied } from "./client.js";
 import type { Delivery } from "./delivery.js";
 import { QwerqError } from "./errors.js";
+import { HEADERS_MAX } from "./outbox_row.js";
 import { type HeadersInit, type Published, type PublishOptions, wireHeaders } from "./publish.js";
 import { type Publisher, refusalOf } from "./publisher.js";
 
@@ -93,7 +94,12 @@ export class Hooks {
     }
     return async (options) => {
       const headers = {};
-      return around({ queue, headers }, () => send({ ...options, headers: merged(headers, options.headers) }));
+      return around({ queue, headers }, () => {
+        const given = merged({}, options.headers);
+        const all = merged(headers, given);
+        // Tracing must not make a valid call fail.
+        return send({ ...options, headers: Object.keys(all).length <= HEADERS_MAX ? all : given });
+      });
     };
   }
 

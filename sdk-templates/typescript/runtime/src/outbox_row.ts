@@ -10,7 +10,8 @@ import { type PublishOptions, wireHeaders } from "./publish.js";
 export type OutboxOptions = Omit<PublishOptions, "signal" | "parts" | "part">;
 
 const KEY_BYTES_MAX = 1024;
-const HEADERS_MAX = 64;
+/** The maximum number of headers in a message or a call. */
+export const HEADERS_MAX = 64;
 const HEADER_BYTES_MAX = 32 * 1024;
 /** These mark a redriven copy. They are dropped, so that a handler can forward all headers. */
 const REDRIVE_MARKS = ["qwerq-redrive-group", "qwerq-redrive-offset"];

@@ -87,6 +87,21 @@ test("a_call_continues_the_trace_and_runs_no_message_hooks", async (t) => {
   all.forEach((span, at) => assert.equal(span.parentSpanContext?.spanId, all[at + 1]?.spanContext().spanId));
 });
 
+test("a_call_with_64_headers_gets_no_trace_header", async (t) => {
+  t.after(() => spans.reset());
+  await using client = await connectClient("test", { dial: new TestBroker().dial, hooks: [otel(api)] });
+  const sizes: number[] = [];
+  await client.serve("prices", (request, { headers }) => {
+    sizes.push(headers.size);
+    return request;
+  }).ready;
+  for (const length of [63, 64]) {
+    const headers = Object.fromEntries(Array.from({ length }, (_, at) => [`h${at}`, "1"]));
+    await client.call("prices", bytes("tea"), { headers });
+  }
+  assert.deepEqual(sizes, [64, 64]);
+});
+
 test("a_batch_links_to_all_of_its_publishers", async (t) => {
   t.after(() => spans.reset());
   const broker = new TestBroker();
