@@ -105,7 +105,7 @@ pub(super) async fn list(visit: &mut Visit, listing: &Listing<'_>) -> Result<Lis
     };
     let from_seq = params.from.parse().unwrap_or(0);
     let count_from = params.count_from.parse().unwrap_or(0);
-    let Page { listed, read, next } =
+    let Page { dead_letters, read, next } =
         page(visit, wire::DeadLetters { from_seq, ..wanted.clone() }, query).await?;
     let link =
         |from: u64| format!("{}{}&from={from}", listing.address(State::Dead), parameters(&wanted));
@@ -117,7 +117,7 @@ pub(super) async fn list(visit: &mut Visit, listing: &Listing<'_>) -> Result<Lis
         let next = next.map(link).unwrap_or_default();
         progress = Some(Progress::of_list(
             State::Dead,
-            listed.len(),
+            dead_letters.len(),
             searched,
             counts.messages(State::Dead),
             next,
@@ -151,13 +151,7 @@ pub(super) async fn list(visit: &mut Visit, listing: &Listing<'_>) -> Result<Lis
         }
         _ => count(head.dead),
     };
-    let is_empty = listed.is_empty() && next.is_none();
-    let mut contracts = PageContracts::of(&queue.name);
-    let mut dead_letters = Vec::with_capacity(listed.len());
-    for dead_letter in listed {
-        let payload = dead_letter.payload.clone();
-        dead_letters.push(view(contracts.view(visit, dead_letter).await, &payload));
-    }
+    let is_empty = dead_letters.is_empty() && next.is_none();
 
     let mut reasons = vec![("", "any")];
     reasons.extend(Reason::ALL.map(|reason| (reason.word(), reason.word())));
@@ -201,7 +195,7 @@ pub(super) async fn list(visit: &mut Visit, listing: &Listing<'_>) -> Result<Lis
 /// One page of dead letters.
 #[derive(Default)]
 struct Page {
-    listed: Vec<wire::Delivered>,
+    dead_letters: Vec<DeadLetterView>,
     /// How many dead letters the text search has scanned.
     read: u64,
     /// The position at which the next page starts.
@@ -216,6 +210,10 @@ async fn page(
     let mut page = Page::default();
     let mut contracts = PageContracts::of(&wanted.queue);
     let mut bytes = 0;
+    // Near the memory limit, the page ends by the size of its text, which can be many times that of
+    // the payloads.
+    let text_bytes_max = visit.broker().budget().page_bytes();
+    let mut text_bytes = 0;
     wanted.max = if query.has_text() { SEARCHED_AT_ONCE } else { ROWS + 1 };
     for _ in 0..STEPS_MAX {
         let step = visit.ask(op::DeadLetters, &wanted).await?;
@@ -234,12 +232,18 @@ async fn page(
             false => vec![true; step.messages.len()],
         };
         for (dead_letter, is_taken) in step.messages.into_iter().zip(taken) {
-            if is_taken && page.listed.len() == ROWS as usize {
+            let is_full = page.dead_letters.len() == ROWS as usize || text_bytes >= text_bytes_max;
+            if is_taken && is_full {
                 return Ok(Page { next: Some(dead_letter.seq), ..page });
             }
             page.read += 1;
             bytes += dead_letter.payload.len();
-            page.listed.extend(is_taken.then_some(dead_letter));
+            if is_taken {
+                let payload = dead_letter.payload.clone();
+                let shown = view(contracts.view(visit, dead_letter).await, &payload);
+                text_bytes += shown.payload.len();
+                page.dead_letters.push(shown);
+            }
         }
 
         let Some(next) = step.next_seq else { return Ok(page) };

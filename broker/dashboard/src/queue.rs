@@ -8,6 +8,7 @@ use axum::response::Response;
 use qwerq_broker::quantity::{bytes, count};
 use qwerq_proto::{op, wire};
 use serde::Deserialize;
+use tokio::sync::{Mutex, MutexGuard};
 use utoipa::IntoParams;
 
 use super::chart::{Chart, History};
@@ -27,6 +28,9 @@ use super::{dead_letters, groups, messages};
 
 /// Maximum number of problems shown.
 const TROUBLES: u32 = 10;
+
+/// Memory counts as short once the limit leaves a page fewer bytes of payloads than this.
+const AMPLE_PAGE_BYTES: usize = 8 << 20;
 
 /// The query parameters of a queue's page.
 #[derive(Debug, Default, Deserialize, IntoParams)]
@@ -218,6 +222,13 @@ pub(super) async fn dead_letters(
     show(visit, name, params, Some(State::Dead)).await
 }
 
+/// Waits until no other list is being rendered, if memory is short. Each list is sized by the
+/// memory that is left, so several at once could exceed the limit.
+async fn take_turn(page_bytes: usize) -> Option<MutexGuard<'static, ()>> {
+    static TURN: Mutex<()> = Mutex::const_new(());
+    if page_bytes < AMPLE_PAGE_BYTES { Some(TURN.lock().await) } else { None }
+}
+
 async fn show(
     mut visit: Visit,
     name: String,
@@ -234,6 +245,7 @@ async fn show(
     let listing =
         Listing { queue: &queue, head: &head, params: &params, query: &query, counts: &counts };
 
+    let _turn = take_turn(visit.broker().budget().page_bytes()).await;
     let mut condition = Condition::new(&query.condition);
     let lists = if params.list == "none" {
         Vec::new()
