@@ -86,6 +86,15 @@ impl Deployment {
         }
     }
 
+    /// Returns the most memory that a broker counts before it allocates it. A cluster packs its
+    /// idempotency keys only at 250,000, and reserves the memory for that until then.
+    pub(super) fn reserve_max(&self) -> u64 {
+        match self.processes {
+            Processes::Single { .. } => 0,
+            Processes::Cluster(_) => 250_000 * 80,
+        }
+    }
+
     /// Asserts that no process has passed the limit.
     pub(super) fn assert_within_limit(&self, phase: &str) {
         let peak = self.peak.load(Ordering::Relaxed);
