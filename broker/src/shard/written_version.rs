@@ -49,8 +49,10 @@ pub(super) fn typed_since(queue: &Queue) -> Option<Millis> {
     Some(schemas.version(1).map_or(0, |first| first.registered_at))
 }
 
-/// Whether a message's version number refers to the contract of its holder, given the holder's
-/// [`typed_since`]. A dead letter that arrived before then still has the number of its source.
+/// Whether a message's version number refers to the contract of the queue that stores it.
+///
+/// `since` is when that queue got its contract; see [`typed_since`]. A dead letter that arrived
+/// earlier still has the version number from the queue in which it failed.
 pub(super) fn is_numbered_by_holder<'a>(
     since: Option<Millis>,
     message: impl Versioned<'a>,

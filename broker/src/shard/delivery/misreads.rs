@@ -113,7 +113,8 @@ impl TypedConsumer {
         queue: QueueId,
         message: Fields<'_>,
     ) -> Option<Misread> {
-        // The version number of a moved message may refer to another queue's contract.
+        // A dead letter may still have the version number from the queue in which it failed, so
+        // the cache of this queue's readable versions does not apply to it.
         let own_version = message.schema_version_unless(&[CONTRACT_QUEUE, FAILED_AT]);
         if own_version.is_some_and(|version| version == 0 || self.readable.contains(&version)) {
             return None;

@@ -17,6 +17,8 @@ use crate::shard::written_version::{changed_value, is_numbered_by_holder};
 /// The filter for the messages of one version, or the reason why they cannot be evaluated.
 type Compiled = Result<Filter, Excerpt>;
 
+/// For each other version: how the active one reads it, and the filter for the messages that the
+/// active one misreads.
 type Forms = FxHashMap<Fingerprint, (Reading, Option<Compiled>)>;
 
 /// The forms of one filter, each compiled on first use. Clones share them.
@@ -27,7 +29,6 @@ pub(super) struct OtherVersions {
     /// The contract of the dead letter queue that holds the messages, and since when it has one.
     pub(super) holder: Option<(Arc<QueueContract>, Millis)>,
     expression: Arc<str>,
-    /// How the active version reads each other version, and the filter for what it misreads.
     compiled: Arc<Mutex<Forms>>,
 }
 

@@ -86,8 +86,10 @@ impl Deployment {
         }
     }
 
-    /// Returns the most memory that a broker counts before it allocates it. A cluster packs its
-    /// idempotency keys only at 250,000, and reserves the memory for that until then.
+    /// Returns the most memory that counts toward the limit without being allocated yet.
+    ///
+    /// At 250,000 idempotency keys, a cluster rewrites them all in a denser format. Until then it
+    /// reserves memory for that rewrite: about 80 bytes for each of this test's keys.
     pub(super) fn reserve_max(&self) -> u64 {
         match self.processes {
             Processes::Single { .. } => 0,

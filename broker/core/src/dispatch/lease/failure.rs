@@ -130,8 +130,8 @@ impl Dispatch {
         let failure = Failure { cause: Cause::Nack, now, not_before, error };
         let proposal = self.end_attempt(state, counter, &failure);
 
-        // This is how a stopping consumer returns the message that it was handling. Once its delay
-        // has passed, it must not wait behind the messages that were prefetched after it.
+        // A stopping consumer nacks its current message, and releases the prefetched ones. Mark the
+        // nacked message as interrupted too, so that it precedes them once its retry is due.
         if let Proposal::AttemptEnded { group, ended } = &proposal
             && self.leases.get(counter).is_some_and(|lease| self.has_left(lease))
         {

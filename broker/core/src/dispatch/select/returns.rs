@@ -19,9 +19,10 @@ use crate::ids::Seq;
 /// which crashes every consumer cannot block the others.
 const FAILED_ATTEMPTS_MAX: u32 = 3;
 
-/// If consumers release the same message more often than this, they are passing over it on purpose.
-/// A release counts no attempt, so a script that exits after a few messages would otherwise get the
-/// same ones in every run.
+/// How often the oldest message may be released before released messages stop going first.
+///
+/// Without this limit, a script that takes ten messages, releases them and exits would get the same
+/// ten in every run. `max_deliveries` would not end that, because a release is not a failure.
 const RELEASES_MAX: u32 = 3;
 
 /// How the delivered messages of a group return. A message leaves these sets with its next
