@@ -91,6 +91,12 @@ impl Account {
         (DELIVERY_COPIES * message_bytes).saturating_sub(self.limit / DELIVERY_DIVISOR)
     }
 
+    /// Returns the memory to count in advance for a checkpoint that saves this much retry state.
+    /// The part that fits above [`Level::Full`] is no reason to refuse a publish.
+    pub(super) fn reserve_for_retries(&self, row_bytes: u64) -> u64 {
+        row_bytes.saturating_sub(self.limit / 100 * (100 - MEMORY_FULL_PERCENT))
+    }
+
     /// Records a measurement, including the reserve.
     pub(super) fn set_used(&mut self, bytes: u64) {
         self.used = bytes;
@@ -246,6 +252,12 @@ mod tests {
         assert_eq!(Account::new(256 * MIB).reserve_for(MIB), 0);
         assert_eq!(Account::new(512 * MIB).reserve_for(16 * MIB), 0);
         assert_eq!(Account::new(200 * MIB).reserve_for(15 * MIB), 25 * MIB);
+    }
+
+    #[test]
+    fn retries_need_a_reserve_only_if_saving_them_could_exceed_the_limit() {
+        assert_eq!(account(0).reserve_for_retries(80 * MIB), 0);
+        assert_eq!(account(0).reserve_for_retries(130 * MIB), 50 * MIB);
     }
 
     #[test]

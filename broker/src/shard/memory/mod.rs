@@ -124,7 +124,7 @@ impl Memory {
 
         account.reserve_for(self.survey.largest_message_bytes)
             + self.survey.later_bytes
-            + self.survey.retry_row_bytes.saturating_sub(allocated)
+            + account.reserve_for_retries(self.survey.retry_row_bytes).saturating_sub(allocated)
     }
 
     pub(super) fn checkpoint_ended(&mut self) {
