@@ -64,7 +64,7 @@ impl MemoryLimit {
         Some(self.container_bytes.load(Ordering::Relaxed)).filter(|bytes| *bytes > 0)
     }
 
-    /// Records the limit that the kernel enforces.
+    /// Records the limit that the kernel enforces, including swap.
     pub fn set_container(&self, bytes: Option<u64>) {
         self.container_bytes.store(bytes.unwrap_or(0), Ordering::Relaxed);
     }

@@ -42,7 +42,11 @@ impl SmallMemory {
             let group = SmallMemory(own.join(format!("qwer-q-test-{}", std::process::id())));
             fs::create_dir(&group.0).ok()?;
             // Without the memory controller the write fails, and dropping `group` removes it.
-            fs::write(group.0.join(limit), bytes.to_string()).ok().map(|()| group)
+            fs::write(group.0.join(limit), bytes.to_string()).ok()?;
+            // Forbid swap. Each file exists only in one version of cgroups.
+            let _ = fs::write(group.0.join("memory.swap.max"), "0");
+            let _ = fs::write(group.0.join("memory.memsw.limit_in_bytes"), bytes.to_string());
+            Some(group)
         });
         if made.is_none() {
             skipped("this user cannot make a control group for memory");

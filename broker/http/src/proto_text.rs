@@ -54,6 +54,9 @@ pub enum Definition {
 
 /// A compiler of .proto text.
 pub trait ProtoText: Send + Sync {
+    /// Estimates the peak memory of [`ProtoText::compile`], in bytes.
+    fn memory(&self, root: &str, files: &BTreeMap<String, String>) -> u64;
+
     /// Compiles the file `root` of `files`, which are keyed by import path.
     ///
     /// # Errors
@@ -80,6 +83,10 @@ pub(crate) struct NoProtoText;
 
 #[cfg(test)]
 impl ProtoText for NoProtoText {
+    fn memory(&self, _: &str, _: &BTreeMap<String, String>) -> u64 {
+        0
+    }
+
     fn compile(&self, _: &str, _: &BTreeMap<String, String>) -> Result<CompiledText, String> {
         Err("this broker cannot compile .proto source; send a descriptor set".to_owned())
     }

@@ -88,14 +88,14 @@ fn follow_container(setting: LimitSetting, limit: &MemoryLimit) {
         if let Ok(container) = Container::read()
             && known.replace(container) != Some(container)
         {
-            limit.set_container(container.max);
+            limit.set_container(container.with_swap(swap_of_machine()));
             let bytes = Memory::new(setting, container.max, memory_of_machine()).limit;
             if matches!(setting, LimitSetting::Auto) && bytes != limit.get() {
                 tracing::info!(bytes, "the container's memory limit has changed");
                 limit.set(bytes);
             }
             if let Some(warning) = container.warning(limit.get()) {
-                let Container { max, high } = container;
+                let Container { max, high, .. } = container;
                 tracing::warn!(container_bytes = max, high_bytes = high, "{warning}");
             }
         }
@@ -106,10 +106,12 @@ fn follow_container(setting: LimitSetting, limit: &MemoryLimit) {
 /// The lowest limits of a process's control groups, in bytes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct Container {
-    /// Above this limit, the kernel kills the process.
+    /// Above this limit, the kernel swaps or kills the process.
     max: Option<u64>,
     /// Above this limit, the kernel throttles the process.
     high: Option<u64>,
+    /// The swap that the process may use in addition.
+    swap: Option<u64>,
 }
 
 impl Container {
@@ -121,6 +123,7 @@ impl Container {
     fn read_groups(membership: &str, mounted: &Path) -> io::Result<Container> {
         let mut max = Vec::new();
         let mut high = Vec::new();
+        let mut swap = Vec::new();
         for line in membership.lines() {
             let mut parts = line.splitn(3, ':').skip(1);
             let (Some(controllers), Some(group)) = (parts.next(), parts.next()) else { continue };
@@ -128,12 +131,28 @@ impl Container {
                 for root in [mounted, &mounted.join("unified")] {
                     max.extend(limits(root, group, "memory.max")?);
                     high.extend(limits(root, group, "memory.high")?);
+                    swap.extend(limits(root, group, "memory.swap.max")?);
                 }
             } else if controllers.split(',').any(|controller| controller == "memory") {
-                max.extend(limits(&mounted.join("memory"), group, "memory.limit_in_bytes")?);
+                let root = mounted.join("memory");
+                max.extend(limits(&root, group, "memory.limit_in_bytes")?);
+                // Version 1 limits the sum of memory and swap.
+                let memory = max.iter().copied().min().unwrap_or(0);
+                for sum in limits(&root, group, "memory.memsw.limit_in_bytes")? {
+                    swap.push(sum.saturating_sub(memory));
+                }
             }
         }
-        Ok(Container { max: max.into_iter().min(), high: high.into_iter().min() })
+        Ok(Container {
+            max: max.into_iter().min(),
+            high: high.into_iter().min(),
+            swap: swap.into_iter().min(),
+        })
+    }
+
+    /// Returns the limit including swap, above which the kernel kills the process.
+    fn with_swap(self, machine_swap: u64) -> Option<u64> {
+        Some(self.max?.saturating_add(self.swap.unwrap_or(u64::MAX).min(machine_swap)))
     }
 
     /// Returns a warning if the kernel intervenes before the broker reaches `limit`.
@@ -179,6 +198,18 @@ pub(super) fn memory_of_machine() -> Option<u64> {
     None
 }
 
+#[cfg(target_os = "linux")]
+#[expect(clippy::useless_conversion, reason = "a field that is narrower on other machines")]
+fn swap_of_machine() -> u64 {
+    let info = rustix::system::sysinfo();
+    u64::from(info.totalswap) * u64::from(info.mem_unit)
+}
+
+#[cfg(not(target_os = "linux"))]
+fn swap_of_machine() -> u64 {
+    0
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -220,7 +251,26 @@ mod tests {
             ("", None),
         ] {
             let container = Container::read_groups(membership, mounted.path()).expect("readable");
-            assert_eq!(container, Container { max: limit, high: None }, "{membership}");
+            assert_eq!(container, Container { max: limit, ..Container::default() }, "{membership}");
+        }
+    }
+
+    #[test]
+    fn swap_counts_as_far_as_the_group_allows_it_and_the_machine_has_it() {
+        let mounted = tempfile::tempdir().expect("a folder");
+        fs::create_dir(mounted.path().join("memory")).expect("a folder");
+        let write = |path, text| fs::write(mounted.path().join(path), text).expect("a file");
+        let read = |groups| Container::read_groups(groups, mounted.path()).expect("readable");
+        write("memory.max", "500\n");
+        write("memory.swap.max", "max\n");
+        assert_eq!(read("0::/").with_swap(1_000), Some(1_500));
+
+        write("memory.swap.max", "200\n");
+        write("memory/memory.limit_in_bytes", "500\n");
+        write("memory/memory.memsw.limit_in_bytes", "700\n");
+        for groups in ["0::/", "4:memory:/"] {
+            assert_eq!(read(groups).with_swap(1_000), Some(700), "{groups}");
+            assert_eq!(read(groups).with_swap(0), Some(500), "{groups}");
         }
     }
 

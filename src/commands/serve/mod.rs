@@ -8,6 +8,7 @@ mod declared;
 mod memory;
 mod memory_setting;
 mod proto_compiler;
+mod proto_size;
 mod settings;
 mod sources;
 mod systemd;

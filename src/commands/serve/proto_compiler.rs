@@ -7,6 +7,7 @@ use qwerq_codegen::compile::{Compiled, compile_texts, read_descriptor_set};
 use qwerq_http::proto_text::{CompiledService, CompiledText, Definition, ProtoText};
 use qwerq_proto::wire::SourceFile;
 
+use super::proto_size::{Tokens, compile_memory};
 use crate::commands::contract::service_contracts;
 
 /// Maximum number of lexical tokens in all files. The compiler needs a few hundred bytes for each,
@@ -15,7 +16,7 @@ const TOKENS_MAX: usize = 1_000_000;
 
 /// Compiles .proto text, unless it exceeds the token limit.
 fn compile(root: &str, files: &BTreeMap<String, String>) -> Result<Compiled, String> {
-    let tokens: usize = files.values().map(|text| count_tokens(text.as_bytes())).sum();
+    let tokens: usize = files.values().map(|text| Tokens::new(text).count()).sum();
     if tokens > TOKENS_MAX {
         return Err(format!(
             "the files have {tokens} lexical tokens, and the limit is {TOKENS_MAX}; send fewer \
@@ -23,34 +24,6 @@ fn compile(root: &str, files: &BTreeMap<String, String>) -> Result<Compiled, Str
         ));
     }
     compile_texts(root, files).map_err(|error| error.to_string())
-}
-
-/// Counts the identifiers, strings and punctuation outside of comments.
-fn count_tokens(mut text: &[u8]) -> usize {
-    let is_letter = |byte: &u8| byte.is_ascii_alphanumeric() || *byte == b'_';
-    let mut tokens = 0;
-    while let [first, rest @ ..] = text {
-        let (counted, length) = match (first, rest) {
-            (b'/', [b'/', ..]) => (0, rest.iter().position(|byte| *byte == b'\n')),
-            (b'/', [b'*', comment @ ..]) => {
-                (0, comment.windows(2).position(|pair| pair == b"*/").map(|at| at + 3))
-            }
-            (b'"' | b'\'', _) => {
-                let mut is_escaped = false;
-                let ends = |byte: &u8| {
-                    let ends = *byte == b'\n' || (byte == first && !is_escaped);
-                    is_escaped = *byte == b'\\' && !is_escaped;
-                    ends
-                };
-                (1, rest.iter().position(ends).map(|at| at + 1))
-            }
-            _ if is_letter(first) => (1, rest.iter().position(|byte| !is_letter(byte))),
-            _ => (usize::from(!first.is_ascii_whitespace()), Some(0)),
-        };
-        tokens += counted;
-        text = length.map_or(&[][..], |length| &rest[length..]);
-    }
-    tokens
 }
 
 fn text(compiled: Compiled) -> CompiledText {
@@ -64,6 +37,10 @@ fn text(compiled: Compiled) -> CompiledText {
 pub(super) struct ProtoCompiler;
 
 impl ProtoText for ProtoCompiler {
+    fn memory(&self, root: &str, files: &BTreeMap<String, String>) -> u64 {
+        compile_memory(root, files)
+    }
+
     fn compile(
         &self,
         root: &str,

@@ -15,7 +15,7 @@ use super::{
     not_a_set,
 };
 use crate::descriptor_proto::{EnumDescriptor, FieldDescriptor, FileDescriptor, MessageDescriptor};
-use crate::raw_fields::{RawField, RawFields, RawValue};
+use crate::raw_fields::{RawFields, RawValue};
 
 /// The maximum number of files in a contract.
 pub const FILES_MAX: usize = 16_384;
@@ -66,7 +66,9 @@ pub fn check_size(raw_files: &[Bytes]) -> Result<(), SchemaError> {
     // Count before decoding: an empty definition takes two bytes encoded, but hundreds decoded.
     let mut counted = Size::default();
     for raw in raw_files {
-        counted.definitions += definitions(raw, Part::File, NESTING_MAX);
+        let mut definitions = Definitions::default();
+        definitions.count(raw, Part::File, NESTING_MAX);
+        counted.definitions += definitions.total;
         counted.check().map_err(|(what, max)| SchemaError::LimitExceeded {
             file: name_of(raw),
             what,
@@ -93,24 +95,29 @@ pub fn check_size(raw_files: &[Bytes]) -> Result<(), SchemaError> {
     Ok(())
 }
 
-/// Estimates the peak memory for compiling a descriptor set, in bytes, without decoding it. Both
+/// Estimates the peak memory for compiling a descriptor set, in bytes, without decoding it. The
 /// factors are measured.
 #[must_use]
 pub fn compile_memory(descriptor_set: &[u8]) -> u64 {
     const PER_DEFINITION: u64 = 1_600;
+    const PER_ENUM_VALUE: u64 = 900;
     const PER_BYTE: u64 = 8;
 
-    let mut count = 0;
+    let mut definitions = Definitions::default();
     for file in RawFields::new(descriptor_set) {
         if let RawValue::Bytes(raw) = file.value {
-            count += definitions(raw, Part::File, NESTING_MAX);
+            definitions.count(raw, Part::File, NESTING_MAX);
         }
     }
+
+    let Definitions { total, enum_values } = definitions;
     // A set with too many definitions is refused before it is decoded.
-    if count > DEFINITIONS_MAX {
+    if total > DEFINITIONS_MAX {
         return descriptor_set.len() as u64;
     }
-    count * PER_DEFINITION + descriptor_set.len() as u64 * PER_BYTE
+    (total - enum_values) * PER_DEFINITION
+        + enum_values * PER_ENUM_VALUE
+        + descriptor_set.len() as u64 * PER_BYTE
 }
 
 /// Reads the name of an undecoded file, for an error.
@@ -135,36 +142,52 @@ enum Part {
     Option,
 }
 
-/// Counts the definitions in a part without decoding it. The numbers are those of descriptor.proto.
-fn definitions(raw: &[u8], part: Part, depth: u32) -> u64 {
-    let Some(depth) = depth.checked_sub(1) else { return 0 };
-    let count = |field: RawField<'_>| {
-        let (own, inner) = match (part, field.number) {
-            (Part::File, 4) | (Part::Message, 3) => (1, Part::Message),
-            (Part::File, 5) | (Part::Message, 4) => (1, Part::Enum),
-            (Part::File, 6) => (1, Part::Service),
-            (Part::File, 7) | (Part::Message, 2 | 6) => (1, Part::Member(8)),
-            (Part::Message, 5) | (Part::Enum, 2) => (1, Part::Member(3)),
-            (Part::Message, 8) => (1, Part::Member(2)),
-            (Part::Service, 2) => (1, Part::Member(4)),
-            (Part::File, 8) | (Part::Message, 7) | (Part::Enum | Part::Service, 3) => {
-                (0, Part::Options)
+/// The number of definitions in undecoded descriptors.
+#[derive(Default)]
+struct Definitions {
+    total: u64,
+    /// The enum values among them, which need less memory.
+    enum_values: u64,
+}
+
+impl Definitions {
+    /// Adds the definitions in a part. The field numbers are those of descriptor.proto.
+    fn count(&mut self, raw: &[u8], part: Part, depth: u32) {
+        let Some(depth) = depth.checked_sub(1) else { return };
+        for field in RawFields::new(raw) {
+            let (own, inner) = match (part, field.number) {
+                (Part::File, 4) | (Part::Message, 3) => (1, Part::Message),
+                (Part::File, 5) | (Part::Message, 4) => (1, Part::Enum),
+                (Part::File, 6) => (1, Part::Service),
+                (Part::File, 7) | (Part::Message, 2 | 6) => (1, Part::Member(8)),
+                (Part::Message, 5) => (1, Part::Member(3)),
+                (Part::Enum, 2) => {
+                    self.enum_values += 1;
+                    (1, Part::Member(3))
+                }
+                (Part::Message, 8) => (1, Part::Member(2)),
+                (Part::Service, 2) => (1, Part::Member(4)),
+                (Part::File, 8) | (Part::Message, 7) | (Part::Enum | Part::Service, 3) => {
+                    (0, Part::Options)
+                }
+                (Part::Member(options), number) if number == options => (0, Part::Options),
+                (Part::Options, UNINTERPRETED_OPTION) => (1, Part::Option),
+                // Imports, reservations, and the parts of an option's name.
+                (Part::File, 3)
+                | (Part::Message, 9 | 10)
+                | (Part::Enum, 4 | 5)
+                | (Part::Option, 2) => {
+                    self.total += 1;
+                    continue;
+                }
+                _ => continue,
+            };
+            self.total += own;
+            if let RawValue::Bytes(raw) = field.value {
+                self.count(raw, inner, depth);
             }
-            (Part::Member(options), number) if number == options => (0, Part::Options),
-            (Part::Options, UNINTERPRETED_OPTION) => (1, Part::Option),
-            // Imports, reservations, and the parts of an option's name.
-            (Part::File, 3) | (Part::Message, 9 | 10) | (Part::Enum, 4 | 5) | (Part::Option, 2) => {
-                return 1;
-            }
-            _ => return 0,
-        };
-        own + if let RawValue::Bytes(raw) = field.value {
-            definitions(raw, inner, depth)
-        } else {
-            0
         }
-    };
-    RawFields::new(raw).map(count).sum()
+    }
 }
 
 /// The quantity that is too large, and its limit.

@@ -163,10 +163,10 @@ async fn read(
             Ok(wire::SchemaRegister { descriptor_set: set.into(), ..register })
         }
         Definition::Text { root, files } => {
-            let compiled = compiling(state, text_memory(&files), move |proto_text| {
-                proto_text.compile(&root, &files)
-            })
-            .await?;
+            let memory = state.proto_text.memory(&root, &files);
+            let compiled =
+                compiling(state, memory, move |proto_text| proto_text.compile(&root, &files))
+                    .await?;
             let message_type = if register.message_type.is_empty() {
                 only_message(&compiled)?
             } else {
@@ -224,7 +224,7 @@ impl ServiceCandidate {
             self;
         let definition = definition(files, root, descriptor_set_base64)?;
         let memory = match &definition {
-            Definition::Text { files, .. } => text_memory(files),
+            Definition::Text { root, files } => state.proto_text.memory(root, files),
             Definition::Descriptors(set) => compile_memory(set),
         };
         let CompiledService { text, contracts, warnings } =
@@ -278,20 +278,6 @@ fn definition(
         }
     };
     Ok(Definition::Text { root, files })
-}
-
-/// Estimates the peak memory for compiling .proto text, in bytes. Both factors are measured.
-fn text_memory(files: &BTreeMap<String, String>) -> u64 {
-    const PER_DEFINITION: u64 = 2_700;
-    const PER_BYTE: u64 = 20;
-
-    let mut bytes = 0;
-    for text in files.values() {
-        let code = text.lines().map(|line| line.split_once("//").map_or(line, |(code, _)| code));
-        let definitions: usize = code.map(|code| code.matches([';', '{']).count()).sum();
-        bytes += definitions as u64 * PER_DEFINITION + text.len() as u64 * PER_BYTE;
-    }
-    bytes
 }
 
 /// Runs the compiler on another thread, so that it does not block other requests. It compiles one

@@ -238,8 +238,13 @@ fn a_full_broker_refuses_a_contract_that_would_exceed_its_container() {
     client.create("reminders", Default::default());
     super::fill(&mut client, 0);
 
-    let register =
-        |parts| send(broker.http, "POST", "/api/v1/schemas/catalogs", &contract("Catalog", parts));
-    register(2_500).problem(507, "storage-full");
-    assert!(register(2).status < 300);
+    let register = |body| send(broker.http, "POST", "/api/v1/schemas/catalogs", body);
+    let large = contract("Catalog", 2_500);
+    register(&large).problem(507, "storage-full");
+
+    // Scripts often send a whole tree of files, most of which are never compiled.
+    let mut small = contract("Catalog", 2);
+    small["root"] = "shop.proto".into();
+    small["files"]["unused.proto"] = large["files"]["shop.proto"].clone();
+    assert!(register(&small).status < 300);
 }

@@ -1,0 +1,119 @@
+//! Measures .proto text without compiling it, so that the broker can refuse what it cannot afford.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The peak memory for compiling a field or another definition, in bytes. All factors are measured.
+const PER_DEFINITION: u64 = 2_400;
+const PER_ENUM_VALUE: u64 = 1_300;
+const PER_BYTE: u64 = 16;
+
+/// Estimates the peak memory for compiling the file `root` of `files`, in bytes. Like the compiler,
+/// it ignores the files that `root` does not import.
+pub(super) fn compile_memory(root: &str, files: &BTreeMap<String, String>) -> u64 {
+    let mut bytes = 0;
+    let mut seen = BTreeSet::from([root]);
+    let mut pending = vec![root];
+    while let Some(path) = pending.pop() {
+        let Some(text) = files.get(path) else { continue };
+        bytes += text.len() as u64 * PER_BYTE;
+
+        // The first three tokens of a statement are enough to tell its kind.
+        let mut statement: Vec<&[u8]> = Vec::new();
+        for token in Tokens::new(text) {
+            match (token, statement.as_slice()) {
+                (b";", [_, b"=", _]) => bytes += PER_ENUM_VALUE,
+                (b";", [b"import", .., [b'"' | b'\'', path @ .., _]]) => {
+                    if let Ok(path) = str::from_utf8(path)
+                        && files.contains_key(path)
+                        && seen.insert(path)
+                    {
+                        pending.push(path);
+                    }
+                }
+                (b";", []) | (b"}", _) => {}
+                (b";" | b"{", _) => bytes += PER_DEFINITION,
+                _ => {
+                    statement.push(token);
+                    statement.truncate(3);
+                    continue;
+                }
+            }
+            statement.clear();
+        }
+    }
+    bytes
+}
+
+/// An iterator over the identifiers, strings and punctuation outside of comments.
+pub(super) struct Tokens<'a>(&'a [u8]);
+
+impl<'a> Tokens<'a> {
+    pub(super) fn new(text: &'a str) -> Tokens<'a> {
+        Tokens(text.trim_start_matches('\u{feff}').as_bytes())
+    }
+}
+
+impl<'a> Iterator for Tokens<'a> {
+    type Item = &'a [u8];
+
+    fn next(&mut self) -> Option<&'a [u8]> {
+        let is_letter = |byte: &u8| byte.is_ascii_alphanumeric() || *byte == b'_';
+        while let [first, rest @ ..] = self.0 {
+            let (is_token, length) = match (first, rest) {
+                (b'/', [b'/', ..]) => (false, rest.iter().position(|byte| *byte == b'\n')),
+                (b'/', [b'*', comment @ ..]) => {
+                    (false, comment.windows(2).position(|pair| pair == b"*/").map(|at| at + 3))
+                }
+                (b'"' | b'\'', _) => {
+                    let mut is_escaped = false;
+                    let ends = |byte: &u8| {
+                        let ends = *byte == b'\n' || (byte == first && !is_escaped);
+                        is_escaped = *byte == b'\\' && !is_escaped;
+                        ends
+                    };
+                    (true, rest.iter().position(ends).map(|at| at + 1))
+                }
+                _ if is_letter(first) => (true, rest.iter().position(|byte| !is_letter(byte))),
+                _ => (!first.is_ascii_whitespace(), Some(0)),
+            };
+
+            let (token, remaining) = self.0.split_at(1 + length.unwrap_or(rest.len()));
+            self.0 = remaining;
+            if is_token {
+                return Some(token);
+            }
+        }
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn comments_and_strings_hold_no_definitions() {
+        let text = r#"/* {a; b;} */ message A { string a = 1 [json_name = "{;}"]; }; // c; d;
+            enum E { ZERO = 0; MINUS = -1 [deprecated = true]; }"#;
+        let files = BTreeMap::from([("a.proto".to_owned(), text.to_owned())]);
+
+        assert_eq!(
+            compile_memory("a.proto", &files),
+            text.len() as u64 * PER_BYTE + 3 * PER_DEFINITION + 2 * PER_ENUM_VALUE
+        );
+    }
+
+    #[test]
+    fn each_imported_file_counts_once_and_the_others_do_not() {
+        let texts = [
+            ("a.proto", "\u{feff}import public 'b.proto';\r\nimport \"missing.proto\";"),
+            ("b.proto", "import \"a.proto\"; import \"shop/c.proto\";"),
+            ("shop/c.proto", "message C {}"),
+            ("unused.proto", "message Unused {}"),
+        ];
+        let files = BTreeMap::from(texts.map(|(path, text)| (path.to_owned(), text.to_owned())));
+        let imported: u64 = texts[..3].iter().map(|(_, text)| text.len() as u64).sum();
+
+        assert_eq!(compile_memory("a.proto", &files), imported * PER_BYTE + PER_DEFINITION);
+    }
+}
