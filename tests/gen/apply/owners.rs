@@ -262,13 +262,24 @@ fn a_skipped_prune_names_each_setting_and_the_remedy() {
     );
     assert!(!said.contains("matches"), "{said}");
 
-    // The lock's text is enough to tell the two queues apart.
+    // Without the descriptor file, a queue that is not in the lock may be another team's too.
     std::fs::remove_file(project.path("qwerq.descriptors.binpb")).expect("gen has written it");
     project.write(
         "qwerq.lock",
         &format!("\u{feff}{}", project.read("qwerq.lock").replace('\n', "\r\n")),
     );
-    project.edit("qwerq.toml", OUTPUT, "[[queue]]\nname = 'untyped'\n");
+    let untyped = "[[queue]]\nname = 'untyped'\n";
+    project.write("qwerq.toml", untyped);
+    contains_all(&apply(&broker, &project, &["--prune"]), &["? max_deliveries = 7"]);
+
+    // A table with groups may be that of a consumer in another repository of the same owner.
+    let owned = format!("owner = 'shop'\n{untyped}");
+    apply(&broker, &Project::new(&format!("{owned}max_deliveries = 7\n")), &[]);
+    project.write("qwerq.toml", &format!("{owned}group = [{{ name = 'billing' }}]\n"));
+    contains_all(&apply(&broker, &project, &["--prune"]), &["? max_deliveries = 7"]);
+
+    // Otherwise the lock's text tells the two queues apart.
+    project.write("qwerq.toml", &format!("{owned}[[queue]]\nname = 'orders'\n"));
     contains_all(
         &apply(&broker, &project, &["--prune"]),
         &["-   max_deliveries = 7", "? schedule yearly"],
