@@ -113,7 +113,7 @@ impl PageWriter {
             messages,
             next: self.scan.next.or(self.offset_at_end()),
             searched: self.scan.searched.clone(),
-            skipped: Some(self.skipped).filter(|skipped| *skipped > 0),
+            skipped: Some(self.skipped + self.scan.skipped).filter(|skipped| *skipped > 0),
         }
     }
 

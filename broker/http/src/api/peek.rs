@@ -6,6 +6,7 @@ use bytes::Bytes;
 use qwerq_broker::front_end::LocalSession;
 use qwerq_broker::timestamp;
 use qwerq_json::Searched;
+use qwerq_proto::wire::start_at::At;
 use qwerq_proto::{ErrorCode, op, wire};
 
 use crate::extract;
@@ -58,6 +59,8 @@ pub(crate) struct Scan {
     pub(crate) is_complete: bool,
     /// The position of the last message that was found.
     pub(crate) last_found: Option<u64>,
+    /// The number of messages that a stream deleted ahead of the scan, after its first step.
+    pub(crate) skipped: u64,
     /// The position at which to continue, or `None` at the end of the queue.
     pub(crate) next: Option<u64>,
     pub(crate) searched: Option<Searched>,
@@ -129,6 +132,7 @@ impl Scan {
             steps: 0,
             is_complete: false,
             last_found: None,
+            skipped: 0,
             next: None,
             searched: None,
         })
@@ -153,6 +157,12 @@ impl Scan {
 
     /// Adds the matching messages of a reply to `found`, and moves past them.
     fn advance(&mut self, reply: wire::Fetched, found: &mut Vec<wire::Delivered>) {
+        if self.next.is_some()
+            && let Some(first) = reply.messages.first()
+        {
+            self.skipped += first.skipped;
+        }
+
         self.next = if reply.searched.is_some() {
             reply.next_seq
         } else {
@@ -180,7 +190,11 @@ impl Scan {
         match self.next {
             Some(next) if self.scanned < SCANNED_MAX && self.steps < STEPS_MAX => {
                 self.request.from_seq = next;
-                self.request.start_at = None;
+                // Retention can overtake a slow client, and the shard reports a gap only for an
+                // offset in `start_at`.
+                if let Some(start) = &mut self.request.start_at {
+                    start.at = Some(At::Offset(next));
+                }
             }
             _ => self.is_complete = true,
         }
@@ -193,5 +207,26 @@ fn detached(message: wire::Delivered) -> wire::Delivered {
         id: Bytes::copy_from_slice(&message.id),
         payload: Bytes::copy_from_slice(&message.payload),
         ..message
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stream_scan_continues_by_offset_and_counts_later_gaps() {
+        let at = |offset| Some(wire::StartAt { at: Some(At::Offset(offset)) });
+        let request = wire::Peek { start_at: at(0), ..wire::Peek::default() };
+        let Ok(mut scan) = Scan::new(request, None, PeekFilter::default()) else {
+            panic!("the default limit is valid");
+        };
+
+        for (seq, skipped) in [(3, 3), (10, 6)] {
+            let messages = vec![wire::Delivered { seq, skipped, ..wire::Delivered::default() }];
+            scan.advance(wire::Fetched { messages, ..wire::Fetched::default() }, &mut Vec::new());
+            assert_eq!(scan.request.start_at, at(seq + 1));
+        }
+        assert_eq!(scan.skipped, 6);
     }
 }

@@ -67,7 +67,7 @@ pub(crate) async fn read(
     };
     let from = wire::Peek {
         queue: queue.clone(),
-        start_at,
+        start_at: Some(start_at.unwrap_or_default()),
         filter: searched::filter(query.filter)?,
         ..wire::Peek::default()
     };
