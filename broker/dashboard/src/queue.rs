@@ -245,12 +245,13 @@ async fn show(
     let listing =
         Listing { queue: &queue, head: &head, params: &params, query: &query, counts: &counts };
 
-    let _turn = take_turn(visit.broker().budget().page_bytes()).await;
+    let has_list = params.list != "none";
+    let _turn = if has_list { take_turn(visit.broker().budget().page_bytes()).await } else { None };
     let mut condition = Condition::new(&query.condition);
-    let lists = if params.list == "none" {
-        Vec::new()
-    } else {
+    let lists = if has_list {
         condition.capture_error(lists(&mut visit, &listing, current).await)?
+    } else {
+        Vec::new()
     };
     let renews_list = current.is_some() && lists.iter().any(|list| list.renews);
 
