@@ -165,7 +165,9 @@ fn invalid_queue_and_field_names_are_refused() {
 #[test]
 fn deeply_nested_rust_is_refused_but_comparisons_and_shifts_are_not() {
     let project = Project::empty();
-    for (open, close) in [("Box<", ">"), ("HashMap<u8, ", ">"), ("[", "]"), ("&", "")] {
+    for (open, close) in
+        [("Box<", ">"), ("HashMap<u8, ", ">"), ("[", "]"), ("&", ""), ("&'a mut *const ", "")]
+    {
         let source = job(&format!("a: {}u8{}", open.repeat(5_000), close.repeat(5_000)));
         contains_all(&infer_rust(&project, 1, &source), &["main.rs", "more than 100 levels"]);
     }

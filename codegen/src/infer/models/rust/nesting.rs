@@ -2,7 +2,7 @@
 
 use proc_macro2::{Delimiter, TokenStream, TokenTree};
 
-/// The maximum depth of brackets, generic arguments and references together.
+/// The maximum depth of brackets, generic arguments and prefix operators together.
 pub(super) const DEPTH_MAX: usize = 100;
 
 /// Returns whether `text` exceeds [`DEPTH_MAX`]. Invalid tokens are left for the parser to report.
@@ -13,7 +13,7 @@ pub(super) fn is_too_deep(text: &str) -> bool {
 fn exceeds_limit(stream: TokenStream, outer_depth: usize) -> bool {
     let tokens: Vec<TokenTree> = stream.into_iter().collect();
     let mut generics: usize = 0;
-    let mut references = 0;
+    let mut prefixes = 0;
 
     for (at, token) in tokens.iter().enumerate() {
         let previous = tokens[..at].last();
@@ -24,9 +24,9 @@ fn exceeds_limit(stream: TokenStream, outer_depth: usize) -> bool {
             (_, Some('<')) if may_open_generics(previous, tokens.get(at + 1)) => generics += 1,
             _ => {}
         }
-        references = if punctuation(token) == Some('&') { references + 1 } else { 0 };
+        prefixes = if is_prefix(previous, token) { prefixes + 1 } else { 0 };
 
-        let depth = outer_depth + generics + references;
+        let depth = outer_depth + generics + prefixes;
         if depth > DEPTH_MAX {
             return true;
         }
@@ -47,6 +47,14 @@ fn may_open_generics(previous: Option<&TokenTree>, next: Option<&TokenTree>) -> 
     let follows_path = matches!(previous, Some(TokenTree::Ident(_)))
         || previous.and_then(punctuation) == Some(':');
     follows_path && !matches!(next.and_then(punctuation), Some('<' | '='))
+}
+
+/// Returns whether `token` can be part of a prefix operator, such as `!`, `*const` or `&'a mut`.
+fn is_prefix(previous: Option<&TokenTree>, token: &TokenTree) -> bool {
+    if let TokenTree::Ident(word) = token {
+        return word == "mut" || word == "const" || previous.and_then(punctuation) == Some('\'');
+    }
+    matches!(punctuation(token), Some('&' | '*' | '!' | '-' | '\''))
 }
 
 fn punctuation(token: &TokenTree) -> Option<char> {
