@@ -46,7 +46,7 @@ mod tests;
 mod timers;
 mod views;
 mod waiting;
-mod written_version;
+pub mod written_version;
 
 use std::sync::Arc;
 use std::sync::mpsc::Receiver;

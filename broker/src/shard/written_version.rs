@@ -1,7 +1,7 @@
 //! Finds the contract version that a stored message was written with.
 //!
 //! A message records only a version number. For a dead letter, its headers and the queue that holds
-//! it determine whose contract that number refers to.
+//! it determine whose contract that number refers to. `qwer-q queue dump` uses the same rules.
 
 use std::sync::Arc;
 
@@ -16,8 +16,10 @@ use crate::dead_letter::{CONTRACT_QUEUE, FAILED_AT, REASON, SOURCE_QUEUE};
 use crate::timestamp;
 
 /// A stored message, encoded or decoded.
-pub(super) trait Versioned<'a>: Copy {
+pub trait Versioned<'a>: Copy {
+    /// Returns the contract version that the message records, or 0 if it has none.
     fn version(self) -> u32;
+    /// Returns the value of a header.
     fn header(self, name: &str) -> Option<&'a str>;
 }
 
@@ -61,7 +63,9 @@ pub(super) fn is_numbered_by_holder<'a>(
     message.header(CONTRACT_QUEUE).is_none() && !has_failed_before(message, since)
 }
 
-fn has_failed_before<'a>(message: impl Versioned<'a>, time: Millis) -> bool {
+/// Whether a message became a dead letter before the wall-clock `time`.
+#[must_use]
+pub fn has_failed_before<'a>(message: impl Versioned<'a>, time: Millis) -> bool {
     let Some(text) = message.header(FAILED_AT) else { return false };
     timestamp::parse_ms(text).is_ok_and(|failed_at| failed_at < time)
 }
@@ -71,11 +75,24 @@ pub(super) fn contract_queue<'a>(
     holder: &'a Queue,
     message: impl Versioned<'a>,
 ) -> Option<&'a str> {
+    contract_queue_by_name(&holder.name, typed_since(holder), message)
+}
+
+/// Returns the queue whose contract validated a message of the queue named `holder`, if any.
+///
+/// `since` is when version 1 of the holder's contract was registered, 0 if that version has been
+/// deleted, or `None` if the holder has no contract.
+#[must_use]
+pub fn contract_queue_by_name<'a>(
+    holder: &'a str,
+    since: Option<Millis>,
+    message: impl Versioned<'a>,
+) -> Option<&'a str> {
     if message.version() == 0 || message.header(REASON) == Some(Reason::Invalid.word()) {
         return None;
     }
-    if is_numbered_by_holder(typed_since(holder), message) {
-        return Some(&*holder.name);
+    if is_numbered_by_holder(since, message) {
+        return Some(holder);
     }
     message.header(CONTRACT_QUEUE).or_else(|| message.header(SOURCE_QUEUE))
 }

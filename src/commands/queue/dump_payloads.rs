@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use qwerq::{Client, ErrorCode, Peeked, Schema};
+use qwerq_broker::shard::written_version::{contract_queue_by_name, has_failed_before};
 use qwerq_contracts::json;
 use qwerq_proto::{excerpt, name};
 
 use super::dump_file::{Body, DumpedContract};
 use super::messages;
 use crate::broker::contract::JsonContract;
-use crate::input::time;
+use crate::output::message_json::on_wire;
 
 /// Maximum number of distinct warnings about bodies. Further ones are counted together.
 const WARNINGS_MAX: usize = 16;
@@ -37,7 +38,8 @@ pub(super) struct Payloads {
     client: Client,
     queue: String,
     wants_bodies: bool,
-    has_own_contract: bool,
+    /// When the queue got its contract, or `None` if it has none.
+    typed_since: Option<u64>,
     /// The versions that were requested, with `None` for those that are not available.
     versions: BTreeMap<VersionKey, Option<Version>>,
     /// The versions of the payloads that stay bytes, with `None` for an unknown one.
@@ -55,7 +57,7 @@ impl Payloads {
             client: client.clone(),
             queue: queue.to_owned(),
             wants_bodies,
-            has_own_contract: !name::is_dlq(queue) && fetch(client, queue, None).await?.is_some(),
+            typed_since: typed_since(client, queue).await?,
             versions: BTreeMap::new(),
             undecoded: BTreeSet::new(),
             warnings: BTreeMap::new(),
@@ -113,12 +115,10 @@ impl Payloads {
 
     /// Returns the version that accepted a message, if the broker still has it.
     async fn find_version(&mut self, message: &Peeked) -> Result<Option<VersionKey>, qwerq::Error> {
-        let headers = &message.headers;
-        if message.schema_version == 0 || headers.get("qwerq-reason") == Some("invalid") {
+        let message = on_wire(message);
+        let Some(queue) = contract_queue_by_name(&self.queue, self.typed_since, &message) else {
             return Ok(None);
-        }
-        let source = headers.get("qwerq-source-queue").filter(|_| !self.has_own_contract);
-        let queue = headers.get("qwerq-contract-queue").or(source).unwrap_or(&self.queue);
+        };
         let key = (queue.to_owned(), message.schema_version);
 
         if !self.versions.contains_key(&key) {
@@ -129,10 +129,7 @@ impl Payloads {
         let Some(version) = self.version(Some(&key)) else { return Ok(None) };
 
         // A dead letter can outlive its queue. A new queue of that name reuses the version numbers.
-        // So does a contract that the dead letter queue itself got later.
-        if let Some(Ok(failed_at)) = headers.get("qwerq-failed-at").map(time::parse)
-            && time::to_ms(failed_at) < version.schema.version.registered_at_ms
-        {
+        if has_failed_before(&message, version.schema.version.registered_at_ms) {
             return Ok(None);
         }
         Ok(Some(key))
@@ -172,6 +169,15 @@ impl Version {
             .then(|| JsonContract::new(&schema.descriptor_set, &schema.version.message_type));
         Version { schema, json }
     }
+}
+
+/// Fetches the time at which a queue got its contract, as [`contract_queue_by_name`] expects it.
+async fn typed_since(client: &Client, queue: &str) -> Result<Option<u64>, qwerq::Error> {
+    if name::is_dlq(queue) || fetch(client, queue, None).await?.is_none() {
+        return Ok(None);
+    }
+    let first = fetch(client, queue, Some(1)).await?;
+    Ok(Some(first.map_or(0, |first| first.version.registered_at_ms)))
 }
 
 /// Fetches a contract version, by default the active one. Returns `None` if it does not exist, or
