@@ -11,8 +11,7 @@ use bytes::Bytes;
 use crate::call::status::Status;
 use crate::call::{CallInfo, Replied};
 use crate::error::Error;
-use crate::publish::message::{Headers, Message, Published};
-use crate::publish::outbox_row::HEADERS_MAX;
+use crate::publish::message::{HEADER_BYTES_MAX, HEADERS_MAX, Headers, Message, Published};
 use crate::worker::ctx::Ctx;
 use crate::worker::failure::Failure;
 
@@ -64,6 +63,9 @@ pub trait Hooks: Send + Sync + 'static {
 
     /// Called before a request/reply call is sent. Must not block. The returned callback receives
     /// the result before the caller does, and is dropped if the call is cancelled.
+    ///
+    /// If the hooks' headers would take the call above 64 headers or 32 KiB of headers, it is sent
+    /// with only the caller's.
     fn before_call(&self, request: &mut Publishing<'_>) -> Option<CallEnd> {
         let _ = request;
         None
@@ -166,11 +168,13 @@ impl HookList {
         let mut publishing = Publishing { queue, headers: Headers::new() };
         let ends = self.0.iter().filter_map(|hooks| hooks.before_call(&mut publishing)).collect();
 
+        let given = request.options.headers.len();
+        publishing.add_headers_to(request);
+
         // Tracing must not make a valid call fail.
-        let given = &request.options.headers;
-        let added = publishing.headers.iter().filter(|(name, _)| given.get(name).is_none()).count();
-        if given.len() + added <= HEADERS_MAX {
-            publishing.add_headers_to(request);
+        let headers = &mut request.options.headers;
+        if headers.len() > HEADERS_MAX || headers.size_bytes() > HEADER_BYTES_MAX {
+            headers.truncate(given);
         }
         ends
     }

@@ -116,7 +116,7 @@ async fn handlers_and_responders_continue_the_trace_of_the_sender() {
 
     // The tracer provider is global, so this cannot be a test of its own.
     a_call_continues_the_trace(&client, &mut peer, &spans).await;
-    a_call_with_64_headers_gets_no_trace_header(client, &mut peer).await;
+    a_call_gets_a_trace_header_only_if_it_fits(&client, &mut peer).await;
     app.abort();
 }
 
@@ -148,12 +148,18 @@ async fn a_call_continues_the_trace(client: &Client, peer: &mut Peer, spans: &Sp
     assert_eq!(spans.0.lock().unwrap().len(), chain.len(), "the hooks for messages do not run");
 }
 
-async fn a_call_with_64_headers_gets_no_trace_header(client: Client, peer: &mut Peer) {
-    let mut request = Message::new("tea");
-    for number in 0..64 {
-        request = request.header(format!("h{number}"), "1");
+async fn a_call_gets_a_trace_header_only_if_it_fits(client: &Client, peer: &mut Peer) {
+    // The value of a `traceparent` has 55 bytes.
+    let longest = (32 << 10) - "h0".len() - "traceparent".len() - 55;
+    for (given, length, sent) in [(63, 1, 64), (64, 1, 64), (1, longest, 2), (1, longest + 1, 1)] {
+        let mut request = Message::new("tea");
+        for number in 0..given {
+            request = request.header(format!("h{number}"), "x".repeat(length));
+        }
+
+        let client = client.clone();
+        tokio::spawn(async move { client.call("prices", request, Duration::ZERO).await });
+        let (_, call) = peer.expect::<wire::Call>(Opcode::Call).await;
+        assert_eq!(call.headers.len(), sent, "{given} headers of {length} bytes");
     }
-    tokio::spawn(async move { client.call("prices", request, Duration::ZERO).await });
-    let (_, call) = peer.expect::<wire::Call>(Opcode::Call).await;
-    assert_eq!(call.headers.len(), 64);
 }

@@ -355,6 +355,11 @@ impl PublishOptions {
     }
 }
 
+/// The most headers that the broker accepts in a message or call.
+pub(crate) const HEADERS_MAX: usize = 64;
+/// The broker's limit for [`Headers::size_bytes`].
+pub(crate) const HEADER_BYTES_MAX: usize = 32 << 10;
+
 /// A message's headers, in order. Names may repeat only as far as the broker allows.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Headers {
@@ -397,6 +402,15 @@ impl Headers {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.list.is_empty()
+    }
+
+    /// Returns the total length of the names and values.
+    pub(crate) fn size_bytes(&self) -> usize {
+        self.iter().map(|(name, value)| name.len() + value.len()).sum()
+    }
+
+    pub(crate) fn truncate(&mut self, len: usize) {
+        self.list.truncate(len);
     }
 
     pub(crate) fn from_wire(headers: Vec<wire::Header>) -> Headers {

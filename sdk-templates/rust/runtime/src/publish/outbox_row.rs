@@ -13,10 +13,8 @@ use crate::error::Error;
 use crate::id::MessageId;
 use crate::publish::all::KEY_BYTES_MAX;
 use crate::publish::flow_control::check_length;
-use crate::publish::message::{Headers, Message, PublishOptions};
+use crate::publish::message::{HEADER_BYTES_MAX, HEADERS_MAX, Headers, Message, PublishOptions};
 
-pub(crate) const HEADERS_MAX: usize = 64;
-const HEADER_BYTES_MAX: usize = 32 << 10;
 /// These mark a redriven copy. They are dropped, so that a handler can forward all headers.
 const REDRIVE_MARKS: [&str; 2] = ["qwerq-redrive-group", "qwerq-redrive-offset"];
 const MESSAGE_BYTES_MAX: usize = (MAX_FRAME_BYTES - FRAME_OVERHEAD_BYTES) as usize;
@@ -122,7 +120,7 @@ fn stored_options(options: &PublishOptions) -> Result<String, Error> {
 fn headers(given: &Headers) -> Result<String, Error> {
     let headers: Headers = given.iter().filter(|(name, _)| !REDRIVE_MARKS.contains(name)).collect();
     let wrong = |why: String| Err(Error::local(ErrorCode::InvalidHeader, why));
-    let bytes: usize = headers.iter().map(|(name, value)| name.len() + value.len()).sum();
+    let bytes = headers.size_bytes();
     if headers.len() > HEADERS_MAX {
         return wrong(format!(
             "the message has {} headers; use at most {HEADERS_MAX}",
