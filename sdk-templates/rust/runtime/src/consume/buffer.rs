@@ -8,7 +8,6 @@ use std::task::{Context, Poll, Waker};
 
 use qwerq_proto::wire::Searched;
 
-use crate::consume::subscription::StartAt;
 use crate::error::Error;
 use crate::sync::unpoisoned::Unpoisoned;
 use crate::worker::limit::SharedLimit;
@@ -37,8 +36,8 @@ struct State<T> {
     items: VecDeque<T>,
     waker: Option<Waker>,
     end: End,
-    /// Where a reader without a group resumes.
-    position: Option<StartAt>,
+    /// The offset at which a reader without a group resumes.
+    position: Option<u64>,
     /// The message and byte limits, if the consumer changed them after subscribing.
     credit: Option<(u32, u64)>,
     /// The messages that the filter could not evaluate.
@@ -96,7 +95,7 @@ impl<T> SubscriptionBuffer<T> {
         let mut state = self.state.lock();
         if matches!(state.end, End::Open) {
             state.items.extend(items);
-            state.position = position.map(StartAt::Offset).or(state.position);
+            state.position = position.or(state.position);
         }
         state.wake();
     }
@@ -155,11 +154,11 @@ impl<T> SubscriptionBuffer<T> {
     }
 
     /// Returns the resume position of a reader without a group.
-    pub(crate) fn position(&self) -> Option<StartAt> {
+    pub(crate) fn position(&self) -> Option<u64> {
         self.state.lock().position
     }
 
-    pub(crate) fn set_position(&self, position: StartAt) {
+    pub(crate) fn set_position(&self, position: u64) {
         self.state.lock().position = Some(position);
     }
 

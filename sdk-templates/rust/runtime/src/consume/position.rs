@@ -17,7 +17,8 @@ impl Open {
         // A broker before 0.1.4 reports no offset. Resuming by a slow clock would replay events.
         let Some(start) = ack.start_offset else { return };
 
-        if let Some(StartAt::Offset(offset)) = buffer.position().or(self.options.start_at)
+        let requested = buffer.position().map(StartAt::Offset).or(self.options.start_at);
+        if let Some(StartAt::Offset(offset)) = requested
             && ack.end_offset.is_some_and(|end| offset > end)
         {
             log.warn(format_args!(
@@ -27,6 +28,6 @@ impl Open {
                 buffer.queue
             ));
         }
-        buffer.set_position(StartAt::Offset(start));
+        buffer.set_position(start);
     }
 }

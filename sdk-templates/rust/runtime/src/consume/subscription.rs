@@ -127,10 +127,10 @@ impl ConsumeOptions {
         number: u32,
         queue: &str,
         serve: bool,
-        position: Option<StartAt>,
+        position: Option<u64>,
     ) -> wire::Consume {
         let own_position = position.filter(|_| !self.tail && self.group.is_empty());
-        let start_at = own_position.or(self.start_at);
+        let start_at = own_position.map(StartAt::Offset).or(self.start_at);
         let role = match (serve, self.tail) {
             (true, _) => wire::Role::Serve,
             (false, true) => wire::Role::Tail,
