@@ -23,7 +23,7 @@ pub(crate) fn warning(
         FieldType::Enum(name) => {
             enum_differs(text, field, definition.lock.enumeration(definition.contract, name)?)?
         }
-        _ => scalar_differs(text, field),
+        kind => scalar_differs(text, kind, field.default.as_deref()),
     };
     if !differs {
         return None;
@@ -54,10 +54,9 @@ fn enum_differs(text: &str, field: &Field, enumeration: &Enum) -> Option<bool> {
     Some(number != *default)
 }
 
-/// Returns whether `text` differs from the default of `field` by more than its spelling.
-fn scalar_differs(text: &str, field: &Field) -> bool {
-    let declared = field.default.as_deref();
-    if field.kind == FieldType::Scalar(Scalar::String) {
+/// Returns whether `text` differs from the contract's default by more than its spelling.
+fn scalar_differs(text: &str, kind: &FieldType, declared: Option<&str>) -> bool {
+    if *kind == FieldType::Scalar(Scalar::String) {
         return text != declared.unwrap_or("");
     }
 
@@ -65,8 +64,42 @@ fn scalar_differs(text: &str, field: &Field) -> bool {
         Ok(Lit::Int(number)) => (number.base10_digits().to_owned(), "0"),
         Ok(Lit::Float(number)) => (number.base10_digits().to_owned(), "0"),
         Ok(Lit::Bool(flag)) => (flag.value.to_string(), "false"),
-        Ok(Lit::ByteStr(bytes)) => (bytes.value().escape_ascii().to_string(), ""),
+        Ok(Lit::ByteStr(bytes)) => (bytes.value().into_iter().map(escape_byte).collect(), ""),
         _ => (text.to_owned(), ""),
     };
-    !is_same_value(declared.unwrap_or(zero), &value)
+    let declared = declared.unwrap_or(zero);
+
+    // Different decimal numbers can round to the same `f32`.
+    if *kind == FieldType::Scalar(Scalar::Float)
+        && let (Ok(declared), Ok(value)) = (declared.parse::<f32>(), value.parse::<f32>())
+    {
+        return declared.to_bits() != value.to_bits();
+    }
+    !is_same_value(declared, &value)
+}
+
+/// Escapes a byte as a descriptor does, which uses octal where Rust uses hexadecimal.
+fn escape_byte(byte: u8) -> String {
+    match byte {
+        b'\t' | b'\n' | b'\r' | b' '..=b'~' => byte.escape_ascii().to_string(),
+        _ => format!("\\{byte:03o}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn another_spelling_of_the_default_does_not_differ() {
+        for (scalar, declared, same, other) in [
+            (Scalar::Bytes, r"\001\377\na", r#"b"\x01\xff\na""#, r#"b"\x01\xfe\na""#),
+            (Scalar::Float, "3.14159265358979", "3.1415927", "3.14"),
+            (Scalar::Uint32, "255", "0xFF", "0xFE"),
+        ] {
+            let kind = FieldType::Scalar(scalar);
+            assert!(!scalar_differs(same, &kind, Some(declared)), "{same}");
+            assert!(scalar_differs(other, &kind, Some(declared)), "{other}");
+        }
+    }
 }
