@@ -100,15 +100,14 @@ pub(crate) fn member_type<'i>(member: &Member<'i>, field: Option<&Field>) -> Rus
         FieldType::Map(_, value) => value,
         kind => kind,
     };
-    if field_wire_type(kind).is_none() || (member.unchecked && kind.holds_messages()) {
+    if field_wire_type(kind).is_none() {
         return ty;
     }
 
     if field.cardinality != Cardinality::Repeated && !ty.has_prost_container() {
         ty = RustType::single(member.ty);
     }
-    // An enum is unwrapped, so that its name can be checked.
-    if ty.pointer == Some(Pointer::Arc) && !matches!(kind, FieldType::Enum(_)) {
+    if ty.pointer == Some(Pointer::Arc) {
         ty.keep_pointer();
     }
     ty

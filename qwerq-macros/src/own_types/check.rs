@@ -14,7 +14,7 @@ use crate::assertion;
 use crate::definition::Definition;
 use crate::diagnostics::code;
 use crate::lock::schema::{FieldType, Message};
-use crate::rust_type::last_name;
+use crate::rust_type::{RustType, last_name};
 use crate::slot::{Content, Slot};
 
 /// The conversions behind Cargo features of `qwerq`: the feature and crate, the crate's major
@@ -176,7 +176,7 @@ fn remedy(subject: &str, value: &Value<'_>) -> TokenStream {
     let wire = wire.trim_start_matches("::").replace("std::string::", "").replace("std::vec::", "");
     let kind = value.kind.as_ref().map(ToString::to_string).unwrap_or_default();
     let kind = kind.trim_start_matches("google.protobuf.");
-    let rust = last_name(value.ty).unwrap_or_default();
+    let rust = last_name(RustType::single(value.ty).inner).unwrap_or_default();
 
     let message = |advice: &str| {
         format!(

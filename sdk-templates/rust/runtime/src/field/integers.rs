@@ -25,9 +25,10 @@ macro_rules! range_checked {
 
 range_checked!(i8, i16, isize, u8, u16, usize);
 
+// `W: Field<W>` selects the wire types, as in the impl for `Arc`.
 macro_rules! non_zero {
     ($($own:ty),*) => {
-        $(impl<W> Field<W> for NonZero<$own> where $own: Field<W> {
+        $(impl<W: Field<W>> Field<W> for NonZero<$own> where $own: Field<W> {
             fn to_wire(&self) -> Result<W, FieldError> {
                 self.get().to_wire()
             }

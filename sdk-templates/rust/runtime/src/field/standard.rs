@@ -47,7 +47,8 @@ macro_rules! owned_slices {
 owned_slices!(String: Arc<str>, Box<str>, Cow<'_, str>);
 owned_slices!(Vec<u8>: Arc<[u8]>, Box<[u8]>, Bytes);
 
-impl<T: Field<W>, W> Field<W> for Arc<T> {
+// `W: Field<W>` selects the wire types, so an application can have this impl for its own `W`.
+impl<T: Field<W>, W: Field<W>> Field<W> for Arc<T> {
     fn to_wire(&self) -> Result<W, FieldError> {
         T::to_wire(self)
     }
@@ -57,12 +58,12 @@ impl<T: Field<W>, W> Field<W> for Arc<T> {
     }
 }
 
-impl<T: ImpliedField<String>> ImpliedField<String> for Arc<T> {
-    fn to_implied(&self) -> Result<String, FieldError> {
+impl<T: ImpliedField<W>, W> ImpliedField<W> for Arc<T> {
+    fn to_implied(&self) -> Result<W, FieldError> {
         T::to_implied(self)
     }
 
-    fn from_implied(wire: String) -> Result<Arc<T>, FieldError> {
+    fn from_implied(wire: W) -> Result<Arc<T>, FieldError> {
         T::from_implied(wire).map(Arc::new)
     }
 }

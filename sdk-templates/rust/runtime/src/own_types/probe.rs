@@ -158,6 +158,18 @@ impl<T: EnumType + Copy + Into<i32> + TryFrom<i32>> First<T, i32, false, false> 
     }
 }
 
+impl<T: EnumType + Copy + Into<i32> + TryFrom<i32>> First<Arc<T>, i32, false, false> {
+    pub const SUPPORTED: bool = true;
+
+    pub fn to_wire(value: &Arc<T>) -> Result<i32, FieldError> {
+        First::<T, i32, false, false>::to_wire(value)
+    }
+
+    pub fn from_wire(wire: i32) -> Result<Arc<T>, FieldError> {
+        First::<T, i32, false, false>::from_wire(wire).map(Arc::new)
+    }
+}
+
 /// Whether `T` converts to and from text: by itself if `DIRECT`, and otherwise as an `Arc`.
 #[derive(Debug)]
 pub struct Text<T, const DIRECT: bool>(PhantomData<T>);
@@ -219,6 +231,11 @@ impl<T: MessageType> Message<T> {
 
 impl<T: EnumType> Enum<T> {
     pub const HAS_OWN_NUMBERS: bool = T::HAS_OWN_NUMBERS;
+    pub const NAME: &'static str = T::NAME;
+    pub const OUTLINE: Outline = T::OUTLINE;
+}
+
+impl<T: EnumType> Enum<Arc<T>> {
     pub const NAME: &'static str = T::NAME;
     pub const OUTLINE: Outline = T::OUTLINE;
 }

@@ -46,6 +46,10 @@ fn standard_types_have_the_bytes_of_their_fields() {
     check!(columns: BTreeSet<Arc<str>> = ["a".into()].into(), b"\x12\x01a");
     check!(columns: VecDeque<PathBuf> = ["a".into()].into(), b"\x12\x01a");
     check!(columns: Arc<HashSet<String>> = Arc::new(["a".into()].into()), b"\x12\x01a");
+    check!(
+        formats: BTreeMap<i32, Arc<Format>> = [(3, Format::Csv.into())].into(),
+        b"\x2a\x04\x08\x03\x10\x01"
+    );
     check!(uploads: Arc<[Upload]> = [upload()].into(), b"\x22\x02\x10\x01");
     check!(uploads: Vec<Arc<Upload>> = vec![upload().into()], b"\x22\x02\x10\x01");
     check!(source: Import = Import::Everything, b"\x42\x02\x0a\0");
@@ -71,7 +75,43 @@ fn own_types_may_be_named_like_standard_ones() {
 
     check!(columns: Vec<Arc<String>> = vec![Arc("a".into())], b"\x12\x01a");
     check!(title: HashSet<String> = HashSet("a".into()), b"\x1a\x01a");
+    check!(formats: BTreeMap<i32, Arc<i32>> = [(3, Arc(1))].into(), b"\x2a\x04\x08\x03\x10\x01");
     assert_encoding(Step::PingIp(HashSet("a".into())), b"\x22\x01a");
+}
+
+#[test]
+fn a_generated_enum_may_be_in_an_arc() {
+    use super::generated::ledger::legacy::Level;
+
+    #[qwerq::queue("ledger.legacy", subset, schema = "tests/ledger")]
+    #[derive(Debug, PartialEq)]
+    struct Record {
+        level: Option<Arc<Level>>,
+    }
+
+    assert_encoding(Record { level: Some(Arc::new(Level::Low)) }, b"\x20\x01");
+    // The macros compare this name with the contract.
+    assert_eq!(qwerq::__private::probe::Enum::<Arc<Level>>::NAME, "ledger.legacy.Level");
+}
+
+#[test]
+fn an_application_may_convert_an_arc_to_its_own_wire_type() {
+    use qwerq::{Field, FieldError};
+
+    struct Column(String);
+
+    impl<T: Field<String>> Field<Column> for Arc<T> {
+        fn to_wire(&self) -> Result<Column, FieldError> {
+            T::to_wire(self).map(Column)
+        }
+
+        fn from_wire(wire: Column) -> Result<Arc<T>, FieldError> {
+            T::from_wire(wire.0).map(Arc::new)
+        }
+    }
+
+    let column: Column = Arc::new("a".to_owned()).to_wire().unwrap();
+    assert_eq!(column.0, "a");
 }
 
 #[test]
