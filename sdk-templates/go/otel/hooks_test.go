@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -131,24 +132,26 @@ func TestACallContinuesTheTrace(t *testing.T) {
 	}
 }
 
-func TestACallWith64HeadersGetsNoTraceHeader(t *testing.T) {
+func TestACallWithFullHeadersGetsNoTraceHeader(t *testing.T) {
 	s := begin(t)
 	go s.client.Serve(t.Context(), "prices", func(_ context.Context, request *qwerq.Request) (qwerq.Reply, error) {
-		if len(request.Headers) != 64 {
-			t.Errorf("the call has %d headers", len(request.Headers))
-		}
-		return qwerq.Reply{}, nil
+		return qwerq.Reply{Headers: request.Headers}, nil
 	})
-	var headers []qwerq.PublishOption
+	var many []qwerq.PublishOption
 	for i := range 64 {
-		headers = append(headers, qwerq.AddHeader(strconv.Itoa(i), "1"))
+		many = append(many, qwerq.AddHeader(strconv.Itoa(i), "1"))
 	}
-	var err error = qwerq.ErrNoResponders
-	for errors.Is(err, qwerq.ErrNoResponders) {
-		_, err = s.client.Call(t.Context(), "prices", nil, headers...)
-	}
-	if err != nil {
-		t.Fatal(err)
+	large := []qwerq.PublishOption{qwerq.AddHeader("id", strings.Repeat("é", 16<<10-1))}
+
+	for _, headers := range [][]qwerq.PublishOption{many, large} {
+		var reply qwerq.Reply
+		var err error = qwerq.ErrNoResponders
+		for errors.Is(err, qwerq.ErrNoResponders) {
+			reply, err = s.client.Call(t.Context(), "prices", nil, headers...)
+		}
+		if err != nil || len(reply.Headers) != len(headers) {
+			t.Errorf("a call with %d headers arrived with %d: %v", len(headers), len(reply.Headers), err)
+		}
 	}
 }
 

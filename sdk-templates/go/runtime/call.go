@@ -56,7 +56,7 @@ func (c *Client) call(ctx context.Context, to destination, payload []byte, optio
 		}
 		given := o.headers
 		request.addHeaders(&o)
-		if len(o.headers) > headersMax {
+		if len(o.headers) > headersMax || o.headers.size() > headerBytesMax {
 			// Tracing must not make a valid call fail.
 			o.headers = given
 		}

@@ -14,7 +14,7 @@ import (
 
 const (
 	headersMax            = 64
-	outboxHeaderBytesMax  = 32 << 10
+	headerBytesMax        = 32 << 10
 	outboxMessageBytesMax = 16<<20 - 64<<10
 )
 
@@ -100,7 +100,7 @@ func outboxHeaders(headers Headers) (map[string]string, error) {
 	if len(headers) > headersMax {
 		return nil, Fail(ErrInvalidHeader, fmt.Sprintf("the message has %d headers; use at most %d", len(headers), headersMax))
 	}
-	byName, size := make(map[string]string, len(headers)), 0
+	byName := make(map[string]string, len(headers))
 	for _, header := range headers {
 		if header.Name == "" || strings.HasPrefix(header.Name, "qwerq-") {
 			return nil, Fail(ErrInvalidHeader, "the name of a header is empty or has the broker's reserved prefix `qwerq-`; choose another name")
@@ -112,12 +112,20 @@ func outboxHeaders(headers Headers) (map[string]string, error) {
 			return nil, err
 		}
 		byName[header.Name] = header.Value
-		size += len(header.Name) + len(header.Value)
 	}
-	if size > outboxHeaderBytesMax {
-		return nil, Fail(ErrInvalidHeader, fmt.Sprintf("the headers have %d bytes; use at most %d", size, outboxHeaderBytesMax))
+	if size := headers.size(); size > headerBytesMax {
+		return nil, Fail(ErrInvalidHeader, fmt.Sprintf("the headers have %d bytes; use at most %d", size, headerBytesMax))
 	}
 	return byName, nil
+}
+
+// size returns the bytes of all names and values, which the broker limits to headerBytesMax.
+func (h Headers) size() int {
+	size := 0
+	for _, header := range h {
+		size += len(header.Name) + len(header.Value)
+	}
+	return size
 }
 
 // checkNoNUL rejects NUL characters, which would make PostgreSQL abort the transaction.

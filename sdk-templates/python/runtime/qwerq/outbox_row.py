@@ -14,9 +14,9 @@ from .message_id import MessageId
 from .publish import PublishOptions, encode_item
 from .publisher import KEY_BYTES_MAX
 
-__all__ = ["HEADERS_MAX", "row_of"]
+__all__ = ["headers_fit", "row_of"]
 
-HEADERS_MAX = 64
+_HEADERS_MAX = 64
 _HEADER_BYTES_MAX = 32 << 10
 _MESSAGE_BYTES_MAX = (16 << 20) - (64 << 10)
 
@@ -79,11 +79,23 @@ def _options(options: Mapping[str, Any]) -> dict[str, object]:
     return stored
 
 
+def headers_fit(headers: Mapping[str, str]) -> bool:
+    """Returns whether the headers are within the broker's limits on their count and size."""
+    return len(headers) <= _HEADERS_MAX and _header_bytes(headers) <= _HEADER_BYTES_MAX
+
+
+def _header_bytes(headers: Mapping[str, str]) -> int:
+    return sum(
+        len(utf8(name, "the name of a header")) + len(utf8(value, f"the header `{name}`"))
+        for name, value in headers.items()
+    )
+
+
 def _headers(headers: Mapping[str, str]) -> dict[str, str]:
     headers = {name: value for name, value in headers.items() if name not in _REDRIVE_MARKS}
-    if len(headers) > HEADERS_MAX:
+    if len(headers) > _HEADERS_MAX:
         raise RefusedError(
-            "invalid-header", f"the message has {len(headers)} headers; use at most {HEADERS_MAX}"
+            "invalid-header", f"the message has {len(headers)} headers; use at most {_HEADERS_MAX}"
         )
     if any(not name or name.startswith("qwerq-") for name in headers):
         raise RefusedError(
@@ -91,7 +103,7 @@ def _headers(headers: Mapping[str, str]) -> dict[str, str]:
             "the name of a header is empty or starts with `qwerq-`, which is the broker's "
             "reserved prefix; choose another one",
         )
-    size = sum(len(utf8(name + value, "a header")) for name, value in headers.items())
+    size = _header_bytes(headers)
     if size > _HEADER_BYTES_MAX:
         raise RefusedError(
             "invalid-header", f"the headers have {size} bytes; use at most {_HEADER_BYTES_MAX}"

@@ -13,7 +13,7 @@ from .delivery import raw
 from .durations import Duration, milliseconds, seconds
 from .errors import DecodeError, UnavailableError, from_wire
 from .hooks import run_around
-from .outbox_row import HEADERS_MAX
+from .outbox_row import headers_fit
 from .queue import payload_of
 from .request import Request as Asked
 from .responder import Request, Responder, headers_of
@@ -143,4 +143,4 @@ class Service(Generic[I, O]):
 def _call_headers(added: Mapping[str, str], given: Mapping[str, str]) -> Mapping[str, str]:
     """Adds the hooks' headers if they fit, so that tracing does not make a valid call fail."""
     merged = {**added, **given}
-    return merged if len(merged) <= HEADERS_MAX else given
+    return merged if added and headers_fit(merged) else given

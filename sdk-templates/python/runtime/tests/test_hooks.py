@@ -260,7 +260,12 @@ def test_a_call_continues_the_trace_and_runs_no_message_hooks(
     assert events == []
 
 
-def test_a_call_with_64_headers_gets_none_from_hooks(run: Run, tmp_path: Path) -> None:
+@pytest.mark.parametrize(
+    "full", [{f"h{number}": "1" for number in range(64)}, {"id": "é" * (16 * 1024 - 1)}]
+)
+def test_a_call_with_full_headers_gets_none_from_hooks(
+    run: Run, tmp_path: Path, full: dict[str, str]
+) -> None:
     class Traced(qwerq.Hooks):
         async def around_call(
             self, queue: str, headers: dict[str, str], next: Callable[[], Awaitable[Any]]
@@ -268,13 +273,11 @@ def test_a_call_with_64_headers_gets_none_from_hooks(run: Run, tmp_path: Path) -
             headers["trace"] = "1"
             return await next()
 
-    full = {f"h{number}": "1" for number in range(64)}
-
     async def main(address: str) -> None:
         async with qwerq.connect(address, hooks=[Traced()]) as client:
             await client.service("prices")(b"tea", headers=full)
 
-    sent = [{"name": name, "value": "1"} for name in full]
+    sent = [{"name": name, "value": value} for name, value in full.items()]
     steps: list[dict[str, Any]] = [
         {"accept": {}},
         {"expect": "CALL", "with": {"headers": sent}},

@@ -4,7 +4,7 @@
 import type { CallOptions, Handler, Replied } from "./client.js";
 import type { Delivery } from "./delivery.js";
 import { QwerqError } from "./errors.js";
-import { HEADERS_MAX } from "./outbox_row.js";
+import { HEADERS_MAX, HEADER_BYTES_MAX } from "./outbox_row.js";
 import { type HeadersInit, type Published, type PublishOptions, wireHeaders } from "./publish.js";
 import { type Publisher, refusalOf } from "./publisher.js";
 
@@ -98,7 +98,7 @@ export class Hooks {
         const given = merged({}, options.headers);
         const all = merged(headers, given);
         // Tracing must not make a valid call fail.
-        return send({ ...options, headers: Object.keys(all).length <= HEADERS_MAX ? all : given });
+        return send({ ...options, headers: headersFit(all) ? all : given });
       });
     };
   }
@@ -127,6 +127,13 @@ export class Hooks {
 /** Combines a hook's headers with the sender's, which take precedence. */
 function merged(added: Record<string, string>, given: HeadersInit | undefined): Record<string, string> {
   return { ...added, ...Object.fromEntries(wireHeaders(given).map(({ name, value }) => [name, value])) };
+}
+
+/** Returns whether the headers are within the broker's limits on their count and size. */
+function headersFit(headers: Record<string, string>): boolean {
+  const pairs = Object.entries(headers);
+  const bytes = new TextEncoder().encode(pairs.flat().join(""));
+  return pairs.length <= HEADERS_MAX && bytes.length <= HEADER_BYTES_MAX;
 }
 
 /** Calls a handler with the hooks around it. */

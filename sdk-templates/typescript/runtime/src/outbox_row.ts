@@ -12,7 +12,8 @@ export type OutboxOptions = Omit<PublishOptions, "signal" | "parts" | "part">;
 const KEY_BYTES_MAX = 1024;
 /** The maximum number of headers in a message or a call. */
 export const HEADERS_MAX = 64;
-const HEADER_BYTES_MAX = 32 * 1024;
+/** The maximum size of their names and values together, in UTF-8. */
+export const HEADER_BYTES_MAX = 32 * 1024;
 /** These mark a redriven copy. They are dropped, so that a handler can forward all headers. */
 const REDRIVE_MARKS = ["qwerq-redrive-group", "qwerq-redrive-offset"];
 const MESSAGE_BYTES_MAX = 16 * 1024 * 1024 - 64 * 1024;

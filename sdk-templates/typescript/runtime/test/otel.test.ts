@@ -87,7 +87,7 @@ test("a_call_continues_the_trace_and_runs_no_message_hooks", async (t) => {
   all.forEach((span, at) => assert.equal(span.parentSpanContext?.spanId, all[at + 1]?.spanContext().spanId));
 });
 
-test("a_call_with_64_headers_gets_no_trace_header", async (t) => {
+test("a_call_with_full_headers_gets_no_trace_header", async (t) => {
   t.after(() => spans.reset());
   await using client = await connectClient("test", { dial: new TestBroker().dial, hooks: [otel(api)] });
   const sizes: number[] = [];
@@ -99,7 +99,11 @@ test("a_call_with_64_headers_gets_no_trace_header", async (t) => {
     const headers = Object.fromEntries(Array.from({ length }, (_, at) => [`h${at}`, "1"]));
     await client.call("prices", bytes("tea"), { headers });
   }
-  assert.deepEqual(sizes, [64, 64]);
+  // With the 66 bytes of `traceparent`, the first call has exactly 32 KiB of headers.
+  for (const length of [16_350, 16_351]) {
+    await client.call("prices", bytes("tea"), { headers: { id: "é".repeat(length) } });
+  }
+  assert.deepEqual(sizes, [64, 64, 2, 1]);
 });
 
 test("a_batch_links_to_all_of_its_publishers", async (t) => {
