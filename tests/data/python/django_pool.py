@@ -3,6 +3,7 @@
 import os
 import sqlite3
 import sys
+import time
 from contextlib import closing, suppress
 from pathlib import Path
 
@@ -33,9 +34,9 @@ def record_process(_: qwerq.Message[bytes]) -> None:
     connection.cursor().execute("insert into runs values (%s)", [os.getpid()])
 
 
-def drain(queue: str, inline_pools: bool | None = None) -> None:
+def drain(queue: str, inline_pools: bool | None = None, jobs: int = 1) -> None:
     with testing.SyncStandIn(inline_pools=inline_pools) as broker:
-        broker.client.queue(queue).publish(b"")
+        broker.client.queue(queue).publish_all([b""] * jobs)
         broker.drain(worker)
 
 
@@ -64,9 +65,10 @@ def crash_once(message: qwerq.Message[bytes]) -> None:
     original = scans.get()
     cursor = connections["memory"].cursor()
     assert cursor.execute("select %(a)s", {"a": memoryview(b"a")}).fetchall() == [(b"a",)]
-    with suppress(IntegrityError), transaction.atomic("memory"):
+    with TestCase().assertRaises(IntegrityError) as raised, transaction.atomic("memory"):
         scans.create(image=b"rolled back")
         scans.create(pk=original.pk)
+    assert isinstance(raised.exception.__cause__, sqlite3.IntegrityError)
     with transaction.atomic("memory"):
         scans.create(image=b"attempt %d" % message.attempt)
         if message.attempt == 1:
@@ -79,6 +81,30 @@ def scan_with_a_crash() -> list[bytes]:
     scans.create(image=b"original")
     drain("scans")
     return [scan.image for scan in scans.all()]
+
+
+@worker.handler("counts", pool=qwerq.ProcessPool(), concurrency=2)
+def count_up(message: qwerq.Message[bytes]) -> None:
+    if message.attempt > 1:
+        return
+    cursor = connections["memory"].cursor()
+    # Start together with the other job.
+    cursor.executescript("update counter set jobs = jobs + 1;")
+    while cursor.execute("select jobs from counter").fetchmany() != [(2,)]:
+        time.sleep(0.01)
+    for _ in range(20):
+        with transaction.atomic("memory"):
+            [total] = cursor.execute("select total from counter").fetchone()
+            cursor.execute("update counter set total = %s", [total + 1])
+
+
+@worker.handler("searches", pool=qwerq.ProcessPool(), timeout=0.5)
+def query_forever_once(message: qwerq.Message[bytes]) -> None:
+    if message.attempt == 1:
+        endless = "with recursive a as (select 1 union all select 1 from a) select count(*) from a"
+        with transaction.atomic("memory"):
+            scans.all().delete()
+            connections["memory"].cursor().execute(endless)
 
 
 def runs_inline(inline_pools: bool | None) -> bool:
@@ -104,12 +130,20 @@ class InMemory(TransactionTestCase):
         assert scan_with_a_crash() == [b"original", b"attempt 2"]
         assert not Path("cache.db").exists()
 
+    def test_concurrent_transactions_wait_for_each_other(self) -> None:
+        cursor = connections["memory"].cursor()
+        cursor.execute("create table counter as select 0 as jobs, 0 as total")
+        drain("counts", jobs=2)
+        assert cursor.execute("select total from counter").fetchall() == [(40,)]
+
 
 class InMemoryTransaction(TestCase):
     databases = frozenset({"default", "memory"})
 
-    def test_a_child_shares_the_transaction_and_can_crash(self) -> None:
+    def test_a_child_shares_the_transaction_and_can_crash_or_time_out(self) -> None:
         assert scan_with_a_crash() == [b"original", b"attempt 2"]
+        drain("searches")
+        assert scans.count() == 2
 
 
 class WithoutDatabase(SimpleTestCase):
