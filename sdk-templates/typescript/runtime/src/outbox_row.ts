@@ -13,7 +13,7 @@ const KEY_BYTES_MAX = 1024;
 /** The maximum number of headers in a message or a call. */
 export const HEADERS_MAX = 64;
 /** The maximum size of their names and values together, in UTF-8. */
-export const HEADER_BYTES_MAX = 32 * 1024;
+export const HEADER_BYTES_MAX: number = 32 * 1024;
 /** These mark a redriven copy. They are dropped, so that a handler can forward all headers. */
 const REDRIVE_MARKS = ["qwerq-redrive-group", "qwerq-redrive-offset"];
 const MESSAGE_BYTES_MAX = 16 * 1024 * 1024 - 64 * 1024;

@@ -41,6 +41,12 @@ export interface ContractInfo {
 /** A message of a batch: by itself, or together with its options, which come before those of the batch. */
 export type BatchItem<D extends DescMessage> = MessageInput<D> | readonly [message: MessageInput<D>, options: PublishOptions];
 
+/** A generated queue, strict or not. Services, routers and outboxes do not match. */
+interface DeclaredQueue {
+  readonly contract: ContractInfo;
+  readonly fetch: unknown;
+}
+
 /** A queue whose messages are of the type that `D` describes. A `ResultQueue` knows the type of their results. */
 export class Queue<D extends DescMessage, Result = unknown> {
   /** The contract that this was generated from. */
@@ -51,9 +57,18 @@ export class Queue<D extends DescMessage, Result = unknown> {
   readonly #fingerprint: Uint8Array;
   readonly #decodeResult: Decode<Result>;
   readonly #unknownMembers: UnknownMembers;
+  /** Creates a handle of the same class. */
+  readonly #withContract: (contract: ContractInfo) => DeclaredQueue;
 
   /** @internal Use `makeQueue`. */
-  constructor(client: Client, schema: D, contract: ContractInfo, decodeResult: Decode<unknown> = raw) {
+  constructor(
+    client: Client,
+    schema: D,
+    contract: ContractInfo,
+    decodeResult: Decode<unknown> = raw,
+    withContract = (other: ContractInfo): DeclaredQueue => new Queue(client, schema, other),
+  ) {
+    this.#withContract = withContract;
     this.#decodeResult = decodeResult as Decode<Result>;
     this.contract = contract;
     this.#client = client;
@@ -63,19 +78,21 @@ export class Queue<D extends DescMessage, Result = unknown> {
     this.#unknownMembers = new UnknownMembers(schema, client.logger);
   }
 
-  /** Returns a handle with the same contract for the queue called `name`. This does not contact the broker; see `createNamed`. */
-  named(name: string): Queue<D, Result> {
-    return new Queue(this.#client, this.#schema, { ...this.contract, queue: name }, this.#decodeResult);
+  // These two are static, because a new instance method would break users' fakes and subclasses.
+
+  /** Returns a handle with the contract of `declared` for the queue called `name`. This does not contact the broker; see `createNamed`. */
+  static named<Q extends DeclaredQueue>(declared: Q, name: string): Q {
+    return realQueue(declared).#withContract({ ...declared.contract, queue: name }) as Q;
   }
 
   /**
-   * Creates the queue called `name` with the options and the contract that this queue has on the broker. Groups and schedules are not copied.
+   * Creates the queue called `name` with the options and the contract that `declared` has on the broker. Groups and schedules are not copied.
    *
-   * It is safe to call at every startup. An existing queue keeps its options, and gets this queue's active contract version. Throws RefusedError
+   * It is safe to call at every startup. An existing queue keeps its options, and gets the active contract version. Throws RefusedError
    * if it has another mode (`queue-exists`), or if the version would break its contract (`schema-incompatible`).
    */
-  createNamed(name: string): Promise<void> {
-    return createNamed(this.#client, this.contract.queue, name);
+  static async createNamed(declared: DeclaredQueue, name: string): Promise<void> {
+    await createNamed(realQueue(declared).#client, declared.contract.queue, name);
   }
 
   /** Publishes one message and resolves when it is durable. Waits for room in the client's window. */
@@ -262,18 +279,12 @@ export class Queue<D extends DescMessage, Result = unknown> {
 export class ResultQueue<D extends DescMessage, R extends DescMessage> extends Queue<D, MessageShape<R>> {
   /** @internal For workers. */
   readonly results: ResultWriter<MessageInput<R>>;
-  readonly #named: (name: string) => ResultQueue<D, R>;
 
   /** @internal Use `makeResultQueue`. */
   constructor(client: Client, schema: D, result: R, contract: ContractInfo) {
-    super(client, schema, contract, decoder(result));
-    this.#named = (queue) => new ResultQueue(client, schema, result, { ...contract, queue });
+    super(client, schema, contract, decoder(result), (other) => new ResultQueue(client, schema, result, other));
     const encode = encoder(result, contract.strict, client.logger);
     this.results = { contract: fingerprintBytes(contract), encode: (value) => encode(checkType(result, value)), fits: (value) => looksLike(result, value) };
-  }
-
-  override named(name: string): ResultQueue<D, R> {
-    return this.#named(name);
   }
 
   /** As `consume(options).forEach(handler)`, and what the handler returns is the message's result. A worker has `process` too. */
@@ -283,6 +294,14 @@ export class ResultQueue<D extends DescMessage, R extends DescMessage> extends Q
   ): Promise<void> {
     return this.consume({ ...options, needs: RESULTS }).forEach(returning(handler, this.results));
   }
+}
+
+/** Refuses a fake or another output's queue, which lack the private fields. A `StrictQueue` is a `Queue` at run time. */
+function realQueue(queue: DeclaredQueue): Queue<DescMessage> {
+  if (!(queue instanceof Queue)) {
+    throw invalid("the declared queue must come from the same generated client as `Queue`");
+  }
+  return queue;
 }
 
 /** Refuses a message of another type, from which the encoder would take the fields with matching names. */

@@ -69,12 +69,7 @@ type Unpaired<V> = V extends readonly [infer First, unknown] ? First : V;
 export interface StrictQueue<in out T extends StrictTypes>
   extends
     Typed<T>,
-    Pick<
-      Queue<DescMessage>,
-      "cancel" | "cancelById" | "counts" | "createNamed" | "deleteSchedule"
-    > {
-  /** Returns a handle with the same contract for the queue called `name`. */
-  named(name: string): this;
+    Pick<Queue<DescMessage>, "cancel" | "cancelById" | "counts" | "deleteSchedule"> {
   /** Publishes one message, and resolves when it is durable. */
   publish<V extends Input<T["message"]>>(
     this: CheckMessage<V, T>,

@@ -18,7 +18,7 @@ import {
   type ConsumeOptions, type DeadLetter, type HandlerContext,
   type Delivery,
   type PublishOptions,
-  type Queue,
+  Queue,
   QwerqError,
   type Subscription,
   connectClient,
@@ -261,8 +261,8 @@ class Player {
         return void (await this.#ready.admin.createQueue(queue ?? "", fromJson(QueueOptionsSchema, rest as JsonValue)));
       }
       case "create_named":
-        await this.#typed(options).createNamed(have(options.name));
-        return this.#typed(options).named(have(options.name)).publish({});
+        await Queue.createNamed(this.#typed(options), have(options.name));
+        return Queue.named(this.#typed(options), have(options.name)).publish({});
       case "fetch":
         return void this.#messages.set(name, have((await this.#ready.fetch(have(options.queue)))[0]));
       case "logged":

@@ -12,6 +12,7 @@ import {
   type Order,
   OrderSchema,
   type OrdersTypes,
+  Queue,
   type Queues,
   type StrictQueue,
   ShopV1Status,
@@ -127,6 +128,19 @@ test("a queue is paused, counted and scheduled from code", async () => {
   assert.deepEqual(listed, [["digest", "bob", "0 3 * * *"]]);
   assert.equal(await q.mails.deleteSchedule("digest"), true);
   assert.equal(await q.mails.deleteSchedule("digest"), false);
+});
+
+test("a named queue keeps its type, and adds no method to fakes or subclasses", async () => {
+  await using q = await connect(ADDRESS);
+  const fake: Omit<Queues["orders"], "named" | "createNamed"> = q.orders;
+  fake satisfies StrictQueue<OrdersTypes>;
+  assert.ok(!("named" in Queue.prototype));
+
+  await Queue.createNamed(q.orders, "orders.acme");
+  const acme: Queues["orders"] = Queue.named(q.orders, "orders.acme");
+  assert.equal(acme.constructor, q.orders.constructor);
+  await acme.publish(order);
+  assert.equal((await q.client.admin.queueInfo("orders.acme")).depth, 1n);
 });
 
 test("a bundle of one queue includes no other contract and no worker", async () => {
