@@ -20,7 +20,7 @@ const LAYERS: [&[&str]; 12] = [
     &["backup", "config", "problems"],
     &["cluster"],
     &["calls", "store"],
-    &["policies", "traces", "journal", "schedule", "tls"],
+    &["policies", "traces", "journal", "schedule", "tls", "written_version"],
     &["metrics", "session", "files", "accept", "calendar", "clock", "dead_letter"],
     &["disk_health", "headroom", "quantity", "runtime", "timestamp", "token", "token_mark"],
     &["checksum", "limits", "system"],

@@ -46,7 +46,6 @@ mod tests;
 mod timers;
 mod views;
 mod waiting;
-pub mod written_version;
 
 use std::sync::Arc;
 use std::sync::mpsc::Receiver;

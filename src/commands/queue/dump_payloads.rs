@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use qwerq::{Client, ErrorCode, Peeked, Schema};
-use qwerq_broker::shard::written_version::{contract_queue_by_name, has_failed_before};
+use qwerq_broker::written_version::{contract_queue_by_name, has_failed_before};
 use qwerq_contracts::json;
 use qwerq_proto::{excerpt, name};
 

@@ -14,7 +14,7 @@ use crate::session::RESERVED_HEADER;
 use crate::session::item::priority_of;
 use crate::shard::inspect::View;
 use crate::shard::publish::relations::PARTS_HEADERS;
-use crate::shard::written_version::{
+use crate::written_version::{
     changed_value, contract_queue, is_numbered_by_holder, typed_since, written_version,
 };
 

@@ -25,8 +25,8 @@ use crate::limits::MESSAGE_BYTES_MAX;
 use crate::metrics::MisreadStats;
 use crate::shard::clients::seen::DeclaredContract;
 use crate::shard::storage::payloads::Payloads;
-use crate::shard::written_version::{contract_queue, written_version};
 use crate::shard::{Fault, Shard};
+use crate::written_version::{contract_queue, written_version};
 
 /// The maximum size of a warning, and the maximum number of them for one subscription.
 const WARNING_BYTES_MAX: usize = 1_500;

@@ -14,7 +14,7 @@ use qwerq_proto::{ErrorCode, Excerpt, excerpt, name, wire};
 
 use super::other_versions::OtherVersions;
 use crate::dead_letter::REASON;
-use crate::shard::written_version::typed_since;
+use crate::written_version::typed_since;
 
 /// The queue whose contract a filter on `queue` uses. Dead letters have the contract of the queue
 /// that they come from.

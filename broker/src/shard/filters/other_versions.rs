@@ -12,7 +12,7 @@ use qwerq_proto::Excerpt;
 use rustc_hash::FxHashMap;
 
 use crate::dead_letter::CONTRACT_QUEUE;
-use crate::shard::written_version::{changed_value, is_numbered_by_holder};
+use crate::written_version::{changed_value, is_numbered_by_holder};
 
 /// The filter for the messages of one version, or the reason why they cannot be evaluated.
 type Compiled = Result<Filter, Excerpt>;

@@ -25,8 +25,8 @@ use crate::shard::audit::value;
 use crate::shard::connections::reply::Handled;
 use crate::shard::dead_letters::arriving_in;
 use crate::shard::lookup::queue_of;
-use crate::shard::written_version::contract_queue;
 use crate::token::Right;
+use crate::written_version::contract_queue;
 
 impl Committer<'_> {
     pub(in crate::shard) fn move_messages(

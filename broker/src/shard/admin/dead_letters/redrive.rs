@@ -39,7 +39,7 @@ use crate::shard::find_field::hashes_in;
 use crate::shard::inspect::dead_letters::source_name;
 use crate::shard::lookup::{group_of, queue_of};
 use crate::shard::publish::lane::{assign_lane, check_lane};
-use crate::shard::written_version::Versioned;
+use crate::written_version::Versioned;
 use crate::{runtime, timestamp};
 
 /// The default number of dead letters that DEAD_LETTERS returns.

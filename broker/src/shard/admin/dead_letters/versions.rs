@@ -10,7 +10,7 @@ use qwerq_proto::wire;
 
 use crate::dead_letter::{REASON, SOURCE_QUEUE};
 use crate::shard::admin::Planner;
-use crate::shard::written_version::{Versioned, changed_value, written_version};
+use crate::written_version::{Versioned, changed_value, written_version};
 
 /// The maximum number of warnings in one reply.
 const WARNINGS_MAX: usize = 10;

@@ -45,7 +45,7 @@ impl<'a> Versioned<'a> for &'a wire::Delivered {
 
 /// Returns the wall-clock time since which a queue numbers the versions of its messages, or `None`
 /// if it has no contract. The time is 0 if its first contract has been deleted.
-pub(super) fn typed_since(queue: &Queue) -> Option<Millis> {
+pub(crate) fn typed_since(queue: &Queue) -> Option<Millis> {
     let schemas = queue.schemas();
     schemas.active()?;
     Some(schemas.version(1).map_or(0, |first| first.registered_at))
@@ -55,7 +55,7 @@ pub(super) fn typed_since(queue: &Queue) -> Option<Millis> {
 ///
 /// `since` is when that queue got its contract; see [`typed_since`]. A dead letter that arrived
 /// earlier still has the version number from the queue in which it failed.
-pub(super) fn is_numbered_by_holder<'a>(
+pub(crate) fn is_numbered_by_holder<'a>(
     since: Option<Millis>,
     message: impl Versioned<'a>,
 ) -> bool {
@@ -71,7 +71,7 @@ pub fn has_failed_before<'a>(message: impl Versioned<'a>, time: Millis) -> bool 
 }
 
 /// Returns the queue whose contract validated a message of `holder`, if any.
-pub(super) fn contract_queue<'a>(
+pub(crate) fn contract_queue<'a>(
     holder: &'a Queue,
     message: impl Versioned<'a>,
 ) -> Option<&'a str> {
@@ -99,7 +99,7 @@ pub fn contract_queue_by_name<'a>(
 
 /// Returns the version that validated a message of `holder`. Returns `None` if there was none, or
 /// if it has been deleted.
-pub(super) fn written_version<'a>(
+pub(crate) fn written_version<'a>(
     state: &State,
     registry: &Registry,
     holder: &'a Queue,
@@ -120,7 +120,7 @@ pub(super) fn written_version<'a>(
 ///
 /// A field that has only become repeated is no such difference. Its value is read as a list of one,
 /// and that is what the filters and JSON consumers of the newer version expect.
-pub(super) fn changed_value<'a>(reading: &'a Reading, payload: &[u8]) -> Option<&'a Difference> {
+pub(crate) fn changed_value<'a>(reading: &'a Reading, payload: &[u8]) -> Option<&'a Difference> {
     let misread = reading.misread(payload)?;
     for Difference { effect, written, read, .. } in reading.differences() {
         let has_become_list = read.strip_prefix("repeated ") == Some(written.as_str());
