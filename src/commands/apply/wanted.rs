@@ -254,8 +254,8 @@ fn set_extents(queues: &mut [Queue], config: &Config) {
         let was_own_job = removed_jobs::siblings(queues, &queue.name).next().is_some();
         // A merge conflict in the lock must not expose another team's settings to `--prune`.
         let is_from_broker = queue.has_downloaded_contract || downloaded.is_none();
-        // Neither must a missing descriptor file. Deployments without one rely on this for queues
-        // that the lock does not list, such as another team's untyped queue.
+        // Without the descriptor file, `--prune` also skips a queue that the lock does not list,
+        // if it could be another team's untyped queue.
         let may_be_guest = queue.owner.is_none() || !queue.groups.is_empty();
         let is_spared = is_from_broker || (is_lock_incomplete && may_be_guest);
         let is_foreign = is_spared && !(was_own_job && queue.groups.is_empty());

@@ -1,4 +1,4 @@
-//! Measures .proto text without compiling it, so that the broker can refuse what it cannot afford.
+//! Splits uploaded .proto text into tokens, and estimates the memory needed to compile it.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -278,7 +278,7 @@ fn a_skipped_prune_names_each_setting_and_the_remedy() {
     project.write("qwerq.toml", &format!("{owned}group = [{{ name = 'billing' }}]\n"));
     contains_all(&apply(&broker, &project, &["--prune"]), &["? max_deliveries = 7"]);
 
-    // Otherwise the lock's text tells the two queues apart.
+    // With an owner and no groups, only the queue with a downloaded contract is skipped.
     project.write("qwerq.toml", &format!("{owned}[[queue]]\nname = 'orders'\n"));
     contains_all(
         &apply(&broker, &project, &["--prune"]),
