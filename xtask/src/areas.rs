@@ -106,6 +106,7 @@ pub(crate) const AREAS: &[Area] = &[
             "session",
             "shard",
             "tls",
+            "written_version",
         ],
         ..NOTHING
     },
