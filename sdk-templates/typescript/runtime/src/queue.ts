@@ -296,7 +296,10 @@ export class ResultQueue<D extends DescMessage, R extends DescMessage> extends Q
   }
 }
 
-/** Refuses a fake or another output's queue, which lack the private fields. A `StrictQueue` is a `Queue` at run time. */
+/**
+ * Returns `queue` as a `Queue`, so that its private fields can be read. That works for a `StrictQueue` too.
+ * Throws for a test double or a queue from another generated client, because they lack those fields.
+ */
 function realQueue(queue: DeclaredQueue): Queue<DescMessage> {
   if (!(queue instanceof Queue)) {
     throw invalid("the declared queue must come from the same generated client as `Queue`");
