@@ -8,7 +8,7 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use qwerq_core::dispatch::{UniqueKey, UniqueKeys};
 use qwerq_core::entry::{Item, ItemKey, Publish};
 use qwerq_core::{
-    Body, Entry, MessageId, NewRelation, Properties, QueueId, QueueOptions, Set, State,
+    Body, Entry, MessageId, NewRelation, Properties, QueueId, QueueOptions, RowChange, Set, State,
 };
 
 const QUEUE: QueueId = QueueId(0);
@@ -183,4 +183,33 @@ fn the_estimate_of_a_queue_is_near_its_allocations_and_falls_with_a_purge() {
             assert_eq!(state.queue(QUEUE).unwrap().memory_bytes(), 0, "{kind}");
         }
     }
+}
+
+#[test]
+fn the_estimate_for_removals_follows_the_rows_that_a_checkpoint_rewrites() {
+    let estimate_and_rows = |seqs: Vec<u64>| {
+        let mut state = with_queue();
+        for key in 1..=64 * 1_024 {
+            let properties = Properties { key, ..Properties::PLAIN };
+            publish(&mut state, Item { properties, ..plain() });
+        }
+        state.take_changes();
+        assert_eq!(state.removal_memory_bytes(), 0);
+
+        state.apply(Entry { now: 1, body: Body::Removed { queue: QUEUE, seqs } });
+        let estimate = state.removal_memory_bytes();
+        let mut rows = 0;
+        for row in state.take_changes().rows {
+            if let RowChange::Put { value, .. } = row {
+                rows += value.len() as u64;
+            }
+        }
+        (estimate, rows)
+    };
+
+    let (scattered, rows) = estimate_and_rows((0..64).map(|chunk| chunk * 1_024).collect());
+    assert!((2 * rows..3 * rows).contains(&scattered), "{scattered} for {rows} bytes of rows");
+
+    let (in_order, _) = estimate_and_rows((0..32 * 1_024).collect());
+    assert!(in_order < scattered / 100, "{in_order} bytes");
 }

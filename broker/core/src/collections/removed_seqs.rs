@@ -31,6 +31,11 @@ impl RemovedSeqs {
         RemovedSeqs(self.0.extract_if(|(queue, _), _| queues.contains(queue)).collect())
     }
 
+    /// Returns each chunk with its removed positions, in no particular order.
+    pub(crate) fn by_chunk(&self) -> impl ExactSizeIterator<Item = (&(QueueId, u64), &Presence)> {
+        self.0.iter()
+    }
+
     /// Returns the chunks from which messages were removed, in order.
     pub(crate) fn chunks(&self) -> Vec<(QueueId, u64)> {
         let mut chunks: Vec<_> = self.0.keys().copied().collect();

@@ -6,7 +6,7 @@
 //! until some are settled, so priorities and lanes apply only among the oldest messages.
 //!
 //! The tracked messages that were never delivered form the group's *index*. It can be rebuilt at
-//! any time, so it is freed when publishes need the memory (`rewind.rs`).
+//! any time, so it is freed when publishes or a checkpoint need the memory (`rewind.rs`).
 
 use crate::dispatch::context::Context;
 use crate::dispatch::group_dispatch::GroupDispatch;

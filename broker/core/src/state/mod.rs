@@ -17,6 +17,7 @@ mod leases;
 mod moves;
 mod parts;
 mod records;
+mod removal_memory;
 mod repair;
 pub(crate) mod rosters;
 mod schedules;

@@ -120,7 +120,7 @@ impl Account {
         self.limit / 100 * MEMORY_TIGHT_PERCENT
     }
 
-    /// Whether a publish may allocate `bytes` while it is being stored.
+    /// Whether another `bytes` fit below the ceiling.
     pub(super) fn can_afford(&self, bytes: u64) -> bool {
         self.used.saturating_add(bytes) <= self.limit / 100 * MEMORY_CEILING_PERCENT
     }
@@ -157,10 +157,15 @@ impl Account {
     }
 
     /// Whether the groups' indexes must stop growing. If they were recently freed, they stop before
-    /// any publish is refused, so that they are not freed and rebuilt over and over.
-    pub(super) fn stops_indexes(&self, were_freed: bool) -> bool {
-        let percent = if were_freed { MEMORY_WARNING_PERCENT } else { MEMORY_SHORT_PERCENT };
-        self.used >= self.limit / 100 * percent
+    /// any publish is refused, and leave `checkpoint_bytes` free, so that they are freed and
+    /// rebuilt less often.
+    pub(super) fn stops_indexes(&self, were_freed: bool, checkpoint_bytes: u64) -> bool {
+        let short = self.limit / 100 * MEMORY_SHORT_PERCENT;
+        if !were_freed {
+            return self.used >= short;
+        }
+        let warning = self.limit / 100 * MEMORY_WARNING_PERCENT;
+        self.used >= warning || self.used + checkpoint_bytes >= short
     }
 }
 
@@ -258,6 +263,16 @@ mod tests {
     fn retries_need_a_reserve_only_if_saving_them_could_exceed_the_limit() {
         assert_eq!(account(0).reserve_for_retries(80 * MIB), 0);
         assert_eq!(account(0).reserve_for_retries(130 * MIB), 50 * MIB);
+    }
+
+    #[test]
+    fn only_indexes_that_were_freed_leave_room_for_a_checkpoint() {
+        assert!(!account(87).stops_indexes(false, 200 * MIB));
+        assert!(account(88).stops_indexes(false, 0));
+
+        assert!(!account(67).stops_indexes(true, 200 * MIB));
+        assert!(account(68).stops_indexes(true, 200 * MIB));
+        assert!(account(80).stops_indexes(true, 0));
     }
 
     #[test]

@@ -64,6 +64,10 @@ pub(super) struct Memory {
     stops_indexes: bool,
     /// The memory of the process when the running checkpoint began.
     before_checkpoint: Option<u64>,
+    /// The estimated memory for saving removed messages: that of the last checkpoint, or that of
+    /// the next one if it is higher.
+    removal_bytes: u64,
+    removal_checks: Throttle,
     retention: Option<Retention>,
     releases: Throttle,
     survey: Survey,
@@ -108,6 +112,8 @@ impl Memory {
             freed_indexes: Vec::new(),
             stops_indexes: false,
             before_checkpoint: None,
+            removal_bytes: 0,
+            removal_checks: Throttle::default(),
             retention: None,
             releases: Throttle::default(),
             survey: Survey::default(),
@@ -171,6 +177,7 @@ impl Shard {
         {
             self.measure_memory();
             self.free_wanted_memory();
+            self.check_removals_if_due();
         }
     }
 

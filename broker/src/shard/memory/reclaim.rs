@@ -1,11 +1,12 @@
 //! Bounds the memory that can be rebuilt, caches and the groups' indexes, and frees it on demand.
 //!
 //! Lanes and priorities depend on the indexes. So an index is freed only when a request would be
-//! refused otherwise, or when memory is full. A publish to one of the largest queues frees none.
+//! refused otherwise, when a checkpoint would not fit, or when memory is full. A publish to one of
+//! the largest queues frees none.
 
 use std::time::Duration;
 
-use qwerq_core::dispatch::Indexes;
+use qwerq_core::dispatch::{GroupKey, Indexes};
 
 use super::account::Level;
 use crate::runtime;
@@ -16,13 +17,14 @@ use crate::system::memory;
 const FREED_FOR: Duration = Duration::from_secs(600);
 
 /// Until memory is full, the indexes together may keep this fraction of the limit, and a blocked
-/// group may track as much. Freeing less would gain little, and could stop a healthy queue.
+/// group may track as much. Freeing less would gain little, and could stop a healthy queue. Only a
+/// checkpoint that would fill the memory overrides this.
 const PROTECTED_DIVISOR: u64 = 16;
 
 /// A blocked group rebuilds its index at once, so such an index is not freed again for this long.
 const SPARED_FOR: Duration = Duration::from_secs(10);
 
-/// The indexes that one request may free, which bounds the time that the shard spends on it.
+/// The maximum number of indexes that one request or checkpoint frees, so that turns stay short.
 const FREED_AT_ONCE: usize = 16;
 
 /// The smallest lookahead, which allows about 40 leases.
@@ -60,6 +62,49 @@ impl Shard {
         is_enough(self)
     }
 
+    /// Makes room for the next checkpoint while its removals accumulate. An index that is freed
+    /// early scatters fewer acks, and its memory is less fragmented.
+    pub(super) fn check_removals_if_due(&mut self) {
+        // A running checkpoint frees its memory before the next one needs any.
+        if self.checkpoints.is_pending() || self.deps.metrics.headroom.is_half_free() {
+            return;
+        }
+        let Some(began) = self.memory.removal_checks.begin() else { return };
+        let bytes = self.state.removal_memory_bytes();
+        self.memory.removal_bytes = self.memory.removal_bytes.max(bytes);
+        self.free_memory_for_removals(bytes);
+        self.memory.removal_checks.end(began);
+    }
+
+    /// Makes room for a checkpoint that is about to begin. It allocates its memory all at once, so
+    /// the next measurement would come too late.
+    pub(in crate::shard) fn free_memory_for_checkpoint(&mut self) {
+        if self.memory.account.is_some() {
+            self.memory.removal_bytes = self.state.removal_memory_bytes();
+            self.free_memory_for_removals(self.memory.removal_bytes);
+        }
+    }
+
+    /// Frees caches and indexes until a checkpoint can allocate `bytes`, if that is possible.
+    fn free_memory_for_removals(&mut self, bytes: u64) {
+        let fits =
+            |shard: &Shard| shard.memory.account.as_ref().is_some_and(|it| it.can_afford(bytes));
+        // A checkpoint may always use its share of the headroom.
+        if bytes <= self.deps.metrics.headroom.share() || fits(self) {
+            return;
+        }
+
+        self.free_caches();
+        self.measure_after_freeing();
+        for _ in 0..FREED_AT_ONCE {
+            let Some((index_bytes, group)) = self.survey_indexes().largest else { return };
+            if fits(self) || !self.free_index(group, index_bytes) {
+                return;
+            }
+            self.measure_after_freeing();
+        }
+    }
+
     /// Shrinks the caches to one share. Returns whether that has freed anything.
     fn free_caches(&self) -> bool {
         let headroom = &self.deps.metrics.headroom;
@@ -67,10 +112,17 @@ impl Shard {
         headroom.shrink_caches(headroom.share()) < before
     }
 
-    /// Frees the largest index, unless its group would rebuild most of it. Returns whether it did.
+    /// Frees the largest index, unless all indexes fit into the protected part. Returns whether it
+    /// did.
     fn free_largest_index(&mut self) -> bool {
         let Some((bytes, group)) = self.memory.survey.indexes.largest else { return false };
-        if self.freeable_index_bytes() == 0 || bytes <= 2 * self.scarce_lookahead() {
+        self.freeable_index_bytes() > 0 && self.free_index(group, bytes)
+    }
+
+    /// Frees an index of `bytes`, unless its group would rebuild most of it. Returns whether it
+    /// did.
+    fn free_index(&mut self, group: GroupKey, bytes: u64) -> bool {
+        if bytes <= 2 * self.scarce_lookahead() {
             return false;
         }
         self.leader.dispatch.free_index(&self.state, self.clock.now(), group);
@@ -120,7 +172,9 @@ impl Shard {
     /// Bounds the caches and the indexes by the last measurement.
     pub(super) fn limit_caches_and_indexes(&mut self) {
         let were_freed = self.has_freed_index_recently();
-        let stops = self.memory.account.as_ref().is_some_and(|it| it.stops_indexes(were_freed));
+        let account = self.memory.account.as_ref();
+        let stops =
+            account.is_some_and(|it| it.stops_indexes(were_freed, self.memory.removal_bytes));
         let lookahead = stops.then(|| self.scarce_lookahead());
         let protected = self.protected_bytes();
         self.memory.stops_indexes = stops;

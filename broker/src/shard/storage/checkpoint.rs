@@ -274,6 +274,9 @@ impl Shard {
         // A checkpoint must include all that is written. If batches are in flight, the next turn
         // waits for them.
         if self.checkpoints.is_due() && self.leader.pipeline.is_empty() {
+            if self.checkpoints.staging.is_none() {
+                self.free_memory_for_checkpoint();
+            }
             let from = self.checkpoints.staging.unwrap_or(QueueId(0));
             self.checkpoints.staging = self.state.stage_rows(from, STAGED_PER_TURN);
             // Under heavy load the generation must not outgrow its limit meanwhile.

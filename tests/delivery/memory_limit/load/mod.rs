@@ -229,6 +229,19 @@ fn a_mix_of_loads_stays_within_256_mib_on_three_nodes() {
     stays_within_limit(Deployment::cluster(256 << 20), 3);
 }
 
+/// Keys and priorities scatter the acks, so each checkpoint rewrites the rows of the whole backlog.
+#[test]
+fn a_backlog_that_is_acked_out_of_order_drains_within_the_limit() {
+    let broker = Deployment::single(112 << 20);
+    let mut load = Load::new(Kind::OrderingKeys, 0, 1);
+    load.fill(broker.address());
+    load.fill(broker.address());
+    assert_eq!(load.stored, 1_600_000);
+
+    load.drain(broker.address());
+    end_phase(&broker, "while it drains");
+}
+
 #[test]
 fn a_full_broker_refuses_a_contract_that_would_exceed_its_container() {
     let Some(container) = SmallMemory::of(super::LIMIT) else { return };
