@@ -8,15 +8,16 @@ use super::State;
 /// One in this many chunks is encoded for the estimate.
 const SAMPLE_STEP: usize = 16;
 
-/// The memory of a row, in percent of its length. The checkpoint has it in a buffer with spare
-/// capacity, and the store's transaction has a copy in whole pages.
+/// Writing a row takes about 2.5 times its length in memory: the checkpoint and the LMDB
+/// transaction each hold a copy, and both allocations are rounded up.
 const ROW_PERCENT: usize = 250;
 
 /// The memory of a range of removed messages, in the lists that [`State::take_changes`] builds.
 const RANGE_BYTES: usize = 48;
 
 impl State {
-    /// Estimates the bytes that the next checkpoint allocates for removed messages.
+    /// Estimates the memory, in bytes, that the next checkpoint needs to record which messages have
+    /// been removed since the previous checkpoint.
     #[must_use]
     pub fn removal_memory_bytes(&self) -> u64 {
         let chunks = self.dirty.gone.by_chunk();

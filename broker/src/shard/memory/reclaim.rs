@@ -17,8 +17,8 @@ use crate::system::memory;
 const FREED_FOR: Duration = Duration::from_secs(600);
 
 /// Until memory is full, the indexes together may keep this fraction of the limit, and a blocked
-/// group may track as much. Freeing less would gain little, and could stop a healthy queue. Only a
-/// checkpoint that would fill the memory overrides this.
+/// group may track as much. Freeing less would gain little, and could stop a healthy queue. Even
+/// these indexes are freed if a checkpoint needs their memory.
 const PROTECTED_DIVISOR: u64 = 16;
 
 /// A blocked group rebuilds its index at once, so such an index is not freed again for this long.
@@ -85,7 +85,8 @@ impl Shard {
         }
     }
 
-    /// Frees caches and indexes until a checkpoint can allocate `bytes`, if that is possible.
+    /// Frees caches, and then the largest indexes, until `bytes` are available for a checkpoint.
+    /// If that is not enough, the checkpoint runs anyway.
     fn free_memory_for_removals(&mut self, bytes: u64) {
         let fits =
             |shard: &Shard| shard.memory.account.as_ref().is_some_and(|it| it.can_afford(bytes));
@@ -112,8 +113,8 @@ impl Shard {
         headroom.shrink_caches(headroom.share()) < before
     }
 
-    /// Frees the largest index, unless all indexes fit into the protected part. Returns whether it
-    /// did.
+    /// Frees the largest index, unless the indexes together are small enough to keep (see
+    /// [`PROTECTED_DIVISOR`]). Returns whether it freed one.
     fn free_largest_index(&mut self) -> bool {
         let Some((bytes, group)) = self.memory.survey.indexes.largest else { return false };
         self.freeable_index_bytes() > 0 && self.free_index(group, bytes)
