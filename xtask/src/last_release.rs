@@ -16,8 +16,8 @@ use crate::source_copy::copy_sources;
 use crate::step::{Step, output_of, root, run_all, target_dir};
 use crate::{changed_tests, typescript};
 
-/// The commit of the last release, 0.1.3.
-const COMMIT: &str = "20054567";
+/// The commit of the last release, 0.1.4.
+const COMMIT: &str = "3ae04262";
 
 /// The cases that the tests of all clients read.
 const CASES: &str = "sdk-templates/suite/cases";

@@ -12,7 +12,7 @@ import (
 )
 
 // Version is the version of this package.
-const Version = "0.1.4"
+const Version = "0.1.5"
 
 // DialOption configures the client returned by [Dial].
 type DialOption func(*settings)
