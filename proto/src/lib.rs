@@ -185,3 +185,11 @@ pub const LEASE_ID_BYTES: usize = 24;
 
 /// Length of a message id (a ULID) on the wire, in bytes.
 pub const MESSAGE_ID_BYTES: usize = 16;
+
+/// The number of every application error: an error that a call's handler names itself, such as
+/// `not-found`. The broker never raises one, so it is not an [`ErrorCode`].
+pub const APPLICATION_ERROR: u32 = 1200;
+
+/// The detail that marks an error as the result of a call's handler. Its value is the queue that
+/// was called.
+pub const HANDLER_DETAIL: &str = "handler";
