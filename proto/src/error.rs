@@ -116,7 +116,7 @@ codes! {
         after a restart or failover.";
     UnknownSubscription = 1013, "unknown-subscription", "The connection has no subscription of that number.";
     SubscriptionExists = 1014, "subscription-exists", "The connection already has a subscription of that number.";
-    Unsupported = 1015, "unsupported", "The broker does not know this opcode or feature.",
+    Unsupported = 1015, "unsupported", "The broker does not support this request.",
         clears: true;
     Unauthorized = 1016, "unauthorized", "The token is missing or wrong.", clears: true;
     AtomicRefused = 1017, "atomic-refused", "Another item of the same atomic publish was refused.",

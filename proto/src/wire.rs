@@ -227,7 +227,7 @@ pub struct PublishAck {
     /// How durable the accepted messages are.
     #[prost(enumeration = "Durability", tag = "2")]
     pub durability: i32,
-    /// The broker does not know the publisher's fingerprint, so it validated against the active version (permissive mode).
+    /// The broker does not know the publisher's fingerprint, so it validated against the active version, if any (permissive mode).
     #[prost(bool, tag = "3")]
     pub contract_unknown: bool,
 }
@@ -408,7 +408,7 @@ pub struct ConsumeAck {
     /// How long the leases last. 0 if the subscription has no leases.
     #[prost(uint64, tag = "4")]
     pub visibility_timeout_ms: u64,
-    /// The queue has a contract, but no version with the consumer's fingerprint.
+    /// No version has the consumer's fingerprint. Brokers up to `0.1.4` set it only if the queue has a contract.
     #[prost(bool, tag = "5")]
     pub contract_unknown: bool,
     /// Only for `ROLE_DEAD_LETTERS`: the queue's effective `on_failure`. Unless it is `dlq`, a message

@@ -33,7 +33,7 @@ const (
 	ErrUnknownSubscription Code = 1013
 	// ErrSubscriptionExists: The connection already has a subscription of that number.
 	ErrSubscriptionExists Code = 1014
-	// ErrUnsupported: The broker does not know this opcode or feature.
+	// ErrUnsupported: The broker does not support this request.
 	ErrUnsupported Code = 1015
 	// ErrUnauthorized: The token is missing or wrong.
 	ErrUnauthorized Code = 1016
