@@ -436,7 +436,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         kind: ValueKind::Count,
         default: "1000000",
         sentence: "Maximum number of message ranges that a group may settle out of order. At the \
-            limit, its deliveries pause.",
+            limit, an unfiltered group receives only the messages in the gaps.",
         field: Field::U64(|options| &mut options.max_unsettled),
         scope: Scope::Queue,
         requirement: None,

@@ -57,7 +57,8 @@ pub struct QueueOptions {
     pub max_message_bytes: u32,
     /// Groups without consumers for this long are deleted. 0 disables the expiry.
     pub group_expiry_ms: u64,
-    /// The number of settled intervals above a group's floor at which its deliveries pause.
+    /// The number of settled intervals above a group's floor at which it receives only the messages
+    /// in the gaps. A group with a filter is exempt.
     pub max_unsettled: u64,
     /// The path of the contract field that determines a message's lane. If it is empty, the
     /// publisher chooses the lane.
