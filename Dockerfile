@@ -17,8 +17,11 @@ RUN find . -name Cargo.toml -o -name Cargo.lock \
         done
 
 FROM toolchain AS build
-# For a faster build, pass --build-arg PROFILE=release, or PROFILE=dev for debug assertions.
-ARG PROFILE=dist
+# `release` is the profile of `cargo install`. Published images and Compose use `dist`, which runs
+# slightly faster, but needs much more time and memory to build (docs/operations/performance.md).
+ARG PROFILE=release
+# Cargo runs one compiler per core. With many cores and little memory, pass a lower number.
+ARG CARGO_BUILD_JOBS=default
 # Compile the dependencies in a layer of their own.
 COPY --from=manifests /manifests .
 RUN cargo build --locked --profile "$PROFILE" --package qwer-q --bin qwer-q
@@ -26,7 +29,9 @@ COPY . .
 # Cargo compares modification times, and the real sources may be older than the compiled stubs.
 RUN find . -name '*.rs' -not -path './target/*' -exec touch {} + \
     && cargo rustc --locked --profile "$PROFILE" --package qwer-q --bin qwer-q -- -C target-feature=+crt-static -C strip=symbols \
-    && mkdir -p /out/empty \
+    && mkdir -p /out/empty /out/root/etc/ssl/certs \
+    && mkdir -m 1777 /out/root/tmp \
+    && cp /etc/ssl/certs/ca-certificates.crt /out/root/etc/ssl/certs/ \
     && cp target/*/qwer-q /out/qwer-q
 
 FROM scratch
@@ -37,7 +42,10 @@ LABEL org.opencontainers.image.title="qwer-q" \
       org.opencontainers.image.documentation="https://github.com/jonas/qwer-q/blob/main/docs/operations/operating.md" \
       org.opencontainers.image.licenses="Apache-2.0"
 COPY --from=build /out/qwer-q /usr/local/bin/qwer-q
-# A new volume inherits the owner of /data. `qwer-q bench` needs /tmp for its own broker.
+# The CA certificates, and a /tmp that any `--user` can write to. The pattern makes the folder
+# optional for those who replace the build stage with `--build-context`.
+COPY --from=build /out/empty /out/root* /
+# A new volume inherits the owner of /data. `demo`, `bench` and `export` need /tmp.
 COPY --from=build --chown=10001:10001 /out/empty /data
 COPY --from=build --chown=10001:10001 /out/empty /tmp
 # Listen on all interfaces, because published ports cannot reach a container's loopback interface.

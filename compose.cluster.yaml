@@ -13,7 +13,10 @@ x-token: &token
 x-node: &node
   # Each service has its own image name, because Compose builds them in parallel and fails if two
   # export the same tag. They share the build cache.
-  build: .
+  build:
+    context: .
+    args:
+      PROFILE: dist
   pull_policy: build
   restart: unless-stopped
   # A node drains within 10 s of SIGTERM.

@@ -1,9 +1,12 @@
-# One broker, with its data in a volume. `docker compose up` builds the image from this folder, which
-# takes several minutes the first time.
+# One broker, with its data in a volume. `docker compose up` builds the image from this folder, fully
+# optimised. That takes about 40 minutes of CPU time and 4 GB of memory; `release` needs less.
 services:
   qwer-q:
     image: qwer-q
-    build: .
+    build:
+      context: .
+      args:
+        PROFILE: dist
     pull_policy: build
     # Other machines can reach these ports. Set QWERQ_AUTH_TOKEN in your shell, or publish them only
     # on loopback, as in 127.0.0.1:9876:9876.
