@@ -204,6 +204,9 @@ func (c *Client) hello(address string, conn net.Conn) (*link, error) {
 	if err != nil {
 		var broken *frameError
 		if errors.As(err, &broken) {
+			if start, _ := reader.Peek(len("HTTP/")); string(start) == "HTTP/" {
+				err = fmt.Errorf("%s is an HTTP port; use the broker port (9876 by default)", address)
+			}
 			return nil, notABroker(err)
 		}
 		if errors.Is(err, io.EOF) {

@@ -3,6 +3,7 @@ package qwerq
 import (
 	"context"
 	"errors"
+	"strings"
 	"testing"
 	"time"
 )
@@ -62,6 +63,8 @@ func TestDialFailsWithTheReason(t *testing.T) {
 		p.conn.Close()
 		if err := <-done; !errors.Is(err, c.is) {
 			t.Errorf("%s: %v", c.name, err)
+		} else if c.name == "not a broker" && !strings.Contains(err.Error(), "is an HTTP port") {
+			t.Errorf("the HTTP response was not recognized: %v", err)
 		}
 	}
 	ended, cancel := context.WithCancel(ctx)

@@ -195,7 +195,7 @@ type Published struct {
 	// unique key, fan-in set or part.
 	Duplicate bool
 	// ContractUnknown is true if the broker does not know the contract that this code was generated
-	// from, and validated against the active version instead.
+	// from, and validated against the active version instead, if the queue has one.
 	ContractUnknown bool
 	// Durability describes how safely the message is stored.
 	Durability Durability

@@ -161,8 +161,8 @@ func (s *session) onPublishAck(r *request, f frame, now time.Time) error {
 }
 
 func (s *session) logUnknownContract(queue string) {
-	why := "it checks messages against the active version; register the contract, or run `qwer-q gen` again"
-	go s.client.log.report(line{event: "the broker does not know the contract of this program", queue: queue, why: why})
+	why := "messages are not validated against it; register it with `qwer-q apply`, or regenerate the code with `qwer-q gen`"
+	go s.client.log.report(line{event: "the broker does not know the contract of this program", queue: queue, why: why, once: true})
 }
 
 func (s *session) publishLater(l *publishQueue, b *batch, pause time.Duration, now time.Time) {

@@ -319,7 +319,7 @@ func TestAWorkerSaysThatTheBrokerDoesNotKnowItsContract(t *testing.T) {
 	var consume wireConsume
 	id := p.expect(opConsume, &consume)
 	p.send(opConsumeAck, id, &wireConsumeAck{Subscription: consume.Subscription, Group: "billing", ContractUnknown: true})
-	if line := lines.until("does not know the contract"); !strings.Contains(line, "queue=orders") {
+	if line := lines.until("does not know the contract"); !strings.Contains(line, "queue=orders") || !strings.Contains(line, "qwer-q apply") {
 		t.Error(line)
 	}
 }

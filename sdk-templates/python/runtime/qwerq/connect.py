@@ -76,7 +76,9 @@ class Link(asyncio.Protocol):
         try:
             frame = self.decoder.next()
         except ProtocolError as error:
-            self.answer.set_exception(_not_a_broker(error))
+            is_http = data.startswith(b"HTTP/")
+            advice = "this is an HTTP port; use the broker port (9876 by default)"
+            self.answer.set_exception(_not_a_broker(advice if is_http else error))
             return
         if frame is not None:
             self.answer.set_result(frame)

@@ -144,7 +144,7 @@ class Published:
     def contract_unknown(self) -> bool:
         """Whether the publisher's contract is unknown to the broker.
 
-        If so, the message was validated against the active version.
+        If so, the message was validated against the active version, if the queue has one.
         """
         return self._ack.contract_unknown
 

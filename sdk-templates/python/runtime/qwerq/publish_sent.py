@@ -66,7 +66,7 @@ class SentPublish:
         first = next((result for result in results if isinstance(result, Published)), None)
         if first is not None and first.contract_unknown and not self.queue.is_warned:
             self.queue.is_warned = True
-            warn_of_contract(self.queue.name)
+            warn_of_contract(self.queue.name, work.unknown_contracts)
         again: list[Receipt] = []
         pause = 0.0
         if self.batch.refusals < OVERLOADED_RETRIES_MAX and not self.batch.atomic:

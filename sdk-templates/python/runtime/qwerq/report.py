@@ -90,13 +90,18 @@ def warn_once(text: str, *, queue: str) -> None:
     warn(text, queue=queue, fold=is_full)
 
 
-def warn_of_contract(queue: str) -> None:
-    """The broker does not know the contract of a publisher, a consumer or a responder."""
-    text = (
-        "the broker does not know the contract that this code was generated from, and validates "
-        "against its active version"
+def warn_of_contract(queue: str, warned: set[str]) -> None:
+    """Logs that the broker lacks this program's contract, unless the queue is in `warned`."""
+    if queue in warned:
+        return
+    if len(warned) < FOLDED_MAX:
+        warned.add(queue)
+    warn(
+        "the broker does not know the contract that this code was generated from, so messages are "
+        "not validated against it; register it with `qwer-q apply`, or regenerate the code with "
+        "`qwer-q gen`",
+        queue=queue,
     )
-    warn(f"{text}; register the contract, or generate the code again", queue=queue)
 
 
 def flush() -> None:

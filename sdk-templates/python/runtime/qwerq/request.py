@@ -120,6 +120,8 @@ class Work:
         self.cancellers: set[Callable[[], None]] = set()
         # Whether the warning about a broker without snooze support was logged.
         self.is_warned_of_snooze = False
+        # The queues for which the unknown contract warning was logged.
+        self.unknown_contracts: set[str] = set()
         # The client is closing, and nothing runs any more: nothing new comes.
         self.is_closing = False
         self.retry_keys = RetryKeys()

@@ -747,7 +747,7 @@ class _SentConsume:
         expect(frame, opcode.CONSUME_ACK)
         ack = decode(ConsumeAck, frame.payload)
         if ack.contract_unknown:
-            warn_of_contract(self._receiver.queue)
+            warn_of_contract(self._receiver.queue, session.work.unknown_contracts)
         self._receiver.opened(ack)
 
     def refused(self, session: Session, error: QwerqError) -> None:

@@ -106,6 +106,22 @@ def test_a_slow_publish_and_an_unknown_contract_are_logged(
         run(main(address))
     assert "queue notes: the broker does not know the contract" in caplog.text
     assert "queue orders: the broker does not know the contract" in caplog.text
+    assert caplog.text.count("`qwer-q apply`") == 2
+
+
+def test_an_http_port_is_named_in_the_error(run: Run) -> None:
+    async def refuse(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        await reader.read(4096)
+        writer.write(b"HTTP/1.1 400 Bad Request\r\n\r\n")
+        writer.close()
+
+    async def main() -> None:
+        async with await asyncio.start_server(refuse, "127.0.0.1", 0) as server:
+            port = server.sockets[0].getsockname()[1]
+            with pytest.raises(qwerq.ProtocolError, match="this is an HTTP port"):
+                await qwerq.connect(f"127.0.0.1:{port}")
+
+    run(main())
 
 
 def test_a_blocked_event_loop_and_the_lease_that_it_costs_are_logged(

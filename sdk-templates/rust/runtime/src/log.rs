@@ -179,9 +179,10 @@ impl Log {
     }
 
     pub(crate) fn contract_unknown(&self, queue: &str) {
-        self.warn(format_args!(
+        self.warn_once(format_args!(
             "the broker does not know the contract of queue {queue} that this program was built \
-             with; register it, or run `qwer-q gen`"
+             with, so messages are not validated against it; register it with `qwer-q apply`, or \
+             regenerate the code with `qwer-q gen`"
         ));
     }
 

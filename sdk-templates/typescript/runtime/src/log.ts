@@ -136,8 +136,8 @@ export function warnNow(logger: Warner, event: string, about: About): void {
 
 /** Says that the broker does not know the contract that the program was generated from. */
 export function warnOfContract(log: Log, queue: string): void {
-  const why = "it checks messages against the active version. Register the contract, or run `qwer-q gen` again.";
-  log.warn("the broker does not know the contract of this program", { queue, why });
+  const why = "messages are not validated against it. Register it with `qwer-q apply`, or regenerate the code with `qwer-q gen`.";
+  log.warnDistinct("the broker does not know the contract of this program", queue, why);
 }
 
 /** A length of time for a line. */

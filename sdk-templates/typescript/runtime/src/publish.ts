@@ -65,7 +65,7 @@ export interface Published {
   readonly replaced?: boolean;
   /** The message is stored, but it is a part that nothing waits for any more. Absent: it is not. */
   readonly late?: boolean;
-  /** The broker does not know the contract that this publisher was generated from; the active version judged instead. */
+  /** The broker does not know the contract that this publisher was generated from; it used the active version, if any. */
   readonly contractUnknown: boolean;
   /** What the acknowledgement promises. */
   readonly durability: "fsync" | "interval" | "none" | "quorum" | "unknown";

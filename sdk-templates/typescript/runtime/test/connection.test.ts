@@ -85,7 +85,7 @@ test("what_is_no_broker_is_told_so", async (t) => {
   const connecting = connectClient(broker.address);
   const peer = await broker.peers.take();
   peer.raw(new TextEncoder().encode("HTTP/1.1 400 Bad Request\r\n\r\n"));
-  await assert.rejects(connecting, (error) => error instanceof ProtocolError && /not a QWER-Q broker/.test(error.message));
+  await assert.rejects(connecting, (error) => error instanceof ProtocolError && /not a QWER-Q broker: this is an HTTP port/.test(error.message));
 });
 
 test("connecting_can_be_aborted_and_ends_in_time", async (t) => {

@@ -228,7 +228,7 @@ test("a_consumer_says_that_its_contract_is_unknown", async (t) => {
   client.consume("orders");
   const { id, message } = await peer.expect(Opcode.Consume, ConsumeSchema);
   peer.send(Opcode.ConsumeAck, ConsumeAckSchema, { subscription: message.subscription, group: "default", contractUnknown: true }, id);
-  assert.match(await logger.until("does not know the contract"), /queue orders/);
+  assert.match(await logger.until("does not know the contract"), /queue orders.*qwer-q apply/);
 });
 
 test("tls_names_the_server_and_a_client_says_why_it_cannot_connect", async (t) => {

@@ -549,6 +549,12 @@ async fn hello(
     let decoder = FrameDecoder::new(MAX_FRAME_BYTES_BEFORE_HELLO);
     let mut input = BytesMut::with_capacity(READ_BYTES);
     let frame = loop {
+        if input.starts_with(b"HTTP/") {
+            return Err(not_a_broker(format_args!(
+                "{address} is an HTTP port; use the broker port ({} by default)",
+                qwerq_proto::BROKER_PORT
+            )));
+        }
         if let Some(frame) = decoder.decode(&mut input).map_err(not_a_broker)? {
             break frame;
         }

@@ -455,7 +455,7 @@ pub struct Published {
     /// stored anyway.
     pub late: bool,
     /// Whether the broker did not recognize the publisher's contract and validated the payload
-    /// against the active version instead.
+    /// against the active version instead, if the queue has one.
     pub contract_unknown: bool,
     /// How durably the message was stored when the broker confirmed it.
     pub durability: Durability,
