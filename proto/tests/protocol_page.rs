@@ -1,20 +1,15 @@
-//! The tables of docs/reference/protocol.md: opcodes from `src/opcode/table.rs`, messages from the
-//! comments of wire.proto, and the options of a queue from `src/queue_option.rs`.
-//! `cargo xtask bless` rewrites them.
+//! The tables of docs/reference/protocol.md: opcodes from `src/opcode/table.rs`, and enum values
+//! from wire.proto. `cargo xtask bless` rewrites them, and the clients' tests read them.
 
-use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::path::Path;
 
-use prost_reflect::{Cardinality, EnumDescriptor, FieldDescriptor, Kind, MessageDescriptor};
-use qwerq_proto::queue_option::QUEUE_OPTIONS;
-use qwerq_proto::{ErrorCode, Opcode};
+use qwerq_proto::Opcode;
 
 use crate::support;
 
 const OPCODES: &str = "<!-- Made from proto/src/opcode/table.rs by `cargo xtask bless`. -->\n";
-const MESSAGES: &str =
-    "<!-- Made from proto/proto/qwerq/v1/wire.proto by `cargo xtask bless`. -->\n";
+const ENUMS: &str = "<!-- Made from proto/proto/qwerq/v1/wire.proto by `cargo xtask bless`. -->\n";
 
 #[test]
 fn the_tables_of_the_page_are_current() {
@@ -24,9 +19,9 @@ fn the_tables_of_the_page_are_current() {
     let table: usize =
         behind.split_inclusive('\n').take_while(|line| line.starts_with('|')).map(str::len).sum();
 
-    // Messages are the last section.
-    let (between, _) = behind[table..].split_once(MESSAGES).expect("the page marks its messages");
-    let fresh = format!("{prose}{OPCODES}{}{between}{MESSAGES}{}", opcodes(), messages());
+    // The enum values end the page.
+    let (between, _) = behind[table..].split_once(ENUMS).expect("the page marks its enum values");
+    let fresh = format!("{prose}{OPCODES}{}{between}{ENUMS}{}", opcodes(), enum_values());
     if std::env::var_os("QWERQ_BLESS").is_some() {
         std::fs::write(&path, fresh).expect("the page is writable");
     } else {
@@ -62,6 +57,36 @@ fn the_page_names_the_requests_that_need_a_request_id() {
     }
 }
 
+/// The page refers to these comments instead of describing the messages.
+#[test]
+fn every_declaration_of_wire_proto_has_a_comment() {
+    let pool = support::pool();
+    let file = pool.get_file_by_name("qwerq/v1/wire.proto").expect("it was compiled");
+    let info =
+        file.file_descriptor_proto().source_code_info.as_ref().expect("it was compiled from text");
+    let check = |name: &str, path: &[i32]| {
+        let location = info.location.iter().find(|location| location.path == path);
+        let has_comment = location.is_some_and(|location| location.leading_comments.is_some());
+        assert!(has_comment, "{name} has no comment in wire.proto");
+    };
+
+    for message in file.messages() {
+        check(message.name(), message.path());
+        // The options are described in `src/queue_option.rs`.
+        if message.name() != "QueueOptions" {
+            for field in message.fields() {
+                check(field.full_name(), field.path());
+            }
+        }
+    }
+    for values in file.enums() {
+        check(values.name(), values.path());
+        for value in values.values() {
+            check(value.name(), value.path());
+        }
+    }
+}
+
 fn opcodes() -> String {
     let mut table =
         "| opcode | name | sender | message | answered by |\n|---|---|---|---|---|\n".to_owned();
@@ -81,110 +106,15 @@ fn opcodes() -> String {
     table
 }
 
-/// The comments of wire.proto by the place of what they are about.
-struct Comments(BTreeMap<Vec<i32>, String>);
-
-impl Comments {
-    /// The comment in one line, with a link where it names an error.
-    fn of(&self, name: &str, place: &[i32]) -> String {
-        let comment = self
-            .0
-            .get(place)
-            .unwrap_or_else(|| panic!("wire.proto does not say what {name} means"));
-        let line = comment.lines().map(str::trim).collect::<Vec<_>>().join(" ");
-        ErrorCode::ALL.iter().map(|code| code.name()).fold(line.trim().to_owned(), |line, error| {
-            line.replace(&format!("`{error}`"), &format!("[`{error}`](../errors/{error}.md)"))
-        })
-    }
-}
-
-/// A section for each message and enum, in the order of wire.proto.
-fn messages() -> String {
+fn enum_values() -> String {
     let pool = support::pool();
     let file = pool.get_file_by_name("qwerq/v1/wire.proto").expect("it was compiled");
-    let info =
-        file.file_descriptor_proto().source_code_info.as_ref().expect("it was compiled from text");
-    let comments = info
-        .location
-        .iter()
-        .filter_map(|location| Some((location.path.clone(), location.leading_comments.clone()?)));
-    let comments = Comments(comments.collect());
-    let line_of = |place: &[i32]| {
-        info.location
-            .iter()
-            .find(|location| location.path == place)
-            .map(|location| location.span[0])
-    };
-    let messages = file
-        .messages()
-        .map(|message| (line_of(message.path()), section_of_message(&message, &comments)));
-    let enums =
-        file.enums().map(|values| (line_of(values.path()), section_of_enum(&values, &comments)));
-    let mut sections: Vec<_> = messages.chain(enums).collect();
-    sections.sort();
-    sections.into_iter().map(|(_, section)| section).collect::<Vec<_>>().join("\n")
-}
-
-fn section_of_message(message: &MessageDescriptor, comments: &Comments) -> String {
-    let mut section =
-        format!("### `{}`\n\n{}\n", message.name(), comments.of(message.name(), message.path()));
-    if message.fields().len() == 0 {
-        section.push_str("\nIt has no fields.\n");
-        return section;
+    let mut table = "| number | name |\n|---|---|\n".to_owned();
+    for values in file.enums() {
+        for value in values.values() {
+            writeln!(table, "| {} | `{}` |", value.number(), value.name())
+                .expect("a string takes all");
+        }
     }
-
-    section.push_str("\n| # | field | type | meaning |\n|---|---|---|---|\n");
-    let mut fields: Vec<FieldDescriptor> = message.fields().collect();
-    fields.sort_by_key(FieldDescriptor::number);
-    for field in fields {
-        let number = field.number();
-        let name = field.name();
-        let option = QUEUE_OPTIONS
-            .iter()
-            .find(|option| message.name() == "QueueOptions" && option.number == number);
-        let meaning = option.map_or_else(
-            || comments.of(field.full_name(), field.path()),
-            |option| option.field_description(),
-        );
-        writeln!(section, "| {number} | `{name}` | {} | {meaning} |", type_of(&field))
-            .expect("a string takes all");
-    }
-    section
-}
-
-fn section_of_enum(values: &EnumDescriptor, comments: &Comments) -> String {
-    let comment = comments.of(values.name(), values.path());
-    let mut section =
-        format!("### `{}`\n\n{comment}\n\n| # | value | meaning |\n|---|---|---|\n", values.name());
-    for value in values.values() {
-        let meaning = comments.of(value.name(), value.path());
-        writeln!(section, "| {} | `{}` | {meaning} |", value.number(), value.name())
-            .expect("a string takes all");
-    }
-    section
-}
-
-/// A field's type as the page writes it.
-fn type_of(field: &FieldDescriptor) -> String {
-    if field.is_map() {
-        let Kind::Message(entry) = field.kind() else { unreachable!("a map is made of entries") };
-        let key = entry.map_entry_key_field();
-        let value = entry.map_entry_value_field();
-        return format!("map&lt;{}, {}&gt;", type_of(&key), type_of(&value));
-    }
-
-    let kind = match field.kind() {
-        Kind::Message(message) => message.name().to_owned(),
-        Kind::Enum(values) => values.name().to_owned(),
-        scalar => format!("{scalar:?}").to_lowercase(),
-    };
-    if field.cardinality() == Cardinality::Repeated {
-        return format!("repeated {kind}");
-    }
-
-    match field.containing_oneof() {
-        Some(oneof) if oneof.is_synthetic() => format!("optional {kind}"),
-        Some(_) => format!("oneof {kind}"),
-        None => kind,
-    }
+    table
 }

@@ -10,6 +10,7 @@ import (
 	"os"
 	"reflect"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -18,6 +19,7 @@ import (
 // Files that say what the protocol is.
 const (
 	protocolPage = "../../../docs/reference/protocol.md"
+	wireFile     = "../../../proto/proto/qwerq/v1/wire.proto"
 	vectorsFile  = "../../../proto/tests/vectors.md"
 )
 
@@ -196,8 +198,8 @@ func TestTheOpcodesAreThoseOfThePage(t *testing.T) {
 	}
 }
 
-func TestTheFieldsAreThoseOfThePage(t *testing.T) {
-	page := read(t, protocolPage)
+func TestTheFieldsAreThoseOfWireProto(t *testing.T) {
+	source := regexp.MustCompile(`//.*`).ReplaceAllString(read(t, wireFile), "")
 	checked := map[reflect.Type]bool{}
 	var check func(reflect.Type)
 	check = func(message reflect.Type) {
@@ -205,16 +207,18 @@ func TestTheFieldsAreThoseOfThePage(t *testing.T) {
 			return
 		}
 		checked[message] = true
-		_, section, ok := strings.Cut(page, "\n### `"+strings.TrimPrefix(message.Name(), "wire")+"`\n")
+		_, body, ok := strings.Cut(source, "\nmessage "+strings.TrimPrefix(message.Name(), "wire")+" {")
 		if !ok {
-			t.Errorf("no section for %s", message.Name())
+			t.Errorf("no message for %s", message.Name())
 			return
 		}
-		section, _, _ = strings.Cut(section, "\n#")
-		rows := regexp.MustCompile("(?m)^\\| (\\d+) \\| `(\\w+)` \\|").FindAllStringSubmatch(section, -1)
+		if strings.HasPrefix(body, "}") {
+			body = ""
+		}
+		body, _, _ = strings.Cut(body, "\n}")
 		var listed, known []string
-		for _, row := range rows {
-			listed = append(listed, row[1]+" "+row[2])
+		for _, field := range regexp.MustCompile(`(\w+) = (\d+);`).FindAllStringSubmatch(body, -1) {
+			listed = append(listed, field[2]+" "+field[1])
 		}
 		for _, field := range planOf(message) {
 			known = append(known, fmt.Sprintf("%d %s", field.number, field.name))
@@ -226,8 +230,10 @@ func TestTheFieldsAreThoseOfThePage(t *testing.T) {
 				check(inner)
 			}
 		}
-		if !reflect.DeepEqual(listed, known) {
-			t.Errorf("%s: %v on the page, %v here", message.Name(), listed, known)
+		slices.Sort(listed)
+		slices.Sort(known)
+		if !slices.Equal(listed, known) {
+			t.Errorf("%s: %v in wire.proto, %v here", message.Name(), listed, known)
 		}
 	}
 	for _, message := range messageOf {

@@ -1,4 +1,4 @@
-"""Checks the messages against docs/reference/protocol.md, and the frames against test vectors."""
+"""Checks the client against wire.proto, docs/reference/protocol.md and the test vectors."""
 
 from __future__ import annotations
 
@@ -24,6 +24,7 @@ from qwerq.publish import Published, decode_publish_ack, encode_item
 from qwerq.publish_batch import Batch, PublishQueue, Receipt
 
 PAGE = (REPOSITORY / "docs/reference/protocol.md").read_text("utf-8")
+WIRE = re.sub(r"//.*", "", (REPOSITORY / "proto/proto/qwerq/v1/wire.proto").read_text("utf-8"))
 FRAMES = (REPOSITORY / "proto/tests/vectors.md").read_text("utf-8")
 VECTORS: list[tuple[str, str, int | None, dict[str, Any], bytes]] = [
     (name, code, int(id) if id else None, json.loads(fields), bytes.fromhex(data))
@@ -61,13 +62,12 @@ def test_codes_are_those_that_have_a_page() -> None:
 @pytest.mark.parametrize(
     "kind", [kind for kind in vars(wire).values() if dataclasses.is_dataclass(kind)], ids=str
 )
-def test_fields_are_those_of_the_page(kind: Any) -> None:
-    table = PAGE.split(f"### `{kind.__name__}`\n")
-    if len(table) < 2:
-        pytest.skip("the page has no table of it")
-    rows = dict(re.findall(r"^\| (\d+) \| `(\w+)` \|", table[1].split("\n#")[0], re.MULTILINE))
+def test_fields_are_those_of_wire_proto(kind: Any) -> None:
+    message = re.search(rf"\nmessage {kind.__name__} {{(}}|.*?\n}})", WIRE, re.DOTALL)
+    assert message is not None
+    declared = {number: name for name, number in re.findall(r"(\w+) = (\d+);", message[1])}
     fields = {str(number): field.name for number, field in enumerate(dataclasses.fields(kind), 1)}
-    assert fields.items() <= rows.items()
+    assert fields.items() <= declared.items()
 
 
 def value_of(hint: Any, value: Any) -> Any:
