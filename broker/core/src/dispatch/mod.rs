@@ -416,8 +416,8 @@ impl Dispatch {
         self.groups.get(&key)
     }
 
-    /// Picks a group's next message and leases it to `to`. Another consumer gets it if the message
-    /// last failed on that connection.
+    /// Picks a group's next message and leases it to `to`. A message that has failed may go to
+    /// another consumer (`consumers/rebalance.rs`).
     fn deliver_to(
         &mut self,
         context: Context<'_>,
@@ -448,6 +448,9 @@ impl Dispatch {
             return None;
         }
 
+        if subscription.pull.is_none() && live.returns.cut_off.contains(&picked.seq) {
+            return Some(self.grant_to_newest(context, key, to, &picked));
+        }
         if subscription.pull.is_none() && live.avoided.get(&picked.seq) == Some(&to.session) {
             return Some(self.grant_avoiding(context, key, to, &picked));
         }

@@ -293,3 +293,102 @@ fn explain_names_the_wait_of_a_sole_consumer_for_unclaimed_leases() {
     let obstacle = leader.dispatch.explain_message(&leader.state, leader.now, leader.group, 8);
     assert_eq!(obstacle.name(), "awaits-return");
 }
+
+/// Starts two workers, which hold the first `2 * each` messages in turns, and restarts the broker.
+fn restart_under_two_workers(each: u32) -> (Leader, Vec<Delivery>) {
+    let mut leader = Leader::new(&[0; 9], 0);
+    for _ in 0..2 {
+        let worker = leader.connect();
+        leader.subscribe(worker, None);
+        leader.dispatch.credit(worker, Bounds { messages: each, bytes: u64::MAX });
+    }
+    let jobs = leader.deliver();
+    leader.pass(1_000);
+    leader.restart();
+    (leader, jobs)
+}
+
+#[test]
+fn a_survivor_does_not_wait_for_the_leases_of_its_peer() {
+    for (each, claims, resumes, continues) in [
+        (1, &[][..], true, true),
+        (1, &[0], true, true),
+        (1, &[1], false, true),
+        (2, &[0, 2], false, true),
+        // A successor, and sole consumers that have not read their newest deliveries.
+        (1, &[], false, false),
+        (1, &[0], false, false),
+        (2, &[0, 1], true, false),
+    ] {
+        let (mut leader, jobs) = restart_under_two_workers(each);
+        let worker = leader.connect();
+        for &index in claims {
+            assert!(leader.claim(worker, &jobs[index]));
+        }
+        leader.subscribe(worker, None);
+        leader.dispatch.detect_survivor(worker, resumes);
+
+        let next = leader.deliver().first().map(|job| job.seq);
+        assert_eq!(next, continues.then_some(u64::from(2 * each)), "{claims:?}, {resumes}");
+    }
+}
+
+#[test]
+fn a_successor_still_waits_after_a_second_restart() {
+    let (mut leader, _) = restart_under_two_workers(1);
+    leader.restart();
+    let worker = leader.connect();
+    leader.subscribe(worker, None);
+    leader.dispatch.detect_survivor(worker, true);
+    assert_eq!(leader.deliver(), []);
+}
+
+#[test]
+fn an_unclaimed_message_with_a_key_holds_back_only_that_key() {
+    let mut leader = Leader::new(&[7, 7, 8], 0);
+    leader.start_worker(Some(1));
+    leader.pass(1_000);
+    leader.restart();
+    assert_eq!(seqs_and_attempts(&leader.start_worker(None)), [(2, 1)]);
+}
+
+#[test]
+fn a_worker_that_is_lost_during_a_cancelled_drain_delays_only_a_successor() {
+    for has_peer in [false, true] {
+        let mut leader = Leader::new(&[0, 0], 0);
+        let job = leader.start_worker(Some(1))[0];
+        leader.dispatch.begin_drain(leader.now);
+        let other = leader.connect();
+        if has_peer {
+            leader.subscribe(other, None);
+        }
+        leader.disconnect(job.subscription);
+        leader.dispatch.cancel_drain();
+        leader.subscribe(other, None);
+        assert_eq!(leader.deliver().len(), usize::from(has_peer));
+    }
+}
+
+#[test]
+fn a_job_that_a_deploy_cuts_off_goes_to_the_newest_worker() {
+    for (slots, is_killed) in [(None, false), (None, true), (Some(4), false), (Some(4), true)] {
+        let mut leader = Leader::new(&[0], 0);
+        let job = leader.start_worker(slots)[0];
+        leader.start_worker(slots);
+        let newest = leader.connect();
+        leader.subscribe(newest, slots);
+
+        leader.dispatch.unsubscribe(job.subscription, true);
+        if !is_killed {
+            let Leader { state, dispatch, now, .. } = &mut leader;
+            let nack =
+                dispatch.nack(state, *now, job.subscription.session, job.lease_id, Some(0), "");
+            leader.propose(vec![nack.expect("the lease runs")]);
+        }
+        leader.disconnect(job.subscription);
+        leader.pass(0);
+
+        let again = leader.deliver()[0];
+        assert_eq!((again.subscription, again.attempt), (newest, 2));
+    }
+}

@@ -8,7 +8,7 @@
 //! |---|---|
 //! | `publish a b/k c!i d+5s e~9s` | messages a, b with the ordering key k, c with the idempotency key i, d delayed, e with a ttl |
 //! | `invalid a` | a breaks the contract of a queue with on_invalid = dlq |
-//! | `lease 30s` | a consumer subscribes on its own connection, and takes all available messages; `lease 30s x2`: two at most; `lease 30s h`: of group h; `lease 30s @r`: of queue r |
+//! | `lease 30s` | a consumer subscribes on its own connection, and takes all available messages; `lease 30s x2`: two at most; `lease 30s x2 concurrent`: and handles both at once; `lease 30s h`: of group h; `lease 30s @r`: of queue r |
 //! | `pull 30s x2` | the same, but what it takes is one answer; `pull 30s x2 detached`: and its leases outlive it |
 //! | `wait 30s x2`, `answer` | a pull for which nothing was there waits; the newest one is closed |
 //! | `read 3 x2`, `tail x2`, `credit x2` | a reader comes and begins at 3, or at the end, with credit for two; whoever is newest gets credit |

@@ -43,6 +43,19 @@ fn a_successor_continues_in_order() {
 }
 
 #[test]
+fn jobs_that_ran_together_alternate_with_new_ones_only_after_a_crash() {
+    for (consumer, expected) in [
+        ("lease 30s x2 concurrent; drop", "a #2; c #1; b #2; d #1"),
+        ("lease 30s x2 concurrent; +31s; drop", "a #2; c #1; b #2; d #1"),
+        ("pull 30s x2; drop", "a #2; c #1; b #1; d #1"),
+        ("lease 30s x2 concurrent; close", "a #1; b #1; c #1; d #1"),
+    ] {
+        let setup = format!("publish a b c d; {consumer}");
+        check_after(QueueOptions::default(), &setup, "lease 30s", expected);
+    }
+}
+
+#[test]
 fn releases_of_a_consumer_that_continues_alternate_with_new_messages() {
     let setup = "publish a b c d; lease 30s x2; credit x0; release a; release b";
     check_after(stream(), setup, "credit x9", "a #1; c #1; b #1; d #1");

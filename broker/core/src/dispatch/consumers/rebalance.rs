@@ -1,8 +1,13 @@
 //! Moves work to other consumers: retries, and messages that wait in a busy worker.
 //!
+//! A job that a stopping consumer has cut off goes to the newest consumer. In a rolling deploy, an
+//! older one would stop next and cost the job another attempt.
+//!
 //! A message avoids the connection that last failed it, snoozed it or kept it waiting. That is only
 //! a preference, so a message never waits for another consumer. Unlike the recalls of `recall.rs`,
 //! these need no lease renewal, but reach only subscriptions that follow controls.
+
+use std::cmp::Reverse;
 
 use crate::dispatch::consumers::recall::SEARCHED_MAX;
 use crate::dispatch::consumers::subscription::Subscription;
@@ -35,12 +40,45 @@ impl Dispatch {
         avoided: SubscriptionKey,
         picked: &Picked,
     ) -> Delivery {
-        let live = self.groups.get_mut(&group).expect("the caller has found it");
-        let peers: Vec<_> = live
+        let peers = self.groups[&group]
             .offered()
             .take(SEARCHED_MAX)
             .filter(|key| key.session != avoided.session)
             .collect();
+        self.grant_to_first_free(context, group, peers, avoided, picked)
+    }
+
+    /// Leases a message to the newest consumer that can start it soon, or else to `fallback`.
+    pub(crate) fn grant_to_newest(
+        &mut self,
+        context: Context<'_>,
+        group: GroupKey,
+        fallback: SubscriptionKey,
+        picked: &Picked,
+    ) -> Delivery {
+        let peers = self.newest_first(group);
+        self.grant_to_first_free(context, group, peers, fallback, picked)
+    }
+
+    /// Returns a group's consumers with credit, newest first. Pulls are left out, because each
+    /// request opens a new one.
+    pub(crate) fn newest_first(&self, group: GroupKey) -> Vec<SubscriptionKey> {
+        let mut consumers: Vec<_> =
+            self.groups[&group].offered().filter(|key| !key.is_pull()).collect();
+        consumers.sort_by_cached_key(|key| Reverse(self.subscriptions[key].serial));
+        consumers
+    }
+
+    /// Leases a message to the first of `peers` that can start it soon, or else to `fallback`.
+    fn grant_to_first_free(
+        &mut self,
+        context: Context<'_>,
+        group: GroupKey,
+        peers: Vec<SubscriptionKey>,
+        fallback: SubscriptionKey,
+        picked: &Picked,
+    ) -> Delivery {
+        let live = self.groups.get_mut(&group).expect("the caller has found it");
         let peer = peers.into_iter().find(|key| {
             let peer = self.subscriptions.get_mut(key).expect("offered subscriptions are open");
             // A pool accepts a message only if a slot is free or its handlers are fast.
@@ -51,7 +89,7 @@ impl Dispatch {
                 && !live.wait_for_slot(&mut self.leases.pools, context.now, *key, peer)
         });
 
-        let to = peer.unwrap_or(avoided);
+        let to = peer.unwrap_or(fallback);
         let subscription = self.subscriptions.get_mut(&to).expect("offered subscriptions are open");
         self.leases.grant(context, live, to, subscription, picked)
     }

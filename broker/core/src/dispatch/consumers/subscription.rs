@@ -180,6 +180,12 @@ impl Subscription {
         self.pull.is_none() || self.in_flight == 0 || frame() <= self.bounds.bytes
     }
 
+    /// Whether it handles one message at a time. That is unknown for a pull.
+    #[inline]
+    pub(crate) fn is_sequential(&self) -> bool {
+        self.concurrency == 1 && self.pull.is_none()
+    }
+
     /// Whether its leases belong to no connection.
     pub(crate) fn is_detached(&self) -> bool {
         self.pull.is_some_and(|pull| pull.holder != Holder::Connection)
@@ -320,13 +326,17 @@ impl Dispatch {
         let last = SubscriptionKey { session, number: u64::MAX };
         self.readers.close_session(session);
         self.unread_sessions.remove(&session);
+        let follows_pause = !graceful && self.grace.excuse_disconnects(now);
+        if !graceful && !follows_pause && !self.is_draining {
+            self.displace_messages_of(session);
+        }
+
         let open: Vec<_> = self.subscriptions.range(first..=last).map(|(key, _)| *key).collect();
         let mut gone: Vec<_> = open.into_iter().filter_map(|key| self.close(key)).collect();
         let closed: Vec<_> =
             self.closed.range((first, 0)..=(last, u64::MAX)).map(|(key, _)| *key).collect();
         gone.extend(closed.into_iter().filter_map(|key| self.closed.remove(&key)));
         let excused = if graceful { BTreeSet::new() } else { self.excuse_waiting(&gone) };
-        let follows_pause = !graceful && self.grace.excuse_disconnects(now);
         let mut proposals = Vec::new();
         for subscription in gone.into_iter().filter(|subscription| !subscription.is_detached()) {
             let mut counted = if graceful || follows_pause { 0 } else { subscription.concurrency };
@@ -335,7 +345,8 @@ impl Dispatch {
                     continue;
                 }
                 if (self.is_draining || follows_pause) && subscription.claims {
-                    self.await_claim(now, counter);
+                    let keeps_order = self.keeps_order(state, &subscription, counter);
+                    self.await_claim(now, counter, keeps_order);
                     continue;
                 }
 

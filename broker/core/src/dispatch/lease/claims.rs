@@ -137,6 +137,11 @@ impl Dispatch {
         {
             return Err(Rejection::StaleLease { why: "belongs to another connection" });
         }
+
+        if lease.holder == Holder::Unclaimed {
+            let group = lease.group;
+            self.live_mut(group).returns.claimed.entry(to.session).or_default().add(id);
+        }
         self.move_lease(now, counter, to);
         Ok(())
     }
@@ -209,17 +214,20 @@ impl Dispatch {
         self.opened
     }
 
-    /// Keeps a lease for its client, whose connection has ended.
-    pub(crate) fn await_claim(&mut self, now: Millis, counter: u64) {
+    /// Keeps a lease for its client, whose connection has ended. With `keeps_order`, a sole
+    /// consumer receives no later message meanwhile.
+    pub(crate) fn await_claim(&mut self, now: Millis, counter: u64, keeps_order: bool) {
         let lease = self.detach(counter);
-        self.live_mut(lease.group).returns.pending.insert(lease.seq);
+        if keeps_order {
+            self.live_mut(lease.group).returns.pending.insert(lease.seq);
+        }
         self.leases.insert_unclaimed(now, counter, lease);
     }
 
     /// Begins to release a stored lease. Its consumer gets the credit back at once, and its message
     /// waits for the commit.
     pub(super) fn release_stored(&mut self, counter: u64) {
-        self.await_claim(self.leases.applied_at, counter);
+        self.await_claim(self.leases.applied_at, counter, true);
         self.leases.mark_settling(counter);
         self.leases.claims.releasing.push(counter);
     }

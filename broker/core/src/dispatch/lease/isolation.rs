@@ -66,7 +66,14 @@ impl Dispatch {
     ) -> Option<SubscriptionKey> {
         let live = &self.groups[&key];
         if let Some(idle) = live.idle() {
-            return Some(idle);
+            if !live.returns.cut_off.contains(&suspect) {
+                return Some(idle);
+            }
+            let is_idle = |consumer: &SubscriptionKey| {
+                let subscription = &self.subscriptions[consumer];
+                subscription.in_flight == 0 && self.leases.pools.has_free_slot(subscription.serial)
+            };
+            return self.newest_first(key).into_iter().find(is_idle).or(Some(idle));
         }
         match live.isolation {
             Some(Isolation::Running { .. }) => None,

@@ -14,4 +14,5 @@ pub(super) mod receipts;
 pub(super) mod record;
 pub(super) mod restore;
 pub(super) mod seq_map;
+pub(super) mod survivors;
 pub(super) mod table;

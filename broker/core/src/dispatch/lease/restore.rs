@@ -105,10 +105,13 @@ impl Leases {
                     self.insert_unclaimed(now, counter, lease);
                     self.claims.add_alias(stored.id, counter);
                     live.restored.insert(seq);
-                    live.returns.pending.insert(seq);
 
-                    // With a receipt key, `restore_keys` locks the ordering keys.
+                    // A message with an ordering key holds back only that key.
                     let key = meta.properties.key;
+                    if key == 0 {
+                        live.returns.pending.insert(seq);
+                    }
+                    // With a receipt key, `restore_keys` locks the ordering keys.
                     if queue.options.receipt_key.is_none() && live.keys.holder(key).is_none() {
                         live.keys.lock(key, seq);
                     }

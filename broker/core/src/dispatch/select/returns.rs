@@ -5,15 +5,17 @@
 //! not alternate with them as a retry does (`rank.rs`). So the next consumer continues where the
 //! last one stopped.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::dispatch::consumers::subscription::Subscription;
 use crate::dispatch::context::Context;
 use crate::dispatch::group_dispatch::GroupDispatch;
 use crate::dispatch::lease::record::Lease;
+use crate::dispatch::lease::survivors::Claimed;
 use crate::dispatch::{Dispatch, GroupKey};
 use crate::group::Group;
-use crate::ids::Seq;
+use crate::ids::{Seq, SessionId, SubscriptionKey};
+use crate::state::State;
 
 /// An interrupted message with more failed attempts than this is an ordinary retry, so that one
 /// which crashes every consumer cannot block the others.
@@ -33,8 +35,16 @@ pub(crate) struct Returns {
     /// Messages that a subscription has released or let time out. It may be about to unsubscribe,
     /// or its machine may be gone, so they become interrupted when the group's last consumer leaves.
     pub(crate) released: BTreeSet<Seq>,
-    /// Leased messages that no consumer holds. They wait for a commit or for a claim.
+    /// Messages of a consumer that crashed while it could handle several at once. They do not keep
+    /// their place, because together they might crash the next consumer too.
+    displaced: BTreeSet<Seq>,
+    /// Messages that lost an attempt when their consumer stopped. They go to the newest consumer.
+    pub(crate) cut_off: BTreeSet<Seq>,
+    /// Leased messages that a sole consumer waits for. They return after a commit or a claim
+    /// window.
     pub(crate) pending: BTreeSet<Seq>,
+    /// The claims of connections that have not subscribed yet.
+    pub(crate) claimed: BTreeMap<SessionId, Claimed>,
     /// The oldest message that subscriptions have released, and how often. Later messages do not
     /// count, because they may only have been prefetched behind it.
     oldest_released: Option<(Seq, u32)>,
@@ -44,24 +54,26 @@ impl Returns {
     /// Whether a message takes its old place when it is sorted into its lane.
     pub(crate) fn keeps_place(&self, group: &Group, seq: Seq) -> bool {
         let failed = group.attempts().get(&seq).map_or(0, |attempt| attempt.ended);
-        failed <= FAILED_ATTEMPTS_MAX && self.interrupted.contains(&seq)
+        failed <= FAILED_ATTEMPTS_MAX
+            && self.interrupted.contains(&seq)
+            && !self.displaced.contains(&seq)
     }
 
     /// Drops the state of a message that is redelivered or settled.
     #[inline]
     pub(crate) fn forget(&mut self, seq: Seq) {
-        if !self.interrupted.is_empty() {
-            self.interrupted.remove(&seq);
-        }
-        if !self.released.is_empty() {
-            self.released.remove(&seq);
+        for set in self.sets() {
+            if !set.is_empty() {
+                set.remove(&seq);
+            }
         }
     }
 
     /// Drops the state of the messages below `to`, which are settled.
     pub(crate) fn forget_below(&mut self, to: Seq) {
-        self.interrupted = self.interrupted.split_off(&to);
-        self.released = self.released.split_off(&to);
+        for set in self.sets() {
+            *set = set.split_off(&to);
+        }
         self.oldest_released.take_if(|(oldest, _)| *oldest < to);
     }
 
@@ -69,6 +81,12 @@ impl Returns {
     #[inline]
     pub(crate) fn forget_releases(&mut self, seq: Seq) {
         self.oldest_released.take_if(|(oldest, _)| *oldest == seq);
+    }
+
+    /// Returns the sets that a message leaves with its next delivery.
+    #[inline]
+    fn sets(&mut self) -> [&mut BTreeSet<Seq>; 4] {
+        [&mut self.interrupted, &mut self.released, &mut self.displaced, &mut self.cut_off]
     }
 
     fn count_release(&mut self, seq: Seq) {
@@ -124,10 +142,7 @@ impl GroupDispatch {
     /// keep.
     #[inline]
     pub(crate) fn awaits_returns(&self, consumer: &Subscription) -> bool {
-        !self.returns.pending.is_empty()
-            && self.consumers == 1
-            && consumer.concurrency == 1
-            && consumer.pull.is_none()
+        !self.returns.pending.is_empty() && self.consumers == 1 && consumer.is_sequential()
     }
 }
 
@@ -145,6 +160,48 @@ impl Dispatch {
         let live = self.live_mut(group);
         live.interrupt(seq);
         live.returns.pending.insert(seq);
+        // Jobs that crashed one consumer together must not all go to the same next one.
+        if !live.returns.displaced.contains(&seq) {
+            live.returns.cut_off.insert(seq);
+        }
+    }
+
+    /// Makes the messages of a crashed connection alternate with new ones, unless their consumer
+    /// handled one at a time. Call it before its subscriptions are closed.
+    ///
+    /// A consumer that has unsubscribed did not crash: it was killed during its shutdown.
+    pub(crate) fn displace_messages_of(&mut self, session: SessionId) {
+        let first = SubscriptionKey { session, number: 0 };
+        let last = SubscriptionKey { session, number: u64::MAX };
+        let open = self.subscriptions.range(first..=last).map(|(_, open)| open);
+        let closed = self.closed.range((first, 0)..=(last, u64::MAX)).map(|(_, closed)| closed);
+
+        for subscription in open.chain(closed.filter(|closed| closed.pull.is_some())) {
+            if subscription.is_sequential() || subscription.is_detached() {
+                continue;
+            }
+            let Some(live) = self.groups.get_mut(&subscription.group) else { continue };
+            let returns = &mut live.returns;
+            // Its leases may have timed out before the broker noticed the crash.
+            if subscription.pull.is_none() {
+                returns.displaced.extend(&returns.released);
+            }
+            for counter in self.leases.of(subscription.leases) {
+                if let Some(&Lease { seq, settling: false, .. }) = self.leases.get(counter) {
+                    returns.displaced.insert(seq);
+                }
+            }
+        }
+    }
+
+    /// Whether later messages must wait for a lease of a subscription that has just closed: it was
+    /// the sole consumer and sequential, and no ordering key holds them back instead.
+    pub(crate) fn keeps_order(&self, state: &State, holder: &Subscription, counter: u64) -> bool {
+        let Lease { group, seq, .. } = *self.leases.get(counter).expect("the holder lists it");
+        let message = state.queue(group.queue).and_then(|queue| queue.messages().get(seq));
+        (holder.is_sequential() || holder.is_placeholder)
+            && self.groups[&group].consumers == 0
+            && message.is_some_and(|message| message.properties.key == 0)
     }
 
     /// Records why a client releases a lease.

@@ -501,11 +501,14 @@ impl Scenario {
 
     fn consume(&mut self, visibility_timeout_ms: u64, more: &[&str]) {
         let mut messages = 100;
+        let mut concurrency = 1;
         let mut group = "g";
         let mut queue = QUEUE;
         for word in more {
             if let Some(name) = word.strip_prefix('@') {
                 queue = self.queue(name).expect("a queue of the scenario").id;
+            } else if *word == "concurrent" {
+                concurrency = messages;
             } else {
                 match word.strip_prefix('x').map(str::parse) {
                     Some(Ok(most)) => messages = most,
@@ -523,7 +526,7 @@ impl Scenario {
         let subscribe = Subscribe {
             group: self.group(queue, group),
             bounds,
-            concurrency: 1,
+            concurrency,
             visibility_timeout_ms,
         };
         self.dispatch.subscribe(key, &subscribe).expect("the first of its connection");

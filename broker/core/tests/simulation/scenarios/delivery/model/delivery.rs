@@ -135,13 +135,15 @@ impl Model {
         }
         group.interrupted.remove(&seq);
         group.released.remove(&seq);
+        group.displaced.remove(&seq);
+        group.cut_off.remove(&seq);
         *group.reported_gaps.entry(seq).or_default() += skipped;
         group.skipped = 0;
     }
 
     /// Checks that a delivery goes to the consumer with credit that holds the fewest messages. One
     /// consumer may be reserved for a suspect. Equals take turns, and a retry skips the connection
-    /// that failed.
+    /// that failed. A job that was cut off goes to the newest free consumer instead.
     fn check_consumer(
         &self,
         now: Millis,
@@ -176,6 +178,16 @@ impl Model {
             );
 
             let kept = usize::from(!thorough || self.may_keep_one(to.group, now));
+            if to.pull.is_none() && self.group(to.group).unwrap().cut_off.contains(&delivery.seq) {
+                let newer = self
+                    .willing(to.group, now)
+                    .filter(|other| other.pull.is_none() && other.serial > to.serial)
+                    .filter(|other| !other.stalled && self.held(other).0 < other.concurrency)
+                    .count();
+                assert!(newer <= kept, "{:?} is not the newest free consumer", to.key);
+                return;
+            }
+
             let failed_on = self.group(to.group).unwrap().failed_on.get(&delivery.seq);
             let may_be_passed = |other: &Subscription| {
                 failed_on.is_some_and(|session| {

@@ -25,6 +25,10 @@ pub(crate) struct Group {
     pub(crate) interrupted: BTreeSet<Seq>,
     /// The messages that a subscription has released or let time out since their last delivery.
     pub(crate) released: BTreeSet<Seq>,
+    /// The messages of a crashed consumer that could handle several at once.
+    pub(crate) displaced: BTreeSet<Seq>,
+    /// The other messages that lost an attempt when their consumer stopped.
+    pub(crate) cut_off: BTreeSet<Seq>,
     /// The oldest message that subscriptions have released, and how often, until it is handled.
     pub(crate) oldest_released: Option<(Seq, u32)>,
     /// The gaps that deliveries have reported, until a handler has seen them.
@@ -80,6 +84,8 @@ impl Group {
         let suspects = self.attempts.iter().filter(|(_, attempt)| attempt.suspect);
         self.interrupted = suspects.map(|(seq, _)| *seq).collect();
         self.released.clear();
+        self.displaced.clear();
+        self.cut_off.clear();
         self.oldest_released = None;
         self.reported_gaps.clear();
         self.waiting = self.attempts.keys().copied().collect();

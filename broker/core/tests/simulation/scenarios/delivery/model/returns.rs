@@ -1,9 +1,9 @@
 //! The rules for messages whose subscription has ended: they keep their place among the new
 //! messages, and a sole consumer that handles one message at a time waits for them.
 
-use qwerq_core::Seq;
 use qwerq_core::dispatch::GroupKey;
 use qwerq_core::options::OnFailure;
+use qwerq_core::{Seq, SessionId};
 
 use super::{Group, Lease, Model, Subscription};
 
@@ -11,6 +11,7 @@ impl Group {
     /// Whether a message does not alternate with new ones. That ends with its fourth failure.
     pub(super) fn keeps_place(&self, seq: Seq) -> bool {
         self.interrupted.contains(&seq)
+            && !self.displaced.contains(&seq)
             && self.attempts.get(&seq).is_none_or(|attempt| attempt.ended < 4)
     }
 
@@ -52,7 +53,31 @@ impl Model {
         if lease.attempt < queue.max_deliveries(&queue.groups[&lease.group.group])
             || queue.on_failure() == OnFailure::RetryForever
         {
-            self.group_mut(lease.group).interrupt(lease.seq);
+            let group = self.group_mut(lease.group);
+            group.interrupt(lease.seq);
+            if !group.displaced.contains(&lease.seq) {
+                group.cut_off.insert(lease.seq);
+            }
+        }
+    }
+
+    /// After a crash, the messages of pulls and of concurrent consumers lose their place.
+    pub(super) fn displace_messages_of(&mut self, session: SessionId) {
+        let mut displaced = Vec::new();
+        for holder in self.subscriptions.iter().filter(|it| it.key.session == session) {
+            let is_concurrent = holder.open && holder.pull.is_none() && holder.concurrency != 1;
+            if is_concurrent {
+                let released = &self.group(holder.group).unwrap().released;
+                displaced.extend(released.iter().map(|seq| (holder.group, *seq)));
+            }
+            if is_concurrent || (holder.pull.is_some() && !holder.is_detached()) {
+                let held =
+                    self.leases.iter().filter(|it| it.serial == holder.serial && !it.settling);
+                displaced.extend(held.map(|lease| (lease.group, lease.seq)));
+            }
+        }
+        for (key, seq) in displaced {
+            self.group_mut(key).displaced.insert(seq);
         }
     }
 

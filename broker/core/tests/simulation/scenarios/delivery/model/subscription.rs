@@ -153,6 +153,9 @@ impl Model {
         session: SessionId,
         graceful: bool,
     ) -> Vec<Expected> {
+        if !graceful {
+            self.displace_messages_of(session);
+        }
         let open = self.subscriptions.iter().filter(|it| it.open && it.key.session == session);
         for key in open.map(|it| it.key).collect::<BTreeSet<_>>() {
             self.unsubscribe(key, true);

@@ -1,0 +1,64 @@
+//! Infers whether the holder of an unclaimed lease was its group's sole consumer.
+//!
+//! Only a sole consumer has an order to keep, so only its successor waits for unclaimed leases
+//! (`select/returns.rs`). Stored leases do not name their holders. But a client claims all of its
+//! leases before it subscribes again, so one that reconnects and leaves others unclaimed is a
+//! *survivor*: it had a peer. Without that evidence, the group waits.
+
+use crate::dispatch::Dispatch;
+use crate::dispatch::lease::record::{Holder, LeaseId};
+use crate::ids::SubscriptionKey;
+
+/// The unclaimed leases of one group that a connection has taken over.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Claimed {
+    count: u32,
+    /// The epoch and counter of the lease that was granted last.
+    newest: (u64, u64),
+}
+
+impl Claimed {
+    /// Counts a claim.
+    pub(super) fn add(&mut self, id: LeaseId) {
+        self.count = self.count.saturating_add(1);
+        self.newest = self.newest.max((id.epoch, id.counter));
+    }
+}
+
+impl Dispatch {
+    /// Ends a group's wait for unclaimed leases if its new subscription belongs to a survivor.
+    /// `resumes` is whether the client had this subscription on an earlier connection.
+    pub fn detect_survivor(&mut self, key: SubscriptionKey, resumes: bool) {
+        let Some(subscription) = self.subscriptions.get(&key) else { return };
+        let live = self.groups.get_mut(&subscription.group).expect("a subscription's group exists");
+        let claimed = live.returns.claimed.remove(&key.session).unwrap_or_default();
+        // A client with prefetched messages may not have read the newest ones from its socket.
+        let has_claimed_all = resumes && claimed.count <= 1;
+
+        let mut unclaimed = Vec::new();
+        let mut had_peer = false;
+        for seq in &live.returns.pending {
+            let counter = *live.leased.get(seq).expect("a pending message is leased");
+            let lease = self.leases.get(counter).expect("a group names leases in force");
+            if lease.holder != Holder::Unclaimed || lease.settling {
+                continue;
+            }
+            unclaimed.push(*seq);
+
+            // Deliveries arrive in order, so the client would know an older lease of its own.
+            let id = self.leases.id_of(counter, lease);
+            had_peer |= (id.epoch, id.counter) < claimed.newest;
+            // After a second restart, the client may be the successor that was already waiting.
+            had_peer |= has_claimed_all && id.epoch + 1 == self.leases.ids.epoch;
+        }
+
+        if had_peer {
+            for seq in unclaimed {
+                live.returns.pending.remove(&seq);
+            }
+        }
+        if live.returns.pending.is_empty() {
+            live.returns.claimed.clear();
+        }
+    }
+}
