@@ -158,6 +158,69 @@ fn a_refused_load_stops_and_can_be_resumed_without_duplicates() {
     assert_eq!(json_lines(&broker, &words("queue info small --json"))[0]["depth"], 2_101);
 }
 
+/// Writes a dump by hand, with the same id and no publish time for each of the base64 `payloads`.
+fn with_one_id(queue: &str, payloads: &[&str]) -> String {
+    let mut lines = vec![json!({"qwerq_dump": 1, "queue": queue})];
+    for payload in payloads {
+        lines.push(json!({"id": "01KBM2Q8ZC3F8H4T0V5W6X7Y8Z", "payload_base64": payload}));
+    }
+    lines.push(json!({"end_of_dump": payloads.len()}));
+    lines.iter().map(|line| format!("{line}\n")).collect()
+}
+
+fn payloads(broker: &Broker, queue: &str) -> Vec<Value> {
+    let dump = run(broker, &format!("queue dump {queue}"));
+    messages(&dump).iter().map(|message| message["payload_base64"].clone()).collect()
+}
+
+#[test]
+fn a_corrected_dump_adds_only_the_missing_messages() {
+    let (broker, dump) = numbered(4);
+    let mut lines: Vec<_> = dump.lines().collect();
+    lines.remove(2);
+    let faulty = lines.join("\n").replace("dump\":4", "dump\":3").replace("Mg==", "eA==");
+
+    expect_exit(&load(&broker, "new", &faulty), 0);
+    contains_all(
+        &expect_exit(&load(&broker, "new", &dump), 0),
+        &["loaded 1 message", "3 stored by an earlier load", "keep their earlier body"],
+    );
+    assert_eq!(payloads(&broker, "new"), ["MA==", "eA==", "Mw==", "MQ=="]);
+
+    // Only three messages get a key here, so the load cannot recognize the fourth.
+    run(&broker, "queue create small --dedup-max-keys 6");
+    expect_exit(&load(&broker, "small", &faulty), 0);
+    contains_all(&expect_exit(&load(&broker, "small", &dump), 1), &["some of the first 3"]);
+    assert_eq!(payloads(&broker, "small"), payloads(&broker, "new"));
+}
+
+#[test]
+fn messages_with_one_id_are_told_apart_by_occurrence_and_source_queue() {
+    let broker = Broker::start(&[]);
+    let all = ["MA==", "MQ==", "Mg=="];
+    expect_exit(&load(&broker, "new", with_one_id("a", &all[..2])), 0);
+    for args in ["new --skip 2", "new --skip 1", "new"] {
+        expect_exit(&load(&broker, args, with_one_id("a", &all)), 0);
+        assert_eq!(payloads(&broker, "new"), all, "{args}");
+    }
+
+    expect_exit(&load(&broker, "new", with_one_id("b", &["Mw=="]) + &with_one_id("a", &all)), 0);
+    assert_eq!(payloads(&broker, "new"), ["MA==", "MQ==", "Mg==", "Mw=="]);
+}
+
+#[test]
+fn a_dead_letter_that_fails_again_is_loaded_again() {
+    let (broker, _) = numbered(1);
+    for _ in 0..2 {
+        run(&broker, "consume old -n 1 --reject wrong");
+        for _ in 0..2 {
+            expect_exit(&load(&broker, "old", run(&broker, "queue dump old.dlq")), 0);
+        }
+        run(&broker, "dlq purge old --yes");
+        assert_eq!(payloads(&broker, "old"), ["MA=="]);
+    }
+}
+
 #[test]
 fn a_truncated_or_malformed_dump_loads_nothing_and_names_the_cause() {
     let (broker, dump) = numbered(3);

@@ -17,6 +17,7 @@ use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
 use super::dump_relations::{self, DumpedPart, DumpedParts};
+use super::load_keys::Identity;
 use crate::broker::contract::JsonContract;
 use crate::failure::Failure;
 use crate::input::time;
@@ -102,7 +103,7 @@ pub(super) struct Body {
 #[serde(deny_unknown_fields)]
 pub(super) struct Entry {
     id: String,
-    /// Informational only: a loaded message is published anew.
+    /// Only identifies the message: a loaded message is published anew.
     #[serde(default)]
     published_at: String,
     /// Name and value, in their order.
@@ -144,6 +145,7 @@ fn keep_null<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Box<RawValue>>
 /// publish.
 pub(super) struct Dumped {
     pub(super) message: Message,
+    pub(super) identity: Identity,
     pub(super) expires_at: Option<SystemTime>,
     pub(super) latest_due_at: Option<SystemTime>,
     /// SQS-specific data stored with the message.
@@ -194,12 +196,16 @@ impl Entry {
         self
     }
 
-    /// Converts the entry to a message. `keeps` selects the headers to keep, by name.
+    /// Converts an entry of `queue` to a message. `keeps` selects the headers to keep, by name.
     fn read(
         mut self,
+        queue: &str,
         payload: Vec<u8>,
         keeps: &mut dyn FnMut(&str) -> bool,
     ) -> Result<Dumped, String> {
+        let id = self.id.parse().map_err(|error| format!("id: {error}"))?;
+        let identity = Identity::new(queue, id, &self.published_at, &self.headers);
+
         let attachment = self
             .headers
             .iter()
@@ -213,7 +219,7 @@ impl Entry {
         // A message whose parts have ended during the dump is listed with its deadline.
         let due_at = self.due_at.filter(|_| ended.is_none());
         let mut options = PublishOptions {
-            id: Some(self.id.parse().map_err(|error| format!("id: {error}"))?),
+            id: Some(id),
             headers: self.headers.into_iter().filter(|(name, _)| keeps(name)).collect(),
             ordering_key: self.ordering_key,
             deliver_at: at(due_at)?,
@@ -239,6 +245,7 @@ impl Entry {
 
         Ok(Dumped {
             message: Message::new(payload).with(options),
+            identity,
             expires_at: at(self.expires_at)?,
             latest_due_at: at(self.latest_due_at)?,
             attachment,
@@ -275,6 +282,8 @@ pub(super) enum Read {
 pub(super) struct Reader {
     /// The contract that encodes bodies, or the reason why there is none.
     encoder: Result<JsonContract, String>,
+    /// The queue that the last header names.
+    queue: String,
     /// Whether a message since the last header had bytes instead of a body.
     has_bytes: bool,
     /// Number of messages since the last header, or `None` between dumps.
@@ -285,7 +294,7 @@ pub(super) struct Reader {
 
 impl Reader {
     pub(super) fn new(encoder: Result<JsonContract, String>) -> Reader {
-        Reader { encoder, has_bytes: false, open: None, line: 0 }
+        Reader { encoder, queue: String::new(), has_bytes: false, open: None, line: 0 }
     }
 
     /// Parses a non-blank line. `keeps` selects the headers to keep, by name.
@@ -319,7 +328,7 @@ impl Reader {
                     _ => return Err(wrong("a message needs either `body` or `payload_base64`")),
                 };
                 return entry
-                    .read(payload, keeps)
+                    .read(&self.queue, payload, keeps)
                     .map(|dumped| Read::Message(Box::new(dumped)))
                     .map_err(|why| wrong(&why));
             }
@@ -368,6 +377,7 @@ impl Reader {
         {
             Ok(head @ Head { qwerq_dump: VERSION, .. }) => {
                 self.open = Some(0);
+                self.queue.clone_from(&head.queue);
                 Ok(Read::Head(head))
             }
             found @ (Ok(Head { qwerq_dump: 0, .. }) | Err(_)) => {

@@ -3,7 +3,7 @@
 //!
 //! Only one atomic publish is in flight at a time, and the first refusal stops the load. The queue
 //! therefore always holds a prefix of the dump, and `--skip` resumes after it. Idempotency keys
-//! prevent duplicates if a load dies before reporting its progress.
+//! prevent duplicates if a load is repeated; `load_keys.rs` derives them.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -19,6 +19,7 @@ use qwerq_proto::queue_option::AUTO_COUNT;
 use serde::Serialize;
 
 use super::dump_file::{Dumped, Read, Reader};
+use super::load_keys::Keys;
 use super::load_target::Target;
 use super::messages;
 use crate::broker::{self, BrokerArgs, ReconnectArgs};
@@ -137,9 +138,13 @@ pub(super) async fn run(args: LoadArgs) -> Result<(), Failure> {
     }
 
     let mut output = Output::stdout();
-    match args.json {
-        true => output.json(&load.counts)?,
-        false => output.line(load.counts.words(queue))?,
+    if args.json {
+        output.json(&load.counts)?;
+    } else {
+        output.line(load.counts.words(queue))?;
+        if load.counts.duplicates > 0 {
+            output.line("messages that were already loaded keep their earlier body")?;
+        }
     }
     output.flush()
 }
@@ -183,12 +188,16 @@ struct Counts {
     /// Parts that no message waits for.
     #[serde(skip)]
     late: u64,
+    /// Whether a duplicate followed a new message, so that the earlier load had other lines.
+    #[serde(skip)]
+    has_filled_gap: bool,
 }
 
 impl Counts {
     fn add(&mut self, published: &Published) {
         self.replaced += u64::from(published.replaced);
         self.late += u64::from(published.late);
+        self.has_filled_gap |= published.duplicate && self.loaded > 0;
         match (published.duplicate, &published.dead_lettered) {
             (true, _) => self.duplicates += 1,
             (_, Some(_)) => self.dead_lettered += 1,
@@ -238,6 +247,7 @@ impl Load {
         let interruption = Interruption::catch();
         let mut lines = reading::lines(io::stdin(), text::JSON_BYTES_MAX);
         let mut reader = Reader::new(self.target.encoder.clone());
+        let mut keys = Keys::default();
         let mut number = 0;
         let mut bytes = 0;
         let mut knows_ttl = true;
@@ -294,12 +304,18 @@ impl Load {
                     }
 
                     number += 1;
-                    if number > skip {
-                        bytes += length;
-                        match timed(*dumped, knows_ttl, SystemTime::now()) {
-                            Some(message) => self.batch.push((number, message)),
-                            None => self.counts.expired += 1,
-                        }
+                    if number <= skip {
+                        keys.skip(dumped.identity);
+                        continue;
+                    }
+                    if number <= self.keyed_through {
+                        options.idempotency_key = Some(keys.issue(dumped.identity));
+                    }
+
+                    bytes += length;
+                    match timed(*dumped, knows_ttl, SystemTime::now()) {
+                        Some(message) => self.batch.push((number, message)),
+                        None => self.counts.expired += 1,
                     }
                 }
                 Read::End(contracts) => {
@@ -348,16 +364,8 @@ impl Load {
         let mut size = BATCH_MESSAGES;
         while let Some(&(first, _)) = rest.first() {
             let is_keyed = first <= self.keyed_through;
-            if !is_keyed && self.counts.duplicates > 0 && self.counts.loaded == 0 {
-                return Err(Failure::failed(format!(
-                    "an earlier load has stored the first {}; the queue does not remember how \
-                     many more",
-                    messages(self.done)
-                ))
-                .next_step(
-                    "resume with the --skip that the earlier load printed, or load into a new \
-                     queue",
-                ));
+            if !is_keyed {
+                self.check_earlier_load_ended()?;
             }
 
             let length = rest
@@ -393,15 +401,45 @@ impl Load {
         Ok(())
     }
 
+    /// Fails if an earlier load may have stored the next messages, which have no idempotency keys.
+    fn check_earlier_load_ended(&self) -> Result<(), Failure> {
+        if self.counts.has_filled_gap {
+            return Err(Failure::failed(format!(
+                "an earlier load has stored some of the first {}; the queue does not remember \
+                 which later ones",
+                messages(self.done)
+            ))
+            .next_step(format!(
+                "load into a new queue, or resume with --skip {} if the earlier load did not get \
+                 that far",
+                self.done
+            )));
+        }
+        if self.counts.duplicates > 0 && self.counts.loaded == 0 {
+            return Err(Failure::failed(format!(
+                "an earlier load has stored the first {}; the queue does not remember how many \
+                 more",
+                messages(self.done)
+            ))
+            .next_step(
+                "resume with the --skip that the earlier load printed, or load into a new queue",
+            ));
+        }
+        Ok(())
+    }
+
     async fn publish(
         &self,
         part: &[(u64, Message)],
         is_keyed: bool,
     ) -> Result<Vec<Published>, Error> {
-        let messages = part.iter().map(|(number, message)| match is_keyed {
-            // Ids need not be unique, so the key has the number too.
-            true => message.clone().idempotency_key(format!("load:{}:{number}", id_of(message))),
-            false => message.clone(),
+        let messages = part.iter().map(|(_, message)| {
+            let mut message = message.clone();
+            // The queue may have run out of keys since the message was read.
+            if !is_keyed {
+                message.options.idempotency_key = None;
+            }
+            message
         });
         match part.len() {
             // Only a publish that is not atomic can become a dead letter, in a queue with
@@ -422,8 +460,8 @@ impl Load {
         match self.done {
             0 => failure.context("nothing was loaded"),
             _ => self.stopped(failure).context(
-                "that number is valid only for this dump; a new dump may have other \
-                    messages",
+                "that number is valid only for this dump; if you add or remove lines, or correct a \
+                 filter, load again without --skip, within the queue's dedup window",
             ),
         }
     }
