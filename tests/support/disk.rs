@@ -150,7 +150,7 @@ pub struct CutDisk {
 impl CutDisk {
     /// Creates the image in `folder`. Mounting it requires root and loop devices, which most
     /// containers lack, including those of CI. Without them, reports the test as skipped and
-    /// returns `None`.
+    /// returns `None`. That passes even in CI, so the table of promises must not name the test.
     pub fn make(folder: &Path) -> Option<CutDisk> {
         if !tool::are_installed(MOUNTING) || !tool::are_installed(&["mkfs.ext4"]) {
             return None;

@@ -19,7 +19,7 @@ pub fn anonymous_bytes(pid: u32) -> Option<u64> {
     Some(line.trim().trim_end_matches(" kB").parse::<u64>().expect("a number") << 10)
 }
 
-/// A child cgroup with a memory limit. It is removed on drop.
+/// A cgroup with a memory limit. It is removed on drop.
 pub struct SmallMemory(PathBuf);
 
 impl SmallMemory {
@@ -27,20 +27,22 @@ impl SmallMemory {
     /// returns `None`.
     pub fn of(bytes: u64) -> Option<SmallMemory> {
         let membership = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-        let own = |line: &str| -> Option<(PathBuf, &'static str)> {
+        let parent = |line: &str| -> Option<(PathBuf, &'static str)> {
             let (controllers, group) = line.split_once(':')?.1.split_once(':')?;
             let group = group.trim_start_matches('/');
             match controllers {
-                "" => Some((Path::new("/sys/fs/cgroup").join(group), "memory.max")),
+                "" => {
+                    Some((limiting_parent(&Path::new("/sys/fs/cgroup").join(group))?, "memory.max"))
+                }
                 "memory" => {
                     Some((Path::new("/sys/fs/cgroup/memory").join(group), "memory.limit_in_bytes"))
                 }
                 _ => None,
             }
         };
-        let made = membership.lines().filter_map(own).find_map(|(own, limit)| {
-            let group = SmallMemory(own.join(format!("qwer-q-test-{}", std::process::id())));
-            fs::create_dir(&group.0).ok()?;
+        let made = membership.lines().filter_map(parent).find_map(|(parent, limit)| {
+            let folder = tempfile::Builder::new().prefix("qwer-q-test-").tempdir_in(parent).ok()?;
+            let group = SmallMemory(folder.keep());
             // Without the memory controller the write fails, and dropping `group` removes it.
             fs::write(group.0.join(limit), bytes.to_string()).ok()?;
             // Forbid swap. Each file exists only in one version of cgroups.
@@ -59,6 +61,18 @@ impl SmallMemory {
         let enter = format!("echo $$ > {}/cgroup.procs && exec \"$@\"", self.0.display());
         Broker::start_via(["sh", "-c", &enter, "sh"].map(str::to_owned).to_vec(), data)
     }
+}
+
+/// Returns the nearest version 2 cgroup, from `own` upwards, whose children can have a memory limit.
+/// Except for the root, a group that contains processes cannot enable controllers for its children.
+fn limiting_parent(own: &Path) -> Option<PathBuf> {
+    for group in own.ancestors() {
+        let enabled = fs::read_to_string(group.join("cgroup.subtree_control")).ok()?;
+        if enabled.split_whitespace().any(|controller| controller == "memory") {
+            return Some(group.to_owned());
+        }
+    }
+    None
 }
 
 impl Drop for SmallMemory {

@@ -147,6 +147,11 @@ pub(crate) fn run(args: &Args) -> Result<()> {
             report.add(trial("packages", release::test));
         }
     }
+
+    if in_ci() {
+        let ran = trial("promised tests ran", |_| promises::check_skips(report.skips()));
+        report.add(ran);
+    }
     report.finish()
 }
 

@@ -1,4 +1,5 @@
-//! Checks that every CI run includes the tests that the table of promises in testing.md names.
+//! Checks that every CI run includes the tests that the table of promises in testing.md names,
+//! and skips none of them.
 
 use std::fs;
 
@@ -21,19 +22,41 @@ pub(super) fn check(tests: &[Test]) -> Result<()> {
     check_page(&page, &tests).context(PAGE)
 }
 
-fn check_page(page: &str, tests: &[(String, Suite)]) -> Result<()> {
+/// Checks the table against the skipped steps of a run, each of which starts with its test's name.
+///
+/// # Errors
+/// When the table names a skipped test.
+pub(super) fn check_skips(skips: &[String]) -> Result<()> {
+    let page = fs::read_to_string(root().join(PAGE)).context(PAGE)?;
+    check_page_skips(&page, skips).context(PAGE)
+}
+
+fn check_page_skips(page: &str, skips: &[String]) -> Result<()> {
+    for prefix in prefixes(page)? {
+        for skip in skips {
+            ensure!(!skip.starts_with(prefix), "a test that guards a promise was skipped: {skip}");
+        }
+    }
+    Ok(())
+}
+
+/// Returns the prefixes of test names in the table.
+fn prefixes(page: &str) -> Result<Vec<&str>> {
     let (_, rest) = page.split_once(HEADING).context("the section on promises is missing")?;
     let section = rest.lines().take_while(|line| !line.starts_with('#'));
-    for row in section.filter(|line| line.starts_with('|')) {
-        for prefix in row.split('`').filter(|text| text.contains("::")) {
-            let named: Vec<_> = tests.iter().filter(|(name, _)| name.starts_with(prefix)).collect();
-            ensure!(!named.is_empty(), "no test's name starts with {prefix}");
-            for (name, suite) in named {
-                ensure!(
-                    !matches!(suite, Suite::Slow | Suite::Release),
-                    "{name} guards a promise, so it cannot be in a nightly suite"
-                );
-            }
+    let rows = section.filter(|line| line.starts_with('|'));
+    Ok(rows.flat_map(|row| row.split('`')).filter(|text| text.contains("::")).collect())
+}
+
+fn check_page(page: &str, tests: &[(String, Suite)]) -> Result<()> {
+    for prefix in prefixes(page)? {
+        let named: Vec<_> = tests.iter().filter(|(name, _)| name.starts_with(prefix)).collect();
+        ensure!(!named.is_empty(), "no test's name starts with {prefix}");
+        for (name, suite) in named {
+            ensure!(
+                !matches!(suite, Suite::Slow | Suite::Release),
+                "{name} guards a promise, so it cannot be in a nightly suite"
+            );
         }
     }
     Ok(())
@@ -42,6 +65,17 @@ fn check_page(page: &str, tests: &[(String, Suite)]) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_test_outside_the_table_may_be_skipped() {
+        let page = "## Promises\n| kills | `durability::kill::` |\n\nNot `durability::power::`.\n";
+        for (skip, is_accepted) in [
+            ("durability::kill::works (inline): no disk", false),
+            ("durability::power::works: no disk", true),
+        ] {
+            assert_eq!(check_page_skips(page, &[skip.to_owned()]).is_ok(), is_accepted, "{skip}");
+        }
+    }
 
     #[test]
     fn a_promised_test_must_exist_and_run_every_time() {

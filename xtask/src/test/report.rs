@@ -61,6 +61,11 @@ impl Report {
         self.times.push((took, name));
     }
 
+    /// Returns each step that skipped a test so far, as `NAME: REASON`.
+    pub(super) fn skips(&self) -> &[String] {
+        &self.skips
+    }
+
     /// Prints the summary.
     ///
     /// # Errors
