@@ -94,9 +94,14 @@ fn follow_container(setting: LimitSetting, limit: &MemoryLimit) {
                 tracing::info!(bytes, "the container's memory limit has changed");
                 limit.set(bytes);
             }
-            if let Some(warning) = container.warning(limit.get()) {
-                let Container { max, high, .. } = container;
-                tracing::warn!(container_bytes = max, high_bytes = high, "{warning}");
+            if let Some(warning) = container.warning(limit.get(), memory_of_machine()) {
+                let Container { max, high, inherited, .. } = container;
+                tracing::warn!(
+                    container_bytes = max,
+                    high_bytes = high,
+                    parent_bytes = inherited,
+                    "{warning}"
+                );
             }
         }
         thread::sleep(POLL_INTERVAL);
@@ -112,6 +117,9 @@ struct Container {
     high: Option<u64>,
     /// The swap that the process may use in addition.
     swap: Option<u64>,
+    /// The limit of a version 1 ancestor that the container cannot see, if it is below `max`. Other
+    /// containers may share it, so the broker does not adopt it.
+    inherited: Option<u64>,
 }
 
 impl Container {
@@ -124,6 +132,7 @@ impl Container {
         let mut max = Vec::new();
         let mut high = Vec::new();
         let mut swap = Vec::new();
+        let mut inherited = None;
         for line in membership.lines() {
             let mut parts = line.splitn(3, ':').skip(1);
             let (Some(controllers), Some(group)) = (parts.next(), parts.next()) else { continue };
@@ -136,6 +145,7 @@ impl Container {
             } else if controllers.split(',').any(|controller| controller == "memory") {
                 let root = mounted.join("memory");
                 max.extend(limits(&root, group, "memory.limit_in_bytes")?);
+                inherited = hierarchical_limit(&root, group)?;
                 // Version 1 limits the sum of memory and swap.
                 let memory = max.iter().copied().min().unwrap_or(0);
                 for sum in limits(&root, group, "memory.memsw.limit_in_bytes")? {
@@ -143,10 +153,12 @@ impl Container {
                 }
             }
         }
+        let max = max.into_iter().min();
         Ok(Container {
-            max: max.into_iter().min(),
+            max,
             high: high.into_iter().min(),
             swap: swap.into_iter().min(),
+            inherited: inherited.filter(|bytes| Some(*bytes) < max),
         })
     }
 
@@ -156,10 +168,17 @@ impl Container {
     }
 
     /// Returns a warning if the kernel intervenes before the broker reaches `limit`.
-    fn warning(self, limit: Option<u64>) -> Option<&'static str> {
+    fn warning(self, limit: Option<u64>, machine: Option<u64>) -> Option<&'static str> {
         if limit.zip(self.max).is_some_and(|(limit, max)| limit > max) {
             return Some(
                 "--memory-limit is above the container's limit, so the broker may be killed",
+            );
+        }
+        let reachable = limit.or(machine).unwrap_or(u64::MAX);
+        if self.inherited.is_some_and(|bytes| bytes.saturating_add(PAGE_BYTES_MAX) < reachable) {
+            return Some(
+                "a parent cgroup has a lower limit (hierarchical_memory_limit), so the broker may \
+                 be killed before it refuses publishes; set --memory-limit to at most that size",
             );
         }
         (self.high?.saturating_add(PAGE_BYTES_MAX) < limit.unwrap_or(u64::MAX)).then_some(
@@ -169,21 +188,39 @@ impl Container {
     }
 }
 
-/// Returns the limits of a group and its ancestors. In a container the path may be the host's, in
-/// which case only the root group exists.
+/// Returns the limits of a group and its visible ancestors.
 fn limits(mounted: &Path, group: &str, file: &str) -> io::Result<Vec<u64>> {
+    let texts = read_upwards(mounted, group, file)?;
+    // "max" means no limit, and does not parse as a number.
+    Ok(texts.iter().filter_map(|text| text.trim().parse().ok()).collect())
+}
+
+/// Returns the effective limit of a version 1 group, which includes the limits of hidden ancestors.
+fn hierarchical_limit(mounted: &Path, group: &str) -> io::Result<Option<u64>> {
+    // Only a host's root group has this file. Nothing is hidden then, and statistics are costly.
+    if mounted.join("release_agent").exists() {
+        return Ok(None);
+    }
+    let texts = read_upwards(mounted, group, "memory.stat")?;
+    let mut lines = texts.iter().flat_map(|text| text.lines());
+    let value = lines.find_map(|line| line.strip_prefix("hierarchical_memory_limit "));
+    Ok(value.and_then(|value| value.parse().ok()))
+}
+
+/// Reads a file of a group and of its ancestors. In a container the path may be the host's, in
+/// which case only the root group exists.
+fn read_upwards(mounted: &Path, group: &str, file: &str) -> io::Result<Vec<String>> {
     use io::ErrorKind::{NotADirectory, NotFound, PermissionDenied};
 
-    let mut limits = Vec::new();
+    let mut texts = Vec::new();
     for group in PathBuf::from(group.trim_start_matches('/')).ancestors() {
         match fs::read_to_string(mounted.join(group).join(file)) {
-            // "max" means no limit, and does not parse as a number.
-            Ok(text) => limits.extend(text.trim().parse::<u64>().ok()),
+            Ok(text) => texts.push(text),
             Err(error) if matches!(error.kind(), NotFound | NotADirectory | PermissionDenied) => {}
             Err(error) => return Err(error),
         }
     }
-    Ok(limits)
+    Ok(texts)
 }
 
 #[cfg(target_os = "linux")]
@@ -275,14 +312,42 @@ mod tests {
     }
 
     #[test]
+    fn a_hidden_parent_causes_a_warning_only_below_the_limit() {
+        const GIB: u64 = 1 << 30;
+        const UNLIMITED: u64 = 9_223_372_036_854_771_712;
+        let mounted = tempfile::tempdir().expect("a folder");
+        let group = mounted.path().join("memory");
+        fs::create_dir(&group).expect("a folder");
+
+        for (own, parent, limit, warns) in [
+            (UNLIMITED, GIB, None, true),
+            (2 * GIB, GIB, Some(2 * GIB), true),
+            (UNLIMITED, GIB, Some(GIB), false),
+            (GIB, GIB, Some(GIB), false),
+            (UNLIMITED, 32 * GIB, None, false),
+            (UNLIMITED, UNLIMITED, None, false),
+        ] {
+            fs::write(group.join("memory.limit_in_bytes"), format!("{own}\n")).expect("a file");
+            let stat = format!("cache 0\nhierarchical_memory_limit {parent}\n");
+            fs::write(group.join("memory.stat"), stat).expect("a file");
+
+            let container =
+                Container::read_groups("4:memory:/task/broker", mounted.path()).expect("readable");
+            assert_eq!(container.max, Some(own));
+            let warning = container.warning(limit, Some(16 * GIB));
+            assert_eq!(warning.is_some(), warns, "{container:?} with {limit:?}");
+        }
+    }
+
+    #[test]
     fn memory_high_causes_a_warning_only_below_the_limit() {
         let mounted = tempfile::tempdir().expect("a folder");
         fs::write(mounted.path().join("memory.high"), "268435456\n").expect("a file");
         let container = Container::read_groups("0::/\n", mounted.path()).expect("readable");
 
         for (limit, warns) in [(None, true), (Some(512 << 20), true), (Some(256 << 20), false)] {
-            assert_eq!(container.warning(limit).is_some(), warns, "{limit:?}");
-            assert_eq!(Container::default().warning(limit), None);
+            assert_eq!(container.warning(limit, None).is_some(), warns, "{limit:?}");
+            assert_eq!(Container::default().warning(limit, None), None);
         }
     }
 }
