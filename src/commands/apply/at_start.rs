@@ -16,7 +16,7 @@ use qwerq_proto::{COMMAND_LINE, ErrorCode};
 use qwerq_text::quantity::counted;
 use tokio::time::sleep;
 
-use super::plan::{Compiled, Plan, Run, TakeOver, removed_jobs};
+use super::plan::{Compiled, Plan, Run, TakeOver, callers, removed_jobs};
 use super::registry::Registry;
 use super::report::Report;
 use super::{PLANS_MAX, drift, offline, steps, wanted};
@@ -93,6 +93,7 @@ impl StartFile {
                 );
             }
 
+            report.callers = callers::find(&client, &self.queues, &found).await;
             report.plans(&plans, &found)?;
             let Some((queue, error)) = super::execute_plans(&client, &plans).await else {
                 let changes = plans.iter().map(|plan| plan.changes.len() as u64).sum();

@@ -18,7 +18,7 @@ pub(crate) fn run(config: &Path, broker: &BrokerArgs) -> Result<(), Failure> {
         return Ok(());
     }
 
-    let mut report = Report::in_development(config);
+    let mut report = Report::in_development(config, broker);
     let queues = super::read(config, &mut report)?;
     let names: Vec<String> = queues.iter().map(|queue| queue.name.clone()).collect();
     broker::block_on(async {

@@ -5,6 +5,7 @@
 //! all validation has passed. `offline` runs the same validation without a broker.
 
 mod at_start;
+mod conversion;
 mod dead_letter_queues;
 mod drift;
 pub(super) mod in_development;
@@ -31,7 +32,7 @@ use qwerq_proto::{name, size};
 pub(super) use self::at_start::StartFile;
 use self::mistakes::Mistakes;
 pub(super) use self::plan::BACKLOG_ADVICE;
-use self::plan::{Action, Kind, Plan, Run, TakeOver, Undeclared, removed_jobs};
+use self::plan::{Action, Kind, Plan, Run, TakeOver, Undeclared, callers, removed_jobs};
 use self::registry::Registry;
 use self::report::Report;
 pub(super) use self::report::annotation;
@@ -155,6 +156,7 @@ async fn apply(
 ) -> Result<(), Failure> {
     let (mut plans, found) =
         validated_plans(client, run, queues, report, "nothing is changed").await?;
+    report.callers = callers::find(client, queues, &found).await;
     report.plans(&plans, &found)?;
     if found.defaults.is_none() && queues.iter().any(|queue| queue.router.is_some()) {
         note(
@@ -246,10 +248,16 @@ async fn validated_plans(
     }
 
     report.breaks(&plans)?;
-    Err(report.mistakes(
+    let mut failure = report.mistakes(
         &mistakes.sorted(),
         Failure::failed(format!("the broker would refuse this; {consequence}")),
-    ))
+    );
+    if let Some(broker) = &report.broker
+        && let Some(text) = conversion::instructions(&plans, run, &report.config, broker)
+    {
+        failure = failure.excerpt(text);
+    }
+    Err(failure)
 }
 
 /// Reads the broker's state of the queues, of possible former job types of their routers, and of

@@ -35,6 +35,11 @@ impl Declared {
         Declared { queues: wanted::queues(repository, &mut mistakes), mistakes }
     }
 
+    /// Returns whether `queue` is a job type of a router.
+    pub(crate) fn is_job(&self, queue: &str) -> bool {
+        self.queues.iter().any(|it| it.name == queue && it.router.is_some())
+    }
+
     /// Returns the approvals of `queue` and the breaks among its findings, if the file declares its
     /// contract.
     pub(crate) fn approvals(

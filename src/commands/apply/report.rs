@@ -13,9 +13,11 @@ use qwerq_text::quantity::counted;
 use serde_json::{Value, json};
 
 use super::ApplyArgs;
+use super::plan::callers::Callers;
 use super::plan::removed_jobs::Leftover;
 use super::plan::{Action, Change, Kind, Plan, Undeclared};
 use super::repeats::{self, PrintedDiffs, Shared};
+use crate::broker::BrokerArgs;
 use crate::broker::setup::Found;
 use crate::commands::contract::{print_findings, repository_top};
 use crate::commands::toml_keys;
@@ -41,6 +43,10 @@ pub(super) struct Report {
     /// The folders that the names of .proto files are relative to.
     pub(super) folders: Vec<PathBuf>,
     pub(super) config: String,
+    /// The connection flags for suggested commands. `None` while the broker is starting.
+    pub(super) broker: Option<BrokerArgs>,
+    /// The callers of undeclared rpcs, by queue.
+    pub(super) callers: BTreeMap<String, Callers>,
 }
 
 impl Kind {
@@ -96,6 +102,8 @@ impl Report {
             printed_diffs: PrintedDiffs::default(),
             folders: Vec::new(),
             config: args.config.display().to_string(),
+            broker: Some(args.broker.clone()),
+            callers: BTreeMap::new(),
         }
     }
 
@@ -109,14 +117,17 @@ impl Report {
             printed_diffs: PrintedDiffs::default(),
             folders: Vec::new(),
             config: config.display().to_string(),
+            broker: None,
+            callers: BTreeMap::new(),
         }
     }
 
-    pub(super) fn in_development(config: &Path) -> Report {
+    pub(super) fn in_development(config: &Path, broker: &BrokerArgs) -> Report {
         Report {
             output: Output::stderr(),
             is_log: false,
             warns_of_breaks: true,
+            broker: Some(broker.clone()),
             ..Report::to_log(config)
         }
     }
@@ -173,6 +184,7 @@ impl Report {
         }
 
         self.other_routers(&found.other_jobs)?;
+        self.removed_rpcs()?;
         for plan in plans {
             if let Some(leftover) = &plan.leftover {
                 self.leftover(&plan.queue, leftover)?;
@@ -267,6 +279,19 @@ impl Report {
         })
     }
 
+    /// Warns about each removed rpc that has callers. `--json` lists them with the undeclared queue.
+    fn removed_rpcs(&mut self) -> Result<(), Failure> {
+        if self.is_json {
+            return Ok(());
+        }
+        for (queue, callers) in std::mem::take(&mut self.callers) {
+            if let Some(place) = &callers.removed_from {
+                self.warning(place, "removed rpc", &callers.warning(&queue))?;
+            }
+        }
+        Ok(())
+    }
+
     fn leftover(&mut self, queue: &str, leftover: &Leftover) -> Result<(), Failure> {
         if self.is_json {
             return self.output.json(&json!({
@@ -284,14 +309,23 @@ impl Report {
 
     fn undeclared(&mut self, queue: &str, undeclared: &Undeclared) -> Result<(), Failure> {
         let Undeclared { kind, name, key, .. } = undeclared;
+        let callers = self.callers.get(queue).filter(|_| *kind == Kind::Queue);
         if self.is_json {
             let mut object = json!({"action": "undeclared", "kind": kind.word(), "queue": queue, "name": (!name.is_empty()).then_some(name)});
             if let Some((key, value)) = key {
                 (object["key"], object["value"]) = (json!(key), json!(value));
             }
+            if let Some(callers) = callers {
+                object["callers"] = json!(callers.names);
+            }
             return self.output.json(&object);
         }
-        self.line(undeclared_line(undeclared, &kind.subject(name, queue), &self.config))
+
+        let mut line = undeclared_line(undeclared, &kind.subject(name, queue), &self.config);
+        if let Some(callers) = callers.filter(|callers| callers.removed_from.is_none()) {
+            line += &format!("; it is used by {}", callers.list());
+        }
+        self.line(line)
     }
 
     /// Prints only the contracts that have a break, for a run that is refused.

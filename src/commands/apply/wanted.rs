@@ -48,6 +48,8 @@ pub(super) struct Queue {
     pub(super) contract: Option<Given<(wire::SchemaRegister, Fingerprint)>>,
     /// The service whose router has this queue as a job type.
     pub(super) router: Option<String>,
+    /// Whether the queue comes from an rpc of a service or a router.
+    pub(super) is_rpc: bool,
     /// The file's `owner`.
     pub(super) owner: Option<String>,
     pub(super) extent: Extent,
@@ -210,6 +212,7 @@ pub(super) fn queues(repository: &Repository, mistakes: &mut Mistakes) -> Vec<Qu
                 {
                     // The outer file may set up a queue whose contract the inner one names.
                     known.contract = queue.contract;
+                    known.is_rpc = queue.is_rpc;
                     known.approvals.extend(queue.approvals);
                     known.protect_readers = known.protect_readers.or(queue.protect_readers);
                 } else {
@@ -332,6 +335,7 @@ impl Reader<'_> {
                 place: place.clone(),
                 contract,
                 router: type_name.filter(|_| is_router).map(|name| name.get_ref().clone()),
+                is_rpc: matches!(table.carried, Some(Carried::Service(_))),
                 owner: None,
                 extent: Extent::Queue,
                 has_downloaded_contract: false,

@@ -5,6 +5,8 @@
 mod breaks;
 // Plans, repeated runs, flags, permissions, and many queues.
 mod changes;
+// An auto-created queue that should have been a stream.
+mod conversion;
 // Queues that name each other for their dead letters.
 mod dead_letter_queues;
 // Rollbacks, and `serve --apply` on a broker that has changed.
@@ -29,6 +31,8 @@ mod promotion;
 mod random;
 // Records of finished messages, and result types.
 mod records;
+// Removed and renamed rpcs and services, and their callers.
+mod removed_rpcs;
 // Generating and verifying code for the contracts of other repositories.
 mod repositories;
 // Job routers: overrides, removed rpcs, export, other repositories and the command line.

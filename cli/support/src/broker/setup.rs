@@ -28,6 +28,8 @@ pub struct Found {
     pub others: Vec<String>,
     /// The backlog of each other queue that is a job type and is not empty.
     pub other_jobs: BTreeMap<String, u64>,
+    /// The other queues that are calls or job types.
+    pub other_rpcs: Vec<wire::QueueInfo>,
     /// Total number of schedules across all queues.
     pub schedules: usize,
     /// Default options for new queues. `None` if the broker is too old to report defaults and
@@ -132,10 +134,16 @@ pub async fn read(client: &Client, wants: impl Fn(&str) -> bool) -> Result<Found
         has_0_1_3,
         queues,
         other_jobs,
+        other_rpcs: others.iter().map(|(info, _)| info).filter(|it| is_rpc(it)).cloned().collect(),
         others: others.into_iter().map(|(info, _)| info.name).collect(),
         schedules: schedules.len(),
         defaults,
     })
+}
+
+/// Returns whether a queue is a call or a job type.
+pub fn is_rpc(info: &wire::QueueInfo) -> bool {
+    info.contract.as_ref().is_some_and(|it| !it.reply_type.is_empty() || !it.router.is_empty())
 }
 
 fn setup(info: wire::QueueInfo, controls: wire::Controls) -> Setup {

@@ -5,6 +5,7 @@
 //! contract, and plans any steps that must precede the contract change.
 
 mod breaks;
+pub(super) mod callers;
 mod contract;
 mod filters;
 mod group_start;
@@ -150,6 +151,8 @@ pub(super) struct Plan {
     pub(super) leftover: Option<removed_jobs::Leftover>,
     /// Whether the file declares the queue as a job type of a router.
     pub(super) is_job: bool,
+    /// Whether a client seems to have created and used a plain queue where the file has a stream.
+    pub(super) needs_conversion: bool,
     /// Whether its contract keeps its version but gets new files.
     pub(super) refreshes_files: bool,
     /// Whether `approve_break` allows its new contract to break the compatibility rule.

@@ -1,8 +1,10 @@
 //! Changes the mode of a queue that has never held a message. A consumer that is deployed first
 //! creates a plain queue, where its owner may declare a stream.
 
+use qwerq_codegen::diagnostic::Place;
 use qwerq_proto::wire;
 
+use super::Planner;
 use super::owners::is_another_owner;
 use super::undeclared::{defaults_for, fields, unnamed};
 use crate::broker::setup::Setup;
@@ -44,4 +46,21 @@ pub(super) fn prepare_change(
     let entry = wanted.options.remove(at);
     let position = if mode == "stream" { wanted.options.len() } else { 0 };
     wanted.options.insert(position, entry);
+}
+
+impl Planner<'_> {
+    /// Records the mistake that the queue's mode cannot change.
+    pub(super) fn refuse_mode(&mut self, place: &Place, before: &str, after: &str) {
+        // Deleting a typed queue would also delete the history of its contract.
+        let is_auto_created = self
+            .found
+            .is_some_and(|found| found.info.contract.is_none() && found.info.owner.is_empty());
+        self.plan.needs_conversion = is_auto_created && after == "stream";
+
+        self.plan.mistakes.note(
+            place,
+            format!("`{}` is a {before}, and cannot become a {after}", self.wanted.name),
+            "choose another name, or save its messages with `qwer-q queue dump` and then delete it",
+        );
+    }
 }

@@ -107,17 +107,7 @@ impl Planner<'_> {
                     continue;
                 }
                 Some(before) if value.mode.is_some() && !self.may_change_mode => {
-                    let what = format!(
-                        "`{}` is a {}, and cannot become a {}",
-                        self.wanted.name,
-                        before.mode(),
-                        value.mode()
-                    );
-                    self.plan.mistakes.note(
-                        &given.place,
-                        what,
-                        "choose another name, or delete it first with `qwer-q queue delete`",
-                    );
+                    self.refuse_mode(&given.place, before.mode(), value.mode());
                     continue;
                 }
                 _ => {}

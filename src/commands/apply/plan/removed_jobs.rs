@@ -102,7 +102,7 @@ pub(in crate::commands::apply) fn plan<'a>(
 }
 
 /// Returns the location of the declared router that no longer has this queue's rpc.
-fn former_router<'a>(
+pub(super) fn former_router<'a>(
     queues: &'a [wanted::Queue],
     found: &Found,
     setup: &'a Setup,

@@ -4,7 +4,7 @@ use qwerq_codegen::diagnostic::Diagnostics;
 use qwerq_contracts::compatibility::{describe, is_break};
 
 use super::contracts::Snapshot;
-use super::{Checked, Standing, by_finding};
+use super::{Checked, Standing, by_finding, removed_rpcs};
 use crate::commands::apply::annotation;
 use crate::failure::Failure;
 use crate::output::Output;
@@ -38,6 +38,10 @@ pub(super) fn print(
             &format!("{} ({})", finding.rule, queues.join(", ")),
             &describe(finding),
         ))?;
+    }
+    for finding in checked.iter().filter_map(|one| one.removed_rpc.as_ref()) {
+        let title = format!("{} ({})", finding.rule, finding.path);
+        output.line(annotator.line("warning", None, &title, &removed_rpcs::describe(finding)))?;
     }
     for mistake in &mistakes.0 {
         output.line(annotation(&annotator, mistake))?;

@@ -11,6 +11,7 @@ use qwerq_codegen::contract::{ContractSource, TypeSource, UNKNOWN_FINGERPRINT};
 use qwerq_codegen::diagnostic::{Diagnostic, Diagnostics};
 use qwerq_codegen::folder::{self, SharedFolder};
 use qwerq_codegen::lock::{LOCK, Lock};
+use qwerq_codegen::routers::Routers;
 use qwerq_contracts::compatibility::Candidate;
 use qwerq_contracts::{Contract, Fingerprint, SchemaError};
 use qwerq_core::options::Compatibility;
@@ -46,6 +47,8 @@ pub(super) struct Snapshot {
     folder: PathBuf,
     /// The option `compatibility` of the queues that have it in qwerq.toml.
     pub(super) rules: BTreeMap<String, Compatibility>,
+    /// The job types that a lock lists. Empty for .proto files.
+    pub(super) routers: Routers,
 }
 
 impl Source {
@@ -91,6 +94,7 @@ impl Source {
                     Lock::read(folder).map_err(|error| Failure::failed(error.to_string()))?;
                 let of = |lock: Lock| Snapshot {
                     queues: lock.contracts().to_vec(),
+                    routers: lock.routers,
                     folder: folder.clone(),
                     ..Snapshot::default()
                 };
@@ -127,6 +131,7 @@ impl Source {
                     includes,
                     folder: folder.clone(),
                     rules,
+                    routers: Routers::new(),
                 }))
             }
         }

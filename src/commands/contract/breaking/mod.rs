@@ -8,6 +8,7 @@ mod against;
 mod annotation;
 mod approval;
 mod contracts;
+mod removed_rpcs;
 mod revision;
 
 use std::collections::BTreeMap;
@@ -129,6 +130,8 @@ struct Checked {
     standing: Standing,
     rule: Compatibility,
     findings: Vec<SchemaFinding>,
+    /// The warning for a removed queue that was an rpc.
+    removed_rpc: Option<SchemaFinding>,
 }
 
 pub(super) async fn run(args: &BreakingArgs) -> Result<(), Failure> {
@@ -161,8 +164,7 @@ pub(super) async fn run(args: &BreakingArgs) -> Result<(), Failure> {
     }
     if broken == 0 {
         if !args.json {
-            let is_approved = checked.iter().any(|one| one.standing == Standing::Approved);
-            let verdict = if is_approved { "every break is approved" } else { "nothing breaks" };
+            let verdict = passing_verdict(&checked);
             output.line(format!(
                 "{}: {verdict}, {compared}",
                 counted(checked.len() as u64, "contract", "contracts")
@@ -181,6 +183,21 @@ pub(super) async fn run(args: &BreakingArgs) -> Result<(), Failure> {
         "follow the `instead` suggestion; if nobody uses the old version any more, approve the \
          break with `approve_break` in qwerq.toml",
     ))
+}
+
+/// Sums up a check that has passed.
+fn passing_verdict(checked: &[Checked]) -> String {
+    let removed = checked.iter().filter(|one| one.removed_rpc.is_some()).count();
+    if removed > 0 {
+        format!(
+            "any remaining callers of {} break",
+            counted(removed as u64, "removed rpc", "removed rpcs")
+        )
+    } else if checked.iter().any(|one| one.standing == Standing::Approved) {
+        "every break is approved".to_owned()
+    } else {
+        "nothing breaks".to_owned()
+    }
 }
 
 fn compare(args: &BreakingArgs) -> Result<(Snapshot, against::Base, Vec<Checked>), Failure> {
@@ -221,6 +238,9 @@ fn compare(args: &BreakingArgs) -> Result<(Snapshot, against::Base, Vec<Checked>
         let mut one = check(queue, before.as_ref(), after.as_ref(), rule)?;
         if is_foreign && !is_requested && one.standing == Standing::Breaking {
             one.standing = Standing::Followed;
+        }
+        if let (Some(removed), None) = (&before, &after) {
+            one.removed_rpc = removed_rpcs::finding(&base, removed);
         }
         checked.push(one);
     }
@@ -270,7 +290,9 @@ fn check(
     after: Option<&ContractSource>,
     rule: Compatibility,
 ) -> Result<Checked, Failure> {
-    let plain = |queue, standing| Ok(Checked { queue, standing, rule, findings: Vec::new() });
+    let plain = |queue, standing| {
+        Ok(Checked { queue, standing, rule, findings: Vec::new(), removed_rpc: None })
+    };
     let (before, after) = match (before, after) {
         (Some(before), Some(after)) => (before, after),
         (None, _) => return plain(queue, Standing::New),
@@ -299,7 +321,7 @@ fn check(
         true => Standing::Breaking,
         false => Standing::Compatible,
     };
-    Ok(Checked { queue, standing, rule, findings })
+    Ok(Checked { queue, standing, rule, findings, removed_rpc: None })
 }
 
 /// Prints each finding once with the affected queues, and then the result for each queue.
@@ -311,6 +333,9 @@ fn print(checked: &[Checked], output: &mut Output) -> Result<(), Failure> {
             if queues.len() == 1 { "queue" } else { "queues" },
             queues.join(", ")
         ))?;
+    }
+    for finding in checked.iter().filter_map(|one| one.removed_rpc.as_ref()) {
+        output.lines(&format!("warning: {}", removed_rpcs::describe(finding)))?;
     }
     for one in checked {
         let Checked { queue, rule, .. } = one;
@@ -360,7 +385,8 @@ fn by_finding(checked: &[Checked]) -> Vec<(&SchemaFinding, Vec<&str>)> {
 
 impl Checked {
     fn json(&self) -> Value {
-        let (breaks, warnings) = Finding::breaks_and_warnings(self.findings.clone());
+        let findings: Vec<_> = self.findings.iter().chain(&self.removed_rpc).cloned().collect();
+        let (breaks, warnings) = Finding::breaks_and_warnings(findings);
         json!({
             "queue": self.queue,
             "standing": self.standing.name(),
