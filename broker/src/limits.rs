@@ -420,6 +420,15 @@ pub(crate) const FINISH_JOBS: Duration = Duration::from_secs(4);
 /// Like [`FINISH_JOBS`], for a leader before it hands over.
 pub(crate) const FINISH_JOBS_IN_CLUSTER: Duration = Duration::from_secs(2);
 
+/// How long a leader waits for its open calls before it begins to hand over. In a shutdown, the
+/// wait counts toward [`LEAVE_CLUSTER`].
+pub(crate) const FINISH_CALLS: Duration = Duration::from_secs(2);
+
+/// The time from the stop signal until a leader gives up its handover.
+pub(crate) const LEAVE_CLUSTER: Duration = FINISH_JOBS_IN_CLUSTER.saturating_add(HAND_OVER);
+
+const _: () = assert!(FINISH_CALLS.as_millis() < HAND_OVER.as_millis());
+
 /// The time from the stop signal until the remaining connections are closed.
 pub(crate) const DRAIN: Duration = Duration::from_secs(5);
 
@@ -440,11 +449,10 @@ pub(crate) const LAST_ANSWERS: Duration = Duration::from_secs(1);
 
 /// The longest shutdown, excluding the disk time of the last commit. In a cluster, that commit
 /// waits for a quorum.
-const STOP_MAX: Duration =
-    longer(DRAIN, FINISH_JOBS_IN_CLUSTER.saturating_add(HAND_OVER).saturating_add(DRAIN_MIN))
-        .saturating_add(LAST_FRAMES)
-        .saturating_add(QUORUM_TIMEOUT)
-        .saturating_add(LAST_ANSWERS);
+const STOP_MAX: Duration = longer(DRAIN, LEAVE_CLUSTER.saturating_add(DRAIN_MIN))
+    .saturating_add(LAST_FRAMES)
+    .saturating_add(QUORUM_TIMEOUT)
+    .saturating_add(LAST_ANSWERS);
 
 const _: () = assert!(STOP_MAX.as_millis() < ENGINES_WAIT.as_millis());
 const _: () = assert!(FRONT_END_DRAIN.as_millis() <= DRAIN.as_millis());

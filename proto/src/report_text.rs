@@ -36,3 +36,20 @@ pub fn readable_payload(refusal: &wire::Refusal) -> String {
 fn is_cut(refusal: &wire::Refusal) -> bool {
     refusal.payload_bytes > refusal.payload.len() as u64
 }
+
+/// The kind of the note about a queue whose calls fail.
+pub const FAILING_CALLS: &str = "failing-calls";
+
+/// Counts the queues that have neither a problem nor failing calls.
+#[must_use]
+pub fn healthy_queues(status: &wire::StatusResponse) -> u64 {
+    let has_problem = |queue: &String| {
+        status.troubles.iter().any(|it| it.queue == *queue || it.queues.contains(queue))
+    };
+    let failing = status.notes.iter().filter(|note| {
+        note.kind == FAILING_CALLS
+            && !note.details.contains_key("exists")
+            && !has_problem(&note.queue)
+    });
+    status.queues.saturating_sub(status.troubled_queues + failing.count() as u64)
+}

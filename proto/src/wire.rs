@@ -384,6 +384,11 @@ pub struct Consume {
     /// 0. Brokers before `0.1.3` ignore it.
     #[prost(uint32, tag = "19")]
     pub weight: u32,
+    /// With `claims`: the subscription was open on an earlier connection, and the client has claimed
+    /// all leases that it held there. So it need not wait for the group's other unclaimed leases.
+    /// Brokers before `0.1.5` ignore it.
+    #[prost(bool, tag = "20")]
+    pub resumes: bool,
 }
 /// The fields of a message that a consumer reads. The broker names these consumers when a new contract version changes one of the fields. It
 /// always delivers whole messages. More than 100 fields, or more than 2 KiB, mean all fields.
@@ -745,7 +750,8 @@ pub struct CallResponse {
     /// Headers, which the broker forwards.
     #[prost(message, repeated, tag = "3")]
     pub headers: ::prost::alloc::vec::Vec<Header>,
-    /// The responder's own error, instead of a payload.
+    /// The responder's own error, instead of a payload. The broker sets its detail `handler` to the
+    /// queue. An application error has the number 1200, and any name.
     #[prost(message, optional, tag = "4")]
     pub error: ::core::option::Option<Error>,
     /// Set only in frames to a caller: the contract version that the reply was validated against.
@@ -1618,6 +1624,38 @@ pub struct Controls {
     /// The groups that have a pause or option overrides, sorted by name. At most 10,000.
     #[prost(message, repeated, tag = "3")]
     pub groups: ::prost::alloc::vec::Vec<GroupControls>,
+    /// The queue's calls. Absent in a list of queues, and if it has had no call and has no responder.
+    #[prost(message, optional, tag = "4")]
+    pub calls: ::core::option::Option<CallStats>,
+}
+/// The calls of one queue since the node started.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CallStats {
+    /// The number of connected responders.
+    #[prost(uint64, tag = "1")]
+    pub responders: u64,
+    /// The completed calls by outcome. Outcomes that have not occurred are left out.
+    #[prost(message, repeated, tag = "2")]
+    pub outcomes: ::prost::alloc::vec::Vec<CallCount>,
+    /// An upper bound of the median duration. Absent until an accepted call has ended.
+    #[prost(uint64, optional, tag = "3")]
+    pub p50_ms: ::core::option::Option<u64>,
+    /// An upper bound of the 99th percentile, likewise.
+    #[prost(uint64, optional, tag = "4")]
+    pub p99_ms: ::core::option::Option<u64>,
+    /// The longest duration, likewise.
+    #[prost(uint64, optional, tag = "5")]
+    pub max_ms: ::core::option::Option<u64>,
+}
+/// The number of calls with one outcome.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CallCount {
+    /// The outcome, as in the metric `qwerq_queue_calls_total`.
+    #[prost(string, tag = "1")]
+    pub outcome: ::prost::alloc::string::String,
+    /// The number of calls.
+    #[prost(uint64, tag = "2")]
+    pub count: u64,
 }
 /// A group's pause, option overrides and filter.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -8,9 +8,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use qwerq::{Client, Message, Replied};
+use qwerq::{Client, Message, Refusal, Replied};
 use qwerq_json::{CallAnswer, Payload};
-use qwerq_proto::{duration, printable};
+use qwerq_proto::{APPLICATION_ERROR, HANDLER_DETAIL, duration, printable};
 
 use crate::broker::contract::JsonContract;
 use crate::broker::{self, BrokerArgs};
@@ -89,8 +89,24 @@ fn failure(error: qwerq::Error, queue: &str) -> Failure {
     let Some(mut refusal) = error.refusal().cloned() else {
         return broker::failure(error, Some(queue));
     };
+    if refusal.detail(HANDLER_DETAIL).is_some() {
+        return handler_failure(&refusal, queue);
+    }
     refusal.message = printable::line(&refusal.message).into_owned();
     Failure::refused(&refusal, Some(queue))
+}
+
+/// Converts an error that the handler returned. The usual advice for its code would point at the
+/// broker, or suggest a retry that is not safe.
+fn handler_failure(refusal: &Refusal, queue: &str) -> Failure {
+    let mut failure = Failure::failed(format!("{}: {}", refusal.name, refusal.message));
+    for (name, value) in &refusal.details {
+        failure = failure.context(format!("{name}: {value}"));
+    }
+    if refusal.code == APPLICATION_ERROR {
+        return failure;
+    }
+    failure.next_step(format!("the handler of `{queue}` returned this error; check its log"))
 }
 
 enum Source {

@@ -216,7 +216,7 @@ fn headline(status: &StatusResponse, queue: Option<&str>) -> String {
         return format!("{problems}.");
     }
 
-    let healthy = status.queues.saturating_sub(status.troubled_queues);
+    let healthy = qwerq_proto::report_text::healthy_queues(status);
     match status.troubled_queues {
         0 => format!("{problems}: {} healthy.", counted(healthy, "queue", "queues")),
         affected => {

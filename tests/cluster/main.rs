@@ -7,6 +7,8 @@ mod apply;
 mod audit;
 // Bootstrapping a cluster.
 mod beginning;
+// Calls through deploys, stops and failovers.
+mod calls;
 // Clients in three languages, the command line, REST and the dashboard.
 mod clients;
 // A node whose wall clock is wrong.

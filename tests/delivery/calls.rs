@@ -443,7 +443,7 @@ fn requests_and_replies_are_validated_against_the_contract() {
     answer(&mut responder, &call, QUOTE);
     assert_eq!(&outcome(&mut caller, 3).expect("a reply")[..], QUOTE);
 
-    // A responder's own error is forwarded unchanged.
+    // A responder's own error is forwarded with a mark.
     ask(&mut caller, 4, "pricing.get_quote", REQUEST, 60_000);
     let call: wire::Call = responder.expect(Opcode::Call);
     let error = ErrorCode::InvalidArgument.with("no such article").detail("article", "A-1");
@@ -457,7 +457,7 @@ fn requests_and_replies_are_validated_against_the_contract() {
     assert_eq!(frame.request_id, Some(4));
     assert_eq!(
         wire::CallResponse::decode(frame.payload).expect("a CALL_RESPONSE").error,
-        Some(error)
+        Some(error.detail("handler", "pricing.get_quote"))
     );
 }
 
@@ -742,4 +742,117 @@ fn the_command_line_calls_and_prints_the_reply() {
         assert!(output.stdout.is_empty(), "{args:?}");
     }
     drop(serving.join().expect("the responder served"));
+}
+
+#[test]
+fn after_a_crash_calls_wait_for_a_known_responder() {
+    let mut broker = Broker::start(&[]);
+    for queue in ["served", "unserved"] {
+        register(&broker, queue, &["--reply", "shop.v1.Quote"]);
+    }
+    let mut responder = Raw::hello(broker.address);
+    serve(&mut responder, 1, "served", 1);
+    broker.kill();
+    broker.restart();
+
+    let mut caller = Raw::hello(broker.address);
+    ask(&mut caller, 1, "served", REQUEST, 60_000);
+    ask(&mut caller, 2, "unserved", REQUEST, 60_000);
+    refused(&mut caller, 2, "no-responders");
+    ask(&mut caller, 3, "served", REQUEST, 120);
+    refused(&mut caller, 3, "no-responders");
+
+    let mut responder = Raw::hello(broker.address);
+    serve(&mut responder, 1, "served", 1);
+    let call = responder.expect(Opcode::Call);
+    answer(&mut responder, &call, QUOTE);
+    assert_eq!(outcome(&mut caller, 1).expect("a reply"), QUOTE);
+}
+
+/// Runs `qwer-q call` against a handler that fails with `error`, and returns its stderr.
+fn call_failing(broker: &Broker, responder: &mut Raw, error: wire::Error) -> String {
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            let wire::Call { call_id, .. } = responder.expect(Opcode::Call);
+            let response = wire::CallResponse { call_id, error: Some(error), ..Default::default() };
+            responder.send(Opcode::CallResponse, None, &response);
+        });
+        let output = broker.run(&["call", "quote", "{}"]);
+        assert_eq!(output.status.code(), Some(1));
+        String::from_utf8(output.stderr).expect("text")
+    })
+}
+
+#[test]
+fn faults_and_application_errors_are_reported_apart() {
+    let broker = Broker::start(&[]);
+    register(&broker, "quote", &["--reply", "shop.v1.Quote"]);
+    let mut responder = Raw::hello(broker.address);
+    serve(&mut responder, 1, "quote", 1);
+    let stdout = |args: &[&str]| String::from_utf8(broker.run(args).stdout).expect("text");
+
+    let not_found = wire::Error {
+        code: qwerq_proto::APPLICATION_ERROR,
+        name: "not-found".to_owned(),
+        message: "no such\narticle".to_owned(),
+        ..wire::Error::default()
+    };
+    assert_eq!(
+        call_failing(&broker, &mut responder, not_found),
+        "error: not-found: no such\\narticle\n  handler: quote\n"
+    );
+    assert!(stdout(&["status"]).contains("1 queue healthy"));
+
+    let relayed = ErrorCode::NoResponders.with("<down>").detail("handler", "stock");
+    assert_eq!(
+        call_failing(&broker, &mut responder, relayed),
+        "error: no-responders: <down>\n  handler: quote\n  \
+         next: the handler of `quote` returned this error; check its log\n"
+    );
+    let status = stdout(&["status"]);
+    assert!(status.contains("quote has failed 1 of 2 calls"), "{status}");
+    assert!(status.contains("0 queues healthy"), "{status}");
+    assert!(broker.run(&["status", "--check"]).status.success());
+
+    let info: Value =
+        serde_json::from_str(&stdout(&["queue", "info", "quote", "--json"])).expect("JSON");
+    assert_eq!(info["calls"]["outcomes"], serde_json::json!({"application-error": 1, "failed": 1}));
+    let (_, page) = broker.get("/queues/quote");
+    assert!(page.contains("<dt>Application error</dt><dd>1</dd>"), "{page}");
+    assert!(!page.contains("<down>"), "{page}");
+    for (series, value) in [
+        (r#"qwerq_calls_total{outcome="failed"}"#, 2.0),
+        (r#"qwerq_queue_calls_total{queue="quote",outcome="failed"}"#, 1.0),
+        (r#"qwerq_call_duration_seconds_count{queue="quote"}"#, 2.0),
+    ] {
+        assert_eq!(broker.metric(series), value, "{series}");
+    }
+}
+
+#[test]
+fn arbitrary_names_share_a_series_and_leave_room_for_methods() {
+    let broker = Broker::start(&[]);
+    let mut raw = Raw::hello(broker.address);
+    ask(&mut raw, 1, "nobody", b"", 60_000);
+    refused(&mut raw, 1, "no-responders");
+    for number in 0..510 {
+        let queue = format!("q{number}");
+        serve(&mut raw, number, &queue, 1);
+        ask(&mut raw, 1, &queue, b"", 60_000);
+        let call = raw.expect(Opcode::Call);
+        answer(&mut raw, &call, b"");
+        outcome(&mut raw, 1).expect("a reply");
+    }
+    register(&broker, "quote", &["--reply", "shop.v1.Quote"]);
+    ask(&mut raw, 1, "quote", REQUEST, 60_000);
+    refused(&mut raw, 1, "no-responders");
+
+    for (queue, outcome, count) in [
+        ("_other", "no-responders", 1.0),
+        ("_other", "replied", 11.0),
+        ("quote", "no-responders", 1.0),
+    ] {
+        let series = format!(r#"qwerq_queue_calls_total{{queue="{queue}",outcome="{outcome}"}}"#);
+        assert_eq!(broker.metric(&series), count, "{series}");
+    }
 }

@@ -345,7 +345,16 @@ impl Nodes {
 
     /// Sends SIGTERM to a node, and asserts that it exits successfully.
     pub fn stop(&mut self, id: u64) {
+        self.send_sigterm(id);
+        self.until_stopped(id);
+    }
+
+    pub fn send_sigterm(&self, id: u64) {
         self.signal(id, Signal::TERM);
+    }
+
+    /// Waits until a node exits, and asserts that it does so successfully.
+    pub fn until_stopped(&mut self, id: u64) {
         let mut running = self.running.remove(&id).expect("it runs");
         let status = running.child.finish().status;
         assert!(status.success(), "node {id} ends with {status}\n{}", self.log(id));

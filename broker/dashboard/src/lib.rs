@@ -8,6 +8,7 @@ mod action;
 mod asset;
 mod attempts;
 mod audit;
+mod calls;
 mod chart;
 mod choice;
 mod cluster;

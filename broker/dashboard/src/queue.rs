@@ -24,7 +24,7 @@ use super::state::{Count, Counts, State};
 use super::status::StatusView;
 use super::time::Time;
 use super::visit::Visit;
-use super::{dead_letters, groups, messages};
+use super::{calls, dead_letters, groups, messages};
 
 /// Maximum number of problems shown.
 const TROUBLES: u32 = 10;
@@ -118,6 +118,8 @@ struct QueuePage<'a> {
     /// The URL for auto-refresh.
     renew: String,
     status: StatusView,
+    /// The labels and values of the figures about calls.
+    calls: Vec<(String, String)>,
     running: Vec<RunningJob>,
     /// Each state's count and URL.
     states: Vec<(&'a Count, String)>,
@@ -272,6 +274,7 @@ async fn show(
         true => running::with_progress(&mut visit, &name).await,
         false => Vec::new(),
     };
+    let controls = visit.ask(op::ControlsGet, &wire::QueueName { name: name.clone() }).await?;
     let options = queue.options.clone().unwrap_or_default();
     Ok(page(&QueuePage {
         renew: format!(
@@ -280,6 +283,7 @@ async fn show(
             if renews_list { "" } else { "&list=none" }
         ),
         status: StatusView::new(&visit, status),
+        calls: controls.calls.as_ref().map(calls::figures).unwrap_or_default(),
         running,
         states,
         current,

@@ -7,6 +7,7 @@
 use qwerq_broker::quantity::{bytes, count, counted};
 use qwerq_broker::timestamp;
 use qwerq_broker::token::Right;
+use qwerq_proto::report_text::{FAILING_CALLS, healthy_queues};
 use qwerq_proto::wire;
 
 use super::action::{Action, object};
@@ -134,7 +135,7 @@ fn split(mut title: Vec<wire::Phrase>) -> (Vec<wire::Phrase>, Vec<wire::Phrase>)
 
 /// Counts the queues and streams that need attention, and the healthy ones.
 fn summary(status: &wire::StatusResponse) -> String {
-    let healthy = status.queues.saturating_sub(status.troubled_queues);
+    let healthy = healthy_queues(status);
     if status.troubled_queues == 0 {
         return format!("{} healthy", counted(healthy, "queue", "queues"));
     }
@@ -187,6 +188,7 @@ fn action(
         }
         ("message", "show") => page(&format!("/message?seq={}", seq?)),
         ("message", "list") => page(&format!("?state={}", given("state").unwrap_or_default())),
+        ("queue", "info") if trouble.kind == FAILING_CALLS => page("#calls"),
         ("queue", "refusals") => page("#refusals"),
         ("dlq", "list") => match given("router") {
             Some(router) => link(format!("/jobs?router={router}&state=dead")),

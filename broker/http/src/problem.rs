@@ -7,7 +7,7 @@ use axum::Json;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use qwerq_json::{NestedError, ProblemBody, RuleViolation};
-use qwerq_proto::{ErrorCode, Excerpt, wire};
+use qwerq_proto::{APPLICATION_ERROR, ErrorCode, Excerpt, wire};
 
 /// The media type of a problem.
 pub(crate) const PROBLEM_JSON: &str = "application/problem+json";
@@ -88,9 +88,17 @@ impl Problem {
 impl From<wire::Error> for Problem {
     fn from(error: wire::Error) -> Problem {
         let known = error.known_code();
+        let (page, title) = if error.code == APPLICATION_ERROR {
+            (
+                "README.md#application-errors".to_owned(),
+                "The handler rejected the call with an error code of its own.",
+            )
+        } else {
+            (format!("{}.md", error.name), known.map_or("", ErrorCode::summary))
+        };
         Problem(Box::new(ProblemBody {
-            kind: format!("{PAGES}{}.md", error.name),
-            title: known.map_or_else(String::new, |code| code.summary().to_owned()),
+            kind: format!("{PAGES}{page}"),
+            title: title.to_owned(),
             status: known.map_or(StatusCode::INTERNAL_SERVER_ERROR, status).as_u16(),
             detail: error.message,
             number: error.code,

@@ -7,6 +7,7 @@
 
 mod audit;
 mod body;
+mod calls;
 mod cluster;
 mod compatibility;
 mod contract;
@@ -30,6 +31,7 @@ mod tracked;
 
 pub use audit::{AuditChange, AuditRecord};
 pub use body::Body;
+pub use calls::CallStats;
 pub use cluster::{Cluster, ClusterMember, role_of};
 pub use compatibility::{Finding, FindingClient, SchemaChange, Verdict, level};
 pub use contract::{

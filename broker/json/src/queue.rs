@@ -5,7 +5,7 @@ use qwerq_text::timestamp::format_ms;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::{Group, Pause, QueueOptions, Records, SchemaVersion, non_empty};
+use crate::{CallStats, Group, Pause, QueueOptions, Records, SchemaVersion, non_empty};
 
 /// The current state of a queue or stream.
 #[derive(Debug, Serialize, ToSchema)]
@@ -38,6 +38,9 @@ pub struct Queue {
     pub unmatched_dropped: u64,
     /// A summary of the records of finished messages, or null if the queue keeps none.
     pub records: Option<Records>,
+    /// Its calls, if it has a responder or has been called. Absent in lists.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub calls: Option<CallStats>,
     /// Position of the oldest stored message.
     pub first_seq: u64,
     /// Position that the next message will get.
@@ -72,6 +75,7 @@ impl Queue {
             unmatched: queue.unmatched,
             unmatched_dropped: queue.unmatched_dropped,
             records: queue.records.map(Records::from),
+            calls: controls.calls.map(CallStats::from),
             paused: controls.pause.is_some(),
             pauses: controls.pause.into_iter().map(Pause::from).collect(),
             name: queue.name,

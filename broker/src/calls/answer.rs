@@ -2,7 +2,7 @@
 //! metrics.
 
 use qwerq_core::calls::{End, NotTaken};
-use qwerq_proto::{ErrorCode, wire};
+use qwerq_proto::{APPLICATION_ERROR, Class, ErrorCode, wire};
 
 use crate::metrics::CallOutcome;
 
@@ -49,6 +49,10 @@ pub(super) fn ended(queue: &str, end: End) -> wire::Error {
             "the last responder of queue `{queue}` left while the call waited; none \
                 of them has seen the request"
         )),
+        End::NotReconnected => ErrorCode::NoResponders.with(format!(
+            "no responder of queue `{queue}` has reconnected since the broker's restart or \
+             failover; start its responder, then call again"
+        )),
         End::Cancelled => {
             ErrorCode::Cancelled.with(format!("the call to queue `{queue}` was cancelled"))
         }
@@ -74,7 +78,7 @@ pub(super) fn outcome(end: End) -> CallOutcome {
     match end {
         End::TimedOut { .. } => CallOutcome::TimedOut,
         End::ResponderLost => CallOutcome::ResponderLost,
-        End::NoResponders => CallOutcome::NoResponders,
+        End::NoResponders | End::NotReconnected => CallOutcome::NoResponders,
         End::Cancelled => CallOutcome::Cancelled,
         End::CallerLost => CallOutcome::CallerLost,
     }
@@ -87,6 +91,13 @@ pub(super) fn outcome_of_refusal(error: &wire::Error) -> CallOutcome {
         Some(ErrorCode::Overloaded) => CallOutcome::Overloaded,
         _ => CallOutcome::Refused,
     }
+}
+
+/// Returns whether a handler's error rejects the request, as opposed to reporting a fault. A
+/// broker's rejection that names a queue was relayed from one of the handler's own requests.
+pub(super) fn is_application_error(error: &wire::Error) -> bool {
+    error.code == APPLICATION_ERROR
+        || (Class::of(error.code) == Some(Class::Rejection) && !error.details.contains_key("queue"))
 }
 
 /// Formats a call id for an error detail, truncating an overlong one.

@@ -3,8 +3,9 @@
 
 use std::sync::Arc;
 
+use prost::Message;
 use qwerq_core::options::SchemaMode;
-use qwerq_proto::{ErrorCode, excerpt, name, wire};
+use qwerq_proto::{ErrorCode, FRAME_OVERHEAD_BYTES, MAX_FRAME_BYTES, excerpt, name, wire};
 
 use crate::limits::PREFETCH_MAX;
 use crate::metrics::{Metrics, Outcome, Refusal, Sender, Sent, now_ms};
@@ -43,7 +44,7 @@ impl Checker {
         response: &wire::CallResponse,
     ) -> Result<u32, wire::Error> {
         if response.error.is_some() {
-            return Ok(0);
+            return check_error_size(response).map(|()| 0);
         }
         check_headers(&response.headers)?;
         self.check_size("reply", &response.payload, &response.headers)?;
@@ -179,6 +180,17 @@ impl Checker {
             .detail("bytes", size)
             .detail("limit", max))
     }
+}
+
+/// Checks that a handler's error still fits into a frame after the broker has marked it.
+fn check_error_size(response: &wire::CallResponse) -> Result<(), wire::Error> {
+    let size = response.encoded_len();
+    let max = (MAX_FRAME_BYTES - FRAME_OVERHEAD_BYTES) as usize;
+    if size <= max {
+        return Ok(());
+    }
+    Err(ErrorCode::MessageTooLarge
+        .with(format!("the error has {size} bytes, at most {max} are allowed")))
 }
 
 fn check_queue(queue: &str) -> Result<(), wire::Error> {

@@ -15,16 +15,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message;
-use qwerq_core::calls::{End, Event, NewCall, Serve};
+use qwerq_core::calls::{End, Event, NewCall, Serve, Timing};
 use qwerq_core::dispatch::Bounds;
 use qwerq_core::{CallId, Caller, Calls as Machine, Millis, SessionId, SubscriptionKey};
-use qwerq_proto::{ErrorCode, Opcode, encode_frame, encode_header, wire};
+use qwerq_proto::{ErrorCode, HANDLER_DETAIL, Opcode, encode_frame, encode_header, wire};
 use rustc_hash::FxHashMap;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::dead_letter::is_redrive_mark;
-use crate::metrics::{CallOutcome, Metrics, Sender};
+use crate::limits::FINISH_CALLS;
+use crate::metrics::{CallOutcome, EndedCall, Metrics, Sender};
 use crate::policies::Policies;
 use crate::session::{Outbox, wire_number};
 use qwerq_contracts::registry::Registry;
@@ -44,6 +45,12 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 /// is not.
 const BEGUN_MS: u64 = 1;
 
+/// How long after a start or an election calls wait for a known responder to reconnect.
+const RECONNECT_MS: u64 = 10_000;
+
+/// How often a leader that is about to hand over checks its open calls.
+const FINISH_POLL_INTERVAL: Duration = Duration::from_millis(5);
+
 /// The calls in flight and their responders, shared by connections and the shard.
 #[derive(Debug)]
 pub struct Calls {
@@ -59,6 +66,8 @@ pub struct Calls {
 #[derive(Debug)]
 struct State {
     machine: Machine,
+    /// The time of the current operation.
+    now: Millis,
     outboxes: FxHashMap<SessionId, Arc<Outbox>>,
     /// The time at which the timer task wakes next, if there is a deadline.
     alarm: Option<Millis>,
@@ -81,6 +90,7 @@ impl Calls {
             state: Mutex::new(State {
                 machine: Machine::new(rand::random()),
                 outboxes: FxHashMap::default(),
+                now: 0,
                 alarm: None,
                 draining: false,
                 filled: Vec::new(),
@@ -111,6 +121,37 @@ impl Calls {
     /// Starts a graceful shutdown: calls in flight continue, and new calls are refused.
     pub fn drain(&self) {
         self.lock().draining = true;
+    }
+
+    /// Waits up to [`FINISH_CALLS`] for the calls that are open now. Later calls are served as
+    /// usual, and do not extend the wait.
+    pub(crate) async fn finish_open(&self) {
+        let accepted = self.lock().machine.accepted();
+        let have_ended = || self.lock().machine.have_ended(accepted);
+        if have_ended() {
+            return;
+        }
+
+        tracing::info!("waiting for open calls before the handover");
+        let until = Instant::now() + FINISH_CALLS;
+        while !have_ended() && Instant::now() < until {
+            tokio::time::sleep(FINISH_POLL_INTERVAL).await;
+        }
+    }
+
+    /// Lets the calls of `queues` wait for responders that are about to reconnect.
+    pub(crate) fn await_responders(&self, queues: Vec<Arc<str>>) {
+        self.with_state(|state, now| state.machine.await_responders(queues, now + RECONNECT_MS));
+    }
+
+    /// Returns the statistics of a queue that has a responder or has been called.
+    pub(crate) fn stats_of(&self, queue: &str) -> Option<wire::CallStats> {
+        let responders = self.lock().machine.responder_count(queue) as u64;
+        let totals = self.metrics.queue_calls.of(queue);
+        if totals.is_none() && responders == 0 {
+            return None;
+        }
+        Some(wire::CallStats { responders, ..totals.unwrap_or_default() })
     }
 
     /// Lists every open responder with its subscription, queue, credit bounds and number of calls
@@ -152,7 +193,14 @@ impl Calls {
             self.start_call(caller, &queue, &contract, timeout_ms, request.encode_to_vec())
         });
         if let Err(error) = taken {
-            self.metrics.called(answer::outcome_of_refusal(&error));
+            let outcome = answer::outcome_of_refusal(&error);
+            self.metrics.called(outcome);
+            self.count_by_queue(EndedCall {
+                queue: &queue,
+                outcome,
+                duration_ms: None,
+                error: Some(&error),
+            });
             self.check.note_refusal(sender, &queue, &error, &payload);
             self.with_state(|state, _| self.refuse(state, session, Some(request_id), &error));
         }
@@ -186,7 +234,9 @@ impl Calls {
                 .map_err(|not_taken| answer::not_taken(queue, not_taken))?;
             self.metrics.calls_in_flight.inc();
             self.send_events(state, None);
-            if state.alarm.is_none_or(|alarm| deadline < alarm) {
+            if let Some(next) = state.machine.next_deadline()
+                && state.alarm.is_none_or(|alarm| next < alarm)
+            {
                 self.earlier.notify_one();
             }
             Ok(())
@@ -211,7 +261,8 @@ impl Calls {
             return self.with_state(|state, _| self.refuse(state, session, request_id, &error));
         };
 
-        if is_not_started(&response) {
+        let was_started = !is_not_started(&response);
+        if !was_started {
             let taken = self.with_state(|state, now| {
                 let taken = state.machine.give_back(now, session, id);
                 self.send_events(state, None);
@@ -248,16 +299,30 @@ impl Calls {
             self.check.note_refusal(sender, queue, error, &response.payload);
         }
 
+        if was_started && let (Some(error), Some((_, queue))) = (&mut response.error, &verdict) {
+            error.details.insert(HANDLER_DETAIL.to_owned(), queue.to_string());
+        }
+
         self.with_state(|state, now| {
+            let timing = state.machine.timing(id);
             let caller = state.machine.reply(now, session, id);
-            if let (Some(caller), Some((verdict, queue))) = (caller, verdict) {
-                self.metrics.calls_in_flight.dec();
+            if let (Some(caller), Some(timing), Some((verdict, queue))) = (caller, timing, verdict)
+            {
                 match verdict {
                     Ok(schema_version) => {
-                        self.forward_reply(state, caller, response, schema_version)
+                        let error = response.error.as_ref();
+                        let outcome = error.map_or(CallOutcome::Replied, |_| CallOutcome::Failed);
+                        self.count_end(now, &queue, timing, outcome, error);
+                        state.forward_reply(caller, response, schema_version);
                     }
                     Err(error) => {
-                        self.metrics.called(CallOutcome::InvalidReply);
+                        self.count_end(
+                            now,
+                            &queue,
+                            timing,
+                            CallOutcome::InvalidReply,
+                            Some(&error),
+                        );
                         self.metrics.checked(&queue, &error);
                         let to_caller = answer::invalid_reply(&queue, error.clone());
                         self.refuse(state, caller.session, Some(caller.request_id), &to_caller);
@@ -283,22 +348,37 @@ impl Calls {
         state.put(session, |out| encode_frame(out, Opcode::Error, request_id, error));
     }
 
-    fn forward_reply(
+    /// Counts the end of an accepted call. The broker-wide count takes `outcome` as it is. The
+    /// queue's count also recognises application errors, and timeouts that a client noticed first.
+    fn count_end(
         &self,
-        state: &mut State,
-        caller: Caller,
-        response: wire::CallResponse,
-        schema_version: u32,
+        now: Millis,
+        queue: &str,
+        timing: Timing,
+        outcome: CallOutcome,
+        error: Option<&wire::Error>,
     ) {
-        self.metrics.called(if response.error.is_some() {
-            CallOutcome::Failed
-        } else {
-            CallOutcome::Replied
-        });
-        let response = wire::CallResponse { call_id: Bytes::new(), schema_version, ..response };
-        state.put(caller.session, |out| {
-            encode_frame(out, Opcode::CallResponse, Some(caller.request_id), &response)
-        });
+        self.metrics.calls_in_flight.dec();
+        self.metrics.called(outcome);
+
+        let outcome = match outcome {
+            CallOutcome::Failed if error.is_some_and(answer::is_application_error) => {
+                CallOutcome::ApplicationError
+            }
+            CallOutcome::Failed | CallOutcome::Cancelled | CallOutcome::CallerLost
+                if timing.is_out_of_time(now) =>
+            {
+                CallOutcome::TimedOut
+            }
+            other => other,
+        };
+        let duration_ms = Some(now - timing.arrived_at);
+        self.count_by_queue(EndedCall { queue, outcome, duration_ms, error });
+    }
+
+    fn count_by_queue(&self, call: EndedCall<'_>) {
+        let has_contract = || self.check.registry.get(call.queue).is_some();
+        self.metrics.queue_calls.add(self.metrics.uptime(), call, has_contract);
     }
 
     /// Handles CANCEL. Returns whether the request was a call in flight.
@@ -325,8 +405,7 @@ impl Calls {
         self.lock().machine.has_responder(key)
     }
 
-    /// Opens a responder. The shard has checked that its number is free, and has replied to the
-    /// CONSUME.
+    /// Opens a responder. The shard has checked that its number is free.
     pub fn serve(&self, key: SubscriptionKey, bounds: Bounds, consume: &wire::Consume) {
         let contract = <[u8; 32]>::try_from(consume.contract.as_ref()).ok();
         self.with_state(|state, now| {
@@ -400,9 +479,8 @@ impl Calls {
                 Event::Handed { to, call, request, remaining_ms } => {
                     state.put(to.session, |out| put_call(out, to, call, &request, remaining_ms))
                 }
-                Event::Ended { caller, queue, end } => {
-                    self.metrics.calls_in_flight.dec();
-                    self.metrics.called(answer::outcome(end));
+                Event::Ended { caller, queue, end, timing } => {
+                    self.count_end(state.now, &queue, timing, answer::outcome(end), None);
                     if end != End::CallerLost || drained == Some(caller.session) {
                         let error = answer::ended(&queue, end);
                         self.refuse(state, caller.session, Some(caller.request_id), &error);
@@ -418,6 +496,7 @@ impl Calls {
         let mut state = self.lock();
         // Read under the lock, so that the machine's time does not go back.
         let now = u64::try_from(self.started.elapsed().as_millis()).unwrap_or(Millis::MAX);
+        state.now = now;
         let outcome = work(&mut state, now);
         let filled = std::mem::take(&mut state.filled);
         drop(state);
@@ -434,6 +513,13 @@ impl Calls {
 }
 
 impl State {
+    fn forward_reply(&mut self, caller: Caller, response: wire::CallResponse, schema_version: u32) {
+        let response = wire::CallResponse { call_id: Bytes::new(), schema_version, ..response };
+        self.put(caller.session, |out| {
+            encode_frame(out, Opcode::CallResponse, Some(caller.request_id), &response)
+        });
+    }
+
     /// Appends frames to a connection's outbox, if it is still there.
     fn put(&mut self, session: SessionId, write: impl FnOnce(&mut Vec<u8>)) {
         if let Some(outbox) = self.outboxes.get(&session) {

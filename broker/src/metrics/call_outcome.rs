@@ -23,12 +23,15 @@ pub enum CallOutcome {
     Overloaded,
     /// The request broke the contract, a limit or a rule.
     Refused,
+    /// With an error by which the handler rejected the request, such as `not-found`.
+    ApplicationError,
 }
 
 impl CallOutcome {
     /// All outcomes.
-    pub const ALL: [CallOutcome; 10] = [
+    pub const ALL: [CallOutcome; 11] = [
         CallOutcome::Replied,
+        CallOutcome::ApplicationError,
         CallOutcome::Failed,
         CallOutcome::InvalidReply,
         CallOutcome::TimedOut,
@@ -53,6 +56,24 @@ impl CallOutcome {
             CallOutcome::NoResponders => "no-responders",
             CallOutcome::Overloaded => "overloaded",
             CallOutcome::Refused => "refused",
+            CallOutcome::ApplicationError => "application-error",
+        }
+    }
+
+    /// Whether the service is at fault, and not the caller or its request.
+    pub fn is_fault(self) -> bool {
+        match self {
+            CallOutcome::Failed
+            | CallOutcome::InvalidReply
+            | CallOutcome::TimedOut
+            | CallOutcome::ResponderLost
+            | CallOutcome::NoResponders
+            | CallOutcome::Overloaded => true,
+            CallOutcome::Replied
+            | CallOutcome::ApplicationError
+            | CallOutcome::Cancelled
+            | CallOutcome::CallerLost
+            | CallOutcome::Refused => false,
         }
     }
 }

@@ -89,6 +89,15 @@ impl Histogram {
         self.sum.load(Ordering::Relaxed)
     }
 
+    /// Adds the values of a histogram with the same bounds.
+    pub(super) fn merge(&self, other: &Histogram) {
+        debug_assert_eq!(self.bounds, other.bounds);
+        for (bucket, (_, count)) in self.buckets.iter().zip(other.ranges()) {
+            bucket.fetch_add(count, Ordering::Relaxed);
+        }
+        self.sum.fetch_add(other.sum(), Ordering::Relaxed);
+    }
+
     /// An empty tally for this histogram.
     #[must_use]
     pub fn tally(&self) -> Tally {

@@ -9,6 +9,7 @@ mod call_outcome;
 mod denied;
 mod error_counts;
 mod instrument;
+mod queue_calls;
 mod refusals;
 mod stats;
 mod warnings;
@@ -29,6 +30,8 @@ pub use denied::{Denials, Denied, is_denial};
 pub use error_counts::DELETED_QUEUES;
 use error_counts::{ErrorCounts, Violations};
 pub use instrument::{Counter, Gauge, Histogram, Tally};
+pub(crate) use queue_calls::{CallFaults, EndedCall, RECENT_MINUTES};
+pub use queue_calls::{CallTotals, QueueCalls};
 use refusals::Refusals;
 pub use refusals::{Outcome, Refusal, Sender, Sent};
 pub use stats::{
@@ -103,6 +106,8 @@ pub struct Metrics {
     /// Calls that wait for their reply.
     pub calls_in_flight: Gauge,
     calls: [Counter; CallOutcome::ALL.len()],
+    /// Completed calls by queue.
+    pub queue_calls: QueueCalls,
     errors: ErrorCounts,
     violations: Violations,
     refusals: Refusals,
@@ -186,6 +191,7 @@ impl Default for Metrics {
             rule_warnings: Warnings::default(),
             calls_in_flight: Gauge::default(),
             calls: Default::default(),
+            queue_calls: QueueCalls::default(),
             refusals: Refusals::default(),
             violations: Violations::default(),
             errors: ErrorCounts::default(),
@@ -327,6 +333,7 @@ impl Metrics {
     /// Forgets the refusals and the metric series of a queue that was deleted.
     pub(crate) fn forget_queue(&self, queue: &str) {
         self.refusals.forget(queue);
+        self.queue_calls.forget(queue);
         self.violations.forget(queue);
         self.unknown_contracts.forget(queue);
         self.rule_warnings.forget(queue);

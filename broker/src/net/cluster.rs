@@ -53,6 +53,14 @@ pub(crate) async fn apply_change(
             // The members stay the same, and this node can write no record afterwards.
             cluster::Change::Transfer { .. } => None,
         };
+        let ends_leadership = match change {
+            cluster::Change::Add { .. } => false,
+            cluster::Change::Remove { id } => id == cluster.status().node_id,
+            cluster::Change::Transfer { id } => id != cluster.status().node_id,
+        };
+        if ends_leadership {
+            shared.calls.finish_open().await;
+        }
         cluster.apply(&caller, change).await.map(|()| member)
     };
     match outcome.await {

@@ -124,7 +124,9 @@ impl Shared {
         if let Some(stats) = self.stats_of_router(caller, queue).await {
             let skipped =
                 self.skipped_at_start(|name| stats.queues.iter().any(|job| *job.name == *name));
-            return self.describe(&stats, &self.check(&stats.queues), skipped, request).await;
+            return self
+                .describe(caller, &stats, &self.check(&stats.queues), skipped, request)
+                .await;
         }
 
         caller
@@ -147,7 +149,7 @@ impl Shared {
         // No queue name sorts after `~`, so the shard returns only its own totals.
         let stats = Stats { queues, ..self.stats_after(GroupsOf::None, Arc::from("~")).await };
         let skipped = self.skipped_at_start(|name| name == queue);
-        self.describe(&stats, &self.check(&stats.queues), skipped, request).await
+        self.describe(caller, &stats, &self.check(&stats.queues), skipped, request).await
     }
 
     /// Answers STATUS for all queues, from statistics and checks that the caller already has.
@@ -171,7 +173,7 @@ impl Shared {
             }));
         }
         of_broker.extend(self.skipped_at_start(|queue| caller.principal.may(Right::Look, queue)));
-        self.describe(stats, checked, of_broker, request).await
+        self.describe(caller, stats, checked, of_broker, request).await
     }
 
     /// Returns a problem for each declaration that `--apply` skipped in a visible queue.
@@ -214,6 +216,7 @@ impl Shared {
     /// Builds the STATUS reply from the broker's own problems and the worst problems of the queues.
     async fn describe(
         &self,
+        caller: &Caller,
         stats: &Stats,
         checked: &[Checked],
         of_broker: Vec<wire::Trouble>,
@@ -246,11 +249,18 @@ impl Shared {
 
         described.sort_by_key(|problem| problem.severity != "bad");
         described.truncate(limit);
+
+        let mut notes = problems::failing_calls(&self.metrics, &stats.queues, checked, |name| {
+            request.queue.is_empty() && caller.principal.may(Right::Look, name)
+        });
+        notes.extend(problems::notes(stats, limit));
+        notes.truncate(limit);
+
         let certificates =
             self.metrics.tls_valid_until.iter().map(|until| until.get().saturating_mul(1_000));
         Ok(wire::StatusResponse {
             troubles: described,
-            notes: problems::notes(stats, limit),
+            notes,
             total: total as u64,
             queues: checked.iter().filter(|checked| !checked.is_part).count() as u64,
             troubled_queues: checked.iter().filter(|checked| !checked.problems.is_empty()).count()

@@ -10,7 +10,7 @@ use crate::metrics::{ClockStep, GroupGap, MisreadStats, Stats};
 use crate::quantity::{age, counted};
 
 /// The severity of every note.
-const NOTE: &str = "note";
+pub(super) const NOTE: &str = "note";
 
 /// Returns up to `limit` notes: a step of the clock, misread messages, and then the largest gaps.
 pub(crate) fn notes(stats: &Stats, limit: usize) -> Vec<wire::Trouble> {

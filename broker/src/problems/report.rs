@@ -25,12 +25,19 @@ impl Report {
         report
     }
 
+    /// Starts a report that begins by saying that a queue does not exist.
+    pub(crate) fn of_missing_queue(kind: &str, severity: &str, queue: &str) -> Report {
+        let mut report = Report::of_name(kind, severity, queue);
+        report.text(" does not exist, and");
+        report
+    }
+
     /// Starts a report about a queue that does not exist. Its name is not styled as a queue,
     /// because there is no page to link to.
-    pub(crate) fn of_missing_queue(kind: &str, severity: &str, queue: &str) -> Report {
+    pub(crate) fn of_name(kind: &str, severity: &str, queue: &str) -> Report {
         let mut report = Report::new(kind, severity);
         queue.clone_into(&mut report.0.queue);
-        report.name(queue).text(" does not exist, and").detail("exists", false);
+        report.name(queue).detail("exists", false);
         report
     }
 

@@ -19,7 +19,7 @@ use crate::files::Reserve;
 use crate::front_end::{Broker, FrontEnd, HTTP, PROTOCOL_PORT, Task, Threads};
 use crate::limits::{
     DRAIN, DRAIN_MIN, FINISH_JOBS, FINISH_JOBS_IN_CLUSTER, FRONT_END_DRAIN, HAND_OVER,
-    LAST_ANSWERS, LAST_FRAMES,
+    LAST_ANSWERS, LAST_FRAMES, LEAVE_CLUSTER,
 };
 use crate::metrics::Metrics;
 use crate::net::{self, Phase};
@@ -344,17 +344,23 @@ async fn serve_until_stopped(
         () = &mut stop => {}
     }
     reserve.stop_waiting();
-    shared.lifecycle.advance_to(Phase::Draining);
     let signalled_at = Instant::now();
+    if cluster.is_some() {
+        // A handover closes all connections. The drain comes later, because it stops deliveries,
+        // and a call's handler may be waiting for a job.
+        calls.finish_open().await;
+    }
+    shared.lifecycle.advance_to(Phase::Draining);
     let finish_jobs = if cluster.is_some() { FINISH_JOBS_IN_CLUSTER } else { FINISH_JOBS };
     tokio::select! {
         outcome = &mut shard_ended => return Err(failed(&config, outcome)),
         _ = timeout(finish_jobs, shared.drain()) => {}
     }
     if let Some(cluster) = &cluster {
+        let until = (Instant::now() + HAND_OVER).min(signalled_at + LEAVE_CLUSTER);
         tokio::select! {
             outcome = &mut shard_ended => return Err(failed(&config, outcome)),
-            _ = timeout(HAND_OVER, cluster.hand_over()) => {}
+            _ = timeout_at(until, cluster.hand_over()) => {}
         }
     }
 

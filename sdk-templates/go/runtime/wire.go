@@ -129,6 +129,7 @@ type wireConsume struct {
 	SharedLimit         uint32       `wire:"17,shared_limit"`
 	Claims              bool         `wire:"18,claims"`
 	Weight              uint32       `wire:"19,weight"`
+	Resumes             bool         `wire:"20,resumes"`
 }
 
 type wireReads struct {
@@ -630,6 +631,20 @@ type wireControls struct {
 	Queue  string               `wire:"1,queue"`
 	Pause  *wirePause           `wire:"2,pause"`
 	Groups []*wireGroupControls `wire:"3,groups"`
+	Calls  *wireCallStats       `wire:"4,calls"`
+}
+
+type wireCallStats struct {
+	Responders uint64           `wire:"1,responders"`
+	Outcomes   []*wireCallCount `wire:"2,outcomes"`
+	P50MS      *uint64          `wire:"3,p50_ms"`
+	P99MS      *uint64          `wire:"4,p99_ms"`
+	MaxMS      *uint64          `wire:"5,max_ms"`
+}
+
+type wireCallCount struct {
+	Outcome string `wire:"1,outcome"`
+	Count   uint64 `wire:"2,count"`
 }
 
 type wireGroupControls struct {

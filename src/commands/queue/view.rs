@@ -2,7 +2,7 @@
 
 use qwerq::{QueueInfo, SchemaVersion};
 use qwerq_proto::size;
-use qwerq_proto::wire::{Controls, RecordsInfo};
+use qwerq_proto::wire::{CallStats, Controls, RecordsInfo};
 use qwerq_text::timestamp;
 
 use crate::commands::{control, group};
@@ -105,6 +105,9 @@ pub(crate) fn print(
         table.row(vec![name.to_owned(), value]);
     }
 
+    for (name, value) in controls.calls.iter().flat_map(calls) {
+        table.row(vec![name, value]);
+    }
     for (name, value) in queue.options.as_ref().map(queue_option::shown).unwrap_or_default() {
         table.row(vec![name, value]);
     }
@@ -114,6 +117,23 @@ pub(crate) fn print(
     }
     output.line("")?;
     group::table(&group::all(queue, controls)).print(output)
+}
+
+/// Returns the rows about a queue's calls.
+fn calls(calls: &CallStats) -> Vec<(String, String)> {
+    let total: u64 = calls.outcomes.iter().map(|it| it.count).sum();
+    let mut rows = vec![
+        ("responders".to_owned(), calls.responders.to_string()),
+        ("calls".to_owned(), total.to_string()),
+    ];
+    for it in &calls.outcomes {
+        rows.push((format!("calls_{}", it.outcome.replace('-', "_")), it.count.to_string()));
+    }
+    if let (Some(p50), Some(p99), Some(max)) = (calls.p50_ms, calls.p99_ms, calls.max_ms) {
+        let durations = format!("p50 <= {p50} ms, p99 <= {p99} ms, max {max} ms");
+        rows.push(("call_duration".to_owned(), durations));
+    }
+    rows
 }
 
 /// Returns the rows about a queue's records of finished messages.

@@ -105,3 +105,25 @@ fn a_failed_call_returns_the_reason() {
         "{problem}"
     );
 }
+
+#[test]
+fn an_application_error_is_a_424_with_its_code_and_details() {
+    let broker = Broker::start(&[]);
+    let not_found = |_: &wire::Call| {
+        let error = wire::Error {
+            code: qwerq_proto::APPLICATION_ERROR,
+            name: "not-found".to_owned(),
+            ..wire::Error::default()
+        };
+        wire::CallResponse { error: Some(error.detail("id", 7)), ..wire::CallResponse::default() }
+    };
+    let answer =
+        answered(&broker, "q", not_found, || post(&broker, "/api/v1/queues/q/call", &json!({})));
+    let problem = answer.json();
+    assert_eq!((answer.status, &problem["code"]), (424, &json!("not-found")));
+    assert_eq!(
+        problem["details"],
+        json!({"id": "7", "handler": "q", "queue": "q", "side": "responder"})
+    );
+    assert!(problem["type"].as_str().is_some_and(|page| page.ends_with("#application-errors")));
+}

@@ -9,6 +9,7 @@
 mod call_id;
 mod line;
 mod responder;
+mod timing;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -24,6 +25,7 @@ use line::Line;
 pub use line::{LINE_BYTES_MAX, LINE_CALLS_MAX};
 pub use responder::{FRAME_BYTES, Serve, Serving};
 use responder::{Responder, ResponderNumber};
+pub use timing::Timing;
 
 /// The maximum bytes of requests that are retained while responders handle them. Calls beyond this
 /// limit cannot be requeued.
@@ -73,6 +75,8 @@ pub enum Event {
         queue: Arc<str>,
         /// The reason.
         end: End,
+        /// Its arrival and deadline.
+        timing: Timing,
     },
 }
 
@@ -88,6 +92,8 @@ pub enum End {
     ResponderLost,
     /// The last responder left while the call was waiting.
     NoResponders,
+    /// The responder that [`Calls::await_responders`] expected did not connect in time.
+    NotReconnected,
     /// The caller cancelled it.
     Cancelled,
     /// The caller disconnected.
@@ -128,10 +134,22 @@ pub struct CallStats {
 struct Call {
     caller: Caller,
     queue: Arc<str>,
-    deadline: Millis,
+    timing: Timing,
+    /// When it expires: at its deadline, or earlier while its queue has no responder.
+    expires_at: Millis,
     /// The size of the request.
     bytes: u64,
     stage: Stage,
+}
+
+impl Call {
+    /// How long its responder has had it; 0 while it waits.
+    fn handling_ms(&self, now: Millis) -> u64 {
+        match self.stage {
+            Stage::Waiting { .. } => 0,
+            Stage::Handed { at, .. } => now.saturating_sub(at),
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -141,6 +159,7 @@ enum Stage {
     },
     Handed {
         by: ResponderNumber,
+        at: Millis,
         /// The request, in case the responder gives the call back.
         kept: Option<Arc<Vec<u8>>>,
     },
@@ -156,7 +175,7 @@ pub struct Calls {
     calls: FxHashMap<u64, Call>,
     callers: BTreeMap<Caller, u64>,
     deadlines: BTreeSet<(Millis, u64)>,
-    /// The queues that have responders.
+    /// The queues that have responders, or whose first responder was awaited.
     lines: BTreeMap<Arc<str>, Line>,
     responders: FxHashMap<ResponderNumber, Responder>,
     /// The responders that receive new calls. A client may reuse a subscription number while the
@@ -226,6 +245,39 @@ impl Calls {
         self.open.contains_key(&key)
     }
 
+    /// Returns the number of a queue's open responders.
+    #[must_use]
+    pub fn responder_count(&self, queue: &str) -> usize {
+        self.lines.get(queue).map_or(0, |line| line.responders)
+    }
+
+    /// Returns the number of calls that were accepted so far.
+    #[must_use]
+    pub fn accepted(&self) -> u64 {
+        self.next_call - 1
+    }
+
+    /// Whether the first `accepted` calls have all ended.
+    #[must_use]
+    pub fn have_ended(&self, accepted: u64) -> bool {
+        self.callers.values().all(|counter| *counter > accepted)
+    }
+
+    /// Returns the arrival and deadline of a call in flight.
+    #[must_use]
+    pub fn timing(&self, id: CallId) -> Option<Timing> {
+        self.calls.get(&id.counter).map(|call| call.timing)
+    }
+
+    /// Lets the calls of `queues` wait for a first responder until `until`, instead of refusing
+    /// them.
+    pub fn await_responders(&mut self, queues: Vec<Arc<str>>, until: Millis) {
+        self.lines.retain(|_, line| line.responders > 0 || !line.waiting.is_empty());
+        for queue in queues {
+            self.lines.entry(queue).or_default().awaited_until = until;
+        }
+    }
+
     /// Opens a responder.
     ///
     /// # Errors
@@ -245,7 +297,18 @@ impl Calls {
             Some((queue, _)) => Arc::clone(queue),
             None => Arc::from(serve.queue),
         };
-        self.lines.entry(Arc::clone(&queue)).or_default().responders += 1;
+        let line = self.lines.entry(Arc::clone(&queue)).or_default();
+        if line.responders == 0 {
+            // The calls that awaited this responder get their full time back.
+            for (&counter, &deadline) in &line.waiting {
+                let call = self.calls.get_mut(&counter).expect("a waiting call is in flight");
+                self.deadlines.remove(&(call.expires_at, counter));
+                self.deadlines.insert((deadline, counter));
+                call.expires_at = deadline;
+            }
+        }
+        line.responders += 1;
+
         self.responders.insert(number, Responder::new(number, key, Arc::clone(&queue), serve));
         self.open.insert(key, number);
         self.by_session.insert((key.session, number));
@@ -292,6 +355,14 @@ impl Calls {
         }
 
         let bytes = call.request.len() as u64;
+        let timing = Timing { arrived_at: now, deadline: call.deadline };
+        let mut expires_at = call.deadline;
+        if line.responders == 0 {
+            expires_at = line.awaited_until.min(timing.last_refusal());
+            if expires_at <= now || !line.has_room(bytes) {
+                return Err(NotTaken::NoResponders);
+            }
+        }
         if line.free.is_empty() && !line.has_room(bytes) {
             return Err(NotTaken::LineFull {
                 calls: line.waiting.len(),
@@ -302,19 +373,20 @@ impl Calls {
         let counter = self.next_call;
         self.next_call += 1;
         self.callers.insert(call.caller, counter);
-        self.deadlines.insert((call.deadline, counter));
+        self.deadlines.insert((expires_at, counter));
         let stage = Stage::Waiting { request: Arc::new(call.request) };
         self.calls.insert(
             counter,
             Call {
                 caller: call.caller,
                 queue: Arc::clone(&queue),
-                deadline: call.deadline,
+                timing,
+                expires_at,
                 bytes,
                 stage,
             },
         );
-        self.lines.get_mut(&queue).expect("found above").wait(counter, bytes);
+        self.lines.get_mut(&queue).expect("found above").wait(counter, call.deadline, bytes);
         self.fill(now, &queue);
         Ok(())
     }
@@ -341,6 +413,13 @@ impl Calls {
         };
         let call = self.end(id.counter, |responder, _| responder.clear_late_calls());
         debug_assert!(matches!(call.stage, Stage::Handed { by, .. } if by == number));
+        if let Some(line) = self.lines.get_mut(&call.queue) {
+            if call.timing.is_out_of_time(now) {
+                line.note_timeout(call.handling_ms(now));
+            } else {
+                line.note_reply(call.handling_ms(now));
+            }
+        }
         self.fill(now, &call.queue);
         Some(call.caller)
     }
@@ -356,13 +435,13 @@ impl Calls {
         let queue = Arc::clone(&call.queue);
         let bytes = call.bytes;
         let request = Arc::clone(request);
-        let Some(line) = self.lines.get_mut(&queue) else {
+        let Some(line) = self.lines.get_mut(&queue).filter(|line| line.responders > 0) else {
             self.end_without_reply(id.counter, |_| End::NoResponders);
             return true;
         };
 
         call.stage = Stage::Waiting { request };
-        line.wait(id.counter, bytes);
+        line.wait(id.counter, call.timing.deadline, bytes);
         self.kept_bytes -= bytes;
         self.change(number, |responder| {
             responder.release(id.counter, bytes);
@@ -379,7 +458,11 @@ impl Calls {
         while let Some(&(deadline, counter)) = self.deadlines.first()
             && deadline <= now
         {
-            self.abandon(now, counter, |handed| End::TimedOut { handed });
+            if deadline < self.calls[&counter].timing.deadline {
+                self.end_without_reply(counter, |_| End::NotReconnected);
+            } else {
+                self.abandon(now, counter, |handed| End::TimedOut { handed });
+            }
         }
     }
 
@@ -412,14 +495,15 @@ impl Calls {
         }
     }
 
-    /// Assigns waiting calls to free responders: the oldest call to the least loaded responder.
+    /// Assigns waiting calls to free responders: the next call to the least loaded responder.
     fn fill(&mut self, now: Millis, queue: &Arc<str>) {
         while let Some(line) = self.lines.get_mut(queue)
-            && let (Some(&counter), Some(&(_, _, number))) =
-                (line.waiting.first(), line.free.first())
+            && let Some(&(_, _, number)) = line.free.first()
+            && let Some(counter) = line.next(now)
         {
             let call = self.calls.get_mut(&counter).expect("a waiting call is in flight");
-            if call.deadline <= now {
+            if call.timing.deadline <= now {
+                line.note_timeout(0);
                 self.end_without_reply(counter, |handed| End::TimedOut { handed });
                 continue;
             }
@@ -430,10 +514,10 @@ impl Calls {
             };
             let request = Arc::clone(request);
             let bytes = call.bytes;
-            let remaining_ms = call.deadline - now;
+            let remaining_ms = call.timing.deadline - now;
             let kept = (self.kept_bytes + bytes <= KEPT_BYTES_MAX).then(|| Arc::clone(&request));
             self.kept_bytes += if kept.is_some() { bytes } else { 0 };
-            call.stage = Stage::Handed { by: number, kept };
+            call.stage = Stage::Handed { by: number, at: now, kept };
             let to = self.responders[&number].key;
             self.change(number, |responder| responder.take(counter, bytes));
             self.events.push_back(Event::Handed {
@@ -447,6 +531,12 @@ impl Calls {
 
     /// Ends a call without a reply, and assigns the next waiting call.
     fn abandon(&mut self, now: Millis, counter: u64, why: impl FnOnce(bool) -> End) {
+        let call = &self.calls[&counter];
+        if call.timing.is_out_of_time(now)
+            && let Some(line) = self.lines.get_mut(&call.queue)
+        {
+            line.note_timeout(call.handling_ms(now));
+        }
         let queue = self.end_without_reply(counter, why);
         self.fill(now, &queue);
     }
@@ -458,7 +548,12 @@ impl Calls {
         let call = self.end(counter, Responder::miss);
         let end = why(matches!(call.stage, Stage::Handed { .. }));
         let queue = Arc::clone(&call.queue);
-        self.events.push_back(Event::Ended { caller: call.caller, queue: call.queue, end });
+        self.events.push_back(Event::Ended {
+            caller: call.caller,
+            queue: call.queue,
+            end,
+            timing: call.timing,
+        });
         queue
     }
 
@@ -467,13 +562,13 @@ impl Calls {
     fn end(&mut self, counter: u64, note: impl FnOnce(&mut Responder, u64)) -> Call {
         let call = self.calls.remove(&counter).expect("the call is in flight");
         self.callers.remove(&call.caller);
-        self.deadlines.remove(&(call.deadline, counter));
+        self.deadlines.remove(&(call.expires_at, counter));
         match call.stage {
             Stage::Waiting { .. } => {
                 let line = self.lines.get_mut(&call.queue).expect("a call waits in a line");
                 line.leave(counter, call.bytes);
             }
-            Stage::Handed { by, ref kept } => {
+            Stage::Handed { by, ref kept, .. } => {
                 self.kept_bytes -= if kept.is_some() { call.bytes } else { 0 };
                 self.change(by, |responder| {
                     responder.release(counter, call.bytes);
@@ -516,7 +611,7 @@ impl Calls {
         if self.lines.get(queue).is_none_or(|line| line.responders > 0) {
             return;
         }
-        while let Some(&counter) = self.lines[queue].waiting.first() {
+        while let Some(&counter) = self.lines[queue].waiting.keys().next() {
             self.end_without_reply(counter, |_| End::NoResponders);
         }
         self.lines.remove(queue);
@@ -572,12 +667,12 @@ impl Calls {
                 "a call and its caller know each other"
             );
             assert!(
-                self.deadlines.contains(&(call.deadline, *counter)),
+                self.deadlines.contains(&(call.expires_at, *counter)),
                 "every call has a deadline"
             );
 
             let there = match call.stage {
-                Stage::Waiting { .. } => self.lines[&call.queue].waiting.contains(counter),
+                Stage::Waiting { .. } => self.lines[&call.queue].waiting.contains_key(counter),
                 Stage::Handed { by, .. } => self.responders[&by].calls.contains(counter),
             };
             assert!(
@@ -618,13 +713,16 @@ impl Calls {
                 line.responders,
                 "a line counts its open responders"
             );
-            assert!(line.responders > 0, "a queue that nobody serves has no line");
+            assert!(
+                line.responders > 0 || line.awaited_until > 0,
+                "only a queue that is served or was awaited has a line"
+            );
             assert!(
                 line.waiting.is_empty() || line.free.is_empty(),
                 "nothing waits while somebody could take it"
             );
             assert_eq!(
-                line.waiting.iter().map(|counter| self.calls[counter].bytes).sum::<u64>(),
+                line.waiting.keys().map(|counter| self.calls[counter].bytes).sum::<u64>(),
                 line.waiting_bytes
             );
 

@@ -2,6 +2,7 @@
 //! model.
 
 mod model;
+mod overload;
 #[path = "../support/random.rs"]
 mod random;
 mod rules;

@@ -1,7 +1,9 @@
 //! A naive model of calls. It searches plain lists, so its rules are easy to read.
 
+use std::collections::BTreeMap;
+
 use qwerq_core::calls::{
-    End, FRAME_BYTES, KEPT_BYTES_MAX, LINE_BYTES_MAX, LINE_CALLS_MAX, NotTaken,
+    End, FRAME_BYTES, KEPT_BYTES_MAX, LINE_BYTES_MAX, LINE_CALLS_MAX, NotTaken, Timing,
 };
 use qwerq_core::dispatch::Bounds;
 use qwerq_core::{Caller, SessionId, SubscriptionKey};
@@ -18,6 +20,8 @@ struct Call {
     number: u64,
     caller: Caller,
     queue: &'static str,
+    arrived_at: u64,
+    handed_at: u64,
     deadline: u64,
     bytes: u64,
     /// The index of the responder that holds it.
@@ -37,10 +41,18 @@ struct Responder {
     last_call: u64,
 }
 
+/// How fast a queue's responders are, and whether its calls are timing out.
+#[derive(Debug, Default, Clone, Copy)]
+struct Pace {
+    handling_ms: u64,
+    is_timing_out: bool,
+}
+
 /// All open calls, and all responders that ever existed.
 #[derive(Debug, Default)]
 pub(crate) struct Model {
     taken: u64,
+    paces: BTreeMap<&'static str, Pace>,
     calls: Vec<Call>,
     responders: Vec<Responder>,
     pub(crate) expected: Vec<Expected>,
@@ -67,6 +79,31 @@ impl Model {
         self.waiting(queue).next().cloned()
     }
 
+    fn next_waiting(&self, now: u64, queue: &str) -> Option<Call> {
+        let pace = self.paces[queue];
+        let latest = self.waiting(queue).map(|call| call.deadline).max()?;
+        let needed = latest.min(now + pace.handling_ms * 5 / 4 + 10);
+        self.waiting(queue).find(|call| !pace.is_timing_out || call.deadline >= needed).cloned()
+    }
+
+    fn note_end(&mut self, now: u64, call: &Call, is_reply: bool) {
+        let pace = self.paces.entry(call.queue).or_default();
+        let took = call.with.map_or(0, |_| now - call.handed_at);
+        let timing = Timing { arrived_at: call.arrived_at, deadline: call.deadline };
+        if timing.is_out_of_time(now) {
+            pace.is_timing_out = true;
+            pace.handling_ms = took.min(2 * pace.handling_ms + 10).max(pace.handling_ms);
+        } else if is_reply {
+            pace.handling_ms = took.max(pace.handling_ms * 63 / 64);
+        }
+    }
+
+    fn restore_order_if_empty(&mut self, queue: &'static str) {
+        if self.first_waiting(queue).is_none() {
+            self.paces.entry(queue).or_default().is_timing_out = false;
+        }
+    }
+
     fn best(&self, queue: &str) -> Option<usize> {
         let load = |at: usize| self.has(at).count() as u64 + self.responders[at].late;
         let free = |at: usize| {
@@ -90,15 +127,17 @@ impl Model {
 
     fn fill(&mut self, now: u64, queue: &'static str) {
         while let Some(to) = self.best(queue)
-            && let Some(call) = self.first_waiting(queue)
+            && let Some(call) = self.next_waiting(now, queue)
         {
             if call.deadline <= now {
+                self.note_end(now, &call, false);
                 self.end(call.number, End::TimedOut { handed: false });
                 continue;
             }
             let kept: u64 = self.calls.iter().filter(|call| call.kept).map(|call| call.bytes).sum();
             let handed =
                 self.calls.iter_mut().find(|other| other.number == call.number).expect("there");
+            handed.handed_at = now;
             (handed.with, handed.kept) = (Some(to), kept + call.bytes <= KEPT_BYTES_MAX);
             self.responders[to].last_call = call.number;
             self.expected.push(Expected::Handed {
@@ -136,6 +175,9 @@ impl Model {
     ) -> bool {
         if self.open(key).is_some() {
             return false;
+        }
+        if !self.served(queue) {
+            self.paces.insert(queue, Pace::default());
         }
         self.responders.push(Responder {
             key,
@@ -197,11 +239,14 @@ impl Model {
             return Err(NotTaken::LineFull { calls: line, bytes: line_bytes });
         }
 
+        self.restore_order_if_empty(queue);
         self.taken += 1;
         self.calls.push(Call {
             number: self.taken,
             caller,
             queue,
+            arrived_at: now,
+            handed_at: 0,
             deadline,
             bytes,
             with: None,
@@ -212,9 +257,10 @@ impl Model {
     }
 
     fn abandon(&mut self, now: u64, number: u64, end: End) {
-        let queue = self.calls.iter().find(|call| call.number == number).expect("in flight").queue;
+        let call = self.calls.iter().find(|call| call.number == number).expect("in flight").clone();
+        self.note_end(now, &call, false);
         self.end(number, end);
-        self.fill(now, queue);
+        self.fill(now, call.queue);
     }
 
     pub(crate) fn cancel(&mut self, now: u64, caller: Caller) -> bool {
@@ -245,6 +291,7 @@ impl Model {
             return None;
         };
 
+        self.note_end(now, &call, true);
         self.calls.retain(|other| other.number != number);
         self.heard(call.with.expect("found so"));
         self.fill(now, call.queue);
@@ -261,6 +308,7 @@ impl Model {
             return true;
         }
 
+        self.restore_order_if_empty(call.queue);
         let with = call.with.expect("somebody has it");
         let given_back =
             self.calls.iter_mut().find(|call| call.number == number).expect("in flight");

@@ -313,3 +313,62 @@ fn ten_thousand_calls_that_time_out_leave_nothing_behind() {
     );
     calls.check_invariants();
 }
+
+#[test]
+fn calls_with_enough_time_keep_their_order_after_a_timeout() {
+    let mut calls = served_by(&[1]);
+    for (request, deadline) in [(0, 9_000), (1, 100), (2, 600), (3, 9_000), (4, 20_000)] {
+        call(&mut calls, 0, request, deadline).unwrap();
+    }
+    let (_, mut id) = handed(&mut calls);
+    calls.expire(100);
+    assert_eq!(ended(&mut calls), (1, End::TimedOut { handed: false }));
+
+    for request in [0, 3, 4] {
+        assert_eq!(calls.reply(500, SessionId(1), id).unwrap().request_id, request);
+        id = handed(&mut calls).1;
+    }
+    assert_eq!(calls.reply(500, SessionId(1), id).unwrap().request_id, 2);
+}
+
+#[test]
+fn a_call_awaits_a_responder_until_the_wait_ends_or_its_deadline_nears() {
+    let mut calls = Calls::new(7);
+    calls.await_responders(vec!["q".into()], 10_000);
+    assert_eq!(call(&mut calls, 0, 0, 50), Err(NotTaken::NoResponders));
+    call(&mut calls, 0, 1, 2_000).unwrap();
+    call(&mut calls, 0, 2, 30_000).unwrap();
+    for (request, at) in [(1, 1_800), (2, 10_000)] {
+        calls.check_invariants();
+        assert_eq!(calls.next_deadline(), Some(at));
+        calls.expire(at);
+        assert_eq!(ended(&mut calls), (request, End::NotReconnected));
+    }
+    assert_eq!(call(&mut calls, 10_000, 3, 30_000), Err(NotTaken::NoResponders));
+}
+
+#[test]
+fn an_awaited_responder_restores_the_deadlines_and_is_not_awaited_again() {
+    let mut calls = Calls::new(7);
+    calls.await_responders(vec!["q".into()], 10_000);
+    call(&mut calls, 0, 1, 30_000).unwrap();
+    call(&mut calls, 0, 2, 30_000).unwrap();
+    let bounds = Bounds { messages: 1, bytes: u64::MAX };
+    calls.serve(5, key(1), &Serve { queue: "q", bounds, contract: None }).unwrap();
+    assert_eq!((handed(&mut calls).0, calls.next_deadline()), (1, Some(30_000)));
+    calls.check_invariants();
+
+    calls.unsubscribe(key(1), true);
+    assert_eq!(call(&mut calls, 6, 3, 30_000), Err(NotTaken::NoResponders));
+}
+
+#[test]
+fn later_calls_do_not_keep_earlier_ones_from_having_ended() {
+    let mut calls = served_by(&[2]);
+    call(&mut calls, 0, 1, 100).unwrap();
+    let accepted = calls.accepted();
+    call(&mut calls, 0, 2, 200).unwrap();
+    assert!(!calls.have_ended(accepted));
+    calls.expire(100);
+    assert!(calls.have_ended(accepted));
+}

@@ -6,9 +6,7 @@
 use std::sync::atomic::Ordering;
 
 use qwerq_broker::front_end::ClusterStatus;
-use qwerq_broker::metrics::{
-    CallOutcome, DELETED_QUEUES, GroupStats, Metrics, QueueStats, Stats, Transport,
-};
+use qwerq_broker::metrics::{DELETED_QUEUES, GroupStats, Metrics, QueueStats, Stats, Transport};
 
 use super::cluster::{self, LeaderChanges};
 use super::page::{Page, plain, seconds, seconds_of_ms};
@@ -40,7 +38,7 @@ pub(crate) fn render(metrics: &Metrics, stats: &Stats, per_queue: Option<bool>) 
     unmatched(&mut page, stats, queues_labelled);
     refusals(&mut page, metrics, stats, queues_labelled);
     warnings(&mut page, metrics, stats, queues_labelled);
-    calls(&mut page, metrics);
+    super::calls::families(&mut page, metrics, stats, queues_labelled);
     clients(&mut page, metrics, stats);
     tls(&mut page, metrics);
     latencies(&mut page, metrics);
@@ -268,18 +266,6 @@ fn schedules(page: &mut Page, stats: &Stats, is_labelled: bool) {
         "counter",
         "Scheduled runs that published no message.",
         |queue| queue.activity.schedule_missed,
-    );
-}
-
-fn calls(page: &mut Page, metrics: &Metrics) {
-    page.family("qwerq_calls_total", "counter", "Completed calls, by outcome.");
-    for outcome in CallOutcome::ALL {
-        page.sample("qwerq_calls_total", &[("outcome", outcome.label())], metrics.calls(outcome));
-    }
-    page.gauge(
-        "qwerq_calls_in_flight",
-        "Calls that wait for their reply.",
-        metrics.calls_in_flight.get(),
     );
 }
 

@@ -4,6 +4,7 @@
 //! and adds no work to the message path. docs/operations/monitoring.md explains every name. See
 //! `families.rs`.
 
+mod calls;
 mod cluster;
 mod controls;
 mod families;

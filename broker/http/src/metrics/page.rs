@@ -32,15 +32,25 @@ impl Page {
         unit: impl Fn(u64) -> String,
     ) {
         self.family(name, "histogram", help);
+        self.histogram_samples(name, &[], histogram, unit);
+    }
+
+    pub(super) fn histogram_samples(
+        &mut self,
+        name: &str,
+        labels: &[(&str, &str)],
+        histogram: &Histogram,
+        unit: impl Fn(u64) -> String,
+    ) {
         let bucket = format!("{name}_bucket");
         let mut count = 0;
         for (bound, values) in histogram.ranges() {
             count += values;
             let bound = bound.map_or_else(|| "+Inf".to_owned(), &unit);
-            self.sample(&bucket, &[("le", &bound)], count);
+            self.sample(&bucket, &[labels, &[("le", bound.as_str())]].concat(), count);
         }
-        self.sample(&format!("{name}_sum"), &[], unit(histogram.sum()));
-        self.sample(&format!("{name}_count"), &[], count);
+        self.sample(&format!("{name}_sum"), labels, unit(histogram.sum()));
+        self.sample(&format!("{name}_count"), labels, count);
     }
 
     pub(super) fn family(&mut self, name: &str, kind: &str, help: &str) {

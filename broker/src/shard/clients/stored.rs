@@ -6,6 +6,7 @@
 //! just before a crash may be missing. See docs/adr/contracts/0009.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use prost::Message;
@@ -15,6 +16,7 @@ use rustc_hash::FxHashMap;
 use sha2::{Digest as _, Sha256};
 
 use super::seen::{ClientName, Clients, READS_MAX, REMEMBERED_MAX, REMEMBERED_MS, Role, Use};
+use crate::calls::CallUse;
 use crate::runtime;
 use crate::shard::Shard;
 use crate::shard::inspect::View;
@@ -145,6 +147,13 @@ impl StoredClients {
         self.look_soon();
     }
 
+    /// Returns the entry that stores a client, and marks its row as written.
+    fn write(&mut self, what: Use, who: ClientName, last: Millis) -> Body {
+        let facts = ClientRow::new(&what, &who, last);
+        self.days.insert((what, who), last / DAY_MS);
+        Body::ClientSeen { client: facts.key(), facts: facts.encode_to_vec() }
+    }
+
     /// Starts the timer, because there may be rows to write.
     pub(in crate::shard) fn look_soon(&mut self) {
         self.since.get_or_insert_with(runtime::now);
@@ -197,6 +206,27 @@ impl Clients {
 }
 
 impl Shard {
+    /// Adds a new responder's row to the batch at once, so that it is awaited after a crash.
+    pub(in crate::shard) fn store_responder(
+        &mut self,
+        session: SessionId,
+        consume: &wire::Consume,
+    ) {
+        let Some(queue) = self.state.queue_named(&consume.queue) else { return };
+        let Some(who) = self.leader.clients.who(session).cloned() else { return };
+        let contract = consume.contract[..].try_into().ok();
+        let what = Use::of_call(queue.id, CallUse { serves: true, contract });
+
+        let now = self.clock.now();
+        let stored = &mut self.leader.clients.stored;
+        stored.saw(&what, &who, now);
+        if self.log.has_room(ROW_BYTES_MAX)
+            && let Some(((what, who), last)) = stored.unwritten.remove_entry(&(what, who))
+        {
+            self.log.push(now, stored.write(what, who, last));
+        }
+    }
+
     /// Periodically adds the rows of the clients that were seen for the first time today to the
     /// batch.
     pub(in crate::shard) fn note_clients(&mut self, now: Millis) {
@@ -239,12 +269,7 @@ impl Shard {
             && self.log.has_room(ROW_BYTES_MAX)
             && let Some(((what, who), last)) = stored.unwritten.pop_first()
         {
-            let facts = ClientRow::new(&what, &who, last);
-            stored.days.insert((what, who), last / DAY_MS);
-            self.log.push(
-                self.clock.now(),
-                Body::ClientSeen { client: facts.key(), facts: facts.encode_to_vec() },
-            );
+            self.log.push(self.clock.now(), stored.write(what, who, last));
             written += 1;
         }
 
@@ -263,6 +288,13 @@ impl Shard {
 }
 
 impl View<'_> {
+    /// Lets calls wait for the responders that the previous run or leader knew.
+    pub(in crate::shard) fn await_responders(&self) {
+        let served =
+            self.state.queues().filter(|queue| self.clients.last_responder(queue.id).is_some());
+        self.deps.calls.await_responders(served.map(|queue| Arc::clone(&queue.name)).collect());
+    }
+
     fn calls_of(&self, queue: &Queue) -> Vec<(SessionId, Use)> {
         let calls = self.deps.calls.uses_of(&queue.name).into_iter();
         calls.map(|(session, call)| (session, Use::of_call(queue.id, call))).collect()

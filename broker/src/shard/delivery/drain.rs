@@ -80,7 +80,7 @@ impl Shard {
     }
 
     /// Commits the batch, and sends all frames now instead of at the end of the turn.
-    fn commit_and_flush(&mut self) -> Result<(), Fault> {
+    pub(super) fn commit_and_flush(&mut self) -> Result<(), Fault> {
         self.commit()?;
         self.confirm_leadership()?;
         self.sessions.flush();

@@ -40,9 +40,13 @@ impl Shard {
             wire::ConsumeAck { subscription: consume.subscription, ..wire::ConsumeAck::default() };
         self.ack_consume(requester, consume, ack);
 
-        // CONSUME_ACK must be sent before the first call.
-        self.commit()?;
-        self.deps.calls.serve(key, bounds, consume);
+        self.store_responder(key.session, consume);
+
+        // Calls must find the responder once it has its CONSUME_ACK, but none may overtake that
+        // frame. So it opens without credit.
+        self.deps.calls.serve(key, Bounds { messages: 0, ..bounds }, consume);
+        self.commit_and_flush()?;
+        self.deps.calls.credit(key, bounds);
         Ok(())
     }
 

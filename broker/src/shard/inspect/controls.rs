@@ -17,7 +17,8 @@ use crate::timestamp;
 impl View<'_> {
     /// Handles CONTROLS_GET.
     pub(in crate::shard) fn controls_get(&self, queue: &str) -> Handled<wire::Controls> {
-        Ok(self.controls_of(queue_of(self.state, queue)?))
+        let controls = self.controls_of(queue_of(self.state, queue)?);
+        Ok(wire::Controls { calls: self.deps.calls.stats_of(queue), ..controls })
     }
 
     /// The pauses of a queue and its groups, and the groups' own options and filters.
@@ -51,6 +52,7 @@ impl View<'_> {
             queue: queue.name.to_string(),
             pause: self.pause_on_wire("", queue.usual_rules().pause()),
             groups: groups.collect(),
+            calls: None,
         }
     }
 

@@ -322,6 +322,7 @@ impl Shard {
             self.state.queue_named(name).map(|queue| self.clock.wall_at(queue.created_at))
         };
         self.deps.metrics.forget_refusals_of_deleted(created_at);
+        self.view().await_responders();
         self.begin_history("this node began to lead");
         let in_cluster = self.in_cluster.as_mut().expect("only a shard of a cluster comes here");
         in_cluster.leadership.begin(term);

@@ -187,6 +187,7 @@ impl Shard {
         shard.commit()?;
         shard.announce_broker_id();
         shard.leader.begin(&shard.state, Dispatch::new(&shard.state, runtime::random()));
+        shard.view().await_responders();
         shard.begin_history("the broker started");
         Ok(shard)
     }

@@ -225,6 +225,7 @@ class Consume:
     shared_limit: int = 0
     claims: bool = False
     weight: int = 0
+    resumes: bool = False
 
 
 @dataclass

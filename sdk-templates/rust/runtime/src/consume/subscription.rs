@@ -157,6 +157,7 @@ impl ConsumeOptions {
             shared_limit_id: 0,
             shared_limit: 0,
             claims: false,
+            resumes: false,
             weight: 0,
         }
     }

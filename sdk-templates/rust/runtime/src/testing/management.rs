@@ -47,7 +47,7 @@ impl Management {
                 let queue = wire::QueueName::decode(payload)?.name;
                 let is_paused = kept.pauses.contains(&(queue.clone(), String::new(), None));
                 let pause = is_paused.then(wire::Pause::default);
-                frame(Opcode::Controls, id, &wire::Controls { queue, pause, groups: Vec::new() })
+                frame(Opcode::Controls, id, &wire::Controls { queue, pause, ..Default::default() })
             }
             Opcode::QueueInfo => {
                 let queue = wire::QueueName::decode(payload)?.name;
