@@ -4,6 +4,7 @@
 //! The options come from the table of [`qwerq_proto::queue_option`], so a new row there is a new
 //! key. `queue.rs` reads the keys, and `json_schema.rs` describes them.
 
+use heck::ToSnakeCase;
 use qwerq_proto::queue_option::{QueueOption, Scope};
 
 /// The TOML type of a key's value.
@@ -206,6 +207,42 @@ const SCHEDULE: &[Key] = &[
     ),
 ];
 
+/// Options, each with the names that other queue systems have for it.
+const OPTION_WRONG_NAMES: &[(&str, &[&str])] = &[
+    (
+        "max_deliveries",
+        &[
+            "retries",
+            "retry",
+            "max_retries",
+            "max_retry",
+            "retry_limit",
+            "retry_count",
+            "attempts",
+            "max_attempts",
+            "tries",
+            "max_tries",
+            "delivery_limit",
+            "max_receive_count",
+        ],
+    ),
+    ("retry_backoff", &["backoff", "retry_delay", "retry_interval", "redelivery_delay"]),
+    (
+        "visibility_timeout",
+        &["timeout", "visibility", "lease", "ack_wait", "ack_timeout", "ack_deadline"],
+    ),
+    ("dead_letter_queue", &["dlq", "dead_letter", "dead_letters", "redrive_policy"]),
+    ("message_ttl", &["ttl", "time_to_live", "expiry", "expires", "expiration"]),
+    ("max_age", &["retention", "retention_period"]),
+    ("max_messages", &["max_length", "max_len", "max_msgs", "capacity"]),
+    ("max_bytes", &["max_size"]),
+    ("max_message_bytes", &["max_message_size", "max_msg_size"]),
+    ("max_in_flight", &["concurrency", "max_concurrency", "max_ack_pending"]),
+    ("rate", &["rate_limit", "throttle", "limiter"]),
+    ("dedup_window", &["dedup", "deduplication", "duplicate_window"]),
+    ("mode", &["stream", "kind"]),
+];
+
 /// A kind of table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Section {
@@ -244,6 +281,16 @@ impl Section {
             .into_iter()
             .flat_map(Scope::options)
             .filter_map(|option| Some((option.flag?.replace('-', "_"), option)))
+    }
+
+    /// Returns its key that `word` spells in any case, or is a common wrong name of.
+    pub(super) fn key_for(self, word: &str) -> Option<String> {
+        let word = word.to_snake_case();
+        let own = self.keys().iter().map(|key| (key.name, key.wrong_names));
+        let mut wrong_names = own.chain(OPTION_WRONG_NAMES.iter().copied());
+        let meant =
+            wrong_names.find(|(_, wrong)| wrong.contains(&word.as_str())).map(|(name, _)| name);
+        self.names().into_iter().find(|name| *name == word || Some(name.as_str()) == meant)
     }
 
     /// All of its keys.

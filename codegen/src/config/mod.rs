@@ -326,6 +326,9 @@ fn advice(error: &str) -> Option<String> {
     };
     match ["group", "schedule"].into_iter().find(|key| is_unknown(key)) {
         Some(key) => Some(format!("write `[[queue.{key}]]`, below its [[queue]]")),
+        None if error.starts_with("unknown field `") => {
+            table::queue_key_advice(error.split('`').nth(1)?)
+        }
         None if error.starts_with("duplicate key") => {
             Some("remove one of the two, or begin a new table between them".to_owned())
         }

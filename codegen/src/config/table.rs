@@ -13,7 +13,7 @@ use toml::de::{DeTable, DeValue};
 use super::keys::Section;
 
 /// The minimum similarity, from 0 to 1, for suggesting a key.
-const SIMILARITY_MIN: f32 = 0.6;
+const SIMILARITY_MIN: f32 = 0.7;
 
 /// An error at a byte offset in the file.
 #[derive(Debug)]
@@ -171,8 +171,14 @@ impl<'i> Table<'i, '_> {
 
 /// Returns a hint for an unknown key.
 fn advice(section: Section, key: &str) -> String {
-    if let Some(meant) = section.keys().iter().find(|known| known.wrong_names.contains(&key)) {
-        return format!("did you mean `{}`?", meant.name);
+    if let Some(meant) = section.key_for(key) {
+        let note = match meant.as_str() {
+            "max_deliveries" => " It includes the first attempt",
+            "max_in_flight" => " It limits all consumers of a group together",
+            "max_age" => " It applies to streams; a queue has `message_ttl`",
+            _ => "",
+        };
+        return format!("did you mean `{meant}`?{note}");
     }
     match Section::ALL.into_iter().find(|other| other.names().iter().any(|name| name == key)) {
         Some(Section::Group) if key == "from" => {
@@ -195,6 +201,10 @@ fn advice(section: Section, key: &str) -> String {
         None => {}
     }
 
+    if let Some(help) = queue_key_advice(key) {
+        return help;
+    }
+
     let names = section.names();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     match get_close_matches(
@@ -208,4 +218,11 @@ fn advice(section: Section, key: &str) -> String {
         Some(meant) => format!("did you mean `{meant}`?"),
         None => format!("use one of {}", names.join(", ")),
     }
+}
+
+/// Returns a hint if a key in another table seems to be meant for a `[[queue]]`.
+pub(super) fn queue_key_advice(key: &str) -> Option<String> {
+    let meant = Section::Queue.key_for(key)?;
+    let is_option = Section::Queue.options().any(|(name, _)| name == meant);
+    is_option.then(|| format!("set `{meant}` directly below a [[queue]] header"))
 }
