@@ -37,6 +37,8 @@ mod option_order;
 mod outbox;
 // qwerq.toml, qwerq.lock, `--check`, `--watch`.
 mod project;
+// Mistakes in .proto files, each of which is reported once.
+mod proto_mistakes;
 // A new job type is rolled out while old workers run.
 mod router_rollout;
 // The setup action, action.yml, with a mock of the release downloads.

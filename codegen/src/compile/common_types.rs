@@ -11,7 +11,7 @@ macro_rules! files {
 }
 
 /// The import path and the source text of each file.
-const FILES: &[(&str, &str)] = files![
+pub(super) const FILES: &[(&str, &str)] = files![
     "google/api/annotations.proto",
     "google/api/auth.proto",
     "google/api/backend.proto",

@@ -10,7 +10,7 @@ use std::{
 use super::load::Files;
 use super::mistake::SourceError;
 use super::parse::{ParsedFile, parse};
-use super::{Breach, CompileError, is_built_in};
+use super::{Breach, CompileError, hints, is_built_in};
 use crate::{diagnostic::Diagnostic, parallel};
 
 /// The file name assigned to source read from a pipe.
@@ -262,14 +262,13 @@ impl Sources {
                 (file, place, message, missing, suggestions)
             }
         };
-        let path = file
-            .as_ref()
-            .and_then(|name| self.files.iter().find(|f| f.name == *name))
-            .map(|f| shown(&f.path));
+        let source = file.as_ref().and_then(|name| self.files.iter().find(|f| f.name == *name));
+        let path = source.map(|source| shown(&source.path));
+        let text = source.map_or("", |source| &source.text);
         let help = match (&missing, &suggestions[..]) {
             (Some(missing), _) => Some(import_help(missing)),
             (None, [suggestions, ..]) => Some(format!("write `import \"{suggestions}\";`")),
-            (None, []) => message_help(&message).map(str::to_owned),
+            (None, []) => hints::for_error(&message, text, place),
         };
         let diagnostic = match path.or(file) {
             Some(path) => Diagnostic::error(message).at(path, place),
@@ -299,6 +298,10 @@ pub(super) fn import_help(missing: &str, includes: &[PathBuf], root: &Path) -> S
         return format!("the file is in {}: add `-I {}`", dir.display(), dir.display());
     }
 
+    if let Some(help) = hints::misspelled_import(missing) {
+        return help;
+    }
+
     let searched: Vec<String> = includes.iter().map(|dir| dir.display().to_string()).collect();
     let searched =
         if searched.is_empty() { String::new() } else { format!("{}, ", searched.join(", ")) };
@@ -306,24 +309,6 @@ pub(super) fn import_help(missing: &str, includes: &[PathBuf], root: &Path) -> S
         "searched in {searched}the file's own folder; pass the folder that imports are relative \
          to with `-I DIR`"
     )
-}
-
-fn message_help(message: &str) -> Option<&'static str> {
-    if message.starts_with("import cycle") {
-        return Some("move what both files need into a third file that both import");
-    }
-    if message.contains("is not defined") {
-        return Some(
-            "check the spelling and the package, and that the file which defines it is imported",
-        );
-    }
-    if message.contains("but found '-'") || message.contains("is not supported") {
-        return Some(
-            "if protoc accepts this file, pass the descriptor set that `protoc --include_imports \
-             --descriptor_set_out` writes",
-        );
-    }
-    None
 }
 
 /// The name of `file` relative to `dir`, as imports write it, compared as written first and then

@@ -11,6 +11,7 @@
 mod common_types;
 mod descriptor_set;
 mod edition;
+pub(crate) mod hints;
 mod include;
 mod link;
 mod load;
@@ -36,6 +37,8 @@ use include::{IncludeDirs, Sources, import_help};
 use link::Linked;
 use mistake::SourceError;
 pub(crate) use parse::tokens;
+#[doc(hidden)]
+pub use parse::tokens::split_tokens;
 pub(crate) use texts::check_syntax;
 pub use texts::compile_texts;
 

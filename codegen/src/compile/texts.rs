@@ -6,7 +6,7 @@ use super::link::link;
 use super::load::{Files, load};
 use super::mistake::SourceError;
 use super::parse::ParsedFile;
-use super::{CompileError, Compiled, Sources, output};
+use super::{CompileError, Compiled, Sources, hints, output};
 
 /// Texts by the name that imports use.
 struct Texts<'a> {
@@ -42,7 +42,11 @@ pub fn compile_texts(
         Ok(linked) => Ok(output(linked, texts.sources, root.to_owned())),
         Err(mistake) => {
             let help = |missing: &str| {
-                format!("`{missing}` is not among the files: send it too, under its import path")
+                hints::misspelled_import(missing).unwrap_or_else(|| {
+                    format!(
+                        "`{missing}` is not among the files: send it too, under its import path"
+                    )
+                })
             };
             Err(CompileError(texts.sources.explain(mistake, Path::new(root), help)))
         }

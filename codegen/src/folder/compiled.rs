@@ -16,6 +16,7 @@ use prost_types::{DescriptorProto, FileDescriptorProto};
 use qwerq_contracts::bundled::{DESCRIPTOR, needs_newer_descriptor, newer_descriptor};
 
 use super::Texts;
+use super::broken::{FailedFile, distinct};
 use super::files::is_set;
 use super::layout::Layout;
 use crate::{
@@ -78,7 +79,9 @@ pub(super) struct Files {
     /// Texts first, then descriptor sets, each sorted by name: texts have the comments.
     pub(super) all: Vec<FolderFile>,
     runs: Vec<Run>,
-    /// Why the others do not compile, sorted by name.
+    /// The files that do not compile.
+    pub(super) failed: Vec<FailedFile>,
+    /// Why they do not compile, sorted by name.
     pub(super) broken: Vec<Diagnostic>,
     /// Protobuf rule violations that are errors only for new contracts.
     pub(super) breaches: Vec<Breach>,
@@ -127,14 +130,18 @@ impl Files {
         };
         let mut all: Vec<FolderFile> = compiled.roots.into_iter().filter_map(own_file).collect();
         all.sort_by(|a, b| a.name.cmp(&b.name));
-        Ok(Files { all, runs: vec![run], broken: Vec::new(), breaches: compiled.breaches })
+        Ok(Files { all, runs: vec![run], breaches: compiled.breaches, ..Files::default() })
     }
 
     /// Returns whether a file of the folder defines the message or service `name`.
     pub(super) fn define(&self, name: &str) -> bool {
-        self.all.iter().flat_map(|file| self.roots(file)).any(|root| {
-            defines(&root.proto, name) || services(&root.proto).iter().any(|it| it.name == name)
-        })
+        self.own()
+            .any(|file| defines(file, name) || services(file).iter().any(|it| it.name == name))
+    }
+
+    /// Returns the definitions of the folder's own files, without their imports.
+    pub(super) fn own(&self) -> impl Iterator<Item = &FileDescriptorProto> {
+        self.all.iter().flat_map(|file| self.roots(file)).map(|root| &*root.proto)
     }
 
     /// Compiles the inputs of `layout`.
@@ -216,12 +223,8 @@ impl Files {
         }
 
         files.all.sort_by(|a, b| (a.is_set, &a.name).cmp(&(b.is_set, &b.name)));
-        // Once, though many files may import it.
-        for diagnostic in broken.into_values() {
-            if !files.broken.contains(&diagnostic) {
-                files.broken.push(diagnostic);
-            }
-        }
+        files.failed = broken.keys().map(|at| FailedFile::read(&layout.inputs[*at])).collect();
+        files.broken = distinct(broken.into_values());
         files
     }
 

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, path::Path};
 
 use super::buf::{BUF_WORK_YAML, BUF_YAML};
 use super::layout::{Input, Layout};
-use crate::{config::Config, diagnostic::Diagnostic};
+use crate::{compile::hints, config::Config, diagnostic::Diagnostic};
 
 /// The buf modules of widely used imports, by the prefix of their paths.
 const MODULES: [(&str, &str); 4] = [
@@ -15,7 +15,7 @@ const MODULES: [(&str, &str); 4] = [
 ];
 
 /// Returns the import path that a diagnostic reports as missing.
-pub(super) fn name(diagnostic: &Diagnostic) -> Option<&str> {
+fn name(diagnostic: &Diagnostic) -> Option<&str> {
     diagnostic.message.strip_prefix("import '")?.strip_suffix("' not found")
 }
 
@@ -31,7 +31,15 @@ pub(super) fn explain(errors: &mut Vec<Diagnostic>, layout: &Layout, config: &Co
             continue;
         }
 
-        let step = match folder_with(missing, Path::new(importer), layout, config) {
+        let folder = folder_with(missing, Path::new(importer), layout, config);
+        if folder.is_none()
+            && let Some(help) = hints::misspelled_import(missing)
+        {
+            error.help = Some(help);
+            continue;
+        }
+
+        let step = match folder {
             Some(folder) => format!("the file is in {folder}: add that folder"),
             None => download(missing, layout),
         };

@@ -6,8 +6,9 @@
 //!
 //! `files` finds the inputs, `layout` and `buf` assign their import paths, `compiled` compiles
 //! them, and `queues` and `types` resolve duplicate definitions. `skipped` keeps the files that
-//! buf excludes in an existing output.
+//! buf excludes in an existing output, and `broken` selects the errors to report.
 
+mod broken;
 mod buf;
 mod build_script;
 mod compiled;
@@ -27,7 +28,7 @@ use std::{
 
 use crate::{
     compile::Breach,
-    config::{CONFIG, Carried, Config},
+    config::{CONFIG, Carried, Config, QueueConfig},
     contract::{ContractSource, TypeSource},
     diagnostic::{Diagnostic, Diagnostics, Severity},
     groups::Groups,
@@ -37,7 +38,7 @@ pub use files::{is_left_out, real_path};
 use layout::Layout;
 pub use skipped::go_source;
 
-/// The hint for a file that does not compile.
+/// The hint for an invalid file that no queue needs.
 const EXCLUDE_HELP: &str = "to skip unrelated files, set `exclude = [\"old/*\"]` in qwerq.toml";
 
 /// The contracts and types read from a folder, for use in a [`crate::contract::Request`].
@@ -98,8 +99,8 @@ impl SharedFolder {
     ) -> Result<SharedFolder, Diagnostics> {
         let (files, warnings) = compile(dir, includes, config, false)?;
         let mut shared = contracts(&files, dir, config, warnings)?;
-        for error in files.broken {
-            let warning = Diagnostic { severity: Severity::Warning, ..with_exclude(error) };
+        for error in unneeded_errors(&files) {
+            let warning = Diagnostic { severity: Severity::Warning, ..error };
             shared.folder.warnings.0.push(warning);
         }
         Ok(shared)
@@ -146,7 +147,7 @@ fn with_types(
     warnings: Vec<Diagnostic>,
 ) -> Result<SharedFolder, Diagnostics> {
     let SharedFolder { mut folder, sources } = contracts(files, dir, config, warnings)?;
-    let mut found = Diagnostics(files.broken.iter().cloned().map(with_exclude).collect());
+    let mut found = Diagnostics(unneeded_errors(files));
     let chosen: BTreeSet<&str> = config
         .queues()
         .iter()
@@ -257,8 +258,8 @@ fn compile(
 
     layout.check_names()?;
     let mut files = Files::compile(&layout);
-    let mut missing = named_types(config);
-    missing.retain(|name| !name.starts_with("google.protobuf.") && !files.define(name));
+    let mut missing: Vec<&str> = config.queues().iter().flat_map(named_types).collect();
+    missing.retain(|name| !files.define(name));
     // A skipped copy must not stand in for a file that merely fails to compile.
     if !missing.is_empty() && files.broken.is_empty() && layout.add_definitions(&missing, config) {
         files = Files::compile(&layout);
@@ -278,6 +279,7 @@ fn compile(
         files = skipped::keep_generated(&mut layout, files, config, is_valid);
     }
 
+    broken::suggest_imports(&mut files);
     missing_imports::explain(&mut files.broken, &layout, config);
     Ok((files, layout.warnings))
 }
@@ -301,18 +303,17 @@ fn needing_bundled_api(files: &Files, layout: &Layout, dir: &Path) -> BTreeSet<S
     dependents
 }
 
-/// Returns the messages and services that the queues name.
-fn named_types(config: &Config) -> Vec<&str> {
-    let mut names = Vec::new();
-    for carried in config.queues().iter().filter_map(|queue| queue.carried.as_ref()) {
-        match carried {
-            Carried::Message { message, reply, result } => {
-                names.extend([message].into_iter().chain(reply).chain(result));
-            }
-            Carried::Service(service) => names.push(service),
+/// Returns the messages or the service that a queue names, except for well-known types.
+fn named_types(queue: &QueueConfig) -> Vec<&str> {
+    let names = match &queue.carried {
+        None => Vec::new(),
+        Some(Carried::Message { message, reply, result }) => {
+            [message].into_iter().chain(reply).chain(result).collect()
         }
-    }
-    names.into_iter().map(|name| name.get_ref().as_str()).collect()
+        Some(Carried::Service(service)) => vec![service],
+    };
+    let names = names.into_iter().map(|name| name.get_ref().as_str());
+    names.filter(|name| !name.starts_with("google.protobuf.")).collect()
 }
 
 /// The contracts of the queues; no types yet.
@@ -323,6 +324,7 @@ fn contracts(
     mut warnings: Vec<Diagnostic>,
 ) -> Result<SharedFolder, Diagnostics> {
     let mut errors = Diagnostics::default();
+    let mut needs_broken_file = false;
     let mut contracts = Vec::new();
     let mut tables = Vec::new();
     let mut sources = BTreeMap::new();
@@ -336,18 +338,16 @@ fn contracts(
                     tables.push(table);
                 }
             }
+            Err(_) if broken::blocks(files, queue) => needs_broken_file = true,
             Err(error) => errors.push(error),
         }
     }
 
-    if errors.has_errors() {
-        // One missing import would otherwise be reported again for every queue.
-        if files.broken.iter().any(|error| missing_imports::name(error).is_some()) {
-            errors.0.truncate(1);
-        }
-        // A missing type may be defined in a file that failed to compile.
-        let broken = files.broken.iter().cloned().map(with_exclude);
-        return Err(Diagnostics(broken.chain(errors.0).collect()));
+    if needs_broken_file || errors.has_errors() {
+        let mut found =
+            if needs_broken_file { files.broken.clone() } else { unneeded_errors(files) };
+        found.extend(errors.0);
+        return Err(Diagnostics(found));
     }
 
     if contracts.is_empty() {
@@ -374,10 +374,20 @@ fn contracts(
     Ok(SharedFolder { folder, sources })
 }
 
+/// Returns the errors of files that no queue needs. They suggest `exclude`, unless that would leave
+/// no file.
+fn unneeded_errors(files: &Files) -> Vec<Diagnostic> {
+    if files.all.is_empty() {
+        return files.broken.clone();
+    }
+    files.broken.iter().cloned().map(with_exclude).collect()
+}
+
 /// Appends the hint about `exclude` to the diagnostic's help.
 #[must_use]
 pub fn with_exclude(diagnostic: Diagnostic) -> Diagnostic {
     let help = match &diagnostic.help {
+        Some(help) if help.ends_with('?') => format!("{help} Or {EXCLUDE_HELP}"),
         Some(help) => format!("{help}; or {EXCLUDE_HELP}"),
         None => EXCLUDE_HELP.to_owned(),
     };

@@ -7,6 +7,7 @@
 use std::{collections::BTreeMap, rc::Rc};
 
 use qwerq_contracts::Contract;
+use similar::get_close_matches;
 use toml::Spanned;
 
 use super::Texts;
@@ -16,8 +17,12 @@ use crate::{
     config::{Carried, Config, QueueConfig},
     contract::{ContractSource, UNKNOWN_FINGERPRINT},
     diagnostic::Diagnostic,
+    ir::qualified,
     service::{RpcQueue, ServiceQueues},
 };
+
+/// The minimum similarity, from 0 to 1, for suggesting a type. Packages are not compared.
+const SIMILARITY_MIN: f32 = 0.7;
 
 /// A queue's contract and the texts that it was made from.
 pub(super) type Found = (ContractSource, Texts);
@@ -172,7 +177,7 @@ fn messages(
             place: Some(config.place(message)),
             ..Diagnostic::error(format!("{of} the message {}", message.get_ref()))
         }
-        .help("write the full name, package included: `message = \"shop.v1.Order\"`"));
+        .help(name_help(message.get_ref(), &message_names(files))));
     }
 
     let name = queue.name.as_ref().expect("a queue that carries a message has a name").get_ref();
@@ -219,13 +224,10 @@ fn messages(
     }
 
     if definitions.is_empty() {
-        let (key, example) =
-            if has_result(queue) { ("result", "Invoice") } else { ("reply", "Quote") };
+        let key = if has_result(queue) { "result" } else { "reply" };
         let what = format!("no file of the folder defines the {key} type {}", reply.get_ref());
         return Err(Diagnostic { place: Some(config.place(reply)), ..Diagnostic::error(what) }
-            .help(format!(
-                "write the full name, package included: `{key} = \"shop.v1.{example}\"`"
-            )));
+            .help(name_help(reply.get_ref(), &message_names(files))));
     }
     Ok(definitions)
 }
@@ -278,12 +280,40 @@ fn rpcs(
 
     warnings.extend(streaming.into_values());
     if definitions.is_empty() {
-        let key = if is_router { "jobs" } else { "service" };
+        let known: Vec<String> =
+            files.own().flat_map(services).map(|service| service.name).collect();
         return Err(placed(Diagnostic::error(format!(
             "no file of the folder defines the service {}",
             name.get_ref()
         )))
-        .help(format!("write the full name, package included: `{key} = \"shop.v1.Pricing\"`")));
+        .help(name_help(name.get_ref(), &known)));
     }
     Ok(definitions)
+}
+
+/// Returns the full names of the folder's top-level messages.
+fn message_names(files: &Files) -> Vec<String> {
+    let mut names = Vec::new();
+    for file in files.own() {
+        names.extend(file.message_type.iter().map(|it| qualified(file.package(), it.name())));
+    }
+    names
+}
+
+/// Returns the hint for a type that was not found. `known` has the full names to suggest.
+fn name_help(name: &str, known: &[String]) -> String {
+    if known.iter().any(|other| other == name) {
+        return "another file defines it: correct or remove `proto`".to_owned();
+    }
+
+    let short_names: Vec<&str> = known.iter().map(|other| short_name(other)).collect();
+    let similar = get_close_matches(short_name(name), &short_names, 1, SIMILARITY_MIN);
+    match known.iter().find(|other| similar.contains(&short_name(other))) {
+        Some(meant) => format!("did you mean `{meant}`?"),
+        None => "define it in a .proto file, or correct the name, package included".to_owned(),
+    }
+}
+
+fn short_name(full_name: &str) -> &str {
+    full_name.rsplit('.').next().unwrap_or_default()
 }

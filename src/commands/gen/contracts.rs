@@ -210,6 +210,9 @@ pub(super) fn of_compiled(
         match (new_files.contains(&file), known_files.contains(&file)) {
             // A broker refuses a new contract with such a file.
             (true, _) => refused.push(diagnostic),
+            (false, false) if all_types && folder.types.roots.len() == 1 => {
+                refused.push(diagnostic)
+            }
             (false, false) if all_types => refused.push(folder::with_exclude(diagnostic)),
             // The file was accepted before this rule existed, or no contract needs it.
             _ => warnings.push(Diagnostic { severity: Severity::Warning, ..diagnostic }),

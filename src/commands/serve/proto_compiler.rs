@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use qwerq_codegen::compile::{Compiled, compile_texts, read_descriptor_set};
+use qwerq_codegen::compile::{Compiled, compile_texts, read_descriptor_set, split_tokens};
 use qwerq_http::proto_text::{CompiledService, CompiledText, Definition, ProtoText};
 use qwerq_proto::wire::SourceFile;
 
-use super::proto_size::{Tokens, compile_memory};
+use super::proto_size::compile_memory;
 use crate::commands::contract::service_contracts;
 
 /// Maximum number of lexical tokens in all files. The compiler needs a few hundred bytes for each,
@@ -16,7 +16,7 @@ const TOKENS_MAX: usize = 1_000_000;
 
 /// Compiles .proto text, unless it exceeds the token limit.
 fn compile(root: &str, files: &BTreeMap<String, String>) -> Result<Compiled, String> {
-    let tokens: usize = files.values().map(|text| Tokens::new(text).count()).sum();
+    let tokens: usize = files.values().map(|text| split_tokens(text).count()).sum();
     if tokens > TOKENS_MAX {
         return Err(format!(
             "the files have {tokens} lexical tokens, and the limit is {TOKENS_MAX}; send fewer \

@@ -1,6 +1,8 @@
-//! Splits uploaded .proto text into tokens, and estimates the memory needed to compile it.
+//! Estimates the memory needed to compile uploaded .proto text.
 
 use std::collections::{BTreeMap, BTreeSet};
+
+use qwerq_codegen::compile::split_tokens;
 
 /// The peak memory for compiling a field or another definition, in bytes. All factors are measured.
 const PER_DEFINITION: u64 = 2_400;
@@ -19,7 +21,7 @@ pub(super) fn compile_memory(root: &str, files: &BTreeMap<String, String>) -> u6
 
         // The first three tokens of a statement are enough to tell its kind.
         let mut statement: Vec<&[u8]> = Vec::new();
-        for token in Tokens::new(text) {
+        for token in split_tokens(text).map(str::as_bytes) {
             match (token, statement.as_slice()) {
                 (b";", [_, b"=", _]) => bytes += PER_ENUM_VALUE,
                 (b";", [b"import", .., [b'"' | b'\'', path @ .., _]]) => {
@@ -42,49 +44,6 @@ pub(super) fn compile_memory(root: &str, files: &BTreeMap<String, String>) -> u6
         }
     }
     bytes
-}
-
-/// An iterator over the identifiers, strings and punctuation outside of comments.
-pub(super) struct Tokens<'a>(&'a [u8]);
-
-impl<'a> Tokens<'a> {
-    pub(super) fn new(text: &'a str) -> Tokens<'a> {
-        Tokens(text.trim_start_matches('\u{feff}').as_bytes())
-    }
-}
-
-impl<'a> Iterator for Tokens<'a> {
-    type Item = &'a [u8];
-
-    fn next(&mut self) -> Option<&'a [u8]> {
-        let is_letter = |byte: &u8| byte.is_ascii_alphanumeric() || *byte == b'_';
-        while let [first, rest @ ..] = self.0 {
-            let (is_token, length) = match (first, rest) {
-                (b'/', [b'/', ..]) => (false, rest.iter().position(|byte| *byte == b'\n')),
-                (b'/', [b'*', comment @ ..]) => {
-                    (false, comment.windows(2).position(|pair| pair == b"*/").map(|at| at + 3))
-                }
-                (b'"' | b'\'', _) => {
-                    let mut is_escaped = false;
-                    let ends = |byte: &u8| {
-                        let ends = *byte == b'\n' || (byte == first && !is_escaped);
-                        is_escaped = *byte == b'\\' && !is_escaped;
-                        ends
-                    };
-                    (true, rest.iter().position(ends).map(|at| at + 1))
-                }
-                _ if is_letter(first) => (true, rest.iter().position(|byte| !is_letter(byte))),
-                _ => (!first.is_ascii_whitespace(), Some(0)),
-            };
-
-            let (token, remaining) = self.0.split_at(1 + length.unwrap_or(rest.len()));
-            self.0 = remaining;
-            if is_token {
-                return Some(token);
-            }
-        }
-        None
-    }
 }
 
 #[cfg(test)]

@@ -17,6 +17,14 @@ const DAILY: &str = "[[queue.schedule]]\nname = \"s\"\ncron = \"@daily\"\n";
 /// The parts of a file whose last line is wrong, and a fragment of the expected error.
 const CASES: &[(&[&str], &str)] = &[
     (&[PLAIN, "max_delivery = 3"], "did you mean `max_deliveries`?"),
+    (&[PLAIN, "retries = 3"], "did you mean `max_deliveries`? It includes the first attempt"),
+    (&[PLAIN, "maxAttempts = 3"], "did you mean `max_deliveries`?"),
+    (&[PLAIN, "ttl = \"1h\""], "did you mean `message_ttl`?"),
+    (&[PLAIN, DAILY, "dlq = \"failed\""], "set `dead_letter_queue` directly below a [[queue]]"),
+    (
+        &["[[output]]\nlang = \"go\"\nout = \"queues\"\n", "retries = 3"],
+        "set `max_deliveries` directly below a [[queue]]",
+    ),
     (&[PLAIN, "max_deliveries = 0"], "positive whole number"),
     (&[PLAIN, "max_deliveries = -1"], "positive whole number"),
     (&[PLAIN, "max_deliveries = \"many\""], "correct the value; the default is 5"),
@@ -38,7 +46,7 @@ const CASES: &[(&[&str], &str)] = &[
         "also declared at qwerq.toml:6:8",
     ),
     (&["[[queue]]\nmessage = \"shop.v1.Order\"\n", "name = \"a b\""], "is not a valid queue name"),
-    (&[PLAIN, "message = \"Order\""], "write the full name"),
+    (&[PLAIN, "message = \"Order\""], "did you mean `shop.v1.Order`?"),
     (&[PLAIN, "[[queue.group]]\n", "name = \"qwer-q.apply\""], "choose another name"),
     (&[PLAIN, GROUP, "from = \"start\""], "beginning, end"),
     (&[PLAIN, GROUP, "where = \"id == 'a'\""], "give the queue a contract"),

@@ -29,51 +29,70 @@ pub(crate) struct Tokens {
     pub(super) control_character: Option<usize>,
 }
 
+/// A piece of source text.
+enum Lexeme {
+    Space,
+    Comment { is_open: bool },
+    Token(TokenKind),
+}
+
 pub(crate) fn read(text: &str) -> Tokens {
-    let bytes = text.as_bytes();
     let mut read = Tokens::default();
-    let mut at = 0;
-    while let Some(&byte) = bytes.get(at) {
-        let start = at;
-        let length_of =
-            |wanted: fn(&u8) -> bool| bytes[start..].iter().take_while(|byte| wanted(byte)).count();
-        let kind = match byte {
-            b' ' | b'\t' | b'\r' | b'\n' | 0x0b | 0x0c => {
-                at += 1;
-                continue;
-            }
-            b'/' if matches!(bytes.get(at + 1), Some(b'/' | b'*')) => {
-                let (end, is_open) = comment_end(text, start);
+    let mut start = 0;
+    while let Some((lexeme, end)) = lexeme_at(text, start) {
+        match lexeme {
+            Lexeme::Space => {}
+            Lexeme::Token(kind) => read.tokens.push(Token { kind, start, end }),
+            Lexeme::Comment { is_open } => {
+                let comment = &text[start..end];
                 if is_open {
                     read.open_comment.get_or_insert(start);
                 }
-                if let Some(zero) = bytes[start..end].iter().position(|byte| *byte == 0) {
+                if let Some(zero) = comment.find('\0') {
                     read.control_character.get_or_insert(start + zero);
                 }
-                read.blank_lines.extend(blank_lines(&text[start..end]).map(|at| start + at));
-                at = end;
-                continue;
+                read.blank_lines.extend(blank_lines(comment).map(|at| start + at));
             }
-            b'"' | b'\'' => {
-                at = literal_end(bytes, start);
-                TokenKind::Text
-            }
-            b'a'..=b'z' | b'A'..=b'Z' | b'_' => {
-                at += length_of(|byte| byte.is_ascii_alphanumeric() || *byte == b'_');
-                TokenKind::Word
-            }
-            b'0'..=b'9' => {
-                at = number_end(bytes, start);
-                TokenKind::Number
-            }
-            sign => {
-                at += text[start..].chars().next().map_or(1, char::len_utf8);
-                TokenKind::Sign(sign)
-            }
-        };
-        read.tokens.push(Token { kind, start, end: at });
+        }
+        start = end;
     }
     read
+}
+
+/// Returns the text of each token in .proto source. It does not allocate, so it can measure
+/// untrusted text before that is compiled.
+pub fn split_tokens(text: &str) -> impl Iterator<Item = &str> {
+    let mut rest = text.trim_start_matches('\u{feff}');
+    std::iter::from_fn(move || {
+        loop {
+            let (lexeme, end) = lexeme_at(rest, 0)?;
+            let (piece, remaining) = rest.split_at(end);
+            rest = remaining;
+            if let Lexeme::Token(_) = lexeme {
+                return Some(piece);
+            }
+        }
+    })
+}
+
+/// Returns the lexeme that begins at the offset `start`, and the offset of its end.
+fn lexeme_at(text: &str, start: usize) -> Option<(Lexeme, usize)> {
+    let bytes = text.as_bytes();
+    let (kind, end) = match *bytes.get(start)? {
+        b' ' | b'\t' | b'\r' | b'\n' | 0x0b | 0x0c => return Some((Lexeme::Space, start + 1)),
+        b'/' if matches!(bytes.get(start + 1), Some(b'/' | b'*')) => {
+            let (end, is_open) = comment_end(text, start);
+            return Some((Lexeme::Comment { is_open }, end));
+        }
+        b'"' | b'\'' => (TokenKind::Text, literal_end(bytes, start)),
+        b'a'..=b'z' | b'A'..=b'Z' | b'_' => {
+            let is_letter = |byte: &&u8| byte.is_ascii_alphanumeric() || **byte == b'_';
+            (TokenKind::Word, start + bytes[start..].iter().take_while(is_letter).count())
+        }
+        b'0'..=b'9' => (TokenKind::Number, number_end(bytes, start)),
+        sign => (TokenKind::Sign(sign), text.ceil_char_boundary(start + 1)),
+    };
+    Some((Lexeme::Token(kind), end))
 }
 
 /// The end of a comment, and whether the file ends before it does.
