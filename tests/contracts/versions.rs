@@ -4,6 +4,7 @@
 use std::process::Output;
 
 use crate::support::broker::Broker;
+use crate::support::cli::run_ok;
 use crate::support::raw::Raw;
 use bytes::Bytes;
 use qwerq_proto::{Opcode, wire};
@@ -104,6 +105,37 @@ fn consume_ack_reports_an_unknown_contract() {
             "subscription {subscription}"
         );
     }
+}
+
+#[test]
+fn generated_clients_are_told_when_the_queue_has_no_contract() {
+    let broker = Broker::start(&[]);
+    let mut raw = Raw::hello(broker.address);
+    let generated = Bytes::from(vec![7; 32]);
+
+    for (subscription, contract) in (1..).zip([generated.clone(), Bytes::new()]) {
+        let is_generated = !contract.is_empty();
+        let publish = wire::Publish {
+            queue: "orders".to_owned(),
+            contract: contract.clone(),
+            items: vec![wire::PublishItem::default()],
+            ..wire::Publish::default()
+        };
+        raw.send(Opcode::Publish, None, &publish);
+        let ack: wire::PublishAck = raw.expect(Opcode::PublishAck);
+        assert_eq!(ack.contract_unknown, is_generated);
+
+        let queue = "failed".to_owned();
+        let consume = wire::Consume { subscription, queue, contract, ..wire::Consume::default() };
+        assert_eq!(raw.consume_as(&consume).contract_unknown, is_generated);
+    }
+
+    // A dead letter queue needs no contract of its own.
+    run_ok(&broker, &["queue", "update", "orders", "--dead-letter-queue", "failed"]);
+    let queue = "failed".to_owned();
+    let consume =
+        wire::Consume { subscription: 3, queue, contract: generated, ..wire::Consume::default() };
+    assert!(!raw.consume_as(&consume).contract_unknown);
 }
 
 #[test]

@@ -20,7 +20,7 @@ const WARN_AGAIN: Duration = Duration::from_secs(600);
 static UNKNOWN_CONTRACT: LazyLock<wire::Error> = LazyLock::new(|| {
     ErrorCode::ContractUnknown.with(
         "the client was generated from a contract that this queue does not have, so others may \
-         misread its messages; register that contract with `qwer-q contract register`",
+         misread its messages; register that contract with `qwer-q apply`",
     )
 });
 
@@ -83,8 +83,8 @@ impl Metrics {
                 client = &*excerpt(sent.sender.client),
                 messages = so_far,
                 "a client was generated from a contract that this queue does not have, so others \
-                 may misread its messages; register that contract with `qwer-q contract \
-                 register`, or refuse such clients with --schema-mode strict"
+                 may misread its messages; register that contract with `qwer-q apply`, or \
+                 refuse such clients with --schema-mode strict"
             );
         }
         self.note_refusals(

@@ -5,7 +5,7 @@
 use qwerq_core::dispatch::{Bounds, GroupKey, SharedLimit, Subscribe};
 use qwerq_core::options::{Groups, Mode};
 use qwerq_core::{Group, Queue, QueueId, SessionId, SubscriptionKey};
-use qwerq_proto::name::DEFAULT_GROUP;
+use qwerq_proto::name::{DEFAULT_GROUP, is_dlq};
 use qwerq_proto::wire::{self, Role};
 use qwerq_proto::{ErrorCode, Opcode, encode_frame};
 
@@ -88,11 +88,16 @@ impl Shard {
         consume: &wire::Consume,
         ack: wire::ConsumeAck,
     ) -> wire::ConsumeAck {
-        let contract_unknown = self
-            .deps
-            .registry
-            .get(&consume.queue)
-            .is_some_and(|contract| contract.is_unknown(&consume.contract));
+        if consume.contract.is_empty() {
+            return ack;
+        }
+
+        let queue = &consume.queue;
+        let contract_unknown = match self.deps.registry.get(queue) {
+            Some(contract) if contract.active().is_some() => contract.is_unknown(&consume.contract),
+            // A dead letter queue needs no contract, because its sources have them.
+            _ => !is_dlq(queue) && self.state.dead_letter_sources(queue).next().is_none(),
+        };
         wire::ConsumeAck { contract_unknown, ..ack }
     }
 

@@ -252,9 +252,10 @@ impl Shard {
     /// commit.
     fn reply_publish(&mut self, command: &mut PublishCommand, items: Vec<ItemReply>) {
         // For a queue without a contract, every fingerprint is unknown.
-        if command.contract_unknown
-            || (command.schema_version == 0 && !command.publish.contract.is_empty())
-        {
+        command.contract_unknown |= command.schema_version == 0
+            && !command.publish.contract.is_empty()
+            && items.iter().any(|item| !matches!(item, ItemReply::Refused(_)));
+        if command.contract_unknown {
             self.note_unknown_contract(command, &items);
         }
 

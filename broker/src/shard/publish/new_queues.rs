@@ -34,7 +34,7 @@ impl Shard {
             return Err(ErrorCode::QueueNotFound
                 .with(format!(
                     "there is no queue `{queue}`, and the broker does not create queues by itself \
-                     (--auto-create false); create it first"
+                     (--auto-create false); create it first, for example with `qwer-q apply`"
                 ))
                 .detail("queue", queue));
         }
