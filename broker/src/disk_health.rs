@@ -25,7 +25,7 @@ const TICK: Duration = Duration::from_secs(1);
 const STALLED_TICKS: u64 = 10;
 
 /// The disk is slow if its median sync takes at least this long, in [`SLOW_TICKS`] ticks in a row.
-const SLOW_SYNC: Duration = Duration::from_millis(200);
+pub(crate) const SLOW_SYNC: Duration = Duration::from_millis(200);
 
 /// See [`SLOW_SYNC`]. Ticks without a sync are not counted.
 const SLOW_TICKS: u64 = 10;

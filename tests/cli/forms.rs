@@ -171,7 +171,12 @@ fn a_malformed_address_gets_a_corrected_suggestion() {
     let of_http = fails(&broker, 1, &["queue", "list", "-b", &broker.http.to_string()]);
     contains_all(
         &of_http,
-        &["is not a QWER-Q broker", "next: check the address", "port 9877 is for HTTP"],
+        &[
+            "is not a QWER-Q broker",
+            "is an HTTP port",
+            "next: check the address",
+            "port 9877 is for HTTP",
+        ],
     );
 }
 

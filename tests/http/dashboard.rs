@@ -83,7 +83,9 @@ fn a_broker_without_queues_shows_the_first_commands() {
     let (status, page) = broker.get("/");
     assert_eq!(status, 200);
     for command in [
-        "qwer-q contract register -q orders",
+        "qwer-q demo",
+        "qwer-q init --lang",
+        "qwer-q apply",
         "qwer-q publish -q orders",
         "qwer-q consume -q orders",
     ] {

@@ -49,10 +49,14 @@ struct Step {
 }
 
 /// The getting-started steps shown when there are no queues.
-const FIRST_STEPS: [Step; 3] = [
+const FIRST_STEPS: [Step; 4] = [
     Step {
-        text: "Give the queue a contract: a message type of a .proto file.",
-        command: "qwer-q contract register -q orders -p order.proto -m shop.v1.Order",
+        text: "Create a project in an empty folder. The language can also be python, go or rust.",
+        command: "qwer-q init --lang typescript",
+    },
+    Step {
+        text: "Create its queue and contract. Add --broker unless this broker is at localhost:9876.",
+        command: "qwer-q apply",
     },
     Step {
         text: "Publish a message. A body that breaks the contract is refused, with the field.",

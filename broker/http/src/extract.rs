@@ -241,7 +241,8 @@ pub(crate) fn limit(given: Option<usize>, default: usize, max: usize) -> Result<
 
 /// Returns the error for an unsupported Content-Type.
 fn content_type(what: &str) -> Problem {
-    Problem::new(ErrorCode::Unsupported, format!("{what}; set the Content-Type header"))
+    let remedy = "set the Content-Type header, such as `Content-Type: application/json`";
+    Problem::new(ErrorCode::Unsupported, format!("{what}; {remedy}"))
         .with_status(StatusCode::UNSUPPORTED_MEDIA_TYPE)
 }
 

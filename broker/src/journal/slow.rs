@@ -4,11 +4,13 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use crate::disk_health::SLOW_SYNC;
 use crate::metrics::Counter;
 
 use super::background::{Background, BackgroundWork};
 
-/// The duration from which a commit counts as slow.
+/// The duration from which a commit is counted. Healthy disks reach it too, so only commits that
+/// take [`SLOW_SYNC`] are logged.
 const SLOW: Duration = Duration::from_millis(10);
 
 /// The shortest time between two log lines.
@@ -29,7 +31,7 @@ pub(super) struct CommitTimes {
 pub(super) struct SlowCommits {
     counter: Arc<Counter>,
     logged: Option<Instant>,
-    /// The number of slow commits since the last log line.
+    /// The number of log lines that were suppressed since the last one.
     unlogged: u64,
 }
 
@@ -38,12 +40,15 @@ impl SlowCommits {
         SlowCommits { counter, logged: None, unlogged: 0 }
     }
 
-    /// Counts a commit if it was slow, and logs it unless another one was logged recently.
+    /// Counts a commit if it was slow. Logs a very slow one, unless another was logged recently.
     pub(super) fn note(&mut self, took: CommitTimes, bytes: usize, background: &Background) {
-        if took.segment + took.write + took.sync < SLOW {
+        let total = took.segment + took.write + took.sync;
+        if total >= SLOW {
+            self.counter.add(1);
+        }
+        if total < SLOW_SYNC {
             return;
         }
-        self.counter.add(1);
         if self.logged.is_some_and(|logged| logged.elapsed() < BETWEEN_LINES) {
             self.unlogged += 1;
             return;
@@ -84,6 +89,12 @@ mod tests {
                 &Background::default(),
             );
         }
-        assert_eq!((counter.get(), slow.unlogged), (5, 4));
+        assert_eq!((counter.get(), slow.logged), (5, None));
+
+        for _ in 0..3 {
+            let took = CommitTimes { sync: SLOW_SYNC, ..CommitTimes::default() };
+            slow.note(took, 1, &Background::default());
+        }
+        assert_eq!((counter.get(), slow.unlogged), (8, 2));
     }
 }

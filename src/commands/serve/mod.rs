@@ -23,7 +23,7 @@ use std::time::Duration;
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 
 use qwerq_broker::config::Commits;
-use qwerq_broker::front_end::FrontEnd;
+use qwerq_broker::front_end::{FrontEnd, HTTP};
 use qwerq_broker::memory::{Retention, set_retention, trim};
 use qwerq_broker::{ClusterConfig, Config, Durability, ServeOptions, Setup, TlsConfig};
 use qwerq_core::QueueOptions;
@@ -33,6 +33,7 @@ use tokio::signal::unix::SignalKind;
 
 use super::apply::StartFile;
 use crate::failure::Failure;
+use crate::input::bind;
 use crate::input::interruption::Interruption;
 use crate::input::setting::Setting;
 use crate::output::{self, log::Log};
@@ -134,6 +135,8 @@ fn start(settings: Settings, log: &Log) -> Result<(), Failure> {
     let runtime =
         runtime.map_err(|error| Failure::failed(format!("cannot spawn a thread: {error}")))?;
     let front_ends = front_ends(&config);
+    let scheme = if config.tls.is_some() { "https" } else { "http" };
+    let on_ready = |addresses| announce(&addresses, scheme);
     let stop = async {
         interruption.happened().await;
         systemd::notify("STOPPING=1");
@@ -151,7 +154,7 @@ fn start(settings: Settings, log: &Log) -> Result<(), Failure> {
         })
     });
     let served =
-        runtime.block_on(qwerq_broker::serve_with(options, config, front_ends, announce, stop));
+        runtime.block_on(qwerq_broker::serve_with(options, config, front_ends, on_ready, stop));
 
     // A connection may still be waiting for a slow peer, which no longer matters once the broker
     // has drained.
@@ -186,11 +189,18 @@ fn interruption() -> Interruption {
     Interruption::by(&ending, noted, None)
 }
 
-fn announce(addresses: qwerq_broker::Addresses) {
+fn announce(addresses: &qwerq_broker::Addresses, scheme: &'static str) {
     // This is the only line on stdout, printed once all ports are listening. A closed pipe is not
     // an error, and an unread pipe must not block the broker.
-    let line = ready_line(&addresses) + "\n";
-    let say = move || drop(std::io::stdout().write_all(line.as_bytes()));
+    let line = ready_line(addresses) + "\n";
+    let dashboard = addresses.front_end(HTTP).map(bind::reachable);
+    let say = move || {
+        drop(std::io::stdout().write_all(line.as_bytes()));
+        // The ready line comes first, for programs that read both outputs from one pipe.
+        if let Some(address) = dashboard {
+            tracing::info!("the dashboard is at {scheme}://{address}/");
+        }
+    };
     drop(std::thread::Builder::new().name("ready line".to_owned()).spawn(say));
     // A cluster node reports readiness before there is a leader. Otherwise nodes that are started
     // sequentially would wait forever.
