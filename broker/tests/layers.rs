@@ -9,6 +9,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use proc_macro2::{Delimiter, Spacing, TokenStream, TokenTree};
+
 /// The layers, topmost first. A module imports from the layers below its own, and nothing from its
 /// own layer.
 const LAYERS: [&[&str]; 12] = [
@@ -94,7 +96,7 @@ fn files_naming(folder: &str, names: &[&str]) -> Vec<String> {
     files.retain(|path| {
         let source = fs::read_to_string(path).expect("a source is text");
         let code = source.split("\nmod tests {").next().unwrap_or_default();
-        tokens(code).iter().any(|(_, token)| names.contains(token))
+        tokens(code).iter().any(|token| names.contains(&token.as_str()))
     });
     files
         .iter()
@@ -106,10 +108,12 @@ fn files_naming(folder: &str, names: &[&str]) -> Vec<String> {
 fn the_front_ends_name_only_the_modules_for_front_ends() {
     for (path, text) in front_end_sources() {
         for path_start in tokens(&text).windows(3) {
-            if let [(line, "qwerq_broker"), _, (_, module)] = path_start {
+            if let [root, _, module] = path_start
+                && root == "qwerq_broker"
+            {
                 assert!(
-                    FOR_FRONT_ENDS.contains(module),
-                    "{}:{line}: a front end may name only {FOR_FRONT_ENDS:?}",
+                    FOR_FRONT_ENDS.contains(&module.as_str()),
+                    "{}: a front end may not name `{module}`, only {FOR_FRONT_ENDS:?}",
                     path.display()
                 );
             }
@@ -150,8 +154,7 @@ fn no_command_names_the_shard() {
     rust_files(&repository().join("cli"), &mut files);
     for path in files {
         let source = fs::read_to_string(&path).expect("a source is text");
-        let names_it =
-            tokens(&source).windows(2).any(|pair| (pair[0].1, pair[1].1) == ("shard", "::"));
+        let names_it = tokens(&source).windows(2).any(|pair| pair == ["shard", "::"]);
         assert!(!names_it, "{}", path.display());
     }
 }
@@ -216,44 +219,40 @@ fn every_form_of_an_import_that_runs_upwards_is_found() {
             "use crate::journal::Applied;\nuse crate::{files, metrics::{Gauge, Metrics}};",
             "",
         ),
-        ("store/mod.rs", "use crate::shard::Fault;", "store/mod.rs:1: store imports shard"),
+        ("store/mod.rs", "use crate::shard::Fault;", "store/mod.rs: store imports shard"),
         (
             "store/mod.rs",
             "use crate::{\n    files,\n    shard::{Fault, Shard as S},\n};",
-            "store/mod.rs:3: store imports shard",
+            "store/mod.rs: store imports shard",
         ),
-        ("store/mod.rs", "pub(crate) use crate::shard::*;", "store/mod.rs:1: store imports shard"),
-        ("store/mod.rs", "use crate::calls::Calls;", "store/mod.rs:1: store imports calls"),
+        ("store/mod.rs", "pub(crate) use crate::shard::*;", "store/mod.rs: store imports shard"),
+        ("store/mod.rs", "use crate::calls::Calls;", "store/mod.rs: store imports calls"),
         (
             "store/mod.rs",
             "\nfn f() { crate::front_end::serve::<u8>(); }",
-            "store/mod.rs:2: store imports front_end",
+            "store/mod.rs: store imports front_end",
         ),
         (
             "store/mod.rs",
             "fn f() -> Vec<qwerq_broker::net::Shared> {}",
-            "store/mod.rs:1: store imports net",
+            "store/mod.rs: store imports net",
         ),
-        ("store/row.rs", "use super::super::shard::Fault;", "store/row.rs:1: store imports shard"),
+        ("store/row.rs", "use super::super::shard::Fault;", "store/row.rs: store imports shard"),
         ("store/row.rs", "use super::shard::Fault; use self::net::X; fn f() { shard::f(); }", ""),
         (
             "store/row.rs",
             "mod a { mod b { use super::super::super::super::net; } } use super::net;",
-            "store/row.rs:1: store imports net",
+            "store/row.rs: store imports net",
         ),
         (
             "token.rs",
             "mod tests { use super::*; } fn f() { super::net::serve() }",
-            "token.rs:1: token imports net",
+            "token.rs: token imports net",
         ),
-        ("store/mod.rs", "use crate::Config;", "store/mod.rs:1: store imports config"),
-        ("store/mod.rs", "fn f(when: crate::When) {}", "store/mod.rs:1: store imports config"),
-        (
-            "store/mod.rs",
-            "use crate::*;",
-            "store/mod.rs:1: store imports `*`, which is in no layer",
-        ),
-        ("other.rs", "use crate::files;", "other.rs:1: other, which is in no layer, imports files"),
+        ("store/mod.rs", "use crate::Config;", "store/mod.rs: store imports config"),
+        ("store/mod.rs", "fn f(when: crate::When) {}", "store/mod.rs: store imports config"),
+        ("store/mod.rs", "use crate::*;", "store/mod.rs: store imports `*`, which is in no layer"),
+        ("other.rs", "use crate::files;", "other.rs: other, which is in no layer, imports files"),
         (
             "net/mod.rs",
             "// crate::front_end\n/* /* */ crate::front_end */ const A: &str = \"crate::front_end \\\" crate::front_end\";",
@@ -262,7 +261,7 @@ fn every_form_of_an_import_that_runs_upwards_is_found() {
         (
             "net/mod.rs",
             "const A: &str = r#\"\" crate::front_end\"#; const B: [char; 2] = ['\"', '\\'']; fn f<'a>() { crate::front_end::f::<'a>() }",
-            "net/mod.rs:1: net imports front_end",
+            "net/mod.rs: net imports front_end",
         ),
         (
             "net/mod.rs",
@@ -331,15 +330,14 @@ impl Root {
             } else {
                 self.reexports.get(first).unwrap_or(first)
             };
-            let at = format!("{file}:{}", import.line);
             match (layer(from), layer(to)) {
                 (Some(own), Some(other)) if own < other => {}
-                (Some(_), Some(_)) => found.push(format!("{at}: {from} imports {to}")),
+                (Some(_), Some(_)) => found.push(format!("{file}: {from} imports {to}")),
                 (None, _) => {
-                    found.push(format!("{at}: {from}, which is in no layer, imports {to}"))
+                    found.push(format!("{file}: {from}, which is in no layer, imports {to}"))
                 }
                 (_, None) => {
-                    found.push(format!("{at}: {from} imports `{to}`, which is in no layer"))
+                    found.push(format!("{file}: {from} imports `{to}`, which is in no layer"))
                 }
             }
         }
@@ -354,7 +352,6 @@ fn layer(module: &str) -> Option<usize> {
 
 /// An item of this crate that a source file refers to.
 struct Import {
-    line: usize,
     /// From the crate's root.
     path: Vec<String>,
     /// What it is called here.
@@ -367,13 +364,13 @@ fn imports(module: &[String], text: &str) -> Vec<Import> {
     let tokens = tokens(text);
     let mut reader = Reader { tokens: &tokens, at: 0, module: module.to_vec(), found: Vec::new() };
     let mut opened = Vec::new();
-    while let Some((_, token)) = reader.peek(0) {
-        match (token, reader.peek(1).map(|(_, next)| next)) {
+    while let Some(token) = reader.peek(0) {
+        match (token, reader.peek(1)) {
             ("use", Some(next)) if next != "<" => {
                 reader.at += 1;
                 reader.tree(&[]);
             }
-            ("mod", Some(name)) if reader.peek(2).is_some_and(|(_, brace)| brace == "{") => {
+            ("mod", Some(name)) if reader.peek(2) == Some("{") => {
                 reader.module.push(name.to_owned());
                 opened.push(true);
                 reader.at += 3;
@@ -396,56 +393,50 @@ fn imports(module: &[String], text: &str) -> Vec<Import> {
 }
 
 struct Reader<'a> {
-    tokens: &'a [(usize, &'a str)],
+    tokens: &'a [String],
     at: usize,
     module: Vec<String>,
     found: Vec<Import>,
 }
 
 impl<'a> Reader<'a> {
-    fn peek(&self, ahead: usize) -> Option<(usize, &'a str)> {
-        self.tokens.get(self.at + ahead).copied()
+    fn peek(&self, ahead: usize) -> Option<&'a str> {
+        self.tokens.get(self.at + ahead).map(String::as_str)
     }
 
     /// Parses a path or a `use` tree with the prefix `before`, and records each import.
     fn tree(&mut self, before: &[&'a str]) {
         let mut path = before.to_vec();
-        let mut line = self.peek(0).map_or(0, |(line, _)| line);
-        while let Some((at, token)) = self.peek(0) {
+        while let Some(token) = self.peek(0) {
             match token {
                 "::" => {}
                 "{" => {
                     self.at += 1;
-                    while self.peek(0).is_some_and(|(_, token)| token != "}") {
+                    while self.peek(0).is_some_and(|token| token != "}") {
                         self.tree(&path);
-                        self.at += usize::from(self.peek(0).is_some_and(|(_, token)| token == ","));
+                        self.at += usize::from(self.peek(0) == Some(","));
                     }
                     self.at += 1;
                     return;
                 }
-                _ if is_word(token) || token == "*" => {
-                    if path.len() == before.len() {
-                        line = at;
-                    }
-                    path.push(token);
-                }
+                _ if is_word(token) || token == "*" => path.push(token),
                 _ => break,
             }
             self.at += 1;
             // A path ends where no `::` follows a word.
-            if token != "::" && self.peek(0).is_none_or(|(_, next)| next != "::") {
+            if token != "::" && self.peek(0) != Some("::") {
                 break;
             }
         }
 
         let mut name = path.last().copied().unwrap_or_default();
-        if let (Some((_, "as")), Some((_, other))) = (self.peek(0), self.peek(1)) {
+        if let (Some("as"), Some(other)) = (self.peek(0), self.peek(1)) {
             name = other;
             self.at += 2;
         }
 
         if let Some(path) = self.absolute(&path) {
-            self.found.push(Import { line, path, name: name.to_owned() });
+            self.found.push(Import { path, name: name.to_owned() });
         }
     }
 
@@ -476,89 +467,33 @@ fn is_word(token: &str) -> bool {
     token.starts_with(|first: char| first.is_alphabetic() || first == '_')
 }
 
-/// Words, `::` and single characters, each with its line; no comments, strings, characters and
-/// lifetimes.
-fn tokens(text: &str) -> Vec<(usize, &str)> {
+/// Returns the identifiers and punctuation of Rust source, including those in macro calls.
+fn tokens(text: &str) -> Vec<String> {
     let mut found = Vec::new();
-    let mut rest = text;
-    let mut line = 1;
-    while let Some(first) = rest.chars().next() {
-        let (length, is_code) = match first {
-            '/' if rest.starts_with("//") => (rest.find('\n').unwrap_or(rest.len()), false),
-            '/' if rest.starts_with("/*") => (comment(rest), false),
-            '"' => (string(rest), false),
-            '\'' => (character(rest), false),
-            ':' if rest.starts_with("::") => (2, true),
-            _ if is_word(rest) => match raw_string(rest) {
-                Some(length) => (length, false),
-                None => (
-                    rest.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(rest.len()),
-                    true,
-                ),
-            },
-            _ => (first.len_utf8(), !first.is_whitespace()),
-        };
-        let (token, behind) = rest.split_at(length);
-        if is_code {
-            found.push((line, token));
-        }
-        line += token.matches('\n').count();
-        rest = behind;
-    }
+    flatten(text.parse().expect("the source is Rust"), &mut found);
     found
 }
 
-/// Length of a comment, which may hold others.
-fn comment(text: &str) -> usize {
-    let mut depth = 0;
-    let mut at = 0;
-    while at < text.len() {
-        match &text.as_bytes()[at..] {
-            [b'/', b'*', ..] => (depth, at) = (depth + 1, at + 2),
-            [b'*', b'/', ..] => (depth, at) = (depth - 1, at + 2),
-            _ => at += 1,
-        }
-        if depth == 0 {
-            return at;
-        }
-    }
-    text.len()
-}
-
-/// Length of a string with its quotes.
-fn string(text: &str) -> usize {
-    let mut escaped = false;
-    for (at, c) in text.char_indices().skip(1) {
-        match c {
-            '"' if !escaped => return at + 1,
-            _ => escaped = c == '\\' && !escaped,
-        }
-    }
-    text.len()
-}
-
-/// Returns the length of a raw string literal, or `None` if `text` does not start with one.
-fn raw_string(text: &str) -> Option<usize> {
-    let behind = text.trim_start_matches(['b', 'c']).strip_prefix('r')?;
-    let quoted = behind.trim_start_matches('#');
-    let hashes = behind.len() - quoted.len();
-    let inner = quoted.strip_prefix('"')?;
-    let end = format!("\"{}", "#".repeat(hashes));
-    let begun = text.len() - inner.len();
-    Some(begun + inner.find(&end)? + end.len())
-}
-
-/// Length of a character with its quotes, or of a lifetime.
-fn character(text: &str) -> usize {
-    let mut chars = text.char_indices().skip(1);
-    match (chars.next(), chars.next()) {
-        (Some((_, '\\')), Some((at, escaped))) => {
-            let behind = at + escaped.len_utf8();
-            behind + text[behind..].find('\'').map_or(0, |at| at + 1)
-        }
-        (Some(_), Some((at, '\''))) => at + 1,
-        _ => {
-            1 + text[1..].find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(text.len() - 1)
+fn flatten(stream: TokenStream, found: &mut Vec<String>) {
+    let mut trees = stream.into_iter().peekable();
+    while let Some(tree) = trees.next() {
+        match tree {
+            TokenTree::Literal(_) => {}
+            TokenTree::Group(group) => {
+                let (open, close) = match group.delimiter() {
+                    Delimiter::Brace => ("{", "}"),
+                    Delimiter::Bracket => ("[", "]"),
+                    Delimiter::Parenthesis | Delimiter::None => ("(", ")"),
+                };
+                found.push(open.to_owned());
+                flatten(group.stream(), found);
+                found.push(close.to_owned());
+            }
+            TokenTree::Punct(sign) if sign.as_char() == ':' && sign.spacing() == Spacing::Joint => {
+                let second = trees.next_if(|next| next.to_string() == ":");
+                found.push(if second.is_some() { "::" } else { ":" }.to_owned());
+            }
+            other => found.push(other.to_string()),
         }
     }
 }
