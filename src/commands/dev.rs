@@ -1,8 +1,9 @@
 //! `qwer-q dev`: runs a local broker, and applies and regenerates the project on every save.
 //!
 //! It forces breaking changes, so it must never touch a real broker or its data. It therefore has
-//! no flags for an address or a data directory, and ignores their environment variables.
+//! no flags for another broker or data directory, and ignores their environment variables.
 
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::Duration;
@@ -11,6 +12,7 @@ use std::{fs, thread};
 use clap::Args;
 use qwerq_broker::Addresses;
 use qwerq_broker::embedded::ready_line;
+use qwerq_broker::front_end::HTTP;
 use qwerq_cli_support::failure::chain;
 use qwerq_codegen::config::CONFIG;
 use qwerq_codegen::routers::Routers;
@@ -25,20 +27,26 @@ use super::r#gen::watched_files::WatchedFiles;
 use super::serve::SERVER;
 use crate::broker::{self, BrokerArgs};
 use crate::failure::Failure;
+use crate::input::bind::{self, BindArg};
 use crate::input::interruption::Interruption;
 use crate::output::{self, Output};
 
 /// Text that `--help` prints after the flags.
-pub(super) const EXAMPLES: &str = "The broker listens on 127.0.0.1 and keeps its data in \
-    .qwerq/dev beside qwerq.toml. Breaking changes are accepted with a warning. Mistakes are \
+pub(super) const EXAMPLES: &str = "The broker ignores the settings of `serve`, and keeps its data \
+    in .qwerq/dev beside qwerq.toml. Breaking changes are accepted with a warning. Mistakes are \
     reported, and the broker keeps running.
 
 Examples:
   qwer-q dev
-  qwer-q dev --port 19876 --metrics-port 19877   # beside another broker";
+  qwer-q dev --port 19876 --metrics-port 19877   # beside another broker
+  qwer-q dev --bind 0.0.0.0                      # in a container";
 
 /// The data directory, relative to qwerq.toml.
 const DATA_DIR: &str = ".qwerq/dev";
+
+/// Shows warnings, except the one about `bind` without a token, which recommends settings that `dev`
+/// ignores. [`bind::note_if_exposed`] replaces it.
+const LOG_FILTER: &str = "warn,qwerq_broker::serve[{bind}]=error";
 
 /// The time between checks for changed files.
 const POLL_INTERVAL: Duration = Duration::from_millis(150);
@@ -51,6 +59,8 @@ pub(crate) struct DevArgs {
     /// File that declares the queues and outputs
     #[arg(long, value_name = "FILE", default_value = CONFIG)]
     config: PathBuf,
+    #[command(flatten)]
+    bind: BindArg,
     /// TCP port for clients; 0 picks a free port
     #[arg(short, long, value_name = "PORT", default_value_t = BROKER_PORT)]
     port: u16,
@@ -68,13 +78,13 @@ pub(crate) fn run(args: DevArgs) -> Result<(), Failure> {
         return Err(failure.next_step("create a project with `qwer-q init`"));
     }
     let mut config = (SERVER.config)(&[
-        ("bind", "127.0.0.1"),
+        ("bind", args.bind.address.as_str()),
         ("port", &args.port.to_string()),
         ("metrics-port", &args.metrics_port.to_string()),
         ("sqs-port", &args.sqs_port),
     ])?;
     config.data_dir = data_dir(&args.config)?;
-    config.log_lines_dropped = output::log::to_stderr_with("warn")?.dropped();
+    config.log_lines_dropped = output::log::to_stderr_with(LOG_FILTER)?.dropped();
     qwerq_broker::raise_file_limit();
 
     let no_thread = |error| Failure::failed(format!("cannot spawn a thread: {error}"));
@@ -135,7 +145,7 @@ fn data_dir(config: &Path) -> Result<PathBuf, Failure> {
 
 /// Updates the broker and the outputs after each change, until the sender of `stopped` is dropped.
 fn watch(config: &Path, addresses: &Addresses, stopped: &Receiver<()>) {
-    let broker = BrokerArgs::local(addresses.broker);
+    let broker = BrokerArgs::local(bind::reachable(addresses.broker));
     let mut files = WatchedFiles::new(config);
     let mut seen = files.search().clone();
     update(config, &broker);
@@ -159,8 +169,15 @@ fn watch(config: &Path, addresses: &Addresses, stopped: &Receiver<()>) {
 fn announce(addresses: &Addresses) {
     // As with `serve`, this is the only line on stdout, and a closed pipe is not an error.
     drop(output::say(ready_line(addresses)));
-    if addresses.broker.port() != BROKER_PORT || std::env::var_os("QWERQ_BROKER").is_some() {
-        output::note(format!("in other terminals: export QWERQ_BROKER={}", addresses.broker));
+    bind::note_if_exposed(addresses.broker);
+    if let Some(http) = addresses.front_end(HTTP) {
+        output::note(format!("the dashboard is at http://{}/", bind::reachable(http)));
+    }
+
+    let broker = bind::reachable(addresses.broker);
+    let is_default = broker == SocketAddr::from((Ipv4Addr::LOCALHOST, BROKER_PORT));
+    if !is_default || std::env::var_os("QWERQ_BROKER").is_some() {
+        output::note(format!("in other terminals: export QWERQ_BROKER={broker}"));
     }
     output::note("watching for changes; press Ctrl-C to stop");
 }

@@ -59,6 +59,7 @@ fn the_demo_starts_with_history_ignores_user_settings_and_removes_its_data() {
     ];
     contains_all(&run_ok(&demo, &["find", "4711"]), &order);
     contains_all(&run_ok(&demo, &["message", "list", "invoices"]), &["in-flight 40%"]);
+    contains_all(&run_ok(&demo, &["call", "pricing.get_quote", r#"{"quantity": 3}"#]), &["1485"]);
 
     assert_eq!((entries(demo.data()), entries(own.path())), (1, 0));
     demo.signal(Signal::INT);

@@ -48,7 +48,8 @@ fn dev_starts_with_an_invalid_file_and_ignores_the_settings_of_other_brokers() {
     project.write("qwerq.toml", "[[queue");
     let other = Broker::start(&[]);
     let address = other.broker();
-    let environment = [("QWERQ_BROKER", address.as_str()), ("QWERQ_DATA_DIR", "real")];
+    let environment =
+        [("QWERQ_BROKER", address.as_str()), ("QWERQ_DATA_DIR", "real"), ("QWERQ_BIND", "nowhere")];
     let dev = Broker::dev(project.folder.path(), &environment);
     until_contains(&project, "dev.log", "qwerq.toml:1");
 
@@ -57,6 +58,7 @@ fn dev_starts_with_an_invalid_file_and_ignores_the_settings_of_other_brokers() {
     contains_all(&run_ok(&dev, &["queue", "list", "--json"]), &["orders"]);
     assert_eq!(run_ok(&other, &["queue", "list", "--json"]), "");
     assert!(dev.address.ip().is_loopback() && dev.data().is_dir());
+    until_contains(&project, "dev.log", &format!("the dashboard is at http://{}/", dev.http));
     assert!(!project.path("real").exists());
 }
 

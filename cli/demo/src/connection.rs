@@ -22,6 +22,8 @@ pub(crate) struct Connection {
     received: BytesMut,
     last_request: u32,
     unanswered: u32,
+    /// Calls that the service has not answered.
+    calls: Vec<wire::Call>,
     /// Delivered messages that the service has not started.
     pub(crate) inbox: Vec<wire::Delivered>,
     /// The lease of the message on which a handler hangs, until the broker ends it.
@@ -41,6 +43,7 @@ impl Connection {
             received: BytesMut::new(),
             last_request: 0,
             unanswered: 0,
+            calls: Vec::new(),
             inbox: Vec::new(),
             hangs_on: None,
             running: Vec::new(),
@@ -78,6 +81,9 @@ impl Connection {
                 Some(frame) if frame.opcode == Opcode::Recall as u8 => {
                     self.follow(&wire::Recall::decode(frame.payload)?)?
                 }
+                Some(frame) if frame.opcode == Opcode::Call as u8 => {
+                    self.calls.push(wire::Call::decode(frame.payload)?)
+                }
                 Some(frame) if frame.request_id.is_some() => {
                     self.unanswered = self.unanswered.saturating_sub(1);
                     if frame.opcode == Opcode::Error as u8 {
@@ -95,6 +101,26 @@ impl Connection {
     pub(crate) fn ask(&mut self, opcode: Opcode, request: &impl Message) -> io::Result<()> {
         self.send(opcode, request);
         self.finish()?.map_or(Ok(()), |refusal| Err(io::Error::other(refusal.message)))
+    }
+
+    /// Sends the pending responses, and waits for at least one call.
+    pub(crate) fn receive_calls(&mut self) -> io::Result<Vec<wire::Call>> {
+        self.finish()?;
+        while self.calls.is_empty() {
+            self.read()?;
+            self.finish()?;
+        }
+        Ok(std::mem::take(&mut self.calls))
+    }
+
+    /// Adds a response to those that [`Connection::receive_calls`] sends.
+    pub(crate) fn respond(&mut self, response: &wire::CallResponse) {
+        encode_frame(&mut self.unsent, Opcode::CallResponse, None, response);
+    }
+
+    /// Returns a handle with which another thread can close the connection.
+    pub(crate) fn socket(&self) -> io::Result<TcpStream> {
+        self.stream.try_clone()
     }
 
     /// Handles a recall like a client library: releases unstarted messages and forgets ended

@@ -9,11 +9,12 @@
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 mod connection;
+mod pricing;
 mod progress;
 mod shop;
 mod story;
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
@@ -27,22 +28,25 @@ use tokio::signal::unix::SignalKind;
 use progress::SeedProgress;
 use qwerq_broker::embedded::{Server, ready_line};
 use qwerq_cli_support::failure::{Failure, chain};
+use qwerq_cli_support::input::bind::{self, BindArg};
 use qwerq_cli_support::input::interruption::Interruption;
 use qwerq_cli_support::output::Output;
 use shop::Shop;
 use story::{ORDER, PAST_S, STEP_S};
 
 /// Text that `--help` prints after the flags.
-pub const EXAMPLES: &str = "The demo listens on 127.0.0.1 only, and ignores the settings of \
-    `serve`. It removes its data on exit.
+pub const EXAMPLES: &str = "The demo ignores the settings of `serve`, and removes its data on exit.
 
 Examples:
   qwer-q demo
-  qwer-q demo --port 0 --metrics-port 0";
+  qwer-q demo --port 0 --metrics-port 0
+  qwer-q demo --bind 0.0.0.0   # in a container";
 
 /// Arguments of `qwer-q demo`.
 #[derive(Debug, Args)]
 pub struct DemoArgs {
+    #[command(flatten)]
+    bind: BindArg,
     /// TCP port for clients; 0 picks a free port [default: 9876, or a free one if that is in use]
     #[arg(short, long, value_name = "PORT")]
     port: Option<u16>,
@@ -69,14 +73,18 @@ pub fn run(args: &DemoArgs, server: &'static Server<Failure>) -> Result<(), Fail
         Failure::failed(format!("cannot create a temporary directory: {error}"))
             .next_step("set TMPDIR to a writable directory")
     })?;
+    let bind_flag = ("bind", args.bind.address.as_str());
+    let ip = (server.config)(&[bind_flag])?.bind;
     let choose_port = |given: Option<u16>, usual| {
-        given.unwrap_or_else(|| if is_free(usual) { usual } else { 0 }).to_string()
+        let default = || if is_free(SocketAddr::new(ip, usual)) { usual } else { 0 };
+        given.unwrap_or_else(default).to_string()
     };
     let port = choose_port(args.port, BROKER_PORT);
     let http_port = choose_port(args.metrics_port, HTTP_PORT);
     let data_dir = folder.path().display().to_string();
     let config = (server.config)(&[
-        ("port", &*port),
+        bind_flag,
+        ("port", &port),
         ("metrics-port", &http_port),
         ("data-dir", &data_dir),
         ("durability", "interval"),
@@ -113,18 +121,19 @@ pub fn run(args: &DemoArgs, server: &'static Server<Failure>) -> Result<(), Fail
     shop_result.unwrap_or(Ok(()))
 }
 
-fn is_free(port: u16) -> bool {
-    let Ok(socket) = TcpSocket::new_v4() else { return false };
+fn is_free(address: SocketAddr) -> bool {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() };
+    let Ok(socket) = socket else { return false };
     // On other systems this option would let the demo take connections from a broker that listens
     // on all addresses.
-    socket.set_reuseaddr(cfg!(target_os = "linux")).is_ok()
-        && socket.bind(SocketAddr::from((Ipv4Addr::LOCALHOST, port))).is_ok()
+    socket.set_reuseaddr(cfg!(target_os = "linux")).is_ok() && socket.bind(address).is_ok()
 }
 
 /// Runs the shop until the sender of `stopped` is dropped.
 fn run_shop(addresses: &Addresses, mut past: Past, stopped: &Receiver<()>) -> Result<(), Failure> {
+    bind::note_if_exposed(addresses.broker);
     let mut progress = SeedProgress::start(http_address(addresses));
-    let mut shop = Shop::open(addresses.broker)
+    let mut shop = Shop::open(bind::reachable(addresses.broker))
         .map_err(|error| Failure::failed(format!("cannot start the demo shop: {error}")))?;
     let started = Instant::now();
     let step = Duration::from_secs(STEP_S);
@@ -151,11 +160,11 @@ fn run_shop(addresses: &Addresses, mut past: Past, stopped: &Receiver<()>) -> Re
 }
 
 fn http_address(addresses: &Addresses) -> SocketAddr {
-    addresses.front_end(HTTP).expect("every broker serves HTTP")
+    bind::reachable(addresses.front_end(HTTP).expect("every broker serves HTTP"))
 }
 
 fn announce(addresses: &Addresses) -> Result<(), Failure> {
-    let broker = addresses.broker;
+    let broker = bind::reachable(addresses.broker);
     let http = http_address(addresses);
     let mut output = Output::until_closed();
     output.lines(&format!(
@@ -172,6 +181,7 @@ Or ask in another terminal:
   qwer-q queue list
   qwer-q dlq list refunds --by-error
   qwer-q find {ORDER}
+  qwer-q call pricing.get_quote '{{\"sku\": \"sku-1001\", \"quantity\": 2}}'
 
 Ctrl-C ends the demo and removes its data.",
         ready_line(addresses)

@@ -11,9 +11,10 @@ use qwerq_codegen::compile::compile_texts;
 use qwerq_proto::{Opcode, router, wire};
 
 use crate::connection::Connection;
+use crate::pricing::{self, Responder};
 use crate::story::{
-    BLOCKED_KEY, Behavior, NEW_CONTRACT_S, ORDER, ORDER_ERRORS, ORDER_S, PAYMENT_S, QUEUES, Queue,
-    ROUTER, STAGES, STEP_S, WORKERS, WRONG_SCHEMA_S, Worker, outage_error,
+    BLOCKED_KEY, Behavior, NEW_CONTRACT_S, ORDER, ORDER_ERRORS, ORDER_S, PAYMENT_S, QUEUES,
+    QUOTE_INTERVAL_S, Queue, ROUTER, STAGES, STEP_S, WORKERS, WRONG_SCHEMA_S, Worker, outage_error,
 };
 
 const CONTRACTS: &str = include_str!("shop.proto");
@@ -28,6 +29,7 @@ pub(crate) struct Shop {
     made: u64,
     storefront: Option<Connection>,
     old_till: Option<Connection>,
+    pricing: Option<Responder>,
     services: Vec<Service>,
 }
 
@@ -73,6 +75,14 @@ impl Shop {
             }
         }
 
+        let quotes = wire::SchemaRegister {
+            queue: pricing::QUEUE.to_owned(),
+            message_type: "shop.v1.QuoteRequest".to_owned(),
+            reply_type: "shop.v1.Quote".to_owned(),
+            ..contract
+        };
+        storefront.ask(Opcode::SchemaRegister, &quotes)?;
+
         let queue = "reminders".to_owned();
         let name = "open-carts".to_owned();
         let cron = Some("*/10 * * * *".to_owned());
@@ -90,6 +100,7 @@ impl Shop {
             made: 0,
             storefront: Some(storefront),
             old_till: None,
+            pricing: None,
             services,
         })
     }
@@ -97,6 +108,10 @@ impl Shop {
     /// Lets each service act once. A service that has lost its connection, for example after the
     /// machine slept, reconnects in the next step.
     pub(crate) fn step(&mut self) {
+        if !self.pricing.as_ref().is_some_and(Responder::is_connected) {
+            self.pricing = Responder::start(self.broker).ok();
+        }
+
         // Slow workers finish the messages from the previous step. The others handle the messages
         // published in this step.
         self.consume(true);
@@ -152,6 +167,10 @@ impl Shop {
                     },
                 );
             }
+        }
+
+        if self.now_s.is_multiple_of(QUOTE_INTERVAL_S) {
+            storefront.send(Opcode::Call, &pricing::call(SKUS[0]));
         }
 
         // A visitor may have deleted or limited a queue. The shop goes on with the others.

@@ -11,6 +11,9 @@ pub(crate) const PAST_S: u64 = 30 * MINUTE;
 /// The length of a step. Each service acts once per step.
 pub(crate) const STEP_S: u64 = 2;
 
+/// The time between the storefront's calls to the pricing service.
+pub(crate) const QUOTE_INTERVAL_S: u64 = 3 * STEP_S;
+
 /// When the client `old-till` starts to send `amount_cents` as text.
 pub(crate) const WRONG_SCHEMA_S: u64 = 18 * MINUTE;
 

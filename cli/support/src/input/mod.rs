@@ -2,6 +2,7 @@
 //!
 //! The commands that use them are in `src/commands/`.
 
+pub mod bind;
 pub mod confirmation;
 pub mod filter;
 pub mod harmful_tips;
