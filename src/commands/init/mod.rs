@@ -141,6 +141,12 @@ fn print_next_steps(dir: &Path, scaffold: &Scaffold) -> Result<(), Failure> {
         "\nThe sample queue `orders` can have only one owner on a broker. Before you apply it to a\n\
          shared broker, rename it in qwerq.toml and in the programs.",
     )?;
+    output
+        .lines("\nIn production, let the broker create only the queues that you have declared:")?;
+    output.line(format!(
+        "  qwer-q serve --apply {} --auto-create false",
+        shell_word(&dir.strip_prefix(".").unwrap_or(dir).join(CONFIG).to_string_lossy())
+    ))?;
     for edit in &scaffold.edits {
         output.line("")?;
         output.line(&edit.instruction)?;

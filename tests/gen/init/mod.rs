@@ -7,7 +7,8 @@ mod terminal;
 // Projects made by real tools, which must still pass their own build and tests.
 mod toolchains;
 
-use crate::support::cli::contains_all;
+use crate::support::broker::Broker;
+use crate::support::cli::{contains_all, run_ok, stderr, words};
 use crate::support::project::Project;
 use crate::support::{go, tool};
 use terminal::Terminal;
@@ -92,6 +93,24 @@ fn an_existing_project_is_detected_and_keeps_its_files() {
         contains_all(&project.run_in(".", 0, &["init"]), &["already exists"]);
         assert_eq!(project.files(), after);
     }
+}
+
+#[test]
+fn the_printed_production_command_refuses_misspelled_queues_and_groups() {
+    let project = Project::empty();
+    let folder = project.folder.path().to_str().expect("a path in UTF-8");
+    let printed = project.run_in(".", 0, &["init", folder, "--lang", "python"]);
+    for option in ["protect_readers", "on_incompatible"] {
+        project.edit("qwerq.toml", &format!("# {option}"), option);
+    }
+
+    let flags = printed.lines().find_map(|line| line.strip_prefix("  qwer-q serve "));
+    let broker = Broker::start(&words(flags.expect("`init` prints the command")));
+    run_ok(&broker, &["publish", "orders", r#"{"id": "o-1"}"#]);
+    let refusal = |command| stderr(&broker.run(&words(command)));
+    contains_all(&refusal("publish ordres {}"), &["queue-not-found"]);
+    contains_all(&refusal("consume orders --group biling -n 1"), &["group-not-declared"]);
+    contains_all(&run_ok(&broker, &words("consume orders --group billing -n 1")), &["o-1"]);
 }
 
 #[test]
