@@ -81,6 +81,7 @@ fn the_compose_file_matches_the_images_ports_volume_and_name() {
     }
 
     assert_eq!(ports.len(), 2);
+    assert_eq!(service["build"]["args"]["PROFILE"], "dist");
     assert_eq!(values(service, "volumes", "target"), image("VOLUME"));
     assert!(
         root().join(service["build"]["dockerfile"].as_str().expect("it can be built")).is_file()
@@ -90,15 +91,15 @@ fn the_compose_file_matches_the_images_ports_volume_and_name() {
     let name = service["image"].as_str().expect("it has an image");
     for page in ["README.md", "docs/getting-started/quickstart.md", "docs/operations/operating.md"]
     {
-        let text = text(page);
-        let run = text
-            .lines()
-            .find(|line| line.contains("docker run "))
-            .unwrap_or_else(|| panic!("{page} runs the image"));
-        assert!(
-            run.trim_end_matches('\'').ends_with(&format!(" {name}")),
-            "{page} runs another image than {name}: {run}"
-        );
+        let text = text(page).replace("\\\n", " ");
+        let runs: Vec<&str> = text.lines().filter(|line| line.contains("docker run ")).collect();
+        assert!(!runs.is_empty(), "{page} runs the image");
+        for run in runs {
+            assert!(
+                run.trim_end_matches('\'').split(' ').any(|word| word == name),
+                "{page} runs another image than {name}: {run}"
+            );
+        }
     }
 
     for variable in service["environment"].as_object().expect("it has variables").keys() {

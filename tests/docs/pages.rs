@@ -26,7 +26,9 @@ fn every_command_does_what_the_readme_shows() {
     let page = Page::read("README.md");
     // `dev` must run before the page does, and it needs the project.
     let project = Project::empty();
-    let init = page.code("sh").remove(0).text;
+    let blocks = page.blocks();
+    let mut lines = blocks.iter().flat_map(|block| block.text.lines());
+    let init = lines.find(|line| line.starts_with("qwer-q init")).expect("the README runs `init`");
     project.run_in(".", 0, &init.split_whitespace().skip(1).collect::<Vec<_>>());
     symlink(modules, project.path("node_modules")).expect("the folder is ours");
 
@@ -48,8 +50,8 @@ fn every_command_does_what_the_readme_shows() {
         until("`dev` has regenerated", || project.command(NOBODY, &["--check"]).status.success());
     });
     assert_eq!(
-        compared, 4,
-        "the README shows the worker's line, the compiler's error, the registry and the refusal"
+        compared, 5,
+        "the README shows the worker's line, the compiler's error, the registry, a refusal and a reply"
     );
     assert!(
         project.read("tracking/queues/__init__.py").contains("shipments"),

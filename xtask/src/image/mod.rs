@@ -8,21 +8,27 @@
 mod base;
 mod buildah;
 mod container;
+mod network;
+mod readme;
 mod trial;
 
 use std::fs;
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use anyhow::{Context, Result, bail, ensure};
 
-use crate::step::{Outcome, Step, in_ci, is_installed, target_dir};
+use crate::step::{Outcome, Step, find, in_ci, is_installed, target_dir};
 use crate::tally::Tally;
 use buildah::Buildah;
 
 /// The tools that build the image and start it as an engine would.
-const TOOLS: &[&str] = &["buildah", "unshare", "nsenter", "chroot", "mount", "ip"];
+const TOOLS: &[&str] = &["buildah", "unshare", "nsenter", "mount", "ip", "curl"];
+
+/// Where Debian, Fedora and macOS keep their CA certificates.
+const CA_BUNDLES: [&str; 3] =
+    ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"];
 
 /// Arguments of `image`.
 #[derive(clap::Args)]
@@ -33,10 +39,12 @@ pub(crate) struct Args {
     /// Runs the build stage of the Dockerfile too.
     #[arg(long)]
     full: bool,
-    /// Cargo's profile [default: the Dockerfile's with `--full`, otherwise `release`, which the
-    /// tests have already built].
+    /// Cargo's profile [default: `release`]. Published images use `dist`.
     #[arg(long)]
     profile: Option<String>,
+    /// Uses this static binary instead of building one.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["full", "profile"])]
+    binary: Option<PathBuf>,
     /// How buildah stores layers: `vfs` copies every file for each; with `--full` it is `overlay`
     /// where the system has that.
     #[arg(long)]
@@ -45,7 +53,13 @@ pub(crate) struct Args {
 
 impl Default for Args {
     fn default() -> Args {
-        Args { tag: "qwer-q".to_owned(), full: false, profile: None, storage_driver: None }
+        Args {
+            tag: "qwer-q".to_owned(),
+            full: false,
+            profile: None,
+            binary: None,
+            storage_driver: None,
+        }
     }
 }
 
@@ -104,7 +118,10 @@ fn build_and_try(buildah: &Buildah, args: &Args, tally: &mut Tally, began: Insta
                 .collect()
         }
         false => {
-            let binary = binary(args.profile.as_deref().unwrap_or("release"))?;
+            let binary = match &args.binary {
+                Some(binary) => binary.clone(),
+                None => binary(args.profile.as_deref().unwrap_or("release"))?,
+            };
             [
                 "--build-context".to_owned(),
                 format!("build={}", build_stage(&binary, &folder())?.display()),
@@ -154,7 +171,22 @@ pub(crate) fn build_stage(binary: &Path, folder: &Path) -> Result<PathBuf> {
     let context = folder.join("build");
     fs::create_dir_all(context.join("out/empty"))?;
     fs::copy(binary, context.join("out/qwer-q"))?;
+
+    let temporary = context.join("out/root/tmp");
+    fs::create_dir_all(&temporary)?;
+    fs::set_permissions(temporary, fs::Permissions::from_mode(0o1777))?;
+
+    let bundle = CA_BUNDLES.iter().find_map(|path| fs::read(path).ok());
+    let bundle = bundle.context("this machine has no CA certificates; install ca-certificates")?;
+    let certificates = context.join("out/root/etc/ssl/certs");
+    fs::create_dir_all(&certificates)?;
+    fs::write(certificates.join("ca-certificates.crt"), bundle)?;
     Ok(context)
+}
+
+/// Finds a tool of this machine, which the image's PATH does not include.
+fn tool(name: &str) -> Result<PathBuf> {
+    find(name).with_context(|| format!("`{name}` is not installed"))
 }
 
 fn cargo_home() -> Result<PathBuf> {

@@ -1,6 +1,6 @@
 //! Tests the image as an operator would use it. It must start as its user, pass its health check,
 //! deliver messages, stop in time under load, keep its data across a restart, and report an
-//! unwritable volume in one line.
+//! unwritable volume in one line. The README's commands must work too.
 
 use std::collections::HashSet;
 use std::io::{BufRead, BufReader, Write};
@@ -12,8 +12,9 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 
 use super::buildah::{Buildah, Config};
-use super::container::{Access, Container, Image};
+use super::container::{Container, Image, RunOptions};
 use super::folder;
+use super::readme::Reader;
 use crate::step::output_of;
 use crate::tally::Tally;
 
@@ -56,12 +57,13 @@ impl Trial<'_> {
         self.kept("it says what it is, and is no root", check(&self.image.config))?;
 
         let volume = self.image.volume(&folder().join("volume"))?;
-        let first = self.image.start(&volume, Access::ReadWrite, &self.log)?;
+        let first = self.image.start(&RunOptions::new(&volume), &self.log)?;
         self.kept(
             "it starts as PID 1 of its user",
             starts_as_its_user(&first, &self.image.config),
         )?;
         self.kept("its health check finds it healthy", is_healthy(&first, &self.image.config))?;
+        self.kept("its commands find the CA certificates", finds_certificates(&first))?;
         self.kept("it takes a message and gives it back", self.round_trips_a_message(&first))?;
         output_of(
             &mut first.client(self.client, &["publish", "-q", "kept", "--body", "still here"])?,
@@ -69,19 +71,25 @@ impl Trial<'_> {
         let receipts = self.stop_under_load(first);
         let receipts = self.kept("it stops under load, with 0, in less than 10 s", receipts)?;
 
+        let read_only = RunOptions { read_only: true, ..RunOptions::new(&volume) };
         let second = self.kept(
             "it starts again, with a read-only root",
-            self.image.start(&volume, Access::ReadOnly, &self.log),
+            self.image.start(&read_only, &self.log),
         )?;
         self.kept("nothing acknowledged is lost", self.has_all(&second, &receipts))?;
         self.kept("a message from before is there after the start", self.has_kept(&second))?;
-        let (status, _) = second.stop(STOP_MAX)?;
+        let (status, _) = second.stop("TERM", STOP_MAX)?;
         ensure!(status.success(), "the second container ended with {status}");
 
         self.kept(
             "a volume of root is refused in one line with user and path",
             self.refuses_a_volume_of_root(),
-        )
+        )?;
+
+        let reader = Reader::new(self.image, self.client)?;
+        self.kept("the README's demo shows the shop and answers a call", reader.visits_the_demo())?;
+        self.kept("the README's `init` creates the user's project", reader.creates_a_project())?;
+        self.kept("the README's `dev` delivers a typed message", reader.sends_a_typed_message())
     }
 
     /// Counts and prints a passed check.
@@ -114,7 +122,7 @@ impl Trial<'_> {
             "the publisher ended after {} receipts",
             receipts.len()
         );
-        let (status, took) = container.stop(STOP_MAX)?;
+        let (status, took) = container.stop("TERM", STOP_MAX)?;
         receipts.extend(load.end()?);
         ensure!(status.code() == Some(0), "it ended with {status}");
         println!(
@@ -145,7 +153,7 @@ impl Trial<'_> {
     fn refuses_a_volume_of_root(&self) -> Result<()> {
         let volume = self.image.volume(&folder().join("volume-of-root"))?;
         std::os::unix::fs::chown(&volume, Some(0), Some(0))?;
-        let ended = self.image.command(&volume, Access::ReadWrite)?.output()?;
+        let ended = self.image.command(&RunOptions::new(&volume))?.output()?;
         let said = String::from_utf8(ended.stderr)?;
         let lines: Vec<&str> = said.lines().filter(|line| line.starts_with("error: ")).collect();
         let uid = self.image.config.user.split(':').next().unwrap_or_default();
@@ -192,6 +200,15 @@ fn is_healthy(container: &Container, config: &Config) -> Result<()> {
         config.healthcheck.test.split_first().context("there is no health check")?;
     ensure!(kind == "CMD", "a health check of kind {kind} needs a shell");
     output_of(&mut container.exec(words)?).map(drop)
+}
+
+/// A client loads the system's CAs before it connects. So only with them does it get far enough to
+/// find that this broker has no TLS.
+fn finds_certificates(container: &Container) -> Result<()> {
+    let words = ["qwer-q", "queue", "list", "--broker", "qwerqs://localhost:9876"];
+    let error = String::from_utf8(container.exec(&words.map(str::to_owned))?.output()?.stderr)?;
+    ensure!(error.contains("does not speak TLS"), "{error}");
+    Ok(())
 }
 
 /// The id in a line of JSON.
