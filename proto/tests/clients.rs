@@ -78,12 +78,17 @@ fn typescript_opcodes() -> String {
 
 fn typescript_codes() -> String {
     let names = lines(ErrorCode::ALL, |code| format!("  | {:?}", code.name()));
+    let numbers = lines(ErrorCode::ALL, |code| format!("  {:?}: {},", code.name(), *code as u32));
     format!(
         "// {MADE}
 
 /** The broker's error codes. Each has a page, docs/errors/CODE.md. */
 export type BrokerErrorCode =
 {};
+
+/** The number of each code. */
+export const NUMBERS: Readonly<Record<string, number>> = {{
+{numbers}}};
 ",
         names.trim_end()
     )

@@ -155,6 +155,8 @@ pub struct SyncFile {
     pub outbox_class: &'static str,
     /// The queue clients, sorted by queue name.
     pub queues: Vec<QueueView>,
+    /// Services whose rpcs are calls.
+    pub groups: Vec<GroupView>,
     /// Services whose rpcs are jobs.
     pub routers: Vec<RouterView>,
     /// The base class of each router.
@@ -164,7 +166,7 @@ pub struct SyncFile {
 /// One queue's client.
 #[derive(Debug, Clone)]
 pub struct QueueView {
-    /// A one-line doc comment.
+    /// The docstring, with its quotes and indentation.
     pub doc: String,
     /// The attribute.
     pub name: String,
@@ -192,12 +194,14 @@ pub struct SubsetView {
 }
 
 /// The rpcs of one service.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct GroupView {
     /// The common prefix of the service's queue names.
     pub service: String,
     /// The attribute.
     pub name: String,
+    /// The constant with the contracts of its rpcs.
+    pub constant: String,
     /// The prefix of the service's class names.
     pub class: String,
     /// The rpcs.
@@ -205,8 +209,10 @@ pub struct GroupView {
 }
 
 /// One rpc, which is a queue under a shorter name.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct RpcView {
+    /// The docstring, with its quotes and indentation.
+    pub doc: String,
     /// The attribute.
     pub name: String,
     /// The queue's member.
@@ -217,6 +223,8 @@ pub struct RpcView {
     pub request: String,
     /// The reply's type.
     pub reply: String,
+    /// Whether the reply is `Empty`, so that a handler may return `None`.
+    pub has_empty_reply: bool,
 }
 
 /// The jobs of one service.

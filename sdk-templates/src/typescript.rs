@@ -155,7 +155,7 @@ pub struct QueuesFile {
 /// One queue's client.
 #[derive(Debug)]
 pub struct QueueView {
-    /// A one-line doc comment.
+    /// The comment block.
     pub doc: String,
     /// The property.
     pub name: String,
@@ -233,7 +233,7 @@ pub struct RouterView {
 /// One rpc, which is a queue under a shorter name.
 #[derive(Debug)]
 pub struct RpcView {
-    /// A one-line doc comment.
+    /// The comment block.
     pub doc: String,
     /// The RPC's property name.
     pub name: String,
@@ -290,6 +290,7 @@ const RUNTIME: &[(&str, &str)] = &[
     ("backoff.ts", include_str!("../typescript/runtime/src/backoff.ts")),
     ("batches.ts", include_str!("../typescript/runtime/src/batches.ts")),
     ("builtin.ts", include_str!("../typescript/runtime/src/builtin.ts")),
+    ("call_error.ts", include_str!("../typescript/runtime/src/call_error.ts")),
     ("chain.ts", include_str!("../typescript/runtime/src/chain.ts")),
     ("client.ts", include_str!("../typescript/runtime/src/client.ts")),
     ("codes.ts", include_str!("../typescript/runtime/src/codes.ts")),

@@ -1,4 +1,4 @@
-//! Routers in generated TypeScript and Python, using the project in `tests/data/job-routers`.
+//! Routers and services in generated TypeScript and Python, using `tests/data/job-routers`.
 
 use std::fs;
 use std::path::Path;
@@ -23,7 +23,7 @@ fn typescript_implements_a_router_and_keeps_its_jobs_across_a_restart() {
     compile(&modules, folder.path());
 
     let mut tests = Command::new("node");
-    tests.args(["--test", "build/router.test.js", "build/oneof.test.js"]);
+    tests.args(["--test", "build/router.test.js", "build/oneof.test.js", "build/service.test.js"]);
     succeeds(&mut tests, folder.path(), &broker);
     keeps_its_jobs(Command::new("node").arg("build/worker.js"), folder.path(), broker);
 }

@@ -160,6 +160,25 @@ pub(crate) fn summary(contracts: &[QueueContract]) -> String {
 }
 
 impl QueueContract {
+    /// Returns the comment of the queue's rpc, or an empty string. It may have several lines, and
+    /// must be escaped for the target language.
+    pub(crate) fn rpc_comment(&self) -> &str {
+        self.rpc.as_ref().map_or("", |rpc| &rpc.comment)
+    }
+
+    /// Returns `summary`, preceded by the [rpc's comment](Self::rpc_comment) if there is one.
+    pub(crate) fn documented(&self, summary: &str) -> String {
+        match self.rpc_comment() {
+            "" => summary.to_owned(),
+            comment => format!("{comment}\n\n{summary}"),
+        }
+    }
+
+    /// Whether calls are answered with `google.protobuf.Empty`.
+    pub(crate) fn has_empty_reply(&self) -> bool {
+        self.reply_type.as_deref() == Some("google.protobuf.Empty")
+    }
+
     /// The fingerprint, if a broker or `gen` has computed it.
     pub(crate) fn known_fingerprint(&self) -> Option<&[u8; 32]> {
         Some(&self.fingerprint).filter(|fingerprint| **fingerprint != UNKNOWN_FINGERPRINT)

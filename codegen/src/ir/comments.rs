@@ -3,7 +3,7 @@
 //! Compilers disagree about control characters: a lone CR is an error in Rust, a byte order mark is
 //! one in Go, and U+2028 ends a JavaScript comment. Language-specific escaping is done in `lower/`.
 
-use prost_types::SourceCodeInfo;
+use prost_types::{SourceCodeInfo, source_code_info::Location};
 use qwerq_proto::printable;
 
 /// Leaves no control character in a file's comments but line feeds and tabs. Call it wherever a
@@ -22,5 +22,29 @@ pub(crate) fn clean(source: Option<&mut SourceCodeInfo>) {
                 .replace(printable::is_invisible_control, "")
                 .replace(is_unwanted, " ");
         }
+    }
+}
+
+/// Returns an element's leading and trailing comments as paragraphs, without a final line feed.
+pub(crate) fn text(location: &Location) -> String {
+    let comments = [&location.leading_comments, &location.trailing_comments].into_iter().flatten();
+    let paragraphs: Vec<String> = comments.map(|comment| plain(comment)).collect();
+    paragraphs.join("\n\n").trim_matches('\n').to_owned()
+}
+
+/// Removes the space that follows each comment mark, and trailing whitespace.
+fn plain(comment: &str) -> String {
+    let lines =
+        comment.trim_end().lines().map(|line| line.strip_prefix(' ').unwrap_or(line).trim_end());
+    lines.collect::<Vec<_>>().join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn plain_text_keeps_only_its_own_indentation() {
+        assert_eq!(plain(" a  \r\n   b\r\n"), "a\n  b");
     }
 }

@@ -20,6 +20,9 @@ pub(crate) const MESSAGE_ENUM: i32 = 4;
 pub(crate) const MESSAGE_ONEOF: i32 = 8;
 /// EnumDescriptorProto.value.
 pub(crate) const ENUM_VALUE: i32 = 2;
+/// FileDescriptorProto.service and ServiceDescriptorProto.method.
+pub(crate) const FILE_SERVICE: i32 = 6;
+pub(crate) const SERVICE_METHOD: i32 = 2;
 
 /// An index into a descriptor's repeated field, as paths write it.
 pub(crate) fn index(at: usize) -> i32 {

@@ -9,7 +9,7 @@ use qwerq_sdk_templates::python::{
     ClientsFile, GroupView, JobView, QueueView, RouterView, RpcView, SubsetView, SyncFile,
 };
 
-use super::{files::Files, names::identifier, types::Types};
+use super::{docs::docstring, files::Files, names::identifier, types::Types};
 use crate::{
     contract::Runtime,
     ir::{
@@ -46,7 +46,8 @@ pub(super) fn views(
         modules: BTreeMap::new(),
     };
     let queues: Vec<QueueView> = model.members.iter().map(|member| clients.queue(member)).collect();
-    let groups = model.services.iter().map(|service| clients.group(model, service)).collect();
+    let groups: Vec<GroupView> =
+        model.services.iter().map(|service| clients.group(model, service, &queues)).collect();
     let routers: Vec<RouterView> =
         model.routers.iter().map(|router| clients.router(model, router, &queues)).collect();
     let constants =
@@ -63,7 +64,7 @@ pub(super) fn views(
         contract: queue.constant.clone(),
     };
     let outbox = crate::outbox::view(model, model.members.iter().zip(&queues).map(written));
-    let outbox_name = outbox_name(files);
+    let outbox_name = free_name("outbox", files);
     let sync = SyncFile {
         runtime_import,
         constants,
@@ -71,6 +72,7 @@ pub(super) fn views(
         outbox_name: outbox_name.clone(),
         outbox_class: "SyncQueueOutbox",
         queues: queues.clone(),
+        groups: groups.clone(),
         routers: routers.clone(),
         router_class: "SyncRouter",
     };
@@ -103,12 +105,12 @@ pub(super) fn views(
     )
 }
 
-/// `outbox`, or `outbox_` if a folder of messages has that name: programs reach the folder by the
-/// same attribute of the package.
-fn outbox_name(files: &Files) -> String {
+/// Appends underscores to `name` if a folder of messages has that name: programs reach the folder
+/// by the same attribute of the package.
+fn free_name(name: &str, files: &Files) -> String {
     let folders: Vec<String> =
         files.all.iter().filter_map(|file| file.module.folders().next()).collect();
-    let mut name = "outbox".to_owned();
+    let mut name = name.to_owned();
     while folders.contains(&name) {
         name.push('_');
     }
@@ -156,6 +158,7 @@ impl Clients<'_> {
             arguments.push(format!("reads=({})", fields.trim_end()));
         }
 
+        let doc = docstring(&contract.documented(&doc), "        ").join("\n");
         let contract = format!("qwerq.{class}(\"{queue}\", {})", arguments.join(", "));
         QueueView {
             doc,
@@ -233,20 +236,29 @@ impl Clients<'_> {
         }
     }
 
-    fn group(&mut self, model: &ClientModel<'_>, service: &Service<'_>) -> GroupView {
+    fn group(
+        &mut self,
+        model: &ClientModel<'_>,
+        service: &Service<'_>,
+        queues: &[QueueView],
+    ) -> GroupView {
+        let service_constant = free_name(&constant(&service.words), self.files);
         let mut rpc = |rpc: &ServiceRpc<'_>| {
             let Member { contract, words } = &model.members[rpc.member];
             RpcView {
+                doc: queues[rpc.member].doc.clone(),
                 name: identifier(rpc.method),
                 member: identifier(words),
                 constant: constant(words),
                 request: self.class(&contract.message_type),
                 reply: self.class(rpc.reply_type),
+                has_empty_reply: contract.has_empty_reply(),
             }
         };
         GroupView {
             service: service.name.to_owned(),
             name: identifier(&service.words),
+            constant: service_constant,
             class: identifier(&service.words.to_upper_camel_case()),
             rpcs: service.rpcs.iter().map(&mut rpc).collect(),
         }

@@ -4,6 +4,8 @@ use std::collections::HashMap;
 
 use prost_types::{FileDescriptorProto, source_code_info::Location};
 
+use crate::ir::comments;
+
 /// A file's comments, by the paths of its elements.
 pub(super) struct Comments<'a>(HashMap<&'a [i32], &'a Location>);
 
@@ -16,21 +18,12 @@ impl<'a> Comments<'a> {
     /// Returns an element's leading and trailing comments as docstring lines.
     pub(super) fn docstring(&self, path: &[i32], indent: &str) -> Vec<String> {
         let Some(location) = self.0.get(path) else { return Vec::new() };
-        let comments =
-            [&location.leading_comments, &location.trailing_comments].into_iter().flatten();
-        docstring(&comments.map(|comment| plain(comment)).collect::<Vec<_>>().join("\n\n"), indent)
+        docstring(&comments::text(location), indent)
     }
 }
 
-/// A comment without the blank that follows each comment mark.
-fn plain(comment: &str) -> String {
-    let lines =
-        comment.trim_end().lines().map(|line| line.strip_prefix(' ').unwrap_or(line).trim_end());
-    lines.collect::<Vec<_>>().join("\n")
-}
-
 /// The lines of a docstring; none for no text.
-fn docstring(text: &str, indent: &str) -> Vec<String> {
+pub(super) fn docstring(text: &str, indent: &str) -> Vec<String> {
     let text = text.trim_matches('\n').replace('\\', "\\\\");
     let would_end_it = text.contains("\"\"\"") || text.ends_with('"');
     let text = if would_end_it { text.replace('"', "\\\"") } else { text };
@@ -62,6 +55,5 @@ mod tests {
         assert_eq!(docstring("say \"a\"", "  "), [r#"  """say \"a\"""""#]);
         assert_eq!(docstring("\"a\" it says", ""), ["\"\"\"\"a\" it says\"\"\""]);
         assert_eq!(docstring("a\n\nb", "  "), ["  \"\"\"a", "", "  b", "  \"\"\""]);
-        assert_eq!(plain(" a  \r\n   b\r\n"), "a\n  b");
     }
 }

@@ -4,7 +4,7 @@ use heck::{ToLowerCamelCase, ToUpperCamelCase};
 use qwerq_sdk_templates::typescript::{GroupView, QueueView, QueuesFile, RouterView, RpcView};
 
 use super::{
-    Context,
+    Context, docs,
     imports::{Imports, Symbol},
     names,
     reach::TypeRef,
@@ -103,11 +103,12 @@ fn view(
 fn groups(model: &ClientModel<'_>) -> Vec<GroupView> {
     let rpc = |rpc: &ServiceRpc<'_>| {
         let Member { contract, words } = &model.members[rpc.member];
+        let summary = format!(
+            "Calls `{}` with `{}`, which replies with `{}`.",
+            contract.queue, contract.message_type, rpc.reply_type
+        );
         RpcView {
-            doc: format!(
-                "Calls `{}` with `{}`, which replies with `{}`.",
-                contract.queue, contract.message_type, rpc.reply_type
-            ),
+            doc: member_doc(contract, &summary),
             name: identifier(&rpc.method.to_lower_camel_case()),
             member: identifier(&words.to_lower_camel_case()),
         }
@@ -125,7 +126,7 @@ fn router(context: &Context<'_>, router: &Router<'_>) -> RouterView {
     let job = |job: &Job| {
         let Member { contract, words } = &context.clients.members[job.member];
         RpcView {
-            doc: queue_doc(contract),
+            doc: member_doc(contract, &queue_doc(contract)),
             name: identifier(&job.words.to_lower_camel_case()),
             member: identifier(&words.to_lower_camel_case()),
         }
@@ -205,7 +206,7 @@ fn queue(context: &Context<'_>, member: &Member<'_>, imports: &mut Imports) -> Q
         .as_ref()
         .map(|reads| reads.iter().map(|field| format!("{field:?}")).collect::<Vec<_>>().join(", "));
     QueueView {
-        doc: queue_doc(contract),
+        doc: member_doc(contract, &queue_doc(contract)),
         name: identifier(&words.to_lower_camel_case()),
         queue: contract.queue.clone(),
         version: contract.version,
@@ -217,6 +218,15 @@ fn queue(context: &Context<'_>, member: &Member<'_>, imports: &mut Imports) -> Q
         handle,
         outbox,
         strict,
+    }
+}
+
+/// Returns the comment block of a queue's member, which starts with the comment of its rpc.
+fn member_doc(contract: &QueueContract, summary: &str) -> String {
+    if contract.rpc_comment().is_empty() {
+        format!("  /** {summary} */")
+    } else {
+        docs::block(&contract.documented(summary), "  ")
     }
 }
 

@@ -8,7 +8,7 @@ codes is documented in docs/errors/CODE.md.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from .codes import NUMBERS
 from .wire import Error as WireError
@@ -39,6 +39,9 @@ __all__ = [
     "too_large",
 ]
 
+APPLICATION_ERROR = 1200
+"""The number of every code that the broker does not define."""
+
 
 class BrokenRule(NamedTuple):
     """A value rule of the contract that a message breaks."""
@@ -64,6 +67,8 @@ class QwerqError(Exception):
     """Machine-readable details, such as `path`, `offset`, `type`, `version`, `limit` or `queue`."""
     retry_after: float | None
     """The suggested delay before a retry, in seconds, or None if the broker sent none."""
+    # The queue whose call has failed. It is not in `message`, which programs compare.
+    _called_queue = ""
 
     def __init__(
         self,
@@ -82,7 +87,8 @@ class QwerqError(Exception):
         self.retry_after = retry_after
 
     def __str__(self) -> str:
-        return f"{self.code}: {self.message}"
+        text = f"{self.code}: {self.message}"
+        return text if self._called_queue in text else f"{text} (calling {self._called_queue})"
 
     def __reduce__(self) -> tuple[Any, ...]:
         # Errors travel between processes (multiprocessing, pytest-xdist), whatever their own
@@ -150,25 +156,39 @@ class ProtocolError(QwerqError):
 
 
 class CallError(QwerqError):
-    """Raise this in a call handler to send the caller a specific error code and message.
+    """Raise this in a call handler to send the caller a code, a message and details.
 
-    `code` must be one of the protocol's error codes, or the constructor raises `ValueError`.
+    `code` is a constant of this class or your own name, such as `card-declined`. The caller gets a
+    `RefusedError`. A code of the broker, such as `overloaded`, keeps its number and its class.
     Ordinary exceptions reach the caller as `internal`.
     """
+
+    NOT_FOUND: Final = "not-found"
+    """The requested entity does not exist."""
+    ALREADY_EXISTS: Final = "already-exists"
+    """The entity to create exists already."""
+    PERMISSION_DENIED: Final = "permission-denied"
+    """The caller is known, but may not do this."""
+    UNAUTHENTICATED: Final = "unauthenticated"
+    """The caller's credentials are missing or invalid."""
+    FAILED_PRECONDITION: Final = "failed-precondition"
+    """The current state does not allow the operation."""
 
     def __init__(
         self, code: str, message: str, *, details: Mapping[str, str] | None = None
     ) -> None:
-        if code not in NUMBERS:
-            raise ValueError(
-                f"`{code}` is not a known error code; use one from docs/errors, such as "
-                "`invalid-argument`"
-            )
+        if not _is_code(code):
+            raise ValueError(f"{code!r} is not an error code; use a name such as `not-found`")
         super().__init__(
             code,
             message,
+            number=NUMBERS.get(code, APPLICATION_ERROR),
             details={str(name): str(value) for name, value in (details or {}).items()},
         )
+
+
+def _is_code(code: object) -> bool:
+    return isinstance(code, str) and code != "" and code.isprintable()
 
 
 class DisconnectedError(QwerqError, ConnectionError):

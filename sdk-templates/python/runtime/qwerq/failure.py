@@ -22,6 +22,8 @@ __all__ = [
     "Verdict",
     "action_of",
     "cause_of",
+    "handler_error",
+    "is_relayed",
     "limited",
     "members_of",
     "reason_of",
@@ -214,6 +216,18 @@ def _text(error: BaseException, with_types: bool, depth: int = 0) -> str:
     if members and depth < GROUPS_MAX:
         return f"{text}: " + "; ".join(_text(one, with_types, depth + 1) for one in members)
     return text or ("" if is_own else type(error).__name__)
+
+
+def handler_error(error: BaseException, queue: str) -> Error:
+    """Like `wire_error`, with the detail that shows the caller that a handler has run."""
+    answer = wire_error(error)
+    answer.details = {**answer.details, "handler": queue}
+    return answer
+
+
+def is_relayed(error: BaseException) -> bool:
+    """Returns whether a handler has let the failure of one of its own requests escape."""
+    return isinstance(error, QwerqError) and not isinstance(error, CallError)
 
 
 def wire_error(error: BaseException) -> Error:

@@ -154,6 +154,7 @@ class Request:
         "need",
         "opcode",
         "payload",
+        "refresh",
         "refusals",
         "repeats",
         "reply",
@@ -171,6 +172,8 @@ class Request:
     ) -> None:
         self.opcode = opcode
         self.payload = payload
+        # If set, it encodes the payload again just before it is sent.
+        self.refresh: Callable[[], bytes] | None = None
         self.expect = expect
         # Whether the request is idempotent, and so can be resent after a reconnect.
         self.repeats = repeats

@@ -16,7 +16,7 @@ from .codec import utf8
 from .delivery import Decode
 from .delivery_decoder import Deliver
 from .errors import ClosedError, DecodeError, QwerqError
-from .failure import INTERNAL, wire_error
+from .failure import INTERNAL, handler_error, is_relayed
 from .hooks import Hooks, run_around
 from .option_features import Need
 from .report import warn
@@ -36,6 +36,10 @@ T = TypeVar("T")
 CONCURRENCY_DEFAULT = 32
 
 TOO_LATE = Error(2003, "timeout", "the caller has stopped waiting")
+
+
+class _UndecodableRequest(DecodeError):
+    """The caller's fault, unlike a `DecodeError` that a handler raises."""
 
 
 class Request(Generic[T]):
@@ -135,7 +139,8 @@ class Responder:
         await asyncio.shield(self._ended)
         while self._running:
             await asyncio.wait(self._running)
-        self._threads.close()
+        # A call that crosses the UNSUBSCRIBE still needs a thread.
+        self._threads.replace()
 
     @watched
     async def stop(self) -> None:
@@ -266,18 +271,24 @@ class Responder:
             elif ends_task(error):
                 answer = Error(2005, "responder-lost", "the responder stopped before it replied")
             else:
-                answer = wire_error(error)
-            if answer.code == INTERNAL:
-                warn(
-                    f"a call failed: {answer.message}",
-                    queue=self.queue,
-                    error=error,
-                    extra={"queue": self.queue},
-                )
+                answer = handler_error(error, self.queue)
+                self._log(error, answer)
             session.respond(CallResponse(call_id=call.call_id, error=answer))
             raise_if_fatal(error)
         finally:
             deadline.cancel()
+
+    def _log(self, error: BaseException, answer: Error) -> None:
+        """Logs a failure, unless it is the handler's deliberate answer or the caller's fault."""
+        if answer.code == INTERNAL:
+            text = f"a call failed: {answer.message}"
+        elif is_relayed(error) and not isinstance(error, _UndecodableRequest):
+            text = (
+                f"a handler relayed an error; if it is expected, raise a CallError: {answer.name}"
+            )
+        else:
+            return
+        warn(text, queue=self.queue, error=error, extra={"queue": self.queue})
 
     async def _reply(self, call: Call, until: float) -> CallResponse:
         headers = {header.name: header.value for header in call.headers}
@@ -303,7 +314,7 @@ class Responder:
         try:
             return self._decode(call.payload)
         except Exception as error:
-            raise DecodeError(
+            raise _UndecodableRequest(
                 f"the request (queue {self.queue})", self._message_type, error
             ) from error
 

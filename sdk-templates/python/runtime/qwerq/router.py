@@ -33,9 +33,9 @@ class RouterCounts(QueueCounts):
 
 
 class RouterContract(Generic[H, Group]):
-    """The job types of a service, whose handlers have the base class `H`.
+    """The job types or methods of a service, whose handlers have the base class `H`.
 
-    `qwer-q gen` generates one per router. Pass it to `Worker.implement`.
+    `qwer-q gen` generates one per router and service. Pass it to `Worker.implement`.
     """
 
     def __init__(self, jobs: Mapping[str, AnyContract]) -> None:

@@ -1,19 +1,19 @@
-"""The options and checks of `Worker.implement`, which needs a handler for every job type."""
+"""The options and checks of `Worker.implement`, which needs a handler for every rpc."""
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Any, NamedTuple, TypeAlias, TypeVar
 
 from .attempt import checked_handler
-from .contract import AnyContract
+from .contract import AnyContract, CallContract
 from .durations import Duration
 from .errors import invalid
 from .handling import HandlerOptions
 from .router import RouterContract
 from .shared_limit import SharedLimit, limit_for
 
-__all__ = ["JobOptions", "JobResult", "Route", "routes"]
+__all__ = ["JobOptions", "JobResult", "Route", "methods", "routes"]
 
 R = TypeVar("R")
 
@@ -47,10 +47,7 @@ def routes(
 ) -> list[Route]:
     """Pairs each job type with its handler and options. Raises if a handler or a job is missing."""
     jobs = router._jobs
-    if isinstance(handlers, type):
-        raise TypeError(f"pass an instance of {handlers.__name__}, not the class")
-    if missing := [name for name in jobs if not callable(getattr(handlers, name, None))]:
-        raise TypeError(f"these jobs have no handler: {', '.join(missing)}")
+    _require_handlers("jobs", jobs, handlers)
     if unknown := [repr(key) for key in overrides if key not in jobs.values()]:
         raise invalid(
             f"the keys of `jobs` must be contracts of the router's jobs, not {', '.join(unknown)}"
@@ -71,3 +68,21 @@ def routes(
         options["limit"] = options.get("limit") or limit
         found.append(Route(contract, checked_handler(getattr(handlers, name)), options))
     return found
+
+
+def methods(
+    service: RouterContract[Any, Any], handlers: object
+) -> list[tuple[CallContract[Any, Any], Callable[[Any], Any]]]:
+    """Pairs each method of a service with its handler. A router of jobs has no methods."""
+    contracts: dict[str, Any] = {
+        name: contract for name, contract in service._jobs.items() if hasattr(contract, "reply")
+    }
+    _require_handlers("methods", contracts, handlers)
+    return [(contract, getattr(handlers, name)) for name, contract in contracts.items()]
+
+
+def _require_handlers(kind: str, names: Iterable[str], handlers: object) -> None:
+    if isinstance(handlers, type):
+        raise TypeError(f"pass an instance of {handlers.__name__}, not the class")
+    if missing := [name for name in names if not callable(getattr(handlers, name, None))]:
+        raise TypeError(f"these {kind} have no handler: {', '.join(missing)}")

@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
-from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
+from functools import partial
+from time import monotonic
+from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast, overload
 
 from . import opcode
 from .codec import decode, encode
 from .contract import CallContract, decoder, encode_message, type_name
 from .delivery import raw
 from .durations import Duration, milliseconds, seconds
-from .errors import DecodeError, UnavailableError, from_wire
+from .errors import DecodeError, QwerqError, UnavailableError, from_wire
 from .hooks import run_around
 from .outbox_row import headers_fit
 from .queue import payload_of
@@ -22,6 +24,8 @@ from .unawaited import watched
 from .wire import Call, CallResponse
 
 if TYPE_CHECKING:
+    from google.protobuf.empty_pb2 import Empty  # type: ignore[import, unused-ignore]
+
     from .client import Client
 
 __all__ = ["Service"]
@@ -54,7 +58,7 @@ class Service(Generic[I, O]):
             self._types = type_name(request), type_name(reply)
             self._encode: tuple[Callable[[Any], bytes], Callable[[Any], bytes]] = (
                 lambda message: encode_message(request, message),
-                lambda message: encode_message(reply, message),
+                lambda message: _encode_reply(reply, message),
             )
             self._decode: tuple[Callable[[bytes], Any], Callable[[bytes], Any]] = (
                 decoder(request),
@@ -100,28 +104,47 @@ class Service(Generic[I, O]):
         )
         asked = Asked(opcode.CALL, encode(call), opcode.CALL_RESPONSE, may_wait=True)
         connection = self._client._connection
+        if connection.state == "reconnecting":
+            asked.refresh = partial(_with_time_left, call, monotonic() + limit)
         try:
             payload, _ = await limited(connection.request(asked), limit)
+            response = decode(CallResponse, payload)
+            if response.error is not None:
+                raise from_wire(response.error)
         except asyncio.TimeoutError:
             message = f"nobody on queue {self.name} replied within {limit:g} s"
             if connection.state == "reconnecting":
                 message += "; there is no connection to the broker"
             raise UnavailableError("timeout", message) from None
-        response = decode(CallResponse, payload)
-        if response.error is not None:
-            raise from_wire(response.error)
+        except QwerqError as failure:
+            # All requests share the error that has ended the connection.
+            if failure is not connection.closed:
+                failure._called_queue = self.name
+            raise
         try:
             return cast(O, self._decode[1](response.payload))
         except Exception as error:
             raise DecodeError(f"the reply (queue {self.name})", self._types[1], error) from error
 
+    @overload
     def serve(
         self, handler: Callable[[Request[I]], O | Awaitable[O]], *, concurrency: int | None = None
+    ) -> Responder: ...
+    @overload
+    def serve(
+        self: Service[I, Empty],
+        handler: Callable[[Request[I]], Empty | Awaitable[Empty | None] | None],
+        *,
+        concurrency: int | None = None,
+    ) -> Responder: ...
+    def serve(
+        self, handler: Callable[[Request[I]], object], *, concurrency: int | None = None
     ) -> Responder:
         """Starts answering calls with the return value of `handler`.
 
         `concurrency` defaults to 32. A `CallError` reaches the caller with its code and message.
-        Ordinary exceptions reach it as `internal`, with their text.
+        Ordinary exceptions reach it as `internal`, with their text. If the reply type is `Empty`,
+        the handler may return None.
         """
         return Responder(
             self._client._connection,
@@ -138,6 +161,18 @@ class Service(Generic[I, O]):
 
     def __repr__(self) -> str:
         return f"<Service {self.name!r} from {self._types[0]} to {self._types[1]}>"
+
+
+def _with_time_left(call: Call, until: float) -> bytes:
+    """Encodes a call that has spent a part of its timeout waiting for a connection."""
+    call.timeout_ms = max(1, milliseconds(max(0.0, until - monotonic())))
+    return encode(call)
+
+
+def _encode_reply(kind: type[Any], reply: Any) -> bytes:
+    if reply is None and type_name(kind) == "google.protobuf.Empty":
+        return b""
+    return encode_message(kind, reply)
 
 
 def _call_headers(added: Mapping[str, str], given: Mapping[str, str]) -> Mapping[str, str]:

@@ -438,6 +438,8 @@ class Session(asyncio.Protocol):
             if not self._may_send():
                 return
             del self.work.requests[request]
+            if request.refresh is not None:
+                request.payload = request.refresh()
             if (refusal := self.agreed.refusal(request.need)) is not None:
                 request.fail(refusal)
             elif len(request.payload) + 4 > self.agreed.max_frame_bytes:

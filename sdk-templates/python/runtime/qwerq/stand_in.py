@@ -22,7 +22,7 @@ from .codes import NUMBERS
 from .connect import Link
 from .django_connections import SharedConnections, shared_connections
 from .errors import RefusedError
-from .failure import wire_error
+from .failure import handler_error
 from .flow_control import PRIORITY_DEFAULT
 from .frame import FRAME_BYTES_DEFAULT, Frame, FrameDecoder, encode_frame
 from .hooks import Hooks
@@ -98,6 +98,15 @@ class _Lent:
     """Its consumer, if a drain has delivered it."""
 
 
+@dataclass
+class _OpenCall:
+    """A call that a responder has not answered yet."""
+
+    responder: _Transport
+    response: Future[wire.CallResponse | None]
+    """None if the responder has disconnected."""
+
+
 class StandIn:
     """An in-memory fake broker that records publishes and delivers messages on request.
 
@@ -125,7 +134,8 @@ class StandIn:
         """Creates the fake broker.
 
         `services` maps queue names to functions that take a request payload and return the reply
-        payload. `hooks` are installed on the client.
+        payload. Other calls go to the responders of `Service.serve` and `serving`. `hooks` are
+        installed on the client.
 
         `realistic` adds pauses, counts and schedules, which otherwise fail with `unsupported`.
         `config` is the path of a qwerq.toml whose `max_deliveries`, `on_failure` and `delay` apply,
@@ -144,6 +154,7 @@ class StandIn:
         self._is_realistic = realistic or config is not None
         self._drain: Drain | None = None
         self._services = dict(services or {})
+        self._calls: dict[bytes, _OpenCall] = {}
         self._consumers: list[_Consumer] = []
         self._lent: dict[bytes, _Lent] = {}
         self._deliveries = 0
@@ -234,6 +245,19 @@ class StandIn:
         if has_stopped:
             raise RuntimeError("a worker has stopped during the drain")
         drain.check(self._messages.new_failures(), self._under_test.errors)
+
+    @asynccontextmanager
+    async def serving(self, *workers: Worker) -> AsyncGenerator[None]:
+        """Runs the workers on this broker during the block, so that they answer calls."""
+        if (connections := shared_connections.get()) is not None:
+            connections.is_enabled = True
+
+        async with AsyncExitStack() as stack:
+            for worker in workers:
+                task = await stack.enter_async_context(running(worker, self._connect))
+                if task.done():
+                    task.result()
+            yield
 
     def make_due(self, queue: str) -> int:
         """Makes the queue's delayed and snoozed messages due, and returns their number."""
@@ -406,6 +430,9 @@ class StandIn:
         for lease, lent in list(self._lent.items()):
             if lent.consumer is not None and lent.consumer.transport is transport:
                 self._end_lease(lease, LeaseAction(opcode.RELEASE))
+        for call_id, call in list(self._calls.items()):
+            if call.responder is transport:
+                self._end_call(call_id, None)
         self._dispatch()
 
     def _hear(self, transport: _Transport, frame: Frame) -> None:
@@ -465,6 +492,9 @@ class StandIn:
             )
             self._tasks.add(task)
             task.add_done_callback(self._tasks.discard)
+        elif frame.opcode == opcode.CALL_RESPONSE:
+            response = decode(wire.CallResponse, frame.payload)
+            self._end_call(response.call_id, response)
         elif self._is_realistic and frame.opcode in self._management.handlers:
             reply, body = self._management.handlers[frame.opcode](frame.payload)
             transport.say(reply, id, encode(body))
@@ -532,15 +562,40 @@ class StandIn:
     async def _call(self, transport: _Transport, id: int | None, call: wire.Call) -> None:
         service = self._services.get(call.queue)
         if service is None:
-            error = wire.Error(2004, "no-responders", f"nobody serves queue {call.queue}")
-            transport.say(opcode.ERROR, id, encode(error))
+            answer = await self._forward(call)
+            code = opcode.ERROR if isinstance(answer, wire.Error) else opcode.CALL_RESPONSE
+            transport.say(code, id, encode(answer))
             return
         response = wire.CallResponse()
         try:
             response.payload = await awaited(service)(call.payload)
         except Exception as error:
-            response.error = wire_error(error)
+            response.error = handler_error(error, call.queue)
         transport.say(opcode.CALL_RESPONSE, id, encode(response))
+
+    async def _forward(self, call: wire.Call) -> wire.CallResponse | wire.Error:
+        """Sends a call to the queue's newest responder, and waits for its answer."""
+        responders = [
+            one
+            for one in self._consumers
+            if one.request.role == wire.ROLE_SERVE and one.request.queue == call.queue
+        ]
+        if not responders:
+            return wire.Error(2004, "no-responders", f"nobody serves queue {call.queue}")
+
+        responder = responders[-1]
+        call.call_id, call.subscription = os.urandom(16), responder.request.subscription
+        opened = _OpenCall(responder.transport, asyncio.get_running_loop().create_future())
+        self._calls[call.call_id] = opened
+        responder.transport.say(opcode.CALL, None, encode(call))
+        return await opened.response or wire.Error(
+            2005, "responder-lost", f"the responder of queue {call.queue} has disconnected"
+        )
+
+    def _end_call(self, call_id: bytes, response: wire.CallResponse | None) -> None:
+        call = self._calls.pop(call_id, None)
+        if call is not None and not call.response.done():
+            call.response.set_result(response)
 
 
 def _refusal(error: RefusedError) -> wire.Error:

@@ -99,6 +99,16 @@ class SyncStandIn:
         """See `StandIn.drain`."""
         self.run(self._broker.drain(*workers, limit=limit))
 
+    @contextmanager
+    def serving(self, *workers: Worker) -> Generator[None]:
+        """See `StandIn.serving`."""
+        block = self._broker.serving(*workers)
+        self.run(block.__aenter__())
+        try:
+            yield
+        finally:
+            self.run(block.__aexit__(None, None, None))
+
     def make_due(self, queue: str) -> int:
         """See `StandIn.make_due`."""
         return self._call(self._broker.make_due, queue)

@@ -41,13 +41,14 @@ from .queue import result_writer
 from .report import warn
 from .responder import Request, Responder
 from .router import RouterContract
-from .router_handlers import JobOptions, routes
+from .router_handlers import JobOptions, methods, routes
 from .shared_limit import limit_for
 from .signals import stop_on_signals
 from .subscription import ConsumeOptions
 from .type_parameters import Body, Group
 
 if TYPE_CHECKING:
+    from google.protobuf.empty_pb2 import Empty  # type: ignore[import, unused-ignore]
     from typing_extensions import Unpack
 
 __all__ = ["CallHandler", "CallHandlers", "Worker", "call_handler", "client_in_test"]
@@ -97,6 +98,14 @@ class _Answering(Protocol[I, O]):
     ) -> Callable[[Request[I]], Awaitable[O]]: ...
     @overload
     def __call__(self, function: Callable[[Request[I]], O], /) -> Callable[[Request[I]], O]: ...
+    @overload
+    def __call__(
+        self: _Answering[I, Empty], function: Callable[[Request[I]], Coroutine[Any, Any, None]], /
+    ) -> Callable[[Request[I]], Coroutine[Any, Any, None]]: ...
+    @overload
+    def __call__(
+        self: _Answering[I, Empty], function: Callable[[Request[I]], None], /
+    ) -> Callable[[Request[I]], None]: ...
 
 
 class _Processing(Protocol[I, O]):
@@ -428,7 +437,7 @@ class Worker:
         group: Group | None = None,
         **options: Unpack[HandlerOptions],
     ) -> None:
-        """Handles every job type of a router, as in `worker.implement(queues.PHOTOS, Photos())`.
+        """Handles a whole router or service, as in `worker.implement(queues.PHOTOS, Photos())`.
 
         `handlers` subclasses the router's generated base class. Each method behaves as with
         `handler`, or as with `process` if its job has a result.
@@ -436,7 +445,17 @@ class Worker:
         All types share `concurrency`, which defaults to the worker's limit, or else to 1. The other
         options apply to each type, and `jobs` overrides them by contract:
         `jobs={queues.PHOTOS_RESIZE: {"timeout": 60}}`. Raises `TypeError` if a handler is missing.
+
+        The methods of a service behave as with `call_handler`. Their only option is `concurrency`,
+        which applies to each method.
         """
+        if calls := methods(router, handlers):
+            concurrency = options.pop("concurrency", None)
+            if options or jobs or timeout is not None or group is not None:
+                raise TypeError("the only option of a service is `concurrency`")
+            self.serve_all([CallHandler(*call) for call in calls], concurrency=concurrency)
+            return
+
         common: JobOptions = {**options, "timeout": timeout, "group": group}
         for contract, handler, own in routes(router, handlers, common, jobs or {}, self._limit):
             register: Any = self.process if hasattr(contract, "result") else self.handler

@@ -127,3 +127,24 @@ def test_what_cannot_be_written_is_refused_and_the_connection_stays(
 
     with broker(tmp_path, [{"accept": {}}, {"publishes": [{"payload": "x"}]}]) as address:
         run(main(address))
+
+
+def test_a_plain_handler_answers_a_call_that_crosses_its_workers_stop(
+    run: Run, tmp_path: Path
+) -> None:
+    late = {"queue": "prices", "call_id": "late", "payload": "tea", "timeout_ms": 60_000}
+    steps: list[dict[str, Any]] = [
+        {"accept": {}},
+        {"expect": "CONSUME"},
+        {"answer": "CONSUME_ACK"},
+        {"expect": "UNSUBSCRIBE", "as": "leaving"},
+        {"quiet_for_ms": 20},
+        {"send": "CALL", "with": late},
+        {"expect": "CALL_RESPONSE", "with": {"payload": "tea", "error": None}},
+        {"answer": "SUBSCRIPTION_ENDED", "to": "leaving"},
+    ]
+
+    with broker(tmp_path, steps) as address:
+        worker: qwerq.Worker = qwerq.Worker(address, on_ready=lambda: worker.stop())
+        worker.call_handler("prices")(plain)
+        run(worker.serve())

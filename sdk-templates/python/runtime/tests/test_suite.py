@@ -365,6 +365,13 @@ class Player:
         while payload.startswith("stubborn") and not self.finish[payload].is_set():
             with suppress(asyncio.CancelledError):
                 await self.finish[payload].wait()
+        if payload.startswith("missing"):
+            code = qwerq.CallError.NOT_FOUND
+            raise qwerq.CallError(code, "no such wallet", details={"wallet": "w-7"})
+        if payload.startswith("declined"):
+            raise qwerq.CallError("card-declined", "the card has expired")
+        if payload.startswith("relay"):
+            await self.connected().service("stock")(payload.encode())
         if payload.startswith("fail"):
             raise RuntimeError("no invoice") from RuntimeError("no customer")
         if payload.startswith("panic"):
@@ -403,6 +410,14 @@ class Player:
             o["payload"].encode(), timeout=o.get("timeout_ms", 30_000) / 1000
         )
         return reply.decode()
+
+    async def do_call_error(self, o: dict[str, Any], step: dict[str, Any]) -> str:
+        with pytest.raises(qwerq.QwerqError, match=o["queue"]) as raised:
+            await self.do_call(o, step)
+        error = raised.value
+        retryable = str(error.retryable).lower()
+        handler = error.details.get("handler", "")
+        return f"{error.code} retryable={retryable} handler={handler}: {error.message}"
 
     async def do_state(self, state: str, _: dict[str, Any]) -> None:
         await until(f"the client is {state}", lambda: self.connected().state == state)

@@ -468,7 +468,11 @@ export class Client implements AsyncDisposable {
   async #call(queue: string, payload: Uint8Array, options: CallOptions, contract: Uint8Array): Promise<Replied> {
     const timeoutMs = Math.max(1, Number(millis("timeoutMs", options.timeoutMs ?? CALL_TIMEOUT_MS)));
     const call = encodeExactly(CallSchema, { queue, payload, headers: wireHeaders(options.headers), timeoutMs: BigInt(timeoutMs), contract });
+    const until = performance.now() + timeoutMs;
+    const withTimeLeft = (): Uint8Array =>
+      encode(CallSchema, { ...fromWireBytes(CallSchema, call), timeoutMs: millis("timeoutMs", Math.max(1, until - performance.now())) });
     const reply = await this.#ask(Opcode.Call, call, Opcode.CallResponse, {
+      refresh: this.isConnected ? undefined : withTimeLeft,
       mayWait: true,
       signal: options.signal,
       timeout: {
@@ -543,6 +547,7 @@ export class Client implements AsyncDisposable {
         safe: options.safe,
         mayWait: options.mayWait,
         needs: options.needs,
+        refresh: options.refresh,
         refused: 0,
         resolve(reply) {
           over();
@@ -577,6 +582,7 @@ export type AnyClient = Pick<Client, "isConnected" | "state" | "broker" | "close
 export type Handler<T> = (request: T, context: CallContext) => Uint8Array | Promise<Uint8Array>;
 
 interface AskOptions {
+  refresh?: Request["refresh"];
   safe?: boolean;
   mayWait?: boolean;
   needs?: Need | undefined;

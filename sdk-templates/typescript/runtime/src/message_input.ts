@@ -14,6 +14,12 @@ import type {
  */
 export type MessageInput<D extends DescMessage> = MessageInitShape<D> | FieldsOf<MessageShape<D>>;
 
+/** `void` if the reply `M` is `Empty`, whose handler need not return anything. */
+export type VoidIfEmpty<M> = M extends Message<"google.protobuf.Empty"> ? void : never;
+
+/** The return type of a handler that replies with `V`, an input for the message `M`. */
+export type Replying<V, M> = V | VoidIfEmpty<M> | Promise<V | VoidIfEmpty<M>>;
+
 /** The fields of the message `M`, all optional. */
 export type FieldsOf<M> = {
   [K in keyof M]?: (K extends `$${string}` ? M[K] : FieldInput<M[K]>) | undefined;

@@ -18,6 +18,8 @@ import type { Call, CallResponseSchema, ConsumeAck } from "./wire_pb.js";
 export interface Request {
   readonly opcode: number;
   readonly payload: Uint8Array;
+  /** Encodes the payload again when it is sent, for a call whose timeout runs while it waits for a connection. */
+  readonly refresh?: (() => Uint8Array) | undefined;
   /** The opcode that answers it. */
   readonly expect: number;
   /** Twice is like once, so that it may be sent again after a lost connection. */

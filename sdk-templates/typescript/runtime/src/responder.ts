@@ -13,6 +13,8 @@ import { type Scope, scopes } from "./scope.js";
 import { TIMER_MS_MAX, background } from "./shutdown.js";
 import { type Call, ConsumeSchema } from "./wire_pb.js";
 
+export { CallError } from "./call_error.js";
+
 /** `ROLE_SERVE`: answers calls instead of consuming messages. */
 export const SERVE = 1;
 
@@ -35,25 +37,17 @@ export interface CallContext {
   readonly schemaVersion: number;
   /** Time until the caller stops waiting. */
   readonly remainingMs: number;
-  /** Aborted when the caller has stopped waiting, or is gone. */
+  /** Aborted at the call's deadline. A caller that gives up earlier does not abort it. */
   readonly signal: AbortSignal;
   /** Headers of the reply. */
   replyHeaders: HeadersInit;
 }
 
-/** A handler's refusal, with one of the protocol's codes. Anything else that a handler throws is `internal` to the caller. */
-export class CallError extends QwerqError {
-  static override readonly qwerqKind: string = "CallError";
+/** The errors of replies that could not be encoded. They look like the refusal of a request. */
+export const INVALID_REPLIES: WeakSet<object> = new WeakSet();
 
-  constructor(code: string, number: number, message: string, details: Record<string, string> = {}) {
-    super(code, message, { number, details });
-  }
-
-  /** `invalid-argument`: the request has a value that it cannot have. */
-  static invalidArgument(message: string): CallError {
-    return new CallError("invalid-argument", 1001, message);
-  }
-}
+/** The log event for a reply that cannot be sent. */
+export const INVALID_REPLY = "a handler returned an invalid reply";
 
 /** A call that has arrived. */
 interface Waiting {
@@ -205,6 +199,7 @@ export class Responder<I> implements AsyncDisposable {
       replyHeaders: {},
     };
     const response: Answer = {};
+    let isDecoded = false;
     try {
       while (turns.due) {
         await turns.next();
@@ -212,14 +207,18 @@ export class Responder<I> implements AsyncDisposable {
       waiting.signal.throwIfAborted();
       timer = setTimeout(expire, Math.max(0, Math.min(until - performance.now(), TIMER_MS_MAX)));
       const request = this.#decode(call.payload, `the request (queue ${this.queue})`);
+      isDecoded = true;
       response.payload = await this.#scope(() => this.#handler(request, context));
       const headers = wireHeaders(context.replyHeaders);
       checkWellFormed(headers, "replyHeaders");
       response.headers = headers;
     } catch (error) {
       response.error = wireError(error);
-      if (response.error.name === "internal" && !waiting.signal.aborted) {
-        log.warn("a handler failed", { queue: this.queue, thrown: error });
+      response.error.details = { ...response.error.details, handler: this.queue };
+      const isInvalidReply = response.payload !== undefined || INVALID_REPLIES.has(error as object);
+      const event = isInvalidReply ? INVALID_REPLY : eventOf(error, response.error.name);
+      if (event !== undefined && isDecoded && !waiting.signal.aborted) {
+        log.warn(event, { queue: this.queue, thrown: error });
       }
     }
     calls.delete(waiting);
@@ -265,6 +264,16 @@ export const NOT_STARTED: Answer = {
   notStarted: true,
   error: { code: 2005, name: "responder-lost", message: "the responder is leaving; call again" },
 };
+
+/** Returns the log event for a handler's error, or `undefined` if the error is a deliberate answer. */
+function eventOf(error: unknown, code: string | undefined): string | undefined {
+  if (code === "internal") {
+    return "a handler failed";
+  }
+  // `instanceof CallError` would put that class and its table of codes into every bundle.
+  const kind = (error as QwerqError).constructor as typeof QwerqError;
+  return kind.qwerqKind === "CallError" ? undefined : "a handler relayed an error; if it is expected, throw a CallError";
+}
 
 /** What the caller is told of what a handler has thrown. */
 export function wireError(error: unknown): { code: number; name: string; message: string; details?: Record<string, string> } {

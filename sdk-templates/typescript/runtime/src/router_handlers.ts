@@ -1,4 +1,5 @@
-// The types and checks behind `Worker.implement`, which needs a handler for every job of a router.
+// The types and checks behind `Worker.implement`, which needs a handler for every job of a router
+// or every method of a service.
 
 import type { DescMessage, Message, MessageShape } from "@bufbuild/protobuf";
 
@@ -7,20 +8,39 @@ import type { DeadLetter } from "./dead_letters.js";
 import type { Delivery } from "./delivery.js";
 import { invalid } from "./errors.js";
 import type { Returned } from "./handlers.js";
-import type { MessageInput } from "./message_input.js";
+import type { MessageInput, Replying } from "./message_input.js";
 import type { Queue, ResultQueue } from "./queue.js";
+import type { CallContext } from "./responder.js";
 import type { Processed } from "./results.js";
+import type { Service } from "./service.js";
 import { type SharedLimit, limitFor } from "./shared_limit.js";
 import type { CheckResult, InGroup, StrictTypes, Typed } from "./strict.js";
 import type { Complete } from "./strict_fields.js";
 import type { HandleOptions, HandlerContext } from "./worker.js";
 
-/** A handler for each job type. It returns the job's result, if the rpc has one. */
+/**
+ * A handler for each job type of a router, or for each method of a service, as in
+ * `class Prices implements HandlersOf<PricingCalls>`. It returns the result or the reply.
+ */
 export type HandlersOf<Jobs> = { readonly [Name in keyof Jobs]: HandlerOf<Jobs[Name]> };
 
 type Handler<Body, Result> = (message: Delivery<Body>, context: HandlerContext) => Result;
 
-type HandlerOf<Q> =
+/** A service's methods are functions, and a router's queues are not. */
+type AnyMethod = (...args: never[]) => unknown;
+
+type HandlerOf<Q> = Q extends AnyMethod ? MethodHandlerOf<Q> : JobHandlerOf<Q>;
+
+type MethodHandlerOf<Q> =
+  Q extends Typed<infer T extends StrictTypes>
+    ? (request: T["body"], context: CallContext) => StrictReply<T["result"], T["required"]>
+    : Q extends Service<infer I, infer O>
+      ? Parameters<Service<I, O>["serve"]>[0]
+      : never;
+
+type StrictReply<M, R> = M extends Message ? Replying<M | Complete<M, R>, M> : never;
+
+type JobHandlerOf<Q> =
   Q extends Typed<infer T extends StrictTypes>
     ? Handler<T["body"], StrictResult<T["result"], T["required"]>>
     : Q extends ResultQueue<infer D, infer R>
@@ -69,6 +89,9 @@ interface OnDeadLetterMethod<Body> {
 /** The queues of any router. */
 export type AnyJobs = Record<string, Queue<DescMessage>>;
 
+/** The methods of any service. */
+export type AnyMethods = Record<string, Service<DescMessage, DescMessage>>;
+
 /** The arguments for registering one job type with a worker. */
 export interface Route {
   readonly queue: Queue<DescMessage>;
@@ -83,13 +106,7 @@ export function routes(
   { jobs: overrides = {}, ...common }: ImplementOptions<AnyJobs>,
   workerLimit: SharedLimit | undefined,
 ): Route[] {
-  const handlerOf = (name: string): Route["handler"] => Reflect.get(handlers, name);
-  const missing = Object.keys(jobs).filter(
-    (name) => typeof handlerOf(name) !== "function" || handlerOf(name) === Reflect.get({}, name),
-  );
-  if (missing.length > 0) {
-    throw new TypeError(`these jobs have no handler: ${missing.join(", ")}`);
-  }
+  requireHandlers("jobs", Object.keys(jobs), handlers);
   const unknown = Object.keys(overrides).filter((name) => !Object.hasOwn(jobs, name));
   if (unknown.length > 0) {
     throw invalid(`\`jobs\` has options for ${unknown.join(", ")}, but the router has no such job`);
@@ -104,6 +121,22 @@ export function routes(
   return Object.entries(jobs).map(([name, queue]) => {
     const own = Object.entries(overrides[name] ?? {}).filter(([, value]) => value !== undefined);
     const options = { ...common, ...Object.fromEntries(own) };
-    return { queue, handler: handlerOf(name).bind(handlers), options };
+    return { queue, handler: boundHandler(handlers, name), options };
   });
+}
+
+/** Throws unless `handlers` has a function for each name. Those of `Object` do not count. */
+export function requireHandlers(kind: "jobs" | "methods", names: string[], handlers: object): void {
+  const missing = names.filter((name) => {
+    const handler: unknown = Reflect.get(handlers, name);
+    return typeof handler !== "function" || handler === Reflect.get({}, name);
+  });
+  if (missing.length > 0) {
+    throw new TypeError(`these ${kind} have no handler: ${missing.join(", ")}`);
+  }
+}
+
+/** Returns a handler that {@link requireHandlers} has checked, bound to its object. */
+export function boundHandler(handlers: object, name: string): () => never {
+  return Reflect.get(handlers, name).bind(handlers);
 }

@@ -3,10 +3,11 @@
 import type { DescMessage, MessageShape } from "@bufbuild/protobuf";
 
 import type { CallOptions, Client } from "./client.js";
+import { QwerqError } from "./errors.js";
 import { encoder } from "./message_encoder.js";
-import type { MessageInput } from "./message_input.js";
+import type { MessageInput, Replying } from "./message_input.js";
 import { type ContractInfo, decoder, fingerprintBytes } from "./queue.js";
-import type { CallContext, Responder, ServeOptions } from "./responder.js";
+import { type CallContext, INVALID_REPLIES, type Responder, type ServeOptions } from "./responder.js";
 
 /** Calls and serves a queue. It is a function: `await quote({ ... })` is `await quote.call({ ... })`. */
 export interface Service<I extends DescMessage, O extends DescMessage> {
@@ -17,7 +18,7 @@ export interface Service<I extends DescMessage, O extends DescMessage> {
   call(request: MessageInput<I>, options?: CallOptions): Promise<MessageShape<O>>;
   /** Answers calls with what the handler returns. A CallError that it throws reaches the caller as it is. */
   serve(
-    handler: (request: MessageShape<I>, context: CallContext) => MessageInput<O> | Promise<MessageInput<O>>,
+    handler: (request: MessageShape<I>, context: CallContext) => Replying<MessageInput<O>, MessageShape<O>>,
     options?: ServeOptions,
   ): Responder<MessageShape<I>>;
 }
@@ -34,17 +35,41 @@ export function makeService<I extends DescMessage, O extends DescMessage>(
   const encodeReply = encoder(reply, contract.strict, client.logger);
   const decodeReply = decoder(reply);
   const call = async (message: MessageInput<I>, options?: CallOptions): Promise<MessageShape<O>> => {
-    const { payload } = await client.call(contract.queue, encodeRequest(message), options, fingerprint);
-    return decodeReply(payload, `the reply (queue ${contract.queue})`);
+    try {
+      const { payload } = await client.call(contract.queue, encodeRequest(message), options, fingerprint);
+      return decodeReply(payload, `the reply (queue ${contract.queue})`);
+    } catch (error) {
+      // Other requests share the signal's reason and the error that has ended the client.
+      const isShared = error === options?.signal?.reason || error === client.ended?.reason;
+      throw error instanceof QwerqError && !isShared ? ofCall(error, contract.queue) : error;
+    }
   };
   const serve: Service<I, O>["serve"] = (handler, options = {}) =>
     client.serveAs(
       contract.queue,
-      async (message, context) => encodeReply(await handler(message, context)),
+      async (message, context) => {
+        const returned = await handler(message, context);
+        try {
+          return encodeReply(returned);
+        } catch (error) {
+          INVALID_REPLIES.add(Object(error));
+          throw error;
+        }
+      },
       options,
       fingerprint,
       decoder(request),
     );
   const ask = (message: MessageInput<I>, options?: CallOptions): Promise<MessageShape<O>> => call(message, options);
   return Object.assign(ask, { contract, call, serve });
+}
+
+/** Names the called queue in an error's string form and stack. `message` stays as it is, because programs compare it. */
+function ofCall(error: QwerqError, queue: string): QwerqError {
+  if (!error.message.includes(queue) && !Object.hasOwn(error, "toString") && Object.isExtensible(error)) {
+    const named = (): string => `: ${error.message} (calling ${queue})`;
+    error.stack &&= error.stack.replace(`: ${error.message}`, named);
+    Object.defineProperty(error, "toString", { value: () => error.name + named(), configurable: true, writable: true });
+  }
+  return error;
 }

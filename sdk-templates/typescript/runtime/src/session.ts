@@ -298,7 +298,7 @@ export class Session {
       request.reject(tooLarge(request.payload.length));
       return;
     }
-    request.id = this.#exchange.send(request.opcode, request.payload, { kind: "request", request });
+    request.id = this.#exchange.send(request.opcode, request.refresh?.() ?? request.payload, { kind: "request", request });
   }
 
   /** A closing client gives back what it holds when all else is answered, and has that confirmed. */

@@ -10,7 +10,7 @@ import type { Leases } from "./lease.js";
 import { warnOfContract } from "./log.js";
 import * as Opcode from "./opcode.js";
 import type { Answer, Receiver, Work } from "./request.js";
-import { NOT_STARTED, wireError } from "./responder.js";
+import { INVALID_REPLY, NOT_STARTED, wireError } from "./responder.js";
 import {
   type Call,
   CallResponseSchema,
@@ -142,7 +142,7 @@ export class Receivers {
   }
 
   /** What cannot be sent is an error for its caller only: the connection has other calls, and leases. */
-  #encodeAnswer({ callId }: Call, answer: Answer): Uint8Array {
+  #encodeAnswer({ callId, queue }: Call, answer: Answer): Uint8Array {
     let error: unknown;
     try {
       const bytes = encode(CallResponseSchema, { ...answer, callId });
@@ -153,6 +153,7 @@ export class Receivers {
     } catch (unwritable) {
       error = unwritable;
     }
+    this.#work.log.warn(INVALID_REPLY, { queue, thrown: error });
     return encode(CallResponseSchema, { callId, error: wireError(error) });
   }
 

@@ -14,12 +14,21 @@ import { type Cancellation, type Handlers, type Returned, type Run, checkLimit }
 import { handleWith } from "./hooks.js";
 import { CONSUMER_ENDED } from "./lease.js";
 import { warnNow } from "./log.js";
-import type { MessageInput } from "./message_input.js";
+import type { MessageInput, Replying } from "./message_input.js";
 import type { Queue, ResultQueue } from "./queue.js";
 import type { CallContext, ServeOptions } from "./responder.js";
 import { type Processed, RAW_RESULTS, RESULTS, type ResultWriter, returning } from "./results.js";
 import type { RouterControls } from "./router.js";
-import { type AnyJobs, type CheckHandlers, type HandlersOf, type ImplementOptions, routes } from "./router_handlers.js";
+import {
+  type AnyJobs,
+  type AnyMethods,
+  type CheckHandlers,
+  type HandlersOf,
+  type ImplementOptions,
+  boundHandler,
+  requireHandlers,
+  routes,
+} from "./router_handlers.js";
 import type { Service } from "./service.js";
 import { Gate, type SharedLimit, ignoredOption, limitFor, validWeight } from "./shared_limit.js";
 import { TIMER_MS_MAX } from "./shutdown.js";
@@ -171,17 +180,28 @@ export class Worker {
   }
 
   /**
-   * Handles every job type of a router. `handlers` is an object or a class instance, and a missing handler is a compile error.
-   * All types share `concurrency`, which defaults to the worker's limit, or else to 1.
+   * Handles every job type of a router, or every method of a service. `handlers` is an object or a class instance, and a missing handler is
+   * a compile error. Job types share `concurrency`, which defaults to the worker's limit, or else to 1. For a service it is the only
+   * option, applies to each method, and defaults to 32.
    */
   implement<Jobs, Group extends string, H extends HandlersOf<Jobs>, Chosen extends Group = Group>(
     this: CheckHandlers<H, Jobs>,
-    router: RouterControls<Jobs, Group>,
+    router: RouterControls<Jobs, Group> | Jobs,
     handlers: Jobs[keyof Jobs] extends Typed<unknown> ? H : HandlersOf<Jobs>,
     options?: ImplementOptions<Jobs, Chosen>,
   ): this;
-  implement(router: RouterControls<AnyJobs>, handlers: object, given: ImplementOptions<AnyJobs> = {}): this {
-    for (const { queue, handler, options } of routes(router.$jobs, handlers, given, this.#limit)) {
+  implement(router: RouterControls<AnyJobs> | AnyMethods, handlers: object, given: ImplementOptions<AnyJobs> = {}): this {
+    if (!("$jobs" in router)) {
+      if (Object.entries(given).some(([name, value]) => name !== "concurrency" && value !== undefined)) {
+        throw new TypeError("the only option of a service is `concurrency`");
+      }
+      requireHandlers("methods", Object.keys(router), handlers);
+      for (const [name, method] of Object.entries(router)) {
+        this.serve(method, boundHandler(handlers, name), given);
+      }
+      return this;
+    }
+    for (const { queue, handler, options } of routes(router.$jobs as AnyJobs, handlers, given, this.#limit)) {
       if ("results" in queue) {
         this.process(queue as ResultQueue<DescMessage, DescMessage>, handler, options);
       } else {
@@ -235,7 +255,7 @@ export class Worker {
     handler: (
       request: [T] extends [never] ? MessageShape<I> : T["body"],
       context: CallContext,
-    ) => [T] extends [never] ? MessageInput<O> | Promise<MessageInput<O>> : V,
+    ) => [T] extends [never] ? Replying<MessageInput<O>, MessageShape<O>> : V,
     options?: ServeOptions,
   ): this;
   serve<I extends DescMessage, O extends DescMessage>(

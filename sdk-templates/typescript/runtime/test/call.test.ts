@@ -18,6 +18,7 @@ import {
   SubscriptionEndedSchema,
   UnsubscribeSchema,
 } from "../src/wire_pb.js";
+import { block } from "./support/block.js";
 import type { Peer } from "./support/broker.js";
 import { test } from "./support/patience.js";
 import { scene } from "./support/scene.js";
@@ -171,4 +172,18 @@ test("a_request_that_is_no_message_is_refused_and_a_handler_learns_that_nobody_w
   peer.send(Opcode.Call, CallSchema, { timeoutMs: 1n, callId: Uint8Array.of(2), subscription });
   await peer.expect(Opcode.CallResponse, CallResponseSchema);
   assert.match(String(reason), /stopped waiting/);
+});
+
+test("a_call_that_waited_for_a_connection_carries_the_time_that_is_left", async (t) => {
+  const { broker, client, peer } = await scene(t);
+  const lost = client.call("q", new Uint8Array(0));
+  await peer.expect(Opcode.Call, CallSchema);
+  peer.destroy();
+  await assert.rejects(lost, { code: "disconnected" });
+
+  client.call("q", Uint8Array.of(7), { timeoutMs: 600_000 }).catch(() => {});
+  block(5);
+  const { message } = await (await broker.accept()).expect(Opcode.Call, CallSchema);
+  assert.ok(message.timeoutMs < 600_000n && message.timeoutMs > 500_000n, String(message.timeoutMs));
+  assert.deepEqual([...message.payload], [7]);
 });

@@ -14,6 +14,7 @@ import { StringValueSchema } from "@bufbuild/protobuf/wkt";
 
 import {
   BatchError,
+  CallError,
   type Client,
   type ConsumeOptions, type DeadLetter, type HandlerContext,
   type Delivery,
@@ -23,6 +24,7 @@ import {
   type Subscription,
   connectClient,
   makeQueue,
+  makeService,
 } from "../src/index.js";
 import { formatId } from "../src/message_id.js";
 import { RejectError, SharedLimit, SnoozeError, Worker } from "../src/worker.js";
@@ -324,6 +326,14 @@ class Player {
         const timeout = options.timeout_ms === undefined ? {} : { timeoutMs: options.timeout_ms };
         return text((await this.#ready.call(options.queue ?? "", bytes(options.payload ?? ""), timeout)).payload);
       }
+      case "call_error":
+        return makeService(this.#ready, StringValueSchema, StringValueSchema, this.#typed(options).contract)({ value: options.payload }).then(
+          () => assert.fail("the call has succeeded"),
+          (error: QwerqError) => {
+            assert.ok([String(error), error.stack].every((printed) => printed?.includes(have(options.queue))));
+            return `${error.code} retryable=${error.retryable} handler=${error.details["handler"] ?? ""}: ${error.message}`;
+          },
+        );
       case "state":
         while (this.#ready.state !== word) {
           await new Promise((resolve) => setTimeout(resolve, 1));
@@ -431,6 +441,15 @@ class Player {
     }
     if (payload.startsWith("panic")) {
       throw undefined;
+    }
+    if (payload.startsWith("missing")) {
+      throw new CallError(CallError.NOT_FOUND, "no such wallet", { wallet: "w-7" });
+    }
+    if (payload.startsWith("declined")) {
+      throw new CallError("card-declined", "the card has expired");
+    }
+    if (payload.startsWith("relay")) {
+      await this.#ready.call("stock", bytes(payload));
     }
     if (payload.startsWith("snooze")) {
       throw new SnoozeError(1_500);

@@ -81,3 +81,34 @@ export function withDerivedOptions(
 ): loose.ScheduleOptions[] {
   return [first, second];
 }
+
+const getFunds = (): { cents: number } => ({ cents: 1 });
+const freeze = async (): Promise<void> => {};
+
+export function service(q: loose.Queues, worker: loose.Worker): void {
+  worker.implement(q.wallets, { getFunds: ({ id }) => ({ cents: id.length }), freeze });
+  worker.serve(q.wallets.freeze, freeze);
+  q.wallets.freeze.serve(() => {});
+
+  // @ts-expect-error a method is missing
+  worker.implement(q.wallets, { getFunds });
+  // @ts-expect-error only an Empty reply may be left out
+  worker.implement(q.wallets, { getFunds: freeze, freeze });
+  // @ts-expect-error the reply has the wrong type
+  worker.implement(q.wallets, { getFunds: () => ({ cents: "1" }), freeze });
+}
+
+export function strictService(q: strict.Queues, worker: strict.Worker): void {
+  worker.implement(q.wallets, { getFunds: ({ id }) => ({ cents: id.length }), freeze });
+  worker.serve(q.wallets.freeze, freeze);
+  q.wallets.freeze.serve(() => {});
+
+  // @ts-expect-error a method is missing
+  worker.implement(q.wallets, { freeze });
+  // @ts-expect-error the reply lacks a field
+  worker.implement(q.wallets, { getFunds: () => ({}), freeze });
+  // @ts-expect-error the reply has an unknown field
+  worker.implement(q.wallets, { getFunds: () => ({ cents: 1, euros: 0 }), freeze });
+  // @ts-expect-error only an Empty reply may be left out
+  worker.serve(q.wallets.getFunds, freeze);
+}

@@ -7,6 +7,9 @@
 
 from __future__ import annotations
 
+import abc as _abc
+import typing as _typing
+
 from typing import Protocol
 
 from . import qwerq
@@ -64,12 +67,32 @@ class EuAServiceUnderAPrefixCalls:
 
     def __init__(self, queues: Queues) -> None:
         self.a_method_whose_name_is_so_long_that_its_line_is_full_of_it = queues.eu_a_service_under_a_prefix_a_method_whose_name_is_so_long_that_its_line_is_full_of_it
+        """Queue `eu.a_service_under_a_prefix.a_method_whose_name_is_so_long_that_its_line_is_full_of_it`, which is called with `shop.v1.ARequestWithANameSoLongThatItFillsMostOfALineByItselfAlone` and replies with `shop.v1.AReplyWithANameSoLongThatItFillsMostOfALineByItselfAloneToo`."""
+
+
+class EuAServiceUnderAPrefixHandlers(_abc.ABC):
+    """Answers the calls of `eu.a_service_under_a_prefix`: `worker.implement(EU_A_SERVICE_UNDER_A_PREFIX, handlers)`.
+
+    An `async def` runs in the event loop, and a plain `def` in a thread.
+    """
+
+    @_abc.abstractmethod
+    def a_method_whose_name_is_so_long_that_its_line_is_full_of_it(self, request: qwerq.Request[_pricing__pb2.ARequestWithANameSoLongThatItFillsMostOfALineByItselfAlone], /) -> _pricing__pb2.AReplyWithANameSoLongThatItFillsMostOfALineByItselfAloneToo | _typing.Awaitable[_pricing__pb2.AReplyWithANameSoLongThatItFillsMostOfALineByItselfAloneToo]:
+        """Queue `eu.a_service_under_a_prefix.a_method_whose_name_is_so_long_that_its_line_is_full_of_it`, which is called with `shop.v1.ARequestWithANameSoLongThatItFillsMostOfALineByItselfAlone` and replies with `shop.v1.AReplyWithANameSoLongThatItFillsMostOfALineByItselfAloneToo`."""
+
+
+if hasattr(qwerq, "RouterContract"):  # The rest of this module also works with runtime 0.1.1.
+    EU_A_SERVICE_UNDER_A_PREFIX: qwerq.RouterContract[EuAServiceUnderAPrefixHandlers, str] = qwerq.RouterContract({
+        "a_method_whose_name_is_so_long_that_its_line_is_full_of_it": EU_A_SERVICE_UNDER_A_PREFIX_A_METHOD_WHOSE_NAME_IS_SO_LONG_THAT_ITS_LINE_IS_FULL_OF_IT,
+    })
 
 
 class EuAServiceUnderAPrefixServer(Protocol):
     """Answers the calls of `eu.a_service_under_a_prefix`: `worker.serve_all(eu_a_service_under_a_prefix_handlers(server))`."""
 
-    async def a_method_whose_name_is_so_long_that_its_line_is_full_of_it(self, request: qwerq.Request[_pricing__pb2.ARequestWithANameSoLongThatItFillsMostOfALineByItselfAlone], /) -> _pricing__pb2.AReplyWithANameSoLongThatItFillsMostOfALineByItselfAloneToo: ...
+    async def a_method_whose_name_is_so_long_that_its_line_is_full_of_it(self, request: qwerq.Request[_pricing__pb2.ARequestWithANameSoLongThatItFillsMostOfALineByItselfAlone], /) -> _pricing__pb2.AReplyWithANameSoLongThatItFillsMostOfALineByItselfAloneToo:
+        """Queue `eu.a_service_under_a_prefix.a_method_whose_name_is_so_long_that_its_line_is_full_of_it`, which is called with `shop.v1.ARequestWithANameSoLongThatItFillsMostOfALineByItselfAlone` and replies with `shop.v1.AReplyWithANameSoLongThatItFillsMostOfALineByItselfAloneToo`."""
+        raise NotImplementedError
 
 
 def eu_a_service_under_a_prefix_handlers(server: EuAServiceUnderAPrefixServer) -> qwerq.CallHandlers:
@@ -84,15 +107,43 @@ class PricingCalls:
 
     def __init__(self, queues: Queues) -> None:
         self.get_quote = queues.pricing_get_quote
+        """Queue `pricing.get_quote`, which is called with `shop.v1.QuoteRequest` and replies with `shop.v1.Quote`."""
         self.withdraw = queues.pricing_withdraw
+        """Queue `pricing.withdraw`, which is called with `shop.v1.Quote` and replies with `google.protobuf.Empty`."""
+
+
+class PricingHandlers(_abc.ABC):
+    """Answers the calls of `pricing`: `worker.implement(PRICING, handlers)`.
+
+    An `async def` runs in the event loop, and a plain `def` in a thread.
+    """
+
+    @_abc.abstractmethod
+    def get_quote(self, request: qwerq.Request[_pricing__pb2.QuoteRequest], /) -> _pricing__pb2.Quote | _typing.Awaitable[_pricing__pb2.Quote]:
+        """Queue `pricing.get_quote`, which is called with `shop.v1.QuoteRequest` and replies with `shop.v1.Quote`."""
+
+    @_abc.abstractmethod
+    def withdraw(self, request: qwerq.Request[_pricing__pb2.Quote], /) -> _google_dot_protobuf_dot_empty__pb2.Empty | _typing.Awaitable[_google_dot_protobuf_dot_empty__pb2.Empty | None] | None:
+        """Queue `pricing.withdraw`, which is called with `shop.v1.Quote` and replies with `google.protobuf.Empty`."""
+
+
+if hasattr(qwerq, "RouterContract"):  # The rest of this module also works with runtime 0.1.1.
+    PRICING: qwerq.RouterContract[PricingHandlers, str] = qwerq.RouterContract({
+        "get_quote": PRICING_GET_QUOTE,
+        "withdraw": PRICING_WITHDRAW,
+    })
 
 
 class PricingServer(Protocol):
     """Answers the calls of `pricing`: `worker.serve_all(pricing_handlers(server))`."""
 
-    async def get_quote(self, request: qwerq.Request[_pricing__pb2.QuoteRequest], /) -> _pricing__pb2.Quote: ...
+    async def get_quote(self, request: qwerq.Request[_pricing__pb2.QuoteRequest], /) -> _pricing__pb2.Quote:
+        """Queue `pricing.get_quote`, which is called with `shop.v1.QuoteRequest` and replies with `shop.v1.Quote`."""
+        raise NotImplementedError
 
-    async def withdraw(self, request: qwerq.Request[_pricing__pb2.Quote], /) -> _google_dot_protobuf_dot_empty__pb2.Empty: ...
+    async def withdraw(self, request: qwerq.Request[_pricing__pb2.Quote], /) -> _google_dot_protobuf_dot_empty__pb2.Empty:
+        """Queue `pricing.withdraw`, which is called with `shop.v1.Quote` and replies with `google.protobuf.Empty`."""
+        raise NotImplementedError
 
 
 def pricing_handlers(server: PricingServer) -> qwerq.CallHandlers:
@@ -108,12 +159,32 @@ class TypeCalls:
 
     def __init__(self, queues: Queues) -> None:
         self.match = queues.type_match
+        """Queue `type.match`, which is called with `A` and replies with `A`."""
+
+
+class TypeHandlers(_abc.ABC):
+    """Answers the calls of `type`: `worker.implement(TYPE, handlers)`.
+
+    An `async def` runs in the event loop, and a plain `def` in a thread.
+    """
+
+    @_abc.abstractmethod
+    def match(self, request: qwerq.Request[_rootless__pb2.A], /) -> _rootless__pb2.A | _typing.Awaitable[_rootless__pb2.A]:
+        """Queue `type.match`, which is called with `A` and replies with `A`."""
+
+
+if hasattr(qwerq, "RouterContract"):  # The rest of this module also works with runtime 0.1.1.
+    TYPE: qwerq.RouterContract[TypeHandlers, str] = qwerq.RouterContract({
+        "match": TYPE_MATCH,
+    })
 
 
 class TypeServer(Protocol):
     """Answers the calls of `type`: `worker.serve_all(type_handlers(server))`."""
 
-    async def match(self, request: qwerq.Request[_rootless__pb2.A], /) -> _rootless__pb2.A: ...
+    async def match(self, request: qwerq.Request[_rootless__pb2.A], /) -> _rootless__pb2.A:
+        """Queue `type.match`, which is called with `A` and replies with `A`."""
+        raise NotImplementedError
 
 
 def type_handlers(server: TypeServer) -> qwerq.CallHandlers:

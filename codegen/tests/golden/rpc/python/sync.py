@@ -31,9 +31,41 @@ class Queues(qwerq.SyncQueues):
         """Queue `quotes`, which carries `A` with the result `shop.v1.Quote`."""
         self.type_match = client.service(TYPE_MATCH)
         """Queue `type.match`, which is called with `A` and replies with `A`."""
+        self.eu_a_service_under_a_prefix = EuAServiceUnderAPrefixCalls(self)
+        """The rpcs of `eu.a_service_under_a_prefix`."""
+        self.pricing = PricingCalls(self)
+        """The rpcs of `pricing`."""
+        self.type = TypeCalls(self)
+        """The rpcs of `type`."""
 
 
 connect = Queues.connect
+
+
+class EuAServiceUnderAPrefixCalls:
+    """Calls the rpcs of `eu.a_service_under_a_prefix`."""
+
+    def __init__(self, queues: Queues) -> None:
+        self.a_method_whose_name_is_so_long_that_its_line_is_full_of_it = queues.eu_a_service_under_a_prefix_a_method_whose_name_is_so_long_that_its_line_is_full_of_it
+        """Queue `eu.a_service_under_a_prefix.a_method_whose_name_is_so_long_that_its_line_is_full_of_it`, which is called with `shop.v1.ARequestWithANameSoLongThatItFillsMostOfALineByItselfAlone` and replies with `shop.v1.AReplyWithANameSoLongThatItFillsMostOfALineByItselfAloneToo`."""
+
+
+class PricingCalls:
+    """Calls the rpcs of `pricing`."""
+
+    def __init__(self, queues: Queues) -> None:
+        self.get_quote = queues.pricing_get_quote
+        """Queue `pricing.get_quote`, which is called with `shop.v1.QuoteRequest` and replies with `shop.v1.Quote`."""
+        self.withdraw = queues.pricing_withdraw
+        """Queue `pricing.withdraw`, which is called with `shop.v1.Quote` and replies with `google.protobuf.Empty`."""
+
+
+class TypeCalls:
+    """Calls the rpcs of `type`."""
+
+    def __init__(self, queues: Queues) -> None:
+        self.match = queues.type_match
+        """Queue `type.match`, which is called with `A` and replies with `A`."""
 
 
 class _Outbox:
