@@ -35,9 +35,7 @@ use qwerq_contracts::registry::Registry;
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
     /// A port cannot be bound.
-    #[error(
-        "cannot listen on {address}; is another broker running? Choose another port with {flag}"
-    )]
+    #[error("cannot listen on {address}; {}", listen_advice(.source, .flag))]
     Listen {
         /// The address.
         address: SocketAddr,
@@ -74,6 +72,13 @@ pub enum ServeError {
         /// What is missing.
         what: &'static str,
     },
+}
+
+fn listen_advice(error: &std::io::Error, port_flag: &str) -> String {
+    if error.kind() == std::io::ErrorKind::AddrNotAvailable {
+        return "bind to an IP address of this machine, or to 0.0.0.0 in a container".to_owned();
+    }
+    format!("is another broker running? Choose another port with {port_flag}")
 }
 
 /// Where a running broker listens.
