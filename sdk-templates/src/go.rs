@@ -261,6 +261,8 @@ pub struct RpcGroup {
     pub service: String,
     /// Its name in Go.
     pub method: String,
+    /// The name of the method that adds the service to a worker.
+    pub implement: &'static str,
     /// Its rpcs.
     pub rpcs: Vec<RpcMember>,
 }
@@ -272,8 +274,10 @@ pub struct RpcMember {
     pub method: String,
     /// The member of `Queues` that is its queue.
     pub member: String,
-    /// The queue's name.
-    pub queue: String,
+    /// The lines of the client method's doc comment.
+    pub doc: Vec<String>,
+    /// The lines of the rpc's own comment, if it has one.
+    pub comment: Vec<String>,
     /// The request's type.
     pub request: String,
     /// The reply's type.
@@ -389,9 +393,12 @@ pub const OTEL: &[(&str, &str)] = &[
 pub const RUNTIME: &[(&str, &str)] = &[
     ("addresses.go", include_str!("../go/runtime/addresses.go")),
     ("admin.go", include_str!("../go/runtime/admin.go")),
+    ("app_code.go", include_str!("../go/runtime/app_code.go")),
     ("backoff.go", include_str!("../go/runtime/backoff.go")),
     ("batch.go", include_str!("../go/runtime/batch.go")),
     ("call.go", include_str!("../go/runtime/call.go")),
+    ("call_context.go", include_str!("../go/runtime/call_context.go")),
+    ("call_frames.go", include_str!("../go/runtime/call_frames.go")),
     ("cancel.go", include_str!("../go/runtime/cancel.go")),
     ("claims.go", include_str!("../go/runtime/claims.go")),
     ("client.go", include_str!("../go/runtime/client.go")),
@@ -418,6 +425,7 @@ pub const RUNTIME: &[(&str, &str)] = &[
     ("handler_context.go", include_str!("../go/runtime/handler_context.go")),
     ("hooks.go", include_str!("../go/runtime/hooks.go")),
     ("identity.go", include_str!("../go/runtime/identity.go")),
+    ("incoming_call.go", include_str!("../go/runtime/incoming_call.go")),
     ("json.go", include_str!("../go/runtime/json.go")),
     ("lease.go", include_str!("../go/runtime/lease.go")),
     ("log.go", include_str!("../go/runtime/log.go")),
@@ -455,6 +463,7 @@ pub const RUNTIME: &[(&str, &str)] = &[
     ("recall.go", include_str!("../go/runtime/recall.go")),
     ("receive.go", include_str!("../go/runtime/receive.go")),
     ("request.go", include_str!("../go/runtime/request.go")),
+    ("responder.go", include_str!("../go/runtime/responder.go")),
     ("result.go", include_str!("../go/runtime/result.go")),
     ("retry_key.go", include_str!("../go/runtime/retry_key.go")),
     ("router.go", include_str!("../go/runtime/router.go")),

@@ -281,18 +281,23 @@ func (c *Client) ask(ctx context.Context, op opcode, message any, repeats bool) 
 
 // await sends r with that message, and waits for its reply.
 func (c *Client) await(ctx context.Context, r *request, message any) (answer, error) {
-	if err := ctx.Err(); err != nil {
-		return answer{}, err
-	}
 	if err := checkTexts(message); err != nil {
 		return answer{}, err
 	}
-	payload := marshal(message)
-	if err := c.checkFrame(len(payload)); err != nil {
+	r.payload = marshal(message)
+	return c.awaitEncoded(ctx, r)
+}
+
+// awaitEncoded sends r with its payload, and waits for its reply.
+func (c *Client) awaitEncoded(ctx context.Context, r *request) (answer, error) {
+	if err := ctx.Err(); err != nil {
+		return answer{}, err
+	}
+	if err := c.checkFrame(len(r.payload)); err != nil {
 		return answer{}, err
 	}
 	answered := make(chan answer, 1)
-	r.kind, r.payload, r.done = kindRequest, payload, func(a answer) { answered <- a }
+	r.kind, r.done = kindRequest, func(a answer) { answered <- a }
 	c.mu.Lock()
 	if c.closing || r.op == opFetch && c.work.stopping.Load() {
 		c.mu.Unlock()

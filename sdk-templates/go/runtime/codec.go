@@ -222,7 +222,7 @@ func setBytes(v reflect.Value, value []byte) error {
 func setRepeated(v reflect.Value, value []byte) error {
 	switch element := v.Type().Elem(); element.Kind() {
 	case reflect.Uint8:
-		v.SetBytes(value)
+		v.SetBytes(value[:len(value):len(value)])
 	case reflect.String:
 		v.Set(reflect.Append(v, reflect.ValueOf(string(value))))
 	case reflect.Slice:

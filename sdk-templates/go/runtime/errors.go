@@ -27,7 +27,7 @@ var (
 )
 
 // Error describes why the broker, the client or a responder failed a request. Use errors.Is to test
-// for its [Code].
+// for its [Code] or [AppCode].
 type Error struct {
 	// Code is the stable error code.
 	Code Code
@@ -42,21 +42,28 @@ type Error struct {
 	// RetryAfter is the suggested delay before retrying, or zero if there is no suggestion.
 	RetryAfter time.Duration
 	cause      error
+	// The queue of the call that failed, if any.
+	called string
+	// Whether the error was received from the broker.
+	isRemote bool
 }
 
 // Fail returns an [*Error] with the given code and message. Return it from a call handler to pass
-// both to the caller unchanged.
+// both to the caller unchanged. For an application's own code, see [FailWith].
 func Fail(code Code, message string) error {
 	return &Error{Code: code, Name: code.String(), Message: message}
 }
 
-func (e *Error) Error() string { return fmt.Sprintf("%s (%d): %s", e.Name, uint32(e.Code), e.Message) }
-
-// Is reports whether target is e's [Code], as in errors.Is(err, qwerq.ErrQueueFull).
-func (e *Error) Is(target error) bool {
-	code, ok := target.(Code)
-	return ok && code == e.Code
+func (e *Error) Error() string {
+	text := fmt.Sprintf("%s (%d): %s", e.Name, uint32(e.Code), e.Message)
+	if e.called != "" && !strings.Contains(e.Message, e.called) {
+		text += " (calling " + e.called + ")"
+	}
+	return text
 }
+
+// Is reports whether target is e's [Code] or [AppCode], as in errors.Is(err, qwerq.ErrQueueFull).
+func (e *Error) Is(target error) bool { return target == e.Code || target == AppCode(e.Name) }
 
 // Unwrap returns the client-side cause, if any, such as [context.DeadlineExceeded].
 func (e *Error) Unwrap() error { return e.cause }
@@ -229,7 +236,7 @@ func (e *wireError) fromWire() error {
 	}
 	said := &Error{
 		Code: Code(e.Code), Name: e.Name, Message: e.Message, Details: e.Details,
-		RetryAfter: duration(e.RetryAfterMS),
+		RetryAfter: duration(e.RetryAfterMS), isRemote: true,
 	}
 	if said.Code.protocol() {
 		return fmt.Errorf("%w: %w", ErrProtocol, said)

@@ -120,6 +120,9 @@ func (c *Client) aroundCall(ctx context.Context, request *Publishing, next func(
 
 // aroundServe calls a responder's handler with the hooks around it.
 func (c *Client) aroundServe(ctx context.Context, request *Request, handler func(context.Context, *Request) (Reply, error)) (Reply, error) {
+	if len(c.settings.hooks) == 0 {
+		return handler(ctx, request)
+	}
 	next := func(ctx context.Context) (Reply, error) {
 		reply, err := handler(ctx, request)
 		return reply, readable(err)

@@ -71,7 +71,13 @@ func (s *session) forget(id uint32) *request {
 		s.publishing--
 		s.publishingBytes -= len(r.batch.items)
 	}
-	s.client.ring() // for what waited for this
+	if r.op == opCall {
+		s.wokenCallers++
+	}
+	// Only a shutdown waits for the end of a call.
+	if r.op != opCall || s.draining || s.client.closing {
+		s.client.ring()
+	}
 	return r
 }
 
@@ -360,11 +366,12 @@ func (s *session) onMessage(f frame, now time.Time) error {
 }
 
 func (s *session) onCall(f frame, now time.Time) error {
-	var call wireCall
-	if err := f.decode(opCall, &call); err != nil {
+	incoming := &incomingCall{session: s}
+	call := &incoming.wire
+	if err := call.decode(f); err != nil {
 		return err
 	}
-	incoming := &incomingCall{session: s, wire: &call, deadline: now.Add(duration(call.TimeoutMS))}
+	incoming.context.deadline = now.Add(duration(call.TimeoutMS))
 	s.calls++
 	sub := s.client.subscriptions[call.Subscription]
 	if sub != nil {
@@ -373,12 +380,17 @@ func (s *session) onCall(f frame, now time.Time) error {
 		incoming.work = s.client.work.share()
 	}
 	incoming.work.begin()
-	if sub == nil || sub.over || !sub.serve {
+	// Close stops waiting as soon as nothing runs, and would cut this call off.
+	work := s.client.work
+	isTooLate := work.stopping.Load() && work.running.Load() == 1
+	if sub == nil || sub.over || !sub.serve || isTooLate {
 		incoming.answer(s.client, notStarted())
 		return nil
 	}
 	sub.calls = append(sub.calls, incoming)
-	sub.ring()
+	if sub.responder != nil {
+		sub.responder.dispatch()
+	}
 	return nil
 }
 

@@ -2,7 +2,10 @@
 
 package qwerq
 
-import "fmt"
+import (
+	"fmt"
+	"time"
+)
 
 type requestKind int
 
@@ -30,6 +33,8 @@ type request struct {
 	// The request's end offset in the byte stream. The broker cannot have acted on it until that
 	// many bytes are written.
 	end uint64
+	// The deadline of a call.
+	deadline time.Time
 
 	publishQueue *publishQueue
 	batch        *batch

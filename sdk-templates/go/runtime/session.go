@@ -9,12 +9,15 @@ import (
 	"context"
 	"errors"
 	"net"
+	"runtime"
 	"time"
 )
 
 const (
 	// Publishes wait while the write buffer holds this many bytes.
 	outBytesMax = 1 << 20
+	// The largest list of outgoing requests that is kept for reuse.
+	outReusedMax = 1024
 	// Maximum retries after `overloaded` before the error is returned.
 	overloadedRetriesMax = 10
 	// Default retry delay after `overloaded`.
@@ -40,12 +43,14 @@ type session struct {
 
 	// The remaining fields are guarded by Client.mu.
 	buf             []byte
-	queued, written uint64 // bytes ever put into buf, and ever written
+	scratch         [4096]byte // for encoding one response
+	queued, written uint64     // bytes ever put into buf, and ever written
 	sent            map[uint32]*request
 	publishing      int // PUBLISH frames in sent, and their bytes
 	publishingBytes int
 	leases          map[*lease]struct{}
 	calls           int // incoming calls awaiting a reply
+	wokenCallers    int // callers that have a reply, and may be about to call again
 	notes           []*note
 	recent          recentSettlements
 	reports         map[*lease]Progress // unsent progress reports
@@ -91,6 +96,9 @@ func (c *Client) newSession(l *link) *session {
 	c.out = nil
 	for _, number := range sortedNumbers(c.subscriptions) {
 		c.sendConsume(c.subscriptions[number])
+	}
+	for _, r := range waiting {
+		r.renewTimeout()
 	}
 	c.out = append(c.out, waiting...)
 	if l.agreed.cluster {
@@ -157,8 +165,9 @@ func (s *session) transmit() (closed bool, err error) {
 	defer timer.Stop()
 	var spare []byte
 	for {
-		now := time.Now()
 		c.mu.Lock()
+		s.yieldToCallers()
+		now := time.Now()
 		err := s.tick(now)
 		if err == nil {
 			s.pump()
@@ -194,6 +203,22 @@ func (s *session) transmit() (closed bool, err error) {
 			return false, ErrClosed
 		}
 	}
+}
+
+// yieldToCallers lets callers whose replies arrived together share the next write. The scheduler
+// runs the writer right after the goroutine that woke it, which would cost a system call for each
+// request. The caller must hold Client.mu, which is released meanwhile.
+func (s *session) yieldToCallers() {
+	c := s.client
+	if queued := len(c.out); queued > 0 && queued < s.wokenCallers {
+		c.mu.Unlock()
+		runtime.Gosched()
+		c.mu.Lock()
+		if len(c.out) == queued {
+			s.wokenCallers = 0
+		}
+	}
+	s.wokenCallers = max(s.wokenCallers-len(c.out), 0)
 }
 
 func (s *session) writeAll(buf []byte, noted uint64, now time.Time) error {
@@ -321,6 +346,10 @@ func (s *session) pump() {
 			s.send(r)
 			s.writeEach(r.after)
 		}
+	}
+	if c.out == nil && cap(waiting) <= outReusedMax {
+		clear(waiting)
+		c.out = waiting[:0]
 	}
 	s.sendNotes()
 	s.sendPublishes()

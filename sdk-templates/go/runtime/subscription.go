@@ -47,7 +47,8 @@ type Subscription struct {
 	items      []*Delivery
 	suspects   int
 	calls      []*incomingCall
-	agreed     bool // the broker has said CONSUME_ACK once
+	responder  *responder // nil until calls are served
+	agreed     bool       // the broker has said CONSUME_ACK once
 	group      string
 	existed    bool
 	ending     bool
@@ -161,7 +162,7 @@ func (s *Subscription) GroupExisted() bool {
 // subscription was closed, ctx.Err() if ctx is done, or the error that terminated the subscription.
 func (s *Subscription) Next(ctx context.Context) (*Delivery, error) {
 	for {
-		d, err := next(ctx, s, s.takeNext)
+		d, err := s.awaitNext(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -212,15 +213,15 @@ func (s *Subscription) takeNext() (*Delivery, bool) {
 	}
 }
 
-// next blocks until take returns an item. It calls take under Client.mu.
-func next[T any](ctx context.Context, s *Subscription, take func() (*T, bool)) (*T, error) {
+// awaitNext blocks until takeNext returns a delivery.
+func (s *Subscription) awaitNext(ctx context.Context) (*Delivery, error) {
 	for {
 		if err := ctx.Err(); err != nil {
 			return nil, err
 		}
 		s.client.mu.Lock()
-		item, ok := take()
-		more, over, err := len(s.items)+len(s.calls) > 0, s.over, s.err
+		item, ok := s.takeNext()
+		more, over, err := len(s.items) > 0, s.over, s.err
 		if !ok && over {
 			s.err = nil // report the error only once
 		}
@@ -324,6 +325,19 @@ func (s *Subscription) end(err error) {
 // must hold Client.mu.
 func (s *Subscription) abandon() {
 	s.end(nil)
+	s.rerouteCalls()
+}
+
+// quit is leave for a subscription that nobody takes calls from any more.
+func (s *Subscription) quit() {
+	s.client.mu.Lock()
+	defer s.client.mu.Unlock()
+	s.client.unsubscribeLocked(s, true)
+	s.abandon()
+}
+
+// rerouteCalls gives the buffered calls to other responders. The caller must hold Client.mu.
+func (s *Subscription) rerouteCalls() {
 	for _, call := range s.calls {
 		call.answer(s.client, notStarted())
 	}

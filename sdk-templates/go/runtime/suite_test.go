@@ -369,6 +369,13 @@ func (p *player) run(s *step) (any, error) {
 	case "call":
 		reply, err := p.client.Call(ctx, o.Queue, []byte(o.Payload))
 		return string(reply.Payload), err
+	case "call_error":
+		_, err := p.client.Call(ctx, o.Queue, []byte(o.Payload))
+		failed, ok := err.(*qwerq.Error)
+		if !ok || !strings.Contains(err.Error(), o.Queue) {
+			return nil, fmt.Errorf("the error does not name its method: %v", err)
+		}
+		return fmt.Sprintf("%s retryable=%t handler=%s: %s", failed.Name, qwerq.IsRetryable(err), failed.Details["handler"], failed.Message), nil
 	case "state":
 		for string(p.client.State()) != word {
 			if ctx.Err() != nil {
@@ -649,6 +656,13 @@ func (p *player) handle(ctx context.Context, payload string) error {
 		return fmt.Errorf("no invoice: %w", errors.New("no customer"))
 	case strings.HasPrefix(payload, "panic"):
 		panic(payload)
+	case strings.HasPrefix(payload, "missing"):
+		return qwerq.FailWith(qwerq.ErrNotFound, "no such wallet", map[string]string{"wallet": "w-7"})
+	case strings.HasPrefix(payload, "declined"):
+		return qwerq.FailWith("card-declined", "the card has expired", nil)
+	case strings.HasPrefix(payload, "relay"):
+		_, err := p.client.Call(ctx, "stock", nil)
+		return err
 	case strings.HasPrefix(payload, "snooze"):
 		return qwerq.Snooze(1500 * time.Millisecond)
 	case strings.HasPrefix(payload, "wrapped"):

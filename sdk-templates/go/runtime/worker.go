@@ -76,7 +76,7 @@ func (w *Worker) Run(ctx context.Context) error {
 			return w.ended(ctx, errs)
 		}
 		// Needed only if a later subscription fails to open.
-		defer subscription.leave()
+		defer subscription.quit()
 		runs[i] = func() error { return subscription.runInTime(running, run) }
 	}
 	if w.OnReady != nil {
@@ -160,12 +160,8 @@ func (c *Client) handler(queue string, h *handling, function any, options []Cons
 
 // CallHandler is like [Client.Serve] but returns a [Handler] for a [Worker] to run.
 func (c *Client) CallHandler(queue string, handler func(context.Context, *Request) (Reply, error), options ...ConsumeOption) Handler {
-	recovering := func(ctx context.Context, request *Request) (reply Reply, err error) {
-		defer recovered(&err)
-		return handler(ctx, request)
-	}
 	return Handler{queue, func(ctx context.Context, _ ConsumeOption) (*Subscription, func(context.Context) error, error) {
 		s, err := c.subscribeCalls(ctx, queue, options)
-		return s, func(ctx context.Context) error { return s.serveCalls(ctx, recovering) }, err
+		return s, func(ctx context.Context) error { return s.serveCalls(ctx, handler) }, err
 	}, nil}
 }

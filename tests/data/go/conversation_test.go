@@ -305,6 +305,8 @@ func (pricing) GetQuote(ctx context.Context, request *shopv1.QuoteRequest) (*sho
 		return nil, ctx.Err()
 	case "none":
 		return nil, qwerq.Fail(qwerq.ErrInvalidArgument, "no such article")
+	case "sold":
+		return nil, qwerq.ErrNotFound
 	default:
 		return &shopv1.Quote{Cents: uint64(len(request.Article))}, nil
 	}
@@ -342,6 +344,62 @@ func TestCallsAreAnsweredByWhoeverServes(t *testing.T) {
 	if err := <-serving; !errors.Is(err, context.Canceled) {
 		t.Error(err)
 	}
+}
+
+// startPricing runs the service in a worker. The returned function stops it with its context, or
+// by closing its client.
+func startPricing(t *testing.T, stopsByClosing bool) (stop func()) {
+	server := dial(t)
+	ready, ended := make(chan struct{}), make(chan error, 1)
+	worker := &qwerq.Worker{OnReady: func() { close(ready) }}
+	server.Pricing().Implement(worker, pricing{}, qwerq.Concurrency(2))
+	running, cancel := context.WithCancel(ctx)
+	go func() { ended <- worker.Run(running) }()
+	<-ready
+	return func() {
+		defer cancel()
+		var closing error
+		if stopsByClosing {
+			closing = server.Close(ctx)
+		} else {
+			cancel()
+		}
+		if err := errors.Join(closing, <-ended, server.Close(ctx)); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+func TestARollingDeployFailsNoCall(t *testing.T) {
+	const callers = 8
+	caller, stop := dial(t), startPricing(t, false)
+	if _, err := caller.Pricing().GetQuote(ctx, &shopv1.QuoteRequest{Article: "sold"}); !errors.Is(err, qwerq.ErrNotFound) {
+		t.Error(err)
+	}
+
+	deploying, deployed := context.WithCancel(ctx)
+	results := make(chan error, callers)
+	for range callers {
+		go func() {
+			var err error
+			for err == nil && deploying.Err() == nil {
+				_, err = caller.Pricing().GetQuote(ctx, &shopv1.QuoteRequest{Article: "book"})
+			}
+			results <- err
+		}()
+	}
+	for i := range 10 {
+		stopNext := startPricing(t, i%2 == 0)
+		stop()
+		stop = stopNext
+	}
+	deployed()
+	for range callers {
+		if err := <-results; err != nil {
+			t.Error(err)
+		}
+	}
+	stop()
 }
 
 func TestHandlersShareTheWork(t *testing.T) {

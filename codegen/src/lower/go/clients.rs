@@ -11,6 +11,7 @@ use qwerq_sdk_templates::outbox::OutboxQueue;
 
 use super::{
     align::{Row, align, sections},
+    comment::plain_doc,
     imports::is_allowed,
     index::Index,
     names,
@@ -175,7 +176,8 @@ fn view_with(
             None => format!("{constructed},"),
         };
 
-        members.push(format!("// {member} is the client for queue {queue}, which {doc}."));
+        let doc = format!("{member} is the client for queue {queue}, which {doc}.");
+        members.extend(plain_doc(&contract.documented(&doc)));
         members.push(format!("{member} {member_type}"));
         values.push((Row::Cells(vec![format!("{member}:"), value]), Some(member.len())));
         contract_variables
@@ -234,18 +236,30 @@ fn groups(model: &ClientModel<'_>, types: &[(String, Option<String>)]) -> Vec<Rp
     let rpc = |rpc: &ServiceRpc<'_>| {
         let member = &model.members[rpc.member];
         let (request, reply) = &types[rpc.member];
+        let method = member_name(&naming::words(rpc.method));
+        let doc = format!(
+            "{method} calls queue {} and waits for the reply until ctx is done, or for 30 seconds \
+             if ctx has no deadline.",
+            member.contract.queue
+        );
         RpcMember {
-            method: member_name(&naming::words(rpc.method)),
+            method,
             member: member_name(&member.words),
-            queue: member.contract.queue.clone(),
+            doc: plain_doc(&member.contract.documented(&doc)),
+            comment: plain_doc(member.contract.rpc_comment()),
             request: request.clone(),
             reply: reply.clone().expect("an rpc has a reply"),
         }
     };
-    let group = |service: &Service<'_>| RpcGroup {
-        service: service.name.to_owned(),
-        method: member_name(&service.words),
-        rpcs: service.rpcs.iter().map(rpc).collect(),
+    let group = |service: &Service<'_>| {
+        let rpcs: Vec<RpcMember> = service.rpcs.iter().map(rpc).collect();
+        let is_taken = rpcs.iter().any(|rpc| rpc.method == "Implement");
+        RpcGroup {
+            service: service.name.to_owned(),
+            method: member_name(&service.words),
+            implement: if is_taken { "Implement_" } else { "Implement" },
+            rpcs,
+        }
     };
     model.services.iter().map(group).collect()
 }

@@ -9,6 +9,14 @@ pub(super) fn doc(text: &str) -> Vec<String> {
     layout(&lines(text))
 }
 
+/// Like [`doc`], for text whose lines have no leading space. Empty text has no lines.
+pub(super) fn plain_doc(text: &str) -> Vec<String> {
+    if text.is_empty() {
+        return Vec::new();
+    }
+    doc(&format!(" {}", text.replace('\n', "\n ")))
+}
+
 /// Returns a trailing comment, if it is a single line.
 pub(super) fn trailing(location: Option<&Location>) -> Option<String> {
     let text = location?.trailing_comments.as_deref().filter(|text| !text.is_empty())?;

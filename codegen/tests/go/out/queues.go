@@ -86,6 +86,13 @@ type PricingServer interface {
 	GetQuote(ctx context.Context, request *everythingv1.Everything) (*wrapperspb.StringValue, error)
 }
 
+// Implement adds a handler for each rpc to worker, which must not be running yet. The options apply to each rpc separately.
+func (c PricingCalls) Implement(worker *qwerq.Worker, server PricingServer, options ...qwerq.ConsumeOption) {
+	worker.Handlers = append(worker.Handlers,
+		c.queues.PricingGetQuote.Handler(server.GetQuote, options...),
+	)
+}
+
 // ServePricing serves every RPC of service pricing. It returns ctx's error when ctx is done, or returns early if serving an RPC fails.
 func (q *Queues) ServePricing(ctx context.Context, server PricingServer, options ...qwerq.ConsumeOption) error {
 	return qwerq.Together(ctx,
