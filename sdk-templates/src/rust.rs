@@ -80,6 +80,8 @@ impl ClientsFile {
 /// One queue's client. Code that may wrap is stored as lines with relative indentation.
 #[derive(Debug)]
 pub struct QueueMember {
+    /// The lines that the rpc's comment adds to the accessor's documentation, without `///`.
+    pub comment: Vec<String>,
     /// The method of `Queues` that returns the queue's handle.
     pub accessor: Accessor,
     /// The contract type's identifier, `OrdersCreated`.
@@ -170,6 +172,10 @@ pub struct RpcGroup {
     pub method: String,
     /// The name of the service's client type.
     pub class: String,
+    /// The name of its handler trait.
+    pub handlers: String,
+    /// The name of its server type.
+    pub server: String,
     /// The RPCs, sorted by queue name.
     pub rpcs: Vec<RpcMember>,
 }
@@ -177,12 +183,29 @@ pub struct RpcGroup {
 /// One rpc.
 #[derive(Debug)]
 pub struct RpcMember {
-    /// A one-line doc comment.
-    pub doc: String,
+    /// The lines of the doc comment, without `///`.
+    pub doc: Vec<String>,
+    /// Its method in the handler trait.
+    pub handler: RpcHandler,
     /// `pub async fn get_quote(...) -> ... {`.
     pub signature: Vec<String>,
     /// The lines of the method body.
     pub body: Vec<String>,
+}
+
+/// A method of a service's handler trait.
+#[derive(Debug)]
+pub struct RpcHandler {
+    /// The lines of the doc comment, without `///`.
+    pub doc: Vec<String>,
+    /// The method's identifier.
+    pub method: String,
+    /// The name of the contract type.
+    pub contract: String,
+    /// The request's type.
+    pub request: String,
+    /// The reply's type.
+    pub reply: String,
 }
 
 /// Makes rendered text end with exactly one newline.

@@ -130,10 +130,9 @@ fn the_pricing_example_answers_calls_until_it_is_interrupted() {
         );
         assert_eq!(desk.line(), "the desk is open");
 
-        // The desk prints that line just before it starts serving.
-        until("the desk says what tea costs", || ask(&["tea", "2"]) == ["2 x tea: 990 cents"]);
+        assert_eq!(ask(&["tea", "2"]), ["2 x tea: 990 cents"]);
         assert_eq!(ask(&["coffee", "10"]), ["10 x coffee: 8055 cents, bulk discount"]);
-        assert_eq!(ask(&["milk", "1"]), ["no quote: nobody knows what \"milk\" costs"]);
+        assert_eq!(ask(&["milk", "1"]), ["no quote for milk"]);
         desk.interrupt();
         assert_eq!(desk.rest(), ["closed"]);
         assert_eq!(ask(&["tea", "2"]), ["the desk is closed"]);

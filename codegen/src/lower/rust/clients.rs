@@ -2,9 +2,11 @@
 //! view.
 
 use qwerq_sdk_templates::outbox::OutboxMethod;
-use qwerq_sdk_templates::rust::{Accessor, ClientsFile, QueueMember, RpcGroup, RpcMember};
+use qwerq_sdk_templates::rust::{
+    Accessor, ClientsFile, QueueMember, RpcGroup, RpcHandler, RpcMember,
+};
 
-use super::{external::ExternalTypes, ident, layout, oneofs, rename::Names, routers};
+use super::{docs, external::ExternalTypes, ident, layout, oneofs, rename::Names, routers};
 use crate::ir::{
     ClientModel, Model,
     clients::{Member, Service, ServiceRpc},
@@ -30,7 +32,7 @@ pub(super) fn view(
             format!("{supers}{path}")
         }
     };
-    let groups = groups(model, &|full_name: &str| path(full_name, "super::"));
+    let groups = groups(model, &path);
     let routers = routers::view(model, &|name| path(name, "super::super::"), settings);
     let oneofs = oneofs::tables(schema);
     let members = model.members.iter().map(|member @ Member { contract, words }| {
@@ -39,6 +41,10 @@ pub(super) fn view(
             [name, assignment("type Result", &path(result, "super::super::"))].concat()
         };
         QueueMember {
+            comment: match contract.rpc_comment() {
+                "" => Vec::new(),
+                comment => [vec![String::new()], docs::lines(comment)].concat(),
+            },
             accessor: accessor(
                 &ident::snake(words),
                 member,
@@ -130,18 +136,24 @@ fn outbox_method(Member { contract, words }: &Member<'_>) -> OutboxMethod {
 }
 
 /// The rpcs of each service, with the types as `path` writes them.
-fn groups(model: &ClientModel<'_>, path: &dyn Fn(&str) -> String) -> Vec<RpcGroup> {
+fn groups(model: &ClientModel<'_>, path: &dyn Fn(&str, &str) -> String) -> Vec<RpcGroup> {
     let rpc = |rpc: &ServiceRpc<'_>| {
         let Member { contract, words } = &model.members[rpc.member];
+        let queue = &contract.queue;
+        let doc = |summary: String| docs::lines(&contract.documented(&summary));
         RpcMember {
-            doc: format!(
-                "Calls queue `{}` and waits up to 30 seconds for the reply.",
-                contract.queue
-            ),
+            doc: doc(format!("Calls queue `{queue}` and waits up to 30 seconds for the reply.")),
+            handler: RpcHandler {
+                doc: doc(format!("Answers a call of queue `{queue}`.")),
+                method: ident::snake(rpc.method),
+                contract: ident::camel(words),
+                request: path(&contract.message_type, "super::super::"),
+                reply: path(rpc.reply_type, "super::super::"),
+            },
             signature: rpc_signature(
                 &ident::snake(rpc.method),
-                &path(&contract.message_type),
-                &path(rpc.reply_type),
+                &path(&contract.message_type, "super::"),
+                &path(rpc.reply_type, "super::"),
             ),
             body: rpc_body(&ident::camel(words)),
         }
@@ -150,6 +162,8 @@ fn groups(model: &ClientModel<'_>, path: &dyn Fn(&str) -> String) -> Vec<RpcGrou
         name: service.name.to_owned(),
         method: ident::snake(&service.words),
         class: format!("{}Calls", ident::camel(&service.words)),
+        handlers: format!("{}Handlers", ident::camel(&service.words)),
+        server: format!("{}Server", ident::camel(&service.words)),
         rpcs: service.rpcs.iter().map(rpc).collect(),
     };
     model.services.iter().map(group).collect()

@@ -16,6 +16,12 @@ pub(super) fn tidy(file: &mut FileDescriptorProto) {
     }
 }
 
+/// Returns the lines of a doc comment for plain `text`, without `///`.
+pub(super) fn lines(text: &str) -> Vec<String> {
+    let comment = format!(" {}", text.replace('\n', "\n "));
+    tidy_comment(&comment).lines().map(str::to_owned).collect()
+}
+
 /// Fences get a language that rustdoc does not run; indented code becomes fenced; no line ends in
 /// blanks.
 fn tidy_comment(comment: &str) -> String {

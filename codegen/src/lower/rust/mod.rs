@@ -42,6 +42,10 @@ const GROUPS_MODULE: &str = "groups";
 /// The routers module, which the root re-exports in the same way.
 const ROUTERS_MODULE: &str = "routers";
 
+/// The services module, which the root re-exports in the same way. Under a glob import, `services`
+/// would collide with a module that many programs have.
+const SERVICES_MODULE: &str = "rpc_services";
+
 /// Type names reserved in the root module.
 const ROOT_TYPES: [&str; 1] = ["Queues"];
 
@@ -86,6 +90,10 @@ pub(crate) fn lower(
         if !view.routers.is_empty() {
             root.client_modules =
                 format!("{}, {}", root.client_modules, tree.export(ROUTERS_MODULE, diagnostics));
+        }
+        if !view.groups.is_empty() {
+            root.client_modules =
+                format!("{}, {}", root.client_modules, tree.export(SERVICES_MODULE, diagnostics));
         }
         tree.files.push(OutputFile {
             path: PathBuf::from(format!("{}.rs", root.clients)),

@@ -1,7 +1,8 @@
 //! Asks what an article costs: `cargo run -p example-pricing --bin ask ARTICLE QUANTITY`.
 
 use example_pricing::queues::{self, shop::v1::QuoteRequest};
-use qwerq::{Error, ErrorCode};
+use qwerq::ErrorCode;
+use qwerq::call_errors::AppCode;
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -19,7 +20,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
             quote.total_cents, quote.discount
         ),
         // The desk's own answer: asking again would not help.
-        Err(Error::Refused(refusal)) => println!("no quote: {}", refusal.message),
+        Err(error) if error.has_code(AppCode::NOT_FOUND) => println!("no quote for {article}"),
         Err(error) if error.code() == Some(ErrorCode::NoResponders) => {
             println!("the desk is closed")
         }

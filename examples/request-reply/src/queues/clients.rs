@@ -36,6 +36,8 @@ impl Queues {
     }
 
     /// Queue `pricing.get_quote`, which is called with `shop.v1.QuoteRequest` and replies with `shop.v1.Quote`.
+    ///
+    /// Prices a quantity of one article. Fails with `not-found` for an unknown article.
     pub fn pricing_get_quote(
         &self,
     ) -> ::qwerq::Service<super::shop::v1::QuoteRequest, super::shop::v1::Quote> {
@@ -57,6 +59,8 @@ pub struct PricingCalls {
 }
 
 impl PricingCalls {
+    /// Prices a quantity of one article. Fails with `not-found` for an unknown article.
+    ///
     /// Calls queue `pricing.get_quote` and waits up to 30 seconds for the reply.
     ///
     /// # Errors
@@ -69,6 +73,71 @@ impl PricingCalls {
             .service::<contracts::PricingGetQuote>()
             .call(request)
             .await
+    }
+}
+
+/// A handler trait and a server for each service.
+#[rustfmt::skip]
+pub mod rpc_services {
+    use ::core::{future::Future, marker::{Send, Sync}, result::Result};
+    use ::std::{sync::Arc, vec::Vec};
+
+    use super::contracts;
+
+    /// The error of a handler: `qwerq::call_errors::CallError`, or `Status` before qwerq 0.1.5.
+    pub type CallError = <() as Runtime>::CallError;
+
+    #[doc(hidden)]
+    pub trait Runtime {
+        type CallError;
+    }
+
+    const _: () = {
+        use ::qwerq::Status as CallError;
+        const _: () = {
+            // If the runtime has `CallError`, this import shadows the one above.
+            use ::qwerq::__private::*;
+            impl self::Runtime for () {
+                type CallError = CallError;
+            }
+        };
+    };
+
+    /// A handler for each rpc of `pricing`. Implement them with `async fn`.
+    pub trait PricingHandlers: Send + Sync + 'static {
+        /// Prices a quantity of one article. Fails with `not-found` for an unknown article.
+        ///
+        /// Answers a call of queue `pricing.get_quote`.
+        fn get_quote(
+            &self,
+            request: super::super::shop::v1::QuoteRequest,
+            call: ::qwerq::CallInfo,
+        ) -> impl Future<Output = Result<super::super::shop::v1::Quote, CallError>> + Send;
+    }
+
+    /// Serves every rpc of `pricing`. Pass it to [`::qwerq::App::service`].
+    #[derive(Debug)]
+    pub struct PricingServer<H>(Arc<H>);
+
+    impl<H: PricingHandlers> PricingServer<H> {
+        /// Creates a server that answers calls with `handlers`.
+        pub fn new(handlers: H) -> Self {
+            Self(Arc::new(handlers))
+        }
+    }
+
+    impl<H: PricingHandlers> ::qwerq::Serve for PricingServer<H> {
+        fn methods(self) -> Vec<::qwerq::Method> {
+            let mut methods = Vec::new();
+
+            let handlers = ::core::clone::Clone::clone(&self.0);
+            let contract = ::qwerq::ContractInfo::of::<contracts::PricingGetQuote>();
+            methods.push(::qwerq::Method::new("pricing", contract, move |request, call| {
+                let handlers = ::core::clone::Clone::clone(&handlers);
+                async move { PricingHandlers::get_quote(&*handlers, request, call).await }
+            }));
+            methods
+        }
     }
 }
 

@@ -9,7 +9,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use qwerq_proto::{Class, ErrorCode, wire};
+use qwerq_proto::{Class, ErrorCode, HANDLER_DETAIL, wire};
 
 use crate::connection::tls;
 
@@ -27,8 +27,8 @@ pub enum Error {
     /// The request is valid but cannot be served now. Retry after [`Error::retry_after`].
     #[error("{0}")]
     Unavailable(Box<Refusal>),
-    /// The broker had an internal error. See its log for the cause.
-    #[error("the broker failed: {0}")]
+    /// The broker or a call's handler had an internal error. See its log for the cause.
+    #[error("{}", fault(.0))]
     Fault(Box<Refusal>),
     /// The connection was lost before the reply came. The client reconnects by itself; only this
     /// request is lost.
@@ -51,6 +51,11 @@ pub enum Error {
     /// runtime has ended.
     #[error("the client is closed; connect a new one")]
     Closed,
+}
+
+fn fault(refusal: &Refusal) -> String {
+    let source = if refusal.detail(HANDLER_DETAIL).is_some() { "handler" } else { "broker" };
+    format!("the {source} failed: {refusal}")
 }
 
 fn disconnected(maybe_stored: bool) -> &'static str {
@@ -138,7 +143,11 @@ impl Refusal {
 
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} ({}): {}", self.name, self.code, self.message)
+        write!(f, "{} ({}): {}", self.name, self.code, self.message)?;
+        match self.detail(HANDLER_DETAIL) {
+            Some(queue) if !self.message.contains(queue) => write!(f, " (calling {queue})"),
+            _ => Ok(()),
+        }
     }
 }
 
@@ -191,6 +200,18 @@ impl Error {
     #[must_use]
     pub fn code(&self) -> Option<ErrorCode> {
         self.refusal().and_then(Refusal::known)
+    }
+
+    /// Returns whether the error has this [`AppCode`](crate::call_errors::AppCode) or name.
+    pub fn has_code(&self, code: impl AsRef<str>) -> bool {
+        self.refusal().is_some_and(|refusal| refusal.name == code.as_ref())
+    }
+
+    /// Returns the called queue if its handler returned this error. The handler may then have had
+    /// effects, whatever the code is.
+    #[must_use]
+    pub fn handler(&self) -> Option<&str> {
+        self.refusal()?.detail(HANDLER_DETAIL)
     }
 
     /// Returns whether the same request may succeed later. A lost publish without an idempotency

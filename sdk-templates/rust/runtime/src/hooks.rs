@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use crate::call::error::CallError;
 use crate::call::status::Status;
 use crate::call::{CallInfo, Replied};
 use crate::error::Error;
@@ -73,6 +74,9 @@ pub trait Hooks: Send + Sync + 'static {
 
     /// Wraps the handler of a service, which runs when `next` is awaited. The caller receives the
     /// output of the returned future. A manual [`Responder`](crate::Responder) loop has no hooks.
+    ///
+    /// An application's error appears here as `invalid-argument`, with its code in the message. If
+    /// the hook returns that status unchanged, the caller receives the original error.
     fn around_serve<'a>(
         &'a self,
         queue: &'a str,
@@ -82,7 +86,21 @@ pub trait Hooks: Send + Sync + 'static {
         let _ = (queue, call);
         next
     }
+
+    /// Checks an incoming call, for example its credentials. If it fails, the handler does not run,
+    /// and the caller receives the error. It runs inside all [`Hooks::around_serve`] hooks.
+    fn before_serve<'a>(&'a self, queue: &'a str, call: &'a CallInfo) -> CheckFuture<'a> {
+        let _ = (queue, call);
+        Box::pin(async { Ok(()) })
+    }
 }
+
+/// The future of [`Hooks::before_serve`].
+pub type CheckFuture<'a> = Pin<Box<dyn Future<Output = Result<(), CallError>> + Send + 'a>>;
+
+/// Like [`ReplyFuture`], with the handler's full error.
+pub(crate) type AnswerFuture<'a> =
+    Pin<Box<dyn Future<Output = Result<Bytes, CallError>> + Send + 'a>>;
 
 /// A callback that receives the result of a call.
 pub type CallEnd = Box<dyn FnOnce(&Result<Replied, Error>) + Send + Sync>;
@@ -180,16 +198,44 @@ impl HookList {
     }
 
     /// Wraps a service's handler in the hooks. No hook runs before the outer ones have awaited it.
-    pub(crate) fn around_serve<'a>(
-        &'a self,
-        queue: &'a str,
-        call: &'a CallInfo,
-        mut next: ReplyFuture<'a>,
-    ) -> ReplyFuture<'a> {
-        for hooks in self.0.iter().rev() {
-            next = Box::pin(async move { hooks.around_serve(queue, call, next).await });
+    pub(crate) async fn around_serve(
+        &self,
+        queue: &str,
+        call: &CallInfo,
+        handler: AnswerFuture<'_>,
+    ) -> Result<Bytes, CallError> {
+        if self.0.is_empty() {
+            return handler.await;
         }
-        next
+
+        // A status has no room for an application's code or details, so the error is kept here.
+        let mut original: Option<CallError> = None;
+        let answered = {
+            let mut next: ReplyFuture<'_> = Box::pin(async {
+                let answered = self.check_and_answer(queue, call, handler).await;
+                answered.map_err(|error| original.insert(error).to_status())
+            });
+            for hooks in self.0.iter().rev() {
+                next = Box::pin(async move { hooks.around_serve(queue, call, next).await });
+            }
+            next.await
+        };
+        answered.map_err(|status| match original {
+            Some(error) if error.to_status() == status => error,
+            _ => status.into(),
+        })
+    }
+
+    async fn check_and_answer(
+        &self,
+        queue: &str,
+        call: &CallInfo,
+        handler: AnswerFuture<'_>,
+    ) -> Result<Bytes, CallError> {
+        for hooks in &self.0 {
+            hooks.before_serve(queue, call).await?;
+        }
+        handler.await
     }
 
     /// Runs the publish hooks, adds their headers to the message and returns their combined

@@ -159,15 +159,21 @@ pub use worker::failure::{Failure, IntoFailure, Verdict};
 pub use worker::limit::SharedLimit;
 pub use worker::state::State;
 
-/// The types of [`Hooks::before_call`] and [`Hooks::around_serve`].
+/// The types of [`Hooks::before_call`], [`Hooks::before_serve`] and [`Hooks::around_serve`].
 // At the crate root, they would collide with an application's own names under `use qwerq::*`.
 pub mod call_hooks {
-    pub use crate::hooks::{CallEnd, ReplyFuture};
+    pub use crate::hooks::{CallEnd, CheckFuture, ReplyFuture};
+}
+
+/// Errors of service handlers with an application's own code, such as `not-found`.
+pub mod call_errors {
+    pub use crate::call::error::{AppCode, CallError};
 }
 
 /// Support code for macro expansions. Not part of the public API.
 #[doc(hidden)]
 pub mod __private {
+    pub use crate::call::error::CallError;
     pub use crate::contract::oneofs::Oneofs;
     pub use crate::contract::schema_type::is_same;
     pub use crate::contract::subset::{OmittedField, omitted_below, require_whole, whole_reply};

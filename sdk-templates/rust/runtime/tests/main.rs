@@ -5,6 +5,7 @@
 
 mod app;
 mod call;
+mod call_errors;
 mod cluster;
 mod connection;
 mod consume;

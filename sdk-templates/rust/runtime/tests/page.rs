@@ -11,8 +11,7 @@ use std::time::Duration;
 
 use qwerq::prost_types::Timestamp;
 use qwerq::{
-    App, Client, ConsumeOptions, Ctx, ErrorCode, Message, PublishOptions, State,
-    Status as CallStatus,
+    App, Client, ConsumeOptions, Ctx, Message, PublishOptions, State, Status as CallStatus,
 };
 use qwerq::{DeadLetterFilter, RedriveTo, ScheduleOptions, SharedLimit, StartAt};
 use qwerq::{HandlerFuture, Hooks, Next, PublishEnd, Publishing};
@@ -354,7 +353,8 @@ async fn manage(orders: qwerq::Queue<Order>, order: Order) -> Result<(), Box<dyn
 }
 
 mod services {
-    use super::CallStatus as Status;
+    use qwerq::call_errors::{AppCode, CallError};
+
     use super::*;
 
     #[qwerq::message("shop.v1.QuoteRequest", schema = "tests/contracts")]
@@ -373,16 +373,16 @@ mod services {
     #[qwerq::service("pricing", schema = "tests/contracts")]
     pub(super) trait Pricing {
         /// On the queue `pricing.quote`.
-        async fn quote(&self, request: QuoteRequest) -> Result<Quote, Status>;
+        async fn quote(&self, request: QuoteRequest) -> Result<Quote, CallError>;
     }
 
     pub(super) struct Prices;
 
     impl Pricing for Prices {
-        async fn quote(&self, request: QuoteRequest) -> Result<Quote, Status> {
+        async fn quote(&self, request: QuoteRequest) -> Result<Quote, CallError> {
             match request.article.as_str() {
                 "tea" => Ok(Quote { cents: 495 * i64::from(request.quantity) }),
-                _ => Err(Status::new(ErrorCode::InvalidArgument, "no such article")),
+                _ => Err(CallError::new(AppCode::NOT_FOUND, "no such article")),
             }
         }
     }

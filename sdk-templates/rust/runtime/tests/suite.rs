@@ -15,6 +15,7 @@ use std::rc::Rc;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use qwerq::call_errors::{AppCode, CallError};
 use qwerq::prost::bytes::{Buf, BufMut};
 use qwerq::prost::encoding::{DecodeContext, WireType};
 use qwerq::prost::{self, DecodeError};
@@ -23,7 +24,7 @@ use qwerq::{
     App, AppError, BatchError, CallContract, CallInfo, Client, ConnectionState, ConsumeOptions,
     Contract, Ctx, Delivery, Error, ErrorCode, Failure, FetchOptions, Message, MessageId,
     PauseOptions, PublishOptions, QueueCounts, QueueOptions, Raw, Reconnect, ScheduleOptions,
-    ServeOptions, SharedLimit, State, Status, Subscription, Verdict,
+    ServeOptions, SharedLimit, State, Subscription, Verdict,
 };
 use serde_json::{Map, Value};
 use tokio::sync::{Semaphore, mpsc, oneshot};
@@ -301,6 +302,7 @@ impl Player {
                     .map_err(name_of)?;
                 return Ok(String::from_utf8_lossy(&replied.payload).into());
             }
+            "call_error" => return Ok(self.call_error(what).await.into()),
             "state" => {
                 let wanted = match word.as_str() {
                     "connected" => ConnectionState::Connected,
@@ -527,6 +529,17 @@ impl Player {
         }
     }
 
+    async fn call_error(&self, what: &Value) -> String {
+        let queue = text(&what["queue"]);
+        let request = Message::new(text(&what["payload"]));
+        let error = self.client().call(&queue, request, WAIT_TIMEOUT).await.unwrap_err();
+        assert!(error.to_string().contains(&queue), "{error}");
+
+        let qwerq::Refusal { name, message, .. } = error.refusal().unwrap();
+        let handler = error.handler().unwrap_or_default();
+        format!("{name} retryable={} handler={handler}: {message}", error.is_retryable())
+    }
+
     fn serve(
         &self,
         what: &Value,
@@ -536,15 +549,29 @@ impl Player {
         let (prices, gates) = (self.client().service::<Prices>(), self.gates.clone());
         let options =
             ServeOptions { concurrency: number(what, "concurrency"), ..ServeOptions::default() };
+        let client = self.client();
         let answer = move |request: Bytes, _: CallInfo| {
+            let client = client.clone();
             let gates = gates.clone();
             async move {
                 gates.obey(&String::from_utf8_lossy(&request.0)).await?;
-                Ok::<_, Status>(request)
+                match request.0.as_slice() {
+                    b"missing" => Err(CallError::new(AppCode::NOT_FOUND, "no such wallet")
+                        .with_detail("wallet", "w-7")),
+                    b"declined" => Err(CallError::new("card-declined", "the card has expired")),
+                    b"relay" => {
+                        client.call("stock", Message::new(""), WAIT_TIMEOUT).await?;
+                        Ok(request)
+                    }
+                    _ => Ok(request),
+                }
             }
         };
         async move {
-            prices.serve_until(async { drop(stop.await) }, options, answer).await.map_err(name_of)
+            prices
+                .serve_with_codes(async { drop(stop.await) }, options, answer)
+                .await
+                .map_err(name_of)
         }
     }
 }

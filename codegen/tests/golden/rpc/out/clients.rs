@@ -190,6 +190,153 @@ impl TypeCalls {
     }
 }
 
+/// A handler trait and a server for each service.
+#[rustfmt::skip]
+pub mod rpc_services {
+    use ::core::{future::Future, marker::{Send, Sync}, result::Result};
+    use ::std::{sync::Arc, vec::Vec};
+
+    use super::contracts;
+
+    /// The error of a handler: `qwerq::call_errors::CallError`, or `Status` before qwerq 0.1.5.
+    pub type CallError = <() as Runtime>::CallError;
+
+    #[doc(hidden)]
+    pub trait Runtime {
+        type CallError;
+    }
+
+    const _: () = {
+        use ::qwerq::Status as CallError;
+        const _: () = {
+            // If the runtime has `CallError`, this import shadows the one above.
+            use ::qwerq::__private::*;
+            impl self::Runtime for () {
+                type CallError = CallError;
+            }
+        };
+    };
+
+    /// A handler for each rpc of `eu.a_service_under_a_prefix`. Implement them with `async fn`.
+    pub trait EuAServiceUnderAPrefixHandlers: Send + Sync + 'static {
+        /// Answers a call of queue `eu.a_service_under_a_prefix.a_method_whose_name_is_so_long_that_its_line_is_full_of_it`.
+        fn a_method_whose_name_is_so_long_that_its_line_is_full_of_it(
+            &self,
+            request: super::super::shop::v1::ARequestWithANameSoLongThatItFillsMostOfALineByItselfAlone,
+            call: ::qwerq::CallInfo,
+        ) -> impl Future<Output = Result<super::super::shop::v1::AReplyWithANameSoLongThatItFillsMostOfALineByItselfAloneToo, CallError>> + Send;
+    }
+
+    /// Serves every rpc of `eu.a_service_under_a_prefix`. Pass it to [`::qwerq::App::service`].
+    #[derive(Debug)]
+    pub struct EuAServiceUnderAPrefixServer<H>(Arc<H>);
+
+    impl<H: EuAServiceUnderAPrefixHandlers> EuAServiceUnderAPrefixServer<H> {
+        /// Creates a server that answers calls with `handlers`.
+        pub fn new(handlers: H) -> Self {
+            Self(Arc::new(handlers))
+        }
+    }
+
+    impl<H: EuAServiceUnderAPrefixHandlers> ::qwerq::Serve for EuAServiceUnderAPrefixServer<H> {
+        fn methods(self) -> Vec<::qwerq::Method> {
+            let mut methods = Vec::new();
+
+            let handlers = ::core::clone::Clone::clone(&self.0);
+            let contract = ::qwerq::ContractInfo::of::<contracts::EuAServiceUnderAPrefixAMethodWhoseNameIsSoLongThatItsLineIsFullOfIt>();
+            methods.push(::qwerq::Method::new("eu.a_service_under_a_prefix", contract, move |request, call| {
+                let handlers = ::core::clone::Clone::clone(&handlers);
+                async move { EuAServiceUnderAPrefixHandlers::a_method_whose_name_is_so_long_that_its_line_is_full_of_it(&*handlers, request, call).await }
+            }));
+            methods
+        }
+    }
+
+    /// A handler for each rpc of `pricing`. Implement them with `async fn`.
+    pub trait PricingHandlers: Send + Sync + 'static {
+        /// Answers a call of queue `pricing.get_quote`.
+        fn get_quote(
+            &self,
+            request: super::super::shop::v1::QuoteRequest,
+            call: ::qwerq::CallInfo,
+        ) -> impl Future<Output = Result<super::super::shop::v1::Quote, CallError>> + Send;
+
+        /// Answers a call of queue `pricing.withdraw`.
+        fn withdraw(
+            &self,
+            request: super::super::shop::v1::Quote,
+            call: ::qwerq::CallInfo,
+        ) -> impl Future<Output = Result<(), CallError>> + Send;
+    }
+
+    /// Serves every rpc of `pricing`. Pass it to [`::qwerq::App::service`].
+    #[derive(Debug)]
+    pub struct PricingServer<H>(Arc<H>);
+
+    impl<H: PricingHandlers> PricingServer<H> {
+        /// Creates a server that answers calls with `handlers`.
+        pub fn new(handlers: H) -> Self {
+            Self(Arc::new(handlers))
+        }
+    }
+
+    impl<H: PricingHandlers> ::qwerq::Serve for PricingServer<H> {
+        fn methods(self) -> Vec<::qwerq::Method> {
+            let mut methods = Vec::new();
+
+            let handlers = ::core::clone::Clone::clone(&self.0);
+            let contract = ::qwerq::ContractInfo::of::<contracts::PricingGetQuote>();
+            methods.push(::qwerq::Method::new("pricing", contract, move |request, call| {
+                let handlers = ::core::clone::Clone::clone(&handlers);
+                async move { PricingHandlers::get_quote(&*handlers, request, call).await }
+            }));
+
+            let handlers = ::core::clone::Clone::clone(&self.0);
+            let contract = ::qwerq::ContractInfo::of::<contracts::PricingWithdraw>();
+            methods.push(::qwerq::Method::new("pricing", contract, move |request, call| {
+                let handlers = ::core::clone::Clone::clone(&handlers);
+                async move { PricingHandlers::withdraw(&*handlers, request, call).await }
+            }));
+            methods
+        }
+    }
+
+    /// A handler for each rpc of `type`. Implement them with `async fn`.
+    pub trait TypeHandlers: Send + Sync + 'static {
+        /// Answers a call of queue `type.match`.
+        fn r#match(
+            &self,
+            request: super::super::A,
+            call: ::qwerq::CallInfo,
+        ) -> impl Future<Output = Result<super::super::A, CallError>> + Send;
+    }
+
+    /// Serves every rpc of `type`. Pass it to [`::qwerq::App::service`].
+    #[derive(Debug)]
+    pub struct TypeServer<H>(Arc<H>);
+
+    impl<H: TypeHandlers> TypeServer<H> {
+        /// Creates a server that answers calls with `handlers`.
+        pub fn new(handlers: H) -> Self {
+            Self(Arc::new(handlers))
+        }
+    }
+
+    impl<H: TypeHandlers> ::qwerq::Serve for TypeServer<H> {
+        fn methods(self) -> Vec<::qwerq::Method> {
+            let mut methods = Vec::new();
+
+            let handlers = ::core::clone::Clone::clone(&self.0);
+            let contract = ::qwerq::ContractInfo::of::<contracts::TypeMatch>();
+            methods.push(::qwerq::Method::new("type", contract, move |request, call| {
+                let handlers = ::core::clone::Clone::clone(&handlers);
+                async move { TypeHandlers::r#match(&*handlers, request, call).await }
+            }));
+            methods
+        }
+    }
+}
+
 /// Publishes within a PostgreSQL transaction: `outbox().QUEUE().row(&message)`. No broker connection is needed.
 pub fn outbox() -> Outbox {
     Outbox

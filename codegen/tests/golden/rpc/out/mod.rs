@@ -14,7 +14,7 @@ mod clients;
 
 pub mod shop;
 
-pub use clients::{Queues, connect, contracts, outbox};
+pub use clients::{Queues, connect, contracts, outbox, rpc_services};
 
 // The qwerq macros compare these fields with the lock file of the crate that uses the types.
 #[cfg_attr(rustfmt, rustfmt_skip)]

@@ -1,5 +1,6 @@
 //! Request/reply over a queue. Calls are never stored, and each has a deadline.
 
+pub(crate) mod error;
 pub(crate) mod service;
 pub(crate) mod serving;
 pub(crate) mod status;
@@ -14,6 +15,7 @@ use prost::Message as _;
 use qwerq_proto::{ErrorCode, FRAME_OVERHEAD_BYTES, Opcode, op, wire};
 use tokio::time::Instant;
 
+use crate::call::error::CallError;
 use crate::client::Client;
 use crate::client::users::ConsumerHandle;
 use crate::codec::wire_time::millis;
@@ -366,9 +368,16 @@ impl Call {
     /// # Errors
     /// Fails with [`Error::Closed`].
     pub fn fail(self, code: ErrorCode, message: impl Into<String>) -> Result<(), Error> {
-        // Avoid `with`, which would truncate the responder's message.
-        let error = wire::Error { message: message.into(), ..code.with("") };
-        self.answer(wire::CallResponse { error: Some(error), ..wire::CallResponse::default() })
+        self.fail_with(CallError::new(code.name(), message))
+    }
+
+    /// Like [`Call::fail`], for an error with an application's code or with details.
+    ///
+    /// # Errors
+    /// See [`Call::reply`].
+    pub fn fail_with(self, error: CallError) -> Result<(), Error> {
+        let error = Some(error.into_wire());
+        self.answer(wire::CallResponse { error, ..wire::CallResponse::default() })
     }
 
     /// Declines the call, so that the broker routes it to another responder. Release a5a4c78
@@ -390,7 +399,6 @@ impl Call {
         let response =
             wire::CallResponse { call_id: std::mem::take(&mut self.call_id), ..response };
         let shared = self.client.upgrade().ok_or(Error::Closed)?;
-        shared.calls_held.fetch_sub(1, Ordering::Relaxed);
         let bytes = response.encoded_len();
         let room = shared.frame_room();
         if bytes + 4 <= room + FRAME_OVERHEAD_BYTES as usize {
@@ -424,6 +432,11 @@ impl Drop for Call {
             // If the connection is gone, the caller has already received an error.
             let _ = self
                 .send(wire::CallResponse { error: Some(error), ..wire::CallResponse::default() });
+        }
+
+        // A closing client stops accepting frames when it is idle, so this must follow the reply.
+        if let Some(shared) = self.client.upgrade() {
+            shared.release_call();
         }
     }
 }

@@ -5,6 +5,7 @@ use std::future::Future;
 use std::marker::PhantomData;
 use std::time::Duration;
 
+use crate::call::error::CallError;
 use crate::call::serving::{Method, take_calls};
 use crate::call::status::Status;
 use crate::call::{Call, CallInfo, Responder, ServeOptions, TIMEOUT_DEFAULT};
@@ -130,6 +131,29 @@ where
     where
         H: Fn(Req, CallInfo) -> F + Send + Sync + 'static,
         F: Future<Output = Result<Rep, Status>> + Send + 'static,
+        Req: 'static,
+        Rep: 'static,
+    {
+        let handler = move |request, info| {
+            let reply = handler(request, info);
+            async move { reply.await.map_err(CallError::from) }
+        };
+        self.serve_with_codes(stop, options, handler).await
+    }
+
+    /// Like [`Service::serve_until`], for a handler that fails with a [`CallError`].
+    ///
+    /// # Errors
+    /// See [`Service::serve`].
+    pub async fn serve_with_codes<H, F>(
+        &self,
+        stop: impl Future<Output = ()>,
+        options: ServeOptions,
+        handler: H,
+    ) -> Result<(), Error>
+    where
+        H: Fn(Req, CallInfo) -> F + Send + Sync + 'static,
+        F: Future<Output = Result<Rep, CallError>> + Send + 'static,
         Req: 'static,
         Rep: 'static,
     {

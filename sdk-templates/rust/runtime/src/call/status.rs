@@ -5,7 +5,8 @@ use std::fmt;
 use qwerq_proto::ErrorCode;
 
 /// The error that a service handler returns to its caller. The `?` operator converts any error to a
-/// status with the code `internal`, so the error's text reaches the caller.
+/// status with the code `internal`, so the error's text reaches the caller. For a code such as
+/// `not-found`, return a [`CallError`](crate::call_errors::CallError) instead.
 ///
 /// ```
 /// use qwerq::{ErrorCode, Status};

@@ -498,6 +498,7 @@ impl Client {
             may_repeat,
             needed,
             refused: 0,
+            encoded_at: tokio::time::Instant::now(),
             reply,
         }))?;
         let mut waiting = CancelOnDrop { shared: self.shared(), id: Some(id), answer };

@@ -195,6 +195,13 @@ impl Shared {
             || self.calls_held.load(Ordering::Acquire) > 0
     }
 
+    /// Records that a call has been answered. A shutdown may be waiting for the last one.
+    pub(crate) fn release_call(&self) {
+        if self.calls_held.fetch_sub(1, Ordering::Release) == 1 {
+            self.wake_up.wake();
+        }
+    }
+
     pub(crate) fn next_request(&self) -> u32 {
         self.next_request.fetch_add(1, Ordering::Relaxed)
     }

@@ -3,10 +3,13 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use qwerq_proto::Opcode;
+use prost::Message as _;
 use qwerq_proto::op::Operation;
+use qwerq_proto::{Opcode, wire};
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
+use crate::codec::wire_time::millis;
 use crate::connection::feature::Needed;
 use crate::error::Error;
 use crate::lease::Leases;
@@ -48,10 +51,25 @@ pub(crate) struct Request {
     pub(crate) needed: Option<Needed>,
     /// How often the broker has answered `overloaded`.
     pub(crate) refused: u32,
+    /// When `payload` was encoded.
+    pub(crate) encoded_at: Instant,
     pub(crate) reply: oneshot::Sender<Result<Reply, Error>>,
 }
 
 impl Request {
+    /// Shortens the timeout of a call by the time that it waited for its connection.
+    pub(crate) fn deduct_wait(&mut self, connected_at: Instant) {
+        if self.opcode != Opcode::Call || connected_at <= self.encoded_at {
+            return;
+        }
+        let mut call = wire::Call::decode(self.payload.as_slice()).expect("this client encoded it");
+        let waited_ms = millis(connected_at - self.encoded_at);
+        // Zero would select the broker's default timeout.
+        call.timeout_ms = call.timeout_ms.saturating_sub(waited_ms).max(1);
+        self.payload = call.encode_to_vec();
+        self.encoded_at = connected_at;
+    }
+
     /// Returns whether the reply depends on another client and may take long.
     pub(crate) fn may_wait(&self) -> bool {
         matches!(self.opcode, Opcode::Call | Opcode::Fetch)

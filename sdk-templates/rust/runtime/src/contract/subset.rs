@@ -2,7 +2,7 @@
 
 use qwerq_proto::ErrorCode;
 
-use crate::call::status::Status;
+use crate::call::error::CallError;
 use crate::error::Error;
 use crate::field::FieldError;
 use crate::payload::Encode;
@@ -40,9 +40,15 @@ pub fn require_whole(omitted: Option<String>) -> Result<(), Error> {
 ///
 /// # Errors
 /// Returns the handler's error, or `internal` if the reply omits a field.
-pub fn whole_reply<M>(reply: Result<M, Status>, omitted: OmittedField<M>) -> Result<M, Status> {
-    let reply = reply?;
-    omitted(&reply).map_or(Ok(reply), |path| Err(Status::new(ErrorCode::Internal, reason(&path))))
+pub fn whole_reply<M>(
+    reply: Result<M, impl Into<CallError>>,
+    omitted: OmittedField<M>,
+) -> Result<M, CallError> {
+    let reply = reply.map_err(Into::<CallError>::into)?;
+    match omitted(&reply) {
+        Some(path) => Err(CallError::new(ErrorCode::Internal.name(), reason(&path))),
+        None => Ok(reply),
+    }
 }
 
 /// Explains why a value without the field `path` is not sent.

@@ -106,6 +106,7 @@ pub(crate) struct Session {
     /// The client addresses of the other cluster nodes.
     others: Vec<String>,
     phase: Phase,
+    connected_at: Instant,
     /// Whether the broker has confirmed everything during shutdown.
     confirmed: bool,
     /// Set when the node loses leadership. Holds the new leader's address, if known.
@@ -190,6 +191,7 @@ impl Session {
             unanswered: false,
             others: Vec::new(),
             phase: Phase::Running,
+            connected_at: Instant::now(),
             confirmed: false,
             deposed: None,
         };
@@ -445,7 +447,7 @@ impl Session {
         }
     }
 
-    fn send_request(&mut self, request: Request) {
+    fn send_request(&mut self, mut request: Request) {
         if request.reply.is_closed() {
             return;
         }
@@ -467,6 +469,7 @@ impl Session {
             let _ = request.reply.send(Err(Error::local(ErrorCode::FrameTooLarge, text)));
             return;
         }
+        request.deduct_wait(self.connected_at);
         self.put_payload(request.opcode, Some(request.id), &request.payload);
         self.remember(request.id, InFlight::Request(request));
     }

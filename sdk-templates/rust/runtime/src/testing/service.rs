@@ -45,7 +45,8 @@ impl TestService {
     /// `internal`, as a caller would see it.
     ///
     /// # Errors
-    /// Returns the error that a real caller would receive.
+    /// Returns the error that a real caller would receive. An application's error becomes
+    /// `invalid-argument`; to test its code, call through a [`StandIn`](super::StandIn).
     ///
     /// # Panics
     /// Panics if the service has no such method or the reply does not decode as `Rep`.
@@ -66,8 +67,10 @@ impl TestService {
         let request = request
             .encode_payload()
             .map_err(|error| Status::new(crate::ErrorCode::InvalidArgument, error.unsent()))?;
-        let reply =
-            method.answer(request.into(), info, &HookList::default(), &Log::new(false)).await?;
+        let reply = method
+            .answer(request.into(), info, &HookList::default(), &Log::new(false))
+            .await
+            .map_err(|error| error.to_status())?;
         match Rep::decode_payload(reply) {
             Ok(reply) => Ok(reply),
             Err(error) => panic!(

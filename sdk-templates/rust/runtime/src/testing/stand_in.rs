@@ -16,6 +16,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::sync::mpsc;
 
 use crate::call::CallInfo;
+use crate::call::error::CallError;
 use crate::call::serving::{Method, Serve};
 use crate::client::Client;
 use crate::client::builder::Reconnect;
@@ -337,10 +338,16 @@ impl Connection {
                 .await
             {
                 Ok(payload) => wire::CallResponse { payload, ..wire::CallResponse::default() },
-                Err(status) => wire::CallResponse {
-                    error: Some(status.code.with(status.message)),
-                    ..wire::CallResponse::default()
-                },
+                Err(mut error) => {
+                    // The mark changes the printed error, which tests of a plain `Status` compare.
+                    if error != CallError::from(error.to_status()) {
+                        error = error.returned_by(method.queue());
+                    }
+                    wire::CallResponse {
+                        error: Some(error.into_wire()),
+                        ..wire::CallResponse::default()
+                    }
+                }
             };
             say(&out, Opcode::CallResponse, id, &response);
         });
