@@ -21,18 +21,22 @@ fn connect(broker: &Broker, token: &str) -> Raw {
     raw
 }
 
-/// Publishes two jobs, takes the first, and returns when the broker has begun to drain.
-fn stop_during_a_job(broker: &Broker, token: &str, claims: bool) -> (Raw, wire::Delivered) {
-    let mut worker = connect(broker, token);
-    worker.publish_payloads("jobs", &[b"first", b"second"]);
-    worker.consume_as(&wire::Consume {
+fn one_job_at_a_time(claims: bool) -> wire::Consume {
+    wire::Consume {
         subscription: 1,
         queue: "jobs".to_owned(),
         prefetch: 1,
         follows_controls: true,
         claims,
         ..wire::Consume::default()
-    });
+    }
+}
+
+/// Publishes two jobs, takes the first, and returns when the broker has begun to drain.
+fn stop_during_a_job(broker: &Broker, token: &str, claims: bool) -> (Raw, wire::Delivered) {
+    let mut worker = connect(broker, token);
+    worker.publish_payloads("jobs", &[b"first", b"second"]);
+    worker.consume_as(&one_job_at_a_time(claims));
     let job = worker.take_one();
     broker.send_sigterm();
     worker.expect::<wire::Recall>(Opcode::Recall);
@@ -103,4 +107,16 @@ fn a_claim_needs_the_permission_to_consume_for_the_group() {
         assert!(other.expect::<wire::Recall>(Opcode::Recall).cancel);
     }
     assert_eq!(connect(&broker, &own).settle(Opcode::Ack, &job, claim(&job)).0.settled, 1);
+}
+
+#[test]
+fn a_worker_that_resumes_does_not_wait_for_the_job_of_a_lost_one() {
+    let mut broker = Broker::start(&[]);
+    let (lost, _) = stop_during_a_job(&broker, "", true);
+    leave(&mut broker, lost);
+    broker.restart();
+
+    let mut survivor = connect(&broker, "");
+    survivor.consume_as(&wire::Consume { resumes: true, ..one_job_at_a_time(true) });
+    assert_eq!(survivor.take_one().seq, 1);
 }

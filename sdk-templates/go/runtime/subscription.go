@@ -404,6 +404,7 @@ const (
 func (c *Client) sendConsume(s *Subscription) {
 	consume := s.toWire()
 	consume.Claims = consume.FollowsControls && c.session != nil && c.session.agreed.claims
+	consume.Resumes = consume.Claims && s.agreed
 	r := &request{id: c.nextRequest(), op: opConsume, kind: kindConsume, payload: marshal(consume), subscription: s}
 	if s.options.returnsResults {
 		r.need = needResults

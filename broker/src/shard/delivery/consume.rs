@@ -208,6 +208,7 @@ impl Shard {
             self.leader.dispatch.count_slots(key, (shared.id != 0).then_some(shared));
             if consume.claims {
                 self.leader.dispatch.allow_claims(self.clock.now(), key);
+                self.leader.dispatch.detect_survivor(key, consume.resumes);
             }
         }
     }

@@ -236,6 +236,7 @@ class Session(asyncio.Protocol):
             return
         consume = receiver.consume()
         consume.claims = consume.follows_controls and self.agreed.has_claims
+        consume.resumes = consume.claims and receiver.was_open
         self._send(opcode.CONSUME, encode(consume), _SentConsume(receiver))
         self.wake()
 

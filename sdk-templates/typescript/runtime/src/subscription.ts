@@ -406,12 +406,12 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
   }
 
   #receiver(): Receiver {
-    return {
+    const receiver: Receiver = {
       number: this.#number,
       queue: this.queue,
       needs: this.#options.needs,
       wasOpen: false,
-      consume: () => this.#consume(),
+      consume: () => this.#consume(receiver.wasOpen),
       opened: (ack) => this.#opened(ack),
       delivered: (messages, leases) => this.#delivered(messages, leases),
       called: () => {},
@@ -420,12 +420,14 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
       ended: (error) => this.#end(error),
       stop: () => void this.drain(),
     };
+    return receiver;
   }
 
-  #consume(): Uint8Array {
+  #consume(wasOpen = false): Uint8Array {
     const { group, visibilityTimeoutMs, startAt, tail, reads, isDeadLetterHandler } = this.#options;
     // A tail always starts at the end.
     const begin = this.#leaseless && tail !== true ? (this.#position ?? startAt) : startAt;
+    const claims = tail !== true && this.#connection.agreed?.claims;
     return encodeExactly(ConsumeSchema, {
       subscription: this.#number,
       queue: this.queue,
@@ -437,7 +439,8 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
       ...this.#options.shared,
       adaptive: this.#isAdaptive,
       followsControls: tail !== true,
-      claims: tail !== true && this.#connection.agreed?.claims,
+      claims,
+      resumes: claims && wasOpen,
       // Apart from dead letter handlers, only a handler that returns results needs a feature.
       returnsResults: this.#options.needs !== undefined && !isDeadLetterHandler,
       visibilityTimeoutMs: millis("visibilityTimeoutMs", visibilityTimeoutMs),

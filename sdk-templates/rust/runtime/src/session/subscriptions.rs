@@ -30,6 +30,7 @@ impl Session {
         };
         let mut consume = opened.open.to_wire();
         consume.claims = consume.follows_controls && self.agreed.claims;
+        consume.resumes = consume.claims && opened.reply.is_none();
 
         let returns_results =
             matches!(&opened.open.buffer, AnyBuffer::Deliveries(buffer) if buffer.returns_results);
