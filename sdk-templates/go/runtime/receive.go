@@ -168,7 +168,7 @@ func (s *session) onPublishAck(r *request, f frame, now time.Time) error {
 
 func (s *session) logUnknownContract(queue string) {
 	why := "messages are not validated against it; register it with `qwer-q apply`, or regenerate the code with `qwer-q gen`"
-	go s.client.log.report(line{event: "the broker does not know the contract of this program", queue: queue, why: why, once: true})
+	s.client.reportBeforeClose(line{event: "the broker does not know the contract of this program", queue: queue, why: why, once: true})
 }
 
 func (s *session) publishLater(l *publishQueue, b *batch, pause time.Duration, now time.Time) {
