@@ -3,6 +3,7 @@
 //! Each guide starts with a fresh broker that has the queues of `tests/data/guides`. In page order,
 //! a `toml` block is applied, and a `ts` block runs as a program that must print the `text` block
 //! after it. A program that ends with `await worker.run();` is then stopped with Ctrl-C.
+//! A block that starts with `// NAME.ts` is a module that others can import, or a test to run.
 
 use std::fs;
 use std::path::Path;
@@ -56,6 +57,8 @@ fn the_examples_in_the_guides_compile_and_print_what_the_pages_show() {
         for (at, block) in blocks.iter().enumerate() {
             match block.language.as_str() {
                 "toml" => apply(&format!("from = \"proto\"\n{}", block.text), &broker, folder),
+                "ts" if block.text.contains("\"node:test\"") => run_test(guide, block, folder),
+                "ts" if module_name(block).is_some() => {}
                 "ts" => {
                     let output = blocks.get(at + 1).filter(|next| next.language == "text");
                     let expected = output.map_or("", |output| output.text.as_str());
@@ -74,7 +77,8 @@ fn write_programs(project: &Project) {
         let examples = Page::read(guide).code("ts");
         assert!(!examples.is_empty(), "{guide} shows no client code");
         for block in &examples {
-            let preamble = if block.text.contains("connect(") { "" } else { preamble.as_str() };
+            let is_whole = block.text.contains("connect(") || module_name(block).is_some();
+            let preamble = if is_whole { "" } else { preamble.as_str() };
             let source = format!("{preamble}{}", block.text)
                 .replace("\"localhost:9876\"", "process.env[\"QWERQ_BROKER\"]!");
             project.write(&format!("src/{}.ts", program_name(guide, block)), &source);
@@ -83,7 +87,20 @@ fn write_programs(project: &Project) {
 }
 
 fn program_name(guide: &str, block: &Block) -> String {
-    format!("{}-{}", guide.replace('/', "-"), block.line)
+    match module_name(block) {
+        Some(name) => name.to_owned(),
+        None => format!("{}-{}", guide.replace('/', "-"), block.line),
+    }
+}
+
+fn module_name(block: &Block) -> Option<&str> {
+    block.text.lines().next()?.strip_prefix("// ")?.strip_suffix(".ts")
+}
+
+fn run_test(guide: &str, block: &Block, folder: &Path) {
+    let file = folder.join(format!("build/{}.js", program_name(guide, block)));
+    let tested = Command::new("node").arg(file).finish();
+    assert!(tested.status.success(), "{}", String::from_utf8_lossy(&tested.stdout));
 }
 
 fn apply(config: &str, broker: &Broker, folder: &Path) {
