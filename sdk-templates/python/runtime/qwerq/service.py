@@ -172,7 +172,7 @@ def _with_time_left(call: Call, until: float) -> bytes:
 def _encode_reply(kind: type[Any], reply: Any) -> bytes:
     if reply is None and type_name(kind) == "google.protobuf.Empty":
         return b""
-    return encode_message(kind, reply)
+    return encode_message(kind, cast(Any, reply))
 
 
 def _call_headers(added: Mapping[str, str], given: Mapping[str, str]) -> Mapping[str, str]:
