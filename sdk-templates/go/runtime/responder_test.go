@@ -142,3 +142,23 @@ func TestCallFramesMatchTheGeneralCodec(t *testing.T) {
 		}
 	}
 }
+
+func TestACallThatWaitedForAConnectionCarriesTheTimeLeft(t *testing.T) {
+	b := newScripted(t)
+	c, p := b.dial()
+	p.conn.Close()
+	for c.Connected() {
+		runtime.Gosched()
+	}
+	// The call began with an hour, of which a minute is left.
+	payload := encodeCall(destination{queue: "prices"}, nil, nil, time.Hour)
+	c.mu.Lock()
+	c.out = append(c.out, &request{id: c.nextRequest(), op: opCall, payload: payload, deadline: time.Now().Add(time.Minute), done: func(answer) {}})
+	c.mu.Unlock()
+
+	var call wireCall
+	b.accept().expect(opCall, &call)
+	if call.Queue != "prices" || call.TimeoutMS == 0 || call.TimeoutMS > 60_000 {
+		t.Errorf("%+v", call)
+	}
+}

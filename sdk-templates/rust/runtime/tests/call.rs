@@ -281,3 +281,15 @@ async fn a_handler_replies_refuses_or_panics_and_finishes_what_it_has_begun() {
     );
     serving.await.unwrap().unwrap();
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_call_that_waited_for_a_connection_carries_the_time_left() {
+    let (client, peer, mut broker) = connected().await;
+    drop(peer);
+    settle_down().await;
+    tokio::spawn(async move { client.call("prices", message("?"), Duration::from_secs(9)).await });
+    tokio::time::sleep(Duration::from_secs(1)).await;
+
+    let (_, call) = broker.accept().await.expect::<wire::Call>(Opcode::Call).await;
+    assert!((7_000..=8_000).contains(&call.timeout_ms), "{}", call.timeout_ms);
+}
