@@ -2,10 +2,11 @@
 //! on Linux.
 //!
 //! [`load`] measures and knows no broker. [`brokers`] says how each is installed, started and used.
-//! [`jobs`] compares libraries for jobs, and [`compilers`] compares `gen` with buf. [`report`]
-//! writes the figures down.
+//! [`jobs`] compares libraries for jobs, [`calls`] request/reply, and [`compilers`] `gen` with buf.
+//! [`report`] writes the figures down.
 
 mod brokers;
+mod calls;
 #[path = "../../../tests/support/cargo.rs"]
 #[expect(unreachable_pub, reason = "the file is also a module of the test support crate")]
 mod cargo;
@@ -47,7 +48,7 @@ struct Args {
     #[arg(long, value_name = "N", default_value = "3")]
     rounds: NonZeroUsize,
     /// Measure only these, and leave the docs as they are. Jobs are measured if qwer-q and redis
-    /// are among them
+    /// are among them, and calls if qwer-q and nats are
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     only: Vec<Peer>,
 }
@@ -106,7 +107,11 @@ async fn compare(args: &Args) -> Result<()> {
         )),
         None => None,
     };
-    // The compilers use all cores, so they run before a load pins this thread to one.
+    // Calls and compilers use all cores, so they run before a load pins this thread to one.
+    let calls = match program(Peer::QwerQ).zip(program(Peer::Nats)) {
+        Some((qwer_q, _)) => calls::compare(&qwer_q, &setup, args.rounds.get()).await?,
+        None => String::new(),
+    };
     let compilers = match program(Peer::QwerQ).filter(|_| args.only.is_empty()) {
         Some(qwer_q) => Some(compilers::compare(&qwer_q, &setup.home, args.rounds.get()).await?),
         None => None,
@@ -132,11 +137,12 @@ async fn compare(args: &Args) -> Result<()> {
         None => None,
     };
     let section = report::section(&columns, jobs.as_deref(), &machine, args.duration);
-    println!("{section}");
+    println!("{section}\n{calls}");
     if let Some(compilers) = compilers {
         println!("{compilers}");
         let page = root().join("docs/operations/performance.md");
         report::renew(&page, report::BROKERS, &section)?;
+        report::renew(&page, report::CALLS, &calls)?;
         report::renew(&page, report::COMPILERS, &compilers)?;
         std::fs::write(root().join("docs/images/peers.svg"), chart::draw(&columns))?;
         eprintln!("wrote docs/operations/performance.md and docs/images/peers.svg");

@@ -13,6 +13,8 @@ use crate::load::{Figure, LATENCY_DURATION_MIN, LOADS};
 pub const BROKERS: &str = "<!-- written by cargo xtask peers -->\n";
 /// The line above the table of the compilers.
 pub const COMPILERS: &str = "<!-- compilers, written by cargo xtask peers -->\n";
+/// The line above the table of the calls.
+pub const CALLS: &str = "<!-- calls, written by cargo xtask peers -->\n";
 const END: &str = "<!-- end of what cargo xtask peers writes -->\n";
 
 /// What was measured of one broker.
