@@ -392,3 +392,18 @@ fn a_job_that_a_deploy_cuts_off_goes_to_the_newest_worker() {
         assert_eq!((again.subscription, again.attempt), (newest, 2));
     }
 }
+
+#[test]
+fn only_the_oldest_job_of_a_killed_concurrent_worker_goes_to_the_newest() {
+    let mut leader = Leader::new(&[0, 0], 0);
+    let killed = leader.start_worker(Some(4))[0].subscription;
+    let [older, newest] = [leader.connect(), leader.connect()];
+    leader.subscribe(older, Some(4));
+    leader.subscribe(newest, Some(4));
+
+    leader.disconnect(killed);
+    leader.pass(0);
+
+    let again: Vec<_> = leader.deliver().iter().map(|job| (job.seq, job.subscription)).collect();
+    assert_eq!(again, [(0, newest), (1, older)]);
+}

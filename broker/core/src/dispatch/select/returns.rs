@@ -186,11 +186,17 @@ impl Dispatch {
             if subscription.pull.is_none() {
                 returns.displaced.extend(&returns.released);
             }
+
+            let mut oldest = None;
             for counter in self.leases.of(subscription.leases) {
                 if let Some(&Lease { seq, settling: false, .. }) = self.leases.get(counter) {
                     returns.displaced.insert(seq);
+                    oldest = oldest.or(Some(seq));
                 }
             }
+            // Deploying a worker that does not handle SIGTERM looks like a crash. Its longest job
+            // is the most likely to be cut off again.
+            returns.cut_off.extend(oldest);
         }
     }
 
