@@ -651,7 +651,7 @@ impl Dispatch {
         self.subscriptions.contains_key(&key) || self.readers.contains(key)
     }
 
-    /// Checks the dispatch invariants of docs/contributing/architecture.md.
+    /// Checks that leases, groups and subscriptions agree with each other and with `state`.
     ///
     /// # Panics
     /// Panics if an invariant does not hold.

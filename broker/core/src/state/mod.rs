@@ -881,7 +881,7 @@ impl State {
         Changes { rows, removed, dropped: dirty.dropped }
     }
 
-    /// Checks the invariants of docs/contributing/architecture.md that concern the durable state.
+    /// Checks the invariants of the durable state.
     ///
     /// # Panics
     /// Panics if an invariant does not hold.

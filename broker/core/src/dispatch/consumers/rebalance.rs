@@ -173,15 +173,28 @@ impl Dispatch {
 
     /// Puts a consumer that only looked idle behind its equally loaded peers. Otherwise a message
     /// could return to it, for a longer wait, before it reaches one that really is idle.
-    fn move_to_back(&mut self, key: SubscriptionKey) {
-        let subscription = self.subscriptions.get_mut(&key).expect("the caller has found it");
-        let live = self.groups.get_mut(&subscription.group).expect("a subscription's group exists");
-        let was_offered = live.is_offered(key, subscription);
+    ///
+    /// Subscriptions that share its limit have no free slot either, so they move too.
+    fn move_to_back(&mut self, busy: SubscriptionKey) {
+        let limit_id = |subscription: &Subscription| subscription.shared_limit.map(|it| it.id);
+        let limit = limit_id(&self.subscriptions[&busy]);
+        let first = SubscriptionKey { number: 0, ..busy };
+        let last = SubscriptionKey { number: u64::MAX, ..busy };
 
-        live.withdraw(key, subscription);
-        subscription.last_lease = self.leases.next_number();
-        if was_offered {
-            live.offer(key, subscription);
+        for (&key, subscription) in self.subscriptions.range_mut(first..=last) {
+            let shares_limit = limit.is_some() && limit_id(subscription) == limit;
+            if key != busy && !shares_limit {
+                continue;
+            }
+            let live =
+                self.groups.get_mut(&subscription.group).expect("a subscription's group exists");
+            let was_offered = live.is_offered(key, subscription);
+
+            live.withdraw(key, subscription);
+            subscription.last_lease = self.leases.next_number();
+            if was_offered {
+                live.offer(key, subscription);
+            }
         }
     }
 }
