@@ -16,6 +16,11 @@ message Order {
 const MISTAKES: &[(&str, &str, usize, &str)] = &[
     ("= 1;", "= 1 // the key", 6, "add `;` at the end of line 5"),
     ("v1;", "v1", 4, "add `;` at the end of line 2"),
+    ("string id = 1;", "reserved 1", 6, "add `;` at the end of line 5"),
+    ("string id = 1;", "reserved \"id\"", 6, "add `;` at the end of line 5"),
+    ("\n  string id = 1;\n", "\r  string id = 1\r", 6, "add `;` at the end of line 5"),
+    ("  string", "\u{a0} string", 5, "invisible spaces"),
+    ("// Imports", "service S { rpc Get(string) returns (Order); }", 3, "returns messages"),
     ("= 1;", "= 1,", 5, "but found ','"),
     ("}", "", 6, "end of file"),
     ("message", "mesage", 4, "but found 'mesage'"),
@@ -116,6 +121,12 @@ fn a_type_of_the_project_is_suggested_before_a_bundled_one() {
 
     assert_one_error(&output, "order.proto:6:");
     contains_all(&output, &["`shop.v1.Money`, from `import \"money.proto\";`"]);
+}
+
+#[test]
+fn a_missing_package_is_named_as_a_possible_cause() {
+    let project = project_with(&[("order.proto", &ORDER.replace("package shop.v1;", ""))]);
+    contains_all(&project.run_in(".", 1, &["gen"]), &["correct the `package`"]);
 }
 
 #[test]

@@ -36,6 +36,10 @@ const SCALARS: [(&str, &[&str]); 7] = [
     ("double", &["f64", "float64"]),
 ];
 
+/// The beginnings of the parser's errors for a statement without a semicolon.
+const MISSING_SEMICOLON: [&str; 4] =
+    ["expected ';'", "expected '.' or ';'", "expected ',' or ';'", "expected 'to', ',' or ';'"];
+
 /// The minimum similarity, from 0 to 1, for suggesting an import path. Most of it is the folder.
 const SIMILARITY_MIN: f32 = 0.9;
 
@@ -48,16 +52,19 @@ pub(super) fn for_error(
     source: &str,
     place: Option<(usize, usize)>,
 ) -> Option<String> {
+    let before = place.map(|place| text_before(source, place)).unwrap_or_default();
     if let Some(name) = undefined_name(message) {
+        if scalar(name).is_some() && statement_keyword(&before) == Some("rpc") {
+            return Some("an rpc takes and returns messages: define or import one".to_owned());
+        }
         let general =
             "check the spelling and the package, and that the file which defines it is imported";
         let specific = scalar(name).or_else(|| bundled_definition(name, source));
         return Some(specific.unwrap_or_else(|| general.to_owned()));
     }
 
-    let expects_semicolon =
-        ["expected ';'", "expected '.' or ';'"].iter().any(|start| message.starts_with(start));
-    if expects_semicolon && let Some(line) = unfinished_line(source, place?) {
+    let expects_semicolon = MISSING_SEMICOLON.iter().any(|start| message.starts_with(start));
+    if expects_semicolon && let Some(line) = unfinished_line(&before) {
         return Some(format!("add `;` at the end of line {line}"));
     }
 
@@ -67,6 +74,8 @@ pub(super) fn for_error(
         && split_tokens(source).next() != Some("syntax")
     {
         "begin the file with `syntax = \"proto3\";`"
+    } else if message == "invalid token" {
+        "retype or remove this character; pasted text may have curly quotes or invisible spaces"
     } else if message == "expected '=', but found '-'" {
         "write `_` instead of `-` in a name"
     } else if message.contains("but found '-'") || message.contains("is not supported") {
@@ -164,12 +173,26 @@ fn find_bundled(name: &str) -> Option<(&'static str, String)> {
     None
 }
 
-/// Returns the line of the last token before `place`, if that is an earlier line.
-fn unfinished_line(source: &str, (line, column): (usize, usize)) -> Option<usize> {
-    let start: usize = source.split_inclusive('\n').take(line - 1).map(str::len).sum();
-    if !source[start..].chars().take(column - 1).all(char::is_whitespace) {
-        return None;
+/// Returns the source up to a line and column, with `\n` for every kind of line ending.
+fn text_before(source: &str, (line, column): (usize, usize)) -> String {
+    let source = source.replace("\r\n", "\n").replace('\r', "\n");
+    let mut lines = source.split_inclusive('\n');
+    let mut text: String = lines.by_ref().take(line.saturating_sub(1)).collect();
+    text.extend(lines.next().unwrap_or_default().chars().take(column.saturating_sub(1)));
+    text
+}
+
+/// Returns the first token of the statement that `text` leaves unfinished.
+fn statement_keyword(text: &str) -> Option<&str> {
+    let mut first = None;
+    for token in split_tokens(text) {
+        first = if matches!(token, ";" | "{" | "}") { None } else { first.or(Some(token)) };
     }
-    let last = tokens::read(&source[..start]).tokens.pop()?;
-    Some(source[..last.end].lines().count())
+    first
+}
+
+/// Returns the line of the last token, unless that is the last line of `text`.
+fn unfinished_line(text: &str) -> Option<usize> {
+    let last = tokens::read(text).tokens.pop()?;
+    text[last.end..].contains('\n').then(|| text[..last.end].lines().count())
 }

@@ -309,6 +309,9 @@ fn name_help(name: &str, known: &[String]) -> String {
     let short_names: Vec<&str> = known.iter().map(|other| short_name(other)).collect();
     let similar = get_close_matches(short_name(name), &short_names, 1, SIMILARITY_MIN);
     match known.iter().find(|other| similar.contains(&short_name(other))) {
+        Some(meant) if name.contains('.') && short_name(meant) == short_name(name) => {
+            format!("did you mean `{meant}`? Otherwise, correct the `package` in its .proto file")
+        }
         Some(meant) => format!("did you mean `{meant}`?"),
         None => "define it in a .proto file, or correct the name, package included".to_owned(),
     }
