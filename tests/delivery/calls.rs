@@ -830,6 +830,26 @@ fn faults_and_application_errors_are_reported_apart() {
 }
 
 #[test]
+fn an_unsent_reply_and_a_relayed_departure_are_faults_of_the_handler() {
+    let broker = Broker::start(&[]);
+    register(&broker, "quote", &["--reply", "shop.v1.Quote"]);
+    let mut responder = Raw::hello(broker.address);
+    serve(&mut responder, 1, "quote", 1);
+
+    let departure = ErrorCode::ResponderLost.with("the responder is leaving; call again");
+    for error in [
+        ErrorCode::InvalidArgument.with("cannot encode Quote.cents").detail("path", "cents"),
+        ErrorCode::MessageTooLarge.with("send less at once"),
+        departure.detail("handler", "stock"),
+        ErrorCode::InvalidArgument.with("no such article").detail("path", "article"),
+    ] {
+        let printed = call_failing(&broker, &mut responder, error);
+        assert!(printed.contains("handler: quote"), "{printed}");
+    }
+    assert_eq!(broker.metric(r#"qwerq_queue_calls_total{queue="quote",outcome="failed"}"#), 3.0);
+}
+
+#[test]
 fn arbitrary_names_share_a_series_and_leave_room_for_methods() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);

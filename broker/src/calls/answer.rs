@@ -96,8 +96,19 @@ pub(super) fn outcome_of_refusal(error: &wire::Error) -> CallOutcome {
 /// Returns whether a handler's error rejects the request, as opposed to reporting a fault. A
 /// broker's rejection that names a queue was relayed from one of the handler's own requests.
 pub(super) fn is_application_error(error: &wire::Error) -> bool {
-    error.code == APPLICATION_ERROR
-        || (Class::of(error.code) == Some(Class::Rejection) && !error.details.contains_key("queue"))
+    if error.code == APPLICATION_ERROR {
+        return true;
+    }
+    Class::of(error.code) == Some(Class::Rejection)
+        && !error.details.contains_key("queue")
+        && !is_unsent_message(error)
+}
+
+/// Returns whether the responder's client refused to send a message, usually the reply: it exceeded
+/// a frame, or the TypeScript encoder rejected one of its values.
+fn is_unsent_message(error: &wire::Error) -> bool {
+    error.known_code() == Some(ErrorCode::MessageTooLarge)
+        || (error.message.starts_with("cannot encode ") && error.details.contains_key("path"))
 }
 
 /// Formats a call id for an error detail, truncating an overlong one.

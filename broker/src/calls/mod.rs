@@ -542,6 +542,10 @@ fn is_not_started(response: &wire::CallResponse) -> bool {
         ),
     ];
     let says = |error: &wire::Error| {
+        // A handler that has run may relay the same text from its own call.
+        if error.details.contains_key(HANDLER_DETAIL) {
+            return false;
+        }
         IN_WORDS
             .iter()
             .any(|(code, words)| error.known_code() == Some(*code) && error.message == *words)
