@@ -2,7 +2,7 @@
 
 import asyncio
 from types import SimpleNamespace
-from typing import Any
+from typing import Any, Protocol
 
 import pytest
 
@@ -82,3 +82,27 @@ def test_a_missing_method_and_an_option_of_jobs_are_refused() -> None:
 
 def test_an_rpcs_comment_documents_its_handler() -> None:
     assert '*/, """ and \\N.' in str(queues.WalletsHandlers.get_funds.__doc__)
+
+
+def test_a_star_import_keeps_a_programs_own_names() -> None:
+    names: dict[str, object] = {"WALLETS": 1, "WalletsHandlers": 2}
+    exec("from queues import *", names)
+    assert (names["WALLETS"], names["WalletsHandlers"]) == (1, 2)
+    assert {"WALLETS_FREEZE", "WalletsServer", "connect", "qwerq"} <= names.keys()
+
+
+class OldServer(Protocol):
+    """A server as 0.1.4 generated it."""
+
+    async def freeze(self, request: qwerq.Request[Wallet], /) -> Any: ...
+
+
+def test_an_inherited_stub_does_not_pass_for_an_empty_reply() -> None:
+    forgetful = type("Forgetful", (OldServer,), {})()
+    worker = qwerq.Worker()
+    worker.serve_all([qwerq.call_handler(queues.WALLETS_FREEZE, forgetful.freeze)])
+
+    with testing.SyncStandIn() as broker, broker.serving(worker):
+        wallets = sync.Queues(broker.client).wallets
+        with pytest.raises(qwerq.FaultError, match="freeze is not implemented"):
+            wallets.freeze(Wallet())

@@ -41,7 +41,7 @@ from .queue import result_writer
 from .report import warn
 from .responder import Request, Responder
 from .router import RouterContract
-from .router_handlers import JobOptions, methods, routes
+from .router_handlers import JobOptions, guard_stub, methods, routes
 from .shared_limit import limit_for
 from .signals import stop_on_signals
 from .subscription import ConsumeOptions
@@ -82,7 +82,7 @@ def call_handler(
     queue: CallContract[M, R], function: Callable[[Request[M]], R | Awaitable[R]]
 ) -> CallHandler:
     """Pairs a contract with a handler of matching types. Called by generated code."""
-    return CallHandler(queue, function)
+    return CallHandler(queue, guard_stub(function))
 
 
 class _Answering(Protocol[I, O]):

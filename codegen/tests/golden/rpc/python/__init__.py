@@ -8,6 +8,7 @@
 from __future__ import annotations
 
 import abc as _abc
+import builtins as _builtins
 import typing as _typing
 
 from typing import Protocol
@@ -205,3 +206,16 @@ class _Outbox:
 
 
 outbox = _Outbox()
+
+
+if not _typing.TYPE_CHECKING:
+    # `import *` skips these names, so that it does not replace a program's own. Import them by name.
+    _skipped = {
+        "EU_A_SERVICE_UNDER_A_PREFIX",
+        "EuAServiceUnderAPrefixHandlers",
+        "PRICING",
+        "PricingHandlers",
+        "TYPE",
+        "TypeHandlers",
+    }
+    __all__ = [name for name in _builtins.globals() if name[0] != "_" and name not in _skipped]
