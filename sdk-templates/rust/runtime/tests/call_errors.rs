@@ -81,3 +81,14 @@ async fn a_caller_of_the_stand_in_receives_the_code_and_the_method() {
     assert!(error.has_code(AppCode::NOT_FOUND) && !error.has_code(AppCode::ALREADY_EXISTS));
     assert_eq!(error.to_string(), "not-found (1200): no such article (calling pricing.quote)");
 }
+
+#[tokio::test]
+async fn a_test_service_returns_the_code_and_the_details() {
+    let prices = testing::service(PricingServer::new(SoldOut));
+    let request = QuoteRequest { article: "tea".to_owned(), quantity: 1 };
+    let answer = prices.call_with_codes::<Quote>("pricing.quote", &request).await;
+
+    let error = answer.expect_err("tea is sold out");
+    assert!(error.has_code(AppCode::NOT_FOUND));
+    assert_eq!(error.detail("stock"), Some("0"));
+}

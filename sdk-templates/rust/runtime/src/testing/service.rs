@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::call::error::CallError;
 use crate::call::serving::{Method, Serve};
 use crate::call::status::Status;
 use crate::call::{CallInfo, TIMEOUT_DEFAULT};
@@ -46,7 +47,7 @@ impl TestService {
     ///
     /// # Errors
     /// Returns the error that a real caller would receive. An application's error becomes
-    /// `invalid-argument`; to test its code, call through a [`StandIn`](super::StandIn).
+    /// `invalid-argument`; to test its code, use [`TestService::call_with_codes`].
     ///
     /// # Panics
     /// Panics if the service has no such method or the reply does not decode as `Rep`.
@@ -55,6 +56,21 @@ impl TestService {
         queue: &str,
         request: &impl Encode,
     ) -> Result<Rep, Status> {
+        self.call_with_codes(queue, request).await.map_err(|error| error.to_status())
+    }
+
+    /// Like [`TestService::call`], for a handler that fails with a [`CallError`].
+    ///
+    /// # Errors
+    /// Returns the handler's error, with its code and details.
+    ///
+    /// # Panics
+    /// See [`TestService::call`].
+    pub async fn call_with_codes<Rep: Payload>(
+        &self,
+        queue: &str,
+        request: &impl Encode,
+    ) -> Result<Rep, CallError> {
         let Some(method) = self.methods.iter().find(|method| method.queue() == queue) else {
             let queues: Vec<_> = self.queues().collect();
             panic!("the service has no method on {queue}; it serves {}", queues.join(", "));
@@ -67,10 +83,8 @@ impl TestService {
         let request = request
             .encode_payload()
             .map_err(|error| Status::new(crate::ErrorCode::InvalidArgument, error.unsent()))?;
-        let reply = method
-            .answer(request.into(), info, &HookList::default(), &Log::new(false))
-            .await
-            .map_err(|error| error.to_status())?;
+        let reply =
+            method.answer(request.into(), info, &HookList::default(), &Log::new(false)).await?;
         match Rep::decode_payload(reply) {
             Ok(reply) => Ok(reply),
             Err(error) => panic!(
