@@ -18,7 +18,7 @@ enum Timer {
 }
 
 fn caller_at(now: u64) -> Caller {
-    Caller { session: SessionId(2), request_id: u32::try_from(now).unwrap() }
+    Caller { session: SessionId(2), request_id: u32::try_from(now).expect("the test is short") }
 }
 
 /// Sends 25 calls a second to a responder that can answer 16. Returns the successful calls of 30 s.
@@ -26,7 +26,9 @@ fn replies(timer: Timer, spread_ms: u64) -> u64 {
     let mut random = Random::new(1);
     let mut calls = Calls::new(7);
     let bounds = Bounds { messages: 8, bytes: u64::MAX };
-    calls.serve(0, RESPONDER, &Serve { queue: "q", bounds, contract: None }).unwrap();
+    calls
+        .serve(0, RESPONDER, &Serve { queue: "q", bounds, contract: None })
+        .expect("the responder is new");
 
     let mut running = Vec::new();
     let mut replies = 0;
@@ -42,7 +44,7 @@ fn replies(timer: Timer, spread_ms: u64) -> u64 {
                     now,
                     NewCall { caller: caller_at(now), queue: "q", deadline, request: Vec::new() },
                 )
-                .unwrap();
+                .expect("the line has room");
         }
 
         while let Some(event) = calls.next_event() {
