@@ -27,7 +27,7 @@ pub(crate) struct Group {
     pub(crate) released: BTreeSet<Seq>,
     /// The messages of a crashed consumer that could handle several at once.
     pub(crate) displaced: BTreeSet<Seq>,
-    /// The other messages that lost an attempt when their consumer stopped.
+    /// The messages that go to the newest consumer, because theirs has stopped.
     pub(crate) cut_off: BTreeSet<Seq>,
     /// The oldest message that subscriptions have released, and how often, until it is handled.
     pub(crate) oldest_released: Option<(Seq, u32)>,

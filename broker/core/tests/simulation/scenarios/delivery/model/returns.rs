@@ -61,9 +61,11 @@ impl Model {
         }
     }
 
-    /// After a crash, the messages of pulls and of concurrent consumers lose their place.
+    /// After a crash, the messages of pulls and of concurrent consumers lose their place. Only
+    /// the oldest lease of each goes to the newest consumer.
     pub(super) fn displace_messages_of(&mut self, session: SessionId) {
         let mut displaced = Vec::new();
+        let mut oldest = Vec::new();
         for holder in self.subscriptions.iter().filter(|it| it.key.session == session) {
             let is_concurrent = holder.open && holder.pull.is_none() && holder.concurrency != 1;
             if is_concurrent {
@@ -73,11 +75,16 @@ impl Model {
             if is_concurrent || (holder.pull.is_some() && !holder.is_detached()) {
                 let held =
                     self.leases.iter().filter(|it| it.serial == holder.serial && !it.settling);
-                displaced.extend(held.map(|lease| (lease.group, lease.seq)));
+                let held: Vec<_> = held.map(|lease| (lease.group, lease.seq)).collect();
+                oldest.extend(held.first().copied());
+                displaced.extend(held);
             }
         }
         for (key, seq) in displaced {
             self.group_mut(key).displaced.insert(seq);
+        }
+        for (key, seq) in oldest {
+            self.group_mut(key).cut_off.insert(seq);
         }
     }
 
