@@ -153,8 +153,8 @@ async function sayHello(address: string, options: HelloOptions, signal: AbortSig
             heard(frame);
           }
         } catch (error) {
-          const isHttp = String.fromCharCode(...bytes.subarray(0, 5)) === "HTTP/";
-          failed(notABroker(isHttp ? "this is an HTTP port; use the broker port (9876 by default)" : error));
+          const isHttp = new TextDecoder().decode(bytes).startsWith("HTTP/");
+          failed(notABroker(isHttp ? "this is an HTTP port; use the broker port" : error));
         }
       }
     },

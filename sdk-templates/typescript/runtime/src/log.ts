@@ -136,7 +136,7 @@ export function warnNow(logger: Warner, event: string, about: About): void {
 
 /** Says that the broker does not know the contract that the program was generated from. */
 export function warnOfContract(log: Log, queue: string): void {
-  const why = "messages are not validated against it. Register it with `qwer-q apply`, or regenerate the code with `qwer-q gen`.";
+  const why = "run `qwer-q apply`, or run `qwer-q gen` again";
   log.warnDistinct("the broker does not know the contract of this program", queue, why);
 }
 

@@ -213,11 +213,15 @@ export class Responder<I> implements AsyncDisposable {
       checkWellFormed(headers, "replyHeaders");
       response.headers = headers;
     } catch (error) {
-      response.error = wireError(error);
-      response.error.details = { ...response.error.details, handler: this.queue };
+      const failure = wireError(error);
+      // Released programs expect a plain `invalid-argument` or `internal` to have no details.
+      if (failure.name !== "invalid-argument" && failure.name !== "internal") {
+        failure.details = { ...failure.details, handler: this.queue };
+      }
+      response.error = failure;
       const isInvalidReply = response.payload !== undefined || INVALID_REPLIES.has(error as object);
-      const event = isInvalidReply ? INVALID_REPLY : eventOf(error, response.error.name);
-      if (event !== undefined && isDecoded && !waiting.signal.aborted) {
+      const event = isInvalidReply ? INVALID_REPLY : eventOf(error, failure.name);
+      if (event && isDecoded && !waiting.signal.aborted) {
         log.warn(event, { queue: this.queue, thrown: error });
       }
     }
@@ -272,7 +276,7 @@ function eventOf(error: unknown, code: string | undefined): string | undefined {
   }
   // `instanceof CallError` would put that class and its table of codes into every bundle.
   const kind = (error as QwerqError).constructor as typeof QwerqError;
-  return kind.qwerqKind === "CallError" ? undefined : "a handler relayed an error; if it is expected, throw a CallError";
+  return kind.qwerqKind === "CallError" ? undefined : "a handler relayed an error; throw a CallError";
 }
 
 /** What the caller is told of what a handler has thrown. */

@@ -423,7 +423,7 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
     return receiver;
   }
 
-  #consume(wasOpen = false): Uint8Array {
+  #consume(wasOpen?: boolean): Uint8Array {
     const { group, visibilityTimeoutMs, startAt, tail, reads, isDeadLetterHandler } = this.#options;
     // A tail always starts at the end.
     const begin = this.#leaseless && tail !== true ? (this.#position ?? startAt) : startAt;
