@@ -2,7 +2,7 @@
 //! fields, so a client does not send them.
 
 use crate::{
-    DEAD_LETTER_QUEUE, FLOW_CONTROL, GROUPS, STATUS, V0_1_1, V0_1_2, V0_1_3, V0_1_4, VALUES,
+    DEAD_LETTER_QUEUE, FLOW_CONTROL, GROUPS, STATUS, V0_1_1, V0_1_2, V0_1_3, V0_1_4, V0_1_5, VALUES,
 };
 
 /// A feature that the Rust client asks for, and that this version of the broker grants. Newer
@@ -28,11 +28,13 @@ pub enum Feature {
     V0_1_3,
     /// The additions of version 0.1.4; see [`V0_1_4`].
     V0_1_4,
+    /// The additions of version 0.1.5; see [`V0_1_5`].
+    V0_1_5,
 }
 
 impl Feature {
     /// All features, in declaration order.
-    pub const ALL: [Feature; 9] = [
+    pub const ALL: [Feature; 10] = [
         Feature::FlowControl,
         Feature::Status,
         Feature::Values,
@@ -42,6 +44,7 @@ impl Feature {
         Feature::V0_1_2,
         Feature::V0_1_3,
         Feature::V0_1_4,
+        Feature::V0_1_5,
     ];
 
     /// Returns the feature's name in HELLO.
@@ -57,6 +60,7 @@ impl Feature {
             Feature::V0_1_2 => V0_1_2,
             Feature::V0_1_3 => V0_1_3,
             Feature::V0_1_4 => V0_1_4,
+            Feature::V0_1_5 => V0_1_5,
         }
     }
 
