@@ -4,7 +4,7 @@
 //! segment as long as the chain does, and ends at the first batch that breaks it. If a later write
 //! proves that the broken one had been on disk, startup fails; otherwise the rest was never
 //! acknowledged and is made unreadable, so that it cannot come back. The rules are in
-//! docs/contributing/architecture.md.
+//! docs/adr/storage/0006-journal-segment-reuse.md.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
