@@ -263,7 +263,7 @@ pub(crate) const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 const _: () = assert!(PUBLISH_WINDOW_BYTES >= MAX_FRAME_BYTES);
 const _: () = assert!(HELLO_TIMEOUT.as_millis() < SILENCE.as_millis());
 
-// The memory budget. docs/operations/operating.md documents it.
+// The memory budget. docs/operations/memory.md documents it.
 
 /// The range of the default memory budget for requests and replies in progress.
 pub const BUDGET_BYTES: RangeInclusive<u64> = 32 << 20..=256 << 20;

@@ -1,5 +1,20 @@
 //! The backup file format: a manifest, the chunks of a snapshot, and an end record. The format is
-//! stable, and is specified in docs/operations/backup.md.
+//! stable: later versions and users' own tools read it.
+//!
+//! A file starts with the 8 bytes `QWERQBAK`, followed by one manifest record, the chunk records
+//! and one end record. No data follows the end record. Lengths and checksums are little-endian.
+//!
+//! | bytes | record field |
+//! |---|---|
+//! | 1 | kind: `M` for the manifest, `C` for a chunk, `E` for the end |
+//! | 4 | length of the body, at most 64 MiB |
+//! | variable | body |
+//! | 4 | CRC-32C of the kinds, lengths and bodies of this record and all earlier records |
+//!
+//! The bodies of `M` and `E` are `Manifest` and `End` as JSON. Readers must ignore unknown fields.
+//! The body of `C` is about 1 MiB of the items that `store/chunk.rs` defines. All rows precede all
+//! messages, and both are sorted by key. Rows are defined in `broker/core/src/encoding/row.rs`, and
+//! a message consists of fields 6 to 15 of `Delivered` in `wire.proto`.
 //!
 //! This module treats rows as opaque, and does not choose the file's destination.
 //! `shard/storage/backup.rs` sends it, and `restore/mod.rs` uses it. `write` is below, and
