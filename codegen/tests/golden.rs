@@ -4,29 +4,12 @@
 
 use std::{fs, process::Command};
 
-use crate::support::{cases, emit};
+use crate::support::{assert_golden, cases, emit};
 
 #[test]
 fn golden_trees_are_current() {
     for case in cases() {
-        let output = emit(&case.join("in"));
-        let out = case.join("out");
-        let warnings = case.join("warnings.txt");
-        let said = format!("{}\n", output.warnings)
-            .replace(&format!("{}/", case.join("in").display()), "");
-        if std::env::var_os("QWERQ_BLESS").is_some() {
-            output.write(&out).expect("the golden folder is writable");
-            fs::write(&warnings, &said).expect("the golden folder is writable");
-        }
-
-        let stale: Vec<String> =
-            output.check(&out).expect("readable").iter().map(ToString::to_string).collect();
-        assert!(
-            stale.is_empty(),
-            "run `cargo xtask bless` and read the diff:\n{}",
-            stale.join("\n")
-        );
-        assert_eq!(fs::read_to_string(&warnings).expect("warnings.txt"), said);
+        assert_golden(&emit(&case.join("in")), &case, "out", "warnings.txt");
     }
 }
 

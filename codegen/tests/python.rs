@@ -1,12 +1,12 @@
 //! The Python output against its golden trees, `tests/golden/*/python`.
 
-use std::{fs, path::Path};
+use std::path::Path;
 
 use qwerq_codegen::contract::{Language, Runtime};
 use qwerq_codegen::generate;
 
 use crate::support::python::{emit, request};
-use crate::support::{cases, folders};
+use crate::support::{assert_golden, cases, folders};
 
 /// The whole output but the runtime, which is the same for everybody. `cargo xtask bless` rewrites
 /// it.
@@ -15,23 +15,7 @@ fn golden_trees_are_current() {
     for case in cases() {
         let mut output = emit(&case.join("in"));
         output.files.retain(|file| !file.path.starts_with("qwerq"));
-        let out = case.join("python");
-        let warnings = case.join("python-warnings.txt");
-        let said = format!("{}\n", output.warnings)
-            .replace(&format!("{}/", case.join("in").display()), "");
-        if std::env::var_os("QWERQ_BLESS").is_some() {
-            output.write(&out).expect("the golden folder is writable");
-            fs::write(&warnings, &said).expect("the golden folder is writable");
-        }
-
-        assert_eq!(fs::read_to_string(&warnings).expect("python-warnings.txt"), said);
-        let stale: Vec<String> =
-            output.check(&out).expect("readable").iter().map(ToString::to_string).collect();
-        assert!(
-            stale.is_empty(),
-            "run `cargo xtask bless` and read the diff:\n{}",
-            stale.join("\n")
-        );
+        assert_golden(&output, &case, "python", "python-warnings.txt");
     }
 }
 

@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use crate::support::{
-    cases,
+    assert_golden, cases,
     es::{self, case_request, emit},
     plugin::RawFiles,
     short_descriptor,
@@ -21,26 +21,7 @@ use qwerq_codegen::{
 fn golden_trees_are_current() {
     for case in cases() {
         let output = emit(&case_request(&case));
-        let out = case.join("typescript");
-        if std::env::var_os("QWERQ_BLESS").is_some() {
-            output.write(&out).expect("the golden folder is writable");
-        }
-
-        let warnings = case.join("typescript-warnings.txt");
-        let said = format!("{}\n", output.warnings)
-            .replace(&format!("{}/", case.join("in").display()), "");
-        if std::env::var_os("QWERQ_BLESS").is_some() {
-            std::fs::write(&warnings, &said).expect("the golden folder is writable");
-        }
-
-        assert_eq!(std::fs::read_to_string(&warnings).expect("typescript-warnings.txt"), said);
-        let stale: Vec<String> =
-            output.check(&out).expect("readable").iter().map(ToString::to_string).collect();
-        assert!(
-            stale.is_empty(),
-            "run `cargo xtask bless` and read the diff:\n{}",
-            stale.join("\n")
-        );
+        assert_golden(&output, &case, "typescript", "typescript-warnings.txt");
     }
 }
 

@@ -35,6 +35,31 @@ pub(crate) fn cases() -> Vec<PathBuf> {
     cases
 }
 
+/// Compares an output and its warnings with the files of a case. `cargo xtask bless` rewrites them.
+///
+/// Only the warnings of `nasty` are committed, because its code is too long to review. The tests in
+/// `toolchains/` compile it.
+pub(crate) fn assert_golden(output: &Output, case: &Path, tree: &str, warnings: &str) {
+    let is_blessing = std::env::var_os("QWERQ_BLESS").is_some();
+    let input = format!("{}/", case.join("in").display());
+    let printed = format!("{}\n", output.warnings).replace(&input, "");
+    if is_blessing {
+        fs::write(case.join(warnings), &printed).expect("the golden folder is writable");
+    }
+    assert_eq!(fs::read_to_string(case.join(warnings)).expect(warnings), printed);
+    if case.ends_with("nasty") {
+        return;
+    }
+
+    let tree = case.join(tree);
+    if is_blessing {
+        output.write(&tree).expect("the golden folder is writable");
+    }
+    let stale: Vec<String> =
+        output.check(&tree).expect("readable").iter().map(ToString::to_string).collect();
+    assert!(stale.is_empty(), "run `cargo xtask bless` and read the diff:\n{}", stale.join("\n"));
+}
+
 /// What a folder asks for.
 pub(crate) fn request(folder: &Path) -> Request {
     request_in(Language::Rust, folder)

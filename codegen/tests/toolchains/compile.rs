@@ -71,8 +71,9 @@ fn golden_trees_compile_where_every_lint_is_denied() {
     let mut lib = STRICT.to_owned();
     for case in cases() {
         let name = case.file_name().expect("a name").to_string_lossy().into_owned();
-        writeln!(lib, "#[path = {:?}]\nmod {name};", case.join("out/mod.rs"))
-            .expect("a string takes text");
+        let out = dir.path().join("src").join(&name);
+        crate::support::emit(&case.join("in")).write(&out).expect("writable");
+        writeln!(lib, "mod {name};").expect("a string takes text");
     }
     let words = tempfile::tempdir().expect("a temporary directory");
     crate::support::words::write(words.path());
