@@ -1,15 +1,14 @@
-//! Checks that the broker's modules import each other in one direction. The test reads the sources:
-//! `use` trees, paths in code, re-exports, and paths that leave a module through `super`.
+//! Checks that the broker's modules import each other in one direction.
 //!
 //! An upward import means that an item is in the wrong module. Move it to the module that owns it;
 //! docs/contributing/architecture.md lists their responsibilities.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use proc_macro2::{Delimiter, Spacing, TokenStream, TokenTree};
+use qwerq_test_support::layers::{Layers, Root, rust_files, tokens};
 
 /// The layers, topmost first. A module imports from the layers below its own, and nothing from its
 /// own layer.
@@ -28,41 +27,18 @@ const LAYERS: [&[&str]; 12] = [
     &["checksum", "limits", "system"],
 ];
 
+const BROKER: Layers = Layers { crate_name: "qwerq_broker", modules: &LAYERS };
+
 /// The modules that a front end may name. Others are public only for the broker's own tests and the
 /// commands.
 const FOR_FRONT_ENDS: [&str; 7] =
     ["config", "front_end", "metrics", "quantity", "timestamp", "token", "problems"];
 
-/// Formats the layers as the architecture page shows them.
-fn order() -> String {
-    LAYERS.map(|layer| layer.join(", ")).join(" -> ")
-}
-
 #[test]
 fn imports_run_one_way() {
     let src = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-    let root = Root::read(&fs::read_to_string(src.join("lib.rs")).expect("the crate has a root"));
-    let mut files = Vec::new();
-    rust_files(&src, &mut files);
-    assert!(files.len() > 100, "only {} sources under {}", files.len(), src.display());
-
-    let mut upwards = Vec::new();
-    for path in files {
-        let file =
-            path.strip_prefix(&src).expect("it was found there").to_string_lossy().into_owned();
-        // The simulation of a cluster runs the shard, which is above it, in unit tests alone.
-        if file != "lib.rs" && !file.starts_with("cluster/simulation/") {
-            upwards
-                .extend(root.upwards(&file, &fs::read_to_string(&path).expect("a source is text")));
-        }
-    }
-
-    assert!(
-        upwards.is_empty(),
-        "imports that do not run downwards:\n  {}\nthe order is: {}",
-        upwards.join("\n  "),
-        order()
-    );
+    // The simulation of a cluster runs the shard, which is above it, in unit tests alone.
+    BROKER.assert_imports_run_down(&src, &["cluster/simulation/"]);
 }
 
 // Rust lets every module below `shard` reach the private fields of `Shard`, so the compiler cannot
@@ -197,19 +173,13 @@ fn workspace_dependencies(name: &str) -> BTreeSet<String> {
 
 #[test]
 fn the_docs_have_the_order() {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/contributing/architecture.md");
-    let page = fs::read_to_string(page).expect("docs/contributing/architecture.md is there");
-    assert!(
-        page.contains(&order()),
-        "docs/contributing/architecture.md does not have this order: \
-        {}",
-        order()
-    );
+    BROKER.assert_documented();
 }
 
 #[test]
 fn every_form_of_an_import_that_runs_upwards_is_found() {
     let root = Root::read(
+        BROKER,
         "pub mod store; mod serve; pub use config::{Config, Durability as When}; pub use \
          serve::serve;",
     );
@@ -283,217 +253,4 @@ fn front_end_sources() -> Vec<(PathBuf, String)> {
         .into_iter()
         .map(|path| (path.clone(), fs::read_to_string(path).expect("a source is text")))
         .collect()
-}
-
-fn rust_files(folder: &Path, files: &mut Vec<PathBuf>) {
-    for entry in fs::read_dir(folder).expect("a folder of sources") {
-        let path = entry.expect("an entry of it").path();
-        if path.is_dir() {
-            rust_files(&path, files);
-        } else if path.extension().is_some_and(|extension| extension == "rs") {
-            files.push(path);
-        }
-    }
-    files.sort();
-}
-
-/// What the crate's root re-exports, with the module that each name comes from.
-struct Root {
-    reexports: BTreeMap<String, String>,
-}
-
-impl Root {
-    fn read(text: &str) -> Root {
-        let mut reexports = BTreeMap::new();
-        for import in imports(&[], text) {
-            if let [module, .., _] = &import.path[..] {
-                reexports.insert(import.name.clone(), module.clone());
-            }
-        }
-        Root { reexports }
-    }
-
-    /// Returns a description of each import in a file that does not point downwards.
-    fn upwards(&self, file: &str, text: &str) -> Vec<String> {
-        let module: Vec<_> = file
-            .trim_end_matches(".rs")
-            .trim_end_matches("/mod")
-            .split('/')
-            .map(str::to_owned)
-            .collect();
-        let from = &module[0];
-        let mut found = Vec::new();
-        for import in imports(&module, text) {
-            let Some(first) = import.path.first().filter(|first| *first != from) else { continue };
-            let to = if layer(first).is_some() {
-                first
-            } else {
-                self.reexports.get(first).unwrap_or(first)
-            };
-            match (layer(from), layer(to)) {
-                (Some(own), Some(other)) if own < other => {}
-                (Some(_), Some(_)) => found.push(format!("{file}: {from} imports {to}")),
-                (None, _) => {
-                    found.push(format!("{file}: {from}, which is in no layer, imports {to}"))
-                }
-                (_, None) => {
-                    found.push(format!("{file}: {from} imports `{to}`, which is in no layer"))
-                }
-            }
-        }
-        found.dedup();
-        found
-    }
-}
-
-fn layer(module: &str) -> Option<usize> {
-    LAYERS.iter().position(|layer| layer.contains(&module))
-}
-
-/// An item of this crate that a source file refers to.
-struct Import {
-    /// From the crate's root.
-    path: Vec<String>,
-    /// What it is called here.
-    name: String,
-}
-
-/// Returns the items of this crate that `text` refers to by an absolute path, or by a path that may
-/// leave `module`, the file's own.
-fn imports(module: &[String], text: &str) -> Vec<Import> {
-    let tokens = tokens(text);
-    let mut reader = Reader { tokens: &tokens, at: 0, module: module.to_vec(), found: Vec::new() };
-    let mut opened = Vec::new();
-    while let Some(token) = reader.peek(0) {
-        match (token, reader.peek(1)) {
-            ("use", Some(next)) if next != "<" => {
-                reader.at += 1;
-                reader.tree(&[]);
-            }
-            ("mod", Some(name)) if reader.peek(2) == Some("{") => {
-                reader.module.push(name.to_owned());
-                opened.push(true);
-                reader.at += 3;
-            }
-            ("{", _) => {
-                opened.push(false);
-                reader.at += 1;
-            }
-            ("}", _) => {
-                if opened.pop() == Some(true) {
-                    reader.module.pop();
-                }
-                reader.at += 1;
-            }
-            ("crate" | "qwerq_broker" | "super" | "self", Some("::")) => reader.tree(&[]),
-            _ => reader.at += 1,
-        }
-    }
-    reader.found
-}
-
-struct Reader<'a> {
-    tokens: &'a [String],
-    at: usize,
-    module: Vec<String>,
-    found: Vec<Import>,
-}
-
-impl<'a> Reader<'a> {
-    fn peek(&self, ahead: usize) -> Option<&'a str> {
-        self.tokens.get(self.at + ahead).map(String::as_str)
-    }
-
-    /// Parses a path or a `use` tree with the prefix `before`, and records each import.
-    fn tree(&mut self, before: &[&'a str]) {
-        let mut path = before.to_vec();
-        while let Some(token) = self.peek(0) {
-            match token {
-                "::" => {}
-                "{" => {
-                    self.at += 1;
-                    while self.peek(0).is_some_and(|token| token != "}") {
-                        self.tree(&path);
-                        self.at += usize::from(self.peek(0) == Some(","));
-                    }
-                    self.at += 1;
-                    return;
-                }
-                _ if is_word(token) || token == "*" => path.push(token),
-                _ => break,
-            }
-            self.at += 1;
-            // A path ends where no `::` follows a word.
-            if token != "::" && self.peek(0) != Some("::") {
-                break;
-            }
-        }
-
-        let mut name = path.last().copied().unwrap_or_default();
-        if let (Some("as"), Some(other)) = (self.peek(0), self.peek(1)) {
-            name = other;
-            self.at += 2;
-        }
-
-        if let Some(path) = self.absolute(&path) {
-            self.found.push(Import { path, name: name.to_owned() });
-        }
-    }
-
-    /// Resolves a path from the crate's root. Returns `None` if it belongs to another crate, or
-    /// starts with an imported name.
-    fn absolute(&self, path: &[&str]) -> Option<Vec<String>> {
-        let (mut base, rest) = match path {
-            ["crate" | "qwerq_broker", rest @ ..] => (Vec::new(), rest),
-            ["self" | "super", ..] => (self.module.clone(), path),
-            // The root's own modules are named without `crate`.
-            [module, ..] if self.module.is_empty() && layer(module).is_some() => (Vec::new(), path),
-            _ => return None,
-        };
-        for part in rest {
-            match *part {
-                "self" => {}
-                "super" => {
-                    base.pop();
-                }
-                part => base.push(part.to_owned()),
-            }
-        }
-        Some(base)
-    }
-}
-
-fn is_word(token: &str) -> bool {
-    token.starts_with(|first: char| first.is_alphabetic() || first == '_')
-}
-
-/// Returns the identifiers and punctuation of Rust source, including those in macro calls.
-fn tokens(text: &str) -> Vec<String> {
-    let mut found = Vec::new();
-    flatten(text.parse().expect("the source is Rust"), &mut found);
-    found
-}
-
-fn flatten(stream: TokenStream, found: &mut Vec<String>) {
-    let mut trees = stream.into_iter().peekable();
-    while let Some(tree) = trees.next() {
-        match tree {
-            TokenTree::Literal(_) => {}
-            TokenTree::Group(group) => {
-                let (open, close) = match group.delimiter() {
-                    Delimiter::Brace => ("{", "}"),
-                    Delimiter::Bracket => ("[", "]"),
-                    Delimiter::Parenthesis | Delimiter::None => ("(", ")"),
-                };
-                found.push(open.to_owned());
-                flatten(group.stream(), found);
-                found.push(close.to_owned());
-            }
-            TokenTree::Punct(sign) if sign.as_char() == ':' && sign.spacing() == Spacing::Joint => {
-                let second = trees.next_if(|next| next.to_string() == ":");
-                found.push(if second.is_some() { "::" } else { ":" }.to_owned());
-            }
-            other => found.push(other.to_string()),
-        }
-    }
 }

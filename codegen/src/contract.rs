@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use prost::bytes::Bytes;
+use qwerq_contracts::{StoredFiles, bundled};
 
 /// One queue's active contract.
 #[derive(Debug, Clone)]
@@ -26,6 +27,26 @@ pub struct ContractSource {
     pub fingerprint: [u8; 32],
     /// A `google.protobuf.FileDescriptorSet` with all imports.
     pub descriptor_set: Bytes,
+}
+
+impl ContractSource {
+    /// Whether its message type, or a type in it, has a value rule that a broker evaluates.
+    #[must_use]
+    pub fn has_value_rules(&self) -> bool {
+        if !self.may_have_value_rules() {
+            return false;
+        }
+        let Ok(files) = StoredFiles::of_set(self.descriptor_set.clone()) else { return false };
+        let contract = files.contract(&self.message_type, None, self.fingerprint);
+        contract.is_ok_and(|contract| contract.value_rules().count() > 0)
+    }
+
+    /// Whether its files mention `validate.proto`. Most schemas do not, and this check is much
+    /// faster than linking them.
+    #[must_use]
+    pub fn may_have_value_rules(&self) -> bool {
+        memchr::memmem::find(&self.descriptor_set, bundled::VALIDATE.as_bytes()).is_some()
+    }
 }
 
 /// The fingerprint of a contract that no broker has seen. Clients that hold it declare no contract,

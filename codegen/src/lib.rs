@@ -7,32 +7,24 @@
 //!
 //! The crate does no network I/O. The caller supplies contracts from a broker or a [`folder`].
 
-pub mod buf_gen;
 pub mod compile;
 pub mod config;
-mod conflict_markers;
 pub mod contract;
-mod decode;
+mod descriptor;
 pub mod diagnostic;
-pub mod file_map;
-pub mod file_paths;
 pub mod folder;
-pub mod groups;
 pub mod infer;
 mod ir;
 pub mod lock;
 mod lower;
-pub mod members;
-mod naming;
-mod outbox;
 pub mod output;
 mod parallel;
-mod raw_files;
-pub mod routers;
-mod saved_text;
-pub mod service;
-pub mod settings;
-mod wire_fields;
+
+pub use compile::service;
+pub use config::file_map;
+pub use folder::buf_gen;
+pub use ir::{file_paths, groups, routers, settings};
+pub use output::members;
 
 use std::collections::BTreeMap;
 
@@ -185,42 +177,4 @@ pub fn generate_with(request: &Request, settings: &Settings) -> Result<Output, D
         diagnostics.push(warning);
     }
     Ok(Output { files, members: clients.names(reserved), warnings: diagnostics, registered })
-}
-
-/// The oldest runtime that generated code supports. Raise it when the code needs a new runtime
-/// feature.
-const RUNTIME_SINCE: &str = "0.1.1";
-
-/// Like [`RUNTIME_SINCE`], for generated Rust.
-const RUST_RUNTIME_SINCE: &str = "0.1.2";
-
-/// Like [`RUNTIME_SINCE`], for generated Rust with [`Settings::router_error_type`].
-const ROUTER_ERROR_SINCE: &str = "0.1.3";
-
-/// The oldest runtime whose macros can read the lock file. It is independent of [`RUNTIME_SINCE`],
-/// because `gen --locked` fails if the lock file would change.
-const LOCK_RUNTIME_SINCE: &str = "0.1.0";
-
-/// The versions of the runtime that generated code works with, for its header.
-fn runtime_range() -> String {
-    range_since(RUNTIME_SINCE)
-}
-
-/// Formats the range of releases compatible with `version`.
-fn range_since(version: &str) -> String {
-    let mut parts = version.split('.').map(|part| part.parse::<u64>().unwrap_or_default());
-    match (parts.next().unwrap_or_default(), parts.next().unwrap_or_default()) {
-        (0, minor) => format!(">={version}, <0.{}", minor + 1),
-        (major, _) => format!(">={version}, <{}", major + 1),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    /// A new line of releases may break code that was generated for the last one.
-    #[test]
-    fn generated_code_works_with_the_runtime_of_its_own_release() {
-        let line = |version: &'static str| version.rsplit_once('.').map(|(line, _)| line);
-        assert_eq!(line(super::RUNTIME_SINCE), line(env!("CARGO_PKG_VERSION")));
-    }
 }

@@ -9,6 +9,7 @@ mod folder;
 mod go;
 mod go_packages;
 mod golden;
+mod layers;
 mod mutants;
 mod python;
 mod rust;

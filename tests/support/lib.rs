@@ -27,6 +27,7 @@ pub mod groups;
 pub mod handlers;
 pub mod http;
 pub mod lanes;
+pub mod layers;
 pub mod link;
 pub mod memory;
 pub mod node;

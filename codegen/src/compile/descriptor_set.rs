@@ -13,7 +13,7 @@ use prost_types::{FileDescriptorProto, FileDescriptorSet};
 use qwerq_contracts::{breaches, check_size};
 
 use super::{Breach, CompileError, soundness};
-use crate::{diagnostic::Diagnostic, raw_files::RawFiles};
+use crate::{descriptor::raw_files::RawFiles, diagnostic::Diagnostic};
 
 /// The well-known files that ship with every protobuf compiler.
 pub(crate) const BUILT_IN: [&str; 12] = [

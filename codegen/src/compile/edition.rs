@@ -10,7 +10,7 @@ use prost::encoding::{WireType, encode_key, encode_varint};
 use prost_types::{DescriptorProto, FieldDescriptorProto, SourceCodeInfo};
 use qwerq_contracts::editions::{Syntax, Visibility};
 
-use crate::wire_fields::split;
+use crate::descriptor::wire_fields::split;
 
 // Fields of a file.
 const DEPENDENCY: i32 = 3;

@@ -12,7 +12,7 @@ use super::parse::{
     parse,
     tokens::{self, split_tokens},
 };
-use crate::ir::qualified;
+use crate::descriptor::qualified;
 
 /// The well-known files whose types are used in ordinary messages.
 const WELL_KNOWN: [&str; 7] = [

@@ -20,7 +20,7 @@ use super::edition::Edition;
 use super::mistake::SourceError;
 use super::option_places::OptionPlaces;
 use super::parse::ParsedFile;
-use crate::raw_files::FileName;
+use crate::descriptor::raw_files::FileName;
 
 /// A file whose definitions stay bytes, custom options included.
 #[derive(Clone, PartialEq, Message)]

@@ -18,6 +18,7 @@ mod load;
 mod mistake;
 mod option_places;
 mod parse;
+pub mod service;
 mod soundness;
 mod texts;
 
@@ -31,7 +32,8 @@ use heck::ToSnakeCase;
 use prost::bytes::Bytes;
 use prost_types::{DescriptorProto, FileDescriptorProto, MethodDescriptorProto};
 
-use crate::{decode, diagnostic::Diagnostic, ir::qualified};
+use crate::descriptor::{decode, qualified};
+use crate::diagnostic::Diagnostic;
 pub(crate) use descriptor_set::BUILT_IN;
 use include::{IncludeDirs, Sources, import_help};
 use link::Linked;

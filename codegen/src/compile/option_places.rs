@@ -9,7 +9,7 @@ use prost_types::{
 };
 use qwerq_contracts::for_each_candidate;
 
-use crate::ir::qualified;
+use crate::descriptor::qualified;
 
 /// Number of `uninterpreted_option` in every options message.
 const UNINTERPRETED_OPTION: i32 = 999;

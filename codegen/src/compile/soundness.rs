@@ -12,7 +12,7 @@ use prost_types::{
     field_descriptor_proto::{Label, Type},
 };
 
-use crate::ir::qualified;
+use crate::descriptor::qualified;
 
 /// The highest number of a field.
 const FIELD_NUMBER_MAX: i32 = (1 << 29) - 1;

@@ -5,6 +5,7 @@
 //! [`crate::folder`] resolves their contracts.
 
 mod approval;
+pub mod file_map;
 mod json_schema;
 mod keys;
 mod output;
@@ -25,8 +26,7 @@ use toml::{Spanned, de::DeTable};
 use crate::{
     diagnostic::{Diagnostic, Diagnostics, Place},
     groups::Groups,
-    lock::LOCK,
-    output::MANIFEST,
+    output::{MANIFEST, lock_files::LOCK},
 };
 
 pub use approval::{ApprovalScope, Approvals, ContractBreaks};

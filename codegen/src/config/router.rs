@@ -8,7 +8,6 @@ use qwerq_proto::{excerpt, router};
 
 use super::table::{ConfigError, Table};
 use super::{Carried, Config, QueueConfig};
-use crate::folder::Folder;
 use crate::routers::Routers;
 use crate::service::default_prefix;
 
@@ -76,24 +75,18 @@ impl Config {
         self.routers.iter().find(|router| router.index == table).map(|router| router.name.as_str())
     }
 
+    /// Returns the service of the router that the `[[queue]]` with this index declares, if any.
+    pub(crate) fn router_service(&self, table: usize) -> Option<&str> {
+        let router = self.routers.iter().find(|router| router.index == table)?;
+        Some(&router.service)
+    }
+
     /// Returns the table of the router that `queue` belongs to, judging by its name alone.
     #[must_use]
     pub fn router_table(&self, queue: &str) -> Option<&QueueConfig> {
         let (name, _) = router::split(queue)?;
         let router = self.routers.iter().find(|router| router.name == name)?;
         Some(&self.queues[router.index])
-    }
-
-    /// Returns the job types of `folder`, which must have been read with this configuration.
-    #[must_use]
-    pub fn routers(&self, folder: &Folder) -> Routers {
-        let contracts = folder.contracts.iter().zip(&folder.tables);
-        contracts
-            .filter_map(|(contract, table)| {
-                let router = self.routers.iter().find(|router| router.index == *table)?;
-                Some((contract.queue.clone(), router.service.clone()))
-            })
-            .collect()
     }
 
     /// Like [`Config::without_records`], for those of `jobs` whose router is declared here.

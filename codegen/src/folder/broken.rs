@@ -8,7 +8,7 @@ use std::{collections::BTreeSet, fs};
 use super::compiled::Files;
 use super::layout::Input;
 use super::{named_types, normal};
-use crate::{compile::hints, config::QueueConfig, diagnostic::Diagnostic, ir::qualified};
+use crate::{compile::hints, config::QueueConfig, descriptor::qualified, diagnostic::Diagnostic};
 
 /// A file that does not compile, because of its own error or that of an import.
 #[derive(Debug)]

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use super::Folder;
 use crate::config::Config;
-use crate::lock::LOCK;
+use crate::output::lock_files::LOCK;
 
 /// Prints the warnings in the form that Cargo shows. Does nothing outside a build script.
 pub(super) fn warn(config: &Config, folder: &Folder) {

@@ -21,10 +21,12 @@ use super::files::is_set;
 use super::layout::Layout;
 use crate::{
     compile::{self, Batch, Breach, Service, compile, compile_together},
-    decode,
+    descriptor::{
+        decode,
+        raw_files::{FileName, OptionImports, RawFiles},
+        wire_fields,
+    },
     diagnostic::Diagnostic,
-    raw_files::{FileName, OptionImports, RawFiles},
-    wire_fields,
 };
 
 /// A compiled file.

@@ -7,7 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::{config::matches, diagnostic::Diagnostic, lock};
+use crate::{config::matches, diagnostic::Diagnostic, output::lock_files};
 
 /// Returns the import name of a file in `dir`.
 pub(super) fn name_of(dir: &Path, file: &Path) -> String {
@@ -136,7 +136,7 @@ fn refused(path: &Path, error: &io::Error) -> Diagnostic {
 
 fn is_schema(path: &Path) -> bool {
     path.extension().is_some_and(|extension| extension == "proto" || extension == "binpb")
-        && path.file_name().is_some_and(|name| name != lock::DESCRIPTORS)
+        && path.file_name().is_some_and(|name| name != lock_files::DESCRIPTORS)
 }
 
 /// Returns the canonical form of a path that may not exist yet, so that two paths to one file or

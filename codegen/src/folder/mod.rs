@@ -10,6 +10,7 @@
 
 mod broken;
 mod buf;
+pub mod buf_gen;
 mod build_script;
 mod compiled;
 mod files;

@@ -16,8 +16,8 @@ use super::routers::{self, NO_RESULT};
 use crate::{
     config::{Carried, Config, QueueConfig},
     contract::{ContractSource, UNKNOWN_FINGERPRINT},
+    descriptor::qualified,
     diagnostic::Diagnostic,
-    ir::qualified,
     service::{RpcQueue, ServiceQueues},
 };
 

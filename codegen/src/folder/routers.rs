@@ -12,6 +12,19 @@ pub(super) const NO_RESULT: &str = "google.protobuf.Empty";
 /// The minimum similarity, from 0 to 1, for suggesting a job's queue. The prefix always matches.
 const SIMILARITY_MIN: f32 = 0.85;
 
+impl Config {
+    /// Returns the job types of `folder`, which must have been read with this configuration.
+    #[must_use]
+    pub fn routers(&self, folder: &Folder) -> Routers {
+        let contracts = folder.contracts.iter().zip(&folder.tables);
+        contracts
+            .filter_map(|(contract, table)| {
+                Some((contract.queue.clone(), self.router_service(*table)?.to_owned()))
+            })
+            .collect()
+    }
+}
+
 /// Rejects rpcs whose queue names cannot be those of job types.
 pub(super) fn check_job_names(queues: &ServiceQueues) -> Result<(), Diagnostic> {
     let mut names = queues.rpcs.iter().map(|rpc| &rpc.queue);

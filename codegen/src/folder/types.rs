@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use prost_types::FileDescriptorProto;
 
 use super::compiled::{Descriptor, Files, FolderFile, descriptor_set};
+use crate::descriptor::qualified;
 use crate::{
     compile::is_built_in,
     contract::TypeSource,
@@ -16,7 +17,6 @@ use crate::{
     ir::{
         linked,
         merge::{Definition, Difference, compare},
-        qualified,
     },
 };
 

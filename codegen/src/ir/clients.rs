@@ -11,8 +11,8 @@ use crate::{
     contract::UNKNOWN_FINGERPRINT,
     diagnostic::Diagnostics,
     groups::QueueGroups,
+    ir::naming::{self, Names},
     members,
-    naming::{self, Names},
     settings::Settings,
 };
 

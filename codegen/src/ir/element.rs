@@ -7,7 +7,7 @@ use prost::{Message, bytes::Bytes, encoding};
 use prost_types::{SourceCodeInfo, source_code_info::Location};
 
 use super::{Part, locations::index};
-use crate::wire_fields::split;
+use crate::descriptor::wire_fields::split;
 
 /// The `name` field of every declaration.
 pub(super) const NAME: u32 = 1;

@@ -21,9 +21,9 @@ use super::{
 use crate::{
     compile::is_built_in,
     contract::Request,
+    descriptor::raw_files::is_same,
     diagnostic::{Diagnostic, Diagnostics},
     file_paths::FileKey,
-    raw_files::is_same,
 };
 
 /// All files that a run needs, well-known ones included.

@@ -18,13 +18,15 @@ use prost_types::{
 };
 use qwerq_contracts::bundled;
 
-use super::{Locations, ModelFile, comments, editions, qualified};
+use super::{Locations, ModelFile, comments, editions};
 use crate::{
     compile::is_built_in,
     contract::{ContractSource, Language, Request},
-    decode,
+    descriptor::{
+        decode, qualified,
+        raw_files::{FileName, RawFiles, is_same},
+    },
     diagnostic::{Diagnostic, Diagnostics},
-    raw_files::{FileName, RawFiles, is_same},
 };
 
 /// A cache of decoded files and sets, which contracts often share.

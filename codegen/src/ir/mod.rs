@@ -8,14 +8,18 @@ pub(crate) mod clients;
 pub(crate) mod comments;
 mod editions;
 mod element;
+pub mod file_paths;
+pub mod groups;
 pub(crate) mod linked;
 pub(crate) mod locations;
 pub(crate) mod merge;
+pub(crate) mod naming;
 mod part;
 mod reconcile;
 mod retention;
-pub(crate) mod routers;
+pub mod routers;
 mod rpc;
+pub mod settings;
 mod union;
 mod unique_names;
 pub(crate) mod whole;
@@ -29,12 +33,12 @@ use prost_types::FileDescriptorProto;
 use crate::{
     contract::{ContractSource, Language, Request},
     diagnostic::{Diagnostic, Diagnostics},
-    settings::Settings,
 };
 pub(crate) use clients::{ClientModel, Reserved};
 pub(crate) use locations::Locations;
 pub(crate) use part::Part;
 pub(crate) use rpc::Rpc;
+use settings::Settings;
 
 /// Everything that one run emits.
 #[derive(Debug, Clone)]
@@ -123,11 +127,6 @@ impl Model {
         let has_client = !request.contracts.is_empty() || request.types.is_none();
         Some((Model { files, contracts, has_client, settings: settings.clone() }, reconciled))
     }
-}
-
-/// `scope.name`, or `name` in no scope.
-pub(crate) fn qualified(scope: &str, name: &str) -> String {
-    if scope.is_empty() { name.to_owned() } else { format!("{scope}.{name}") }
 }
 
 fn check_queue_names(sorted: &[&ContractSource], diagnostics: &mut Diagnostics) {

@@ -16,12 +16,13 @@ use qwerq_contracts::{StoredFiles, bundled};
 use super::element::{DEPENDENCY, Element};
 use super::locations::{FILE_ENUM, FILE_MESSAGE};
 use super::merge::{self, Difference, Source};
-use super::{qualified, union};
+use super::union;
 use crate::compile::is_built_in;
 use crate::contract::Request;
+use crate::descriptor::qualified;
+use crate::descriptor::raw_files::{RawFiles, is_same};
 use crate::diagnostic::{Diagnostic, Diagnostics};
 use crate::file_paths::{self, FileKey};
-use crate::raw_files::{RawFiles, is_same};
 
 /// Fields of FileDescriptorProto.
 const FILE_SERVICE: i32 = 6;

@@ -5,7 +5,7 @@ use prost::encoding::{WireType, encode_key, encode_varint};
 use qwerq_contracts::editions::{Feature, Options};
 
 use super::Part;
-use crate::wire_fields::{WireField, split};
+use crate::descriptor::wire_fields::{WireField, split};
 
 /// `declaration` and `verification` of a range of extensions, and features for compilers.
 fn has_source_retention(part: Part, number: u32) -> bool {

@@ -8,9 +8,12 @@ use super::QueueContract;
 use crate::{
     diagnostic::{Diagnostic, Diagnostics},
     groups::Groups,
-    naming::{self, Names},
+    ir::naming::{self, Names},
     settings::Settings,
 };
+
+/// Maps the queue of each job type to the full name of its service. Contracts do not record this.
+pub type Routers = BTreeMap<String, String>;
 
 /// The members that a router has besides its jobs, in every language.
 const ROUTER_MEMBERS: &[&str] = &["pause", "resume", "counts", "implement", "queues"];

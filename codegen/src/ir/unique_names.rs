@@ -10,8 +10,8 @@ use prost_types::FileDescriptorProto;
 use super::element::{DEPENDENCY, Element, NAME};
 use crate::compile::is_built_in;
 use crate::contract::Request;
+use crate::descriptor::raw_files::RawFiles;
 use crate::file_paths::{self, FileKey, FilePaths};
-use crate::raw_files::RawFiles;
 
 /// Names each such file after its output path, such as `events_2.proto`.
 pub(crate) fn make_names_unique(request: &mut Cow<'_, Request>, known: &FilePaths) {

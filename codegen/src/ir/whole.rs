@@ -15,14 +15,17 @@ use prost::{Message, bytes::Bytes};
 use prost_types::{DescriptorProto, FieldDescriptorProto, FileDescriptorProto};
 use qwerq_proto::printable;
 
-use super::{Model, comments, editions, linked, qualified, retention};
+use super::{Model, comments, editions, linked, retention};
 use crate::{
     compile::is_built_in,
     contract::Request,
-    decode::{self, SOURCE_CODE_INFO},
+    descriptor::{
+        decode::{self, SOURCE_CODE_INFO},
+        qualified,
+        raw_files::{FileName, RawFiles},
+    },
     diagnostic::{Diagnostic, Diagnostics},
     parallel,
-    raw_files::{FileName, RawFiles},
 };
 
 /// A file with everything in it.

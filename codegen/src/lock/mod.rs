@@ -21,22 +21,18 @@ use prost::{Message, bytes::Bytes};
 use serde::Deserialize;
 use sha2::{Digest as _, Sha256};
 
-use crate::conflict_markers;
 use crate::contract::ContractSource;
+use crate::descriptor::raw_files::{self, FileName, RawFiles};
 use crate::file_paths::FilePaths;
 use crate::groups::Groups;
 use crate::members::{self, Member};
+use crate::output::conflict_markers;
+pub use crate::output::lock_files::{DESCRIPTORS, LOCK};
+use crate::output::runtime_version;
+use crate::output::saved_text;
 use crate::output::{Stale, difference};
-use crate::raw_files::{self, FileName, RawFiles};
 use crate::routers::Routers;
-use crate::saved_text;
 pub use damaged::{DamagedLock, ListedContract};
-
-/// The name of the lock file.
-pub const LOCK: &str = "qwerq.lock";
-
-/// The name of the descriptor file stored next to the lock file.
-pub const DESCRIPTORS: &str = "qwerq.descriptors.binpb";
 
 /// The format that this version writes, and the only one that it reads.
 const FORMAT: u32 = 1;
@@ -384,7 +380,7 @@ impl Lock {
              with {DESCRIPTORS}; do not edit it.\nformat = {FORMAT}\nruntime = {}\n\n\
              [descriptors]\nfile = {}\nsha256 = {}\n",
             crate::output::MARK,
-            quoted(&crate::range_since(crate::LOCK_RUNTIME_SINCE)),
+            quoted(&runtime_version::range_since(runtime_version::LOCK_RUNTIME_SINCE)),
             quoted(DESCRIPTORS),
             quoted(sha256),
         );

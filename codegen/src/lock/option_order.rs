@@ -7,8 +7,8 @@ use prost::{Message, bytes::Bytes};
 use qwerq_contracts::with_sorted_options;
 
 use super::Lock;
+use crate::descriptor::raw_files::RawFiles;
 use crate::folder::Folder;
-use crate::raw_files::RawFiles;
 
 impl Lock {
     /// Replaces freshly compiled descriptors with the lock's, where they differ only in the order

@@ -4,6 +4,7 @@
 //! nothing.
 
 pub(crate) mod go;
+mod outbox;
 pub(crate) mod python;
 pub(crate) mod rust;
 pub(crate) mod typescript;

@@ -4,6 +4,12 @@
 //! A manifest lists the generated files so that obsolete ones can be deleted. Each has a marker in
 //! its first line. A file without the marker is never overwritten or deleted.
 
+pub(crate) mod conflict_markers;
+pub(crate) mod lock_files;
+pub mod members;
+pub(crate) mod runtime_version;
+pub(crate) mod saved_text;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs, io,
@@ -12,8 +18,7 @@ use std::{
 
 use similar::TextDiff;
 
-use crate::members::{self, Member};
-use crate::{conflict_markers, saved_text};
+use members::Member;
 
 /// The file name of the manifest, which lists an output's member names and generated paths.
 pub const MANIFEST: &str = ".qwerq-gen";

@@ -11,9 +11,9 @@ use super::editor::{Editor, block, comment};
 use super::numbers::Numbers;
 use super::outline::{Declared, DeclaredMember, Outline};
 use super::project::Project;
+use crate::descriptor::qualified;
 use crate::diagnostic::{Diagnostic, Diagnostics};
 use crate::infer::types::quoted;
-use crate::ir::qualified;
 
 /// Returns the updated text, and adds a line for each change to `changes`. The text is only valid
 /// if no error was added to `found`.

@@ -24,8 +24,8 @@ use self::project::Project;
 use self::text_file::TextFile;
 use super::message_name;
 use crate::compile::{check_syntax, compile_text};
+use crate::descriptor::qualified;
 use crate::diagnostic::{Diagnostic, Diagnostics};
-use crate::ir::qualified;
 
 /// Where the contract belongs.
 #[derive(Debug, Clone, Copy)]

@@ -8,7 +8,7 @@ use std::ops::{Range, RangeInclusive};
 
 use super::draft::{Element, FieldType, Label, split_name};
 use crate::compile::tokens::{self, Token, TokenKind};
-use crate::ir::qualified;
+use crate::descriptor::qualified;
 
 /// Declarations that are nested more deeply are ignored. The compiler refuses them.
 const DEPTH_MAX: usize = 64;

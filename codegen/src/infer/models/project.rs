@@ -12,12 +12,12 @@ use super::draft::DraftQueue;
 use super::outline::Outline;
 use super::text_file::TextFile;
 use crate::config::{CONFIG, Carried, Config, QueueConfig};
+use crate::descriptor::qualified;
 use crate::diagnostic::{Diagnostic, Diagnostics};
 use crate::folder::{self, real_path};
 use crate::infer::types::quoted;
-use crate::ir::qualified;
 use crate::lock::Lock;
-use crate::{saved_text, service};
+use crate::{output::saved_text, service};
 
 /// The default is an empty project, for a draft that is only printed.
 #[derive(Default)]

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use super::FileUpdate;
 use crate::diagnostic::Diagnostic;
-use crate::saved_text;
+use crate::output::saved_text;
 
 /// The maximum size of a file.
 const BYTES_MAX: usize = 4 << 20;

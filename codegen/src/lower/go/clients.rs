@@ -24,8 +24,8 @@ use crate::{
     ir::{
         ClientModel, Model, QueueContract,
         clients::{Member, Service, ServiceRpc, summary},
+        naming,
     },
-    naming,
     output::MARK,
     settings::Settings,
 };
@@ -196,7 +196,7 @@ fn view_with(
                 contract: contract_variable(words),
             }
         });
-    let outbox = crate::outbox::view(model, written);
+    let outbox = crate::lower::outbox::view(model, written);
     if !outbox.checked.is_empty() {
         let import = |(path, name): (&str, &str)| Import {
             path: path.to_owned(),

@@ -154,7 +154,11 @@ fn references(
                 // method name.
                 let name =
                     format!("{}.{}", service.name(), qwerq_proto::printable::line(method.name()));
-                (crate::ir::qualified(package, &name), method.input_type(), method.output_type())
+                (
+                    crate::descriptor::qualified(package, &name),
+                    method.input_type(),
+                    method.output_type(),
+                )
             })
         })
         .collect();

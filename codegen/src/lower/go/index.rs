@@ -8,10 +8,8 @@ use std::collections::{HashMap, HashSet};
 use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorProto};
 
 use super::{names, package::Package};
-use crate::ir::{
-    qualified,
-    whole::{self, WholeFile},
-};
+use crate::descriptor::qualified;
+use crate::ir::whole::{self, WholeFile};
 
 /// A name in a Go package.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]

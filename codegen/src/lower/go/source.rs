@@ -16,9 +16,9 @@ use super::{
     names,
     package::Package,
 };
+use crate::descriptor::qualified;
 use crate::ir::{
     locations::{FILE_ENUM, FILE_MESSAGE, MESSAGE_ENUM, MESSAGE_NESTED, index as path_index},
-    qualified,
     whole::WholeFile,
 };
 

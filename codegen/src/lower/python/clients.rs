@@ -63,7 +63,7 @@ pub(super) fn views(
         message: String::new(),
         contract: queue.constant.clone(),
     };
-    let outbox = crate::outbox::view(model, model.members.iter().zip(&queues).map(written));
+    let outbox = crate::lower::outbox::view(model, model.members.iter().zip(&queues).map(written));
     let outbox_name = free_name("outbox", files);
     let sync = SyncFile {
         runtime_import,

@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 
 use prost::encoding::{WireType, encode_key, encode_varint};
 
-use crate::{ir::Part, wire_fields::split};
+use crate::{descriptor::wire_fields::split, ir::Part};
 
 /// FileDescriptorProto.name, dependency, public_dependency and weak_dependency.
 const FILE_NAME: u32 = 1;

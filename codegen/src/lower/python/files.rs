@@ -9,13 +9,14 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use prost_types::{DescriptorProto, FileDescriptorProto};
 
 use super::{descriptor, names, names::Module};
+use crate::descriptor::qualified;
 use crate::{
     compile::BUILT_IN,
     diagnostic::{Diagnostic, Diagnostics},
     file_map,
     ir::{
         linked::{self, Linked},
-        qualified, whole,
+        whole,
     },
 };
 

@@ -19,7 +19,8 @@ use super::{
     names::is_keyword,
     types::{MESSAGE_MEMBERS, Type, Types},
 };
-use crate::ir::{locations, qualified};
+use crate::descriptor::qualified;
+use crate::ir::locations;
 
 /// FileDescriptorProto.extension, DescriptorProto.extension, and where comments on the file stand.
 const FILE_EXTENSION: i32 = 7;

@@ -8,7 +8,7 @@ use super::{
     files::{Files, Origin},
     names::is_keyword,
 };
-use crate::ir::qualified;
+use crate::descriptor::qualified;
 
 /// Built-in message attributes, which nested types must not shadow.
 pub(super) const MESSAGE_MEMBERS: [&str; 22] = [

@@ -2,7 +2,7 @@
 
 use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorProto};
 
-use crate::ir::qualified;
+use crate::descriptor::qualified;
 
 /// The descriptor of a message or an enum.
 pub(super) enum Declared<'f> {

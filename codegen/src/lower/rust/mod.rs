@@ -23,6 +23,7 @@ use std::{collections::BTreeMap, path::PathBuf};
 
 use qwerq_sdk_templates::rust::{ChildModule, ModuleFile};
 
+use crate::output::runtime_version;
 use crate::{
     diagnostic::{Diagnostic, Diagnostics},
     ir::{ClientModel, Model, Reserved},
@@ -167,9 +168,9 @@ impl Tree {
 
     fn render(mut self, schema: &Model, root: &Root) -> Vec<OutputFile> {
         let runtime_since = if schema.settings.router_error_type {
-            crate::ROUTER_ERROR_SINCE
+            runtime_version::ROUTER_ERROR_SINCE
         } else {
-            crate::RUST_RUNTIME_SINCE
+            runtime_version::RUST_RUNTIME_SINCE
         };
 
         for (path, module) in self.modules {
@@ -177,7 +178,7 @@ impl Tree {
             let view = ModuleFile {
                 is_root: path.is_empty(),
                 contracts: crate::ir::clients::summary(&schema.contracts),
-                runtime: crate::range_since(runtime_since),
+                runtime: runtime_version::range_since(runtime_since),
                 clients: if path.is_empty() { root.clients.clone() } else { String::new() },
                 client_modules: root.client_modules.clone(),
                 children: module

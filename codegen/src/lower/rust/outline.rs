@@ -8,7 +8,8 @@ use prost_types::{
 use qwerq_sdk_templates::rust::TypeOutline;
 
 use super::declared::{self, Declared};
-use crate::ir::{Model, qualified};
+use crate::descriptor::qualified;
+use crate::ir::Model;
 
 /// Returns the outline of every type, sorted by name.
 pub(super) fn view(schema: &Model) -> Vec<TypeOutline> {

@@ -16,9 +16,10 @@ use prost_types::{
 };
 
 use super::ident;
+use crate::descriptor::qualified;
 use crate::{
     diagnostic::{Diagnostic, Diagnostics},
-    ir::{Locations, locations, qualified},
+    ir::{Locations, locations},
 };
 
 /// The results of renaming, used for clients and post-processing.

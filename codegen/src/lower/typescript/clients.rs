@@ -10,6 +10,7 @@ use super::{
     reach::TypeRef,
     strict,
 };
+use crate::output::runtime_version;
 use crate::{
     contract::Runtime,
     ir::{
@@ -85,10 +86,10 @@ fn view(
     QueuesFile {
         contracts: summary(&contracts),
         runtime: match context.options.runtime {
-            Runtime::Copy => format!("the folder qwerq, {}", crate::runtime_range()),
-            Runtime::Package => format!("the package qwerq {}", crate::runtime_range()),
+            Runtime::Copy => format!("the folder qwerq, {}", runtime_version::runtime_range()),
+            Runtime::Package => format!("the package qwerq {}", runtime_version::runtime_range()),
         },
-        since: crate::RUNTIME_SINCE,
+        since: runtime_version::RUNTIME_SINCE,
         imports: imports.statements(),
         queues,
         groups,

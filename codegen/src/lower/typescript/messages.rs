@@ -20,14 +20,12 @@ use super::{
     model::{Model, ModelFile},
     names,
 };
+use crate::descriptor::qualified;
 use crate::{
     contract::TypeScriptOptions,
-    ir::{
-        locations::{
-            self, ENUM_VALUE, FILE_ENUM, FILE_MESSAGE, MESSAGE_ENUM, MESSAGE_FIELD, MESSAGE_NESTED,
-            MESSAGE_ONEOF,
-        },
-        qualified,
+    ir::locations::{
+        self, ENUM_VALUE, FILE_ENUM, FILE_MESSAGE, MESSAGE_ENUM, MESSAGE_FIELD, MESSAGE_NESTED,
+        MESSAGE_ONEOF,
     },
 };
 

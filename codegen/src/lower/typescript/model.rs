@@ -9,13 +9,13 @@ use super::{
     names::FileNames,
     rename::{self, Renames},
 };
+use crate::descriptor::qualified;
 use crate::{
     diagnostic::{Diagnostic, Diagnostics},
     file_map,
     ir::{
         comments,
         linked::{Linked, LinkedFile},
-        qualified,
     },
 };
 

@@ -6,7 +6,7 @@
 use std::collections::{HashMap, HashSet};
 
 use super::descriptor::{EnumType, File, MessageType};
-use crate::ir::qualified;
+use crate::descriptor::qualified;
 
 /// Names that cannot be identifiers in the output.
 const RESERVED: [&str; 53] = [

@@ -13,10 +13,10 @@ use qwerq_contracts::json::Json;
 use self::shape::{Kind, Reader, Shape, entries, get, list, text, too_large};
 use super::draft::{Draft, DraftType, Element, FieldType, Label, Member, split_name};
 use super::outline::{DeclaredMember, Outline};
+use crate::descriptor::qualified;
 use crate::diagnostic::Diagnostic;
 use crate::infer::names::{self, Messages, message_name};
 use crate::infer::types::{LIST, STRUCT, VALUE, quoted};
-use crate::ir::qualified;
 
 /// The maximum number of properties of one object.
 const PROPERTIES_MAX: usize = 1_000;

@@ -5,9 +5,9 @@ use heck::{ToSnakeCase, ToUpperCamelCase};
 use super::field_types::Unknown;
 use super::item::{Attributes, Body, Field, Item, NAME, RustType, SLICE, Variant, last_segment};
 use super::{Drafter, ONEOF};
+use crate::descriptor::qualified;
 use crate::infer::models::draft::{DraftType, Element, FieldType, Member, split_name};
 use crate::infer::models::outline::DeclaredMember;
-use crate::ir::qualified;
 
 impl<'a> Drafter<'a> {
     /// Drafts the fields of a struct or variant of `item`, for the message at `path`.

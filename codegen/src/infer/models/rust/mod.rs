@@ -21,10 +21,10 @@ pub(super) use self::sources::Sources;
 use super::draft::{Draft, DraftQueue, DraftType, Element, FieldType, Member, split_name};
 use super::outline::Outline;
 use super::project::Project;
+use crate::descriptor::qualified;
 use crate::diagnostic::{Diagnostic, Diagnostics};
 use crate::folder::real_path;
 use crate::infer::names::is_identifier;
-use crate::ir::qualified;
 use crate::lock::LOCK;
 
 const QUEUE: &str = "qwerq::queue";

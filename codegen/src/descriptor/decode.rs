@@ -6,7 +6,7 @@
 use prost::{DecodeError, Message};
 use prost_types::{FileDescriptorProto, SourceCodeInfo, source_code_info::Location};
 
-use crate::wire_fields;
+use crate::descriptor::wire_fields;
 
 /// FileDescriptorProto.source_code_info.
 pub(crate) const SOURCE_CODE_INFO: u32 = 9;

@@ -9,7 +9,7 @@ use prost::Message;
 use prost_types::FileDescriptorSet;
 use qwerq_proto::name;
 
-use crate::{compile::Service, diagnostic::Diagnostic, ir::qualified};
+use crate::{compile::Service, descriptor::qualified, diagnostic::Diagnostic};
 
 /// The queues derived from a service.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

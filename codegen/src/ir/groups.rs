@@ -11,8 +11,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::{
     diagnostic::{Diagnostic, Diagnostics},
-    ir::QueueContract,
-    naming,
+    ir::{QueueContract, naming},
 };
 
 /// The names of the declared groups, by the name of their queue. The queue need not have a

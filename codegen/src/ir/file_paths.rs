@@ -11,7 +11,7 @@ use prost_types::FileDescriptorProto;
 use qwerq_proto::printable;
 
 use crate::contract::Request;
-use crate::raw_files::RawFiles;
+use crate::descriptor::raw_files::RawFiles;
 
 /// Identifies a .proto file across contracts. It decodes from a FileDescriptorProto.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Message)]
