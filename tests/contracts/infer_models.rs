@@ -82,7 +82,7 @@ message Job {
         "at: SystemTime,\n/// Theirs.\nid: Uuid,\n/// In cents.\ntotal: money::Cents, note: Option<String>",
     );
 
-    for (mark, ending) in [("", "\n"), ("\u{feff}", "\r\n")] {
+    for (mark, ending) in [("", "\n"), ("\u{feff}", "\r\n"), ("", "\r")] {
         let saved = |text: &str| format!("{mark}{}", text.replace('\n', ending));
         let project = Project::new(&saved(CONFIG));
         project.write(PROTO, &saved(BEFORE));

@@ -142,3 +142,27 @@ fn an_unrelated_broken_file_does_not_hide_a_wrong_message_name() {
         );
     }
 }
+
+#[test]
+fn a_file_with_cr_line_ends_gives_the_same_code() {
+    let text = format!("// Licence.\n\n{ORDER}\n// The last one.\nmessage Refund {{}}\n");
+    let code = |text: &str| {
+        let project = project_with(&[("order.proto", text)]);
+        project.run_in(".", 0, &["gen"]);
+        project.read("src/queues/shop/v1/mod.rs")
+    };
+    assert_eq!(code(&text.replace('\n', "\r")), code(&text));
+    assert_eq!(code(&(text.replace('\n', "\r") + "\n")), code(&text));
+}
+
+#[test]
+fn a_stray_cr_is_an_error_only_if_it_hides_code() {
+    for hiding in [ORDER.replace("= 1;\n", "= 1; // the key\r"), ORDER.replace("s\nm", "s\rm")] {
+        let output = project_with(&[("order.proto", &hiding)]).run_in(".", 1, &["gen"]);
+        assert_one_error(&output, "carriage return (CR)");
+    }
+
+    let prose = ORDER.replace("// Imports", "// An order\rof the shop.");
+    let output = project_with(&[("order.proto", &prose)]).run_in(".", 0, &["gen"]);
+    assert!(!output.contains("warning"), "{output}");
+}

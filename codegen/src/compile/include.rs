@@ -9,7 +9,7 @@ use std::{
 
 use super::load::Files;
 use super::mistake::SourceError;
-use super::parse::{ParsedFile, parse};
+use super::parse::{ParsedFile, line_ends, parse};
 use super::{Breach, CompileError, hints, is_built_in};
 use crate::{diagnostic::Diagnostic, parallel};
 
@@ -216,6 +216,9 @@ impl Sources {
     ) -> Result<ParsedFile, SourceError> {
         // Editors on Windows leave a byte order mark, which protoc ignores and protox refuses.
         let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+        let revealed =
+            line_ends::with_hidden_lines(text).filter(|_| line_ends::has_cr_line_ends(text));
+        let text = revealed.as_deref().unwrap_or(text);
         self.files.push(SourceText {
             name: name.to_owned(),
             path: path.to_owned(),

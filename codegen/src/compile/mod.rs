@@ -38,9 +38,9 @@ pub(crate) use descriptor_set::BUILT_IN;
 use include::{IncludeDirs, Sources, import_help};
 use link::Linked;
 use mistake::SourceError;
-pub(crate) use parse::tokens;
+pub(crate) use parse::{line_ends::has_cr_line_ends, tokens};
 #[doc(hidden)]
-pub use parse::tokens::split_tokens;
+pub use parse::{line_ends::with_hidden_lines, tokens::split_tokens};
 pub(crate) use texts::check_syntax;
 pub use texts::compile_texts;
 

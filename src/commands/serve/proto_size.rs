@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use qwerq_codegen::compile::split_tokens;
+use qwerq_codegen::compile::{split_tokens, with_hidden_lines};
 
 /// The peak memory for compiling a field or another definition, in bytes. All factors are measured.
 const PER_DEFINITION: u64 = 2_400;
@@ -19,14 +19,18 @@ pub(super) fn compile_memory(root: &str, files: &BTreeMap<String, String>) -> u6
         let Some(text) = files.get(path) else { continue };
         bytes += text.len() as u64 * PER_BYTE;
 
+        // If a bare CR ends a comment, the compiler may parse the text in both ways.
+        let revealed = with_hidden_lines(text).unwrap_or_default();
+        let tokens = split_tokens(text).chain([";"]).chain(split_tokens(&revealed));
+
         // The first three tokens of a statement are enough to tell its kind.
         let mut statement: Vec<&[u8]> = Vec::new();
-        for token in split_tokens(text).map(str::as_bytes) {
+        for token in tokens.map(str::as_bytes) {
             match (token, statement.as_slice()) {
                 (b";", [_, b"=", _]) => bytes += PER_ENUM_VALUE,
                 (b";", [b"import", .., [b'"' | b'\'', path @ .., _]]) => {
                     if let Ok(path) = str::from_utf8(path)
-                        && files.contains_key(path)
+                        && let Some((path, _)) = files.get_key_value(path)
                         && seen.insert(path)
                     {
                         pending.push(path);
@@ -60,6 +64,15 @@ mod tests {
             compile_memory("a.proto", &files),
             text.len() as u64 * PER_BYTE + 3 * PER_DEFINITION + 2 * PER_ENUM_VALUE
         );
+    }
+
+    #[test]
+    fn definitions_after_a_comment_that_ends_with_a_bare_cr_count() {
+        let text = "// Ours.\rmessage A {\rstring a = 1;\r}\r";
+        let files = BTreeMap::from([("a.proto".to_owned(), text.to_owned())]);
+
+        let expected = text.len() as u64 * PER_BYTE + 2 * PER_DEFINITION;
+        assert_eq!(compile_memory("a.proto", &files), expected);
     }
 
     #[test]

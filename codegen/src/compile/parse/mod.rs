@@ -7,6 +7,7 @@
 
 mod editions;
 mod edits;
+pub(crate) mod line_ends;
 mod oneofs;
 mod put_back;
 mod statements;
@@ -37,6 +38,24 @@ pub(super) struct Parsed {
 
 /// Parses the text of the file that imports call `name`.
 pub(super) fn parse(name: &str, text: &str) -> Result<Parsed, SourceError> {
+    // What follows a stray CR in a comment may be prose, which does not parse.
+    let revealed =
+        line_ends::with_hidden_lines(text).filter(|revealed| parse_text(name, revealed).is_ok());
+    let Some(revealed) = revealed else { return parse_text(name, text) };
+
+    let breach = Breach {
+        file: name.to_owned(),
+        place: Some(Lines::new(text).place(line_ends::first_hidden_line(text, &revealed))),
+        message: "this comment ends with a bare carriage return (CR), so it hides the code after \
+            it; save the file with LF or CRLF line endings"
+            .to_owned(),
+    };
+    let mut parsed = parse_text(name, text).map_err(|_| SourceError::of_breach(&breach))?;
+    parsed.breaches.insert(0, breach);
+    Ok(parsed)
+}
+
+fn parse_text(name: &str, text: &str) -> Result<Parsed, SourceError> {
     let tokens = tokens::read(text);
     let lines = Lines::new(text);
     let found = Statements::read(text, &tokens.tokens);

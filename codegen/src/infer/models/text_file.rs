@@ -5,6 +5,7 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use super::FileUpdate;
+use crate::compile::has_cr_line_ends;
 use crate::diagnostic::Diagnostic;
 use crate::output::saved_text;
 
@@ -19,7 +20,8 @@ pub(super) struct TextFile {
     /// The contents with `\n` line endings and no byte order mark.
     pub(super) text: String,
     has_mark: bool,
-    has_crlf: bool,
+    /// The file's line ending, unless that is `\n`.
+    line_ending: Option<&'static str>,
 }
 
 impl TextFile {
@@ -35,15 +37,21 @@ impl TextFile {
             return Err(error(format!("the file is larger than {} MiB", BYTES_MAX >> 20)));
         }
 
-        let text = saved_text::plain(&bytes);
+        let mut text = saved_text::plain(&bytes);
         if !saved_text::is_utf16(&text) && std::str::from_utf8(&bytes).is_err() {
             return Err(error("the file is not UTF-8".to_owned()).help("save it as UTF-8"));
+        }
+
+        let mut line_ending = bytes.contains(&b'\r').then_some("\r\n");
+        if has_cr_line_ends(&text) {
+            text = text.replace('\r', "\n");
+            line_ending = Some("\r");
         }
         Ok(TextFile {
             path: path.to_owned(),
             text: text.trim_start_matches(MARK).to_owned(),
             has_mark: bytes.starts_with(MARK.as_bytes()),
-            has_crlf: bytes.contains(&b'\r'),
+            line_ending,
         })
     }
 
@@ -61,7 +69,7 @@ impl TextFile {
             return None;
         }
 
-        let mut contents = if self.has_crlf { text.replace('\n', "\r\n") } else { text.to_owned() };
+        let mut contents = text.replace('\n', self.line_ending.unwrap_or("\n"));
         if self.has_mark {
             contents.insert_str(0, MARK);
         }
