@@ -97,11 +97,13 @@ fn the_committed_json_schema_is_current() {
 
 /// These keys are not made from a table, but the parser lists them in its errors.
 #[test]
-fn the_json_schema_has_the_keys_of_the_file_and_of_an_output() {
+fn the_json_schema_has_the_keys_of_the_file_and_of_its_tables() {
     let schema: serde_json::Value = serde_json::from_str(&json_schema()).expect("it is JSON");
-    for (text, described) in
-        [("x = 1", &schema), ("[[output]]\nx = 1", &schema["properties"]["output"]["items"])]
-    {
+    for (text, described) in [
+        ("x = 1", &schema),
+        ("[[output]]\nx = 1", &schema["properties"]["output"]["items"]),
+        ("[[infer]]\nx = 1", &schema["properties"]["infer"]["items"]),
+    ] {
         let error = read(text).expect_err("x is unknown");
         let mut expected: Vec<_> = error.split('`').skip(3).step_by(2).collect();
         let mut keys: Vec<_> =

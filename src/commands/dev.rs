@@ -21,6 +21,7 @@ use qwerq_proto::{BROKER_PORT, HTTP_PORT};
 use tokio::sync::oneshot;
 
 use super::apply::in_development;
+use super::r#gen::inference::Inferred;
 use super::r#gen::offline::Project;
 use super::r#gen::routers;
 use super::r#gen::watched_files::WatchedFiles;
@@ -147,7 +148,10 @@ fn data_dir(config: &Path) -> Result<PathBuf, Failure> {
 fn watch(config: &Path, addresses: &Addresses, stopped: &Receiver<()>) {
     let broker = BrokerArgs::local(bind::reachable(addresses.broker));
     let mut files = WatchedFiles::new(config);
-    let mut seen = files.search().clone();
+    let first = files.search().clone();
+    let mut inferred = Inferred::update(config);
+    let mut seen = files.after_inference(first);
+    report(&inferred);
     update(config, &broker);
     announce(addresses);
 
@@ -158,11 +162,29 @@ fn watch(config: &Path, addresses: &Addresses, stopped: &Receiver<()>) {
         }
         let current = current.clone();
         thread::sleep(SETTLE_TIME);
-        if current == *files.search() {
-            seen = current;
-            output::note("");
-            update(config, &broker);
+        if current != *files.search() {
+            continue;
         }
+
+        let before = std::mem::replace(&mut inferred, Inferred::update(config));
+        let current = files.after_inference(current);
+        // Most saves of a Rust file change no contract, and print nothing.
+        let has_changed = !current.has_same_contracts(&seen);
+        if has_changed || inferred.has_other_problems(&before) {
+            output::note("");
+            report(&inferred);
+            if has_changed || inferred.failure.is_none() {
+                update(config, &broker);
+            }
+        }
+        seen = current;
+    }
+}
+
+/// Prints the outcome of inference. If it has failed, the .proto files on disk still apply.
+fn report(inferred: &Inferred) {
+    if let Err(failure) = inferred.report(Output::stderr()) {
+        output::note_lines(failure.report());
     }
 }
 

@@ -19,6 +19,8 @@ mod go_strict;
 mod dev;
 // Where `gen` imports existing code from: go.mod, `go_package` and TypeScript folders.
 mod import_paths;
+// `[[infer]]`: contracts that follow Rust types and JSON Schemas.
+mod inference;
 // `qwer-q init`.
 mod init;
 // Which files `gen` reads: buf workspaces, images, installed packages and bundled types.

@@ -59,6 +59,20 @@ pub fn json_schema() -> String {
             },
         },
     });
+    let infer = json!({
+        "type": "object",
+        "additionalProperties": false,
+        "required": ["out"],
+        "properties": {
+            "rust": described(one_or_more.clone(), "The Rust files and folders whose types have \
+                qwerq attributes."),
+            "json_schema": text("A JSON Schema file, such as one from zod or pydantic."),
+            "out": text("The .proto file to create or update."),
+            "queue": text("With `json_schema`: the queue to declare."),
+            "message": text("With `json_schema`: the name of the message."),
+            "package": text("The protobuf package of a new file."),
+        },
+    });
     let schema = json!({
         "$schema": "http://json-schema.org/draft-04/schema#",
         "title": "qwerq.toml",
@@ -72,6 +86,7 @@ pub fn json_schema() -> String {
                 image built by buf or protoc."),
             "include": texts("Additional folders to search for imports."),
             "exclude": texts("Files and folders under `from` to skip; * is a wildcard."),
+            "infer": { "type": "array", "items": infer, "description": "The models from which `gen` and `dev` update .proto files." },
             "output": { "type": "array", "items": output, "description": "The code to generate, with one entry per output folder." },
             "queue": { "type": "array", "items": section(Section::Queue), "description": "The queues." },
         },

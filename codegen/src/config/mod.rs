@@ -6,6 +6,7 @@
 
 mod approval;
 pub mod file_map;
+mod infer;
 mod json_schema;
 mod keys;
 mod output;
@@ -30,6 +31,7 @@ use crate::{
 };
 
 pub use approval::{ApprovalScope, Approvals, ContractBreaks};
+pub use infer::InferTable;
 pub use json_schema::json_schema;
 pub use output::{Addition, GoPackages, LanguageName, OutputConfig, OutputTable};
 pub use queue::{Carried, GroupConfig, Options, QueueConfig, ScheduleConfig};
@@ -67,6 +69,8 @@ struct Keys {
     include: Vec<PathBuf>,
     #[serde(default)]
     exclude: Vec<String>,
+    #[serde(default)]
+    infer: Vec<InferTable>,
     #[serde(default)]
     output: Vec<OutputTable>,
     /// Parsed separately. Declared here so that errors list it among the expected keys.
@@ -132,6 +136,7 @@ impl Config {
         let (queues, routers) = queue::queues(top.get_mut().remove("queue"), &mut mistakes);
         let keys = Keys::deserialize(toml::de::Deserializer::from(top)).map_err(wrong)?;
         mistakes.extend(keys.owner.as_ref().and_then(|owner| queue::invalid_name("team", owner)));
+        mistakes.extend(infer::mistakes(&keys.infer));
         if mistakes.is_empty() {
             let outputs = keys.output.iter().map(|table| table.output.clone()).collect();
             return Ok(Some(Config {
@@ -156,6 +161,10 @@ impl Config {
             );
         }
         Err(Diagnostics(diagnostics))
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
     }
 
     /// The folder that paths are relative to.
@@ -257,6 +266,19 @@ impl Config {
     #[must_use]
     pub fn protect_readers(&self) -> Option<bool> {
         self.keys.protect_readers
+    }
+
+    /// Returns the `[[infer]]` tables.
+    #[must_use]
+    pub fn infer_tables(&self) -> &[InferTable] {
+        &self.keys.infer
+    }
+
+    /// Returns the files and folders that a table infers from, relative to the working directory.
+    #[must_use]
+    pub fn models(&self, table: &InferTable) -> Vec<PathBuf> {
+        let paths = table.rust().iter().map(Path::new).chain(table.json_schema.as_deref());
+        paths.map(|path| self.relative(path)).collect()
     }
 
     /// Returns the `[[output]]` tables.

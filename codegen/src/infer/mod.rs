@@ -17,9 +17,10 @@ use qwerq_contracts::{Contract, Unknown, message_descriptor};
 use qwerq_proto::excerpt;
 
 pub use self::differences::{Change, Difference};
-pub use self::names::{is_message_name, message_name};
+pub use self::names::message_name;
 use self::{differences::Differences, shape::Shape};
 use crate::compile::compile_texts;
+pub use crate::descriptor::is_message_name;
 
 /// The file name used to compile the inferred source.
 const FILE: &str = "inferred.proto";

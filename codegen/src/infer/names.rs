@@ -4,24 +4,15 @@ use std::collections::HashSet;
 
 use heck::{ToSnakeCase, ToUpperCamelCase};
 
+pub(super) use crate::descriptor::is_identifier;
+
 /// The maximum length of a name, excluding any numeric suffix.
 const LENGTH_MAX: usize = 60;
-
-/// Whether a message can have this full name, such as `shop.v1.Order`.
-#[must_use]
-pub fn is_message_name(full_name: &str) -> bool {
-    full_name.split('.').all(is_identifier)
-}
 
 /// The name of a message for the name of a queue or a file: `OrdersCreated` for `orders.created`.
 #[must_use]
 pub fn message_name(words: &str) -> String {
     snake_case(words, "message").to_upper_camel_case()
-}
-
-pub(super) fn is_identifier(name: &str) -> bool {
-    name.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')
-        && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
 }
 
 /// Converts the ASCII words of `text` to snake case, prefixed with `noun` unless they start with a

@@ -287,9 +287,16 @@ impl Lock {
         let files = Files::split(descriptors)
             .ok_or_else(|| format!("{DESCRIPTORS} is not a FileDescriptorSet"))?;
 
-        let contracts = text.contract.into_iter().map(|contract| files.contract(contract));
-        let contracts = Lock::new(contracts.collect::<Result<_, _>>()?).contracts;
-        Ok(Lock { contracts, ..comments })
+        // Hundreds of queues may have the same files, so they share one descriptor set.
+        let mut sets: BTreeMap<Vec<String>, Bytes> = BTreeMap::new();
+        let mut contracts = Vec::new();
+        for locked in text.contract {
+            let names = locked.files.clone();
+            let mut contract = files.contract(locked)?;
+            contract.descriptor_set = sets.entry(names).or_insert(contract.descriptor_set).clone();
+            contracts.push(contract);
+        }
+        Ok(Lock { contracts: Lock::new(contracts).contracts, ..comments })
     }
 
     /// Reads everything that the text of a lock keeps in comments.

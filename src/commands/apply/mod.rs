@@ -38,7 +38,7 @@ use self::report::Report;
 pub(super) use self::report::annotation;
 use crate::broker::setup::{self, Found, pipelined};
 use crate::broker::{self, BrokerArgs};
-use crate::commands::r#gen::{ForceArgs, repository};
+use crate::commands::r#gen::{ForceArgs, inference, repository};
 use crate::failure::Failure;
 use crate::output::annotation::Where;
 use crate::output::note;
@@ -94,6 +94,7 @@ pub(crate) struct ApplyArgs {
 
 pub(crate) fn run(args: &ApplyArgs) -> Result<(), Failure> {
     let mut report = Report::new(args);
+    inference::warn_of_drift(&args.config);
     let queues = read(&args.config, &mut report)?;
     if args.print_options {
         return print_options::run(&queues);

@@ -1,11 +1,12 @@
 //! `qwer-q gen`: generates typed clients from contracts.
 //!
-//! `qwerq-codegen` is the compiler; this module supplies its input. `plan` reads flags or
-//! qwerq.toml, `contracts` loads contracts from a broker, directory or lock file, and `emission`
-//! writes, compares or previews the output. `recovery` repairs the lock after a merge, and
-//! `conflicts` skips contracts that contradict others. `one_program` warns about conflicting
-//! outputs, and `unnamed` about unlisted generated code. `verify`, `push` and `proto_tree` are
-//! separate commands. `repository` loads the same contracts for `apply`.
+//! `qwerq-codegen` is the compiler; this module supplies its input. `inference` updates .proto
+//! files from their models, `plan` reads flags or qwerq.toml, `contracts` loads contracts from a
+//! broker, directory or lock file, and `emission` writes, compares or previews the output.
+//! `recovery` repairs the lock after a merge, and `conflicts` skips contracts that contradict
+//! others. `one_program` warns about conflicting outputs, and `unnamed` about unlisted generated
+//! code. `verify`, `push` and `proto_tree` are separate commands. `repository` loads the same
+//! contracts for `apply`.
 
 mod conflicts;
 mod contracts;
@@ -17,6 +18,7 @@ mod go_aliases;
 mod go_imports;
 mod go_managed;
 pub(crate) mod go_module;
+pub(crate) mod inference;
 mod invalid_rules;
 mod null_checks;
 pub(crate) mod offline;
@@ -53,6 +55,7 @@ use crate::output::{self, Output};
 
 use emission::Emission;
 use folder_locks::FolderLocks;
+use inference::{Drift, Inferred, Tables};
 use plan::Plan;
 use target::{AdditionName, GoPackagesName, Suffix};
 pub(crate) use target::{Lang, RuntimeName};
@@ -214,8 +217,31 @@ pub(crate) fn run(args: GenArgs) -> Result<(), Failure> {
         Some(GenCommand::Verify(args)) => verify::run(&args),
         Some(GenCommand::Push(args)) => push::run(&args),
         None if args.run.watch => watch::run(&args.run),
-        None => generate(&args.run),
+        None => infer_and_generate(&args.run),
     }
+}
+
+/// Only a plain run updates the .proto files of `[[infer]]` tables. `--lang` ignores qwerq.toml.
+fn infer_and_generate(args: &RunArgs) -> Result<(), Failure> {
+    let config = &args.config.config;
+    if args.lang.is_some() {
+        return generate(args);
+    }
+
+    if args.check {
+        Drift::find(config, Tables::All)?.check()?;
+    } else if args.locked {
+        Drift::find(config, Tables::WithModels)?.check()?;
+    } else if args.dry_run {
+        if Drift::find(config, Tables::All)?.preview()? {
+            return Ok(());
+        }
+    } else if args.emit_proto.is_some() {
+        inference::warn_of_drift(config);
+    } else {
+        Inferred::update(config).report(Output::stdout())?;
+    }
+    generate(args)
 }
 
 fn generate(args: &RunArgs) -> Result<(), Failure> {

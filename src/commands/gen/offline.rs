@@ -19,6 +19,8 @@ use crate::output::Output;
 pub(crate) struct Project {
     plan: Plan,
     input: Input,
+    /// Whether it has an `[[infer]]` table. Rust's macros need the lock even without an output.
+    has_models: bool,
 }
 
 impl Project {
@@ -28,7 +30,7 @@ impl Project {
         let is_offline = config.from().is_some() || config.folder().join(LOCK).exists();
         let plan = Plan::of_config(&config, is_offline)?;
         let input = plan.contracts(local)?;
-        Ok(Project { plan, input })
+        Ok(Project { plan, input, has_models: !config.infer_tables().is_empty() })
     }
 
     /// Returns the contracts of other projects' queues, which come from the lock.
@@ -44,7 +46,7 @@ impl Project {
 
     /// Writes the outputs and the lock, and reports the changes to `output`.
     pub(crate) fn generate(&self, output: Output) -> Result<(), Failure> {
-        if self.plan.targets.is_empty() {
+        if self.plan.targets.is_empty() && !self.has_models {
             return Ok(());
         }
         let mut locks = FolderLocks::acquire(&self.plan);

@@ -9,7 +9,7 @@ use qwerq_proto::wire;
 use super::emission::Emission;
 use super::folder_locks::FolderLocks;
 use super::plan::{self, Plan};
-use super::{ConfigArgs, ForceArgs, failure, repository, routers};
+use super::{ConfigArgs, ForceArgs, failure, inference, repository, routers};
 use crate::broker::{self, BrokerArgs};
 use crate::commands::contract::print_findings;
 use crate::failure::Failure;
@@ -46,6 +46,7 @@ pub(super) fn run(args: &PushArgs) -> Result<(), Failure> {
         ));
     }
 
+    inference::warn_of_drift(&args.config.config);
     let mut contracts = plan.contracts(&args.broker)?;
     args.force.check(contracts.sources.keys())?;
     let forced = |candidate: wire::SchemaRegister| wire::SchemaRegister {

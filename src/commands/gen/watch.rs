@@ -8,12 +8,13 @@ use std::time::Duration;
 
 use qwerq::Client;
 
+use super::inference::Inferred;
 use super::plan;
 use super::watched_files::{FileStamps, WatchedFiles};
 use super::{RunArgs, generate};
 use crate::broker;
 use crate::failure::Failure;
-use crate::output;
+use crate::output::{self, Output};
 
 /// The polling interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -38,9 +39,11 @@ pub(super) fn run(args: &RunArgs) -> Result<(), Failure> {
     let mut client = None;
     let mut last = None;
     loop {
-        let inputs = runtime.block_on(poll(args, &mut files, &mut client));
+        let mut inputs = runtime.block_on(poll(args, &mut files, &mut client));
         if last.as_ref() != Some(&inputs) {
-            match generate(args) {
+            let inferred = Inferred::update(&args.config.config);
+            inputs.files = files.after_inference(inputs.files);
+            match inferred.report(Output::stdout()).and_then(|()| generate(args)) {
                 Err(failure) => output::note_lines(failure.report()),
                 Ok(()) if output::is_stdout_closed() => return Ok(()),
                 Ok(()) => {}

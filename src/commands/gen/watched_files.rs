@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 
 use qwerq_codegen::folder::Watched;
+use qwerq_codegen::infer::models;
 
 use super::plan::{self, Plan};
 
@@ -43,10 +44,19 @@ type Stamp = (PathBuf, Option<(SystemTime, u64)>);
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct FileStamps {
     stamps: Vec<Stamp>,
+    /// The sources of the `[[infer]]` tables.
+    models: Vec<Stamp>,
     /// Why the other files are unknown, if qwerq.toml is invalid.
     error: Option<String>,
     /// Whether the project also takes contracts from a broker.
     pub(super) asks_broker: bool,
+}
+
+impl FileStamps {
+    /// Returns whether the two states differ in no file other than a model.
+    pub(crate) fn has_same_contracts(&self, other: &FileStamps) -> bool {
+        self.stamps == other.stamps && self.error == other.error
+    }
 }
 
 /// The input files of the project that one qwerq.toml describes.
@@ -74,10 +84,20 @@ impl WatchedFiles {
 
     /// Runs the checks that are due, and returns the last known state.
     pub(crate) fn poll(&mut self) -> &FileStamps {
+        let known = self.files.stamps.iter().chain(&self.files.models);
         let needs_search = self.search_due <= Instant::now()
-            || has_changed(&self.files.stamps, &mut self.files_due, &FILES)
-            || has_changed(&self.folders, &mut self.folders_due, &FOLDERS);
+            || has_changed(known, &mut self.files_due, &FILES)
+            || has_changed(self.folders.iter(), &mut self.folders_due, &FOLDERS);
         if needs_search { self.search() } else { &self.files }
+    }
+
+    /// Returns the state `before` with the files that inference has written since, so that they do
+    /// not cause another run. A model that was saved in the meantime still does.
+    pub(crate) fn after_inference(&mut self, before: FileStamps) -> FileStamps {
+        if before.models.is_empty() {
+            return before;
+        }
+        FileStamps { models: before.models, ..self.search().clone() }
     }
 
     /// Searches the whole project, and returns its current state.
@@ -86,7 +106,9 @@ impl WatchedFiles {
         let mut files =
             FileStamps { stamps: vec![stamp(self.config.clone())], ..FileStamps::default() };
         let mut watched = Watched::default();
-        match plan::config(&self.config).and_then(|config| Plan::of_config(&config, false)) {
+        let config = plan::config(&self.config);
+        let models = config.as_ref().map(models::watched).unwrap_or_default();
+        match config.and_then(|config| Plan::of_config(&config, false)) {
             Ok(plan) => {
                 files.asks_broker = plan.asks_broker() || plan.has_foreign_queues();
                 watched = plan.watched();
@@ -94,6 +116,8 @@ impl WatchedFiles {
             Err(failure) => files.error = Some(failure.report()),
         }
         files.stamps.extend(watched.files.into_iter().map(stamp));
+        files.models.extend(models.files.into_iter().map(stamp));
+        watched.folders.extend(models.folders);
         let folders: Vec<Stamp> = watched.folders.into_iter().map(stamp).collect();
 
         // A file may be added after its folder was listed and before it was stamped, so only two
@@ -107,12 +131,16 @@ impl WatchedFiles {
 }
 
 /// Compares `stamps` with the disk if `due` has passed, and schedules the next comparison.
-fn has_changed(stamps: &[Stamp], due: &mut Instant, interval: &Interval) -> bool {
+fn has_changed<'s>(
+    mut stamps: impl Iterator<Item = &'s Stamp>,
+    due: &mut Instant,
+    interval: &Interval,
+) -> bool {
     let started = Instant::now();
     if started < *due {
         return false;
     }
-    let has_changed = stamps.iter().any(|(path, known)| time_and_length(path) != *known);
+    let has_changed = stamps.any(|(path, known)| time_and_length(path) != *known);
     *due = interval.next_run(started);
     has_changed
 }

@@ -15,15 +15,15 @@ use crate::descriptor::qualified;
 use crate::diagnostic::{Diagnostic, Diagnostics};
 use crate::infer::types::quoted;
 
-/// Returns the updated text, and adds a line for each change to `changes`. The text is only valid
-/// if no error was added to `found`.
+/// Returns the updated text and the warnings about conflicting types, and adds a line for each
+/// change to `changes`. The text is only valid if no error was added to `found`.
 pub(super) fn merge(
     draft: &Draft,
     outline: &Outline,
     project: &Project,
     changes: &mut Vec<String>,
     found: &mut Diagnostics,
-) -> String {
+) -> (String, Diagnostics) {
     let mut merge = Merge {
         drafts: BTreeMap::new(),
         new_types: BTreeMap::new(),
@@ -33,6 +33,7 @@ pub(super) fn merge(
         imports: draft.imports.iter().cloned().collect(),
         changes,
         found,
+        mismatches: Diagnostics::default(),
     };
     for drafted in &draft.types {
         merge.drafts.insert(&drafted.path, drafted);
@@ -50,7 +51,7 @@ pub(super) fn merge(
     if !new_types.is_empty() && !text.ends_with('\n') {
         text.push('\n');
     }
-    text + &new_types
+    (text + &new_types, merge.mismatches)
 }
 
 struct Merge<'a> {
@@ -63,6 +64,7 @@ struct Merge<'a> {
     imports: BTreeSet<String>,
     changes: &'a mut Vec<String>,
     found: &'a mut Diagnostics,
+    mismatches: Diagnostics,
 }
 
 impl<'a> Merge<'a> {
@@ -151,11 +153,12 @@ impl<'a> Merge<'a> {
         );
 
         if conflicts(&written, inferred) || (was_message && is_no_message) {
-            let warning = Diagnostic::warning(difference);
-            self.found.push(warning.help(
+            let warning = Diagnostic::warning(difference).help(
                 "another type would misread stored messages, so give the field a new name; if \
                  there are none, change its type in the .proto file",
-            ));
+            );
+            self.mismatches.push(warning.clone());
+            self.found.push(warning);
         } else if written.label == Label::Plain
             && inferred.label == Label::Optional
             && self.lacks_presence(&written.element)

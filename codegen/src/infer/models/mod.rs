@@ -7,11 +7,13 @@
 mod draft;
 mod editor;
 mod json_schema;
+mod locked_types;
 mod merge;
 mod numbers;
 mod outline;
 mod project;
 mod rust;
+mod tables;
 mod text_file;
 
 use std::path::{Path, PathBuf};
@@ -21,6 +23,7 @@ use heck::ToSnakeCase;
 use self::draft::{Draft, DraftQueue, Element, split_name};
 use self::outline::Outline;
 use self::project::Project;
+pub use self::tables::{from_table, watched};
 use self::text_file::TextFile;
 use super::message_name;
 use crate::compile::{check_syntax, compile_text};
@@ -54,6 +57,12 @@ pub struct Plan {
     pub skipped: Vec<(String, &'static str)>,
     /// Warnings about the ways in which the contract differs from the model.
     pub findings: Diagnostics,
+    /// Those of the findings that name a field whose type cannot hold the model's values.
+    pub mismatches: Diagnostics,
+    /// The top-level messages and enums that the model defines.
+    pub types: Vec<String>,
+    /// Whether the .proto file is missing, although the lock was made from it.
+    pub is_rebuilt: bool,
 }
 
 /// A file to create or replace.
@@ -179,7 +188,8 @@ impl<'a> Target<'a> {
     fn plan(&self, draft: Draft, outline: &Outline) -> Result<Plan, Diagnostics> {
         let mut changes = Vec::new();
         let mut findings = Diagnostics(draft.findings.clone());
-        let proto = merge::merge(&draft, outline, &self.project, &mut changes, &mut findings);
+        let (proto, mismatches) =
+            merge::merge(&draft, outline, &self.project, &mut changes, &mut findings);
 
         let mut updates = Vec::new();
         if self.destination.out.is_some() {
@@ -193,7 +203,11 @@ impl<'a> Target<'a> {
         }
 
         self.compile(&proto)?;
-        Ok(Plan { proto, updates, changes, skipped: draft.skipped, findings })
+        let paths = draft.types.into_iter().map(|drafted| drafted.path);
+        let types = paths.filter(|path| !path.contains('.')).collect();
+        let is_rebuilt = !self.path().exists() && self.project.has_locked(self.path());
+        let skipped = draft.skipped;
+        Ok(Plan { proto, updates, changes, skipped, findings, mismatches, types, is_rebuilt })
     }
 
     fn compile(&self, proto: &str) -> Result<(), Diagnostic> {

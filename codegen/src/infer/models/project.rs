@@ -5,12 +5,13 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use prost_reflect::DescriptorPool;
-use qwerq_contracts::message_descriptor;
 
 use super::FileUpdate;
 use super::draft::DraftQueue;
+use super::locked_types;
 use super::outline::Outline;
 use super::text_file::TextFile;
+use crate::compile::has_cr_line_ends;
 use crate::config::{CONFIG, Carried, Config, QueueConfig};
 use crate::descriptor::qualified;
 use crate::diagnostic::{Diagnostic, Diagnostics};
@@ -90,22 +91,34 @@ impl Project {
             return;
         }
         // `gen` reports a file that is unreadable or invalid.
-        let outline = Outline::read(saved_text::plain(&fs::read(path).unwrap_or_default()));
+        let mut text = saved_text::plain(&fs::read(path).unwrap_or_default());
+        if has_cr_line_ends(&text) {
+            text = text.replace('\r', "\n");
+        }
+        let outline = Outline::read(text);
         for name in outline.types.keys() {
             self.other_types.insert(qualified(&outline.package, name), import.to_owned());
         }
     }
 
     fn read_lock(&mut self) {
-        for contract in Lock::of_earlier_run(&self.folder).contracts() {
+        let lock = Lock::of_earlier_run(&self.folder);
+        let mut own = Vec::new();
+        for contract in lock.contracts() {
             if contract.version > 0 && self.declared_type(&contract.queue, "message").is_none() {
                 self.downloaded.insert(contract.queue.clone());
-            } else if let Ok(message) =
-                message_descriptor(&contract.descriptor_set, &contract.message_type)
-            {
-                self.locked.push(message.parent_pool().clone());
+            } else {
+                own.push(&contract.descriptor_set);
             }
         }
+        self.locked = locked_types::pools(&own);
+    }
+
+    /// Returns whether one of the project's locked contracts was compiled from this file.
+    pub(super) fn has_locked(&self, path: &Path) -> bool {
+        let path = real_path(path);
+        let mut files = self.locked.iter().flat_map(DescriptorPool::files);
+        files.any(|file| path.ends_with(file.name()))
     }
 
     /// Returns the file that defines a well-known type, or a type of another file of the project.

@@ -33,6 +33,7 @@ use self::contracts::{Snapshot, Source, candidate};
 pub(crate) use self::revision::top as repository_top;
 use super::finding;
 use crate::commands::apply::offline::Declared;
+use crate::commands::r#gen::inference::{Drift, Tables};
 use crate::failure::Failure;
 use crate::output::annotation::Where;
 use crate::output::{Output, note_lines};
@@ -201,6 +202,11 @@ fn passing_verdict(checked: &[Checked]) -> String {
 }
 
 fn compare(args: &BreakingArgs) -> Result<(Snapshot, against::Base, Vec<Checked>), Failure> {
+    // A verdict on stale .proto files would say nothing about the changed model.
+    if args.from.is_none() {
+        Drift::find(&args.config, Tables::WithModels)?.check()?;
+    }
+
     let (project, source) = match &args.from {
         Some(folder) => {
             (Project::Folder(folder), Some(Source::of_folder(folder, &args.includes, &[])?))

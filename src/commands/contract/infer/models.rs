@@ -1,17 +1,15 @@
 //! `contract infer --rust` and `--json-schema`: prints the contract of existing types, or updates
 //! a .proto file and qwerq.toml with it.
 
-use std::fs::{self, OpenOptions};
-use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use clap::{ArgGroup, Args};
 use qwerq_codegen::config::CONFIG;
-use qwerq_codegen::folder::real_path;
-use qwerq_codegen::infer::models::{Destination, FileUpdate, Plan, from_json_schema, from_rust};
+use qwerq_codegen::infer::models::{Destination, Plan, from_json_schema, from_rust};
 use serde_json::{Value, json};
 
 use super::{InferArgs, parse_message};
+use crate::commands::r#gen::inference;
 use crate::commands::project_file;
 use crate::failure::Failure;
 use crate::output::{self, Output};
@@ -54,11 +52,7 @@ fn parse_out(path: &str) -> Result<PathBuf, &'static str> {
 
 pub(super) fn run(args: &InferArgs) -> Result<(), Failure> {
     let plan = infer(args)?;
-    for update in &plan.updates {
-        write(update).map_err(|error| {
-            Failure::failed(format!("cannot write {}: {error}", update.path.display()))
-        })?;
-    }
+    inference::write(&plan)?;
 
     let mut output = Output::stdout();
     if args.json {
@@ -111,23 +105,6 @@ fn infer(args: &InferArgs) -> Result<Plan, Failure> {
     plan.map_err(|found| {
         Failure::failed("cannot infer the contract; no file was changed").excerpt(found.to_string())
     })
-}
-
-/// Replaces a file atomically. A partial write, as on a full disk, would lose the field numbers
-/// that the `.proto` file records.
-fn write(update: &FileUpdate) -> io::Result<()> {
-    let path = real_path(&update.path);
-    let folder = path.parent().unwrap_or(&path);
-    fs::create_dir_all(folder)?;
-
-    let new = tempfile::Builder::new()
-        .make_in(folder, |path| OpenOptions::new().write(true).create_new(true).open(path))?;
-    new.as_file().write_all(update.contents.as_bytes())?;
-    if let Ok(old) = fs::metadata(&path) {
-        new.as_file().set_permissions(old.permissions())?;
-    }
-    new.persist(&path)?;
-    Ok(())
 }
 
 fn written(plan: &Plan) -> Vec<String> {

@@ -6,6 +6,7 @@
 
 mod enum_values;
 mod field_types;
+mod files;
 mod item;
 mod known_types;
 mod members;
@@ -15,6 +16,7 @@ mod sources;
 use heck::ToSnakeCase;
 
 use self::field_types::Unknown;
+pub(super) use self::files::SourceFiles;
 use self::item::{Attributes, Body, Item, NAME, RustType, Variant};
 use self::sources::Resolved;
 pub(super) use self::sources::Sources;

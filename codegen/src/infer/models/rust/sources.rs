@@ -4,17 +4,16 @@
 //! to none of them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use syn::{ReturnType, Stmt, UseTree};
 
+use super::files::SourceFiles;
 use super::item::{Attributes, Body, Field, Item, RustType, Variant, last_segment, plain_name};
 use super::nesting::{DEPTH_MAX, is_too_deep};
 use crate::diagnostic::Diagnostic;
-use crate::folder::{is_left_out, real_path};
+use crate::folder::real_path;
 use crate::infer::models::text_file::TextFile;
-use crate::output::MANIFEST;
 
 /// The maximum number of imports and re-exports to follow for one path.
 const HOPS_MAX: usize = 32;
@@ -23,8 +22,6 @@ const HOPS_MAX: usize = 32;
 pub(in crate::infer::models) struct Sources {
     pub(super) items: Vec<Item>,
     pub(super) modules: Vec<Module>,
-    /// The files and folders that have been read, so that a link cannot repeat them.
-    seen: BTreeSet<String>,
 }
 
 #[derive(Default)]
@@ -50,9 +47,14 @@ pub(super) enum Resolved<'a> {
 impl Sources {
     /// Reads these files, and the .rs files below these folders.
     pub(in crate::infer::models) fn read(paths: &[PathBuf]) -> Result<Sources, Diagnostic> {
-        let mut sources = Sources::default();
+        let mut found = SourceFiles::default();
         for path in paths {
-            sources.read_path(path)?;
+            found.add(path)?;
+        }
+
+        let mut sources = Sources::default();
+        for file in &found.files {
+            sources.read_file(file)?;
         }
         for item in &mut sources.items {
             for argument in &mut item.attributes.arguments {
@@ -118,34 +120,6 @@ impl Sources {
         let is_relative = self.modules.iter().any(|module| module.path == relative);
         let wanted = if is_relative { relative.as_str() } else { path };
         (0..self.modules.len()).filter(|at| self.modules[*at].path == wanted).collect()
-    }
-
-    fn read_path(&mut self, path: &Path) -> Result<(), Diagnostic> {
-        if !self.seen.insert(real_path(path).display().to_string()) {
-            return Ok(());
-        }
-        if !path.is_dir() {
-            return self.read_file(path);
-        }
-
-        let unreadable = |error: std::io::Error| {
-            Diagnostic::error(format!("cannot read it: {error}"))
-                .at(path.display().to_string(), None)
-        };
-        let mut entries = Vec::new();
-        for entry in fs::read_dir(path).map_err(unreadable)? {
-            entries.push(entry.map_err(unreadable)?.path());
-        }
-        entries.sort();
-
-        for entry in entries {
-            let is_source = entry.is_file() && entry.extension().is_some_and(|end| end == "rs");
-            let is_own_folder = entry.is_dir() && !entry.join(MANIFEST).exists();
-            if (is_source || is_own_folder) && !is_left_out(&entry) {
-                self.read_path(&entry)?;
-            }
-        }
-        Ok(())
     }
 
     fn read_file(&mut self, path: &Path) -> Result<(), Diagnostic> {

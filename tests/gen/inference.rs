@@ -1,0 +1,190 @@
+//! `[[infer]]`: `gen` and `dev` update .proto files from their models, and other commands notice
+//! when that is overdue.
+
+use std::fs;
+
+use crate::support::broker::Broker;
+use crate::support::cli::{contains_all, run_ok, words};
+use crate::support::examples::copy_sources;
+use crate::support::patience::until;
+use crate::support::project::{NOBODY, Project, Watch};
+
+const PROTO: &str = "proto/jobs.proto";
+const RUST: &str = "[[infer]]\nrust = 'src'\nout = 'proto/jobs.proto'\n";
+const OUTPUT: &str = "[[output]]\nlang = 'rust'\nout = 'src/queues'\n";
+
+fn job(fields: &str) -> String {
+    format!("#[qwerq::queue(\"jobs\")]\nstruct Job {{ {fields} }}\n")
+}
+
+fn rust_project(config: &str) -> Project {
+    let project = Project::new(config);
+    project.write("src/main.rs", &job("id: String"));
+    project
+}
+
+fn schema_table(file: &str, queue: &str) -> String {
+    format!("[[infer]]\njson_schema = '{file}'\nqueue = '{queue}'\nout = '{PROTO}'\n")
+}
+
+fn schema(title: &str, key: &str, kind: &str) -> String {
+    format!(
+        r#"{{"title": "{title}", "type": "object", "additionalProperties": false,
+            "properties": {{"{key}": {{"type": "{kind}"}}}}}}"#
+    )
+}
+
+fn until_logged(project: &Project, text: &str) {
+    until(&format!("dev prints {text}"), || project.read("dev.log").contains(text));
+}
+
+#[test]
+fn one_gen_takes_a_new_field_to_the_contract_the_lock_and_the_code() {
+    let project = rust_project(&format!("{RUST}{OUTPUT}"));
+    contains_all(&project.ok(NOBODY, &[]), &["+ queue jobs", "wrote proto/jobs.proto"]);
+    project.ok(NOBODY, &["--check"]);
+
+    project.write("src/main.rs", &job("total: i64, id: String"));
+    let before = project.files();
+    for (exit, flag) in [(1, "--check"), (1, "--locked"), (0, "--dry-run")] {
+        contains_all(&project.exits_with(exit, NOBODY, &[flag]), &[PROTO, "+ Job.total = 2"]);
+        assert_eq!(project.files(), before, "{flag}");
+    }
+
+    project.run_in("src", 0, &["gen"]);
+    contains_all(&project.read(PROTO), &["string id = 1;", "int64 total = 2;"]);
+    contains_all(&project.read("src/queues/jobs/v1/mod.rs"), &["pub total: i64"]);
+    project.ok(NOBODY, &["--check"]);
+    assert!(project.ok(NOBODY, &[]).starts_with("0 written"));
+}
+
+#[test]
+fn a_model_that_cannot_be_inferred_changes_nothing() {
+    let project = rust_project(RUST);
+    project.ok(NOBODY, &[]);
+    for (source, cause) in [(job("key: String"), "rename"), (job("id String"), "not valid Rust")] {
+        project.write("src/main.rs", &source);
+        let before = project.files();
+        contains_all(&project.exits_with(1, NOBODY, &[]), &[cause]);
+        contains_all(&project.exits_with(1, NOBODY, &["--check"]), &[cause]);
+        assert_eq!(project.files(), before);
+    }
+}
+
+#[test]
+fn schemas_share_a_file_and_a_changed_type_fails_the_check() {
+    let tables = [("a.json", "first"), ("b.json", "second"), ("a.json", "third")];
+    let project = Project::new(&tables.map(|(file, queue)| schema_table(file, queue)).concat());
+    project.write("a.json", &schema("A", "id", "string"));
+    project.write("b.json", &schema("B", "total", "integer"));
+    project.exits_with(0, NOBODY, &[]);
+    contains_all(&project.read("qwerq.lock"), &["first", "second", "third", "jobs.v1.B"]);
+    project.ok(NOBODY, &["--check"]);
+
+    project.write("b.json", &schema("B", "total", "string"));
+    contains_all(&project.exits_with(0, NOBODY, &[]), &["warning: `B.total` stays"]);
+    contains_all(&project.exits_with(1, NOBODY, &["--check"]), &["`B.total` stays"]);
+}
+
+#[test]
+fn two_schemas_cannot_take_turns_at_one_message() {
+    let project = Project::new(&(schema_table("a.json", "a") + &schema_table("b.json", "b")));
+    project.write("a.json", &schema("Job", "id", "string"));
+    project.write("b.json", &schema("Job", "total", "integer"));
+    contains_all(&project.exits_with(1, NOBODY, &[]), &["define `Job` differently"]);
+    assert!(!project.read(PROTO).contains("reserved"));
+}
+
+#[test]
+fn apply_warns_and_breaking_fails_until_gen_has_run() {
+    let project = rust_project(RUST);
+    project.ok(NOBODY, &[]);
+    let base = Project::empty();
+    copy_sources(project.folder.path(), base.folder.path());
+    let broker = Broker::start(&[]);
+    let apply = format!("apply --broker {}", broker.broker());
+    let breaking = format!("contract breaking --against {}", base.folder.path().display());
+    assert!(!project.run_in("", 0, &words(&apply)).contains("warning"));
+
+    project.write("src/main.rs", &job("id: String, total: i64"));
+    let before = project.files();
+    contains_all(&project.run_in("", 0, &words(&apply)), &["warning: proto/jobs.proto is stale"]);
+    contains_all(&project.run_in("", 2, &words(&breaking)), &["run `qwer-q gen`"]);
+    assert_eq!(project.files(), before);
+
+    project.ok(NOBODY, &[]);
+    contains_all(&project.run_in("", 0, &words(&breaking)), &["jobs: changed"]);
+
+    // An image may have the contracts without the program's sources.
+    fs::remove_dir_all(project.path("src")).expect("the folder exists");
+    assert!(!project.run_in("", 0, &words(&apply)).contains("warning"));
+    project.ok(NOBODY, &["--locked"]);
+    contains_all(&project.exits_with(1, NOBODY, &["--check"]), &["src: cannot read it"]);
+}
+
+#[test]
+fn a_missing_proto_file_gets_the_numbers_of_the_lock_and_a_warning() {
+    let project = rust_project(&format!("from = 'proto'\n{RUST}"));
+    project.ok(NOBODY, &[]);
+    project.write("src/main.rs", &job("total: i64, id: String"));
+    project.ok(NOBODY, &[]);
+
+    fs::remove_dir_all(project.path("proto")).expect("the folder exists");
+    contains_all(&project.exits_with(1, NOBODY, &["--check"]), &[PROTO]);
+    assert!(!project.path("proto").exists());
+    contains_all(&project.exits_with(0, NOBODY, &[]), &["proto/jobs.proto was missing"]);
+    contains_all(&project.read(PROTO), &["string id = 1;", "int64 total = 2;"]);
+}
+
+#[test]
+fn mistakes_in_a_table_name_their_line() {
+    for (keys, cause) in [
+        ("out = 'a.proto'", "either `rust` or `json_schema`"),
+        ("out = 'a.proto'\nrust = 'src'\njson_schema = 'a'", "either `rust` or `json_schema`"),
+        ("out = 'src/main.rs'\nrust = 'src'", "must be a .proto file"),
+        ("out = 'a.proto'\nrust = 'src'\nqueue = 'a'", "cannot be used with `rust`"),
+        ("out = 'a.proto'\njson_schema = 'a'\nqueue = 'a b'", "not a valid queue name"),
+        ("out = 'a.proto'\nrust = 'src'\npackage = 'a; b'", "not a protobuf name"),
+        ("command = 'make'", "unknown field `command`"),
+    ] {
+        let project = Project::new(&format!("[[infer]]\n{keys}\n"));
+        contains_all(&project.exits_with(2, NOBODY, &[]), &["qwerq.toml:2:", cause]);
+    }
+}
+
+#[test]
+fn dev_runs_once_for_each_save_that_changes_a_contract() {
+    for config in [RUST.to_owned(), format!("{RUST}{OUTPUT}")] {
+        let project = rust_project(&config);
+        let runs = || project.read("dev.log").matches(" unchanged\n").count();
+        let mut dev = Broker::dev(project.folder.path(), &[]);
+        run_ok(&dev, &["publish", "jobs", r#"{"id": "a"}"#]);
+
+        project.write("src/main.rs", &job("id String"));
+        until_logged(&project, "not valid Rust");
+        project.write("src/main.rs", &job("id: String, total: i64"));
+        until("the field is generated", || runs() == 2);
+        run_ok(&dev, &["publish", "jobs", r#"{"total": 1}"#]);
+
+        project.write("src/other.rs", "fn unrelated() {}");
+        project.write("src/mail/mod.rs", "#[qwerq::queue(\"mails\")] struct Mail { to: String }");
+        until("the new queue is locked", || project.read("qwerq.lock").contains("mails"));
+        run_ok(&dev, &["publish", "mails", r#"{"to": "ada"}"#]);
+
+        assert!(dev.terminate().success());
+        assert_eq!(runs(), 3, "{}", project.read("dev.log"));
+        project.ok(NOBODY, &["--check"]);
+    }
+}
+
+#[test]
+fn watch_follows_a_schema() {
+    let project = Project::new(&(schema_table("job.json", "jobs") + OUTPUT));
+    project.write("job.json", &schema("Job", "id", "string"));
+    let mut watch = Watch::start(&project, NOBODY);
+    watch.until("unchanged");
+
+    project.write("job.json", &schema("Job", "total", "integer"));
+    contains_all(&watch.until("unchanged"), &["+ Job.total = 2"]);
+    contains_all(&project.read("src/queues/jobs/v1/mod.rs"), &["pub total"]);
+}
