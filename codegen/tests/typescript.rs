@@ -73,6 +73,7 @@ const UNUSED_FIELDS: &[(&str, &[&str])] = &[
     ("QueueInfo", &["unmatched", "unmatched_dropped", "records", "owner"]),
     ("GroupInfo", &["owner"]),
     ("Consume", &["filter"]),
+    ("Delivered", &["follows"]),
     ("Peek", &["start_at", "filter", "with_copies"]),
     ("Fetched", &["searched"]),
     ("DeadLetters", &["error", "filter"]),

@@ -389,6 +389,15 @@ pub struct Consume {
     /// Brokers before `0.1.5` ignore it.
     #[prost(bool, tag = "20")]
     pub resumes: bool,
+    /// The client collects batches of up to this many messages. The broker sends a MESSAGE without
+    /// deliveries when the backlog waits for the settlement of those that it has sent. The client then
+    /// handles them without waiting for more. Brokers before `0.1.5` ignore it.
+    #[prost(uint32, tag = "21")]
+    pub batch_size: u32,
+    /// With `batch_size`: the subscription may hold a run of consecutive messages of one ordering key;
+    /// see `Delivered.follows`. Brokers before `0.1.5` ignore it.
+    #[prost(bool, tag = "22")]
+    pub key_runs: bool,
 }
 /// The fields of a message that a consumer reads. The broker names these consumers when a new contract version changes one of the fields. It
 /// always delivers whole messages. More than 100 fields, or more than 2 KiB, mean all fields.
@@ -439,7 +448,8 @@ pub struct Deliver {
     /// The subscription number.
     #[prost(uint32, tag = "1")]
     pub subscription: u32,
-    /// One or more deliveries, unless the frame has `searched`.
+    /// One or more deliveries, unless the frame has `searched`, or ends the wait for a batch (see
+    /// `Consume.batch_size`).
     #[prost(message, repeated, tag = "2")]
     pub messages: ::prost::alloc::vec::Vec<Delivered>,
     /// Only for a tail with a `filter`: further messages that the broker could not evaluate. It has `unevaluated` and `reason`.
@@ -504,6 +514,12 @@ pub struct Delivered {
     /// messages. Brokers before `0.1.4` never set it.
     #[prost(string, tag = "17")]
     pub warning: ::prost::alloc::string::String,
+    /// Only with `Consume.key_runs`: the `seq` of the previous message in this message's run. The
+    /// client handles both in the same batch and in that order, or else releases this one. The broker
+    /// applies a run's settlements in order, except for an ACK or REJECT with `confirm`. After a
+    /// message that will be redelivered, they only release their leases.
+    #[prost(uint64, optional, tag = "18")]
+    pub follows: ::core::option::Option<u64>,
 }
 /// CREDIT: changes how much a subscription may hold.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

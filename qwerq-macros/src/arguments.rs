@@ -181,6 +181,11 @@ impl Arguments {
         value
     }
 
+    /// Whether `key = number` is present.
+    pub(crate) fn has_number(&self, key: &str) -> bool {
+        self.numbers.iter().any(|(found, _)| found == key)
+    }
+
     /// Whether the flag is present.
     pub(crate) fn has(&self, word: &str) -> bool {
         self.flag(word).is_some()

@@ -291,6 +291,10 @@ pub fn contracts(arguments: TokenStream) -> TokenStream {
 /// - `start_at = "end"`: where a new group starts, `beginning` or `end`. Defaults to the queue's
 ///   setting.
 /// - `weight = 10`: its share of the turns under a shared limit, from 1 (the default) to 1,000.
+/// - `batch = 500`: calls the function with a `qwerq::worker::Batch` of up to this many messages.
+///   `concurrency` and `timeout` then apply to batches.
+/// - `batch_wait = "2s"`: how long a batch waits to fill after its first message. Defaults to 1 s.
+/// - `key_runs`: lets a batch have several messages of an ordering key, in order.
 /// - `dead_letters`: calls the function for each dead letter of the queue, instead of each message.
 ///   An argument of type `DeadLetterInfo` says why the job failed. The group defaults to the one in
 ///   which the app consumes the queue.

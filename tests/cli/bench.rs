@@ -89,6 +89,12 @@ fn the_outage_scenario_reports_its_drain_rate() {
 }
 
 #[test]
+fn the_batches_scenario_compares_a_keyed_backlog_with_a_plain_one() {
+    let value = run_bench(&["--scenario", "batches", "--messages", "700", "--durability", "none"]);
+    assert!(value("batches.keyed_over_plain") > 0.0);
+}
+
+#[test]
 fn the_lane_scenarios_drain_their_backlogs_and_serve_the_small_lane() {
     let value = run_bench(&[
         "--scenario",

@@ -1,6 +1,8 @@
 //! Delivery of messages and calls: order, timing, retries and dead letters. These tests use raw
 //! frames. The client libraries are tested in `clients`.
 
+// Batch handlers: the end of their wait, and key runs.
+mod batches;
 // CALL: routing, outcomes and cleanup.
 mod calls;
 // Running jobs during a shutdown, and their leases after the restart.

@@ -19,6 +19,7 @@ use crate::support::project::{NOBODY, Project};
 use crate::support::root;
 
 const GUIDES: &[&str] = &[
+    "docs/guides/batches.md",
     "docs/guides/calls.md",
     "docs/guides/dead-letters.md",
     "docs/guides/deduplication.md",

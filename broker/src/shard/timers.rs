@@ -133,6 +133,11 @@ const TIMERS: &[Timer] = &[
             Ok(())
         }),
     },
+    // Settlements have waited for a lease of their key run, which has ended.
+    Timer {
+        due: |shard| shard.leader.dispatch.has_due_settlements().then_some(Due::Now),
+        action: Action::Batch(|shard, now| Ok(shard.settle_held(now))),
+    },
     // Leases of long jobs are to be stored, or stored ones released.
     Timer {
         due: |shard| shard.leader.dispatch.claimable_due().map(Due::At),

@@ -142,6 +142,7 @@ async fn measure(bench: &Bench, launch: &Launch, scenario: Scenario) -> Result<V
                 .collect()
         }
         Scenario::Monitoring
+        | Scenario::Batches
         | Scenario::Outage
         | Scenario::Dedup
         | Scenario::Writes

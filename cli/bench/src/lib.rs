@@ -8,6 +8,7 @@
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 mod bare_log;
+mod batches;
 mod bound;
 mod call;
 mod cluster;

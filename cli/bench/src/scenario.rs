@@ -18,8 +18,8 @@ use crate::stalls::{self, Sizes};
 use crate::target::Target;
 use crate::{MACHINE_TIME, machine_failure};
 use crate::{
-    bare_log, call, cluster, contracts, drain, fairness, footprint, lanes, machine, memory,
-    monitoring, outage, pairs, publish, round_trip, single,
+    bare_log, batches, call, cluster, contracts, drain, fairness, footprint, lanes, machine,
+    memory, monitoring, outage, pairs, publish, round_trip, single,
 };
 use qwerq_cli_support::failure::Failure;
 
@@ -36,6 +36,8 @@ pub(crate) enum Scenario {
     Groups,
     /// Round trips with 100,000 different ordering keys
     Keys,
+    /// A batch handler with key runs drains 20 ordering keys, compared with no keys
+    Batches,
     /// Drain a backlog in which every message was nacked four times, compared with a fresh backlog
     Outage,
     /// How long one lane's messages wait while another lane has 900,000 and all workers are busy
@@ -211,6 +213,7 @@ impl Bench {
                 self.round_trip_of("keys", &scenario.load(&self.load), measurements).await
             }
             Scenario::Drain => self.drain(measurements).await,
+            Scenario::Batches => self.batches(measurements).await,
             Scenario::Outage => self.outage(measurements).await,
             Scenario::Fairness => self.fairness(measurements).await,
             Scenario::Lanes => self.lanes(measurements).await,
@@ -333,6 +336,15 @@ impl Bench {
         let broker = self.broker(&self.launch.durability).await?;
         let rate = drain::run(&broker.target, &self.load, &self.sample, contract).await?;
         measurements.add(format!("drain.{}.per_s", contract_word(contract)), rate, "msg/s");
+        Ok(())
+    }
+
+    async fn batches(&self, measurements: &mut Measurements) -> Result<(), Failure> {
+        let contract = self.contracts.contains(&true);
+        let broker = self.broker(&self.launch.durability).await?;
+        let run = batches::run(&broker.target, &self.load, &self.sample, contract).await?;
+        measurements.add("batches.keyed.per_s", run.keyed_per_second, "msg/s");
+        measurements.add("batches.keyed_over_plain", run.keyed_over_plain, "x");
         Ok(())
     }
 

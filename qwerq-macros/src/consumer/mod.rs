@@ -38,13 +38,13 @@ pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
     };
 
     let options = Options::read(arguments, &mut errors);
-    let Some(signature) = Signature::read(&function, &mut errors) else {
+    let Some(signature) = Signature::read(&function, options.takes_batches, &mut errors) else {
         return quote!(#errors #item);
     };
     let locked = match &options.queue {
         Some(queue) if !signature.is_raw() => contract(queue, &options, &signature, &mut errors),
         _ => ContractTokens {
-            returns_results: (signature.returns_raw() && !options.dead_letters)
+            returns_results: (signature.returns_raw() && options.may_return_results())
                 .then(|| quote!(true)),
             ..ContractTokens::default()
         },
@@ -99,7 +99,7 @@ fn contract(
         quote!(.contract(#info).oneofs(#oneofs))
     };
     let result_type =
-        contract.result_type.as_ref().filter(|_| source.is_none() && !options.dead_letters);
+        contract.result_type.as_ref().filter(|_| source.is_none() && options.may_return_results());
     let returns_results = result_type
         .map(|result_type| binding::returns_results(&signature.output, scope, result_type));
     ContractTokens { call, assertions: quote!(#tracked #type_assertion), returns_results }
@@ -119,7 +119,7 @@ fn worker(
     let cfgs: Vec<&Attribute> =
         outer.iter().copied().filter(|attribute| attribute.path().is_ident("cfg")).collect();
 
-    let Signature { message, others, output } = signature;
+    let Signature { first: first_type, message, others, output } = signature;
     let inputs = &function.sig.inputs;
     let block = &function.block;
     let asyncness = &function.sig.asyncness;
@@ -127,14 +127,22 @@ fn worker(
         (0..=others.len()).map(|at| format_ident!("__qwerq_argument_{at}")).collect();
     let (first, rest) = arguments.split_first().expect("a consumer takes its message");
     let parameters = parameters::names(function);
-    let types = std::iter::once(message).chain(others);
+    let types = std::iter::once(first_type).chain(others);
     let call = quote_spanned!(name.span()=> ::qwerq::worker::Handling::new(#name(#(#arguments),*)));
 
     let queue = options.queue.as_ref().map(LitStr::value).unwrap_or_default();
     let path = name.unraw().to_string();
+    let ctx = Ident::new("__ctx", Span::mixed_site());
+    let decoded = if options.takes_batches {
+        let decode = quote_spanned!(message.span()=> <::qwerq::worker::Batch<#message>>::decode);
+        quote!(#decode(&#ctx))
+    } else {
+        let decode =
+            quote_spanned!(message.span()=> <#message as ::qwerq::worker::Body>::from_payload);
+        quote!(#decode(::core::clone::Clone::clone(#ctx.payload())))
+    };
     let options = &options.calls;
     let contract = &locked.call;
-    let decode = quote_spanned!(message.span()=> <#message as ::qwerq::worker::Body>::from_payload);
     let make: Vec<TokenStream> = others
         .iter()
         .map(|other| quote_spanned!(other.span()=> <#other as ::qwerq::FromCtx>::from_ctx))
@@ -144,7 +152,6 @@ fn worker(
         .map(|other| quote_spanned!(other.span()=> <#other as ::qwerq::FromCtx>::check))
         .collect();
 
-    let ctx = Ident::new("__ctx", Span::mixed_site());
     let returned = match locked.returns_results {
         Some(_) => {
             quote_spanned!(output.span()=> <#output as ::qwerq::__private::Processed>::into_result(#name(#(#arguments),*).await, &#ctx))
@@ -189,7 +196,7 @@ fn worker(
                 }
                 fn __qwerq_handle(#ctx: ::qwerq::Ctx) -> ::qwerq::__private::Attempting {
                     ::std::boxed::Box::pin(async move {
-                        let #first = match #decode(::core::clone::Clone::clone(#ctx.payload())) {
+                        let #first = match #decoded {
                             ::core::result::Result::Ok(__message) => __message,
                             ::core::result::Result::Err(__error) => return ::qwerq::__private::Outcome::Undecodable(__error),
                         };

@@ -1,6 +1,6 @@
 //! Translates the options of `#[qwerq::consumer]` into builder calls on `Worker`.
 
-use proc_macro2::TokenStream;
+use proc_macro2::{Span, TokenStream};
 use quote::quote;
 use syn::LitStr;
 
@@ -12,11 +12,16 @@ use crate::name;
 use crate::suggestion;
 
 const TEXTS: &[&str] =
-    &["group", "visibility_timeout", "timeout", "start_at", "undecodable", "schema"];
+    &["group", "visibility_timeout", "timeout", "start_at", "undecodable", "schema", "batch_wait"];
 
-const NUMBERS: &[&str] = &["concurrency", "prefetch", "weight"];
+const NUMBERS: &[&str] = &["concurrency", "prefetch", "weight", "batch"];
 
 const WEIGHT_MAX: u32 = 1_000;
+
+/// The largest prefetch that a broker grants.
+const BATCH_MAX: u32 = 65_536;
+
+const BATCH_WAIT_MS_DEFAULT: u64 = 1_000;
 
 /// The longest lease that a broker grants.
 const VISIBILITY_TIMEOUT_MS_MAX: u64 = 12 * 60 * 60 * 1_000;
@@ -31,6 +36,8 @@ pub(crate) struct Options {
     pub(crate) unchecked: bool,
     /// Whether the function receives the queue's dead letters instead of its messages.
     pub(crate) dead_letters: bool,
+    /// Whether the function receives batches.
+    pub(crate) takes_batches: bool,
     /// `.group("billing").concurrency(8)`
     pub(crate) calls: TokenStream,
 }
@@ -39,7 +46,7 @@ impl Options {
     pub(crate) fn read(tokens: TokenStream, errors: &mut Diagnostics) -> Options {
         let arguments = Arguments::read_with_numbers(
             tokens,
-            (TEXTS, &["group"], &["unchecked", "dead_letters"]),
+            (TEXTS, &["group"], &["unchecked", "dead_letters", "key_runs"]),
             NUMBERS,
             errors,
         );
@@ -68,6 +75,10 @@ impl Options {
         if dead_letters {
             calls.extend(quote!(.dead_letters()));
         }
+
+        let batches = batches(&arguments, errors);
+        let takes_batches = batches.is_some();
+        calls.extend(batches);
 
         let timeout = arguments.text("visibility_timeout").map(visibility_timeout_ms);
         if let Some(ms) = timeout.and_then(|ms| errors.keep(ms)) {
@@ -99,9 +110,38 @@ impl Options {
             schema: arguments.text("schema").cloned(),
             unchecked: arguments.has("unchecked"),
             dead_letters,
+            takes_batches,
             calls,
         }
     }
+
+    /// Whether the function handles one job, whose ack can carry its return value.
+    pub(crate) fn may_return_results(&self) -> bool {
+        !self.dead_letters && !self.takes_batches
+    }
+}
+
+/// Returns the call `.batches(..)`, if the consumer has the option `batch`.
+fn batches(arguments: &Arguments, errors: &mut Diagnostics) -> Option<TokenStream> {
+    let wait = arguments.text("batch_wait");
+    let key_runs = arguments.has("key_runs");
+    if !arguments.has_number("batch") {
+        if wait.is_some() || key_runs {
+            let what = "`batch_wait` and `key_runs` need a batch size, as in `batch = 100`";
+            errors.at(Span::call_site(), what);
+        }
+        return None;
+    }
+    if arguments.has("dead_letters") {
+        errors.at(Span::call_site(), "a dead letter handler cannot take batches");
+    }
+
+    let size = arguments.positive_up_to("batch", BATCH_MAX, errors).unwrap_or(1);
+    let parse = |text: &LitStr| {
+        duration::parse_ms(&text.value()).map_err(|what| syn::Error::new(text.span(), what))
+    };
+    let wait_ms = wait.and_then(|text| errors.keep(parse(text))).unwrap_or(BATCH_WAIT_MS_DEFAULT);
+    Some(quote!(.batches(#size, #wait_ms, #key_runs)))
 }
 
 fn visibility_timeout_ms(text: &LitStr) -> syn::Result<u64> {

@@ -12,6 +12,8 @@ const ARGUMENTS_MAX: usize = 8;
 const AFTER_THE_MESSAGE: &[&str] = &["Ctx", "State", "Headers"];
 
 pub(crate) struct Signature {
+    /// The type of the first argument: the message, or a batch of them.
+    pub(crate) first: Type,
     /// The type of the message.
     pub(crate) message: Type,
     /// The types of the other arguments.
@@ -22,7 +24,11 @@ pub(crate) struct Signature {
 
 impl Signature {
     /// Parses the signature. Reports errors and returns `None` if it is invalid.
-    pub(crate) fn read(function: &ItemFn, errors: &mut Diagnostics) -> Option<Signature> {
+    pub(crate) fn read(
+        function: &ItemFn,
+        takes_batches: bool,
+        errors: &mut Diagnostics,
+    ) -> Option<Signature> {
         let mut found = Diagnostics::default();
         let signature = &function.sig;
         if signature.asyncness.is_none() {
@@ -93,6 +99,10 @@ impl Signature {
             found.on(first, format!("the message must be the first argument, before `{name}`"));
         }
 
+        let message = types.first().and_then(|first| {
+            if takes_batches { batched_type(first, &mut found) } else { Some(first.clone()) }
+        });
+
         let output = match &signature.output {
             ReturnType::Type(_, output) => Some((**output).clone()),
             ReturnType::Default => {
@@ -103,8 +113,8 @@ impl Signature {
         let valid = found.is_empty();
         let mut types = types.into_iter();
         errors.extend(found);
-        let message = types.next().filter(|_| valid)?;
-        Some(Signature { message, others: types.collect(), output: output? })
+        let first = types.next().filter(|_| valid)?;
+        Some(Signature { first, message: message?, others: types.collect(), output: output? })
     }
 
     /// Whether the message is `Raw` bytes, which need no contract.
@@ -118,6 +128,16 @@ impl Signature {
             .and_then(|result| last_segment(&result))
             .is_some_and(|name| name == "Raw")
     }
+}
+
+/// Returns `M` for `Batch<M>`, and reports any other type.
+fn batched_type(batch: &Type, errors: &mut Diagnostics) -> Option<Type> {
+    let message = ok_type(batch).filter(|_| last_segment(batch).is_some_and(|it| it == "Batch"));
+    if message.is_none() {
+        let what = "with `batch`, the first argument must be a `qwerq::worker::Batch<Message>`";
+        errors.on(batch, what);
+    }
+    message
 }
 
 /// Returns the last path segment, such as `State` for `qwerq::State<Ledger>`.

@@ -47,6 +47,7 @@ type consumeOptions struct {
 	inBatches bool
 	batchSize int
 	batchWait time.Duration
+	keyRuns   bool
 	// Fetches only.
 	wait     time.Duration
 	detached bool

@@ -47,13 +47,14 @@ type Delivery struct {
 	lease       *lease // nil for a reader without leases
 	cleanup     runtime.Cleanup
 	lastAttempt bool
+	follows     *uint64 // the Seq of the previous message in its key run
 }
 
 func (c *Client) newDelivery(queue string, d *wireDelivered, l *lease) *Delivery {
 	delivery := &Delivery{
 		Queue: queue, Seq: d.Seq, Attempt: d.Attempt, PublishedAt: time.UnixMilli(int64(d.PublishedAtMS)), Headers: fromWireHeaders(d.Headers),
 		Payload: d.Payload, SchemaVersion: d.SchemaVersion, OrderingKey: d.OrderingKey, Skipped: d.Skipped, client: c, lease: l,
-		Lane: d.Lane, Priority: d.priority(), DelayKey: d.DelayKey, lastAttempt: d.LastAttempt,
+		Lane: d.Lane, Priority: d.priority(), DelayKey: d.DelayKey, lastAttempt: d.LastAttempt, follows: d.Follows,
 	}
 	copy(delivery.ID[:], d.ID)
 	if l != nil {

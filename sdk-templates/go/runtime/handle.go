@@ -114,6 +114,9 @@ func (h *handling) settle(ctx, graceful context.Context, r *run) (counts bool) {
 	if s.options.inBatches || deliveries[0].isEnded() {
 		deliveries = slices.DeleteFunc(slices.Clone(deliveries), (*Delivery).isEnded)
 	}
+	if s.options.inBatches && s.options.keyRuns {
+		deliveries = stillInOrder(deliveries)
+	}
 	if len(deliveries) == 0 {
 		err = nil
 		return

@@ -359,6 +359,10 @@ func (s *session) onMessage(f frame, now time.Time) error {
 		sub.add(s.client.newDelivery(sub.queue, d, l))
 	}
 	if sub != nil {
+		// An empty frame tells a batch handler to stop waiting.
+		if len(deliver.Messages) == 0 && (sub.isFilling || len(sub.items) > 0) {
+			sub.isBlocked = true
+		}
 		sub.ring()
 	}
 	s.client.ring() // for the renewals

@@ -267,14 +267,12 @@ func (s *Subscription) nextWithSlot(ctx context.Context) ([]*Delivery, error) {
 	s.inLine.Lock()
 	defer s.inLine.Unlock()
 
-	o, size := s.options, 1
-	if o.inBatches {
-		size = o.batchSize
-	}
+	o := s.options
+	hasMessage := func() bool { return s.startable() > 0 }
 	for {
-		err := s.awaitBuffered(ctx, 1, nil)
-		if err == nil && size > 1 {
-			err = s.awaitBuffered(ctx, size, time.After(o.batchWait))
+		err := s.awaitBuffered(ctx, hasMessage, nil)
+		if err == nil && o.inBatches {
+			err = s.awaitBuffered(ctx, s.hasBatch, time.After(o.batchWait))
 		}
 		if err != nil {
 			s.share.cancel()
@@ -287,14 +285,11 @@ func (s *Subscription) nextWithSlot(ctx context.Context) ([]*Delivery, error) {
 
 		var deliveries []*Delivery
 		if ctx.Err() == nil {
-			deliveries = s.takeMore(nil, size)
+			deliveries = s.takeBuffered()
 		}
 		if len(deliveries) == 0 {
 			s.share.release()
 			continue
-		}
-		if o.inBatches {
-			s.together(deliveries)
 		}
 		for _, d := range deliveries {
 			d.awaitTurn(ctx)
@@ -303,12 +298,25 @@ func (s *Subscription) nextWithSlot(ctx context.Context) ([]*Delivery, error) {
 	}
 }
 
-// awaitBuffered waits until count messages are buffered or timeout fires, without taking any.
-// The subscription is not in line for a slot meanwhile.
-func (s *Subscription) awaitBuffered(ctx context.Context, count int, timeout <-chan time.Time) error {
+// takeBuffered takes the next message or batch without blocking.
+func (s *Subscription) takeBuffered() []*Delivery {
+	if s.options.inBatches {
+		return s.takeBatch()
+	}
+	s.client.mu.Lock()
+	defer s.client.mu.Unlock()
+	if d, ok := s.takeNext(); ok {
+		return []*Delivery{d}
+	}
+	return nil
+}
+
+// awaitBuffered waits until hasEnough is true or timeout fires, without taking any message. It calls
+// hasEnough under Client.mu. The subscription is not in line for a slot meanwhile.
+func (s *Subscription) awaitBuffered(ctx context.Context, hasEnough func() bool, timeout <-chan time.Time) error {
 	for ctx.Err() == nil {
 		s.client.mu.Lock()
-		buffered, over, err := s.startable(), s.over, s.err
+		isReady, over, err := hasEnough(), s.over, s.err
 		s.client.mu.Unlock()
 
 		switch {
@@ -316,7 +324,7 @@ func (s *Subscription) awaitBuffered(ctx context.Context, count int, timeout <-c
 			return err
 		case over:
 			return ErrEnded
-		case buffered >= count:
+		case isReady:
 			return nil
 		}
 		s.share.cancel()

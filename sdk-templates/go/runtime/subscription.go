@@ -58,6 +58,9 @@ type Subscription struct {
 	takenCount uint32       // by a reader without leases, since its last CREDIT
 	takenBytes uint64
 	credit     *wireCredit // latest SetPrefetch limits
+	// Batch handlers only: whether a batch has taken messages and waits for more, and whether the
+	// broker's backlog waits for messages that no handler has yet.
+	isFilling, isBlocked bool
 }
 
 // Subscribe opens a subscription to the queue, which several goroutines can share. The caller must
@@ -194,9 +197,7 @@ func (s *Subscription) takeNext() (*Delivery, bool) {
 			return nil, false
 		}
 		d := s.items[at]
-		copy(s.items[1:], s.items[:at])
-		s.items[0] = nil
-		s.items = s.items[1:]
+		s.removeItem(at)
 		if d.lease == nil {
 			s.taken(d)
 			return d, true
@@ -205,12 +206,20 @@ func (s *Subscription) takeNext() (*Delivery, bool) {
 			if d.Attempt > 1 {
 				s.suspects = suspects
 			}
+			s.isFilling = s.options.inBatches
 			s.client.take(d.lease, s.work)
 			d.lease.turn = d.lease.session.nextTurn(s.suspects > 0 || d.lease.reportBegun)
 			s.suspects = max(s.suspects-1, 0)
 			return d, true
 		}
 	}
+}
+
+// removeItem removes a buffered message, which is usually the first. The caller must hold Client.mu.
+func (s *Subscription) removeItem(at int) {
+	copy(s.items[1:], s.items[:at])
+	s.items[0] = nil
+	s.items = s.items[1:]
 }
 
 // awaitNext blocks until takeNext returns a delivery.
@@ -378,6 +387,10 @@ func (s *Subscription) toWire() *wireConsume {
 	default:
 		consume.FollowsControls = true
 		consume.ReturnsResults = o.returnsResults
+	}
+	if o.inBatches {
+		consume.BatchSize = uint32(min(o.batchSize, prefetchMax))
+		consume.KeyRuns = o.keyRuns
 	}
 	if o.limit != nil {
 		consume.SharedLimitID = o.limit.id

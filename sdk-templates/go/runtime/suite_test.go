@@ -137,6 +137,8 @@ type options struct {
 	AfterMs         int    `json:"after_ms"`
 	GraceMs         int    `json:"grace_ms"`
 	MaxLeaseMs      int    `json:"max_lease_ms"`
+	KeyRuns         bool   `json:"key_runs"`
+	Batches         bool
 }
 
 // player is the client's side of one case.
@@ -605,6 +607,9 @@ func (p *player) work(s *step, o *options) error {
 	ctx, stop := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
 	limited := append(reading(o), qwerq.Limit(p.limits[o.Shared]), qwerq.Group(o.Group))
+	if o.KeyRuns {
+		limited = append(limited, qwerq.KeyRuns())
+	}
 	if o.Weight != 0 {
 		limited = append(limited, qwerq.Weight(o.Weight))
 	}
@@ -617,6 +622,9 @@ func (p *player) work(s *step, o *options) error {
 				return p.handle(ctx, string(d.Payload))
 			}
 			worker := &qwerq.Worker{Handlers: []qwerq.Handler{p.client.Handler(o.Queue, handler, limited...)}}
+			if o.Batches {
+				worker.Handlers[0] = p.client.BatchHandler(o.Queue, p.handleBatch, append(limited, qwerq.Batch(3, time.Hour))...)
+			}
 			if o.DeadLetters {
 				worker.Handlers = append(worker.Handlers, p.client.DeadLetterHandler(o.Queue, p.handleDeadLetter))
 			}
@@ -636,6 +644,14 @@ func (p *player) work(s *step, o *options) error {
 		return nil
 	}
 	return nil
+}
+
+func (p *player) handleBatch(ctx context.Context, batch []*qwerq.Delivery) error {
+	var payloads []string
+	for _, d := range batch {
+		payloads = append(payloads, string(d.Payload))
+	}
+	return p.handle(ctx, strings.Join(payloads, " "))
 }
 
 func (p *player) handleDeadLetter(ctx context.Context, letter *qwerq.DeadLetter) error {

@@ -130,6 +130,8 @@ type wireConsume struct {
 	Claims              bool         `wire:"18,claims"`
 	Weight              uint32       `wire:"19,weight"`
 	Resumes             bool         `wire:"20,resumes"`
+	BatchSize           uint32       `wire:"21,batch_size"`
+	KeyRuns             bool         `wire:"22,key_runs"`
 }
 
 type wireReads struct {
@@ -172,6 +174,7 @@ type wireDelivered struct {
 	Payload       []byte        `wire:"15,payload"`
 	LastAttempt   bool          `wire:"16,last_attempt"`
 	Warning       string        `wire:"17,warning"`
+	Follows       *uint64       `wire:"18,follows"`
 }
 
 type wireCredit struct {

@@ -370,6 +370,7 @@ impl Dispatch {
                 self.subscriptions.iter().filter(|(_, subscription)| subscription.group == key);
             for subscription in of_group.map(|(key, _)| *key).collect::<Vec<_>>() {
                 self.forget_skip(subscription);
+                self.batchers.remove(&(key, subscription));
                 let removed = self.subscriptions.remove(&subscription).expect("just listed");
                 self.leases.pools.leave(removed.serial);
                 self.silent.remove(&subscription);

@@ -23,6 +23,7 @@ use crate::dispatch::select::lanes::{Lanes, Slot};
 use crate::dispatch::select::line::PlaceInLine;
 use crate::dispatch::select::meter::Meter;
 use crate::dispatch::select::returns::Returns;
+use crate::dispatch::select::runs::Runs;
 use crate::dispatch::select::suspects::{Isolation, Suspect};
 use crate::group::Group;
 use crate::ids::{Millis, Seq, SessionId, SubscriptionKey};
@@ -42,6 +43,7 @@ pub(crate) struct GroupDispatch {
     pub(crate) cursor: Seq,
     pub(crate) keys: Keys,
     pub(crate) batches: KeyBatches,
+    pub(crate) runs: Runs,
     pub(crate) copies: Copies,
     /// For each lane, the last retry delivered to a pull with receipts, and the final retry of that
     /// round.
@@ -349,6 +351,7 @@ impl GroupDispatch {
     pub(crate) fn check_invariants(&self, leases: impl Iterator<Item = Slot>) {
         self.lanes.check_invariants(leases, self.keys.waiting() + self.tried.len() as u64);
         self.check_batches();
+        self.check_runs();
         for seq in &self.returns.pending {
             assert!(self.leased.contains_key(seq), "{seq} is about to return, so it is leased");
         }

@@ -33,6 +33,8 @@ use crate::queue::Queue;
 use crate::state::State;
 
 use consumers::adaptive::is_controlled;
+use consumers::batchers::Batcher;
+pub use consumers::batchers::Batching;
 pub use consumers::notices::{Notice, NoticeKind};
 use consumers::reader::Readers;
 pub use consumers::reader::Reading;
@@ -46,6 +48,7 @@ use group_dispatch::GroupDispatch;
 pub use inspect::consumers::Consumer;
 pub use inspect::explain::Head;
 pub use inspect::explain_flow::AHEAD_COUNTED_MAX;
+pub use inspect::key_limit::KeyLimit;
 pub use inspect::leases::Holding;
 pub use inspect::obstacle::{Consumers, Obstacle, Scope};
 pub use inspect::symptoms::{GRACE_MS, LATE_MS, Symptom, SymptomKind};
@@ -57,6 +60,7 @@ pub use lease::intervention::{Inapplicable, Intervention};
 pub use lease::receipts::{Receipt, Redeemed, Redemption, Standing};
 pub use lease::record::LeaseId;
 use lease::record::{Holder, Lease, LeaseIds};
+pub use lease::run_order::{HeldSettlement, Outcome, RunTurn};
 use lease::table::Leases;
 pub use memory::Indexes;
 pub use retention::Held;
@@ -104,6 +108,8 @@ pub struct Delivery {
     pub lease_ms: u64,
     /// When the message was published, or became due if it was delayed.
     pub at: Millis,
+    /// The previous message of its key run, which the same subscription holds.
+    pub follows: Option<Seq>,
 }
 
 /// A durable change that dispatch proposes. The shard turns it into an entry.
@@ -233,6 +239,12 @@ pub struct Dispatch {
     /// The open subscriptions of each group that follow controls, each with a hash of the rate
     /// limits that it saw last.
     followers: BTreeMap<GroupKey, BTreeMap<SubscriptionKey, Option<u64>>>,
+    /// The open subscriptions that collect batches.
+    batchers: BTreeMap<(GroupKey, SubscriptionKey), Batcher>,
+    /// See [`Dispatch::take_blocked`].
+    blocked: Vec<SubscriptionKey>,
+    /// See [`Dispatch::has_runs`].
+    has_runs: bool,
     /// Groups that may have something to deliver.
     runnable: VecDeque<GroupKey>,
     /// Subscriptions that are throttled because a lease expired or the socket is full. They receive
@@ -275,6 +287,9 @@ impl Dispatch {
             isolations: BTreeSet::new(),
             skips: BTreeSet::new(),
             followers: BTreeMap::new(),
+            batchers: BTreeMap::new(),
+            blocked: Vec::new(),
+            has_runs: false,
             runnable: VecDeque::new(),
             silent: BTreeSet::new(),
             unread_sessions: BTreeSet::new(),
@@ -359,6 +374,9 @@ impl Dispatch {
             }
             self.recall_for_urgent(state, now, key);
             self.recall_for_idle(now, key);
+            if !self.batchers.is_empty() {
+                self.find_blocked(state, now, key);
+            }
             self.runnable.pop_front();
             if let Some(live) = self.groups.get_mut(&key) {
                 live.queued = false;
@@ -376,7 +394,8 @@ impl Dispatch {
         self.readers.wake(queue);
     }
 
-    /// Leases a group's next message to its least loaded consumer that can take it.
+    /// Leases a group's next message.
+    #[inline]
     fn deliver_from(
         &mut self,
         state: &State,
@@ -385,10 +404,23 @@ impl Dispatch {
         is_ready: IsReady<'_>,
     ) -> Option<Delivery> {
         let context = Context::of(state, key, now)?;
+        if self.has_runs {
+            return self.deliver_with_runs(context, key, is_ready);
+        }
+        self.deliver_next(context, key, is_ready)
+    }
+
+    /// Leases a group's next free message to its least loaded consumer that can take it.
+    fn deliver_next(
+        &mut self,
+        context: Context<'_>,
+        key: GroupKey,
+        is_ready: IsReady<'_>,
+    ) -> Option<Delivery> {
         let mut live = self.prepare(key, context)?;
         loop {
             if live.may_isolate() {
-                self.skip_full_pools(now, key);
+                self.skip_full_pools(context.now, key);
                 if let Some(delivery) = self.deliver_isolated(context, key) {
                     return Some(delivery);
                 }
@@ -490,7 +522,7 @@ impl Dispatch {
     fn expire_leases(&mut self, state: &State, now: Millis, proposals: &mut Vec<Proposal>) {
         let horizon = self.grace.expiry_horizon(now);
         while let Some(counter) = self.leases.next_expired(horizon) {
-            if self.is_expiry_suspended(counter) {
+            if self.is_expiry_suspended(counter) || self.is_settlement_held(counter) {
                 self.renew(now, counter);
                 continue;
             }
@@ -502,6 +534,10 @@ impl Dispatch {
                 *self.leases.get(counter).expect("it has just run out");
             if holder == Holder::Unclaimed {
                 self.interrupt_lease(counter);
+                continue;
+            }
+
+            if self.excuse_in_run(counter) {
                 continue;
             }
 

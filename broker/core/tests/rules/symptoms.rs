@@ -174,3 +174,11 @@ fn late_symptom_keeps_its_start_while_the_group_stays_behind() {
         "publish a b; +10s; publish c; +70s; pull 90s x1; symptoms; ack a; pull 90s x1; symptoms";
     check(steps, "late 80 s; late 70 s, begun 10 s earlier");
 }
+
+#[test]
+fn few_keys_limit_a_group_even_if_no_consumer_is_idle() {
+    let two_keys = "publish a/k b/l c/k d/l e/k f/l; lease 30s";
+    check(&format!("{two_keys}; key-limit"), "2 keys for 1 slots");
+    check(&format!("{two_keys}; batches 100; key-limit"), "2 keys for 100 slots");
+    check("publish a/k b/l c/k d e f; lease 30s; batches 100; key-limit", "enough keys");
+}

@@ -2,7 +2,7 @@
 //! message. Settlements are in `settle.rs`, pulls in `fetch.rs`, and subscriptions without a group
 //! in `read.rs`.
 
-use qwerq_core::dispatch::{Bounds, GroupKey, SharedLimit, Subscribe};
+use qwerq_core::dispatch::{Batching, Bounds, GroupKey, SharedLimit, Subscribe};
 use qwerq_core::options::{Groups, Mode};
 use qwerq_core::{Group, Queue, QueueId, SessionId, SubscriptionKey};
 use qwerq_proto::name::{DEFAULT_GROUP, is_dlq};
@@ -196,6 +196,12 @@ impl Shard {
     fn enable_consumer_features(&mut self, key: SubscriptionKey, consume: &wire::Consume) {
         if consume.adaptive {
             self.leader.dispatch.adapt(key);
+        }
+
+        if consume.batch_size > 0 {
+            let size = consume.batch_size.min(PREFETCH_MAX);
+            let batching = Batching { size, key_runs: consume.key_runs };
+            self.leader.dispatch.collect_batches(key, batching);
         }
 
         if consume.follows_controls {

@@ -6,8 +6,9 @@
 //! `read.rs` subscriptions without a group, and `serve.rs` those of responders. `transit.rs` keeps
 //! leases alive until their messages arrive, and `recalls.rs` takes messages back. `drain.rs` and
 //! `claims.rs` carry running jobs over a restart. `misreads.rs` compares the contract versions of
-//! each message and its consumer.
+//! each message and its consumer. `batches.rs` serves batch handlers.
 
+mod batches;
 mod claims;
 pub(super) mod consume;
 pub(super) mod drain;
@@ -70,6 +71,9 @@ const REPORT_BEGUN_BYTES: usize = 2;
 /// The encoding of `Delivered.last_attempt = true`. The tag of field 16 takes two bytes.
 const LAST_ATTEMPT: &[u8] = &[0x80, 0x01, 1];
 
+/// The tag of `Delivered.follows`, field 18.
+const FOLLOWS_TAG: [u8; 2] = [0x90, 0x01];
+
 /// The payload of a MESSAGE or FETCHED frame, and the counters of the leases in it.
 #[derive(Default)]
 struct Deliveries {
@@ -120,6 +124,7 @@ impl Shard {
         self.deps.metrics.consumed.add((delivered.messages + read.messages - withheld) as u64);
 
         self.send_collected_frames(now);
+        self.notify_blocked_batchers();
         // These notices may refer to messages of this turn.
         self.send_notices();
         self.report_to_tails();
@@ -392,6 +397,7 @@ pub(super) fn put_delivered(frame: &mut Vec<u8>, field: u8, delivery: &Delivery,
     let skipped_len = if delivery.skipped == 0 { 0 } else { 1 + varint_len(delivery.skipped) };
     let attempt_len = varint_len(u64::from(delivery.attempt));
     let last_attempt = if delivery.is_last_attempt { LAST_ATTEMPT } else { &[] };
+    let follows_len = delivery.follows.map_or(0, |seq| FOLLOWS_TAG.len() + varint_len(seq));
     let own = 2
         + LEASE_ID_BYTES
         + 1
@@ -402,7 +408,7 @@ pub(super) fn put_delivered(frame: &mut Vec<u8>, field: u8, delivery: &Delivery,
         + 1
         + varint_len(delivery.lease_ms);
     frame.push(field << 3 | 2);
-    varint(frame, (own + stored.len() + last_attempt.len()) as u64);
+    varint(frame, (own + stored.len() + last_attempt.len() + follows_len) as u64);
     field_bytes(frame, 1, &delivery.lease_id.to_bytes());
     field_varint(frame, 2, delivery.seq);
     field_varint(frame, 3, u64::from(delivery.attempt));
@@ -413,6 +419,10 @@ pub(super) fn put_delivered(frame: &mut Vec<u8>, field: u8, delivery: &Delivery,
     field_varint(frame, 5, delivery.lease_ms);
     frame.extend_from_slice(stored);
     frame.extend_from_slice(last_attempt);
+    if let Some(seq) = delivery.follows {
+        frame.extend_from_slice(&FOLLOWS_TAG);
+        varint(frame, seq);
+    }
 }
 
 /// Appends a stored message to the FETCHED of a PEEK.
@@ -465,6 +475,7 @@ mod tests {
             skipped: 12,
             lease_ms: 30_000,
             at: 0,
+            follows: Some(200),
         };
         let content = Content {
             id: MessageId([9; 16]),
@@ -509,6 +520,7 @@ mod tests {
             payload: "payload".into(),
             last_attempt: true,
             warning: String::new(),
+            follows: Some(200),
         };
         let read = wire::Delivered {
             lease_id: Bytes::new(),
@@ -517,6 +529,7 @@ mod tests {
             skipped: 300,
             last_attempt: false,
             lease_ms: 0,
+            follows: None,
             ..expected.clone()
         };
         assert_eq!(

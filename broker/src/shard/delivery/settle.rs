@@ -16,17 +16,38 @@ use crate::shard::dead_letters::postponed::not_written_yet;
 use crate::shard::records::SettleDetails;
 
 /// The values that all leases of one request share.
-struct Settlement<'a> {
+pub(super) struct Settlement<'a> {
     now: Millis,
-    session: SessionId,
-    opcode: Opcode,
-    request: &'a wire::Settle,
+    pub(super) session: SessionId,
+    pub(super) opcode: Opcode,
+    pub(super) request: &'a wire::Settle,
     /// The consumer's reason and stack trace, truncated because each dead letter gets a copy.
-    reason: &'a str,
+    pub(super) reason: &'a str,
     stack: &'a str,
     is_snooze: bool,
     /// Whether the session's token is limited to groups, so that each lease needs a check.
     is_limited: bool,
+}
+
+impl<'a> Settlement<'a> {
+    pub(super) fn new(
+        now: Millis,
+        session: SessionId,
+        opcode: Opcode,
+        request: &'a wire::Settle,
+        is_limited: bool,
+    ) -> Settlement<'a> {
+        Settlement {
+            now,
+            session,
+            opcode,
+            request,
+            reason: truncated(&request.reason),
+            stack: truncated(&request.stack),
+            is_snooze: opcode == Opcode::Nack && request.snooze,
+            is_limited,
+        }
+    }
 }
 
 impl Shard {
@@ -44,26 +65,14 @@ impl Shard {
             return self.ack_with_result(now, requester, request, result);
         }
 
-        let settlement = Settlement {
-            now,
-            session,
-            opcode,
-            request,
-            reason: truncated(&request.reason),
-            stack: truncated(&request.stack),
-            is_snooze: opcode == Opcode::Nack && request.snooze,
-            is_limited: self.group_scoped_principal(session).is_some(),
-        };
-        let outcome = self.settle_leases(&settlement);
-
-        let settled = u64::from(outcome.settled);
-        match opcode {
-            Opcode::Ack => self.deps.metrics.acked.add(settled),
-            Opcode::Nack if !settlement.is_snooze => self.deps.metrics.nacked.add(settled),
-            Opcode::ExtendVisibility if request.waiting => {
-                self.recall(now, session, &request.lease_ids)
-            }
-            _ => {}
+        let is_limited = self.group_scoped_principal(session).is_some();
+        let outcome =
+            self.settle_leases(&Settlement::new(now, session, opcode, request, is_limited));
+        if self.leader.dispatch.has_due_settlements() {
+            self.settle_held(now);
+        }
+        if opcode == Opcode::ExtendVisibility && request.waiting {
+            self.recall(now, session, &request.lease_ids);
         }
 
         if request.confirm {
@@ -79,11 +88,16 @@ impl Shard {
     #[inline]
     fn settle_leases(&mut self, settlement: &Settlement<'_>) -> wire::Settled {
         let mut outcome = wire::Settled::default();
+        let mut applied = 0;
         let mut refused_bytes = 0;
         for (index, lease_id) in settlement.request.lease_ids.iter().enumerate() {
-            let Err(error) = self.settle_lease(settlement, lease_id) else {
-                outcome.settled += 1;
-                continue;
+            let error = match self.settle_lease(settlement, lease_id) {
+                Ok(is_applied) => {
+                    outcome.settled += 1;
+                    applied += u64::from(is_applied);
+                    continue;
+                }
+                Err(error) => error,
             };
 
             self.deps.metrics.refused(&error);
@@ -94,27 +108,54 @@ impl Shard {
                 outcome.refused.push(wire::RefusedLease { index, error: Some(error) });
             }
         }
+        self.count_settled(settlement, applied);
         outcome
     }
 
-    /// Settles one lease, and adds the resulting proposal to the batch.
+    /// Adds settlements that have taken effect to the metrics.
+    pub(super) fn count_settled(&self, settlement: &Settlement<'_>, count: u64) {
+        match settlement.opcode {
+            Opcode::Ack => self.deps.metrics.acked.add(count),
+            Opcode::Nack if !settlement.is_snooze => self.deps.metrics.nacked.add(count),
+            _ => {}
+        }
+    }
+
+    /// Checks and settles one lease of a request. Returns whether the settlement has taken effect.
     #[inline]
     fn settle_lease(
         &mut self,
         settlement: &Settlement<'_>,
         lease_id: &Bytes,
-    ) -> Result<(), wire::Error> {
+    ) -> Result<bool, wire::Error> {
         let id = reply::lease_id(lease_id)?;
         if settlement.is_limited {
             self.check_lease(settlement.session, settlement.opcode, id)?;
         }
         if settlement.is_snooze {
-            return self.snooze(settlement, id);
+            check_snooze(settlement.request.delay_ms)?;
+        }
+        self.apply_settlement(settlement, id)
+    }
+
+    /// Settles a lease, and adds the resulting proposal to the batch. Returns `false` if the lease's
+    /// key run has held or overridden the settlement.
+    #[inline]
+    pub(super) fn apply_settlement(
+        &mut self,
+        settlement: &Settlement<'_>,
+        id: LeaseId,
+    ) -> Result<bool, wire::Error> {
+        if self.leader.dispatch.has_runs() && !self.is_turn_in_run(settlement, id)? {
+            return Ok(false);
+        }
+        if settlement.is_snooze {
+            return self.snooze(settlement, id).map(|()| true);
         }
 
         let proposal =
             self.update_lease(settlement, id).map_err(|rejection| reply::refusal(&rejection))?;
-        let Some(mut proposal) = proposal else { return Ok(()) };
+        let Some(mut proposal) = proposal else { return Ok(true) };
         if let Proposal::DeadLetter(dead_letter) = &mut proposal {
             settlement.stack.clone_into(&mut dead_letter.stack);
         }
@@ -122,7 +163,7 @@ impl Shard {
         let postponed = self.leader.postponed.len();
         self.note_failure(&proposal, settlement.reason);
         self.propose_with(settlement.now, proposal, SettleDetails::error(settlement.reason));
-        if self.leader.postponed.len() > postponed { Err(not_written_yet()) } else { Ok(()) }
+        if self.leader.postponed.len() > postponed { Err(not_written_yet()) } else { Ok(true) }
     }
 
     /// Passes the request for one lease to dispatch. A release or an extension has no proposal.
@@ -152,7 +193,6 @@ impl Shard {
     /// Ends a lease for a later retry that does not count as a failed attempt.
     fn snooze(&mut self, settlement: &Settlement<'_>, id: LeaseId) -> Result<(), wire::Error> {
         let Settlement { now, session, request, .. } = *settlement;
-        check_snooze(request.delay_ms)?;
         let snoozed = self.leader.dispatch.snooze(&self.state, now, session, id, request.delay_ms);
         let proposal = snoozed.map_err(|rejection| reply::refusal(&rejection))?;
 

@@ -97,6 +97,8 @@ class StoredMessage(Generic[T]):
     _lease_id: bytes = b""
     _lease_ms: int = 0
     _warning: str = ""
+    _follows: int | None = None
+    """The sequence number of the previous message in its key run."""
     _body: Any = None
 
     def __init__(self, source: Source) -> None:

@@ -146,6 +146,8 @@ def read_message(message: StoredMessage[Any], data: bytes, at: int, end: int) ->
             size, at = varint.read(data, at + 1)
             message._warning = data[at : at + size].decode()
             at += size
+        elif tag == 0x90 and data[at] == 0x01:
+            message._follows, at = varint.read(data, at + 1)
         else:
             tag, at = varint.read(data, at - 1)
             at = skip(data, at, tag)

@@ -21,6 +21,7 @@ from weakref import getweakrefcount
 from . import opcode
 from .abandoned import STUCK_AFTER, Abandoned
 from .attempt import attempt, attempt_batch, awaited, describe, is_async, log_failure
+from .batches import Batching, still_in_order
 from .deadlock import SlotWaits, current_slots
 from .delivery import Message
 from .errors import ClosedError
@@ -41,7 +42,7 @@ if TYPE_CHECKING:
     from .process_inline import InlineInitializer
     from .process_pool import PooledHandler, ProcessPool
 
-__all__ = ["Batching", "HandlerOptions", "Handling"]
+__all__ = ["HandlerOptions", "Handling"]
 
 THREADS_MAX = 1024
 
@@ -78,16 +79,6 @@ class HandlerOptions(SubscriptionOptions, total=False):
     """
     pool: ProcessPool | None
     """Runs the handler in child processes instead of the event loop or threads."""
-
-
-class Batching:
-    """Batch limits: `size` messages, or `wait` seconds after the first."""
-
-    def __init__(self, size: int, wait: float) -> None:
-        self.size = size
-        self.wait = wait
-        # One batch is filled at a time.
-        self.filling = asyncio.Lock()
 
 
 class Handling:
@@ -164,8 +155,6 @@ class Handling:
         self._watch_at = inf
         self._ended = asyncio.Event()
         self._error: Exception | None = None
-        # The batch that is being filled.
-        self._filling: Sequence[Message[Any]] = ()
         # The calls that have outlived their connection, each with its callback for `Orphans`.
         self._orphans: dict[Task[None], Callable[[], None]] = {}
         subscription._orphans = connection.work.orphans
@@ -365,33 +354,28 @@ class Handling:
         also if the subscription ends.
         """
         subscription = self._subscription
-        messages = [first]
-        self._filling = messages
+        batching.add(first)
         until = monotonic() + batching.wait
         is_open = False
         try:
-            while len(messages) < batching.size:
-                if (message := subscription.take()) is not None:
-                    messages.append(message)
-                elif (left := until - monotonic()) <= 0 or not await subscription.more(left):
+            while not batching.fill(subscription) and batching.messages:
+                if (left := until - monotonic()) <= 0 or not await subscription.more(left):
                     break
             is_open = not subscription.is_over
         finally:
-            self._filling = ()
+            messages = batching.finish(subscription)
             for message in messages:
                 if not is_open or message.is_stale:
                     # The handler never saw this message.
                     message.release()
-        return [message for message in messages if not message.is_stale] if is_open else []
+        return still_in_order([one for one in messages if not one.is_stale]) if is_open else []
 
     # Shared limits.
 
     async def _take_slot(self, task: Task[None], share: Share) -> list[Message[Any]]:
         """Returns the messages of the next call once it has a slot, or an empty list at the end."""
-        batching = self._batching
-        count, wait = (1, 0.0) if batching is None else (batching.size, batching.wait)
         async with self._in_line:
-            messages = await self._subscription._take_with_slot(share, count, wait)
+            messages = await self._subscription._take_with_slot(share)
         if messages:
             self._slot_holders.add(task)
         return messages
@@ -426,7 +410,8 @@ class Handling:
         for task, running in self._tasks.items():
             if running is not None and task not in self._orphans:
                 self._orphans[task] = work.orphans.add(self._subscription.group, running[0])
-        unstarted = [*self._filling, *(() if self._starter is None else self._starter.waiting)]
+        filling = () if self._batching is None else self._batching.messages
+        unstarted = [*filling, *(() if self._starter is None else self._starter.waiting)]
         work.leases.release([message._lease_id for message in unstarted if message.is_held])
 
     # Process pools.
@@ -571,7 +556,7 @@ class Handling:
                 "killed; use `pool=qwerq.ProcessPool()` to enforce the timeout",
                 queue=message.queue,
             )
-        return others
+        return still_in_order(others)
 
 
 def _identity(message: Message[Any]) -> tuple[bytes, int]:

@@ -14,6 +14,7 @@ from contextlib import AbstractContextManager
 from math import inf
 from typing import TYPE_CHECKING, Any
 
+from .batches import still_in_order
 from .delivery import Message
 from .failure import Snooze
 from .process_pickle import CannotStartError
@@ -73,7 +74,7 @@ class Starter:
         try:
             child = self._pooled.take_ready() or await self._start_for(messages, on_release)
             if child is not None and not self._is_stopping():
-                held = [one for one in messages if one.is_held or one._lease is None]
+                held = still_in_order([it for it in messages if it.is_held or it._lease is None])
         finally:
             if not held:
                 _release(messages)

@@ -9,6 +9,7 @@ from uuid import UUID
 
 from . import opcode
 from .attempt import checked_handler
+from .batches import Batching
 from .codec import encode
 from .contract import (
     AnyContract,
@@ -25,7 +26,7 @@ from .delivery_decoder import decode_fetched, read_message
 from .durations import Duration, milliseconds, seconds
 from .errors import DecodeError, QwerqError, checked_count, invalid
 from .flow_control import DELAY_KEY_BYTES_MAX, checked_text
-from .handling import Batching, HandlerOptions, Handling
+from .handling import HandlerOptions, Handling
 from .message_id import MessageId
 from .named_queue import create_named
 from .option_features import FLOW_CONTROL, V0_1_1
@@ -426,6 +427,7 @@ class BaseQueue(Generic[T, Group, Body, Records]):
         adaptive: bool,
         returns_results: bool = False,
         shared_limit: tuple[int, int, int] = (0, 0, 0),
+        batching: Batching | None = None,
     ) -> Subscription[Body]:
         options = self._with_reads(options)
         number = self._client._next_number()
@@ -439,6 +441,7 @@ class BaseQueue(Generic[T, Group, Body, Records]):
             adaptive=adaptive,
             returns_results=returns_results,
             shared_limit=shared_limit,
+            batching=batching,
         )
 
     def handle(
@@ -461,18 +464,21 @@ class BaseQueue(Generic[T, Group, Body, Records]):
         *,
         size: int = 100,
         wait: Duration = 1.0,
+        key_runs: bool = False,
         timeout: Duration | None = None,
         group: Group | None = None,
         **options: Unpack[HandlerOptions],
     ) -> Handling:
         """Like `handle`, but passes lists of up to `size` messages.
 
-        A partial batch is handled once `wait` has passed since its first message.
+        A partial batch is handled once `wait` has passed since its first message. See
+        `Worker.batch_handler` for `key_runs`.
         """
         if size < 1:
             raise invalid(f"a batch cannot have {size} messages")
         options.setdefault("prefetch", min(65_536, 2 * size * (options.get("concurrency") or 1)))
-        return self._handle(handler, group, options, Batching(size, seconds(wait)), timeout)
+        batching = Batching(size, seconds(wait), key_runs)
+        return self._handle(handler, group, options, batching, timeout)
 
     def handle_dead_letters(
         self,
@@ -551,6 +557,7 @@ class BaseQueue(Generic[T, Group, Body, Records]):
             adaptive=batching is None and options.get("prefetch") is None,
             returns_results=results is not None,
             shared_limit=shared_limit,
+            batching=batching,
         )
         return Handling(
             self._client._connection,

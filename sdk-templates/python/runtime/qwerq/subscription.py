@@ -9,12 +9,13 @@ from collections import OrderedDict, deque
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from itertools import groupby, islice
+from itertools import groupby
 from operator import attrgetter
 from time import monotonic
 from types import TracebackType
 from typing import TYPE_CHECKING, Generic, Literal, TypedDict, TypeVar
 
+from .batches import Batching
 from .delivery import Message, Source
 from .delivery_decoder import Deliver, read_message
 from .durations import Duration, epoch_milliseconds, milliseconds
@@ -188,6 +189,7 @@ class Subscription(Generic[T]):
         returns_results: bool = False,
         dead_letters: bool = False,
         shared_limit: tuple[int, int, int] = (0, 0, 0),
+        batching: Batching | None = None,
     ) -> None:
         """Internal; use `Queue.consume`.
 
@@ -211,6 +213,7 @@ class Subscription(Generic[T]):
         self._contract = contract
         self._is_adaptive = adaptive
         self._shared_limit = shared_limit
+        self._batching = batching
         self._options = checked(options)
         self._concurrency = min(options.get("concurrency") or 0, PREFETCH_MAX)
         prefetch, size = options.get("prefetch"), options.get("prefetch_bytes")
@@ -314,14 +317,14 @@ class Subscription(Generic[T]):
         self._has_turned = False
         asyncio.get_running_loop().call_soon(setattr, self, "_has_turned", True)
 
-    async def _take_with_slot(self, share: Share, count: int, wait: float) -> list[Message[T]]:
-        """Acquires a slot of a shared limit, and takes up to `count` messages.
+    async def _take_with_slot(self, share: Share) -> list[Message[T]]:
+        """Acquires a slot of a shared limit, and takes a message or a batch.
 
         The messages stay buffered until then, so that the broker can recall them. Once the
         subscription has ended, this raises its error or returns an empty list, and holds no slot.
         """
         limit = share.limit
-        while await self._buffered(share, count, wait):
+        while await self._buffered(share):
             granted = share.reserve()
             messages: list[Message[T]] = []
             try:
@@ -334,8 +337,11 @@ class Subscription(Generic[T]):
                 if limit._calls >= CAREFUL_COUNT and not self._has_redelivery:
                     self._careful = 0
                 # The end of the subscription ends the wait without granting a slot.
-                if share.is_granted:
-                    messages.extend(islice(iter(self.take, None), count))
+                if share.is_granted and self._batching is not None:
+                    self._batching.fill(self)
+                    messages = self._batching.finish(self)
+                elif share.is_granted and (message := self.take()) is not None:
+                    messages = [message]
             finally:
                 if not messages:
                     share.cancel()
@@ -349,8 +355,8 @@ class Subscription(Generic[T]):
         await self.next()
         return []
 
-    async def _buffered(self, share: Share, count: int, wait: float) -> bool:
-        """Waits for a message, then up to `wait` seconds for `count`. Returns False at the end.
+    async def _buffered(self, share: Share) -> bool:
+        """Waits for a message, and then for the rest of its batch. Returns False at the end.
 
         The handler is not in line for a slot meanwhile.
         """
@@ -358,11 +364,12 @@ class Subscription(Generic[T]):
             share.cancel()
             await self._arrival(None)
             self._begin_turn()
-        until = monotonic() + wait
-        while len(self._items) < count and not self._is_over and monotonic() < until:
-            share.cancel()
-            if not await self._arrival(until - monotonic()):
-                break
+        if (batching := self._batching) is not None:
+            until = monotonic() + batching.wait
+            while not batching.is_ready(self._items) and not self._is_over and monotonic() < until:
+                share.cancel()
+                if not await self._arrival(until - monotonic()):
+                    break
         return not self._is_over
 
     def _begin_turn(self) -> None:
@@ -399,6 +406,16 @@ class Subscription(Generic[T]):
             else:
                 continue
             return message
+        return None
+
+    def _upcoming(self) -> deque[Message[T]] | None:
+        """Returns the buffer, beginning with the message that `take` returns next, if any."""
+        items = self._items
+        while self._can_take():
+            lease = items[0]._lease
+            if lease is None or lease.state == HELD:
+                return items
+            items.popleft()
         return None
 
     def _can_take(self) -> bool:
@@ -535,6 +552,7 @@ class Subscription(Generic[T]):
     def consume(self) -> Consume:
         """See `request.Receiver`."""
         options = self._options
+        batching = self._batching
         reads = options.get("reads")
         start_at = self._start_at
         # A tail always starts at the end.
@@ -560,6 +578,8 @@ class Subscription(Generic[T]):
             shared_limit_id=self._shared_limit[0],
             shared_limit=min(self._shared_limit[1], PREFETCH_MAX),
             weight=self._shared_limit[2],
+            batch_size=0 if batching is None else min(batching.size, PREFETCH_MAX),
+            key_runs=batching is not None and batching.key_runs,
         )
 
     def opened(self, ack: ConsumeAck) -> None:
@@ -588,6 +608,11 @@ class Subscription(Generic[T]):
 
     def delivered(self, session: Session, data: bytes, deliver: Deliver) -> None:
         """See `request.Receiver`."""
+        if not deliver.messages and (batching := self._batching) is not None:
+            batching.is_blocked = bool(self._items or batching.messages)
+            self._wake_all()
+            return
+
         source = self._source
         arrived: list[Message[T]] = []
         for at, end in deliver.messages:

@@ -226,6 +226,8 @@ class Consume:
     claims: bool = False
     weight: int = 0
     resumes: bool = False
+    batch_size: int = 0
+    key_runs: bool = False
 
 
 @dataclass

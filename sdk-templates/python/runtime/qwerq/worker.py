@@ -319,6 +319,7 @@ class Worker:
         *,
         size: int = 100,
         wait: Duration = 1.0,
+        key_runs: bool = False,
         timeout: Duration | None = None,
         group: str | None = None,
         **options: Unpack[HandlerOptions],
@@ -330,6 +331,7 @@ class Worker:
         *,
         size: int = 100,
         wait: Duration = 1.0,
+        key_runs: bool = False,
         timeout: Duration | None = None,
         group: Group | None = None,
         **options: Unpack[HandlerOptions],
@@ -340,14 +342,19 @@ class Worker:
         *,
         size: int = 100,
         wait: Duration = 1.0,
+        key_runs: bool = False,
         timeout: Duration | None = None,
         group: str | None = None,
         **options: Unpack[HandlerOptions],
     ) -> Callable[[Any], Any]:
         """Like `handler`, but passes lists of up to `size` messages.
 
-        A partial batch is handled once `wait` has passed since its first message. The handler's
-        outcome applies to every message that it has not settled itself.
+        A partial batch is handled once `wait` has passed since its first message, or as soon as the
+        backlog waits for it. The handler's outcome applies to every message that it has not settled
+        itself. After two failures, a message has its last attempt alone.
+
+        A batch has one message of each ordering key. With `key_runs` it may have several, in order.
+        If one of them fails, the later ones are redelivered after it and use up no attempt.
         """
 
         def register(function: Callable[[Any], Any]) -> Callable[[Any], Any]:
@@ -357,6 +364,7 @@ class Worker:
                     function,
                     size=size,
                     wait=wait,
+                    key_runs=key_runs,
                     timeout=timeout,
                     group=group,
                     **self._limited(options),

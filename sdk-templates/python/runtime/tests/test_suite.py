@@ -319,15 +319,21 @@ class Player:
                 raise RuntimeError("not the last attempt")
 
         timeout = o["timeout_ms"] / 1000 if "timeout_ms" in o else None
-        handling = self.queue(o["queue"]).handle(
-            handler,
-            concurrency=o.get("concurrency"),
-            prefetch=o.get("prefetch"),
-            timeout=timeout,
-            limit=self.limits[o["shared"]] if "shared" in o else None,
-            weight=o.get("weight"),
-            group=o.get("group"),
-        )
+        limit = self.limits[o["shared"]] if "shared" in o else None
+        if o.get("batches"):
+            handling = self.queue(o["queue"]).handle_batches(
+                self.on_batch, size=3, wait=3600, key_runs=o.get("key_runs", False), limit=limit
+            )
+        else:
+            handling = self.queue(o["queue"]).handle(
+                handler,
+                concurrency=o.get("concurrency"),
+                prefetch=o.get("prefetch"),
+                timeout=timeout,
+                limit=limit,
+                weight=o.get("weight"),
+                group=o.get("group"),
+            )
         handlings = [handling]
         if o.get("dead_letters"):
             queue = self.queue(o["queue"])
@@ -339,6 +345,9 @@ class Player:
 
         self.stops[step["as"]] = stop
         self.ends[step["as"]] = handlings[-1].wait
+
+    async def on_batch(self, batch: list[qwerq.Message[bytes]]) -> None:
+        await self.handle(" ".join(message.payload.decode() for message in batch))
 
     async def on_dead_letter(self, letter: qwerq.DeadLetter[bytes]) -> None:
         payload = letter.payload.decode()

@@ -125,7 +125,7 @@ impl Hooks for OpenTelemetry {
                 facts.push(fail(&context, "_OTHER", failure.reason().to_owned()));
             }
             span.end();
-            self.consumed.add(1, &facts);
+            self.consumed.add(ctx.messages().len() as u64, &facts);
             self.process_time.record(began.elapsed().as_secs_f64(), &facts);
             result
         })

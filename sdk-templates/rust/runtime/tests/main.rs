@@ -4,6 +4,7 @@
 //! their own. So are `cargo/` and `suite.rs`, which plain `cargo test` leaves out.
 
 mod app;
+mod batches;
 mod call;
 mod call_errors;
 mod cluster;

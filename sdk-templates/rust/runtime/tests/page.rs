@@ -322,6 +322,19 @@ async fn book(order: Order, ctx: Ctx, State(ledger): State<Ledger>) -> Result<()
     ledger.book(&order, ctx.attempt()).await
 }
 
+#[qwerq::consumer(
+    "orders.created",
+    group = "ledger",
+    batch = 100,
+    batch_wait = "1s",
+    key_runs,
+    schema = "tests/contracts"
+)]
+async fn insert(orders: qwerq::worker::Batch<Order>) -> Result<(), BillingError> {
+    println!("{} orders from {}", orders.len(), orders[0].body.id);
+    Ok(())
+}
+
 async fn share(app: App) -> Result<(), Box<dyn Error>> {
     app.state(Ledger::default()).worker(book).run().await?;
     Ok(())

@@ -20,6 +20,7 @@ use qwerq::prost::bytes::{Buf, BufMut};
 use qwerq::prost::encoding::{DecodeContext, WireType};
 use qwerq::prost::{self, DecodeError};
 use qwerq::proto::queue_option::{Field, QUEUE_OPTIONS};
+use qwerq::worker::Batch;
 use qwerq::{
     App, AppError, BatchError, CallContract, CallInfo, Client, ConnectionState, ConsumeOptions,
     Contract, Ctx, Delivery, Error, ErrorCode, Failure, FetchOptions, Message, MessageId,
@@ -507,6 +508,11 @@ impl Player {
         let limit = what.get("shared").map(|name| self.limits.borrow()[&text(name)].clone());
         // The attribute of a handler names its queue.
         let mut app = match (text(&what["queue"]).as_str(), &limit) {
+            ("orders", Some(limit)) if what["key_runs"] == true => {
+                app.worker_limited(obey_runs, limit)
+            }
+            ("orders", None) if what["key_runs"] == true => app.worker(obey_runs),
+            ("orders", None) if what["batches"] == true => app.worker(obey_batch),
             ("orders", Some(limit)) if what["weight"] == 10 => {
                 app.worker_limited_with(obey_urgently, limit, options)
             }
@@ -660,6 +666,18 @@ async fn obey(Raw(payload): Raw, ctx: Ctx, State(gates): State<Gates>) -> Result
 #[qwerq::consumer("orders", weight = 10)]
 async fn obey_urgently(order: Raw, ctx: Ctx, gates: State<Gates>) -> Result<(), Failure> {
     obey(order, ctx, gates).await
+}
+
+#[qwerq::consumer("orders", batch = 3, batch_wait = "1h")]
+async fn obey_batch(batch: Batch<Raw>, State(gates): State<Gates>) -> Result<(), Failure> {
+    let payloads: Vec<_> = batch.iter().map(|it| String::from_utf8_lossy(&it.body.0)).collect();
+    gates.obey(&payloads.join(" ")).await?;
+    Ok(())
+}
+
+#[qwerq::consumer("orders", batch = 3, batch_wait = "1h", key_runs)]
+async fn obey_runs(batch: Batch<Raw>, gates: State<Gates>) -> Result<(), Failure> {
+    obey_batch(batch, gates).await
 }
 
 #[qwerq::consumer("orders", dead_letters)]

@@ -20,6 +20,7 @@ export interface Arrival {
   payload: Uint8Array;
   lastAttempt?: boolean;
   warning?: string;
+  follows?: bigint;
   /** Of its frame: the broker wants to hear when the program takes the message. */
   reportBegun?: boolean;
 }
@@ -139,6 +140,9 @@ function readArrival(reader: Reader): Arrival {
         break;
       case 0x8a:
         arrival.warning = reader.text();
+        break;
+      case 0x90:
+        arrival.follows = reader.bigint();
         break;
       default:
         reader.skip(tag);

@@ -2,8 +2,6 @@
 
 import { ProtocolError } from "./errors.js";
 
-const TWO_32 = 0x1_0000_0000;
-
 /** A cursor over the bytes of one message. */
 export class Reader {
   readonly #bytes: Uint8Array;
@@ -90,19 +88,14 @@ export class Reader {
   #skip(count: number): number {
     const from = this.#at;
     this.#at += count;
-    if (this.#at > this.#end || count >= TWO_32) {
+    if (this.#at > this.#end) {
       throw malformed();
     }
     return from;
   }
 
   #next(): number {
-    if (this.#at >= this.#end) {
-      throw malformed();
-    }
-    const byte = this.#bytes[this.#at] ?? 0;
-    this.#at += 1;
-    return byte;
+    return this.#bytes[this.#skip(1)] ?? 0;
   }
 }
 

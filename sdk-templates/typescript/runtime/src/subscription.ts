@@ -61,8 +61,10 @@ export interface ConsumeOptions extends HandlerLimit {
   signal?: AbortSignal;
   /** @internal The feature that every broker of the subscription must have. */
   needs?: Need;
-  /** @internal The fields of CONSUME that describe a shared limit. */
-  shared?: { sharedLimitId: number; sharedLimit: number; weight: number } | undefined;
+  /** @internal The fields of CONSUME that describe a shared limit or batches. */
+  shared?: { sharedLimitId?: number; sharedLimit?: number; weight?: number; batchSize?: number; keyRuns?: boolean } | undefined;
+  /** @internal Receives the messages of each frame before they are buffered. */
+  delivered?: (messages: readonly Arrival[]) => void;
   /** @internal A message is taken only when this has reserved a slot for it. */
   gate?: Gate | undefined;
   /** @internal It receives the queue's dead letters instead of its messages. */
@@ -473,6 +475,7 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
   #delivered(messages: readonly Arrival[], leases: Leases): void {
     const now = performance.now();
     const { log } = this.#connection.work;
+    this.#options.delivered?.(messages);
     for (const arrival of messages) {
       logDelivery(log, this.queue, arrival);
       const lease = arrival.leaseId.length === 0 ? undefined : leases.hold(this.queue, arrival, this.#number, false, now);

@@ -4,7 +4,7 @@
 import type { DescMessage, MessageShape } from "@bufbuild/protobuf";
 
 import { onAbort } from "./abort.js";
-import { type BatchLimits, Batches } from "./batches.js";
+import { Arrivals, type BatchLimits, Batches } from "./batches.js";
 import type { Client } from "./client.js";
 import { type OnDeadLetter, deadLetterOptions, decodedLetter } from "./dead_letter_handler.js";
 import { type Delivery, optional } from "./delivery.js";
@@ -44,7 +44,7 @@ export { RejectError, RetryError, SnoozeError, isSnooze } from "./verdicts.js";
 const OLDER_OUTPUT = "the client is of an older output than this worker; generate both with the same version of qwer-q";
 
 /** How a worker consumes a queue. */
-export type HandleOptions = Omit<ConsumeOptions, "signal" | "tail" | "shared" | "gate" | "isDeadLetterHandler"> & {
+export type HandleOptions = Omit<ConsumeOptions, "signal" | "tail" | "shared" | "delivered" | "gate" | "isDeadLetterHandler"> & {
   /** A limit shared with other handlers, which replaces that of the worker. `concurrency` defaults to its size, and cannot exceed it. */
   limit?: SharedLimit;
   /** Its share of the turns under a shared limit, from 1 to 1,000. While several queues have jobs waiting, they get free slots in that proportion. Default: 1. */
@@ -213,7 +213,7 @@ export class Worker {
 
   /**
    * Handles the messages of a queue in batches: `messages` (100) of them, or fewer when the first one has waited for `waitMs` (1 s). What the handler
-   * throws goes for all that it has not settled itself.
+   * throws goes for all that it has not settled itself. After two failures, a message has its last attempt alone.
    */
   handleBatch<D extends DescMessage = never, T extends StrictTypes = never, Name = never>(
     queue: Queue<D> | StrictQueue<T> | QueueName<Name>,
@@ -223,18 +223,25 @@ export class Worker {
   handleBatch(
     queue: Queue<DescMessage> | string,
     handler: (messages: readonly Delivery<never>[], context: HandlerContext) => Returned,
-    { messages = 100, waitMs = 1_000, concurrency = 1, ...options }: BatchOptions = {},
+    { messages = 100, waitMs = 1_000, keyRuns = false, concurrency = 1, ...options }: BatchOptions = {},
   ): this {
-    const limits = { messages: atOnce("messages", messages) || 1, waitMs, concurrency: atOnce("concurrency", concurrency) || 1 };
+    const limits = { messages: atOnce("messages", messages) || 1, waitMs, keyRuns, concurrency: atOnce("concurrency", concurrency) || 1 };
     if (!(waitMs >= 0)) {
       throw invalid(`waitMs is ${waitMs}, not a time from 0`);
     }
     const together = limits.messages * limits.concurrency;
-    // While a batch is worked on, the next one gathers here.
-    const consume = { prefetch: atOnce("prefetch", together * 2), ...options, concurrency: together };
+    const arrivals = new Arrivals();
+    const consume = {
+      // While a batch is worked on, the next one gathers here.
+      prefetch: atOnce("prefetch", together * 2),
+      ...options,
+      concurrency: together,
+      shared: { batchSize: limits.messages, keyRuns },
+      delivered: arrivals.record.bind(arrivals),
+    };
     const all: Handling = (batch, context) => handler(batch as Delivery<never>[], context);
     return this.#consume(queue, consume, limits.concurrency, (attempt, gate) => {
-      const batches = new Batches<Delivery<unknown>>(limits, (batch) => new Promise((done) => attempt(batch, all, gate?.enter(done) ?? done)), gate);
+      const batches = new Batches(limits, arrivals, (batch) => new Promise((done) => attempt(batch, all, gate?.enter(done) ?? done)), gate);
       batches.isDraining = (): boolean => this.#handlers[0]?.testLink?.isDraining() === true;
       this.#stop.signal.addEventListener("abort", () => batches.giveBack());
       return (message, done) => {
@@ -401,7 +408,7 @@ export class Worker {
       if (this.#client.logger === undefined) {
         throw new TypeError(OLDER_OUTPUT);
       }
-      options.shared = { sharedLimitId: limit.id, sharedLimit: batches === undefined ? limit.size : 0, weight: weight ?? 0 };
+      options.shared = { ...options.shared, sharedLimitId: limit.id, sharedLimit: batches === undefined ? limit.size : 0, weight: weight ?? 0 };
       // A batch takes its slot when it is complete, so its messages do not pass the gate one by one.
       if (batches === undefined) {
         options.concurrency = Math.min(atOnce("concurrency", given.concurrency) || limit.size, limit.size);

@@ -60,6 +60,8 @@ interface Options {
   timeout_ms?: number;
   weight?: number;
   dead_letters?: boolean;
+  batches?: boolean;
+  key_runs?: boolean;
   tail?: boolean;
   after_ms?: number;
   wait_ms?: number;
@@ -395,7 +397,13 @@ class Player {
       this.#work(`${text(payload)} ${reason} ${attempts} ${error}`, signal);
     const limit = this.#limits.get(options.shared ?? "");
     const handling = { ...reading(options), ...defined({ limit, weight: options.weight, group: options.group }), ...(options.dead_letters ? { onDeadLetter } : {}) };
-    const done = worker.handle(options.queue ?? "", (message, { signal }) => this.#work(text(message.payload), signal, message.isLastAttempt), handling).run();
+    if (options.batches) {
+      const limits = { messages: 3, waitMs: 3_600_000, keyRuns: options.key_runs === true };
+      worker.handleBatch(options.queue ?? "", (batch, { signal }) => this.#work(batch.map(({ payload }) => text(payload)).join(" "), signal), { ...handling, ...limits });
+    } else {
+      worker.handle(options.queue ?? "", (message, { signal }) => this.#work(text(message.payload), signal, message.isLastAttempt), handling);
+    }
+    const done = worker.run();
     done.catch(() => {});
     this.#ends.set(name, done);
     this.#stops.set(name, async () => {

@@ -2,6 +2,7 @@
 
 pub(super) mod adaptive;
 pub(super) mod backpressure;
+pub(super) mod batchers;
 pub(super) mod notices;
 pub(super) mod offers;
 pub(super) mod pools;

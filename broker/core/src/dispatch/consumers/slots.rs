@@ -115,7 +115,7 @@ impl Dispatch {
     }
 
     /// Whether a group's backlog has a message that is not leased.
-    fn has_unleased(&self, state: &State, key: GroupKey) -> bool {
+    pub(super) fn has_unleased(&self, state: &State, key: GroupKey) -> bool {
         let Some(queue) = state.queue(key.queue) else { return false };
         let Some(group) = queue.groups().get(&key.group) else { return false };
         group.lag(queue.next_seq()) > self.groups[&key].leased.len() as u64

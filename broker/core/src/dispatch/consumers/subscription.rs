@@ -161,9 +161,14 @@ impl Subscription {
 
     /// Whether it has credit, or would have if it were not reserved.
     pub(crate) fn can_receive(&self) -> bool {
-        let is_below_bounds = self.unacked() < self.bounds.messages
-            && self.bytes - self.acked_bytes < self.bounds.bytes;
+        let is_below_bounds = self.unacked() < self.bounds.messages && self.has_byte_credit();
         !self.silent && is_below_bounds && self.pull.is_none_or(|pull| !pull.full)
+    }
+
+    /// Whether its unacknowledged messages are below its byte limit.
+    #[inline]
+    pub(crate) fn has_byte_credit(&self) -> bool {
+        self.bytes - self.acked_bytes < self.bounds.bytes
     }
 
     /// Returns the number of messages that count against its credit.
@@ -295,6 +300,7 @@ impl Dispatch {
         let subscription = self.subscriptions.remove(&key)?;
         self.leases.pools.leave(subscription.serial);
         self.forget_follower(subscription.group, key);
+        self.batchers.remove(&(subscription.group, key));
         self.silent.remove(&key);
         if let Some(live) = self.groups.get_mut(&subscription.group) {
             live.withdraw(key, &subscription);
@@ -352,6 +358,9 @@ impl Dispatch {
 
                 let counts = counted > 0 && !excused.contains(&counter);
                 counted = counted.saturating_sub(1);
+                if !graceful && !follows_pause && self.excuse_in_run(counter) {
+                    continue;
+                }
                 if counts {
                     let failure =
                         Failure { cause: Cause::Disconnected, now, not_before: now, error: "" };

@@ -10,7 +10,7 @@ use crate::messages::MessageMeta;
 use crate::queue::Queue;
 
 /// Returns the messages from position `from` on that a group has not settled, in order.
-fn unsettled<'a>(
+pub(super) fn unsettled<'a>(
     queue: &Queue,
     group: &'a Group,
     from: Seq,

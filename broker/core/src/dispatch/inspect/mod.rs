@@ -4,6 +4,7 @@ pub(super) mod backlog;
 pub(super) mod consumers;
 pub(super) mod explain;
 pub(super) mod explain_flow;
+pub(super) mod key_limit;
 pub(super) mod leases;
 pub(super) mod obstacle;
 mod settlements;

@@ -301,6 +301,11 @@ impl Dispatch {
                 if lease.claiming == Claiming::Stored {
                     continue;
                 }
+                // A restart takes a stored lease for the holder of its ordering key.
+                if self.has_runs && self.groups[&lease.group].follows_in_run(lease.seq) {
+                    has_others = true;
+                    continue;
+                }
                 if self.is_draining || (has_long_job && lease.granted_at <= old) {
                     due.push(counter);
                 } else {

@@ -155,6 +155,7 @@ impl Dispatch {
     ) -> Result<Proposal, Rejection> {
         let counter = self.check(session, id)?;
         let not_before = self.retry_at(state, now, counter, delay_ms);
+        self.break_run(counter, true);
         let Lease { group, seq, attempt, .. } = *self.mark_settling(counter);
         Ok(Proposal::AttemptEnded {
             group,
@@ -182,13 +183,12 @@ impl Dispatch {
     ) -> Result<Proposal, Rejection> {
         let counter = self.check(session, id)?;
         let not_before = self.retry_at(state, now, counter, None);
-        let lease = self.mark_settling(counter);
-        Ok(fail(
-            state,
-            lease,
-            Reason::Rejected,
-            &Failure { cause: Cause::Nack, now, not_before, error },
-        ))
+        let failure = Failure { cause: Cause::Nack, now, not_before, error };
+        let proposal = fail(state, self.mark_settling(counter), Reason::Rejected, &failure);
+        if matches!(proposal, Proposal::AttemptEnded { .. }) {
+            self.break_run(counter, true);
+        }
+        Ok(proposal)
     }
 
     /// Dead-letters a message whose ack has an invalid result. It ignores `on_failure`, because a
@@ -252,11 +252,13 @@ impl Dispatch {
         let lease = self.mark_settling(counter);
         let queue = state.queue(lease.group.queue).expect("a leased message's queue exists");
         let max_deliveries = queue.rules(&queue.groups()[&lease.group.group]).max_deliveries();
-        if lease.attempt >= max_deliveries {
+        let proposal = if lease.attempt >= max_deliveries {
             fail(state, lease, Reason::MaxDeliveries, failure)
         } else {
             retry(lease, failure)
-        }
+        };
+        self.break_run(counter, matches!(proposal, Proposal::AttemptEnded { .. }));
+        proposal
     }
 }
 

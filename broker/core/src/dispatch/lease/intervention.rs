@@ -74,6 +74,8 @@ impl Dispatch {
         let attempts = lease.map(|lease| lease.attempt).or(earlier.map(|earlier| earlier.ended));
         let began_at = lease.and_then(first_receipt_at);
         let proposal = match intervention {
+            // Its attempt depends on the earlier messages of its run.
+            Intervention::Retry if live.follows_in_run(seq) => return Err(Inapplicable::NotTried),
             Intervention::Retry => {
                 // A message that is due already keeps its time.
                 let not_before = earlier
@@ -109,6 +111,9 @@ impl Dispatch {
                 Intervention::Drop => NoticeKind::Dropped,
             };
             self.leases.notify(counter, &lease, kind);
+            if intervention == Intervention::Retry {
+                self.break_run(counter, true);
+            }
             self.revoke(counter);
         }
         Ok(proposal)

@@ -78,6 +78,7 @@ impl Leases {
             skipped: std::mem::take(&mut live.skipped),
             lease_ms: subscription.visibility_timeout_ms,
             at,
+            follows: None,
         }
     }
 
@@ -102,6 +103,11 @@ impl Leases {
         let lease = self.detach(live, open, closed, counter);
         live.lanes.lease_ended(lease.lane);
         live.unpark_next_copy(lease.seq);
+        if !live.runs.is_empty()
+            && let Some(key) = live.leave_run(lease.seq)
+        {
+            self.advanced_runs.insert((lease.group, key));
+        }
         if lease.settling && lease.holder != Holder::Unclaimed {
             live.settled.note(lease.granted_at, self.applied_at, lease.is_acked);
         }
@@ -280,10 +286,14 @@ impl Dispatch {
     /// Releases a lease without counting an attempt. Its message is ready at once, unless the lease
     /// is stored.
     pub(crate) fn release_lease(&mut self, counter: u64) {
-        match self.leases.get(counter).filter(|lease| !lease.settling) {
-            Some(lease) if lease.claiming == Claiming::Stored => self.release_stored(counter),
-            Some(_) => self.make_ready(counter),
-            None => {}
+        let Some(&Lease { claiming, settling: false, .. }) = self.leases.get(counter) else {
+            return;
+        };
+        self.break_run(counter, true);
+        if claiming == Claiming::Stored {
+            self.release_stored(counter);
+        } else {
+            self.make_ready(counter);
         }
     }
 

@@ -13,6 +13,7 @@ pub(super) mod progress;
 pub(super) mod receipts;
 pub(super) mod record;
 pub(super) mod restore;
+pub(super) mod run_order;
 pub(super) mod seq_map;
 pub(super) mod survivors;
 pub(super) mod table;

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 
 use rustc_hash::FxHashMap;
 
+use crate::dispatch::GroupKey;
 use crate::dispatch::consumers::notices::Notice;
 use crate::dispatch::consumers::pools::Pools;
 use crate::dispatch::lease::claims::Claims;
@@ -132,6 +133,8 @@ pub(crate) struct Leases {
     /// The handler slots that the leases occupy.
     pub(crate) pools: Pools,
     pub(crate) claims: Claims,
+    /// The runs whose held settlements may be due, by group and ordering key.
+    pub(crate) advanced_runs: BTreeSet<(GroupKey, u64)>,
     slots: LeaseSlots,
     count: usize,
     /// The most recently assigned number. Numbers start at 1.
@@ -151,6 +154,7 @@ impl Leases {
             notices: Vec::new(),
             pools: Pools::default(),
             claims: Claims::default(),
+            advanced_runs: BTreeSet::new(),
             slots: LeaseSlots::default(),
             count: 0,
             newest: 0,
@@ -333,6 +337,14 @@ impl Leases {
         self.slots.of(ListKind::Subscription, held).map(|slot| slot.number)
     }
 
+    /// Returns the leases in a subscription's list with their numbers, newest first.
+    pub(crate) fn newest_of(&self, held: List) -> impl Iterator<Item = (u64, &Lease)> {
+        let before =
+            |slot: &&LeaseSlot| self.slots.get(slot.links[ListKind::Subscription as usize].before);
+        std::iter::successors(self.slots.get(held.last), before)
+            .map(|slot| (slot.number, &slot.lease))
+    }
+
     /// Returns all leases with their numbers, in arbitrary order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (u64, &Lease)> {
         self.slots.0.iter().flatten().map(|slot| (slot.number, &slot.lease))
@@ -374,7 +386,6 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
-    use crate::dispatch::GroupKey;
     use crate::ids::{GroupId, QueueId, SessionId, SubscriptionKey};
 
     fn lease(now: Millis, length_ms: u64) -> Lease {

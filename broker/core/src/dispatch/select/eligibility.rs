@@ -179,6 +179,9 @@ impl GroupDispatch {
                     PlaceInLine::new(meta.properties.priority, seq),
                     slot,
                 );
+                if !self.runs.is_empty() {
+                    self.runs.note_waiter(meta.properties.key);
+                }
             }
         }
     }

@@ -5,6 +5,7 @@
 //! even while they are leased. If one of them is requeued, it is *parked* until it holds the key,
 //! or until the pull that received its predecessor takes it. So the messages are redelivered in
 //! order. The holder of the key is redelivered immediately, even while later messages are leased.
+//! Subscriptions take such batches under stricter rules (`runs.rs`).
 
 use std::collections::BTreeSet;
 
@@ -15,6 +16,7 @@ use crate::dispatch::context::Context;
 use crate::dispatch::group_dispatch::GroupDispatch;
 use crate::dispatch::lease::record::{Holder, Lease};
 use crate::dispatch::select::choice::Picked;
+use crate::dispatch::select::lanes::Slot;
 use crate::dispatch::select::line::PlaceInLine;
 use crate::ids::{Millis, Seq};
 use crate::options::OnFailure;
@@ -70,19 +72,35 @@ impl GroupDispatch {
     /// Picks the next message with the ordering key of `last`, which the same pull has just
     /// received.
     pub(crate) fn pick_for_batch(&mut self, context: Context<'_>, last: Seq) -> Option<Picked> {
-        let Context { queue, group, now } = context;
+        let Context { queue, group, .. } = context;
         let key = Some(queue.messages().get(last)?.properties.key).filter(|key| *key != 0)?;
-        if self.keys.waiting_for(key) < KEY_BATCH_MAX as u64 && self.lanes.waiting() < SEARCHED_MAX
-        {
-            self.sort_ahead(context, SEARCHED_MAX as u64);
-        }
+        self.search_for_key(context, key, KEY_BATCH_MAX as u64, SEARCHED_MAX as u64);
 
         let (seq, lane) = self
             .keys
             .behind(key)
             .take(KEY_BATCH_MAX - 1)
             .find(|(seq, _)| *seq > last && !group.is_settled(*seq))?;
-        let meta = queue.messages().get(seq).filter(|meta| !meta.is_expired(now))?;
+        self.pick_waiter(context, seq, lane)
+    }
+
+    /// Sorts up to `count` messages beyond the cursor, unless `wanted` already wait for the key.
+    pub(crate) fn search_for_key(
+        &mut self,
+        context: Context<'_>,
+        key: u64,
+        wanted: u64,
+        count: u64,
+    ) {
+        if self.keys.waiting_for(key) < wanted && self.lanes.waiting() < SEARCHED_MAX {
+            self.sort_ahead(context, count);
+        }
+    }
+
+    /// Picks an unsettled message for the batch of its key, if only that key holds it back.
+    pub(super) fn pick_waiter(&self, context: Context<'_>, seq: Seq, lane: Slot) -> Option<Picked> {
+        let meta =
+            context.queue.messages().get(seq).filter(|meta| !meta.is_expired(context.now))?;
         let is_free = if self.batches.has(seq) {
             self.batches.parked.contains(&seq)
         } else {
@@ -94,12 +112,14 @@ impl GroupDispatch {
         can_go.then(|| Picked::for_batch(context, seq, meta, lane))
     }
 
-    /// Parks a requeued message if an earlier message of its batch holds the key. Returns whether
-    /// it was parked.
+    /// Parks a requeued message if an earlier message of its batch holds the key, or a run of the
+    /// key still has leases. Returns whether it was parked.
     pub(crate) fn park(&mut self, key: u64, seq: Seq) -> bool {
         self.batches.unpark(seq);
-        if self.keys.holder(key).is_none_or(|holder| holder == seq) {
-            return false;
+        match self.keys.holder(key) {
+            Some(holder) if holder != seq => {}
+            Some(_) if self.runs.get(key).is_some() => self.batches.join(key, seq),
+            _ => return false,
         }
         self.ready.remove(&seq);
         self.batches.parked.insert(seq);
@@ -117,6 +137,7 @@ impl GroupDispatch {
     pub(crate) fn leave_batch(&mut self, seq: Seq) {
         self.batches.unpark(seq);
         self.batches.members.remove(&seq);
+        self.batches.singles.remove(&seq);
     }
 
     /// Whether a message is leased or backing off.

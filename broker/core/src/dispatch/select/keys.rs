@@ -78,6 +78,17 @@ impl Keys {
             .map(|&Waiter(place, lane)| (place.seq(), lane))
     }
 
+    /// Like [`Keys::behind`], for the messages after position `last`.
+    pub(crate) fn after(&self, key: u64, last: Seq) -> impl Iterator<Item = (Seq, Slot)> {
+        self.locks
+            .get(key)
+            .into_iter()
+            .flat_map(move |KeyLock { waiting, .. }| {
+                waiting.range(waiting.partition_point(|&Waiter(place, _)| place.seq() <= last)..)
+            })
+            .map(|&Waiter(place, lane)| (place.seq(), lane))
+    }
+
     /// Whether other messages wait for this one.
     pub(crate) fn is_awaited(&self, seq: Seq) -> bool {
         self.held.get(seq).is_some_and(|key| self.waiting_for(key) > 0)
@@ -172,6 +183,8 @@ pub(crate) struct KeyBatches {
     /// The key of each message that was leased without holding it, until the message is settled.
     pub(super) members: FxHashMap<Seq, u64>,
     pub(super) parked: FxHashSet<Seq>,
+    /// The members of runs that have failed as a whole. They join no further run.
+    pub(crate) singles: FxHashSet<Seq>,
 }
 
 impl KeyBatches {
@@ -207,5 +220,6 @@ impl KeyBatches {
     pub(crate) fn forget_below(&mut self, to: Seq) {
         self.members.retain(|seq, _| *seq >= to);
         self.parked.retain(|seq| *seq >= to);
+        self.singles.retain(|seq| *seq >= to);
     }
 }

@@ -16,6 +16,7 @@ pub(super) mod meter;
 pub(super) mod rank;
 pub(super) mod reopening;
 pub(super) mod returns;
+pub(super) mod runs;
 pub(super) mod suspects;
 pub(super) mod turns;
 pub(super) mod unmatched;

@@ -8,8 +8,8 @@ mod receipts;
 use std::collections::BTreeMap;
 
 use qwerq_core::dispatch::{
-    Bounds, DeadLetter, GroupKey, Head, Intervention, Obstacle, Receipt, Subscribe, Symptom,
-    SymptomKind,
+    Batching, Bounds, DeadLetter, GroupKey, Head, Intervention, Obstacle, Receipt, Subscribe,
+    Symptom, SymptomKind,
 };
 use qwerq_core::entry::{
     Applied, AttemptEnded, ItemHead, ItemWriter, MOVED_KIND, Origin, PUBLISH_KIND, Settle,
@@ -254,6 +254,18 @@ impl Scenario {
                 self.seen.push(format!("held {} s", (self.now - holding.since) / 1_000));
             }
             ["symptoms"] => self.seen.push(self.symptoms()),
+            ["key-limit"] => {
+                let queue = self.state.queue(QUEUE).expect("the scenario has its queue");
+                let group = queue.groups().values().next().expect("the queue has a group");
+                self.seen.push(match self.dispatch.key_limit(queue, group) {
+                    Some(limit) => format!("{} keys for {} slots", limit.keys, limit.slots),
+                    None => "enough keys".to_owned(),
+                });
+            }
+            ["batches", size] => {
+                let size = size.parse().expect("a batch size");
+                self.dispatch.collect_batches(self.newest, Batching { size, key_runs: false });
+            }
             ["heard"] => self.dispatch.unthrottle(SessionId(self.sessions)),
             ["pause"] => self.dispatch.throttle(SessionId(self.sessions)),
             ["unheard"] => self.dispatch.suspend_lease_expiry(SessionId(self.sessions)),

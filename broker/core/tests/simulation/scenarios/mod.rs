@@ -9,6 +9,7 @@ mod handlers;
 mod receipts;
 mod records;
 mod relations;
+mod runs;
 mod schedules;
 mod streams;
 mod together;

@@ -334,6 +334,14 @@ impl Open {
         if matches!(&self.buffer, AnyBuffer::Deliveries(buffer) if buffer.handles_dead_letters) {
             consume.set_role(wire::Role::DeadLetters);
         }
+        if let AnyBuffer::Deliveries(buffer) = &self.buffer
+            && let Some(batching) = buffer.batching
+        {
+            consume.batch_size = batching.size;
+            consume.key_runs = batching.key_runs;
+            // The broker counts messages, so it cannot apply a shared limit to batches.
+            consume.shared_limit = 0;
+        }
         wire::Consume { reads: reads_to_wire(self.reads), adaptive: self.adaptive, ..consume }
     }
 }

@@ -46,6 +46,7 @@ pub(crate) struct Arrival {
     pub(crate) delay_key: Option<String>,
     pub(crate) payload: Bytes,
     pub(crate) warning: String,
+    pub(crate) follows: Option<u64>,
     /// The `report_begun` flag of the enclosing frame.
     pub(crate) report_begun: bool,
 }
@@ -141,6 +142,7 @@ impl Arrival {
                 (15, Value::Bytes(payload)) => arrival.payload = frame.slice_ref(payload),
                 (16, Value::Varint(flag)) => arrival.last_attempt = flag != 0,
                 (17, Value::Bytes(warning)) => arrival.warning = text(warning)?,
+                (18, Value::Varint(seq)) => arrival.follows = Some(seq),
                 _ => {}
             }
         }
@@ -172,6 +174,7 @@ mod tests {
             delay_key: Some(message.delay_key).filter(|key| !key.is_empty()),
             payload: message.payload,
             warning: message.warning,
+            follows: message.follows,
             report_begun: false,
         }
     }
@@ -207,6 +210,7 @@ mod tests {
                 payload: payload.into(),
                 last_attempt: small[0] % 2 == 0,
                 warning: "w".repeat(small[1] as usize % 3),
+                follows: numbers[0].checked_sub(numbers[1]),
             },
         )
     }

@@ -10,6 +10,7 @@ use qwerq_proto::wire::Searched;
 
 use crate::error::Error;
 use crate::sync::unpoisoned::Unpoisoned;
+use crate::worker::collector::Batching;
 use crate::worker::limit::SharedLimit;
 
 #[derive(Debug)]
@@ -26,6 +27,8 @@ pub(crate) struct SubscriptionBuffer<T> {
     pub(crate) weight: u32,
     /// Its worker receives the queue's dead letters instead of its messages.
     pub(crate) handles_dead_letters: bool,
+    /// How its worker forms batches, if it does.
+    pub(crate) batching: Option<Batching>,
     /// Leased messages of different priorities have come, so the holder must sort them.
     has_priorities: AtomicBool,
     state: Unpoisoned<State<T>>,
@@ -44,6 +47,8 @@ struct State<T> {
     unevaluated: Searched,
     /// The priority of the first leased message.
     priority: Option<u8>,
+    /// The broker has reported that the backlog waits for the messages of a batch handler.
+    is_blocked: bool,
 }
 
 #[derive(Debug)]
@@ -63,6 +68,7 @@ impl<T> SubscriptionBuffer<T> {
             credit: None,
             unevaluated: Searched::default(),
             priority: None,
+            is_blocked: false,
         };
         SubscriptionBuffer {
             number,
@@ -72,6 +78,7 @@ impl<T> SubscriptionBuffer<T> {
             limit: None,
             weight: 0,
             handles_dead_letters: false,
+            batching: None,
             has_priorities: AtomicBool::new(false),
             state: Unpoisoned::new(state),
         }
@@ -98,6 +105,16 @@ impl<T> SubscriptionBuffer<T> {
             state.position = position.or(state.position);
         }
         state.wake();
+    }
+
+    /// Records the broker's report of a blocked backlog. The caller must wake the consumer.
+    pub(crate) fn note_blocked(&self) {
+        self.state.lock().is_blocked = self.batching.is_some();
+    }
+
+    /// Returns whether there was such a report since the last call.
+    pub(crate) fn take_blocked(&self) -> bool {
+        std::mem::take(&mut self.state.lock().is_blocked)
     }
 
     /// Adds to the messages that the filter could not evaluate.
@@ -163,14 +180,14 @@ impl<T> SubscriptionBuffer<T> {
     }
 
     /// Appends all buffered items to `into`. A closed, empty buffer returns its error once, if any,
-    /// and then `None`.
+    /// and then `None`. That of a batch handler is also ready after a report of a blocked backlog.
     pub(crate) fn poll_take(
         &self,
         into: &mut VecDeque<T>,
         cx: &Context<'_>,
     ) -> Poll<Option<Result<(), Error>>> {
         let mut state = self.state.lock();
-        if !state.items.is_empty() {
+        if !state.items.is_empty() || state.is_blocked {
             if into.is_empty() {
                 std::mem::swap(into, &mut state.items);
             } else {

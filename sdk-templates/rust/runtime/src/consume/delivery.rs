@@ -60,6 +60,8 @@ pub struct Delivery {
     /// The number of messages before this one that a stream's retention deleted before the group
     /// received them.
     pub skipped: u64,
+    /// The position of the previous message in its key run.
+    pub(crate) follows: Option<u64>,
     last_attempt: bool,
     queue: Arc<str>,
     lease: Option<Lease>,
@@ -81,6 +83,7 @@ impl Delivery {
             priority: arrival.priority.unwrap_or(PRIORITY_DEFAULT),
             delay_key: arrival.delay_key,
             skipped: arrival.skipped,
+            follows: arrival.follows,
             queue,
             lease,
         }
@@ -94,6 +97,20 @@ impl Delivery {
     /// See [`Lease::report_begun`].
     pub(crate) fn report_begun(&mut self) -> bool {
         self.lease.as_mut().is_some_and(Lease::report_begun)
+    }
+
+    /// Returns a copy of the message without its lease.
+    pub(crate) fn without_lease(&self) -> Delivery {
+        Delivery {
+            headers: self.headers.clone(),
+            payload: self.payload.clone(),
+            ordering_key: self.ordering_key.clone(),
+            lane: self.lane.clone(),
+            delay_key: self.delay_key.clone(),
+            queue: Arc::clone(&self.queue),
+            lease: None,
+            ..*self
+        }
     }
 
     /// Separates the lease from the message data.

@@ -159,6 +159,8 @@ impl ConsumeOptions {
             claims: false,
             resumes: false,
             weight: 0,
+            batch_size: 0,
+            key_runs: false,
         }
     }
 }
@@ -339,6 +341,16 @@ impl Subscription {
         !self.ready.is_empty()
     }
 
+    /// Returns the buffered messages, unless there are none. The first one is not stale.
+    pub(crate) fn upcoming(&mut self) -> Option<&VecDeque<Delivery>> {
+        self.skip_stale().then_some(&self.ready)
+    }
+
+    /// See [`SubscriptionBuffer::take_blocked`].
+    pub(crate) fn take_blocked(&self) -> bool {
+        self.buffer.take_blocked()
+    }
+
     /// Lets urgent messages that have arrived meanwhile pass those that are ready.
     fn sort_in(&mut self) {
         if self.buffer.has_priorities() {
@@ -357,7 +369,7 @@ impl Subscription {
     /// Takes the next delivery. Deliveries are large, so this is inlined and inspects it in place
     /// to avoid copies.
     #[inline]
-    fn pop(&mut self) -> Delivery {
+    pub(crate) fn pop(&mut self) -> Delivery {
         let next = self.ready.front().expect("the caller has refilled");
         self.suspects = if next.attempt > 1 { SUSPECTS } else { self.suspects.saturating_sub(1) };
         self.credit.take(next);
@@ -366,7 +378,7 @@ impl Subscription {
     }
 
     /// Waits until earlier settlements are flushed, in case the next message crashes the process.
-    async fn settlements_written(&mut self) {
+    pub(crate) async fn settlements_written(&mut self) {
         let _ = self.written.get_or_insert_with(|| yielding::ask(self.client.shared(), true)).await;
         self.written = None;
     }

@@ -172,6 +172,9 @@ impl Session {
         let deliveries = self.leases.deliveries(&queue, arrivals, Some(number), Keep::Renewed, now);
         match buffer.filter(|_| opened.is_some_and(|opened| !opened.ending)) {
             Some(buffer) => {
+                if deliveries.is_empty() {
+                    buffer.note_blocked();
+                }
                 buffer.note_priorities(
                     deliveries
                         .iter()

@@ -208,6 +208,7 @@ impl Parcel {
             priority: self.flow.priority,
             delay_key: self.flow.delay_key,
             payload: self.payload,
+            follows: None,
             report_begun: false,
             warning: String::new(),
         };

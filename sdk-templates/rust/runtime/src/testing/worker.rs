@@ -156,7 +156,7 @@ impl TestWorker {
         self.deliver(Parcel::of(message)).await
     }
 
-    /// Runs the handler once and returns the outcome.
+    /// Runs the handler once and returns the outcome. A batch handler receives a batch of one.
     ///
     /// # Panics
     /// Panics if the worker requires state that was not registered.
@@ -210,6 +210,7 @@ impl TestWorker {
         );
         ctx.watch(Arc::clone(&watched));
         let (end, result) = attempt::run(&self.worker, &HookList::default(), &ctx).await;
+        let result = attempt::own_result(&self.worker, &ctx).unwrap_or(result);
         let is_skipped = end == End::Undecodable && self.worker.handles_dead_letters;
         let result = if is_skipped { Ok(()) } else { result };
         let settlement = result.map_or_else(Failure::into_settlement, |()| Settlement::Ack);

@@ -155,7 +155,9 @@ pub(crate) async fn settle(worker: Arc<Worker>, shared: Arc<Shared>, ctx: Ctx) {
 
     let unfinished = Unfinished(&ctx, &worker);
     if let Some(contract) = &worker.contract {
-        oneofs::check(&shared.log, contract, worker.oneofs, ctx.id(), ctx.payload());
+        for message in ctx.messages() {
+            oneofs::check(&shared.log, contract, worker.oneofs, message.id(), message.payload());
+        }
     }
     // Hooks would count a dead letter as another attempt of its job.
     let no_hooks = HookList::default();
@@ -172,6 +174,13 @@ pub(crate) async fn settle(worker: Arc<Worker>, shared: Arc<Shared>, ctx: Ctx) {
         }
         (_, ended) => ended.map_err(Failure::with_error_type),
     };
+    if worker.batching.is_some() {
+        for message in ctx.messages() {
+            if let Some(Err(failure)) = own_result(&worker, message) {
+                fail(&worker, &shared, message, &failure.with_error_type());
+            }
+        }
+    }
     let result = result_of(&worker, &ctx)
         .map(|result| AckResult { contract: worker.options.contract, ..*result });
 
@@ -183,16 +192,28 @@ pub(crate) async fn settle(worker: Arc<Worker>, shared: Arc<Shared>, ctx: Ctx) {
                 LeaseAction::Result(Box::new(result))
             }));
         }
-        Err(failure) => {
-            if ctx.settle(failure.clone().into_action(&worker)) {
-                match failure.snoozes() {
-                    Some(_) => shared.log.warn_if_dropped(&ctx),
-                    None => shared.log.failed(&worker, &ctx, failure.reason()),
-                }
-            }
-        }
+        Err(failure) => fail(&worker, &shared, &ctx, &failure),
     }
     std::mem::forget(unfinished);
+}
+
+/// Settles a failed attempt and logs it, unless it has ended before.
+fn fail(worker: &Worker, shared: &Shared, ctx: &Ctx, failure: &Failure) {
+    if ctx.settle(failure.clone().into_action(worker)) {
+        match failure.snoozes() {
+            Some(_) => shared.log.warn_if_dropped(ctx),
+            None => shared.log.failed(worker, ctx, failure.reason()),
+        }
+    }
+}
+
+/// Returns the result of a message that does not share the outcome of its batch.
+pub(crate) fn own_result(worker: &Worker, message: &Ctx) -> Option<Result<(), Failure>> {
+    Some(match message.own_outcome()? {
+        Outcome::Done => Ok(()),
+        Outcome::Failed(failure) => Err(failure.clone()),
+        Outcome::Undecodable(error) => Err(not_decoded(worker, error)),
+    })
 }
 
 /// Returns the failure of an attempt that the app has cut short. It skips the backoff, so that

@@ -14,7 +14,7 @@ use crate::app::stop::Stop;
 use crate::client::Client;
 use crate::consume::delivery::Delivery;
 use crate::consume::progress::{Progress, Watched};
-use crate::consume::settlement::LeaseAction;
+use crate::consume::settlement::{LeaseAction, Settlement};
 use crate::error::Error;
 use crate::id::MessageId;
 use crate::lease::{Lease, Taken};
@@ -22,6 +22,8 @@ use crate::publish::message::Headers;
 use crate::queue::result::AckResult;
 use crate::sync::unpoisoned::Unpoisoned;
 use crate::worker::Worker;
+use crate::worker::attempt::Outcome;
+use crate::worker::collector::RunOrder;
 use crate::worker::failure::Failure;
 use crate::worker::state::{MissingState, States};
 
@@ -53,17 +55,37 @@ struct Attempt {
     cancellation: Notify,
     states: Arc<States>,
     stop: Stop,
+    /// The messages of a batch, which have the leases. Empty for a single message.
+    members: Box<[Ctx]>,
+    /// The outcome of one message of a batch, which overrides that of the handler.
+    own_outcome: OnceLock<Box<Outcome>>,
 }
 
 impl Ctx {
-    pub(crate) fn new(
+    pub(crate) fn new(delivery: Delivery, group: Arc<str>, states: Arc<States>, stop: Stop) -> Ctx {
+        Ctx::with_members(delivery, group, states, stop, Box::default())
+    }
+
+    /// Creates the context of a batch, which must not be empty.
+    pub(crate) fn of_batch(members: Box<[Ctx]>) -> Ctx {
+        let Attempt { delivery, group, states, stop, .. } = &*members[0].attempt;
+        let first = delivery.without_lease();
+        Ctx::with_members(first, Arc::clone(group), Arc::clone(states), stop.clone(), members)
+    }
+
+    #[inline]
+    fn with_members(
         mut delivery: Delivery,
         group: Arc<str>,
         states: Arc<States>,
         stop: Stop,
+        members: Box<[Ctx]>,
     ) -> Ctx {
         let lease = delivery.take_lease();
-        let until = lease.as_ref().map(Lease::renewed_until);
+        let until = match &lease {
+            Some(lease) => Some(lease.renewed_until()),
+            None => members.iter().filter_map(Ctx::renewed_until).min(),
+        };
         let must_report = lease.as_ref().is_some_and(Lease::must_report);
         let attempt = Attempt {
             delivery,
@@ -80,6 +102,8 @@ impl Ctx {
             cancellation: Notify::new(),
             states,
             stop,
+            members,
+            own_outcome: OnceLock::new(),
         };
         Ctx { attempt: Arc::new(attempt) }
     }
@@ -143,7 +167,7 @@ impl Ctx {
     /// Returns whether a failure now is final. See [`Delivery::is_last_attempt`].
     #[must_use]
     pub fn is_last_attempt(&self) -> bool {
-        self.attempt.delivery.is_last_attempt()
+        self.messages().iter().any(|message| message.attempt.delivery.is_last_attempt())
     }
 
     /// Returns when the broker accepted the message.
@@ -218,6 +242,7 @@ impl Ctx {
     pub fn is_stale(&self) -> bool {
         self.attempt.cancelled.get().is_some()
             || self.attempt.lease.lock().as_ref().is_some_and(Lease::is_lost)
+            || self.attempt.members.iter().any(Ctx::is_stale)
     }
 
     /// Sets the lease to expire `length` from now and uses that length for later renewals. This is
@@ -227,11 +252,16 @@ impl Ctx {
     /// Fails with `stale-lease`, or [`Error::Disconnected`] when the connection was lost before the
     /// answer.
     pub async fn extend(&self, length: Duration) -> Result<(), Error> {
-        let confirmation = match &*self.attempt.lease.lock() {
-            Some(lease) => lease.extend(length)?,
-            None => return Ok(()),
-        };
-        confirmation.wait().await
+        let mut confirmations = Vec::new();
+        for message in self.messages() {
+            if let Some(lease) = &*message.attempt.lease.lock() {
+                confirmations.push(lease.extend(length)?);
+            }
+        }
+        for confirmation in confirmations {
+            confirmation.wait().await?;
+        }
+        Ok(())
     }
 
     /// Reports the handler's progress; see [`Delivery::progress`].
@@ -239,6 +269,9 @@ impl Ctx {
     /// # Errors
     /// Fails with `unsupported` if the broker is too old.
     pub fn progress(&self, percent: u8, text: &str) -> Result<(), Error> {
+        if !self.attempt.members.is_empty() {
+            return self.attempt.members.iter().try_for_each(|it| it.progress(percent, text));
+        }
         let progress = Progress::new(percent, text);
         if let Some(watched) = self.attempt.watched.get() {
             watched.lock().progress.push(progress);
@@ -266,6 +299,25 @@ impl Ctx {
         self.attempt.snoozed.get().copied()
     }
 
+    /// Returns the contexts of a batch's messages, or else only this one.
+    pub(crate) fn messages(&self) -> &[Ctx] {
+        let members = &self.attempt.members;
+        if members.is_empty() { std::slice::from_ref(self) } else { members }
+    }
+
+    /// Gives a message of a batch its own outcome. Returns `false` if it already has one.
+    pub(crate) fn set_own_outcome(&self, outcome: Outcome) -> bool {
+        self.attempt.own_outcome.set(Box::new(outcome)).is_ok()
+    }
+
+    pub(crate) fn own_outcome(&self) -> Option<&Outcome> {
+        self.attempt.own_outcome.get().map(Box::as_ref)
+    }
+
+    pub(crate) fn is_settled(&self) -> bool {
+        self.attempt.is_settled.load(Ordering::Acquire)
+    }
+
     pub(crate) fn set_result(&self, result: AckResult) {
         *self.attempt.result.lock() = Some(Box::new(result));
     }
@@ -288,9 +340,19 @@ impl Ctx {
             && self.attempt.lease.lock().as_mut().is_some_and(Lease::report_begun)
     }
 
-    /// Why the broker wants the handler cancelled, if it does.
+    /// Why the broker wants the handler cancelled, if it does. A batch continues while it holds any
+    /// lease.
     pub(crate) fn taken_back(&self) -> Option<Arc<str>> {
-        self.attempt.lease.lock().as_ref().and_then(Lease::cancellation)
+        let mut why = None;
+        for message in self.messages() {
+            if let Some(lease) = &*message.attempt.lease.lock() {
+                if !lease.is_lost() {
+                    return None;
+                }
+                why = why.or_else(|| lease.cancellation());
+            }
+        }
+        why
     }
 
     pub(crate) fn states(&self) -> &States {
@@ -300,9 +362,29 @@ impl Ctx {
     /// The handler is about to begin. Returns whether it may: the lease may have ended while the
     /// message waited.
     pub(crate) fn begin(&self, now: Instant) -> bool {
-        let is_held =
-            self.attempt.lease.lock().as_mut().is_none_or(|lease| lease.take(Taken::Alone));
+        let is_held = if self.attempt.members.is_empty() {
+            self.attempt.lease.lock().as_mut().is_none_or(|lease| lease.take(Taken::Alone))
+        } else {
+            self.begin_members(now)
+        };
         is_held && self.attempt.begun_at.set(now).is_ok()
+    }
+
+    /// Releases the messages of a batch whose lease has ended, and the later ones of their key
+    /// runs. Returns whether any are left.
+    fn begin_members(&self, now: Instant) -> bool {
+        let mut order = RunOrder::default();
+        let mut has_any = false;
+        for member in &self.attempt.members {
+            let delivery = &member.attempt.delivery;
+            if order.allows(delivery) && member.begin(now) {
+                order.add(delivery);
+                has_any = true;
+            } else {
+                member.settle(LeaseAction::Settle(Settlement::Release));
+            }
+        }
+        has_any
     }
 
     pub(crate) fn begun_at(&self) -> Option<Instant> {
@@ -318,7 +400,8 @@ impl Ctx {
     /// ask again.
     pub(crate) fn last_lease_ends_at(&self, now: Instant) -> Option<Instant> {
         let until = self.attempt.until?;
-        let settle_by = || self.attempt.lease.lock().as_ref().and_then(Lease::settle_by);
+        let of_message = |it: &Ctx| it.attempt.lease.lock().as_ref().and_then(Lease::settle_by);
+        let settle_by = || self.messages().iter().filter_map(of_message).min();
         Some(if now < until { until } else { settle_by().unwrap_or(until) })
     }
 
@@ -349,10 +432,14 @@ impl Ctx {
         }
     }
 
-    /// Settles the message. Only the first call takes effect and returns `true`.
+    /// Settles the message, or the unsettled ones of a batch. Only the first call takes effect and
+    /// returns `true`.
     pub(crate) fn settle(&self, action: LeaseAction) -> bool {
         if self.attempt.is_settled.swap(true, Ordering::AcqRel) {
             return false;
+        }
+        for member in &self.attempt.members {
+            member.settle(action.clone());
         }
         let lease = self.attempt.lease.lock().take();
         if let Some(lease) = lease {

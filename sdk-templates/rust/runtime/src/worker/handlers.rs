@@ -129,7 +129,8 @@ impl Handlers {
             (ctx.seq(), ctx.id()) == (delivery.seq, delivery.id)
                 || (key.is_some() && ctx.ordering_key() == key)
         };
-        self.orphans.values().any(conflicts) && delivery.lease_id().is_some()
+        self.orphans.values().flat_map(Ctx::messages).any(conflicts)
+            && delivery.lease_id().is_some()
     }
 
     pub(crate) fn start(&mut self, ctx: Ctx, slot: Option<Slot>, waits: Arc<SlotWaits>) {

@@ -3,7 +3,7 @@
 //!
 //! Internally, `running` feeds messages to `handlers`, which runs each `attempt` in a task. `ctx`,
 //! `state` and `body` define handler arguments, `failure` their errors, and `stack` the stack
-//! traces.
+//! traces. `collector` fills the `batch` of a batch handler.
 
 use std::fmt;
 use std::panic::{Location, RefUnwindSafe, UnwindSafe};
@@ -16,7 +16,9 @@ use crate::contract::oneofs::Oneofs;
 use crate::log::Log;
 
 pub(crate) mod attempt;
+pub(crate) mod batch;
 pub(crate) mod body;
+pub(crate) mod collector;
 pub(crate) mod ctx;
 pub(crate) mod dead_letters;
 pub(crate) mod deadlock;
@@ -30,10 +32,12 @@ pub(crate) mod state;
 
 #[doc(hidden)]
 pub use attempt::{Attempting, Outcome};
+pub use batch::{Batch, Batched};
 pub use body::Body;
 pub use handling::{Consumer, ConsumerFn, Handling};
 pub use state::{MissingState, States};
 
+use collector::Batching;
 use ctx::Ctx;
 use limit::SharedLimit;
 
@@ -70,6 +74,8 @@ pub struct Worker {
     pub(crate) weight: u32,
     /// Whether it receives the queue's dead letters instead of its messages.
     pub(crate) handles_dead_letters: bool,
+    /// How it forms batches, if its handler takes them.
+    pub(crate) batching: Option<Batching>,
     pub(crate) on_undecodable: OnUndecodable,
     /// Whether acks carry the handler's return value.
     pub(crate) returns_results: bool,
@@ -109,6 +115,7 @@ impl Worker {
             fallback_limit: None,
             weight: 0,
             handles_dead_letters: false,
+            batching: None,
             on_undecodable: OnUndecodable::default(),
             returns_results: false,
             check,
@@ -156,6 +163,15 @@ impl Worker {
     #[must_use]
     pub fn dead_letters(mut self) -> Worker {
         self.handles_dead_letters = true;
+        self
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn batches(mut self, size: u32, wait_ms: u64, key_runs: bool) -> Worker {
+        let size = size.clamp(1, PREFETCH_MAX);
+        let wait = Duration::from_millis(wait_ms).min(YEAR);
+        self.batching = Some(Batching { size, wait, key_runs });
         self
     }
 
@@ -251,6 +267,7 @@ impl Worker {
     /// Returns the effective concurrency.
     pub(crate) fn at_once(&self) -> u32 {
         match (&self.limit, self.options.concurrency) {
+            (Some(_), 0) if self.batching.is_some() => 1,
             (Some(limit), 0) => limit.size,
             (Some(limit), own) => own.min(limit.size),
             (None, own) => own.clamp(1, PREFETCH_MAX),
@@ -262,6 +279,12 @@ impl Worker {
     pub(crate) fn consume_options(&self) -> ConsumeOptions {
         let concurrency = self.at_once();
         let options = ConsumeOptions { concurrency, ..self.options.clone() };
+        if let Some(batching) = self.batching.filter(|_| options.prefetch == 0) {
+            // The next batches arrive while the current ones are handled.
+            let prefetch = batching.size.saturating_mul(2 * concurrency).min(PREFETCH_MAX);
+            return ConsumeOptions { prefetch, ..options };
+        }
+
         // A concurrency that comes from a shared limit does not raise an explicit prefetch.
         let mut minimum = self.options.concurrency.min(concurrency);
         if self.weight > 1 && self.options.prefetch == 0 {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep_until};
 
 use crate::app::stop::Stop;
 use crate::client::Client;
@@ -15,6 +16,7 @@ use crate::consume::delivery::Delivery;
 use crate::consume::subscription::Subscription;
 use crate::error::Error;
 use crate::worker::Worker;
+use crate::worker::collector::Collector;
 use crate::worker::ctx::Ctx;
 use crate::worker::deadlock::SlotWaits;
 use crate::worker::handlers::Handlers;
@@ -45,13 +47,14 @@ impl Running {
         worker.warn_about_ignored_options(&client.shared().log);
         let reads = worker.contract.and_then(|contract| contract.reads);
         // A prefetch that the user has chosen stays as it is.
-        let adaptive = worker.options.prefetch == 0;
+        let adaptive = worker.options.prefetch == 0 && worker.batching.is_none();
         let mut buffer =
             SubscriptionBuffer::new(client.next_subscription(), worker.queue_name().into());
         buffer.returns_results = worker.returns_results;
         buffer.limit.clone_from(&worker.limit);
         buffer.weight = worker.weight;
         buffer.handles_dead_letters = worker.handles_dead_letters;
+        buffer.batching = worker.batching;
         let subscription =
             Subscription::open(client, Arc::new(buffer), worker.consume_options(), reads, adaptive)
                 .await?;
@@ -78,10 +81,15 @@ impl Running {
         let mut handlers = Handlers::new(Arc::clone(&self.worker), Arc::clone(&self.shared));
         // Dropping these releases them, which must not happen before the subscription has ended.
         let mut held_back = Vec::new();
-        let ended = self.take(&mut handlers, &mut held_back, &stop).await;
+        let mut collector = self.worker.batching.map(Collector::new);
+        let ended = match &mut collector {
+            None => self.take(&mut handlers, &mut held_back, &stop).await,
+            Some(batch) => self.take_batches(batch, &mut handlers, &mut held_back, &stop).await,
+        };
         // `Subscription::drain` could hang on an unreachable broker. Closing the client waits with
         // a timeout instead.
         drop(self.subscription);
+        drop(collector);
         let mut abandoned = pin!(stop.abandoned());
         while !handlers.is_idle() {
             tokio::select! {
@@ -110,12 +118,7 @@ impl Running {
         let share = limit.map(|limit| limit.join(self.worker.weight, self.worker.at_once()));
         let share = share.as_ref();
         loop {
-            held_back.retain(|delivery| !delivery.is_stale());
-            for delivery in held_back.extract_if(.., |delivery| !handlers.conflicts_with(delivery))
-            {
-                self.subscription.put_back(delivery);
-            }
-
+            self.put_back(held_back, handlers);
             let has_room = handlers.has_room();
             let mut next = tokio::select! {
                 biased;
@@ -139,15 +142,74 @@ impl Running {
                     held_back.push(delivery);
                     continue;
                 }
-                let ctx = Ctx::new(
-                    delivery,
-                    Arc::clone(&self.group),
-                    Arc::clone(&self.states),
-                    stop.clone(),
-                );
-                handlers.start(ctx, slot, Arc::clone(&self.waits));
+                handlers.start(self.context(delivery, stop), slot, Arc::clone(&self.waits));
             }
         }
+    }
+
+    /// Like `take`, for a batch handler. It fills one batch at a time, while a handler is free.
+    async fn take_batches(
+        &mut self,
+        collector: &mut Collector,
+        handlers: &mut Handlers,
+        held_back: &mut Vec<Delivery>,
+        stop: &Stop,
+    ) -> Result<(), Error> {
+        let mut stopping = pin!(stop.stopping());
+        let limit = self.worker.limit.as_ref();
+        let share = limit.map(|limit| limit.join(self.worker.weight, self.worker.at_once()));
+        let share = share.as_ref();
+        loop {
+            self.put_back(held_back, handlers);
+            let has_room = handlers.has_room();
+            if has_room {
+                collector.fill(&mut self.subscription, |delivery| {
+                    if !handlers.conflicts_with(&delivery) {
+                        return Some(delivery);
+                    }
+                    held_back.push(delivery);
+                    None
+                });
+            }
+
+            let is_ready = collector.is_ready();
+            let is_filling = has_room && !is_ready;
+            if is_filling && let Some(share) = share {
+                share.cancel();
+            }
+            let due_at = collector.due_at().filter(|_| is_filling);
+            tokio::select! {
+                biased;
+                () = &mut stopping => return Ok(()),
+                () = handlers.supervise() => {}
+                slot = take_slot(share), if is_ready => {
+                    let deliveries = collector.finish();
+                    // A redelivered message may be the one that crashes the process.
+                    if deliveries.iter().any(|delivery| delivery.attempt > 1) {
+                        self.subscription.settlements_written().await;
+                    }
+                    let members = deliveries.into_iter().map(|it| self.context(it, stop)).collect();
+                    handlers.start(Ctx::of_batch(members), slot, Arc::clone(&self.waits));
+                }
+                () = sleep_until(due_at.unwrap_or_else(Instant::now)), if due_at.is_some() => {}
+                refilled = self.subscription.refill(), if is_filling => match refilled {
+                    Some(refilled) => refilled?,
+                    None => return Ok(()),
+                },
+            }
+        }
+    }
+
+    /// Returns the messages to the subscription that no longer conflict with a running handler.
+    fn put_back(&mut self, held_back: &mut Vec<Delivery>, handlers: &mut Handlers) {
+        held_back.retain(|delivery| !delivery.is_stale());
+        for delivery in held_back.extract_if(.., |delivery| !handlers.conflicts_with(delivery)) {
+            self.subscription.put_back(delivery);
+        }
+    }
+
+    fn context(&self, delivery: Delivery, stop: &Stop) -> Ctx {
+        Ctx::new(delivery, Arc::clone(&self.group), Arc::clone(&self.states), stop.clone())
     }
 
     /// Waits for a message and, under a shared limit, until `share` has a slot for it. The
@@ -175,6 +237,13 @@ impl Running {
         }
         Some((self.subscription.try_next_waiting()?, share.map(Share::take)))
     }
+}
+
+/// Waits for a slot of the shared limit, if there is one. Cancel safe.
+async fn take_slot(share: Option<&Share>) -> Option<Slot> {
+    let share = share?;
+    share.reserve().await;
+    Some(share.take())
 }
 
 /// Waits for running tasks and aborts them when the grace period ends.

@@ -1,7 +1,7 @@
 //! Explains a group's backlog: whether it is growing, how long its consumers take per message, and
 //! how many consumers it needs.
 
-use qwerq_core::dispatch::{Consumer, GroupKey};
+use qwerq_core::dispatch::{Consumer, GroupKey, KeyLimit};
 use qwerq_core::{Group, Queue};
 
 use crate::problems::{Report, remedy};
@@ -53,14 +53,29 @@ impl View<'_> {
             }
         }
 
-        if self.dispatch.is_held_up_by_keys(key) {
+        let limit = self.dispatch.key_limit(queue, group);
+        if self.dispatch.is_held_up_by_keys(key) || limit.is_some_and(|it| it.keys <= it.slots) {
             report
                 .text(" Its messages are blocked by their ordering keys, so adding consumers will not help.");
+            if limit.is_some_and(|limit| limit.lacks_runs) {
+                report.text(" Turn on key runs for its batch handler.");
+            }
         } else if has_trend && arrived > settled.count && !consumers.is_empty() {
             let needed = (arrived * consumers.len() as u64).div_ceil(settled.count);
-            report
-                .text(format!(" It needs {} consumers at this speed.", count(needed)))
-                .detail("consumers_needed", needed);
+            let lacks_keys = |limit: &KeyLimit| {
+                needed.saturating_mul(limit.slots) > limit.keys * consumers.len() as u64
+            };
+            if let Some(limit) = limit.filter(lacks_keys) {
+                report.text(format!(
+                    " Its backlog has only {} ordering keys, so it needs a faster handler or more \
+                     keys.",
+                    count(limit.keys)
+                ));
+            } else {
+                report
+                    .text(format!(" It needs {} consumers at this speed.", count(needed)))
+                    .detail("consumers_needed", needed);
+            }
         }
 
         report.remedy(remedy::explain(&queue.name, &group.name)).remedy(remedy::messages(

@@ -1,0 +1,223 @@
+//! Batchers: subscriptions whose client collects messages into batches.
+//!
+//! A client waits for a partial batch to fill. That is pointless while the backlog waits for the
+//! settlement of that same batch, so dispatch reports the batcher as *blocked*. A batcher may also
+//! take [key runs](crate::dispatch::select::runs).
+
+use crate::dispatch::context::Context;
+use crate::dispatch::group_dispatch::GroupDispatch;
+use crate::dispatch::lease::record::Lease;
+use crate::dispatch::select::limits;
+use crate::dispatch::{Delivery, Dispatch, GroupKey, IsReady};
+use crate::ids::{Millis, SessionId, SubscriptionKey};
+use crate::state::State;
+
+/// A new run searches the backlog far enough to be complete if this many keys alternate.
+const SEARCHED_KEYS: u64 = 32;
+
+/// The maximum number of messages in that search.
+const SEARCHED_MAX: u64 = 8_192;
+
+/// How a subscription's client forms batches.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Batching {
+    /// The maximum number of messages in a batch.
+    pub size: u32,
+    /// Whether a batch may have several messages of one ordering key.
+    pub key_runs: bool,
+}
+
+#[derive(Debug)]
+pub(crate) struct Batcher {
+    pub(crate) batching: Batching,
+    /// The number of its deliveries, if it takes runs.
+    deliveries: u64,
+    /// The counter of its newest lease when it was last reported as blocked.
+    reported: u64,
+}
+
+impl Dispatch {
+    /// Makes a new subscription a batcher. Call it before any delivery.
+    pub fn collect_batches(&mut self, key: SubscriptionKey, batching: Batching) {
+        let Some(subscription) = self.subscriptions.get(&key) else { return };
+        let batcher = Batcher { batching, deliveries: 0, reported: 0 };
+        self.batchers.insert((subscription.group, key), batcher);
+        self.has_runs |= batching.key_runs;
+    }
+
+    /// Takes the batchers that should start a batch with the messages delivered so far.
+    pub fn take_blocked(&mut self) -> Vec<SubscriptionKey> {
+        std::mem::take(&mut self.blocked)
+    }
+
+    /// Finds the blocked batchers of a group that cannot deliver anything more.
+    pub(crate) fn find_blocked(&mut self, state: &State, now: Millis, group: GroupKey) {
+        let Some(context) = Context::of(state, group, now) else { return };
+        let first = SubscriptionKey { session: SessionId(0), number: 0 };
+        let batchers = self.batchers.range((group, first)..);
+        let blocked: Vec<_> = batchers
+            .take_while(|((of, _), _)| *of == group)
+            .filter(|((_, key), batcher)| self.is_blocked(state, context, *key, batcher))
+            .map(|((_, key), _)| *key)
+            .collect();
+
+        for key in blocked {
+            let batcher = self.batchers.get_mut(&(group, key)).expect("just listed");
+            batcher.reported = self.subscriptions[&key].last_lease;
+            self.blocked.push(key);
+        }
+    }
+
+    /// Whether a backlog waits for the settlement of messages that a batcher may still be
+    /// collecting. Those are its newest ones.
+    fn is_blocked(
+        &self,
+        state: &State,
+        context: Context<'_>,
+        key: SubscriptionKey,
+        batcher: &Batcher,
+    ) -> bool {
+        let subscription = &self.subscriptions[&key];
+        let size = batcher.batching.size;
+        if subscription.last_lease == batcher.reported || subscription.unacked() == 0 {
+            return false;
+        }
+
+        // A prefetch that is large enough has a full batch, whose acks will make room.
+        let is_at_prefetch = subscription.unacked() >= subscription.bounds.messages;
+        if is_at_prefetch && subscription.bounds.messages >= size {
+            return false;
+        }
+
+        let live = &self.groups[&subscription.group];
+        let max_in_flight = context.rules().limits().max_in_flight;
+        if is_at_prefetch
+            || !subscription.has_byte_credit()
+            || !limits::has_room(max_in_flight, live.leased.len() as u64)
+        {
+            return self.has_unleased(state, subscription.group);
+        }
+
+        let has_waiters = live.keys.waiting() > 0 || live.lanes.waiting() > 0;
+        let will_deliver = live.runs.awaits_disk
+            || live.lanes.first_awaited.is_some()
+            || live.opens_at(context) > context.now;
+        if !has_waiters || will_deliver {
+            return false;
+        }
+        let newest = self.leases.newest_of(subscription.leases).take(size as usize);
+        newest
+            .take_while(|(counter, _)| *counter > batcher.reported)
+            .any(|(_, lease)| !lease.settling && live.holds_up_others(lease))
+    }
+
+    /// Like [`Dispatch::deliver_next`], but completes the group's runs first.
+    pub(crate) fn deliver_with_runs(
+        &mut self,
+        context: Context<'_>,
+        group: GroupKey,
+        is_ready: IsReady<'_>,
+    ) -> Option<Delivery> {
+        self.groups.get_mut(&group)?.runs.awaits_disk = false;
+        loop {
+            while let Some(key) = self.groups[&group].runs.next_growing() {
+                self.prepare(group, context)?;
+                if let Some(delivery) = self.grow_run(context, group, key, is_ready) {
+                    return Some(delivery);
+                }
+                let runs = &mut self.live_mut(group).runs;
+                if runs.awaits_disk {
+                    return None;
+                }
+                runs.stop_growing();
+            }
+
+            if let Some(delivery) = self.deliver_next(context, group, is_ready) {
+                self.begin_run(context, group, &delivery);
+                return Some(delivery);
+            }
+            // The search for a free message may have found the next one of a run.
+            self.groups[&group].runs.next_growing()?;
+        }
+    }
+
+    /// Begins a run with a delivered message, if its consumer takes runs.
+    fn begin_run(&mut self, context: Context<'_>, group: GroupKey, delivery: &Delivery) {
+        let Delivery { subscription: to, seq, attempt, lease_id, .. } = *delivery;
+        let batcher = self.batchers.get_mut(&(group, to));
+        let Some(batcher) = batcher.filter(|batcher| batcher.batching.key_runs) else { return };
+        let size = u64::from(batcher.batching.size);
+        // A run that spans more deliveries could not be in one batch.
+        let grows_until = batcher.deliveries + size;
+        batcher.deliveries += 1;
+
+        let live = self.live_mut(group);
+        let key = context.queue.messages().get(seq).map_or(0, |meta| meta.properties.key);
+        if live.keys.holder(key) == Some(seq)
+            && live.runs.get(key).is_none()
+            && live.may_share_run(seq, attempt)
+        {
+            live.runs.begin(key, seq, lease_id.counter, to, grows_until);
+            live.search_for_key(context, key, size, (size * SEARCHED_KEYS).min(SEARCHED_MAX));
+        }
+    }
+
+    /// Leases the next message of an ordering key to the consumer of its run, if it can take one.
+    fn grow_run(
+        &mut self,
+        context: Context<'_>,
+        group: GroupKey,
+        key: u64,
+        is_ready: IsReady<'_>,
+    ) -> Option<Delivery> {
+        let live = self.groups.get_mut(&group)?;
+        let run = live.runs.get_mut(key).filter(|run| run.is_open)?;
+        let to = run.consumer;
+        let last = run.last;
+        let batcher = self.batchers.get_mut(&(group, to))?;
+        let subscription = self.subscriptions.get_mut(&to)?;
+
+        let room = run.grows_until.saturating_sub(batcher.deliveries);
+        let first = self.leases.get(run.first_lease);
+        run.is_open = room > 0
+            && run.first_lease > batcher.reported
+            && first.is_some_and(|first| first.serial == subscription.serial);
+        if !run.is_open || !subscription.has_credit() {
+            return None;
+        }
+
+        let picked = live.pick_for_run(context, key, last)?;
+        if live.withdraw_if_window_full(&self.leases.pools, context, to, subscription)
+            || live.wait_for_slot(&mut self.leases.pools, context.now, to, subscription)
+        {
+            return None;
+        }
+        if !is_ready(group.queue, picked.seq) {
+            // Asking for the rest of the run lets the shard load all of it at once.
+            for (_, (seq, _)) in (1..room).zip(live.keys.after(key, picked.seq)) {
+                if !context.group.is_settled(seq) {
+                    is_ready(group.queue, seq);
+                }
+            }
+            live.runs.awaits_disk = true;
+            return None;
+        }
+
+        let delivery = self.leases.grant(context, live, to, subscription, &picked);
+        live.runs.append(key, picked.seq, delivery.lease_id.counter);
+        batcher.deliveries += 1;
+        Some(Delivery { follows: Some(last), ..delivery })
+    }
+}
+
+impl GroupDispatch {
+    /// Whether an undelivered message waits for a lease, because of its key or its lane's limit.
+    fn holds_up_others(&self, lease: &Lease) -> bool {
+        if self.lanes.get(lease.lane).waits_for_room() {
+            return true;
+        }
+        let Some(key) = self.runs.key_of(lease.seq) else { return self.keys.is_awaited(lease.seq) };
+        self.runs.get(key).is_some_and(|run| run.last == lease.seq)
+            && self.keys.after(key, lease.seq).next().is_some()
+    }
+}

@@ -1,0 +1,174 @@
+//! Applies the settlements of a [key run](crate::dispatch::select::runs) in the order of its
+//! messages, in whatever order they arrive.
+//!
+//! A settlement is *held* until the earlier messages of its run have an outcome. If one of those
+//! will be redelivered, the later ones are released instead. So they neither overtake it nor spend
+//! an attempt. It also follows that only the first unsettled message of a key has stored attempts,
+//! which is how a restart finds the holder.
+
+use crate::dispatch::Dispatch;
+use crate::dispatch::lease::record::{Lease, LeaseId};
+use crate::dispatch::lease::table::Leases;
+use crate::dispatch::select::runs::Run;
+use crate::ids::SessionId;
+
+/// How a consumer settles a message.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Outcome {
+    /// See [`Dispatch::ack`].
+    Ack,
+    /// See [`Dispatch::nack`].
+    Nack,
+    /// See [`Dispatch::snooze`].
+    Snooze,
+    /// See [`Dispatch::reject`].
+    Reject,
+}
+
+/// Whether a settlement may take effect.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RunTurn {
+    /// It may. This is also the answer for a lease that is stale or in no run.
+    Now,
+    /// An earlier message of its run has no outcome yet. See [`Dispatch::hold_settlement`].
+    Early,
+    /// An earlier message of its run has failed, so the lease was released instead.
+    Released,
+}
+
+/// A settlement that waits for the earlier messages of its run.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct HeldSettlement {
+    /// The connection that sent it.
+    pub session: SessionId,
+    /// The lease to settle.
+    pub lease_id: LeaseId,
+    /// How to settle it.
+    pub outcome: Outcome,
+    /// The delay of a nack or a snooze, in milliseconds.
+    pub delay_ms: Option<u64>,
+    /// The error text of a nack or a rejection.
+    pub reason: String,
+}
+
+impl Run {
+    /// Returns its first lease that has no outcome, with its counter.
+    fn first_undecided<'a>(&mut self, leases: &'a Leases) -> Option<(u64, &'a Lease)> {
+        while let Some(&counter) = self.undecided.front() {
+            if let Some(lease) = leases.get(counter).filter(|lease| !lease.settling) {
+                return Some((counter, lease));
+            }
+            self.undecided.pop_front();
+        }
+        None
+    }
+}
+
+impl Dispatch {
+    /// Whether any subscription has asked for key runs. Until then every settlement may take effect
+    /// at once.
+    #[must_use]
+    #[inline]
+    pub fn has_runs(&self) -> bool {
+        self.has_runs
+    }
+
+    /// Decides whether a settlement may take effect. Call it before the method that applies the
+    /// outcome, and take the [due settlements](Dispatch::next_due_settlement) afterwards.
+    pub fn turn_in_run(&mut self, session: SessionId, id: LeaseId, outcome: Outcome) -> RunTurn {
+        self.check(session, id).map_or(RunTurn::Now, |counter| self.turn_of(counter, outcome))
+    }
+
+    /// Keeps an [early](RunTurn::Early) settlement until it is due, or its lease ends.
+    pub fn hold_settlement(&mut self, settlement: HeldSettlement) {
+        if let Ok((_, &Lease { group, seq, .. })) = self.running(settlement.lease_id)
+            && let Some((_, run)) = self.live_mut(group).runs.containing(seq)
+        {
+            run.held.insert(seq, settlement);
+        }
+    }
+
+    /// Whether [`Dispatch::next_due_settlement`] may return a settlement.
+    #[must_use]
+    #[inline]
+    pub fn has_due_settlements(&self) -> bool {
+        !self.leases.advanced_runs.is_empty()
+    }
+
+    /// Returns a held settlement whose turn has come. The caller must handle it like a new one
+    /// before it asks again.
+    pub fn next_due_settlement(&mut self) -> Option<HeldSettlement> {
+        while let Some(&(group, key)) = self.leases.advanced_runs.first() {
+            if let Some(run) = self.groups.get_mut(&group).and_then(|live| live.runs.get_mut(key))
+                && let Some((_, lease)) = run.first_undecided(&self.leases)
+                && let Some(settlement) = run.held.remove(&lease.seq)
+            {
+                return Some(settlement);
+            }
+            self.leases.advanced_runs.pop_first();
+        }
+        None
+    }
+
+    /// Like [`Dispatch::turn_in_run`], for a lease that is not settling.
+    fn turn_of(&mut self, counter: u64, outcome: Outcome) -> RunTurn {
+        let Lease { group, seq, .. } = *self.leases.get(counter).expect("the caller has found it");
+        let live = self.groups.get_mut(&group).expect("a lease's group exists");
+        let Some((key, run)) = live.runs.containing(seq) else { return RunTurn::Now };
+        run.is_open = false;
+
+        // Nothing can overtake a dead letter, so only the failures behind it are excused.
+        let is_failure = outcome == Outcome::Nack;
+        if run.first_returned < seq || (is_failure && run.first_exhausted < seq) {
+            if is_failure {
+                live.batches.singles.insert(seq);
+            }
+            self.release_lease(counter);
+            return RunTurn::Released;
+        }
+
+        if run.first_undecided(&self.leases).is_some_and(|(first, _)| first != counter) {
+            return RunTurn::Early;
+        }
+        if !run.held.is_empty() {
+            self.leases.advanced_runs.insert((group, key));
+        }
+        RunTurn::Now
+    }
+
+    /// Releases a lease that ends by a timeout or a crash, unless it is the first of its run.
+    /// Returns whether it did.
+    pub(crate) fn excuse_in_run(&mut self, counter: u64) -> bool {
+        if !self.has_runs {
+            return false;
+        }
+        let turn = self.turn_of(counter, Outcome::Nack);
+        if turn == RunTurn::Early {
+            let Lease { group, seq, .. } = *self.leases.get(counter).expect("it was not released");
+            self.live_mut(group).batches.singles.insert(seq);
+            self.release_lease(counter);
+        }
+        turn != RunTurn::Now
+    }
+
+    /// Whether the settlement of a lease is held. Its client no longer renews it.
+    pub(crate) fn is_settlement_held(&mut self, counter: u64) -> bool {
+        let Lease { group, seq, .. } = *self.leases.get(counter).expect("the caller has found it");
+        let run = self.live_mut(group).runs.containing(seq);
+        run.is_some_and(|(_, run)| run.held.contains_key(&seq))
+    }
+
+    /// Records that a lease ends without success, which affects the later messages of its run.
+    /// `returns` is whether its message will be redelivered.
+    pub(crate) fn break_run(&mut self, counter: u64, returns: bool) {
+        if !self.has_runs {
+            return;
+        }
+        let Lease { group, seq, .. } = *self.leases.get(counter).expect("the caller has found it");
+        if let Some((_, run)) = self.live_mut(group).runs.containing(seq) {
+            let first = if returns { &mut run.first_returned } else { &mut run.first_exhausted };
+            *first = seq.min(*first);
+            run.is_open = false;
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! What is particular to Rust's batch handlers. The shared suite has the rules of all clients.
+
+#![expect(clippy::unwrap_used, reason = "tests panic when something is not as scripted")]
+
+use std::collections::BTreeMap;
+use std::future::pending;
+
+use qwerq::proto::{Opcode, wire};
+use qwerq::worker::Batch;
+use qwerq::{App, Failure, Settlement, testing};
+
+use crate::shop::{Order, order};
+use crate::support::{Peer, bytes_of, connected, delivered, seqs};
+
+#[qwerq::consumer(
+    "orders.created",
+    group = "billing",
+    batch = 4,
+    batch_wait = "10ms",
+    timeout = "1s",
+    schema = "tests/contracts"
+)]
+async fn insert(orders: Batch<Order>) -> Result<(), Failure> {
+    for order in &orders {
+        match order.body.id.as_str() {
+            "done" => order.ack(),
+            "bad" => order.fail(Failure::reject("bad row")),
+            "hang" => pending().await,
+            "fail" => return Err(Failure::retry("no database")),
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+/// Delivers one order for each id, or an undecodable payload for an empty id. Returns the opcode
+/// that settles each.
+async fn outcomes(ids: &[&str]) -> Vec<Opcode> {
+    let (client, mut peer, _broker) = connected().await;
+    let app = tokio::spawn(App::new(client).worker(insert).run_until(pending()));
+    let subscription = peer.consume_ack().await.subscription;
+
+    let message = |(seq, id): (u64, &&str)| wire::Delivered {
+        payload: if id.is_empty() { "\u{1}".into() } else { bytes_of(&order(id)) },
+        ..delivered(seq)
+    };
+    let messages = (1..).zip(ids).map(message).collect();
+    let deliver = wire::Deliver { subscription, messages, ..wire::Deliver::default() };
+    peer.send(Opcode::Message, None, &deliver).await;
+
+    let settled = settlements(&mut peer, ids.len()).await;
+    app.abort();
+    settled
+}
+
+async fn settlements(peer: &mut Peer, count: usize) -> Vec<Opcode> {
+    let mut settled = BTreeMap::new();
+    while settled.len() < count {
+        let frame = peer.frame().await.unwrap();
+        let opcode = Opcode::from_u8(frame.opcode).unwrap();
+        if matches!(opcode, Opcode::Ack | Opcode::Nack | Opcode::Reject | Opcode::Release) {
+            let settle: wire::Settle = prost::Message::decode(frame.payload).unwrap();
+            settled.extend(seqs(&settle).into_iter().map(|seq| (seq, opcode)));
+        }
+    }
+    settled.into_values().collect()
+}
+
+#[tokio::test]
+async fn a_message_with_its_own_outcome_does_not_share_that_of_its_batch() {
+    use Opcode::{Ack, Nack, Reject};
+    assert_eq!(outcomes(&["a", "bad", "", "b"]).await, [Ack, Reject, Reject, Ack]);
+    assert_eq!(outcomes(&["done", "bad", "fail", "a"]).await, [Ack, Reject, Nack, Nack]);
+}
+
+#[tokio::test]
+async fn a_partial_batch_starts_after_its_wait() {
+    assert_eq!(outcomes(&["a"]).await, [Opcode::Ack]);
+    assert_eq!(outcomes(&[""]).await, [Opcode::Reject]);
+}
+
+#[tokio::test]
+async fn a_timeout_fails_all_unsettled_messages_of_a_batch() {
+    assert_eq!(outcomes(&["done", "hang", "a"]).await, [Opcode::Ack, Opcode::Nack, Opcode::Nack]);
+}
+
+#[tokio::test]
+async fn a_test_worker_delivers_batches_of_one() {
+    let worker = testing::worker(insert);
+    assert_eq!(worker.send(&order("a")).await.settlement, Settlement::Ack);
+    let rejected = Settlement::Reject { reason: "bad row".to_owned() };
+    assert_eq!(worker.send(&order("bad")).await.settlement, rejected);
+}
