@@ -178,13 +178,31 @@ fn dev_runs_once_for_each_save_that_changes_a_contract() {
 }
 
 #[test]
+fn dev_leaves_the_removal_of_a_field_to_gen() {
+    let project = rust_project(RUST);
+    project.write("src/main.rs", &job("id: String, total: i64"));
+    let mut dev = Broker::dev(project.folder.path(), &[]);
+    let before = project.read(PROTO);
+
+    project.write("src/main.rs", &job("id: String"));
+    until_logged(&project, "no longer has Job.total");
+    assert!(dev.terminate().success());
+    assert_eq!(project.read(PROTO), before);
+
+    project.ok(NOBODY, &[]);
+    contains_all(&project.read(PROTO), &["reserved 2;"]);
+}
+
+#[test]
 fn watch_follows_a_schema() {
     let project = Project::new(&(schema_table("job.json", "jobs") + OUTPUT));
     project.write("job.json", &schema("Job", "id", "string"));
     let mut watch = Watch::start(&project, NOBODY);
     watch.until("unchanged");
 
-    project.write("job.json", &schema("Job", "total", "integer"));
+    let both = r#"{"title": "Job", "type": "object", "additionalProperties": false,
+        "properties": {"id": {"type": "string"}, "total": {"type": "integer"}}}"#;
+    project.write("job.json", both);
     contains_all(&watch.until("unchanged"), &["+ Job.total = 2"]);
     contains_all(&project.read("src/queues/jobs/v1/mod.rs"), &["pub total"]);
 }

@@ -29,14 +29,23 @@ pub(crate) struct Inferred {
     pub(crate) failure: Option<Failure>,
 }
 
+/// Whether [`Inferred::update`] may remove a field or an enum value.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Removals {
+    Write,
+    /// For commands that run on every save. A field that is commented out for a moment would lose
+    /// its number for good.
+    Refuse,
+}
+
 impl Inferred {
     /// Updates the .proto files, and declares their new queues in the configuration at `path`.
-    pub(crate) fn update(path: &Path) -> Inferred {
+    pub(crate) fn update(path: &Path, removals: Removals) -> Inferred {
         let mut inferred = Inferred::default();
         let config = read(path);
         let mut models = Models::new(&config);
         for table in config.infer_tables() {
-            match models.plan(table).and_then(|plan| write(&plan).map(|()| plan)) {
+            match models.update(table, removals) {
                 Ok(plan) => inferred.record(plan, &config.relative(table.out.get_ref())),
                 Err(failure) => {
                     inferred.failure = Some(failure);
@@ -202,6 +211,23 @@ struct Models<'c> {
 impl<'c> Models<'c> {
     fn new(config: &'c Config) -> Models<'c> {
         Models { config, earlier: BTreeMap::new() }
+    }
+
+    fn update(&mut self, table: &InferTable, removals: Removals) -> Result<Plan, Failure> {
+        let plan = self.plan(table)?;
+        if removals == Removals::Refuse && !plan.removed.is_empty() {
+            let out = self.config.relative(table.out.get_ref());
+            let cause = format!(
+                "{} is not updated, because its model no longer has {}",
+                out.display(),
+                plan.removed.join(", ")
+            );
+            return Err(Failure::failed(cause)
+                .next_step("undo the edit, or run `qwer-q gen` to confirm the removal"));
+        }
+
+        write(&plan)?;
+        Ok(plan)
     }
 
     fn plan(&mut self, table: &InferTable) -> Result<Plan, Failure> {

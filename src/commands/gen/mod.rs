@@ -55,7 +55,7 @@ use crate::output::{self, Output};
 
 use emission::Emission;
 use folder_locks::FolderLocks;
-use inference::{Drift, Inferred, Tables};
+use inference::{Drift, Inferred, Removals, Tables};
 use plan::Plan;
 use target::{AdditionName, GoPackagesName, Suffix};
 pub(crate) use target::{Lang, RuntimeName};
@@ -239,7 +239,7 @@ fn infer_and_generate(args: &RunArgs) -> Result<(), Failure> {
     } else if args.emit_proto.is_some() {
         inference::warn_of_drift(config);
     } else {
-        Inferred::update(config).report(Output::stdout())?;
+        Inferred::update(config, Removals::Write).report(Output::stdout())?;
     }
     generate(args)
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use qwerq::Client;
 
-use super::inference::Inferred;
+use super::inference::{Inferred, Removals};
 use super::plan;
 use super::watched_files::{FileStamps, WatchedFiles};
 use super::{RunArgs, generate};
@@ -41,7 +41,7 @@ pub(super) fn run(args: &RunArgs) -> Result<(), Failure> {
     loop {
         let mut inputs = runtime.block_on(poll(args, &mut files, &mut client));
         if last.as_ref() != Some(&inputs) {
-            let inferred = Inferred::update(&args.config.config);
+            let inferred = Inferred::update(&args.config.config, Removals::Refuse);
             inputs.files = files.after_inference(inputs.files);
             match inferred.report(Output::stdout()).and_then(|()| generate(args)) {
                 Err(failure) => output::note_lines(failure.report()),

@@ -15,15 +15,24 @@ use crate::descriptor::qualified;
 use crate::diagnostic::{Diagnostic, Diagnostics};
 use crate::infer::types::quoted;
 
-/// Returns the updated text and the warnings about conflicting types, and adds a line for each
-/// change to `changes`. The text is only valid if no error was added to `found`.
+/// The result of [`merge`].
+pub(super) struct Merged {
+    pub(super) proto: String,
+    /// The warnings about conflicting types.
+    pub(super) mismatches: Diagnostics,
+    /// The members that were removed, such as `Order.note`.
+    pub(super) removed: Vec<String>,
+}
+
+/// Updates the text, and adds a line for each change to `changes`. The text is only valid if no
+/// error was added to `found`.
 pub(super) fn merge(
     draft: &Draft,
     outline: &Outline,
     project: &Project,
     changes: &mut Vec<String>,
     found: &mut Diagnostics,
-) -> (String, Diagnostics) {
+) -> Merged {
     let mut merge = Merge {
         drafts: BTreeMap::new(),
         new_types: BTreeMap::new(),
@@ -34,6 +43,7 @@ pub(super) fn merge(
         changes,
         found,
         mismatches: Diagnostics::default(),
+        removed: Vec::new(),
     };
     for drafted in &draft.types {
         merge.drafts.insert(&drafted.path, drafted);
@@ -51,7 +61,7 @@ pub(super) fn merge(
     if !new_types.is_empty() && !text.ends_with('\n') {
         text.push('\n');
     }
-    (text + &new_types, merge.mismatches)
+    Merged { proto: text + &new_types, mismatches: merge.mismatches, removed: merge.removed }
 }
 
 struct Merge<'a> {
@@ -65,6 +75,7 @@ struct Merge<'a> {
     changes: &'a mut Vec<String>,
     found: &'a mut Diagnostics,
     mismatches: Diagnostics,
+    removed: Vec<String>,
 }
 
 impl<'a> Merge<'a> {
@@ -274,6 +285,7 @@ impl<'a> Merge<'a> {
         }
 
         self.changes.push(format!("- {path}.{name} = {number} is reserved"));
+        self.removed.push(qualified(path, name));
         let comments = self.editor.remove(&old.span);
         format!("{comments}reserved {number};\nreserved \"{name}\";\n")
     }

@@ -21,6 +21,7 @@ use std::path::{Path, PathBuf};
 use heck::ToSnakeCase;
 
 use self::draft::{Draft, DraftQueue, Element, split_name};
+use self::merge::Merged;
 use self::outline::Outline;
 use self::project::Project;
 pub use self::tables::{from_table, watched};
@@ -59,6 +60,8 @@ pub struct Plan {
     pub findings: Diagnostics,
     /// Those of the findings that name a field whose type cannot hold the model's values.
     pub mismatches: Diagnostics,
+    /// The fields and enum values that the plan removes, such as `Order.note`.
+    pub removed: Vec<String>,
     /// The top-level messages and enums that the model defines.
     pub types: Vec<String>,
     /// Whether the .proto file is missing, although the lock was made from it.
@@ -188,7 +191,7 @@ impl<'a> Target<'a> {
     fn plan(&self, draft: Draft, outline: &Outline) -> Result<Plan, Diagnostics> {
         let mut changes = Vec::new();
         let mut findings = Diagnostics(draft.findings.clone());
-        let (proto, mismatches) =
+        let Merged { proto, mismatches, removed } =
             merge::merge(&draft, outline, &self.project, &mut changes, &mut findings);
 
         let mut updates = Vec::new();
@@ -207,7 +210,17 @@ impl<'a> Target<'a> {
         let types = paths.filter(|path| !path.contains('.')).collect();
         let is_rebuilt = !self.path().exists() && self.project.has_locked(self.path());
         let skipped = draft.skipped;
-        Ok(Plan { proto, updates, changes, skipped, findings, mismatches, types, is_rebuilt })
+        Ok(Plan {
+            proto,
+            updates,
+            changes,
+            skipped,
+            findings,
+            mismatches,
+            removed,
+            types,
+            is_rebuilt,
+        })
     }
 
     fn compile(&self, proto: &str) -> Result<(), Diagnostic> {
