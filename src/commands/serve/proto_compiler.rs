@@ -3,7 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use qwerq_codegen::compile::{Compiled, compile_texts, read_descriptor_set, split_tokens};
+use qwerq_codegen::compile::{
+    Compiled, compile_texts, read_descriptor_set, split_tokens, with_hidden_lines,
+};
 use qwerq_http::proto_text::{CompiledService, CompiledText, Definition, ProtoText};
 use qwerq_proto::wire::SourceFile;
 
@@ -16,7 +18,7 @@ const TOKENS_MAX: usize = 1_000_000;
 
 /// Compiles .proto text, unless it exceeds the token limit.
 fn compile(root: &str, files: &BTreeMap<String, String>) -> Result<Compiled, String> {
-    let tokens: usize = files.values().map(|text| split_tokens(text).count()).sum();
+    let tokens: usize = files.values().map(|text| count_tokens(text)).sum();
     if tokens > TOKENS_MAX {
         return Err(format!(
             "the files have {tokens} lexical tokens, and the limit is {TOKENS_MAX}; send fewer \
@@ -24,6 +26,12 @@ fn compile(root: &str, files: &BTreeMap<String, String>) -> Result<Compiled, Str
         ));
     }
     compile_texts(root, files).map_err(|error| error.to_string())
+}
+
+/// Includes the tokens after a comment that ends with a bare CR, which the compiler parses too.
+fn count_tokens(text: &str) -> usize {
+    let revealed = with_hidden_lines(text).unwrap_or_default();
+    split_tokens(text).count().max(split_tokens(&revealed).count())
 }
 
 fn text(compiled: Compiled) -> CompiledText {
@@ -68,5 +76,17 @@ impl ProtoText for ProtoCompiler {
             contracts,
             warnings: left_out.iter().map(ToString::to_string).collect(),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::count_tokens;
+
+    #[test]
+    fn tokens_count_with_every_kind_of_line_end() {
+        for ending in ["\n", "\r\n", "\r"] {
+            assert_eq!(count_tokens(&"// Ours.\nmessage A {}\n".replace('\n', ending)), 4);
+        }
     }
 }
