@@ -1,10 +1,13 @@
 // The descriptor of wire.proto, made from a short text: pages load the client, and the usual form takes twice as much of it compressed.
 // `cargo xtask bless` writes the text; codegen/tests/support/short_descriptor.rs has its form.
+//
+// The descriptors are plain objects without their unset fields. `create` would need the schema of descriptor.proto, which adds 4 kB to a
+// compressed bundle.
 
-import { type MessageInitShape, create, createFileRegistry } from "@bufbuild/protobuf";
+import { type MessageInitShape, createFileRegistry } from "@bufbuild/protobuf";
 import type { GenFile } from "@bufbuild/protobuf/codegenv2";
 import { protoCamelCase } from "@bufbuild/protobuf/reflect";
-import { type DescriptorProtoSchema, FileDescriptorProtoSchema } from "@bufbuild/protobuf/wkt";
+import type { DescriptorProtoSchema, FileDescriptorProto } from "@bufbuild/protobuf/wkt";
 
 type Descriptor = MessageInitShape<typeof DescriptorProtoSchema>;
 
@@ -43,12 +46,22 @@ function message(line: string, mapEntry = false): Descriptor {
       ...(oneof && { oneofIndex: oneofs.indexOf(oneof), proto3Optional: mark === "?" }),
     };
   });
-  return { name, field, nestedType, oneofDecl: oneofs.map((name) => ({ name })), options: { mapEntry } };
+  return { name, field, nestedType, enumType: [], extension: [], oneofDecl: oneofs.map((name) => ({ name })), options: { mapEntry } };
 }
 
 /** What `fileDesc` makes of the usual form. */
 export function wireFile(text: string): GenFile {
   const messageType = text.split("\n").map((line) => message(line));
-  const file = create(FileDescriptorProtoSchema, { name: FILE, package: "qwerq.v1", syntax: "proto3", messageType });
-  return createFileRegistry(file, () => undefined).getFile(FILE) as GenFile;
+  const file: unknown = {
+    $typeName: "google.protobuf.FileDescriptorProto",
+    name: FILE,
+    package: "qwerq.v1",
+    syntax: "proto3",
+    dependency: [],
+    messageType,
+    enumType: [],
+    extension: [],
+    service: [],
+  };
+  return createFileRegistry(file as FileDescriptorProto, () => undefined).getFile(FILE) as GenFile;
 }
