@@ -96,7 +96,7 @@ const MANAGEMENT_FIELDS: &[(&str, &[&str])] = &[
     ("Control", &["queue", "group", "lane", "pause", "resume"]),
     ("Controlled", &["pause"]),
     ("Controls", &["pause"]),
-    ("Done", &[]),
+    ("Done", &["dropped", "removed", "repeated"]),
     ("PublishItem", &["payload", "headers", "ordering_key", "ttl_ms", "lane", "priority"]),
     ("QueueCreate", &[]),
     ("QueueInfo", &["options", "depth", "ready", "delayed", "backing_off", "in_flight"]),

@@ -702,7 +702,7 @@ pub struct SubscriptionEnded {
 pub struct Heartbeat {}
 /// DONE: the reply to a request that has no result of its own. After GROUP_DELETE, SEEK and GROUP_PREVIEW it has counts of messages. Older
 /// brokers send none.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Done {
     /// The number of unsettled messages that the group will no longer receive.
     #[prost(uint64, optional, tag = "1")]
@@ -713,6 +713,10 @@ pub struct Done {
     /// The number of settled or skipped messages that will be replayed to the group.
     #[prost(uint64, optional, tag = "3")]
     pub repeated: ::core::option::Option<u64>,
+    /// After a seek or its preview: warnings for the user, each with its remedy, for example that
+    /// retention has deleted a part of the history. Brokers before `0.1.5` send none.
+    #[prost(string, repeated, tag = "4")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// GOAWAY: the broker will close the connection.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

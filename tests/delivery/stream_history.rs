@@ -201,3 +201,57 @@ fn group_expiry_warns_only_of_groups_that_would_lose_their_settings() {
     contains_all(&run(&broker, &expire), &["warning", "such as eu", remedy]);
     assert!(!run(&broker, &words(remedy)).contains("warning"));
 }
+
+#[test]
+fn a_seek_into_deleted_history_says_where_the_group_starts() {
+    let (broker, mut raw) = stream("--max-messages 2");
+    let seek = |to: &str| run(&broker, &words(&format!("group seek orders -g mail --from {to}")));
+    publish(&mut raw, "orders", 0..2);
+    assert!(!seek("beginning").contains("warning"));
+
+    publish(&mut raw, "orders", 2..7);
+    until("retention has run", || get(&broker, "/api/v1/queues/orders")["first_seq"] == 5);
+    for (to, deleted) in [
+        ("beginning", "the 5 messages before it"),
+        ("offset=4 --dry-run", "the 1 message before it"),
+        ("time=2020-01-01T00:00:00Z", "the messages before it"),
+    ] {
+        contains_all(&seek(to), &["warning: group mail starts at offset 5", deleted, "max_bytes"]);
+    }
+    for to in ["offset=5", "offset=6", "end", "time=2999-01-01T00:00:00Z"] {
+        assert!(!seek(to).contains("warning"), "{to}");
+    }
+
+    let preview = get(&broker, "/api/v1/queues/orders/groups/mail/preview?from=beginning");
+    contains_all(&preview["notes"].to_string(), &["starts at offset 5"]);
+}
+
+#[test]
+fn a_seek_names_the_dead_letters_of_its_group_that_it_replays() {
+    for named in ["none", "failed"] {
+        let (broker, mut raw) = stream("--redrive-scope group");
+        run(&broker, &words("queue create failed"));
+        run(&broker, &words(&format!("queue update orders --dead-letter-queue {named}")));
+        run(&broker, &words("group create audit -q orders"));
+        let reject = |group: &str, seq: u64| {
+            run(&broker, &words(&format!("message reject orders -g {group} --seq {seq}")));
+        };
+        let seek =
+            |to: &str| run(&broker, &words(&format!("group seek orders -g mail --from {to}")));
+
+        // The message at offset 1 fails again as the copy at offset 4.
+        publish(&mut raw, "orders", 0..4);
+        redrive(&broker, 1);
+        reject("mail", 4);
+        reject("mail", 2);
+        reject("audit", 3);
+
+        let purge = "`qwer-q dlq purge orders -g mail`";
+        contains_all(&seek("beginning"), &["warning", "2 dead letters (offsets 1, 2)", purge]);
+        contains_all(&seek("offset=2"), &["1 dead letter (offset 2)", "--id ID"]);
+        assert!(!seek("offset=3").contains("warning"));
+
+        run(&broker, &words("dlq purge orders -g mail"));
+        assert!(!seek("beginning").contains("warning"));
+    }
+}

@@ -49,7 +49,7 @@ pub struct Group {
     pub unevaluated: u64,
     /// The filter's compile error, if any. The group then receives all messages.
     pub where_error: Option<String>,
-    /// Warnings about the effect of a new filter. Present only after the filter is changed.
+    /// Warnings about the effect of a new filter or of a seek. Present only after such a change.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     pub notes: Vec<String>,
@@ -112,11 +112,21 @@ pub struct GroupEffect {
     pub removed: u64,
     /// Settled or skipped messages that the group will now receive.
     pub repeated: u64,
+    /// Warnings about the effect of a seek. Present only in a preview; after a seek, they are the
+    /// group's `notes`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    pub notes: Vec<String>,
 }
 
 impl From<wire::Done> for GroupEffect {
     fn from(done: wire::Done) -> GroupEffect {
-        GroupEffect { dropped: done.dropped(), removed: done.removed(), repeated: done.repeated() }
+        GroupEffect {
+            dropped: done.dropped(),
+            removed: done.removed(),
+            repeated: done.repeated(),
+            notes: done.warnings.iter().map(|warning| format!("warning: {warning}")).collect(),
+        }
     }
 }
 

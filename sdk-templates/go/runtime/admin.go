@@ -76,7 +76,12 @@ func (c *Client) CreateGroup(ctx context.Context, queue, group string, start Sta
 // Seek moves a stream's consumer group to the given position. It revokes the group's leases and
 // resets its attempt counts.
 func (c *Client) Seek(ctx context.Context, stream, group string, to StartAt) error {
-	return c.request(ctx, opSeek, &wireGroupRequest{Queue: stream, Group: group, StartAt: to.toWire()}, opDone, &wireDone{}, true)
+	var done wireDone
+	err := c.request(ctx, opSeek, &wireGroupRequest{Queue: stream, Group: group, StartAt: to.toWire()}, opDone, &done, true)
+	for _, warning := range done.Warnings {
+		c.log.report(brokerWarning(stream, warning))
+	}
+	return err
 }
 
 // AckThrough acknowledges a stream's messages for a group, up to and including offset.

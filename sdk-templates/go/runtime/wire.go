@@ -252,9 +252,10 @@ type wireHeartbeat struct {
 }
 
 type wireDone struct {
-	Dropped  *uint64 `wire:"1,dropped"`
-	Removed  *uint64 `wire:"2,removed"`
-	Repeated *uint64 `wire:"3,repeated"`
+	Dropped  *uint64  `wire:"1,dropped"`
+	Removed  *uint64  `wire:"2,removed"`
+	Repeated *uint64  `wire:"3,repeated"`
+	Warnings []string `wire:"4,warnings"`
 }
 
 type wireGoAway struct {

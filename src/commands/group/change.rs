@@ -7,7 +7,7 @@ use qwerq::{ErrorCode, GroupChange, GroupEffect};
 use super::GroupOfQueueArgs;
 use crate::broker::{self, BrokerArgs};
 use crate::failure::Failure;
-use crate::output::say;
+use crate::output::{note, say};
 
 #[derive(Debug, Args)]
 pub(super) struct ChangeArgs {
@@ -25,11 +25,8 @@ pub(super) async fn run(
 ) -> Result<(), Failure> {
     let (queue, group) = name.names();
     let client = args.broker.connect().await?;
-    let effect = match args.dry_run {
-        true => client.preview_group_change(queue, group, change).await.map(Some),
-        false => client.change_group(queue, group, change).await,
-    };
-    let effect = effect.map_err(|error| match error.code() {
+    let done = client.request_group_change(queue, group, change, args.dry_run).await;
+    let done = done.map_err(|error| match error.code() {
         Some(ErrorCode::Unsupported) if args.dry_run => Failure::failed(
             "unsupported: this broker is too old for --dry-run; nothing has changed",
         )
@@ -45,7 +42,13 @@ pub(super) async fn run(
         (_, true) => "would continue from there",
     };
     say(format!("group {group} of {queue} {outcome}"))?;
-    effect.map_or(Ok(()), |effect| say(counts(effect, args.dry_run)))
+    if let Some(effect) = GroupEffect::of(&done) {
+        say(counts(effect, args.dry_run))?;
+    }
+    for warning in &done.warnings {
+        note(format!("warning: {warning}"));
+    }
+    Ok(())
 }
 
 fn counts(effect: GroupEffect, dry_run: bool) -> String {

@@ -267,6 +267,7 @@ pub(crate) async fn preview(
                 dropped: Some(dropped),
                 removed: Some(effect.unmatched),
                 repeated: Some(0),
+                warnings: Vec::new(),
             }
             .into(),
         ));
@@ -293,9 +294,10 @@ pub(crate) async fn seek(
 ) -> Result<Json<Group>, Problem> {
     let start_at = Some(start_at::parse(&to.from)?);
     let request = wire::GroupRequest { queue: queue.clone(), group: group.clone(), start_at };
-    let done = session.ask(op::Seek, &request).await?;
+    let mut effect = GroupEffect::from(session.ask(op::Seek, &request).await?);
+    let notes = std::mem::take(&mut effect.notes);
     let Json(group) = group_of(&mut session, queue, &group).await?;
-    Ok(Json(Group { effect: Some(done.into()), ..group }))
+    Ok(Json(Group { effect: Some(effect), notes, ..group }))
 }
 
 /// Settle everything up to an offset

@@ -20,6 +20,7 @@ pub(super) mod owners;
 pub(super) mod queues;
 pub(super) mod records;
 pub(super) mod schedules;
+mod seek_warnings;
 pub(super) mod stats;
 pub(super) mod stored_impact;
 pub(super) mod version_counts;

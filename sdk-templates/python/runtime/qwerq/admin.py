@@ -13,6 +13,7 @@ from .durations import Duration, milliseconds
 from .errors import checked_count
 from .features import needed_by
 from .option_features import QUEUE, Need
+from .report import warn
 from .request import Request
 from .subscription import StartAt, wire_start_at
 from .unawaited import watched
@@ -200,13 +201,15 @@ class Admin:
     @watched
     async def seek(self, stream: str, group: str, to: StartAt) -> None:
         """Moves a stream's consumer group to `to`, ending its leases and resetting its attempts."""
-        await self.ask(
+        done = await self.ask(
             opcode.SEEK,
             GroupRequest(stream, group, wire_start_at(to)),
             opcode.DONE,
             Done,
             repeats=True,
         )
+        for warning in done.warnings:
+            warn(warning, queue=stream, fold=False)
 
     @watched
     async def ack_through(self, stream: str, group: str, offset: int) -> None:

@@ -314,6 +314,7 @@ class Done:
     dropped: int | None = None
     removed: int | None = None
     repeated: int | None = None
+    warnings: list[str] = field(default_factory=list[str])
 
 
 @dataclass

@@ -128,7 +128,10 @@ export class Admin {
   /** Moves a group; its leases, attempts and key locks end. */
   async seek(queue: string, group: string, startAt: StartAt): Promise<void> {
     const request = { queue, group, startAt: wireStartAt(startAt) };
-    await this.#ask(Opcode.Seek, GroupRequestSchema, request, Opcode.Done, DoneSchema, true);
+    const done = await this.#ask(Opcode.Seek, GroupRequestSchema, request, Opcode.Done, DoneSchema, true);
+    for (const warning of done.warnings) {
+      this.#log?.warnFromBroker(queue, warning);
+    }
   }
 
   /** Streams: settles everything up to and including an offset. */

@@ -7,7 +7,7 @@ import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { DeliverSchema } from "../src/wire_broker_pb.js";
 import { fromWireBytes, toWireBytes } from "../src/wire_codec.js";
 import { ControlSchema } from "../src/wire_management_pb.js";
-import { DoneSchema, FetchSchema } from "../src/wire_pb.js";
+import { FetchSchema, HeartbeatSchema } from "../src/wire_pb.js";
 import { test } from "./support/patience.js";
 import { Random } from "./support/random.js";
 
@@ -22,7 +22,11 @@ test("every_protocol_message_is_written_and_read_as_by_protobuf_es", () => {
       assert.deepEqual(fromWireBytes(schema, bytes), fromBinary(schema, bytes), what);
 
       // An empty message keeps them all as unknown fields.
-      assert.deepEqual(toWireBytes(DoneSchema, fromWireBytes(DoneSchema, bytes)), bytes, what);
+      assert.deepEqual(
+        toWireBytes(HeartbeatSchema, fromWireBytes(HeartbeatSchema, bytes)),
+        bytes,
+        what,
+      );
       if (bytes.length > 0) {
         assert.throws(() => fromWireBytes(schema, bytes.subarray(0, -1)), what);
       }

@@ -57,7 +57,8 @@ impl Committer<'_> {
         self.change_group(request, request.start_at, true)
     }
 
-    /// Seeks a group, or deletes it if `to` is `None`. Returns the numbers of affected messages.
+    /// Seeks a group, or deletes it if `to` is `None`. Returns the numbers of affected messages,
+    /// and the warnings of a seek.
     fn change_group(
         &mut self,
         request: &wire::GroupRequest,
@@ -84,12 +85,17 @@ impl Committer<'_> {
                 to: start_of(queue, self.clock(), Some(&to)),
             },
         };
-        let GroupEffect { dropped, removed, repeated } =
-            self.view().effect_of(&body).expect("the group was just found");
+        let effect = self.view().effect_of(&body).expect("the group was just found");
+        let mut done = counts(effect);
+        if let Body::Sought { queue, to: position, .. } = body
+            && let Some(wire::StartAt { at: Some(wanted) }) = to
+        {
+            done.warnings = self.reader().seek_warnings(queue, &request.group, wanted, position)?;
+        }
         if !dry_run {
             self.commit_change(body)?;
         }
-        Ok(wire::Done { dropped: Some(dropped), removed: Some(removed), repeated: Some(repeated) })
+        Ok(done)
     }
 
     /// Removes the dead letter handler of a group, with its reports. The dead letters stay.
@@ -106,7 +112,7 @@ impl Committer<'_> {
             self.commit_change(Body::QueueDeleted { queue: reports })?;
             self.forget_activity(reports);
         }
-        Ok(wire::Done { dropped: Some(dropped), removed: Some(0), repeated: Some(0) })
+        Ok(counts(GroupEffect { dropped, ..GroupEffect::default() }))
     }
 
     /// COMMIT_OFFSET: settles everything up to an offset for a group of a stream.
@@ -136,5 +142,15 @@ impl Committer<'_> {
         }
         self.commit_alone(Body::SettledThrough { queue: queue.id, group, through: commit.offset })?;
         Ok(wire::Done::default())
+    }
+}
+
+/// Returns the reply that reports an effect.
+fn counts(GroupEffect { dropped, removed, repeated }: GroupEffect) -> wire::Done {
+    wire::Done {
+        dropped: Some(dropped),
+        removed: Some(removed),
+        repeated: Some(repeated),
+        warnings: Vec::new(),
     }
 }

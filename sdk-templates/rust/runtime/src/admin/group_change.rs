@@ -41,7 +41,10 @@ impl GroupChange {
 }
 
 impl GroupEffect {
-    fn of(done: wire::Done) -> Option<GroupEffect> {
+    /// Returns the counts of a reply, unless the broker is too old to count.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of(done: &wire::Done) -> Option<GroupEffect> {
         Some(GroupEffect {
             dropped: done.dropped?,
             removed: done.removed?,
@@ -62,11 +65,32 @@ impl Client {
         group: &str,
         change: GroupChange,
     ) -> Result<Option<GroupEffect>, Error> {
+        let done = self.request_group_change(queue, group, change, false).await?;
+        for warning in &done.warnings {
+            self.shared().log.warn(format_args!("queue {queue}: {warning}"));
+        }
+        Ok(GroupEffect::of(&done))
+    }
+
+    /// Applies or previews a change, and returns the broker's reply. The command line prints its
+    /// warnings itself.
+    ///
+    /// # Errors
+    /// See [`Client::preview_group_change`].
+    #[doc(hidden)]
+    pub async fn request_group_change(
+        &self,
+        queue: &str,
+        group: &str,
+        change: GroupChange,
+        dry_run: bool,
+    ) -> Result<wire::Done, Error> {
         let request = change.request(queue, group);
-        Ok(GroupEffect::of(match change {
-            GroupChange::Delete => self.ask(op::GroupDelete, &request).await?,
-            GroupChange::Seek(_) => self.ask(op::Seek, &request).await?,
-        }))
+        match change {
+            _ if dry_run => self.ask(op::GroupPreview, &request).await,
+            GroupChange::Delete => self.ask(op::GroupDelete, &request).await,
+            GroupChange::Seek(_) => self.ask(op::Seek, &request).await,
+        }
     }
 
     /// Counts what [`Client::change_group`] would do, and changes nothing.
@@ -80,8 +104,8 @@ impl Client {
         group: &str,
         change: GroupChange,
     ) -> Result<GroupEffect, Error> {
-        let done = self.ask(op::GroupPreview, &change.request(queue, group)).await?;
-        GroupEffect::of(done)
+        let done = self.request_group_change(queue, group, change, true).await?;
+        GroupEffect::of(&done)
             .ok_or_else(|| Error::protocol("the reply to GROUP_PREVIEW has no counts"))
     }
 
