@@ -427,6 +427,7 @@ pub const RUNTIME: &[(&str, &str)] = &[
     ("identity.go", include_str!("../go/runtime/identity.go")),
     ("incoming_call.go", include_str!("../go/runtime/incoming_call.go")),
     ("json.go", include_str!("../go/runtime/json.go")),
+    ("key_overlap.go", include_str!("../go/runtime/key_overlap.go")),
     ("lease.go", include_str!("../go/runtime/lease.go")),
     ("log.go", include_str!("../go/runtime/log.go")),
     ("log_hooks.go", include_str!("../go/runtime/log_hooks.go")),

@@ -121,6 +121,9 @@ func (h *handling) settle(ctx, graceful context.Context, r *run) (counts bool) {
 		err = nil
 		return
 	}
+	if deliveries[0].lease == nil && s.options.concurrency > 1 {
+		defer r.watchKeys()()
+	}
 	err = h.call(own, s, deliveries)
 	return
 }

@@ -42,6 +42,8 @@ type Subscription struct {
 	// Handlers only. share is nil without a shared limit.
 	share *limitShare
 	slots *slotWaits
+	// Concurrent handlers without a group only.
+	runningKeys runningKeys
 
 	// Guarded by the client's lock.
 	items      []*Delivery

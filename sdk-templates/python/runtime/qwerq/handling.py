@@ -27,6 +27,7 @@ from .delivery import Message
 from .errors import ClosedError
 from .failure import CANCELLED, limited
 from .hooks import Hooks
+from .key_overlap import RunningKeys
 from .lease import MAX_LEASE_OVER, SETTLED, LeaseAction
 from .process_starter import Starter
 from .report import warn
@@ -129,6 +130,7 @@ class Handling:
             connection.work.leases.max_lease if timeout is None else max(timeout, OVERLAP_WAIT_MIN)
         )
         self._concurrency = concurrency
+        self._running_keys = RunningKeys()
         # The initial context variables of each handler call.
         self._context = copy_context()
         # A worker sets it when all of its subscriptions are open.
@@ -288,6 +290,8 @@ class Handling:
                 self._watch_until(
                     min(now + self._timeout, inf if lease is None else lease.grant.renewed_until)
                 )
+            is_unordered = lease is None and self._concurrency > 1
+            keys = self._running_keys.begin(messages) if is_unordered else None
             try:
                 if batching is None:
                     await attempt(
@@ -296,6 +300,8 @@ class Handling:
                 else:
                     await attempt_batch(self._hooks, subscription.group, messages, self._call)
             finally:
+                if keys:
+                    self._running_keys.end(keys)
                 if self._starter is not None:
                     self._starter.finish(messages)
                 if self._slot_holders:

@@ -61,6 +61,8 @@ export class Handlers {
   readonly #scope: Scope = scopes();
   /** The calls that have begun and not returned. */
   readonly #runs = new Link<Run>();
+  /** Without a group, the calls that have begun and not returned, by the ordering keys of their messages. */
+  readonly #runsByKey = new Map<string, Run>();
   #running = 0;
   #abandoned = 0;
 
@@ -132,6 +134,7 @@ export class Handlers {
     try {
       for (const message of messages) {
         message.begun(run);
+        this.#watchKey(message, run);
       }
       if (messages.length > 0) {
         checkReturned(await this.#scope(() => run.outbox.run(() => handler(messages, run))));
@@ -155,6 +158,17 @@ export class Handlers {
     } else {
       this.#running -= 1;
       done();
+    }
+  }
+
+  /** Without a group, the broker does not hold back a message while its key is busy. Programs rely on that concurrency, so this only warns. */
+  #watchKey({ leaseId, orderingKey }: Delivery<unknown>, run: Run): void {
+    if (leaseId === undefined && orderingKey && this.#concurrency > 1) {
+      if ((this.#runsByKey.get(orderingKey) ?? run) !== run) {
+        this.#connection.work.log.warnDistinct("a consumer without a group ignores ordering keys", this.queue, "set its concurrency to 1 to keep the order");
+      }
+      this.#runsByKey.set(orderingKey, run);
+      run.onEnd(() => this.#runsByKey.delete(orderingKey));
     }
   }
 

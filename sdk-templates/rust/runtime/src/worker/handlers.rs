@@ -24,6 +24,7 @@ use crate::sync::wake_up::WakeUp;
 use crate::worker::ctx::Ctx;
 use crate::worker::deadlock::SlotWaits;
 use crate::worker::failure::Failure;
+use crate::worker::key_overlap::RunningKeys;
 use crate::worker::limit::Slot;
 use crate::worker::{Worker, attempt, stack};
 
@@ -54,6 +55,8 @@ pub(crate) struct Handlers {
     given_up_at: HashMap<Id, Instant>,
     /// The client's number of disconnects when `orphans` was last filled.
     disconnects: usize,
+    /// Set if several handlers may run at once.
+    running_keys: Option<RunningKeys>,
 }
 
 struct Handler {
@@ -92,6 +95,7 @@ impl Handlers {
         let timer = Box::pin(tokio::time::sleep(YEAR));
         let taken_back = shared.add_worker();
         Handlers {
+            running_keys: (worker.at_once() > 1).then(RunningKeys::default),
             worker,
             shared,
             tasks: JoinSet::new(),
@@ -141,7 +145,15 @@ impl Handlers {
         }
         let attempt =
             attempt::settle(Arc::clone(&self.worker), Arc::clone(&self.shared), ctx.clone());
-        let task = self.tasks.spawn(waits.holding(attempt));
+        let attempt = waits.holding(attempt);
+        let keys = self.running_keys.as_ref().and_then(|all| all.begin(&ctx, &self.shared.log));
+        let task = match keys {
+            None => self.tasks.spawn(attempt),
+            Some(keys) => self.tasks.spawn(async move {
+                attempt.await;
+                drop(keys);
+            }),
+        };
         self.running.insert(task.id(), Handler { ctx, task, overdue_at, _slot: slot });
     }
 

@@ -25,6 +25,7 @@ pub(crate) mod deadlock;
 pub(crate) mod failure;
 pub(crate) mod handlers;
 pub(crate) mod handling;
+mod key_overlap;
 pub(crate) mod limit;
 pub(crate) mod running;
 pub(crate) mod stack;
