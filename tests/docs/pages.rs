@@ -6,15 +6,18 @@
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use crate::support::broker::Broker;
+use crate::support::child::Finish;
+use crate::support::cli::{run_ok, stdout, words};
 use crate::support::examples::START_MODES;
 use crate::support::http::ask;
 use crate::support::page::{Block, Page, without_ids_and_times};
 use crate::support::patience::until;
 use crate::support::project::{NOBODY, Project};
-use crate::support::{go, python, report, tool};
+use crate::support::{cargo, go, python, report, tool};
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -356,6 +359,20 @@ fn a_stream_is_read_again_as_the_example_shows() {
             |_| {},
         );
         assert!(compared >= 5, "{compared}");
+
+        // The program also ends if the stream's last message is a copy that it does not receive.
+        for line in [
+            "queue update movements --redrive-scope group",
+            "message reject movements -g audit --seq 5",
+            "dlq redrive movements",
+        ] {
+            run_ok(&broker, &words(line));
+        }
+        let mut balances = cargo::without_package(Command::new("cargo"));
+        balances.args(["run", "--quiet", "--bin", "balances"]);
+        broker.configure_client(balances.current_dir(root().join("examples/stream-replay")));
+        let printed = stdout(&balances.finish());
+        assert_eq!(printed, "movements 0 to 6\nada: 182450 cents\nbob: 90000 cents\n");
     }
 }
 

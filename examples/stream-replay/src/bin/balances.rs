@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use example_replay::queues;
-use qwerq::{ConsumeOptions, StartAt};
+use qwerq::{Client, ConsumeOptions, StartAt};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -15,9 +15,9 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let queues = queues::connect(&example_replay::broker()).await?;
 
     // Everything up to here; what is recorded meanwhile is for the next time.
-    let end = queues.client().queue_info("movements").await?.next_seq;
+    let end = end_of_history(queues.client()).await?;
     let mut balances = BTreeMap::new();
-    if from < end {
+    if let Some(end) = end.filter(|end| from < *end) {
         // A reader without a group: it settles nothing, and takes nothing from anybody.
         let options = ConsumeOptions::new().start_at(StartAt::Offset(from));
         let mut movements = queues.movements().consume(options).await?;
@@ -31,10 +31,24 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         movements.close().await?;
     }
 
-    println!("movements {from} to {end}");
+    println!("movements {from} to {}", end.unwrap_or(from));
     for (account, cents) in balances {
         println!("{account}: {cents} cents");
     }
     queues.client().close().await?;
     Ok(())
+}
+
+/// Returns the offset after the last movement that a reader receives, or `None` if there is none.
+///
+/// The stream's last offsets may hold copies that were redriven for one group. Readers pass over
+/// them, and so does `peek`.
+async fn end_of_history(client: &Client) -> Result<Option<u64>, qwerq::Error> {
+    let stream = client.queue_info("movements").await?;
+    for offset in (stream.first_seq..stream.next_seq).rev() {
+        if let Some(last) = client.peek("movements", offset, 1).await?.first() {
+            return Ok(Some(last.seq + 1));
+        }
+    }
+    Ok(None)
 }
