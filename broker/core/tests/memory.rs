@@ -8,7 +8,8 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use qwerq_core::dispatch::{UniqueKey, UniqueKeys};
 use qwerq_core::entry::{Item, ItemKey, Publish};
 use qwerq_core::{
-    Body, Entry, MessageId, NewRelation, Properties, QueueId, QueueOptions, RowChange, Set, State,
+    Body, Entry, MessageId, NewRelation, Properties, QueueId, QueueOptions, RetryKey, RowChange,
+    Set, State,
 };
 
 const QUEUE: QueueId = QueueId(0);
@@ -149,6 +150,24 @@ fn an_idempotency_key_takes_at_most_60_bytes_and_none_once_it_has_expired() {
     while state.evict_keys(1 + QueueOptions::default().dedup_window_ms) {}
     drop(state.take_changes());
     assert!(HELD.get().wrapping_sub(before) / COUNT <= 2, "only the messages are left");
+}
+
+#[test]
+fn a_queue_without_further_publishes_frees_its_retry_keys() {
+    let mut state = with_queue();
+    let before = HELD.get();
+    for number in 1..=COUNT {
+        let key = RetryKey::parse(&format!("\u{1}client-1{number}.{}", number - 1)).unwrap();
+        publish(&mut state, Item { dedup: Some(ItemKey::Retry(key, ID)), ..plain() });
+    }
+    let mut held_at = |minutes: u64| {
+        state.apply(Entry { now: minutes * 60_000, body: Body::Epoch { epoch: 1 } });
+        drop(state.take_changes());
+        HELD.get().wrapping_sub(before) / COUNT
+    };
+
+    assert!(held_at(5) >= 32, "the client may still resend them");
+    assert!(held_at(10) <= 2, "only the messages are left");
 }
 
 #[test]

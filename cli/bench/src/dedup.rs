@@ -24,6 +24,8 @@ const STORED_PER_ADDED: u64 = 30;
 pub(crate) enum Extra {
     RisingKey,
     RandomKey,
+    /// The key that the client generates, so that it can resend the message.
+    RetryKey,
     SameDelay,
     RandomDelay,
 }
@@ -38,6 +40,7 @@ impl Extra {
         match self {
             Extra::RisingKey => message.idempotency_key(key(number)),
             Extra::RandomKey => message.idempotency_key(key(scattered)),
+            Extra::RetryKey => message,
             Extra::SameDelay => message.delay(Duration::from_millis(DAY_MS)),
             Extra::RandomDelay => message.delay(Duration::from_millis(DAY_MS + scattered % DAY_MS)),
         }
@@ -60,7 +63,8 @@ impl Bench {
             return Ok(());
         }
 
-        self.peak_with_keys(measurements).await?;
+        self.peak_with(Extra::RandomKey, "dedup.publish", measurements).await?;
+        self.peak_with(Extra::RetryKey, "dedup.retry_keys", measurements).await?;
         let (plain_bytes, plain_ms) = self.restart_after(None).await?;
         let (bytes, ms) = self.restart_after(Some(Extra::RandomKey)).await?;
         measurements.add("dedup.keys", self.queued_messages() as f64, "");
@@ -98,18 +102,23 @@ impl Bench {
         target.checkpoint().await
     }
 
-    async fn peak_with_keys(&self, measurements: &mut Measurements) -> Result<(), Failure> {
+    async fn peak_with(
+        &self,
+        keys: Extra,
+        name: &str,
+        measurements: &mut Measurements,
+    ) -> Result<(), Failure> {
         let broker = self.broker_of(&self.launch).await?;
         let contract = self.contracts.contains(&true);
         for pair in 0..pairs::PAIRS {
             let mut rates = [0.0; 2];
-            for extra in pairs::order(pair, [None, Some(Extra::RandomKey)]) {
+            for extra in pairs::order(pair, [None, Some(keys)]) {
                 let load = Load { extra, ..pairs::short(&self.load) };
                 let run = publish::run(&broker.target, &load, &self.sample, contract).await?;
                 rates[usize::from(extra.is_some())] = run.per_second();
             }
-            measurements.add("dedup.publish.per_s", rates[1], "msg/s");
-            measurements.add("dedup.publish_over_plain", rates[1] / rates[0], "x");
+            measurements.add(format!("{name}.per_s"), rates[1], "msg/s");
+            measurements.add(format!("{name}_over_plain"), rates[1] / rates[0], "x");
         }
         Ok(())
     }

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use qwerq::{BatchReceipt, Client};
 use tokio::sync::mpsc;
 
+use crate::dedup::Extra;
 use crate::latency::Latency;
 use crate::load::{Load, Sample, Until};
 use crate::target::Target;
@@ -81,7 +82,10 @@ pub(crate) async fn publish(
     let queues = load.queue_names();
     let mut connections = tokio::task::JoinSet::new();
     for (index, client) in clients.iter().enumerate() {
-        let publisher = client.publisher(&queues[index % queues.len()]);
+        let mut publisher = client.publisher(&queues[index % queues.len()]);
+        if load.extra == Some(Extra::RetryKey) {
+            publisher = publisher.with_retry_keys();
+        }
         let load = load.clone();
         let sample = sample.clone();
         let sender = sender.clone();

@@ -58,6 +58,7 @@ type Client struct {
 	publishWatch     *time.Timer // nil while no publish waits
 	frameRoom        int         // last negotiated frame capacity, in bytes
 	cluster          bool        // the last broker was a cluster node
+	resendsSubmits   bool        // the last broker had the feature 0.1.5
 	retryKeys        *retryKeys
 	closing          bool
 	unconfirmed      error // set if work was unconfirmed at close

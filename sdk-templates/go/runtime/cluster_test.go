@@ -263,7 +263,31 @@ func TestWhatTheBrokerMayHaveForgottenIsNotSentAgain(t *testing.T) {
 	}
 }
 
-func TestABrokerThatRunsAloneIsSentNoKeysOfTheClientsOwn(t *testing.T) {
+func TestASubmitFailsAfterTheRetryBudgetEvenIfTheBrokerStaysDown(t *testing.T) {
+	b := newScripted(t)
+	b.ack.Features = []string{featureV015}
+	c, p := b.dial()
+	receipt, err := c.Submit(ctx, "q", []byte("m"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	p.expect(opPublish, &wirePublish{})
+	b.listener.Close()
+	p.conn.Close()
+	for isRequeued := false; !isRequeued; time.Sleep(time.Millisecond) {
+		c.mu.Lock()
+		if isRequeued = !receipt.batch.lostAt.IsZero(); isRequeued {
+			receipt.batch.lostAt = time.Now().Add(-retryBudget)
+		}
+		c.mu.Unlock()
+	}
+	var lost *DisconnectedError
+	if _, err := receipt.Wait(ctx); !errors.As(err, &lost) || !lost.MaybeStored {
+		t.Error(err)
+	}
+}
+
+func TestAnOlderBrokerThatRunsAloneIsSentNoKeysOfTheClientsOwn(t *testing.T) {
 	b := newScripted(t)
 	c, p := b.dial()
 	if _, err := c.Submit(ctx, "q", []byte("m")); err != nil {

@@ -277,6 +277,7 @@ func (c *Client) reconnect(patience *backoff, leader string) (*link, error) {
 	for {
 		c.mu.Lock()
 		c.failOverdueWaiters()
+		c.failLatePublishes()
 		hasClaims := c.suspended != nil && len(c.suspended.leases) > 0 || c.hasUnsentSettlements()
 		c.mu.Unlock()
 		pause, ok := patience.nextAfter(last, hasClaims)

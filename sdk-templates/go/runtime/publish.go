@@ -38,6 +38,9 @@ func (c *Client) Publish(ctx context.Context, queue string, payload []byte, opti
 // Waiting on the receipt is optional, and failures are also logged. Call [Client.Close] before the
 // program exits, to flush pending messages.
 //
+// If the connection is lost, the client resends the message for up to two minutes, and the broker
+// stores it once. A single broker needs version 0.1.5 for that.
+//
 // Messages that one goroutine submits to one queue are stored in order, unless they are resent
 // because the broker is overloaded.
 func (c *Client) Submit(ctx context.Context, queue string, payload []byte, options ...PublishOption) (*Receipt, error) {
@@ -106,7 +109,11 @@ func (c *Client) handIn(ctx context.Context, to destination, message Outgoing, i
 		return nil, ErrClosed
 	}
 	l := c.publishQueueOf(to)
-	item, keyed, retry := c.withKey(encoded.item, encoded.keyed)
+	withKey := c.withKey
+	if is == unattended {
+		withKey = c.withSubmitKey
+	}
+	item, keyed, retry := withKey(encoded.item, encoded.keyed)
 	receipt := l.push(item, keyed, retry, cost, c.frameRoom)
 	receipt.end, receipt.need, receipt.deduplicates = end, encoded.need, encoded.deduplicates
 	if is == unattended {

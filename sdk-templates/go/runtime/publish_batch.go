@@ -5,6 +5,7 @@ package qwerq
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -219,6 +220,19 @@ func (c *Client) withKey(item []byte, keyed bool) (_ []byte, isKeyed bool, retry
 	if keyed || !c.cluster {
 		return item, keyed, 0
 	}
+	return c.withRetryKey(item)
+}
+
+// withSubmitKey is withKey for a submitted message, which is also resent to a single broker. Other
+// publishes fail at once there, so that their callers can use a fallback.
+func (c *Client) withSubmitKey(item []byte, keyed bool) (_ []byte, isKeyed bool, retry uint64) {
+	if !keyed && c.resendsSubmits {
+		return c.withRetryKey(item)
+	}
+	return c.withKey(item, keyed)
+}
+
+func (c *Client) withRetryKey(item []byte) (_ []byte, isKeyed bool, retry uint64) {
 	retry, key := c.retryKeys.take()
 	return appendString(item, itemIdempotencyKey, key), true, retry
 }
@@ -240,6 +254,20 @@ func (c *Client) inTime(b *batch) *batch {
 		return b
 	}
 	return c.keep(b, func(e *entry) bool { return e.retry == 0 }, lostInFlight)
+}
+
+// failLatePublishes fails the messages that can no longer be resent, so that they do not outlast an
+// outage.
+func (c *Client) failLatePublishes() {
+	for _, l := range c.listed {
+		for i, b := range l.batches {
+			if !b.lostAt.IsZero() {
+				b.sweep()
+				l.batches[i] = c.inTime(b)
+			}
+		}
+		l.batches = slices.DeleteFunc(l.batches, func(b *batch) bool { return b == nil })
+	}
 }
 
 func lostInFlight() error { return &DisconnectedError{MaybeStored: true} }

@@ -1,4 +1,5 @@
-// Client-generated idempotency keys, which make publishes safe to retry after a cluster failover.
+// Client-generated idempotency keys, which make publishes safe to resend after a restart or a
+// failover.
 //
 // The broker tracks them separately from user keys, keeping a few per client rather than one per
 // message. docs/reference/protocol.md specifies the format. All state is guarded by Client.mu.
@@ -46,7 +47,9 @@ func (k *retryKeys) take() (number uint64, key string) {
 	back := uint64(len(k.settled))
 	number = k.first + back
 	k.settled = append(k.settled, false)
-	return number, retryMark + k.client + strconv.FormatUint(number, 10) + "." + strconv.FormatUint(back, 10)
+	text := append(append(make([]byte, 0, 64), retryMark...), k.client...)
+	text = append(strconv.AppendUint(text, number, 10), '.')
+	return number, string(strconv.AppendUint(text, back, 10))
 }
 
 // settle records that a publish will never be resent.

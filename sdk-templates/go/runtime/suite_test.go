@@ -304,6 +304,14 @@ func (p *player) run(s *step) (any, error) {
 	case "publish":
 		published, err := p.client.Publish(ctx, o.Queue, []byte(o.Payload), publishing(&o)...)
 		return map[bool]string{false: "published", true: "replaced"}[published.Replaced], err
+	case "submit":
+		receipt, err := p.client.Submit(ctx, o.Queue, []byte(o.Payload))
+		if err == nil {
+			_, err = receipt.Wait(ctx)
+		}
+		return nil, err
+	case "seek":
+		return nil, p.client.Seek(ctx, o.Queue, o.Group, qwerq.Beginning())
 	case "cancel":
 		removed, err := p.cancel(ctx, &o)
 		return map[bool]string{false: "absent", true: "removed"}[removed], err

@@ -16,7 +16,8 @@ use std::time::{Duration, SystemTime};
 use clap::Args;
 use indicatif::ProgressBar;
 use qwerq::{
-    Client, Error, ErrorCode, Message, PublishOptions, Published, Publisher, Receipt, Reconnect,
+    Client, ConnectionState, Error, ErrorCode, Message, PublishOptions, Published, Publisher,
+    Receipt, Reconnect,
 };
 use qwerq_proto::{MAX_FRAME_BYTES, PUBLISH_ITEMS_MAX, duration, size};
 use tokio::sync::mpsc;
@@ -231,7 +232,7 @@ async fn publish_lines(client: &Client, args: &PublishArgs) -> Result<(), Failur
     }
     let lines = reading::texts(io::stdin(), encoder.form(), encoder.bytes_max());
     let sending = send_lines(lines, attempt_sender, &encoder, &publisher, args);
-    let mut reporting = std::pin::pin!(report_attempts(attempts, args));
+    let mut reporting = std::pin::pin!(report_attempts(attempts, client, args));
     // If reporting stops early, do not wait for the next line of input.
     tokio::select! {
         report = &mut reporting => report,
@@ -286,6 +287,7 @@ async fn send_lines(
 /// unreachable.
 async fn report_attempts(
     mut attempts: mpsc::Receiver<Attempt>,
+    client: &Client,
     args: &PublishArgs,
 ) -> Result<(), Failure> {
     let mut output = Output::stdout();
@@ -326,11 +328,14 @@ async fn report_attempts(
                     &broker::failure(error, Some(&args.target.queue)),
                 );
             }
-            // The client is reconnecting, and the following lines wait for that.
+            // The client could not resend the line. The following ones wait while it reconnects.
             Err(Error::Disconnected { maybe_stored: true }) => {
                 unknown.count += 1;
                 let is_first = unknown.lines.add(line);
-                if is_first && !args.reconnect.is_never() {
+                if is_first
+                    && !args.reconnect.is_never()
+                    && client.state() != ConnectionState::Closed
+                {
                     progress.suspend(|| {
                         output::note("note: the connection to the broker was lost; trying again")
                     });

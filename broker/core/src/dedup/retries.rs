@@ -1,5 +1,5 @@
-//! Deduplicates the publishes that a client resends after a failover, as Kafka's idempotent
-//! producer does.
+//! Deduplicates the publishes that a client resends after a restart or a failover, as Kafka's
+//! idempotent producer does.
 //!
 //! A publish is remembered by client and number until the client has its reply. That takes little
 //! memory, so these keys neither count toward `dedup_max_keys` nor depend on `dedup_window`.
@@ -18,7 +18,7 @@ const VERSION: u8 = 1;
 const MARK: u8 = 1;
 
 /// A client that has published nothing for this long is assumed to have stopped retrying.
-const KEPT_MS: Millis = 5 * 60_000;
+pub(crate) const KEPT_MS: Millis = 5 * 60_000;
 
 /// The maximum count of numbers kept for one client, however many it reports as unanswered.
 pub const RETRY_NUMBERS_MAX: u64 = 65_536;

@@ -50,8 +50,8 @@ pub struct Item {
 pub enum ItemKey {
     /// A key that a user chose.
     Own(Box<(String, MessageId)>),
-    /// A key that the client generated. In a cluster nearly every message has one, so it is stored
-    /// inline.
+    /// A key that the client generated. Nearly every message of a publish may have one, so it is
+    /// stored inline.
     Retry(RetryKey, MessageId),
 }
 
@@ -76,7 +76,7 @@ impl ItemKey {
 
 /// The metadata of an item to write. It has no default, so that each writer must name every field.
 #[derive(Debug, Clone)]
-pub struct ItemHead {
+pub struct ItemHead<Key = String> {
     /// The size of the payload and headers, in bytes.
     pub size: u32,
     /// Its key, expiry, lane and priority.
@@ -84,7 +84,7 @@ pub struct ItemHead {
     /// When it is due, or 0 if it is not delayed.
     pub due: Millis,
     /// The idempotency key, and the id to return for a duplicate.
-    pub dedup: Option<(String, MessageId)>,
+    pub dedup: Option<(Key, MessageId)>,
 }
 
 /// Writes a Publish, Moved or Finished entry straight into a journal batch, so that a payload is
@@ -152,7 +152,8 @@ impl ItemWriter {
         self.item_of_publish(out, head, delay_key, None, store);
     }
 
-    /// Like [`ItemWriter::item_with_delay_key`], for a message that may also have a relation.
+    /// Like [`ItemWriter::item_with_delay_key`], for a message that may also have a relation. The
+    /// idempotency key may be borrowed, because the state keeps no text of a retry key.
     ///
     /// # Panics
     /// See [`ItemWriter::item`].
@@ -160,7 +161,7 @@ impl ItemWriter {
     pub fn item_of_publish(
         &mut self,
         out: &mut Vec<u8>,
-        head: ItemHead,
+        head: ItemHead<impl AsRef<str> + Into<String>>,
         delay_key: &str,
         relation: Option<Box<NewRelation>>,
         store: impl FnOnce(&mut Vec<u8>),
@@ -200,7 +201,7 @@ impl ItemWriter {
         }
 
         if let Some((text, id)) = &dedup {
-            put_bytes(out, text.as_bytes());
+            put_bytes(out, text.as_ref().as_bytes());
             out.extend_from_slice(&id.0);
         }
         if let Some(text) = &delay_key {

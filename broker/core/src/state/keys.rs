@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::State;
-use crate::dedup::Usage;
+use crate::dedup::{Usage, retries};
 use crate::ids::{Millis, QueueId};
 
 /// One eviction stops after about this many keys, which bounds its time.
@@ -64,6 +64,24 @@ impl State {
             self.keys_changed(id);
         }
         false
+    }
+
+    /// Advances the clock, and forgets the retry keys of idle clients at regular intervals.
+    ///
+    /// A publish does that only for its own queue, so a queue that receives no more messages would
+    /// keep the keys of its last ones.
+    #[inline]
+    pub(super) fn advance_clock(&mut self, now: Millis) {
+        let before = self.clock;
+        self.clock = before.max(now);
+        if self.clock / retries::KEPT_MS == before / retries::KEPT_MS {
+            return;
+        }
+        for id in self.names.values() {
+            let queue = self.queues.get_mut(id).expect("every name has its queue");
+            let forgotten = queue.retries.forget(self.clock);
+            self.dirty.retries.extend(forgotten.into_iter().map(|client| (*id, client)));
+        }
     }
 
     /// Updates the totals and marks the queue for the next checkpoint. It must follow every change

@@ -307,7 +307,7 @@ impl State {
     /// for a deleted queue or group changes nothing. Creating a name that exists returns the
     /// existing queue or group, and an id that is taken is replaced by the next free one.
     pub fn apply(&mut self, entry: Entry) -> Applied {
-        self.clock = self.clock.max(entry.now);
+        self.advance_clock(entry.now);
         let now = self.clock;
         match entry.body {
             Body::Epoch { epoch } => {

@@ -116,15 +116,15 @@ impl Shard {
 
 /// Counts an admitted item as pending. Returns its head, and whether it replaces a delayed message.
 #[inline]
-pub(super) fn add_to_pending(
+pub(super) fn add_to_pending<'a>(
     pending: &mut Pending,
     queue: &Queue,
     clock: &Clock,
     now: Millis,
-    item: &PublishItem,
+    item: &'a PublishItem,
     id: MessageId,
     related: Option<&RelatedItem>,
-) -> (ItemHead, bool) {
+) -> (ItemHead<&'a str>, bool) {
     let size = message_size(item);
     pending.add(queue, &new_message(item, size), id);
     let deliver_at = related
@@ -146,6 +146,6 @@ pub(super) fn add_to_pending(
     if let Some(related) = related {
         related.note(pending, queue.id, item, id, properties);
     }
-    let dedup = (!item.idempotency_key.is_empty()).then(|| (item.idempotency_key.clone(), id));
+    let dedup = (!item.idempotency_key.is_empty()).then_some((item.idempotency_key.as_str(), id));
     (ItemHead { size, properties, due, dedup }, replaced.is_some())
 }

@@ -16,7 +16,8 @@ from .codec import encode
 from .connect import Greeting, Link, connect_any, connect_one
 from .errors import ClosedError, ConnectError, DisconnectedError, FaultError, QwerqError
 from .frame import FRAME_BYTES_DEFAULT
-from .publish_sent import resolve_all
+from .option_features import V0_1_5
+from .publish_sent import fail_late, resolve_all
 from .report import flush, log, printable, warn
 from .request import Receiver, Request, Work
 from .session import Exit, Session
@@ -75,6 +76,8 @@ class Connection:
         self.closed: QwerqError | None = None
         # Whether the most recent broker was a cluster node.
         self.is_cluster = False
+        # Whether submitted messages are resent to the most recent broker.
+        self.resends_submits = False
         # Bytes that one frame carries, as last negotiated.
         self.frame_room = FRAME_BYTES_DEFAULT - FRAME_OVERHEAD
         self.grace = grace
@@ -224,6 +227,7 @@ class Connection:
         session = Session(self.work, link)
         self._session = session
         self.is_cluster = link.agreed.is_cluster
+        self.resends_submits = self.is_cluster or V0_1_5 in link.agreed.features
         self.frame_room = max(link.agreed.max_frame_bytes - FRAME_OVERHEAD, 1024)
         link.hand_over(session)
         return session
@@ -341,6 +345,7 @@ class Connection:
                 last = error
                 if monotonic() - lost_at >= OFFLINE_WAIT:
                     self.work.leases.fail_waiters()
+                fail_late(self.work)
                 continue
             self._backoff.connected()
             log.info("connected to %s again", link.address)

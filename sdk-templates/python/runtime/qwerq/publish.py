@@ -167,7 +167,7 @@ def _bytes_field(tag: int, value: bytes) -> bytes:
     return varint.write(tag) + varint.write(len(value)) + value
 
 
-# Cached encoding prefixes for messages without options, by payload length.
+# Cached encoding prefixes for messages without options, by the lengths of payload and retry key.
 _HEADS: dict[int, bytes] = {}
 _HEADS_MAX = 4096
 
@@ -176,15 +176,18 @@ def encode_item(payload: bytes, options: PublishOptions, retry_key: str | None) 
     """The field `items` of a PUBLISH with one message. `retry_key` is the client's own, where the
     caller gave none.
     """
-    if not options and retry_key is None:
+    if not options:
         size = len(payload)
-        head = _HEADS.get(size)
+        # A retry key is ASCII, and short enough for a length of one byte.
+        key = b"" if retry_key is None else f"\x22{chr(len(retry_key))}{retry_key}".encode()
+        sizes = size << 6 | len(key)
+        head = _HEADS.get(sizes)
         if head is None:
             inner = b"\x0a" + varint.write(size) if size else b""
-            head = b"\x12" + varint.write(len(inner) + size) + inner
+            head = b"\x12" + varint.write(len(inner) + size + len(key)) + inner
             if size < _HEADS_MAX:
-                _HEADS[size] = head
-        return head + payload
+                _HEADS[sizes] = head
+        return head + payload + key
     item = (_bytes_field(0x0A, payload) if payload else b"") + _encode_options(options, retry_key)
     return _bytes_field(0x12, item)
 

@@ -219,6 +219,10 @@ class PublishQueue:
         """Requeues a batch at the front."""
         self._batches.appendleft(batch)
 
+    def revise(self, keep: Callable[[Batch], Batch | None]) -> None:
+        """Replaces each atomic or requeued batch with the part of it that `keep` returns."""
+        self._batches = deque(part for part in map(keep, self._batches) if part is not None)
+
     def take(self, limit: int) -> Batch | None:
         """Takes the next batch, if any. Only a single message may exceed `limit` bytes."""
         while self._batches:

@@ -21,6 +21,7 @@ if TYPE_CHECKING:
 
 __all__ = [
     "SentPublish",
+    "fail_late",
     "in_time",
     "put_back",
     "resolve",
@@ -147,6 +148,12 @@ def in_time(work: Work, batch: Batch) -> Batch | None:
     if batch.lost_at is None or monotonic() - batch.lost_at <= RETRY_BUDGET:
         return batch
     return _keep(work, batch, lambda entry: not entry.retry)
+
+
+def fail_late(work: Work) -> None:
+    """Fails the messages that can no longer be resent, so that they do not outlast an outage."""
+    for queue in work.publish_queues:
+        queue.revise(lambda batch: in_time(work, batch))
 
 
 def supported(work: Work, batch: Batch | None, features: frozenset[str]) -> Batch | None:

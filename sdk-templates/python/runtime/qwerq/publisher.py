@@ -98,7 +98,11 @@ class Publisher:
         return self._queues.get((queue, contract))
 
     def needs_retry_key(self, options: PublishOptions) -> bool:
-        """Whether to add a retry key. In a cluster, every message needs a key to be resent."""
+        """Whether an awaited publish gets a retry key.
+
+        It is resent only to a cluster. A single broker may be down for long, so the caller gets an
+        error at once, and can use its fallback.
+        """
         return self._connection.is_cluster and not options.get("idempotency_key")
 
     def adopt(
@@ -124,7 +128,7 @@ class Publisher:
         options: PublishOptions,
         is_submitted: bool = False,
     ) -> Receipt:
-        receipt = self._receipt(queue, payload, options)
+        receipt = self._receipt(queue, payload, options, is_submitted)
         try:
             if not self._window.try_take(1, receipt.cost):
                 await self._window.take(1, receipt.cost)
@@ -241,24 +245,33 @@ class Publisher:
             raise next((error for error in errors if error.code != "atomic-refused"), errors[0])
         return [result for result in results if isinstance(result, Published)]
 
-    def _receipt(self, queue: PublishQueue, payload: bytes, options: PublishOptions) -> Receipt:
+    def _receipt(
+        self,
+        queue: PublishQueue,
+        payload: bytes,
+        options: PublishOptions,
+        is_submitted: bool = False,
+    ) -> Receipt:
         """Runs the hooks, validates and encodes a message, and returns its receipt."""
         if not self._hooks:
-            return self._written(queue, payload, options)
+            return self._written(queue, payload, options, is_submitted)
         around = _Around(self._hooks, queue.name)
         try:
-            receipt = self._written(queue, payload, around.added(options))
+            receipt = self._written(queue, payload, around.added(options), is_submitted)
         except BaseException as error:
             around.failed(error)
             raise
         receipt.when_resolved(around.done)
         return receipt
 
-    def _written(self, queue: PublishQueue, payload: bytes, options: PublishOptions) -> Receipt:
+    def _written(
+        self, queue: PublishQueue, payload: bytes, options: PublishOptions, is_submitted: bool
+    ) -> Receipt:
         connection = self._connection
         if connection.closed is not None:
             raise connection.closed
-        if connection.is_cluster and self.needs_retry_key(options):
+        is_resent = connection.resends_submits if is_submitted else connection.is_cluster
+        if is_resent and not options.get("idempotency_key"):
             # A borrow has keys that are not counted yet.
             if (session := connection.session) is not None:
                 session.take_back()
@@ -267,7 +280,8 @@ class Publisher:
             number, key = 0, None
         try:
             item = encode_item(payload, options, key)
-            if len(item) > connection.frame_room:
+            # The frame's overhead has room for the retry key and its two bytes of framing.
+            if len(item) > connection.frame_room + (0 if key is None else len(key) + 2):
                 raise too_large(len(item), connection.frame_room)
         except BaseException:
             if number:

@@ -173,6 +173,9 @@ class BaseQueue(Generic[T, Group, Body, Records]):
 
         Waits only while the publish window is full. Await the returned receipt for the result; a
         failure is logged if nothing is awaiting it.
+
+        If the connection is lost, the client resends the message for up to two minutes, and the
+        broker stores it once. A single broker needs version 0.1.5 for that.
         """
         return await self._client._publisher.submit(
             self.name, self._fingerprint, self._encode(message), options or NO_OPTIONS

@@ -1,4 +1,4 @@
-"""Client-generated keys that make publishes safe to resend after a leader change.
+"""Client-generated keys that make publishes safe to resend after a restart or a failover.
 
 Unlike user idempotency keys, they cost the broker memory per client rather than per message.
 docs/reference/protocol.md specifies their format.
@@ -36,7 +36,7 @@ class RetryKeys:
     """Numbers a client's publishes."""
 
     def __init__(self) -> None:
-        self._client = secrets.token_urlsafe(CLIENT_BYTES)
+        self._prefix = MARK + secrets.token_urlsafe(CLIENT_BYTES)
         # The first number that is not settled, and for each from there on whether it is.
         self._first = 1
         self._settled: deque[bool] = deque()
@@ -50,24 +50,24 @@ class RetryKeys:
         back = len(self._settled)
         number = self._first + back
         self._settled.append(False)
-        return RetryKey(number, self._text(number, back))
+        fields = number, f"{self._prefix}{number}.{back}"
+        # The constructor of a named tuple would take as long as the rest of this method.
+        return tuple.__new__(RetryKey, fields)  # pyright: ignore[reportUnknownMemberType]
 
     def ahead(self, count: int) -> str:
         """Returns the key that would follow `skip(count)`. Thread-safe while none is pending."""
-        return self._text(self._first + count, 0)
+        return f"{self._prefix}{self._first + count}.0"
 
     def skip(self, count: int) -> None:
         """Marks `count` keys as used and settled. No publish may be pending."""
         self._first += count
 
-    def _text(self, number: int, back: int) -> str:
-        return f"{MARK}{self._client}{number}.{back}"
-
     def settle(self, number: int) -> None:
         """Marks a publish as finished, so that it will never be resent."""
-        self._settled[number - self._first] = True
-        while self._settled and self._settled[0]:
-            self._settled.popleft()
+        settled = self._settled
+        settled[number - self._first] = True
+        while settled and settled[0]:
+            settled.popleft()
             self._first += 1
 
     def is_kept(self, number: int) -> bool:

@@ -182,6 +182,12 @@ class Player:
         )
         return "replaced" if published.replaced else "published"
 
+    async def do_submit(self, o: dict[str, Any], _: dict[str, Any]) -> None:
+        await (await self.queue(o["queue"]).submit(o["payload"].encode()))
+
+    async def do_seek(self, o: dict[str, Any], _: dict[str, Any]) -> None:
+        await self.connected().admin.seek(o["queue"], o["group"], "beginning")
+
     async def do_cancel(self, o: dict[str, Any], _: dict[str, Any]) -> str:
         queue = self.queue(o["queue"])
         removed = await (

@@ -264,7 +264,7 @@ async fn a_publish_outside_the_brokers_retry_window_is_not_resent() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_standalone_broker_gets_no_retry_keys() {
+async fn an_older_standalone_broker_gets_no_retry_keys() {
     let (dial, broker) = broker();
     let (client, mut peer, _broker) = connect(Client::builder("a:1").dial(dial), broker).await;
     let _receipt = client.submit("q", Message::new("m")).await.unwrap();

@@ -196,6 +196,8 @@ impl Player {
         match verb.as_str() {
             "connect" => self.connect(what).await?,
             "publish" => return self.publish(what).await,
+            "submit" => self.submit(what).await.map_err(name_of)?,
+            "seek" => self.seek(what).await.map_err(name_of)?,
             "cancel" => return self.cancel(what).await,
             "create_queue" => {
                 self.client()
@@ -372,6 +374,17 @@ impl Player {
         published
             .map(|published| if published.replaced { "replaced" } else { "published" }.into())
             .map_err(name_of)
+    }
+
+    async fn submit(&self, what: &Value) -> Result<(), qwerq::Error> {
+        let message = Message::new(text(&what["payload"]));
+        let receipt = self.client().submit(&text(&what["queue"]), message).await?;
+        receipt.await.map(drop)
+    }
+
+    async fn seek(&self, what: &Value) -> Result<(), qwerq::Error> {
+        let beginning = qwerq::StartAt::Beginning;
+        self.client().seek_group(&text(&what["queue"]), &text(&what["group"]), beginning).await
     }
 
     async fn cancel(&self, what: &Value) -> Outcome {

@@ -271,7 +271,10 @@ export class Client implements AsyncDisposable {
     return watched(() => this.#publisher.submit(queue, payload, options, contract).then(({ result }) => result));
   }
 
-  /** Hands one message in and resolves as soon as the window has room for it. */
+  /**
+   * Hands one message in and resolves as soon as the window has room for it. If the connection is lost, the client resends the message for up to
+   * two minutes, and the broker stores it once. A single broker needs version 0.1.5 for that.
+   */
   submit(queue: string, payload: Uint8Array, options: PublishOptions = {}, contract: Uint8Array = NO_CONTRACT): Promise<Receipt> {
     const watch = Outbox.watcher();
     // A receipt may be dropped.

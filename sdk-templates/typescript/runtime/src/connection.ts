@@ -493,6 +493,7 @@ export class Connection {
           break;
         }
         this.#cannotConnect(last);
+        this.work.batchers.forEach((batcher) => batcher.failLate());
         if (performance.now() - lostAt >= OFFLINE_WAIT_MS) {
           this.work.leases.failWaiters();
         }
@@ -530,6 +531,7 @@ export class Connection {
       for (let batch = batcher.take(); batch !== undefined; batch = batcher.take()) {
         // What had been sent on an earlier connection may be stored, whatever became of the later ones.
         const why = batch.lostAt === undefined ? error : new DisconnectedError(true);
+        isUnconfirmed ||= batch.lostAt !== undefined;
         batch.entries.forEach((entry) => entry.done(why));
       }
     }

@@ -76,6 +76,11 @@ export class Batcher {
     this.#batches.unshift(...batches);
   }
 
+  /** Fails the messages that can no longer be resent, so that they do not outlast an outage. */
+  failLate(): void {
+    this.#batches = this.#batches.flatMap((batch) => inTime(batch) ?? []);
+  }
+
   get empty(): boolean {
     if (this.#cancelled === 0) {
       return this.#batches.length === 0 && this.#entries.length === this.#taken;

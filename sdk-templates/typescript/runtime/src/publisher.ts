@@ -7,6 +7,7 @@ import { AbortedError, BatchError, ClosedError, QwerqError, RefusedError } from 
 import { reasonOf } from "./failure.js";
 import { V0_1_1, V0_1_2 } from "./features.js";
 import { checkFlowOptions } from "./flow_control.js";
+import { V0_1_5 } from "./option_features.js";
 import { type Entry, Batcher } from "./publish_batch.js";
 import { type Item, type Published, type PublishOptions, encodeItem, hasKey, itemSize } from "./publish.js";
 import { Window } from "./publish_window.js";
@@ -51,14 +52,14 @@ export class Publisher {
     onAbort(connection.stop.signal, () => clearTimeout(this.#watch));
   }
 
-  /** Hands one message in and resolves as soon as the window has room for it. `failed` hears of a later failure. */
+  /** Hands one message in and resolves as soon as the window has room for it. Only a publish that nobody awaits has `failed`, which receives a later failure. */
   async submit(queue: string, payload: Uint8Array, options: PublishOptions, contract: Uint8Array, failed?: (error: unknown) => void): Promise<Receipt> {
     const { signal } = options;
     if (signal?.aborted === true) {
       throw new AbortedError(false, signal.reason);
     }
     checkFlowOptions(options);
-    const item = this.#encode(payload, options);
+    const item = this.#encode(payload, options, failed !== undefined);
     const cost = this.#window.cost(itemSize(item));
     const generation = this.unanswered.begin(queue);
     try {
@@ -211,10 +212,14 @@ export class Publisher {
     this.#watch = background(() => this.#look(), leftMs > 0 ? leftMs : SLOW_MS);
   }
 
-  /** An item; in a cluster one without an idempotency key gets one of the client's own. */
-  #encode(payload: Uint8Array, options: PublishOptions): Item {
-    const wantsKey = this.#connection.agreed?.cluster === true && !hasKey(options);
-    return encodeItem(payload, options, wantsKey ? this.#connection.work.retryKeys.take() : undefined);
+  /**
+   * Encodes a message, with a retry key if it may be resent and has no idempotency key. An awaited publish is resent only to a cluster: a single
+   * broker may be down for long, so the caller gets an error at once, and can use its fallback.
+   */
+  #encode(payload: Uint8Array, options: PublishOptions, isSubmitted?: boolean): Item {
+    const { agreed, work } = this.#connection;
+    const isResent = agreed?.cluster || (isSubmitted && agreed?.features.includes(V0_1_5));
+    return encodeItem(payload, options, isResent && !hasKey(options) ? work.retryKeys.take() : undefined);
   }
 
   /** The item with that number of the client's own will not be sent again. */

@@ -1,4 +1,4 @@
-// Keys of a client's own, for publishes that may have to go out twice: in a cluster the leader may be gone with the answer on its way.
+// Keys of a client's own, for publishes that may have to go out twice: the broker may be gone with the answer on its way.
 //
 // The broker tells such keys from the users' and keeps them in another memory: a few for each client instead of one for each message.
 // docs/reference/protocol.md has their form. The caller's own idempotency keys are not this file's.

@@ -333,3 +333,14 @@ test("no_error_repeats_a_secret_that_stands_in_an_address", async () => {
     await assert.rejects(connectClient(address), (error) => /hidden/.test(String(error)) && !inspect(error).includes("s3cret"));
   }
 });
+
+test("a_submit_fails_after_two_minutes_even_if_the_broker_stays_down", async (t) => {
+  const { client, peer, broker } = await scene(t, {}, { features: ["0.1.5"] });
+  const { result } = await client.submit("q", bytes("m"));
+  await peer.expect(Opcode.Publish, PublishSchema);
+  // Each look at the clock takes a minute.
+  let now = performance.now();
+  t.mock.method(performance, "now", () => (now += 60_000));
+  await broker.close();
+  await assert.rejects(result, (error) => error instanceof DisconnectedError && error.maybeStored);
+});

@@ -228,6 +228,12 @@ class Player {
         });
         return replaced === true ? "replaced" : "published";
       }
+      case "submit": {
+        const receipt = await this.#ready.submit(options.queue ?? "", bytes(options.payload ?? ""));
+        return void (await receipt.result);
+      }
+      case "seek":
+        return void (await this.#ready.admin.seek(options.queue ?? "", options.group ?? "", "beginning"));
       case "cancel": {
         const typed = this.#typed(options);
         const removed = options.id === undefined ? typed.cancel(options.delay_key ?? "") : typed.cancelById(formatId(bytes(options.id)));

@@ -42,7 +42,6 @@ use crate::publish::batch::PublishQueue;
 use crate::publish::flow_control::FlowOptions;
 use crate::publish::message::{Message, Published};
 use crate::publish::publisher::{Publisher, Receipt};
-use crate::publish::retry_key::RetryKeys;
 use crate::publish::window::Window;
 use crate::queue::Queue;
 use crate::sync::outcome::Outcome;
@@ -635,12 +634,6 @@ impl Client {
 
     pub(crate) fn hooks(&self) -> &HookList {
         &self.shared().settings.hooks
-    }
-
-    /// Returns the generator of automatic idempotency keys, which only clusters need.
-    pub(crate) fn retry_keys(&self) -> Option<&RetryKeys> {
-        let shared = self.shared();
-        shared.is_cluster().then_some(&shared.retry_keys)
     }
 
     pub(crate) fn shared(&self) -> &Arc<Shared> {

@@ -15,6 +15,7 @@ use crate::call::Call;
 use crate::client::builder::ClientBuilder;
 use crate::client::shutdown::Close;
 use crate::client::{Reads, reads_to_wire};
+use crate::connection::feature::{Feature, Features};
 use crate::connection::reconnect;
 use crate::connection::request::Request;
 use crate::connection::state::ConnectionState;
@@ -26,7 +27,7 @@ use crate::consume::yielding::Turns;
 use crate::error::Error;
 use crate::log::Log;
 use crate::publish::batch::PublishQueue;
-use crate::publish::retry_key::RetryKeys;
+use crate::publish::retry_key::{Resend, RetryKeys};
 use crate::publish::window::Window;
 use crate::sync::unpoisoned::Unpoisoned;
 use crate::sync::wake_up::WakeUp;
@@ -51,6 +52,8 @@ pub(crate) struct Shared {
     frame_room: AtomicUsize,
     /// Whether the most recent broker was a cluster node.
     cluster: AtomicBool,
+    /// Whether the most recent broker had the feature `0.1.5`.
+    resends_to_single_broker: AtomicBool,
     /// The most recent broker's version.
     pub(crate) broker_version: Unpoisoned<String>,
     /// The number of connections that have ended.
@@ -140,6 +143,7 @@ impl Shared {
             calls_held: AtomicUsize::new(0),
             frame_room: AtomicUsize::new((MAX_FRAME_BYTES - FRAME_OVERHEAD_BYTES) as usize),
             cluster: AtomicBool::new(false),
+            resends_to_single_broker: AtomicBool::new(false),
             disconnects: AtomicUsize::new(0),
             broker_version: Unpoisoned::new(String::new()),
             broker_id: Unpoisoned::new(String::new()),
@@ -218,12 +222,18 @@ impl Shared {
         self.frame_room.store(bytes, Ordering::Relaxed);
     }
 
-    pub(crate) fn is_cluster(&self) -> bool {
-        self.cluster.load(Ordering::Relaxed)
+    /// Returns the generator of retry keys, if such a message is resent to the most recent broker.
+    pub(crate) fn retry_keys_for(&self, resend: Resend) -> Option<&RetryKeys> {
+        let is_resent = self.cluster.load(Ordering::Relaxed)
+            || (resend == Resend::ToAnyBroker
+                && self.resends_to_single_broker.load(Ordering::Relaxed));
+        is_resent.then_some(&self.retry_keys)
     }
 
-    pub(crate) fn set_cluster(&self, is: bool) {
-        self.cluster.store(is, Ordering::Relaxed);
+    /// Records the properties of a new broker that decide which messages get retry keys.
+    pub(crate) fn set_broker(&self, is_cluster: bool, features: Features) {
+        self.cluster.store(is_cluster, Ordering::Relaxed);
+        self.resends_to_single_broker.store(features.has(Feature::V0_1_5), Ordering::Relaxed);
     }
 
     /// Returns the pending batches for this queue and contract.

@@ -98,7 +98,7 @@ impl<'m> Item<'m> {
     fn idempotency_key(&self) -> &[u8] {
         self.retry_key
             .as_ref()
-            .map_or_else(|| text(&self.message.options.idempotency_key), |key| key.text.as_bytes())
+            .map_or_else(|| text(&self.message.options.idempotency_key), RetryKey::text)
     }
 
     /// Bytes that [`Item::encode`] appends.

@@ -332,6 +332,7 @@ async fn reconnect(
         {
             carried.leases.fail_waiters();
         }
+        resumable.fail_late_publishes(shared, Instant::now());
         let Some(mut pause) = backoff.next() else {
             return Err(last.error);
         };
@@ -576,7 +577,7 @@ async fn hello(
             }
             let agreed = agree(&ack, settings.heartbeat);
             // Must be set before the first publish on this connection.
-            shared.set_cluster(agreed.cluster);
+            shared.set_broker(agreed.cluster, agreed.features);
             shared.broker_version.lock().clone_from(&ack.broker_version);
             shared.broker_id.lock().clone_from(&ack.broker_id);
             debug!(session = ack.session, broker = ack.broker_version, "connected");

@@ -73,6 +73,17 @@ impl Resumable {
         }
     }
 
+    /// Fails the publishes that can no longer be resent, so that they do not outlast an outage.
+    pub(crate) fn fail_late_publishes(&self, shared: &Shared, now: Instant) {
+        for publish_queue in &self.publish_queues {
+            let late = publish_queue.take_while(|batch| is_late(batch, now));
+            let kept: Vec<Batch> =
+                late.into_iter().filter_map(|batch| in_time(shared, batch, now)).collect();
+            // The queue is still on the work list.
+            publish_queue.push_front(kept.into_iter());
+        }
+    }
+
     /// Returns whether any publish, settlement or request is unsent.
     fn has_unsent(&self) -> bool {
         self.has_unsent_work() || !self.requests.is_empty()
@@ -208,6 +219,11 @@ impl Resumable {
         }
 
         for publish_queue in self.publish_queues {
+            if let Some(shutdown) = &mut self.shutdown
+                && publish_queue.has_maybe_stored()
+            {
+                shutdown.lose();
+            }
             fail_publish_queue(shared, &publish_queue, error);
         }
         for opened in self.open.into_values() {
@@ -262,13 +278,8 @@ pub(crate) fn resolve(
             .zip(results)
             .map(|(entry, result)| (entry.index, as_asked(batch, entry, result))),
     );
-    let numbers = || {
-        batch.entries.iter().filter_map(|entry| {
-            if let Key::Client(number) = entry.key { Some(number) } else { None }
-        })
-    };
-    if numbers().next().is_some() {
-        shared.retry_keys.settle(numbers());
+    if batch.retry_numbers().next().is_some() {
+        shared.retry_keys.settle(batch.retry_numbers());
     }
     shared.window.give(messages, bytes);
 }
@@ -323,12 +334,14 @@ pub(crate) fn resendable(
 
 /// Fails messages whose generated keys the broker may have forgotten by now, and returns the rest.
 pub(crate) fn in_time(shared: &Shared, batch: Batch, now: Instant) -> Option<Batch> {
-    match batch.lost_at {
-        Some(lost_at) if now.duration_since(lost_at) > RETRY_BUDGET => {
-            keep(shared, batch, |key| !matches!(key, Key::Client(_)))
-        }
-        _ => Some(batch),
+    if !is_late(&batch, now) {
+        return Some(batch);
     }
+    keep(shared, batch, |key| !matches!(key, Key::Client(_)))
+}
+
+fn is_late(batch: &Batch, now: Instant) -> bool {
+    batch.lost_at.is_some_and(|lost_at| now.duration_since(lost_at) > RETRY_BUDGET)
 }
 
 /// Keeps the messages that `may` be resent and fails the rest as possibly stored. An atomic batch

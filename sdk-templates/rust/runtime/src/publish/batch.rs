@@ -171,6 +171,11 @@ impl PublishQueue {
         self.state.lock().batches.is_empty()
     }
 
+    /// Whether a waiting batch was sent on an earlier connection.
+    pub(crate) fn has_maybe_stored(&self) -> bool {
+        self.state.lock().batches.iter().any(|batch| batch.lost_at.is_some())
+    }
+
     /// Removes abandoned messages once they make up at least half of their batch. Also returns
     /// whether the batch was never sent.
     pub(crate) fn take_back(&self, outcome: &Arc<Outcome<Published>>) -> (Option<Batch>, bool) {
@@ -196,6 +201,13 @@ impl PublishQueue {
             }
         }
         (unwanted, never_sent)
+    }
+
+    /// Takes the leading batches that satisfy `wanted`. The queue stays on the work list.
+    pub(crate) fn take_while(&self, wanted: impl Fn(&Batch) -> bool) -> Vec<Batch> {
+        let mut state = self.state.lock();
+        let count = state.batches.iter().take_while(|batch| wanted(batch)).count();
+        state.batches.drain(..count).collect()
     }
 
     /// Takes the next batch; without one it is no longer listed.
@@ -239,6 +251,14 @@ impl Batch {
             entry.window_messages = u32::from(position < messages as usize);
             entry.window_bytes = if position == 0 { bytes } else { 0 };
         }
+    }
+
+    /// Returns the numbers of the batch's retry keys.
+    pub(crate) fn retry_numbers(&self) -> impl Iterator<Item = u64> {
+        self.entries.iter().filter_map(|entry| match entry.key {
+            Key::Client(number) => Some(number),
+            Key::Caller | Key::None => None,
+        })
     }
 
     fn has_room(&self, bytes: usize, frame_room: usize) -> bool {

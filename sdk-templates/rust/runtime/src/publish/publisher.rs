@@ -23,6 +23,7 @@ use crate::hooks::PublishEnd;
 use crate::publish::all::{self, BatchError};
 use crate::publish::batch::{Batch, Place, PublishQueue};
 use crate::publish::message::{Message, PublishOptions, Published};
+use crate::publish::retry_key::Resend;
 use crate::sync::outcome::Outcome;
 
 /// Publishes to one queue. Cheap to clone; all clones share the client's window and connection.
@@ -46,6 +47,8 @@ pub struct Publisher {
     client: Client,
     publish_queue: Arc<PublishQueue>,
     value_rules: Option<PayloadCheck>,
+    /// Where the messages of `submit_many` and `submit_atomic` are resent.
+    resend_batches: Resend,
 }
 
 /// The maximum number of messages enqueued per lock acquisition.
@@ -56,7 +59,17 @@ const CHUNK_BYTES_MAX: u32 = 256 * 1024;
 
 impl Publisher {
     pub(crate) fn new(client: Client, publish_queue: Arc<PublishQueue>) -> Publisher {
-        Publisher { client, publish_queue, value_rules: None }
+        Publisher { client, publish_queue, value_rules: None, resend_batches: Resend::ToCluster }
+    }
+
+    /// Makes [`Publisher::submit_many`] and [`Publisher::submit_atomic`] survive the restart of a
+    /// single broker, as [`Publisher::submit`] always does.
+    ///
+    /// Each message then carries a retry key of about 20 bytes, which lowers the peak throughput. A
+    /// cluster receives these keys anyway.
+    #[must_use]
+    pub fn with_retry_keys(self) -> Publisher {
+        Publisher { resend_batches: Resend::ToAnyBroker, ..self }
     }
 
     pub(crate) fn with_value_rules(self, value_rules: Option<PayloadCheck>) -> Publisher {
@@ -99,7 +112,7 @@ impl Publisher {
     /// if the connection is lost while a message without an idempotency key is in flight, or
     /// [`Error::Closed`].
     pub async fn publish(&self, message: Message) -> Result<Published, Error> {
-        let receipt = self.submit(message).await?;
+        let receipt = self.enqueue(message, Resend::ToCluster).await?;
         Awaited::new(self, receipt).result().await
     }
 
@@ -114,7 +127,8 @@ impl Publisher {
         message: Message,
     ) -> Result<Published, Error> {
         let until = Instant::now() + limit.min(YEAR);
-        let Ok(receipt) = tokio::time::timeout_at(until, self.submit(message)).await else {
+        let enqueued = self.enqueue(message, Resend::ToCluster);
+        let Ok(receipt) = tokio::time::timeout_at(until, enqueued).await else {
             return Err(Error::publish_timeout(limit, false));
         };
         let mut awaited = Awaited::new(self, receipt?);
@@ -125,10 +139,17 @@ impl Publisher {
     /// Queues a message for sending, waiting only for space in the publish window. Await the
     /// receipt for the broker's confirmation. The message is sent even if the receipt is dropped.
     ///
+    /// If the connection is lost, the client resends the message for up to two minutes, and the
+    /// broker stores it once. A single broker needs version 0.1.5 for that.
+    ///
     /// # Errors
     /// Fails with [`Error::Closed`], `invalid-argument` for a wrong lane, priority or delay key, or
     /// `message-too-large` if the message exceeds the frame limit.
-    pub async fn submit(&self, mut message: Message) -> Result<Receipt, Error> {
+    pub async fn submit(&self, message: Message) -> Result<Receipt, Error> {
+        self.enqueue(message, Resend::ToAnyBroker).await
+    }
+
+    async fn enqueue(&self, mut message: Message, resend: Resend) -> Result<Receipt, Error> {
         self.client.shared().yield_without_runtime().await;
         let window = self.client.window();
         let cost = window.cost(message.payload.len());
@@ -138,7 +159,7 @@ impl Publisher {
             Err(error) => Err(error),
         };
         match room {
-            Ok(()) => Ok(self.enter(message, cost, end)),
+            Ok(()) => Ok(self.enter(message, cost, end, resend)),
             Err(error) => Err(tell([end], error)),
         }
     }
@@ -155,17 +176,19 @@ impl Publisher {
             return Ok(Err(message));
         }
         let end = self.client.hooks().publish(self.queue(), &mut message);
-        Ok(Ok(self.enter(message, cost, end)))
+        Ok(Ok(self.enter(message, cost, end, Resend::ToAnyBroker)))
     }
 
     /// Queues several messages for sending, waiting for space in the publish window as needed.
     /// Returns one receipt for all of them. This is the most efficient way to publish in bulk.
+    ///
+    /// The messages are resent to a single broker only after [`Publisher::with_retry_keys`].
     pub async fn submit_many(
         &self,
         messages: impl IntoIterator<Item = Message, IntoIter = impl Iterator<Item = Message>>,
     ) -> BatchReceipt {
         let mut receipt = BatchReceipt::default();
-        self.enter_many(messages, &mut receipt).await;
+        self.enter_many(messages, self.resend_batches, &mut receipt).await;
         receipt
     }
 
@@ -177,6 +200,7 @@ impl Publisher {
     async fn enter_many(
         &self,
         messages: impl IntoIterator<Item = Message, IntoIter = impl Iterator<Item = Message>>,
+        resend: Resend,
         receipt: &mut BatchReceipt,
     ) {
         self.client.shared().yield_without_runtime().await;
@@ -214,7 +238,7 @@ impl Publisher {
             match window.take(count, cost_total).await {
                 Ok(()) => {
                     let room = self.client.frame_room();
-                    let keys = self.client.retry_keys();
+                    let keys = self.client.shared().retry_keys_for(resend);
                     let listed =
                         self.publish_queue.push(chunk.into_iter(), room, keys, |outcome, index| {
                             if let Some(end) = ends.pop_front().flatten() {
@@ -265,7 +289,7 @@ impl Publisher {
         messages: impl IntoIterator<Item = Message, IntoIter = impl Iterator<Item = Message>>,
     ) -> Vec<Result<Published, Error>> {
         let mut awaited = Awaited::new(self, BatchReceipt::default());
-        self.enter_many(messages, &mut awaited.receipt).await;
+        self.enter_many(messages, Resend::ToCluster, &mut awaited.receipt).await;
         awaited.result().await
     }
 
@@ -292,7 +316,7 @@ impl Publisher {
         &self,
         messages: impl IntoIterator<Item = Message>,
     ) -> Result<Vec<Published>, Error> {
-        let receipt = self.submit_atomic(messages).await?;
+        let receipt = self.enqueue_atomic(messages, Resend::ToCluster).await?;
         let results = Awaited::new(self, receipt).result().await;
         let first_cause = results
             .iter()
@@ -308,11 +332,21 @@ impl Publisher {
     /// Queues an all-or-nothing batch for sending, waiting only for space in the publish window. If
     /// one message is refused, the others fail with `atomic-refused`.
     ///
+    /// The batch is resent to a single broker only after [`Publisher::with_retry_keys`].
+    ///
     /// # Errors
     /// Fails with `message-too-large` when one frame cannot carry them all; [`Error::Closed`].
     pub async fn submit_atomic(
         &self,
         messages: impl IntoIterator<Item = Message>,
+    ) -> Result<BatchReceipt, Error> {
+        self.enqueue_atomic(messages, self.resend_batches).await
+    }
+
+    async fn enqueue_atomic(
+        &self,
+        messages: impl IntoIterator<Item = Message>,
+        resend: Resend,
     ) -> Result<BatchReceipt, Error> {
         self.client.shared().yield_without_runtime().await;
         let mut ends = Vec::new();
@@ -325,7 +359,7 @@ impl Publisher {
             ends.push(self.client.hooks().publish(self.queue(), &mut message));
             message
         });
-        let mut batch = Batch::atomic(messages, self.client.retry_keys());
+        let mut batch = Batch::atomic(messages, self.client.shared().retry_keys_for(resend));
         let mut receipt = BatchReceipt::default();
         if batch.entries.is_empty() {
             return Ok(receipt);
@@ -342,6 +376,7 @@ impl Publisher {
             Err(error) => Err(error),
         };
         if let Err(error) = room {
+            self.client.shared().retry_keys.settle(batch.retry_numbers());
             return Err(tell(ends, error));
         }
 
@@ -356,10 +391,16 @@ impl Publisher {
         Ok(receipt)
     }
 
-    fn enter(&self, message: Message, cost: u32, mut end: Option<PublishEnd>) -> Receipt {
+    fn enter(
+        &self,
+        message: Message,
+        cost: u32,
+        mut end: Option<PublishEnd>,
+        resend: Resend,
+    ) -> Receipt {
         let mut place = None;
         let room = self.client.frame_room();
-        let keys = self.client.retry_keys();
+        let keys = self.client.shared().retry_keys_for(resend);
         let listed = self.publish_queue.push(
             std::iter::once((message, cost)),
             room,

@@ -256,7 +256,7 @@ impl World {
         }
 
         let mut payload = Vec::new();
-        let head = ItemHead { size: new.name, properties, due, dedup: None };
+        let head: ItemHead = ItemHead { size: new.name, properties, due, dedup: None };
         let mut writer = ItemWriter::begin_publish(&mut payload, self.now, WORK, 1);
         writer.item_of_publish(
             &mut payload,

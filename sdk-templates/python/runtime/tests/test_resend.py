@@ -1,0 +1,45 @@
+"""Retry keys of submitted messages. The shared suite has the rules that all clients follow."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Coroutine
+from pathlib import Path
+from typing import Any
+
+import pytest
+from support import broker as playing_broker
+
+import qwerq
+from qwerq import publish_sent
+from qwerq.publish import encode_item
+
+Run = Callable[[Coroutine[Any, Any, Any]], Any]
+
+
+@pytest.mark.parametrize("size", [0, 1, 110, 127, 128, 5000])
+@pytest.mark.parametrize("key", ["\x01client-11.0", "\x01client-1123456.1023"])
+def test_a_retry_key_is_encoded_like_an_idempotency_key(size: int, key: str) -> None:
+    payload = b"x" * size
+    assert encode_item(payload, {}, key) == encode_item(payload, {"idempotency_key": key}, None)
+
+
+def test_a_submit_fails_after_the_retry_budget_even_if_the_broker_stays_down(
+    run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(publish_sent, "RETRY_BUDGET", 0.1)
+    steps: list[dict[str, Any]] = [
+        {"accept": {"ack": {"features": ["0.1.5"]}}},
+        {"expect": "PUBLISH"},
+        {"offline": {"until": "failed"}},
+    ]
+
+    async def main(address: Any) -> None:
+        async with qwerq.connect(address) as client:
+            receipt = await client.queue("notes").submit(b"x")
+            with pytest.raises(qwerq.DisconnectedError) as failure:
+                await receipt
+            assert failure.value.maybe_stored
+        print("failed", file=address.process.stdin, flush=True)
+
+    with playing_broker(tmp_path, steps) as address:
+        run(main(address))

@@ -1,0 +1,60 @@
+//! Which publishes are resent to a single broker, and for how long. The shared suite has the rules
+//! that all clients follow.
+
+use std::time::Duration;
+
+use qwerq::proto::wire;
+use qwerq::{Client, Error};
+use tokio::time::Instant;
+
+use crate::support::{Broker, Peer, broker, hello_ack, message, payloads};
+
+fn current_ack() -> wire::HelloAck {
+    wire::HelloAck { features: vec!["0.1.5".to_owned()], ..hello_ack() }
+}
+
+async fn connected() -> (Client, Peer, Broker) {
+    let (dial, mut broker) = broker();
+    let (client, peer) = tokio::join!(
+        Client::builder("test").dial(dial).connect(),
+        broker.accept_with(current_ack())
+    );
+    (client.unwrap(), peer, broker)
+}
+
+#[tokio::test(start_paused = true)]
+async fn bulk_submits_are_resent_only_with_retry_keys() {
+    let (client, mut peer, mut broker) = connected().await;
+    let plain = client.publisher("q");
+    let keyed = plain.clone().with_retry_keys();
+    let lost = plain.submit_many([message("lost")]).await;
+    let single = plain.try_submit(message("single")).unwrap().unwrap();
+    let many = keyed.submit_many([message("many")]).await;
+    let atomic = keyed.submit_atomic([message("atomic")]).await.unwrap();
+    let (_, first) = peer.publish().await;
+    let (_, second) = peer.publish().await;
+    assert_eq!(payloads(&first), ["lost", "single", "many"]);
+    drop(peer);
+    assert!(matches!(lost.await[..], [Err(Error::Disconnected { maybe_stored: true })]));
+
+    let mut peer = broker.accept_with(current_ack()).await;
+    for sent in [&first.items[1..], &second.items[..]] {
+        let (id, again) = peer.publish().await;
+        assert_eq!(again.items, sent);
+        peer.publish_ack(id, 0, sent.len()).await;
+    }
+    assert!(single.await.is_ok() && many.await[0].is_ok() && atomic.await[0].is_ok());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_submit_fails_after_two_minutes_even_if_the_broker_stays_down() {
+    let (client, mut peer, broker) = connected().await;
+    let receipt = client.submit("q", message("m")).await.unwrap();
+    peer.publish().await;
+    drop((peer, broker));
+
+    let began = Instant::now();
+    assert!(matches!(receipt.await, Err(Error::Disconnected { maybe_stored: true })));
+    assert!((Duration::from_secs(120)..Duration::from_secs(150)).contains(&began.elapsed()));
+    assert!(client.close().await.is_ok());
+}
