@@ -17,6 +17,8 @@ mod go_module;
 mod job_routers;
 // Outboxes of all languages, with the drivers of PostgreSQL.
 mod outbox;
+// The projection of the events guide, with PostgreSQL.
+mod projection;
 // Python: the generated client, and its types under mypy.
 mod python;
 // Python: strict types, checked values, mapped files and queue management.

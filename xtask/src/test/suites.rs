@@ -14,7 +14,7 @@ pub(crate) enum Suite {
     Quick,
     /// The other end-to-end tests, the simulations, and the clients in all four languages.
     Standard,
-    /// The outbox and the example shop, with PostgreSQL.
+    /// The outbox, the example shop and a projection, with PostgreSQL.
     Database,
     /// A rolling upgrade from the last release, and that release's client tests.
     Compat,
@@ -151,6 +151,7 @@ const SLOW: &[(Slow, &[&str])] = &[
         &[
             "cli::outbox::",
             "clients::outbox::",
+            "clients::projection::",
             "clients::python_web::django_handlers_share_a_test_case_on_postgres",
             "docs::shop::",
         ],
