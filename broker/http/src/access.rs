@@ -78,7 +78,7 @@ impl Access {
         let headers = request.headers();
         let known = match headers.contains_key(header::AUTHORIZATION) {
             true => self.tokens().authenticate(bearer(headers).unwrap_or_default())?,
-            false => match self.logins.authenticate(headers) {
+            false => match self.logins.authenticate(request) {
                 Some(principal) => Some(principal),
                 None => self.tokens().authenticate("")?,
             },

@@ -25,6 +25,7 @@ mod generator_workarounds;
 mod ignored_options;
 mod json_text;
 mod login;
+mod login_cookies;
 mod metrics;
 mod middleware;
 mod openapi;

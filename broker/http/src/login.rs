@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use axum::Extension;
 use axum::extract::{Request, State};
-use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use qwerq_broker::front_end::Caller;
@@ -28,10 +28,8 @@ use utoipa::ToSchema;
 use super::HttpState;
 use super::access::Access;
 use super::extract::{JsonBody, NoBody, Nothing};
+use super::login_cookies;
 use super::problem::Problem;
-
-/// Name of the cookie.
-pub(crate) const COOKIE: &str = "qwerq_login";
 
 /// How long a login lasts.
 const LIFETIME: Duration = Duration::from_secs(12 * 60 * 60);
@@ -109,21 +107,21 @@ impl Logins {
     }
 
     /// Returns the owner of a request's login cookie. A login is valid only as long as its token.
-    pub(crate) fn authenticate(&self, headers: &HeaderMap) -> Option<Principal> {
-        self.find(headers, |login| login.principal.clone())
+    pub(crate) fn authenticate(&self, request: &Request) -> Option<Principal> {
+        self.find(request, |login| login.principal.clone())
     }
 
     /// Applies `read` to the request's login, if it has a valid one.
-    fn find<T>(&self, headers: &HeaderMap, read: impl Fn(&LoginState) -> T) -> Option<T> {
+    fn find<T>(&self, request: &Request, read: impl Fn(&LoginState) -> T) -> Option<T> {
         let known = self.lock();
-        cookies(headers)
+        login_cookies::accepted_ids(request)
             .find_map(|id| known.get(&digest(id)).filter(|login| login.is_valid()))
             .map(read)
     }
 
     fn end(&self, headers: &HeaderMap) {
         let mut known = self.lock();
-        for id in cookies(headers) {
+        for id in login_cookies::ids(headers) {
             known.remove(&digest(id));
         }
     }
@@ -138,14 +136,6 @@ fn digest(id: &str) -> [u8; 32] {
     Sha256::digest(id).into()
 }
 
-/// Returns every value of the login cookie in a request.
-fn cookies(headers: &HeaderMap) -> impl Iterator<Item = &str> {
-    let lines = headers.get_all(header::COOKIE).iter().filter_map(|value| value.to_str().ok());
-    lines
-        .flat_map(|line| line.split(';'))
-        .filter_map(|pair| pair.trim().strip_prefix(COOKIE)?.strip_prefix('='))
-}
-
 /// Runs a request after the access check. A request that was authenticated by a login, such as a
 /// waiting fetch, is cancelled when the login ends. A WebSocket outlives its request, so it gets
 /// the [`LoginEnd`] and must watch it itself.
@@ -158,10 +148,10 @@ pub(crate) async fn end_with_login(access: &Access, mut request: Request, next: 
         return next.run(request).await;
     }
 
-    if let Some(end) = access.logins().find(request.headers(), |login| LoginEnd {
-        until: login.until,
-        alive: login.alive.subscribe(),
-    }) {
+    if let Some(end) = access
+        .logins()
+        .find(&request, |login| LoginEnd { until: login.until, alive: login.alive.subscribe() })
+    {
         request.extensions_mut().insert(end.clone());
         tokio::select! {
             biased;
@@ -216,7 +206,8 @@ pub(crate) async fn login(
             // it later.
             access.logins().end(&headers);
             let is_encrypted = peer.is_some_and(|Extension(peer)| peer.is_encrypted);
-            Ok(with_cookie(&access.logins().begin(principal), LIFETIME, is_encrypted))
+            let id = access.logins().begin(principal);
+            Ok(login_cookies::set(&headers, &id, LIFETIME, is_encrypted))
         }
         None => {
             access.tokens().refuse(peer.map(|Extension(peer)| peer.address.ip())).await;
@@ -238,27 +229,18 @@ pub(crate) async fn logout(
     NoBody: NoBody,
 ) -> Response {
     state.access().logins().end(&headers);
-    with_cookie("", Duration::ZERO, false)
-}
-
-/// Builds a response that sets the login cookie. With `is_secure`, the browser sends it only over
-/// TLS.
-fn with_cookie(id: &str, lifetime: Duration, is_secure: bool) -> Response {
-    let secure = if is_secure { "; Secure" } else { "" };
-    let cookie = format!(
-        "{COOKIE}={id}; Path=/; HttpOnly; SameSite=Strict; Max-Age={}{secure}",
-        lifetime.as_secs()
-    );
-    let cookie = HeaderValue::from_str(&cookie).expect("hexadecimal digits and our own text");
-    (StatusCode::NO_CONTENT, [(header::SET_COOKIE, cookie)]).into_response()
+    login_cookies::set(&headers, "", Duration::ZERO, false)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use axum::body::Body;
 
-    fn headers(cookie: &str) -> HeaderMap {
-        HeaderMap::from_iter([(header::COOKIE, HeaderValue::from_str(cookie).unwrap())])
+    use super::*;
+    use crate::login_cookies::COOKIE;
+
+    fn request(cookie: &str) -> Request {
+        Request::builder().header(header::COOKIE, cookie).body(Body::empty()).unwrap()
     }
 
     #[test]
@@ -266,17 +248,17 @@ mod tests {
         let logins = Logins::default();
         let one = logins.begin(Principal::Admin);
         let other = logins.begin(Principal::Admin);
-        assert!(logins.authenticate(&headers(&format!("theme=dark; {COOKIE}={one}"))).is_some());
+        assert!(logins.authenticate(&request(&format!("theme=dark; {COOKIE}={one}"))).is_some());
         for wrong in ["", "0", &one[1..], &format!("{one}0")] {
             assert!(
-                logins.authenticate(&headers(&format!("{COOKIE}={wrong}"))).is_none(),
+                logins.authenticate(&request(&format!("{COOKIE}={wrong}"))).is_none(),
                 "{wrong:?}"
             );
         }
-        assert!(logins.authenticate(&headers(&format!("x{COOKIE}={one}"))).is_none());
-        logins.end(&headers(&format!("{COOKIE}={one}")));
-        assert!(logins.authenticate(&headers(&format!("{COOKIE}={one}"))).is_none());
-        assert!(logins.authenticate(&headers(&format!("{COOKIE}={other}"))).is_some());
+        assert!(logins.authenticate(&request(&format!("x{COOKIE}={one}"))).is_none());
+        logins.end(request(&format!("{COOKIE}={one}")).headers());
+        assert!(logins.authenticate(&request(&format!("{COOKIE}={one}"))).is_none());
+        assert!(logins.authenticate(&request(&format!("{COOKIE}={other}"))).is_some());
     }
 
     #[test]
@@ -287,8 +269,8 @@ mod tests {
         for _ in 0..LOGINS_MAX {
             logins.begin(Principal::Admin);
         }
-        assert!(logins.authenticate(&headers(&format!("{COOKIE}={first}"))).is_none());
-        assert!(logins.authenticate(&headers(&format!("{COOKIE}={other}"))).is_some());
+        assert!(logins.authenticate(&request(&format!("{COOKIE}={first}"))).is_none());
+        assert!(logins.authenticate(&request(&format!("{COOKIE}={other}"))).is_some());
         assert_eq!(logins.lock().len(), LOGINS_MAX);
     }
 }

@@ -15,7 +15,7 @@ use utoipa::openapi::schema::{KnownFormat, ObjectBuilder, SchemaFormat, Type};
 use utoipa::openapi::security::{ApiKey, ApiKeyValue, Http, HttpAuthScheme, SecurityScheme};
 use utoipa::openapi::{Content, ContentBuilder, OpenApi as Spec, Ref, RefOr, ResponseBuilder};
 
-use super::login::COOKIE;
+use super::login_cookies::COOKIE;
 use super::problem::{self, PROBLEM_JSON};
 use super::{HttpState, generator_workarounds, router};
 

@@ -264,6 +264,21 @@ fn a_login_cookie_replaces_the_token_until_logout() {
 }
 
 #[test]
+fn the_cookie_that_other_sites_can_send_opens_only_pages() {
+    let broker = Broker::start_with(&[], &[("QWERQ_AUTH_TOKEN", TOKEN)]);
+    let body = json!({"token": TOKEN}).to_string();
+    let login = cookie(&ask(broker.http, "POST", "/api/v1/login", &[JSON], body.as_bytes()));
+    let (_, id) = login.split_once('=').expect("a name and a value");
+    let status = |name: &str, path| {
+        ask(broker.http, "GET", path, &[("cookie", &format!("{name}={id}"))], b"").status
+    };
+
+    let link = format!("qwerq_link_{}", broker.http.port());
+    assert_eq!([status(&link, "/"), status(&link, "/api/v1/backup")], [200, 401]);
+    assert_eq!(status("qwerq_login", "/api/v1/queues"), 200, "the name in the OpenAPI document");
+}
+
+#[test]
 fn an_open_broker_sets_no_cookie_and_checks_the_host_header() {
     let broker = Broker::start(&["--allowed-hosts", "queue.example"]);
     let answer = ask(broker.http, "POST", "/api/v1/login", &[JSON], br#"{"token": "any"}"#);
