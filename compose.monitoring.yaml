@@ -2,8 +2,8 @@
 # Grafana is at http://localhost:3000, without a login. Prometheus is at http://localhost:9090, with
 # the alert rules from docs/alerts.yml.
 #
-# Prometheus scrapes with QWERQ_AUTH_TOKEN. To give it only read access, set PROMETHEUS_QWERQ_TOKEN to the secret that
-# `qwer-q token create prometheus --look '*'` prints.
+# Prometheus scrapes with QWERQ_AUTH_TOKEN. To let it read only metrics, and no messages, set
+# PROMETHEUS_QWERQ_TOKEN to the secret that `qwer-q token create prometheus --monitor '*'` prints.
 services:
   prometheus:
     image: prom/prometheus:v3.5.0

@@ -1026,6 +1026,44 @@ pub struct SchemaClient {
     #[prost(message, optional, tag = "9")]
     pub reads: ::core::option::Option<Reads>,
 }
+/// CLIENT_LIST: lists the clients of all queues that the token may look at, or of one queue. Requires
+/// the `0.1.5` feature.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClientList {
+    /// Only the clients of this queue. Empty means all queues.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// The `next` of the previous reply. Empty for the first page.
+    #[prost(string, tag = "2")]
+    pub from: ::prost::alloc::string::String,
+}
+/// CLIENT_LIST_RESPONSE: one page of clients. A page that is not the last one may be empty.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ClientListResponse {
+    /// The clients of the last 30 days, sorted by queue and then by name.
+    #[prost(message, repeated, tag = "1")]
+    pub uses: ::prost::alloc::vec::Vec<ClientUse>,
+    /// Set if more may follow. Pass it as `from` in the next request.
+    #[prost(string, tag = "2")]
+    pub next: ::prost::alloc::string::String,
+}
+/// One way in which a client uses a queue.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClientUse {
+    /// The queue name.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// The queue's active contract version. 0 if it has no contract.
+    #[prost(uint32, tag = "2")]
+    pub active_version: u32,
+    /// The client, with its role and its contract version.
+    #[prost(message, optional, tag = "3")]
+    pub client: ::core::option::Option<SchemaClient>,
+    /// The name of the client's token, or `admin` for `--auth-token`. Only admins receive it, and they
+    /// get a separate entry for each token. Empty if the broker knows none.
+    #[prost(string, tag = "4")]
+    pub token: ::prost::alloc::string::String,
+}
 /// One version of a queue's contract.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SchemaVersion {
@@ -3131,6 +3169,7 @@ pub struct TokenCreate {
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TokenRight {
     /// `publish`, `consume`, `call`, `serve`, `look`, `contract`, `manage` or `admin`.
+    /// From `0.1.5` on, also `monitor`.
     #[prost(string, tag = "1")]
     pub right: ::prost::alloc::string::String,
     /// The names of queues, in which `*` stands for any characters. `admin` is for all queues and has `*` or nothing here.

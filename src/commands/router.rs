@@ -51,7 +51,7 @@ pub(super) async fn warn_if_hidden(client: &Client, name: &str) {
         output::note(format!(
             "warning: `{name}` is both a queue and a job router, and this command covers only the \
              queue; to select the router, use --router with `queue pause`, `resume` or `info`, \
-             or with `dlq list`, `peek` or `redrive`"
+             with `dlq list`, `peek` or `redrive`, or with `contract clients`"
         ));
     }
 }

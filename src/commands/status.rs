@@ -69,8 +69,8 @@ pub(crate) fn run(args: StatusArgs) -> Result<(), Failure> {
             print(&args, &status)?;
             if status.queues == 0 && status.total == 0 && args.broker.has_token() {
                 output::note(
-                    "no queue was checked; a token needs the `look` permission for each queue \
-                     that `status` checks",
+                    "no queue was checked; a token needs the `look` permission, or `monitor`, for \
+                     each queue that `status` checks",
                 );
             }
             return if args.check && status.total > 0 { Err(Failure::unhealthy()) } else { Ok(()) };

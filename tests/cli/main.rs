@@ -57,6 +57,8 @@ mod records;
 mod search;
 // No secret reaches a log, the audit trail, a data directory or any output.
 mod secrets;
+// `contract clients`: token names, routers and all queues.
+mod services;
 // `status`, and the next step of `explain`.
 mod status;
 // `message list` and `message show` in every state.

@@ -46,6 +46,16 @@ fn every_page_and_action_works_in_a_browser() {
 }
 
 #[test]
+fn logins_searches_options_and_focus_work_in_daily_use() {
+    if browser::is_ready() {
+        let [broker, other] =
+            [(); 2].map(|()| Broker::start_with(&[], &[("QWERQ_AUTH_TOKEN", TOKEN)]));
+        let other_http = other.http.to_string();
+        browser::run(&broker, "daily_use.test.js", TOKEN, &[("QWERQ_OTHER_HTTP", &other_http)]);
+    }
+}
+
+#[test]
 fn the_problems_of_the_demo_are_shown_and_fixed_in_a_browser() {
     if browser::is_ready() {
         browser::run(&Broker::demo(&[]), "demo.test.js", "", &[]);

@@ -15,6 +15,8 @@ mod events;
 mod group_rights;
 // `/metrics`, and the rules and dashboards that read it.
 mod metrics;
+// The permission `monitor` shows counts, and nothing from messages.
+mod monitor_permission;
 // REST: its resources, access control, and API documents.
 mod rest;
 // Token permissions on every interface.

@@ -78,11 +78,12 @@ pub(crate) fn answer(raw: &mut Raw, id: u32) -> Result<(), wire::Error> {
 }
 
 /// The tokens to try: one for each permission, two with two permissions, and one for another queue.
-const TOKENS: [(&str, &[(&str, &str)]); 11] = [
+const TOKENS: [(&str, &[(&str, &str)]); 12] = [
     ("publish", &[("publish", "orders*")]),
     ("consume", &[("consume", "orders*")]),
     ("call", &[("call", "orders*")]),
     ("serve", &[("serve", "orders*")]),
+    ("monitor", &[("monitor", "orders*")]),
     ("look", &[("look", "orders*")]),
     ("contract", &[("contract", "orders*")]),
     ("manage", &[("manage", "orders*")]),
@@ -102,7 +103,10 @@ fn needed(allowed: &[&str]) -> String {
         .collect();
     match single[..] {
         _ if allowed.len() == TOKENS.len() => "any token".to_owned(),
-        _ if allowed.len() == TOKENS.len() - 1 && !has("other") => "any right".to_owned(),
+        _ if allowed.len() == TOKENS.len() - 2 && !has("other") && !has("monitor") => {
+            "any right but `monitor`".to_owned()
+        }
+        ["monitor", "look"] => "`monitor`".to_owned(),
         ["publish", "call", "look"] => "`publish`, `call` or `look`".to_owned(),
         [one] => format!("`{one}`"),
         [] if has("manage") => "`manage`".to_owned(),
@@ -157,6 +161,9 @@ pub(crate) fn send(raw: &mut Raw, opcode: Opcode, id: u32) -> bool {
             id,
             &wire::QueueUpdate { name: queue, options: None, ..wire::QueueUpdate::default() },
         ),
+        Opcode::ClientList => {
+            raw.send(opcode, id, &wire::ClientList { queue, ..wire::ClientList::default() })
+        }
         Opcode::QueueList => raw.send(opcode, id, &wire::QueueList::default()),
         Opcode::GroupCreate | Opcode::GroupDelete | Opcode::Seek | Opcode::GroupPreview => {
             raw.send(opcode, id, &of_group)
@@ -349,6 +356,21 @@ pub(crate) fn body(method: &str, path: &str) -> Value {
     }
 }
 
+/// Fills in the placeholders of a route, for the queue `orders` and its group `billing`.
+pub(crate) fn filled(path: &str) -> String {
+    let filled = path
+        .replace("{queue}", "orders")
+        .replace("{group}", "billing")
+        .replace("{version}", "1")
+        .replace("{id}", "2");
+    let filled =
+        filled.replace("{token}", "nobody").replace("{schedule}", "nightly").replace("{seq}", "0");
+    let filled = filled
+        .replace("{message}", "01KBCS6XTW0000000000000001")
+        .replace("/find", "/find?value=4711");
+    if path.ends_with("/diff") { format!("{filled}?from=1") } else { filled }
+}
+
 /// Returns the tokens that may use each REST route.
 fn routes(broker: &Broker, secrets: &[(&'static str, String)]) -> Vec<(String, Vec<&'static str>)> {
     let document = request(broker, ADMIN, "GET", "/api/v1/openapi.json", &Value::Null).ok();
@@ -360,19 +382,7 @@ fn routes(broker: &Broker, secrets: &[(&'static str, String)]) -> Vec<(String, V
             continue;
         };
 
-        let filled = path
-            .replace("{queue}", "orders")
-            .replace("{group}", "billing")
-            .replace("{version}", "1")
-            .replace("{id}", "2");
-        let filled = filled
-            .replace("{token}", "nobody")
-            .replace("{schedule}", "nightly")
-            .replace("{seq}", "0");
-        let filled = filled
-            .replace("{message}", "01KBCS6XTW0000000000000001")
-            .replace("/find", "/find?value=4711");
-        let filled = if path.ends_with("/diff") { format!("{filled}?from=1") } else { filled };
+        let filled = filled(path);
         for method in
             item.as_object().expect("operations").keys().map(|method| method.to_uppercase())
         {
@@ -405,13 +415,14 @@ fn table(
 ) -> String {
     let order = [
         "any token",
-        "any right",
+        "any right but `monitor`",
         "`publish`",
         "`publish`, `call` or `look`",
         "`consume`",
         "`consume` and `look`",
         "`call`",
         "`serve`",
+        "`monitor`",
         "`look`",
         "`contract`",
         "`manage`",
@@ -529,6 +540,7 @@ fn a_queue_without_permission_is_hidden_everywhere() {
         "/search?q=secret",
         "/streams",
         "/contracts",
+        "/connections",
     ] {
         let answer = request(&broker, &secret, "GET", path, &Value::Null);
         assert_eq!(answer.status, 200, "{path}: {}", answer.text());
@@ -681,10 +693,11 @@ fn pages_offer_only_the_actions_that_the_token_permits() {
     );
     assert!(offers(ADMIN, "/", "href=\"/audit\""));
     assert!(
-        !offers(&owner, "/", "href=\"/connections\"")
-            && offers(ADMIN, "/", "href=\"/connections\"")
+        offers(&owner, "/connections", ">Services<")
+            && !offers(&owner, "/connections", ">Connections<")
     );
-    for path in ["/queues/orders/publish", "/queues/orders/options", "/connections"] {
+    assert!(offers(ADMIN, "/connections", ">Connections<"));
+    for path in ["/queues/orders/publish", "/queues/orders/options", "/api/v1/connections"] {
         assert_eq!(request(&broker, &reader, "GET", path, &Value::Null).status, 403, "{path}");
     }
 }

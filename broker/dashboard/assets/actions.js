@@ -15,6 +15,7 @@
 import { send } from "./api.js";
 import { commandOf } from "./command.js";
 import { agreed, agreedRate, confirmed, withRate } from "./confirm.js";
+import { regainFocus } from "./focus.js";
 import { done, refresh, say, write } from "./page.js";
 import { redrive } from "./redrive.js";
 import * as units from "./units.js";
@@ -47,7 +48,7 @@ function collected(form) {
       body[control.name] = control.value.trim() === "inherit" ? "inherit" : read ? read(control.value) : control.value;
     } catch (error) {
       control.focus();
-      throw error;
+      throw control.dataset.key ? new Error(`\`${control.dataset.key}\`: ${error.message}`) : error;
     }
   }
   return body;
@@ -111,5 +112,6 @@ async function act(form, submitter) {
     if (named) form.elements[named]?.focus();
   } finally {
     buttons.forEach((button) => (button.disabled = false));
+    regainFocus();
   }
 }

@@ -6,6 +6,7 @@ import { startCandidates } from "./candidate.js";
 import { startCharts } from "./chart.js";
 import { startCommands } from "./command.js";
 import { startDeadLetters } from "./dead_letters.js";
+import { startFocus } from "./focus.js";
 import { startFreshness } from "./freshness.js";
 import { startLive } from "./live.js";
 import { startPublishing } from "./publish.js";
@@ -30,7 +31,7 @@ document.addEventListener("click", async (event) => {
   if (!button) return;
   if (button.id === "theme") {
     const next = THEMES[(THEMES.indexOf(theme()) + 1) % THEMES.length];
-    document.cookie = `qwerq-theme=${next}; Path=/; Max-Age=31536000; SameSite=Strict`;
+    document.cookie = `qwerq-theme=${next}; Path=/; Max-Age=31536000; SameSite=Lax`;
     showTheme(next);
   } else if (button.id === "sign-out") {
     await send("POST", "/api/v1/logout").catch(() => {});
@@ -61,6 +62,7 @@ showTheme(theme());
 localize(document);
 // A link to a dead letter opens it.
 if (/^#(letter|record)-\d+$/.test(location.hash)) document.querySelector(location.hash)?.setAttribute("open", "");
+startFocus();
 startActions();
 startCommands();
 startCharts();

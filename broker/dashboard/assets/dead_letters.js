@@ -3,6 +3,7 @@
 import { send } from "./api.js";
 import { withBody } from "./command.js";
 import { agreedRate, confirmed, withRate } from "./confirm.js";
+import { regainFocus } from "./focus.js";
 import { done, fetched, say, write } from "./page.js";
 import { redrive } from "./redrive.js";
 
@@ -84,6 +85,7 @@ async function clicked(event) {
     }
   } finally {
     button.disabled = false;
+    regainFocus();
   }
 }
 

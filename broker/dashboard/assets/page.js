@@ -1,6 +1,7 @@
 // Page-wide helpers: showing notices, and reloading the content.
 
 import { showCommand } from "./command.js";
+import { keepingFocus } from "./focus.js";
 import { localize } from "./times.js";
 
 /** Writes a broker message into an element. Text between backticks becomes code, as in dashboard/prose.rs. */
@@ -46,8 +47,6 @@ export async function refresh() {
   const main = document.querySelector("main");
   // A full reload shows the error page or the sign-in page.
   if (!fresh || !main) return location.reload();
-  const focused = document.activeElement?.id;
-  main.replaceChildren(...fresh.childNodes);
-  if (focused) document.getElementById(focused)?.focus({ preventScroll: true });
+  keepingFocus(() => main.replaceChildren(...fresh.childNodes));
   document.dispatchEvent(new Event("qwerq:refreshed"));
 }

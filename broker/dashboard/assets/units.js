@@ -9,6 +9,7 @@ const SIZES = { "": 1, B: 1, KiB: 1024, MiB: 1024 ** 2, GiB: 1024 ** 3, TiB: 102
 export function duration(text) {
   const written = text.trim().replace(/^\+/, "");
   if (written === "none" || written === "0") return 0;
+  if (/^\d+$/.test(written)) throw new Error(`${written} needs a unit, as in ${written}ms or ${written}s`);
 
   const terms = [...written.matchAll(DURATION_TERM)];
   if (terms.length === 0 || terms.map(([term]) => term).join("") !== written) {

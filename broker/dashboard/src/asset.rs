@@ -24,6 +24,7 @@ assets! {
     "command.js": "text/javascript; charset=utf-8",
     "confirm.js": "text/javascript; charset=utf-8",
     "dashboard.js": "text/javascript; charset=utf-8",
+    "focus.js": "text/javascript; charset=utf-8",
     "freshness.js": "text/javascript; charset=utf-8",
     "dead_letters.js": "text/javascript; charset=utf-8",
     "live.js": "text/javascript; charset=utf-8",

@@ -56,6 +56,7 @@ struct FileView {
 
 struct ClientView {
     name: String,
+    token: String,
     role: String,
     group: String,
     version: String,
@@ -108,7 +109,7 @@ pub(super) async fn contract(
             Some(visit.ask(op::SchemaGet, &get).await?)
         }
     };
-    let clients = visit.ask(op::SchemaClients, &wire::QueueName { name: name.clone() }).await?;
+    let clients = visit.clients(Some(&name)).await?;
     let mut counts = wire::SchemaCounts::default();
     if got.is_some() {
         counts = visit.ask(op::SchemaCounts, &wire::QueueName { name: name.clone() }).await?;
@@ -141,7 +142,7 @@ pub(super) async fn contract(
             .map_or_else(|| "message.proto".to_owned(), |file| file.path.clone()),
         files,
         gen_commands: GEN_COMMANDS,
-        clients: clients.clients.into_iter().map(client).collect(),
+        clients: clients.into_iter().map(client).collect(),
         message_type: current.message_type,
         reply_type: current.reply_type,
         result_type: current.result_type,
@@ -197,8 +198,10 @@ fn file(file: wire::SourceFile) -> FileView {
     }
 }
 
-fn client(client: wire::SchemaClient) -> ClientView {
+fn client(entry: wire::ClientUse) -> ClientView {
+    let client = entry.client.unwrap_or_default();
     ClientView {
+        token: entry.token,
         name: client.client,
         role: client.role,
         group: client.group,

@@ -108,6 +108,7 @@ pub(super) async fn find(
     let listed: BTreeSet<&str> = queues.iter().map(|queue| &*queue.name).collect();
     let is_searched = |queue: &str| {
         is_value
+            && visit.may_look(queue)
             && *queue >= *params.queue
             && Findings::searches(queue, |source| listed.contains(source))
     };

@@ -142,7 +142,7 @@ impl Frame {
         ];
         let is_shown = |section| match section {
             Section::Cluster => self.in_cluster,
-            Section::Connections | Section::Audit => self.is_admin,
+            Section::Audit => self.is_admin,
             _ => true,
         };
         let shown = items.into_iter().filter(|(section, ..)| is_shown(*section));

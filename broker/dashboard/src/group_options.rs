@@ -11,7 +11,7 @@ use utoipa::IntoParams;
 
 use super::extract::{LenientQuery, QueueName};
 use super::frame::{ErrorPage, Frame, Section, page};
-use super::options::{OptionView, views};
+use super::option_fields::{OptionSection, OptionView, applies, sections, views};
 use super::queue_head::{QueueHead, Tab};
 use super::visit::Visit;
 
@@ -30,7 +30,7 @@ struct GroupOptionsPage {
     frame: Frame,
     head: QueueHead,
     group: String,
-    options: Vec<OptionView>,
+    sections: Vec<OptionSection>,
 }
 
 /// The options of a group
@@ -60,22 +60,20 @@ pub(super) async fn group_options(
         visit.ask(op::ControlsGet, &wire::QueueName { name: queue_name.clone() }).await?;
     let in_force = InForce::of(&queue, &controls, &group);
     let of_queue = InForce::of(&queue, &controls, "");
-    let has_lanes = !head.is_stream && !name::is_dlq(&queue_name);
-    let pairs = views(&in_force.options).into_iter().zip(views(&of_queue.options));
-    let options = pairs.filter(|(option, _)| has_lanes || !option.name.starts_with("lane_")).map(
-        |(option, wider)| OptionView {
-            value: if in_force.own.contains(&option.name) {
-                option.value
-            } else {
-                INHERIT.to_owned()
-            },
+    let mut options = Vec::new();
+    for (option, wider) in views(&in_force.options).into_iter().zip(views(&of_queue.options)) {
+        let is_own = in_force.own.contains(&option.name);
+        options.push(OptionView {
+            value: if is_own { option.value } else { INHERIT.to_owned() },
+            is_changed: is_own,
             about: format!("{} The queue has {}.", option.about, wider.value),
             ..wider
-        },
-    );
+        });
+    }
+    options.retain(|option| applies(option.name, head.is_stream, name::is_dlq(&queue_name)));
     let frame = visit.frame(
         format!("Group {group} of {queue_name}"),
         if head.is_stream { Section::Streams } else { Section::Queues },
     );
-    Ok(page(&GroupOptionsPage { frame, head, group, options: options.collect() }))
+    Ok(page(&GroupOptionsPage { frame, head, group, sections: sections(options) }))
 }

@@ -1,12 +1,12 @@
 //! Parses the input of a queue's search box. The syntax is the same for every message state.
 
+use qwerq_contracts::Contract;
+
+use super::condition::is_expression;
 use super::link::encoded;
 use super::queue::Params;
 use super::search::Search;
 use super::state::State;
-
-/// Input that contains one of these operators is an expression, if the queue has a contract.
-const OPERATORS: [&str; 6] = [" == ", " != ", " < ", " <= ", " > ", " >= "];
 
 /// A parsed search. Empty fields match all messages.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -25,7 +25,10 @@ pub(super) struct Query {
 }
 
 impl Query {
-    pub(super) fn of(params: &Params, has_contract: bool) -> Query {
+    /// Parses the search of a page. Only a queue with a `contract` can be searched by expression.
+    pub(super) fn of(params: &Params, contract: Option<&Contract>) -> Query {
+        let is_condition =
+            |text: &str| contract.is_some_and(|it| is_expression(text, it.filter(text).is_ok()));
         // A URL may also use a dedicated parameter for each kind of search.
         let parameters = [
             ("", &params.q),
@@ -34,7 +37,7 @@ impl Query {
             ("delay-key:", &params.delay_key),
         ];
         let mut query = match parameters.into_iter().find(|(_, value)| !value.trim().is_empty()) {
-            Some((prefix, value)) => Query::parse(format!("{prefix}{value}"), has_contract),
+            Some((prefix, value)) => Query::parse(format!("{prefix}{value}"), is_condition),
             None => {
                 Query { typed: params.text.clone(), text: params.text.clone(), ..Query::default() }
             }
@@ -45,19 +48,18 @@ impl Query {
         query
     }
 
-    fn parse(typed: String, has_contract: bool) -> Query {
+    fn parse(typed: String, is_condition: impl Fn(&str) -> bool) -> Query {
         let mut query = Query::default();
         match typed.trim_start().split_once(':').filter(|(_, value)| !value.trim().is_empty()) {
             // Keys may begin and end with spaces.
             Some(("key", key)) => query.key = key.to_owned(),
             Some(("delay-key", key)) => query.delay_key = key.to_owned(),
             Some(("where", condition)) => query.condition = condition.trim().to_owned(),
+            Some(("text", text)) => query.text = text.trim().to_owned(),
             Some(("from", from)) if from.trim().parse::<u64>().is_ok() => {
                 query.from = from.trim().parse().ok()
             }
-            _ if has_contract && OPERATORS.iter().any(|operator| typed.contains(operator)) => {
-                query.condition = typed.trim().to_owned()
-            }
+            _ if is_condition(typed.trim()) => query.condition = typed.trim().to_owned(),
             _ => query.text = typed.trim().to_owned(),
         }
         Query { typed, ..query }
@@ -105,13 +107,14 @@ mod tests {
             ("from:ada", true, Query { text: "from:ada".into(), ..none() }),
             ("a > 1", false, Query { text: "a > 1".into(), ..none() }),
             ("a > 1", true, Query { condition: "a > 1".into(), ..none() }),
+            ("text:a > 1", true, Query { text: "a > 1".into(), ..none() }),
             ("where: paid", true, Query { condition: "paid".into(), ..none() }),
             ("key:a:b == c", true, Query { key: "a:b == c".into(), ..none() }),
             ("delay-key:cart-7", true, Query { delay_key: "cart-7".into(), ..none() }),
             ("from: 57", true, Query { from: Some(57), ..none() }),
         ] {
             assert_eq!(
-                Query::parse(typed.to_owned(), has_contract),
+                Query::parse(typed.to_owned(), |text| has_contract && is_expression(text, false)),
                 Query { typed: typed.to_owned(), ..meant }
             );
         }

@@ -24,10 +24,13 @@ use super::state::{Count, Counts, State};
 use super::status::StatusView;
 use super::time::Time;
 use super::visit::Visit;
-use super::{calls, dead_letters, groups, messages};
+use super::{calls, dead_letters, groups, messages, services};
 
 /// Maximum number of problems shown.
 const TROUBLES: u32 = 10;
+
+/// Maximum number of publishers that the page names.
+const PUBLISHERS: usize = 8;
 
 /// Memory counts as short once the limit leaves a page fewer bytes of payloads than this.
 const AMPLE_PAGE_BYTES: usize = 8 << 20;
@@ -40,8 +43,8 @@ pub(super) struct Params {
     /// `delayed`, `waiting`, `in-flight`, `retrying`, `dead`, `finished` or `stored`. Defaults to
     /// the most urgent state, or to all states for a search.
     state: String,
-    /// Search: text, an expression, `key:KEY`, `delay-key:KEY`, `from:POSITION` or
-    /// `where:EXPRESSION`.
+    /// Search: text, an expression, `key:KEY`, `delay-key:KEY`, `from:POSITION`,
+    /// `where:EXPRESSION` or `text:TEXT`.
     pub(super) q: String,
     /// Search: part of the payload's JSON or text, of the id or of a header.
     pub(super) text: String,
@@ -117,6 +120,11 @@ struct QueuePage<'a> {
     head: &'a QueueHead,
     /// The URL for auto-refresh.
     renew: String,
+    /// Whether the visitor may see messages, and not only counts.
+    may_look: bool,
+    publishers: Vec<String>,
+    /// The number of publishers that are not named.
+    more_publishers: usize,
     status: StatusView,
     /// The labels and values of the figures about calls.
     calls: Vec<(String, String)>,
@@ -240,14 +248,17 @@ async fn show(
     let queue = visit.queue(&name).await?;
     let head = QueueHead::of(&mut visit, &queue, Tab::Messages).await?;
     let counts = Counts::of(&mut visit, &queue, &head).await;
-    let query = Query::of(&params, queue.contract.is_some());
+    let contract = visit.broker().contracts().get(&name);
+    let active = contract.as_ref().and_then(|contract| contract.active());
+    let query = Query::of(&params, active.map(|active| &active.contract));
     let chosen = of_path.or_else(|| State::named(&params.state, &head));
     let current =
         query.only_state().or(chosen).or_else(|| (!query.is_search()).then(|| counts.first(&head)));
     let listing =
         Listing { queue: &queue, head: &head, params: &params, query: &query, counts: &counts };
 
-    let has_list = params.list != "none";
+    let may_look = visit.may_look(&name);
+    let has_list = may_look && params.list != "none";
     let _turn = if has_list { take_turn(visit.broker().budget().page_bytes()).await } else { None };
     let mut condition = Condition::new(&query.condition);
     let lists = if has_list {
@@ -276,12 +287,22 @@ async fn show(
     };
     let controls = visit.ask(op::ControlsGet, &wire::QueueName { name: name.clone() }).await?;
     let options = queue.options.clone().unwrap_or_default();
+    let mut publishers = Vec::new();
+    let mut refusals = Vec::new();
+    if may_look {
+        publishers = services::names(visit.clients(Some(&name)).await?, "publish");
+        refusals = refusals::of(&mut visit, &name).await?;
+    }
+    let more_publishers = publishers.split_off(publishers.len().min(PUBLISHERS)).len();
     Ok(page(&QueuePage {
         renew: format!(
             "{here}&span={}{}",
             encoded(&params.span),
             if renews_list { "" } else { "&list=none" }
         ),
+        may_look,
+        publishers,
+        more_publishers,
         status: StatusView::new(&visit, status),
         calls: controls.calls.as_ref().map(calls::figures).unwrap_or_default(),
         running,
@@ -293,7 +314,7 @@ async fn show(
         condition,
         lists,
         renews_list,
-        refusals: refusals::of(&mut visit, &name).await?,
+        refusals,
         charts: [history.backlog(), history.oldest_wait(), history.rates()]
             .into_iter()
             .chain(history.handler_time())

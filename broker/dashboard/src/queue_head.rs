@@ -85,12 +85,12 @@ impl QueueHead {
         };
         let tabs = [
             link(Tab::Messages, "Messages", "", true),
-            link(Tab::Consumers, "Consumers", "/consumers", true),
-            link(Tab::Contract, "Contract", "/contract", !is_dlq),
+            link(Tab::Consumers, "Consumers", "/consumers", may(Right::Look)),
+            link(Tab::Contract, "Contract", "/contract", !is_dlq && may(Right::Look)),
             link(Tab::Options, "Options", "/options", may(Right::Manage)),
         ];
         let buttons = [
-            link(Tab::Schedules, "Schedules", "/schedules", !is_dlq),
+            link(Tab::Schedules, "Schedules", "/schedules", !is_dlq && may(Right::Look)),
             link(Tab::Publish, "Publish", "/publish", !is_dlq && may(Right::Publish)),
         ];
         Ok(QueueHead {

@@ -19,8 +19,12 @@ pub(super) struct RunningJob {
     pub(super) elapsed: String,
 }
 
-/// Returns the oldest running jobs that report progress, or none if the queue has been deleted.
+/// Returns the oldest running jobs that report progress, or none if the queue has been deleted
+/// or the visitor may only monitor it.
 pub(super) async fn with_progress(visit: &mut Visit, queue: &str) -> Vec<RunningJob> {
+    if !visit.may_look(queue) {
+        return Vec::new();
+    }
     let request = wire::MessageList {
         queue: queue.to_owned(),
         state: state::IN_FLIGHT.to_owned(),

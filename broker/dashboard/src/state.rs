@@ -120,7 +120,10 @@ impl Counts {
     pub(super) async fn of(visit: &mut Visit, queue: &wire::QueueInfo, head: &QueueHead) -> Counts {
         let mut dead = head.dead;
         let mut has_more_dead = false;
-        if head.shares_dead_letters {
+        if head.shares_dead_letters && !visit.may_look(&queue.name) {
+            // Only the dead letters themselves show which queue they came from.
+            has_more_dead = true;
+        } else if head.shares_dead_letters {
             let request =
                 wire::DeadLetters { queue: queue.name.clone(), ..wire::DeadLetters::default() };
             let step = visit.try_ask(op::DeadLettersByError, &request).await.unwrap_or_default();

@@ -101,6 +101,19 @@ impl Visit {
         self.ask(op::QueueInfo, &wire::QueueName { name: name.to_owned() }).await
     }
 
+    /// Returns the clients of one queue, or of all queues that the visitor may look at.
+    pub(super) async fn clients(
+        &mut self,
+        queue: Option<&str>,
+    ) -> Result<Vec<wire::ClientUse>, ErrorPage> {
+        self.session.clients(queue).await.map_err(|error| self.refused(error))
+    }
+
+    /// Returns whether the visitor may see the messages of a queue, and not only its counts.
+    pub(super) fn may_look(&self, queue: &str) -> bool {
+        self.caller().principal.may(Right::Look, queue)
+    }
+
     /// Returns the state shared with the API's handlers.
     pub(super) fn state(&self) -> &HttpState {
         &self.state

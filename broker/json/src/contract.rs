@@ -218,8 +218,12 @@ impl TextChange {
 /// A client that uses a contract.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct SchemaClient {
+    /// The queue.
+    pub queue: String,
     /// The name of the client.
     pub client: String,
+    /// The name of its token. Only admins see it, and they get an entry for each token.
+    pub token: Option<String>,
     /// The version that the client reports.
     pub client_version: Option<String>,
     /// `publish`, `consume`, ...
@@ -228,6 +232,8 @@ pub struct SchemaClient {
     pub group: Option<String>,
     /// The version that the client was generated from, if it declares a known one.
     pub version: Option<u32>,
+    /// The queue's active version, if it has a contract.
+    pub active_version: Option<u32>,
     /// The fingerprint that it declares, in hexadecimal.
     pub contract: Option<String>,
     /// The fields that the client reads, or null if it reads all of them.
@@ -239,10 +245,14 @@ pub struct SchemaClient {
     pub last_seen: String,
 }
 
-impl From<wire::SchemaClient> for SchemaClient {
-    fn from(client: wire::SchemaClient) -> SchemaClient {
+impl From<wire::ClientUse> for SchemaClient {
+    fn from(entry: wire::ClientUse) -> SchemaClient {
+        let client = entry.client.unwrap_or_default();
         SchemaClient {
+            queue: entry.queue,
             client: client.client,
+            token: non_empty(entry.token),
+            active_version: Some(entry.active_version).filter(|version| *version > 0),
             client_version: non_empty(client.client_version),
             role: client.role,
             group: non_empty(client.group),

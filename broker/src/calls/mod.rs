@@ -430,6 +430,14 @@ impl Calls {
         self.lock().uses.of_queue(queue)
     }
 
+    /// Returns the uses of all queues for which `select` returns a key, each with that key.
+    pub(crate) fn uses_by<K: Copy>(
+        &self,
+        select: impl Fn(&str) -> Option<K>,
+    ) -> Vec<(SessionId, K, CallUse)> {
+        self.lock().uses.by(select)
+    }
+
     /// Removes and returns the uses of a closed connection, by queue.
     pub(crate) fn take_uses(&self, session: SessionId) -> Vec<(String, CallUse)> {
         self.lock().uses.take(session)

@@ -52,6 +52,22 @@ impl Uses {
         self.of.iter().flat_map(of_session).collect()
     }
 
+    /// Returns the uses of all queues for which `select` returns a key, each with that key.
+    pub(super) fn by<K: Copy>(
+        &self,
+        select: impl Fn(&str) -> Option<K>,
+    ) -> Vec<(SessionId, K, CallUse)> {
+        let mut selected = Vec::new();
+        for (session, queues) in &self.of {
+            for (queue, uses) in queues {
+                if let Some(key) = select(queue) {
+                    selected.extend(uses.iter().map(|what| (*session, key, *what)));
+                }
+            }
+        }
+        selected
+    }
+
     /// Removes and returns all uses of a connection, each with its queue.
     pub(super) fn take(&mut self, session: SessionId) -> Vec<(String, CallUse)> {
         let queues = self.of.remove(&session).unwrap_or_default();

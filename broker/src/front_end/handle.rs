@@ -295,7 +295,7 @@ impl Broker {
     pub async fn backlog_trends(&self, caller: &Caller, mut queues: Vec<String>) -> Vec<Vec<u64>> {
         queues
             .iter_mut()
-            .filter(|queue| !caller.principal.may(Right::Look, queue))
+            .filter(|queue| !caller.principal.may(Right::Monitor, queue))
             .for_each(String::clear);
         let count = queues.len();
         self.shared

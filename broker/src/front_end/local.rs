@@ -84,6 +84,31 @@ impl LocalSession {
         })
     }
 
+    /// Returns all pages of CLIENT_LIST, for one queue or for all that the caller may look at.
+    ///
+    /// # Errors
+    /// `not-leader`. For one queue also `forbidden` and `queue-not-found`.
+    pub async fn clients(
+        &mut self,
+        queue: Option<&str>,
+    ) -> Result<Vec<wire::ClientUse>, wire::Error> {
+        // In the request, an empty name would select all queues.
+        if queue == Some("") {
+            return Err(crate::shard::queue_not_found(""));
+        }
+        let queue = queue.unwrap_or_default().to_owned();
+        let mut request = wire::ClientList { queue, from: String::new() };
+        let mut uses = Vec::new();
+        loop {
+            let page = self.ask(qwerq_proto::op::ClientList, &request).await?;
+            uses.extend(page.uses);
+            if page.next.is_empty() {
+                return Ok(uses);
+            }
+            request.from = page.next;
+        }
+    }
+
     /// Like [`LocalSession::demand`], but requires `consume` for at least one group of the queue.
     ///
     /// # Errors

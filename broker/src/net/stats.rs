@@ -12,7 +12,7 @@ impl Shared {
     /// Returns the statistics of the queues that `caller` may see.
     pub(crate) async fn stats(&self, caller: &Caller, groups_of: GroupsOf) -> Stats {
         let mut stats = self.whole_stats(groups_of).await;
-        stats.hide(|queue| caller.principal.may(Right::Look, queue));
+        stats.hide(|queue| caller.principal.may(Right::Monitor, queue));
         stats
     }
 
@@ -31,7 +31,7 @@ impl Shared {
     /// Returns the statistics of one queue, or `None` if it does not exist or `caller` may not see
     /// it.
     pub(crate) async fn stats_of(&self, caller: &Caller, queue: &str) -> Option<QueueStats> {
-        if !caller.principal.may(Right::Look, queue) {
+        if !caller.principal.may(Right::Monitor, queue) {
             return None;
         }
         let queue = queue.to_owned();

@@ -131,7 +131,7 @@ impl Shared {
 
         caller
             .principal
-            .demand(Right::Look, &excerpt(queue))
+            .demand(Right::Monitor, &excerpt(queue))
             .inspect_err(|error| self.denied(caller, &action_of(Opcode::Status), error))?;
         // Dead letters are a problem of their source queue, so both names get the same reply while
         // that queue exists.
@@ -169,10 +169,11 @@ impl Shared {
         of_broker.extend(problems::of_broker(stats, cluster.as_ref(), &self.metrics));
         if cluster.is_none_or(|cluster| cluster.role == Role::Leader) {
             of_broker.extend(self.surroundings().missing_queue_problems(&stats.queues, |queue| {
-                caller.principal.may(Right::Look, queue)
+                caller.principal.may(Right::Monitor, queue)
             }));
         }
-        of_broker.extend(self.skipped_at_start(|queue| caller.principal.may(Right::Look, queue)));
+        of_broker
+            .extend(self.skipped_at_start(|queue| caller.principal.may(Right::Monitor, queue)));
         self.describe(caller, stats, checked, of_broker, request).await
     }
 
@@ -183,9 +184,10 @@ impl Shared {
     }
 
     /// Returns the problems of the queues, worst first. With `merge`, those with a common cause
-    /// form one alert.
+    /// form one alert, if `caller` may see their causes.
     async fn alerts<'a>(
         &self,
+        caller: &Caller,
         queues: &'a [QueueStats],
         checked: &[Checked],
         merge: bool,
@@ -210,6 +212,9 @@ impl Shared {
             causes.extend(found.ok_or_else(draining)?);
         }
         causes.resize_with(findings.len(), || None);
+        for (finding, cause) in findings.iter().zip(&mut causes) {
+            cause.take_if(|_| !sees_causes(caller, &finding.queue.name));
+        }
         Ok(Alert::group(findings.into_iter().zip(causes)))
     }
 
@@ -231,30 +236,42 @@ impl Shared {
             0 => LIMIT_DEFAULT,
             limit => limit.min(LIMIT_MAX),
         };
-        let mut alerts = self.alerts(&stats.queues, checked, request.merge).await?;
+        let mut alerts = self.alerts(caller, &stats.queues, checked, request.merge).await?;
         let total = alerts.len() + of_broker.len();
         alerts.truncate(limit);
 
         let mut described = of_broker;
+        hide_causes(caller, &mut described);
         for step in alerts.chunks(CAUSES_AT_ONCE) {
             let worst = step.iter().map(Alert::worst);
             let worst: Vec<_> =
                 worst.map(|one| (Arc::clone(&one.queue.name), one.problem)).collect();
             let causes =
                 self.query(move |shard| shard.causes(&worst)).await.ok_or_else(draining)?;
-            described.extend(
-                step.iter().zip(causes).filter_map(|(alert, worst)| Some(alert.describe(worst?))),
-            );
+            for (alert, worst) in step.iter().zip(causes) {
+                let Some(worst) = worst else { continue };
+                if sees_causes(caller, &alert.worst().queue.name) {
+                    described.push(alert.describe(worst));
+                } else {
+                    let summary = problems::summary(alert.worst());
+                    described.push(wire::Trouble {
+                        group: worst.group,
+                        since_ms: worst.since_ms,
+                        ..summary
+                    });
+                }
+            }
         }
 
         described.sort_by_key(|problem| problem.severity != "bad");
         described.truncate(limit);
 
         let mut notes = problems::failing_calls(&self.metrics, &stats.queues, checked, |name| {
-            request.queue.is_empty() && caller.principal.may(Right::Look, name)
+            request.queue.is_empty() && caller.principal.may(Right::Monitor, name)
         });
         notes.extend(problems::notes(stats, limit));
         notes.truncate(limit);
+        hide_causes(caller, &mut notes);
 
         let certificates =
             self.metrics.tls_valid_until.iter().map(|until| until.get().saturating_mul(1_000));
@@ -282,6 +299,20 @@ impl Shared {
             memory_used_bytes: stats.memory.used_bytes,
             memory_queues: stats.largest_in_memory().into_iter().map(queue_memory).collect(),
         })
+    }
+}
+
+/// Causes quote keys and errors, so `monitor` is not enough to see them.
+fn sees_causes(caller: &Caller, queue: &str) -> bool {
+    caller.principal.may(Right::Look, queue)
+}
+
+/// Removes the causes that `caller` may not see. Problems of the broker itself are kept whole.
+fn hide_causes(caller: &Caller, described: &mut [wire::Trouble]) {
+    for problem in described {
+        if !problem.queue.is_empty() && !sees_causes(caller, &problem.queue) {
+            *problem = problems::without_cause(problem);
+        }
     }
 }
 

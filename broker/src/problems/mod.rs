@@ -18,6 +18,7 @@ mod publishers;
 pub(crate) mod remedy;
 mod report;
 mod skipped;
+mod summary;
 mod surroundings;
 
 pub(crate) use alert::{Alert, CommonCause, Finding};
@@ -31,4 +32,5 @@ pub use problem::{Problem, worse_first};
 pub(crate) use publishers::describe_publishers;
 pub(crate) use report::Report;
 pub use skipped::Skipped;
+pub(crate) use summary::{summary, without_cause};
 pub use surroundings::Surroundings;

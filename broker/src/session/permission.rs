@@ -35,7 +35,7 @@ pub enum Need {
     Seen(Right),
     /// No permission, but the reply covers only queues for which the token has any permission.
     Known,
-    /// Any permission for the queue.
+    /// Any permission for the queue, except `monitor`.
     Any,
     /// `publish`, `call` or `look` for the queue. These allow asking for a message's outcome.
     Outcome,

@@ -266,9 +266,9 @@ fn updating<'a>(update: &'a wire::QueueUpdate, claim: Claim<'a>) -> Claim<'a> {
 /// A request about one queue is refused without the permission. A request about all queues omits
 /// the forbidden ones.
 fn single_queue_claim<'a, M>(_: &'a M, claim: Claim<'a>) -> Claim<'a> {
-    Claim {
-        need: if claim.queue.is_empty() { claim.need } else { Need::Right(Right::Look) },
-        ..claim
+    match claim.need {
+        Need::Seen(right) if !claim.queue.is_empty() => Claim { need: Need::Right(right), ..claim },
+        _ => claim,
     }
 }
 

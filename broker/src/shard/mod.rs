@@ -336,7 +336,8 @@ impl Shard {
                 // Redact secrets, because the audit trail and the list of known clients store the
                 // name.
                 let client = qwerq_proto::excerpt(&qwerq_proto::secret::hidden(&client));
-                self.leader.clients.opened(session, &client, &client_version);
+                let token = clients::tokens::token_name(&caller.principal);
+                self.leader.clients.opened(session, &client, &client_version, token);
                 self.sessions.open(session, outbox, caller, client, schema_events);
             }
             Command::Closed { session, graceful } => self.close_session(session, graceful),

@@ -53,7 +53,7 @@ impl Shard {
             QueueList(list) => self.view().queue_list(requester, list),
             GroupCreate(group) => self.planner(context).group_create(group, context.created_group),
             Control(control) => self.committer(context).control(control),
-            ControlsGet(queue) => self.view().controls_get(&queue.name),
+            ControlsGet(queue) => self.view().controls_get(requester, &queue.name),
             LaneList(list) => {
                 let (reader, cursors) = self.reader_with_cursors();
                 let job = reader.lane_list(cursors, requester, list);
@@ -68,6 +68,7 @@ impl Shard {
             SchemaList(list) => self.view().schema_list(requester, list),
             SchemaRetire(select) => self.committer(context).schema_retire(select),
             SchemaClients(queue) => self.view().schema_clients(&queue.name),
+            ClientList(list) => self.view().client_list(requester, list),
             SchemaCounts(queue) => {
                 self.start_read(requester, self.view().schema_counts(requester, &queue.name))
             },

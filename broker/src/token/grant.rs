@@ -35,12 +35,13 @@ impl Grant {
     /// Returns whether it grants `right` for whole queues. Managing a group includes looking at its
     /// queue.
     fn covers_queues(&self, right: Right) -> bool {
-        self.right.includes(right) && (self.groups.is_none() || right == Right::Look)
+        self.right.includes(right) && (self.groups.is_none() || right.only_views())
     }
 
     /// The oldest format that holds it.
     fn format(&self) -> Format {
         match (&self.groups, self.right) {
+            (_, Right::Monitor) => Format::V0_1_5,
             (None, _) => Format::TOKENS,
             (Some(_), Right::Manage) => Format::V0_1_3,
             (Some(_), _) => Format::GROUPS,
@@ -98,7 +99,7 @@ impl Grants {
             if let Some(owner) = grant.queues.strip_suffix(DLQ_SUFFIX) {
                 // The permissions for the source queue apply to its dead letters, so this grant
                 // would allow nothing.
-                let needed = if right == Right::Look { right } else { Right::Manage };
+                let needed = if right.only_views() { right } else { Right::Manage };
                 return Err(refused(format!(
                     "dead letters belong to their queue: for those in `{}` grant the permission \
                      `{}` for `{owner}`",
@@ -161,11 +162,11 @@ impl Grants {
     }
 
     /// Returns whether they grant `right` for a whole queue. Dead letters belong to their source
-    /// queue: `look` on it allows seeing them, and `manage` allows everything else.
+    /// queue: `look` and `monitor` on it apply to them too, and `manage` allows everything else.
     #[must_use]
     pub fn allow(&self, right: Right, queue: &str) -> bool {
         let (right, queue) = match queue.strip_suffix(DLQ_SUFFIX) {
-            Some(owner) if matches!(right, Right::Look | Right::Admin) => (right, owner),
+            Some(owner) if right.only_views() || right == Right::Admin => (right, owner),
             Some(owner) => (Right::Manage, owner),
             None => (right, queue),
         };
@@ -199,12 +200,16 @@ impl Grants {
         self.0.iter().any(|grant| grant.groups.is_none() && grant.right.includes(right))
     }
 
-    /// Whether they allow anything for a queue.
+    /// Whether they allow anything for a queue. `monitor` does not count, so that it allows only
+    /// the requests that name it.
     #[must_use]
     pub fn allow_any(&self, queue: &str) -> bool {
         match queue.ends_with(DLQ_SUFFIX) {
             true => self.allow(Right::Look, queue),
-            false => self.0.iter().any(|grant| matches(&grant.queues, queue)),
+            false => self
+                .0
+                .iter()
+                .any(|grant| grant.right != Right::Monitor && matches(&grant.queues, queue)),
         }
     }
 }
@@ -294,6 +299,24 @@ mod tests {
         assert!(Right::ALL.into_iter().all(|right| admin.allow(right, "orders")
             && admin.allow(right, "orders.dlq")
             && admin.allow(right, "")));
+    }
+
+    #[test]
+    fn monitor_implies_nothing_else_and_is_implied_by_look() {
+        let monitor = Grants::parse(&[right("monitor", "orders")]).expect("a right");
+        for queue in ["orders", "orders.dlq"] {
+            for asked in Right::ALL {
+                assert_eq!(monitor.allow(asked, queue), asked == Right::Monitor, "{asked:?}");
+            }
+            assert!(!monitor.allow_any(queue));
+        }
+        assert_eq!(monitor.format(), Format::V0_1_5);
+
+        for wider in [right("look", "orders"), right("manage", "orders:billing")] {
+            let grants = Grants::parse(&[wider]).expect("a right");
+            assert!(grants.allow(Right::Monitor, "orders.dlq"));
+            assert!(grants.format() < Format::V0_1_5);
+        }
     }
 
     #[test]

@@ -74,7 +74,8 @@ impl Principal {
         }
     }
 
-    /// Returns whether it has any permission for a queue, and so may know that the queue exists.
+    /// Returns whether it has any permission other than `monitor` for a queue, and so may know the
+    /// queue's contract.
     #[must_use]
     pub fn knows(&self, queue: &str) -> bool {
         match self {
@@ -99,6 +100,12 @@ impl Principal {
         match right {
             _ if self.may(right, queue) => Ok(()),
             Right::Consume => Err(self.forbidden_group(queue, None)),
+            // Programs may compare the detail `right`, which has always been `look` here.
+            Right::Monitor => {
+                let mut error = self.forbidden(Right::Look.name(), queue);
+                error.message.push_str(", or `monitor`");
+                Err(error)
+            }
             _ => Err(self.forbidden(right.name(), queue)),
         }
     }
@@ -201,6 +208,9 @@ impl Principal {
                     `{right}`"
                 )
             }
+            ("any", _) if self.may(Right::Monitor, &queue) => format!(
+                "the token `{self}` has only the permission `monitor` for the queue `{queue}`"
+            ),
             ("any", _) => format!("the token `{self}` has no permission for the queue `{queue}`"),
             _ => format!(
                 "the token `{self}` does not have the permission `{right}` for the queue `{queue}`"

@@ -11,6 +11,9 @@ pub enum Right {
     Call,
     /// Serve a queue's calls.
     Serve,
+    /// See metrics, counts and options, but nothing that a message or a handler's error contains.
+    /// It allows only the requests and views that name it.
+    Monitor,
     /// See statistics, stored messages, and why they are not delivered.
     Look,
     /// Register contracts, and choose the active version.
@@ -23,11 +26,12 @@ pub enum Right {
 
 impl Right {
     /// All permissions.
-    pub const ALL: [Right; 8] = [
+    pub const ALL: [Right; 9] = [
         Right::Publish,
         Right::Consume,
         Right::Call,
         Right::Serve,
+        Right::Monitor,
         Right::Look,
         Right::Contract,
         Right::Manage,
@@ -42,6 +46,7 @@ impl Right {
             Right::Consume => "consume",
             Right::Call => "call",
             Right::Serve => "serve",
+            Right::Monitor => "monitor",
             Right::Look => "look",
             Right::Contract => "contract",
             Right::Manage => "manage",
@@ -57,6 +62,16 @@ impl Right {
 
     /// Returns whether this permission implies the other one.
     pub(super) fn includes(self, other: Right) -> bool {
-        self == other || self == Right::Admin || (self, other) == (Right::Manage, Right::Look)
+        match self {
+            Right::Admin => true,
+            Right::Manage => other == Right::Manage || other.only_views(),
+            Right::Look => other.only_views(),
+            _ => self == other,
+        }
+    }
+
+    /// Returns whether this is `look` or `monitor`.
+    pub(super) fn only_views(self) -> bool {
+        matches!(self, Right::Look | Right::Monitor)
     }
 }

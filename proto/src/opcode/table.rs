@@ -13,7 +13,7 @@
 //! | `repeat` | when a client may send it again after a lost connection: `always`, or another function of `op.rs`; without it never |
 //! | `id` | when it must carry a request id, in the same form |
 //! | `feature` | the feature of HELLO that brings the opcode, with the end of the error "the broker is too old for ..." |
-//! | `needs` | what the token must allow: a variant of the broker's `Need` |
+//! | `needs` | what the token must allow: a variant of the broker's `Need`. `Monitor` is only for replies without data from messages |
 //! | `queue` | the field that names the queue; without it the request is about no queue |
 //! | `also` | a function of the broker's `session/request.rs` for a permission or an audit name that depends on other fields |
 //! | `audit` | the action in the audit trail; without it the trail records only a missing permission, under the name of the opcode |
@@ -53,7 +53,7 @@ macro_rules! opcode_table {
                 ClusterChange = 0x7a, "CLUSTER_CHANGE", client, ClusterChange -> Done
                     { repeat: always, id: always, needs: Right(Admin), also: kind_of_change };
                 Status = 0xb8, "STATUS", client, Status -> StatusResponse
-                    { repeat: always, feature: Status("`status`"), needs: Seen(Look), queue: queue };
+                    { repeat: always, feature: Status("`status`"), needs: Seen(Monitor), queue: queue };
             }
             // These requests are passed to the shard unchanged. Most new requests belong here.
             operations {
@@ -61,7 +61,7 @@ macro_rules! opcode_table {
                     { repeat: always, needs: Any, queue: queue, large: true };
                 SchemaList = 0x30, "SCHEMA_LIST", client, SchemaList -> SchemaListResponse
                     { repeat: always, needs: Known, queue: queue, large: true };
-                QueueList = 0x32, "QUEUE_LIST", client, QueueList -> QueueListResponse { repeat: always, needs: Seen(Look), large: true };
+                QueueList = 0x32, "QUEUE_LIST", client, QueueList -> QueueListResponse { repeat: always, needs: Seen(Monitor), large: true };
                 Seek = 0x50, "SEEK", client, GroupRequest -> Done
                     { repeat: always, needs: Right(Manage), queue: queue, also: group_claim, audit: "group.seek" };
                 CommitOffset = 0x51, "COMMIT_OFFSET", client, CommitOffset -> Done
@@ -75,7 +75,7 @@ macro_rules! opcode_table {
                 QueueUpdate = 0x61, "QUEUE_UPDATE", client, QueueUpdate -> QueueInfoResponse
                     { repeat: always, needs: Right(Manage), queue: name, also: updating, audit: "queue.update" };
                 QueueDelete = 0x62, "QUEUE_DELETE", client, QueueName -> Done { needs: Right(Manage), queue: name, audit: "queue.delete" };
-                QueueInfo = 0x63, "QUEUE_INFO", client, QueueName -> QueueInfoResponse { repeat: always, needs: Right(Look), queue: name };
+                QueueInfo = 0x63, "QUEUE_INFO", client, QueueName -> QueueInfoResponse { repeat: always, needs: Right(Monitor), queue: name };
                 QueuePurge = 0x65, "QUEUE_PURGE", client, QueueName -> QueuePurged
                     { needs: Right(Manage), queue: name, audit: "queue.purge" };
                 MessagesPurge = 0xe8, "MESSAGES_PURGE", client, MessagesPurge -> MessagesPurged {
@@ -88,7 +88,7 @@ macro_rules! opcode_table {
                     needs: Right(Manage), queue: queue, also: kind_of_control
                 };
                 ControlsGet = 0x92, "CONTROLS_GET", client, QueueName -> Controls
-                    { repeat: always, feature: FlowControl("pauses and own options"), needs: Right(Look), queue: name, large: true };
+                    { repeat: always, feature: FlowControl("pauses and own options"), needs: Right(Monitor), queue: name, large: true };
                 LaneList = 0x94, "LANE_LIST", client, LaneList -> Lanes
                     { repeat: always, id: always, feature: FlowControl("lanes"), needs: Right(Look), queue: queue };
                 GroupDelete = 0x68, "GROUP_DELETE", client, GroupRequest -> Done
@@ -106,7 +106,7 @@ macro_rules! opcode_table {
                     { repeat: always, feature: FlowControl("a dump"), needs: Right(Look), queue: queue, large: true };
                 Explain = 0x6a, "EXPLAIN", client, Explain -> Explained { repeat: always, id: always, needs: Right(Look), queue: queue };
                 History = 0xba, "HISTORY", client, History -> HistoryResponse
-                    { repeat: always, feature: Status("history"), needs: Seen(Look), queue: queue, also: single_queue_claim, large: true };
+                    { repeat: always, feature: Status("history"), needs: Seen(Monitor), queue: queue, also: single_queue_claim, large: true };
                 RefusalsGet = 0xbc, "REFUSALS_GET", client, QueueName -> Refusals
                     { repeat: always, feature: Status("the list of refusals"), needs: Right(Look), queue: name, large: true };
                 MessageList = 0xc0, "MESSAGE_LIST", client, MessageList -> MessageStates
@@ -148,6 +148,8 @@ macro_rules! opcode_table {
                     { needs: Right(Contract), queue: name, audit: "contract.delete" };
                 SchemaClients = 0x73, "SCHEMA_CLIENTS", client, QueueName -> SchemaClientsResponse
                     { repeat: always, needs: Right(Look), queue: name };
+                ClientList = 0xec, "CLIENT_LIST", client, ClientList -> ClientListResponse
+                    { repeat: always, feature: V0_1_5("listing all clients"), needs: Seen(Look), queue: queue, also: single_queue_claim, large: true };
                 SchemaCounts = 0xda, "SCHEMA_COUNTS", client, QueueName -> SchemaCountsResponse
                     { repeat: always, id: always, feature: V0_1_4("counting messages by version"), needs: Right(Look), queue: name };
                 ScheduleCreate = 0xa8, "SCHEDULE_CREATE", client, ScheduleSet -> ScheduleInfoResponse {
@@ -212,6 +214,7 @@ macro_rules! opcode_table {
                 StoredPage = 0xa3, "STORED_PAGE", broker, StoredPage;
                 Redriven = 0x6e, "REDRIVEN", broker, Redriven;
                 SchemaClientsResponse = 0x74, "SCHEMA_CLIENTS_RESPONSE", broker, SchemaClients;
+                ClientListResponse = 0xed, "CLIENT_LIST_RESPONSE", broker, ClientListResponse;
                 SchemaCountsResponse = 0xdb, "SCHEMA_COUNTS_RESPONSE", broker, SchemaCounts;
                 ScheduleInfoResponse = 0xb0, "SCHEDULE_INFO_RESPONSE", broker, ScheduleInfo;
                 ScheduleListResponse = 0xb1, "SCHEDULE_LIST_RESPONSE", broker, ScheduleListResponse;

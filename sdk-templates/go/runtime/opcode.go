@@ -129,6 +129,8 @@ const (
 	opSchemaCountsResponse  opcode = 0xdb
 	opMessagesPurge         opcode = 0xe8
 	opMessagesPurged        opcode = 0xe9
+	opClientList            opcode = 0xec
+	opClientListResponse    opcode = 0xed
 )
 
 var opcodeNames = map[opcode]string{
@@ -256,4 +258,6 @@ var opcodeNames = map[opcode]string{
 	opSchemaCountsResponse:  "SCHEMA_COUNTS_RESPONSE",
 	opMessagesPurge:         "MESSAGES_PURGE",
 	opMessagesPurged:        "MESSAGES_PURGED",
+	opClientList:            "CLIENT_LIST",
+	opClientListResponse:    "CLIENT_LIST_RESPONSE",
 }

@@ -378,6 +378,23 @@ type wireSchemaClient struct {
 	Reads         *wireReads `wire:"9,reads"`
 }
 
+type wireClientList struct {
+	Queue string `wire:"1,queue"`
+	From  string `wire:"2,from"`
+}
+
+type wireClientListResponse struct {
+	Uses []*wireClientUse `wire:"1,uses"`
+	Next string           `wire:"2,next"`
+}
+
+type wireClientUse struct {
+	Queue         string            `wire:"1,queue"`
+	ActiveVersion uint32            `wire:"2,active_version"`
+	Client        *wireSchemaClient `wire:"3,client"`
+	Token         string            `wire:"4,token"`
+}
+
 type wireSchemaVersion struct {
 	Queue          string `wire:"1,queue"`
 	Version        uint32 `wire:"2,version"`

@@ -17,6 +17,8 @@ var messageOf = map[string]any{
 	"CANCEL_DELAYED":          wireCancelDelayed{},
 	"CHANGE_EFFECT":           wireChangeEffect{},
 	"CHANGE_PREVIEW":          wireChangePreview{},
+	"CLIENT_LIST":             wireClientList{},
+	"CLIENT_LIST_RESPONSE":    wireClientListResponse{},
 	"CLUSTER_CHANGE":          wireClusterChange{},
 	"CLUSTER_STATUS":          wireClusterStatus{},
 	"CLUSTER_STATUS_RESPONSE": wireClusterStatusResponse{},

@@ -123,11 +123,8 @@ enum ContractCommand {
     /// Delete all versions of a queue's contract; its messages are kept
     #[command(after_help = "Examples:\n  qwer-q contract delete orders")]
     Delete(delete::DeleteArgs),
-    /// Show which clients publish to a queue and consume from it, and their versions
-    #[command(
-        after_help = "Examples:\n  qwer-q contract clients orders\n  qwer-q contract clients \
-            orders --json"
-    )]
+    /// Show which clients use a queue, a router or all queues, and their versions
+    #[command(after_help = clients::EXAMPLES)]
     Clients(clients::ClientsArgs),
 }
 

@@ -18,7 +18,10 @@ pub(super) struct PermissionArgs {
     /// Answer requests
     #[arg(long, value_name = "QUEUE[,QUEUE...]", value_delimiter = ',')]
     serve: Vec<String>,
-    /// View metrics, stored messages, dead letters, and explanations of why a message is waiting
+    /// View metrics, counts and problems, without payloads, headers, keys or error texts
+    #[arg(long, value_name = "QUEUE[,QUEUE...]", value_delimiter = ',')]
+    monitor: Vec<String>,
+    /// View stored messages, dead letters, and why a message is waiting; includes --monitor
     #[arg(long, value_name = "QUEUE[,QUEUE...]", value_delimiter = ',')]
     look: Vec<String>,
     /// Register contracts, and choose the active version
@@ -41,6 +44,7 @@ impl PermissionArgs {
             ("consume", self.consume),
             ("call", self.call),
             ("serve", self.serve),
+            ("monitor", self.monitor),
             ("look", self.look),
             ("contract", self.contract),
             ("manage", self.manage),

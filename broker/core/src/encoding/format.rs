@@ -101,9 +101,12 @@ impl Format {
     /// Everything that version 0.1.4 adds; see docs/operations/upgrading.md.
     pub const V0_1_4: Format = Format(12);
 
+    /// Tokens with the permission `monitor`, since version 0.1.5.
+    pub const V0_1_5: Format = Format(13);
+
     /// The newest format of entries and rows that this version reads. A node announces it to the
     /// other nodes.
-    pub const NEWEST: Format = Format::V0_1_4;
+    pub const NEWEST: Format = Format::V0_1_5;
 
     /// Returns the oldest release that reads this format, as the changelog names it.
     #[must_use]
@@ -115,7 +118,8 @@ impl Format {
             9 => "0.1.1",
             10 => "0.1.2",
             11 => "0.1.3",
-            12.. => "0.1.4",
+            12 => "0.1.4",
+            13.. => "0.1.5",
         }
     }
 

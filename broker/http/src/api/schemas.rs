@@ -474,6 +474,6 @@ pub(crate) async fn clients(
     Session(mut session): Session,
     Path(queue): Path<String>,
 ) -> Result<Json<SchemaClients>, Problem> {
-    let found = session.ask(op::SchemaClients, &wire::QueueName { name: queue }).await?;
-    Ok(Json(SchemaClients { clients: found.clients.into_iter().map(SchemaClient::from).collect() }))
+    let found = session.clients(Some(&queue)).await?;
+    Ok(Json(SchemaClients { clients: found.into_iter().map(SchemaClient::from).collect() }))
 }

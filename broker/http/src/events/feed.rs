@@ -36,7 +36,7 @@ pub(super) struct Sample {
 impl Sample {
     /// The part of the sample that `principal` may see.
     pub(super) fn seen_by(self: &Arc<Sample>, principal: &Principal) -> Arc<Sample> {
-        let is_seen = |queue: &str| principal.may(Right::Look, queue);
+        let is_seen = |queue: &str| principal.may(Right::Monitor, queue);
         if self.stats.queues.iter().all(|queue| is_seen(&queue.name))
             && self.changes.iter().all(|change| is_seen(&change.queue))
         {

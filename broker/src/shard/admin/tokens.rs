@@ -91,7 +91,9 @@ impl Planner<'_> {
             ));
         }
 
-        if record.format() > Format::TOKENS {
+        if record.format() == Format::V0_1_5 {
+            self.formats.check(record.format(), "the permission `monitor`")?;
+        } else if record.format() > Format::TOKENS {
             self.formats.check(record.format(), "a token for one group")?;
         } else if let Some(cluster) = &self.view.deps.cluster {
             cluster.status().check_format(Format::TOKENS.0, "a token with rights")?;

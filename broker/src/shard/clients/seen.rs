@@ -3,7 +3,7 @@
 //!
 //! `stored.rs` persists the list, and `admin/contracts/impact.rs` checks new versions against it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -92,8 +92,34 @@ impl Role {
 #[derive(Debug, Default)]
 struct Connected {
     who: ClientName,
+    /// The name of its token, if the broker has tokens.
+    token: Option<Arc<str>>,
     /// Its uses, each with the time of its latest occurrence.
     uses: FxHashMap<Use, Millis>,
+}
+
+impl Connected {
+    fn sighting(&self, what: Use, last: Millis, now: Millis) -> Sighting<'_> {
+        let last_ms = what.last_seen(last, now);
+        Sighting { what, who: &self.who, token: self.token.as_ref(), connected: true, last_ms }
+    }
+}
+
+/// One use of a queue, by a connection or by a client that has disconnected.
+#[derive(Debug)]
+pub(in crate::shard) struct Sighting<'a> {
+    pub(super) what: Use,
+    pub(super) who: &'a ClientName,
+    /// The connection's token. [`StoredClients`] has those of a disconnected client.
+    pub(super) token: Option<&'a Arc<str>>,
+    pub(super) connected: bool,
+    pub(super) last_ms: Millis,
+}
+
+impl<'a> Sighting<'a> {
+    fn gone(((what, who), last): (&'a (Use, ClientName), &Millis)) -> Sighting<'a> {
+        Sighting { what: what.clone(), who, token: None, connected: false, last_ms: *last }
+    }
 }
 
 /// The clients of all queues.
@@ -106,10 +132,16 @@ pub(in crate::shard) struct Clients {
 }
 
 impl Clients {
-    pub(in crate::shard) fn opened(&mut self, session: SessionId, name: &str, version: &str) {
+    pub(in crate::shard) fn opened(
+        &mut self,
+        session: SessionId,
+        name: &str,
+        version: &str,
+        token: Option<Arc<str>>,
+    ) {
         let who =
             ClientName { name: Arc::from(&*excerpt(name)), version: Arc::from(&*excerpt(version)) };
-        self.connected.insert(session, Connected { who, uses: FxHashMap::default() });
+        self.connected.insert(session, Connected { who, token, uses: FxHashMap::default() });
         // Calls do not pass through the shard, so it must poll for them.
         self.stored.look_soon();
     }
@@ -159,6 +191,7 @@ impl Clients {
             None if is_full => self.stored.forgot(now),
             _ => {
                 self.stored.saw(&what, &client.who, now);
+                self.stored.saw_token(&what, &client.who, client.token.as_ref(), now);
                 client.uses.insert(what, now);
             }
         }
@@ -172,8 +205,8 @@ impl Clients {
             client.uses.insert(what, now);
         }
         for (what, last) in client.uses {
-            // A consumer was last seen now, and a publisher at its last publish.
-            let seen = if what.role == Role::Publish { last } else { now };
+            let seen = what.last_seen(last, now);
+            self.stored.saw_token(&what, &client.who, client.token.as_ref(), seen);
             let known = self.gone.entry((what, client.who.clone())).or_default();
             *known = seen.max(*known);
         }
@@ -187,19 +220,48 @@ impl Clients {
         self.gone.insert((what, who), last);
     }
 
-    /// Every use except calls, with its client and its last time. A client with several connections
-    /// appears several times.
-    pub(in crate::shard) fn all(
-        &self,
-        now: Millis,
-    ) -> impl Iterator<Item = (&Use, &ClientName, Millis)> {
-        let gone = self.gone.iter().map(|((what, who), last)| (what, who, *last));
+    /// Every use except the calls of connected clients. A client with several connections appears
+    /// several times.
+    pub(in crate::shard) fn all(&self, now: Millis) -> impl Iterator<Item = Sighting<'_>> {
         let connected = self.connected.values().flat_map(move |client| {
-            let seen =
-                move |what: &Use, last: Millis| if what.role == Role::Publish { last } else { now };
-            client.uses.iter().map(move |(what, last)| (what, &client.who, seen(what, *last)))
+            client.uses.iter().map(move |(what, last)| client.sighting(what.clone(), *last, now))
         });
-        gone.chain(connected)
+        self.gone.iter().map(Sighting::gone).chain(connected)
+    }
+
+    /// The uses of `queues` in the last 30 days. `calls` are their connected callers and
+    /// responders. A client with several connections appears several times.
+    pub(super) fn sightings(
+        &self,
+        queues: &BTreeSet<QueueId>,
+        calls: impl Iterator<Item = (SessionId, Use)>,
+        now: Millis,
+    ) -> Vec<Sighting<'_>> {
+        let mut found = Vec::new();
+        for &queue in queues {
+            let first = Use { queue, role: Role::Publish, contract: None, reads: None };
+            let gone = self.gone.range((first, ClientName::default())..).map(Sighting::gone);
+            let gone = gone.take_while(|seen| seen.what.queue == queue);
+            found.extend(gone.filter(|seen| seen.last_ms.saturating_add(REMEMBERED_MS) > now));
+        }
+        for client in self.connected.values() {
+            for (what, last) in client.uses.iter().filter(|(what, _)| queues.contains(&what.queue))
+            {
+                found.push(client.sighting(what.clone(), *last, now));
+            }
+        }
+        found.extend(calls.filter_map(|(session, what)| self.sighting(session, what, now)));
+        found
+    }
+
+    /// Returns a current use by a connection, or `None` if that has closed.
+    pub(super) fn sighting(
+        &self,
+        session: SessionId,
+        what: Use,
+        now: Millis,
+    ) -> Option<Sighting<'_>> {
+        Some(self.connected.get(&session)?.sighting(what, now, now))
     }
 
     /// Returns the name of a queue's most recently disconnected responder, and when it was last
@@ -257,40 +319,17 @@ impl Clients {
         calls: &[(SessionId, CallUse)],
         now: Millis,
     ) -> Vec<SeenClient> {
+        let calls = calls.iter().map(|(session, call)| (*session, Use::of_call(queue.id, *call)));
         let mut clients: BTreeMap<(Use, ClientName), (bool, Millis)> = BTreeMap::new();
-        for ((what, who), seen) in &self.gone {
-            if what.queue == queue.id && seen.saturating_add(REMEMBERED_MS) > now {
-                clients.insert((what.clone(), who.clone()), (false, *seen));
-            }
+        for seen in self.sightings(&BTreeSet::from([queue.id]), calls, now) {
+            let entry = clients.entry((seen.what, seen.who.clone())).or_default();
+            *entry = (entry.0 || seen.connected, entry.1.max(seen.last_ms));
         }
 
-        for client in self.connected.values() {
-            for (what, last) in client.uses.iter().filter(|(what, _)| what.queue == queue.id) {
-                let seen = if what.role == Role::Publish { *last } else { now };
-                let entry = clients.entry((what.clone(), client.who.clone())).or_default();
-                *entry = (true, seen.max(entry.1));
-            }
-        }
-
-        for (session, call) in calls {
-            if let Some(client) = self.connected.get(session) {
-                clients.insert((Use::of_call(queue.id, *call), client.who.clone()), (true, now));
-            }
-        }
-
-        let seen = |((what, client), (connected, last_ms)): ((Use, ClientName), (bool, Millis))| {
-            SeenClient {
-                version: what
-                    .contract
-                    .and_then(|contract| version_with(registry, queue, &contract))
-                    .map_or(0, |record| record.version),
-                what,
-                client,
-                connected,
-                last_ms,
-            }
-        };
-        let mut clients: Vec<_> = clients.into_iter().map(seen).collect();
+        let mut clients: Vec<_> = clients
+            .into_iter()
+            .map(|(client, seen)| SeenClient::new(registry, queue, client, seen))
+            .collect();
         clients.sort_by(|a, b| (&a.client, &a.what).cmp(&(&b.client, &b.what)));
         clients
     }
@@ -308,12 +347,23 @@ pub(in crate::shard) struct SeenClient {
 }
 
 impl SeenClient {
+    pub(super) fn new(
+        registry: &Registry,
+        queue: &Queue,
+        (what, client): (Use, ClientName),
+        (connected, last_ms): (bool, Millis),
+    ) -> SeenClient {
+        let record = what.contract.and_then(|contract| version_with(registry, queue, &contract));
+        let version = record.map_or(0, |record| record.version);
+        SeenClient { client, what, version, connected, last_ms }
+    }
+
     /// Whether a new version must consider it. The command line counts only while it is connected.
     pub(in crate::shard) fn is_service(&self) -> bool {
         self.connected || &*self.client.name != COMMAND_LINE
     }
 
-    fn on_wire(self, clock: &Clock) -> wire::SchemaClient {
+    pub(super) fn on_wire(self, clock: &Clock) -> wire::SchemaClient {
         wire::SchemaClient {
             client: self.client.name.to_string(),
             client_version: self.client.version.to_string(),
@@ -353,6 +403,11 @@ impl SeenClient {
 }
 
 impl Use {
+    /// A connected publisher was last seen at its last publish, and any other role now.
+    fn last_seen(&self, last: Millis, now: Millis) -> Millis {
+        if self.role == Role::Publish { last } else { now }
+    }
+
     pub(in crate::shard) fn of_call(queue: QueueId, call: CallUse) -> Use {
         Use {
             queue,
@@ -418,8 +473,8 @@ mod tests {
         state.apply(Entry { now: 0, body });
         let queue = state.queue_named("orders").unwrap();
         let mut clients = Clients::default();
-        clients.opened(SessionId(1), "shop", "");
-        clients.opened(SessionId(2), "billing", "1.4");
+        clients.opened(SessionId(1), "shop", "", None);
+        clients.opened(SessionId(2), "billing", "1.4", None);
         clients.published(SessionId(1), queue.id, &[7; 32], 1_000);
         clients.consumed(SessionId(2), queue.id, "g", DeclaredContract::default(), 1_000);
         let told = |clients: &Clients, now| -> Vec<String> {
@@ -460,8 +515,8 @@ mod tests {
         state.apply(Entry { now: 0, body });
         let queue = state.queue_named("pricing").unwrap();
         let mut clients = Clients::default();
-        clients.opened(SessionId(1), "shop", "");
-        clients.opened(SessionId(2), "desk", "");
+        clients.opened(SessionId(1), "shop", "", None);
+        clients.opened(SessionId(2), "desk", "", None);
         let call = CallUse { serves: false, contract: Some([7; 32]) };
         let serve = CallUse { serves: true, contract: None };
         let live = [(SessionId(1), call), (SessionId(2), serve)];
@@ -491,7 +546,7 @@ mod tests {
     fn oldest_clients_are_forgotten_beyond_the_limit() {
         let mut clients = Clients::default();
         for number in 0..REMEMBERED_MAX as u64 + 5 {
-            clients.opened(SessionId(number), &format!("client {number}"), "");
+            clients.opened(SessionId(number), &format!("client {number}"), "", None);
             clients.published(SessionId(number), QueueId(0), b"", number);
             clients.closed(SessionId(number), [].into_iter(), number);
         }

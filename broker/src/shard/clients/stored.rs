@@ -15,7 +15,10 @@ use qwerq_proto::{duration, name, wire};
 use rustc_hash::FxHashMap;
 use sha2::{Digest as _, Sha256};
 
-use super::seen::{ClientName, Clients, READS_MAX, REMEMBERED_MAX, REMEMBERED_MS, Role, Use};
+use super::seen::{
+    ClientName, Clients, READS_MAX, REMEMBERED_MAX, REMEMBERED_MS, Role, Sighting, Use,
+};
+use super::tokens::{TOKENS_MAX, TokenNames, TokenRow};
 use crate::calls::CallUse;
 use crate::runtime;
 use crate::shard::Shard;
@@ -30,13 +33,20 @@ const COLLECTING: Duration = Duration::from_secs(10);
 const ROWS_AT_ONCE: usize = 100;
 
 /// The maximum size of a row, which holds a group name, the fields that a consumer reads, and the
-/// client's name.
-const ROW_BYTES_MAX: usize = 4 << 10;
+/// names of the client and its tokens.
+const ROW_BYTES_MAX: usize = 8 << 10;
 
 /// A row holds each declared field with its length, and a few numbers. A client's name and version
 /// are excerpts of 256 bytes each.
-const _: () =
-    assert!(256 * 2 + name::NAME_BYTES_MAX + READS_MAX.1 + 2 * READS_MAX.0 + 200 <= ROW_BYTES_MAX);
+const _: () = assert!(
+    256 * 2
+        + name::NAME_BYTES_MAX
+        + READS_MAX.1
+        + 2 * READS_MAX.0
+        + 200
+        + TOKENS_MAX * (name::NAME_BYTES_MAX + 20)
+        <= ROW_BYTES_MAX
+);
 
 /// The key of the row which records that the broker had to forget clients.
 const FORGOTTEN: ClientKey = [0xff; 16];
@@ -61,6 +71,9 @@ struct ClientRow {
     reads: Option<wire::Reads>,
     #[prost(uint64, tag = "8")]
     last: u64,
+    /// Versions before 0.1.5 skip this field, and drop it when they rewrite the row.
+    #[prost(message, repeated, tag = "9")]
+    tokens: Vec<TokenRow>,
 }
 
 impl ClientRow {
@@ -80,6 +93,7 @@ impl ClientRow {
             contract: what.contract.map(|contract| contract.to_vec()).unwrap_or_default(),
             reads: what.reads.as_ref().map(|fields| wire::Reads { fields: fields.to_vec() }),
             last,
+            tokens: Vec::new(),
         }
     }
 
@@ -104,9 +118,11 @@ impl ClientRow {
         )
     }
 
-    /// The row's key. It depends on everything but the time.
+    /// The row's key. It depends on everything but the time and the tokens.
     fn key(&self) -> ClientKey {
-        let hash = Sha256::digest(ClientRow { last: 0, ..self.clone() }.encode_to_vec());
+        let hash = Sha256::digest(
+            ClientRow { last: 0, tokens: Vec::new(), ..self.clone() }.encode_to_vec(),
+        );
         hash[..16].try_into().expect("a hash has 32 bytes")
     }
 }
@@ -116,6 +132,8 @@ impl ClientRow {
 pub(in crate::shard) struct StoredClients {
     /// The day stored in each client's row, or 0 if the row has yet to be written.
     days: FxHashMap<(Use, ClientName), Millis>,
+    /// The tokens of the clients in `days`.
+    tokens: FxHashMap<(Use, ClientName), TokenNames>,
     /// The clients whose rows must be written, and when they were last seen.
     unwritten: BTreeMap<(Use, ClientName), Millis>,
     /// When the first pending row was queued.
@@ -142,6 +160,42 @@ impl StoredClients {
                 self.days.insert(client.clone(), 0);
             }
         }
+        self.write_soon(client, at);
+    }
+
+    /// Notes the token of a use that [`Self::saw`] has noted. Each token causes at most one write a
+    /// day.
+    pub(super) fn saw_token(
+        &mut self,
+        what: &Use,
+        who: &ClientName,
+        token: Option<&Arc<str>>,
+        at: Millis,
+    ) {
+        let Some(token) = token else { return };
+        let client = (what.clone(), who.clone());
+        let Some(&day) = self.days.get(&client) else { return };
+        if self.tokens.entry(client.clone()).or_default().saw(token, at) {
+            // Another token may have used it later, and the row must keep that day.
+            self.write_soon(client, at.max(day * DAY_MS));
+        }
+    }
+
+    fn saw_with_token(&mut self, seen: &Sighting<'_>) {
+        self.saw(&seen.what, seen.who, seen.last_ms);
+        self.saw_token(&seen.what, seen.who, seen.token, seen.last_ms);
+    }
+
+    /// Returns the tokens that a client has used, and when each was last seen.
+    pub(super) fn tokens_of(
+        &self,
+        what: &Use,
+        who: &ClientName,
+    ) -> impl Iterator<Item = (&Arc<str>, Millis)> {
+        self.tokens.get(&(what.clone(), who.clone())).into_iter().flat_map(TokenNames::iter)
+    }
+
+    fn write_soon(&mut self, client: (Use, ClientName), at: Millis) {
         let last = self.unwritten.entry(client).or_default();
         *last = at.max(*last);
         self.look_soon();
@@ -149,8 +203,10 @@ impl StoredClients {
 
     /// Returns the entry that stores a client, and marks its row as written.
     fn write(&mut self, what: Use, who: ClientName, last: Millis) -> Body {
-        let facts = ClientRow::new(&what, &who, last);
-        self.days.insert((what, who), last / DAY_MS);
+        let mut facts = ClientRow::new(&what, &who, last);
+        let client = (what, who);
+        facts.tokens = self.tokens.get(&client).map(TokenNames::to_rows).unwrap_or_default();
+        self.days.insert(client, last / DAY_MS);
         Body::ClientSeen { client: facts.key(), facts: facts.encode_to_vec() }
     }
 
@@ -189,12 +245,17 @@ impl Clients {
         for (key, facts) in state.clients_seen() {
             // Skip a row from a newer release that does not decode. The client is then unknown
             // until it reconnects.
-            let Ok(facts) = ClientRow::decode(facts) else { continue };
+            let Ok(mut facts) = ClientRow::decode(facts) else { continue };
             if *key == FORGOTTEN {
                 clients.stored.forgotten = Some(facts.last);
                 continue;
             }
+            let tokens = std::mem::take(&mut facts.tokens);
             let (what, who, last) = facts.into_use();
+            if !tokens.is_empty() {
+                let tokens = TokenNames::from_rows(tokens);
+                clients.stored.tokens.insert((what.clone(), who.clone()), tokens);
+            }
             // A row counts toward the limit until it expires, even if its queue was deleted.
             clients.stored.days.insert((what.clone(), who.clone()), last / DAY_MS);
             if state.queue(what.queue).is_some() {
@@ -213,13 +274,17 @@ impl Shard {
         consume: &wire::Consume,
     ) {
         let Some(queue) = self.state.queue_named(&consume.queue) else { return };
-        let Some(who) = self.leader.clients.who(session).cloned() else { return };
         let contract = consume.contract[..].try_into().ok();
         let what = Use::of_call(queue.id, CallUse { serves: true, contract });
 
         let now = self.clock.now();
+        let Some(seen) = self.leader.clients.sighting(session, what, now) else { return };
+        let who = seen.who.clone();
+        let token = seen.token.cloned();
+        let what = seen.what;
         let stored = &mut self.leader.clients.stored;
         stored.saw(&what, &who, now);
+        stored.saw_token(&what, &who, token.as_ref(), now);
         if self.log.has_room(ROW_BYTES_MAX)
             && let Some(((what, who), last)) = stored.unwritten.remove_entry(&(what, who))
         {
@@ -248,18 +313,19 @@ impl Shard {
                 .filter(|queue| has_reply(queue))
                 .flat_map(|queue| self.view().calls_of(queue));
             calls
-                .filter_map(|(session, what)| Some((what, self.leader.clients.who(session)?)))
-                .for_each(|(what, who)| stored.saw(&what, who, now));
+                .filter_map(|(session, what)| self.leader.clients.sighting(session, what, now))
+                .for_each(|seen| stored.saw_with_token(&seen));
         }
 
         if is_new_day {
             stored
                 .days
                 .retain(|_, day| *day == 0 || *day + REMEMBERED_MS / DAY_MS + 1 >= now / DAY_MS);
+            stored.tokens.retain(|client, _| stored.days.contains_key(client));
             // A client that has been connected since yesterday may send nothing that reaches the
             // shard.
-            for (what, who, last) in self.leader.clients.all(now) {
-                stored.saw(what, who, last);
+            for seen in self.leader.clients.all(now) {
+                stored.saw_with_token(&seen);
             }
             stored.scanned_at = now;
         }
@@ -397,7 +463,7 @@ mod tests {
             .leader
             .clients
             .all(now)
-            .filter(|(known, who, last)| (*known, &*who.version, *last) == (&what, "1.4", now))
+            .filter(|seen| (&seen.what, &*seen.who.version, seen.last_ms) == (&what, "1.4", now))
             .count();
         assert_eq!(known, ROWS_AT_ONCE + 1);
 

@@ -51,15 +51,17 @@ impl Shard {
             .transpose()?;
         let shown = |id: QueueId| {
             self.state.queue(id).filter(|queue| {
-                named
-                    .map_or_else(|| principal.may(Right::Look, &queue.name), |named| named.id == id)
+                named.map_or_else(
+                    || principal.may(Right::Monitor, &queue.name),
+                    |named| named.id == id,
+                )
             })
         };
         let history = &self.history.history;
         let series: Vec<&Series> = match named {
             Some(queue) => history.queues.get(&queue.id).into_iter().collect(),
             // Only the pattern for all queues matches an empty name.
-            None if principal.may(Right::Look, "") => vec![&history.broker],
+            None if principal.may(Right::Monitor, "") => vec![&history.broker],
             None => history
                 .queues
                 .iter()

@@ -10,19 +10,35 @@ use qwerq_proto::{excerpt, wire};
 
 use super::View;
 use crate::limits::GROUP_CONTROLS_LISTED_MAX;
+use crate::session::Requester;
 use crate::shard::connections::reply::Handled;
 use crate::shard::lookup::queue_of;
 use crate::timestamp;
+use crate::token::{Principal, Right};
 
 impl View<'_> {
     /// Handles CONTROLS_GET.
-    pub(in crate::shard) fn controls_get(&self, queue: &str) -> Handled<wire::Controls> {
-        let controls = self.controls_of(queue_of(self.state, queue)?);
+    pub(in crate::shard) fn controls_get(
+        &self,
+        requester: Requester,
+        queue: &str,
+    ) -> Handled<wire::Controls> {
+        let controls = self.controls_for(self.principal(requester)?, queue_of(self.state, queue)?);
         Ok(wire::Controls { calls: self.deps.calls.stats_of(queue), ..controls })
     }
 
-    /// The pauses of a queue and its groups, and the groups' own options and filters.
-    pub(in crate::shard) fn controls_of(&self, queue: &Queue) -> wire::Controls {
+    /// The pauses of a queue and its groups, and the groups' own options and filters, as far as
+    /// `principal` may see them.
+    pub(in crate::shard) fn controls_for(
+        &self,
+        principal: &Principal,
+        queue: &Queue,
+    ) -> wire::Controls {
+        let controls = self.controls_of(queue);
+        if principal.may(Right::Look, &queue.name) { controls } else { for_monitoring(controls) }
+    }
+
+    fn controls_of(&self, queue: &Queue) -> wire::Controls {
         let now = self.clock.now();
         let all = queue
             .groups()
@@ -83,6 +99,27 @@ impl View<'_> {
             "{} is still paused {until}; {command} ends that pause",
             named(queue, group, lane)
         ))
+    }
+}
+
+/// Hides the filters and their errors, which can quote a customer's data. Every field is named, so
+/// that a new one does not compile until somebody decides whether `monitor` may see it.
+fn for_monitoring(controls: wire::Controls) -> wire::Controls {
+    let hide = |text: String| if text.is_empty() { text } else { "[hidden]".to_owned() };
+    let group = |group: wire::GroupControls| wire::GroupControls {
+        name: group.name,
+        pause: group.pause,
+        options: group.options,
+        filter: hide(group.filter),
+        filtered: group.filtered,
+        unevaluated: group.unevaluated,
+        filter_error: hide(group.filter_error),
+    };
+    wire::Controls {
+        queue: controls.queue,
+        pause: controls.pause,
+        groups: controls.groups.into_iter().map(group).collect(),
+        calls: controls.calls,
     }
 }
 

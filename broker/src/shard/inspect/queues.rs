@@ -46,6 +46,8 @@ impl View<'_> {
             0 => usize::MAX,
             limit => usize::try_from(limit).expect("32 bits fit"),
         };
+        // Labels hold arbitrary text, and a setup without its filters would be misleading.
+        let needed = if list.with_setup { Right::Look } else { Right::Monitor };
         let mut found = self
             .state
             .queues_after(&list.after)
@@ -53,7 +55,7 @@ impl View<'_> {
                 queue.name.contains(&list.search)
                     && mode.is_none_or(|mode| queue.options.mode == mode)
             })
-            .filter(|queue| principal.may(Right::Look, &queue.name));
+            .filter(|queue| principal.may(needed, &queue.name));
         let mut queues = Vec::new();
         let mut controls = Vec::new();
         let mut labels = Vec::new();
@@ -72,7 +74,7 @@ impl View<'_> {
             && let Some(queue) = found.next()
         {
             let info = self.info(queue);
-            let set = Some(self.controls_of(queue))
+            let set = Some(self.controls_for(principal, queue))
                 .filter(|set| set.pause.is_some() || !set.groups.is_empty());
             bytes += info.encoded_len()
                 + QUEUE_TAGS_BYTES

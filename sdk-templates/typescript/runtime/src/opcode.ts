@@ -128,3 +128,5 @@ export const SchemaCounts = 0xda;
 export const SchemaCountsResponse = 0xdb;
 export const MessagesPurge = 0xe8;
 export const MessagesPurged = 0xe9;
+export const ClientList = 0xec;
+export const ClientListResponse = 0xed;

@@ -517,6 +517,26 @@ impl Client {
         Ok(response.clients)
     }
 
+    /// Like [`Client::schema_clients`], but also returns the names of the clients' tokens to an
+    /// admin. Without a queue, it covers all queues that the token may look at.
+    ///
+    /// # Errors
+    /// Fails with `queue-not-found`, or with `unsupported` if the broker is older than 0.1.5; see
+    /// [`Error`].
+    pub async fn list_clients(&self, queue: Option<&str>) -> Result<Vec<wire::ClientUse>, Error> {
+        let queue = queue.unwrap_or_default().to_owned();
+        let mut request = wire::ClientList { queue, from: String::new() };
+        let mut uses = Vec::new();
+        loop {
+            let page = self.ask(op::ClientList, &request).await?;
+            uses.extend(page.uses);
+            if page.next.is_empty() {
+                return Ok(uses);
+            }
+            request.from = page.next;
+        }
+    }
+
     /// Counts a queue's waiting, delayed and dead messages by contract version. For a large backlog
     /// this takes a few seconds, and the numbers are lower bounds.
     ///

@@ -35,9 +35,13 @@ impl Client {
         valid: Option<Duration>,
     ) -> Result<(), Error> {
         let secret_hash = Bytes::copy_from_slice(&secret_hash);
-        let needs = Feature::Groups
-            .needed_for("a token for one group")
-            .filter(|_| rights.iter().any(|right| right.queues.contains(':')));
+        let needs = if rights.iter().any(|right| right.right == "monitor") {
+            Feature::V0_1_5.needed_for("the permission `monitor`")
+        } else if rights.iter().any(|right| right.queues.contains(':')) {
+            Feature::Groups.needed_for("a token for one group")
+        } else {
+            None
+        };
         let create = wire::TokenCreate {
             name: name.to_owned(),
             rights,
