@@ -22,6 +22,8 @@ pub(crate) struct Connection {
     received: BytesMut,
     last_request: u32,
     unanswered: u32,
+    /// The payload of the last reply.
+    last_reply: Bytes,
     /// Calls that the service has not answered.
     calls: Vec<wire::Call>,
     /// Delivered messages that the service has not started.
@@ -43,6 +45,7 @@ impl Connection {
             received: BytesMut::new(),
             last_request: 0,
             unanswered: 0,
+            last_reply: Bytes::new(),
             calls: Vec::new(),
             inbox: Vec::new(),
             hangs_on: None,
@@ -88,6 +91,8 @@ impl Connection {
                     self.unanswered = self.unanswered.saturating_sub(1);
                     if frame.opcode == Opcode::Error as u8 {
                         refusal = Some(wire::Error::decode(frame.payload)?);
+                    } else {
+                        self.last_reply = frame.payload;
                     }
                 }
                 Some(_) => {}
@@ -101,6 +106,13 @@ impl Connection {
     pub(crate) fn ask(&mut self, opcode: Opcode, request: &impl Message) -> io::Result<()> {
         self.send(opcode, request);
         self.finish()?.map_or(Ok(()), |refusal| Err(io::Error::other(refusal.message)))
+    }
+
+    /// Registers a contract, and returns the fingerprint that a generated client would send.
+    pub(crate) fn register(&mut self, contract: &wire::SchemaRegister) -> io::Result<Bytes> {
+        self.ask(Opcode::SchemaRegister, contract)?;
+        let response = wire::SchemaResponse::decode(self.last_reply.clone())?;
+        Ok(response.version.unwrap_or_default().fingerprint)
     }
 
     /// Sends the pending responses, and waits for at least one call.

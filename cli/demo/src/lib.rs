@@ -179,6 +179,7 @@ Or ask in another terminal:
   export QWERQ_BROKER={broker}
   qwer-q status
   qwer-q queue list
+  qwer-q contract clients orders
   qwer-q dlq list refunds --by-error
   qwer-q find {ORDER}
   qwer-q call pricing.get_quote '{{\"sku\": \"sku-1001\", \"quantity\": 2}}'

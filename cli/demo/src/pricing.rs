@@ -5,6 +5,7 @@ use std::io;
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::thread::{self, JoinHandle};
 
+use bytes::Bytes;
 use prost::Message;
 use qwerq_proto::{Opcode, wire};
 
@@ -40,12 +41,13 @@ pub(crate) struct Responder {
 
 impl Responder {
     /// Connects and subscribes. The responder receives every call that is made after this returns.
-    pub(crate) fn start(broker: SocketAddr) -> io::Result<Responder> {
+    pub(crate) fn start(broker: SocketAddr, contract: Bytes) -> io::Result<Responder> {
         let mut connection = Connection::open(broker, "pricing-0")?;
         let serve = wire::Consume {
             subscription: 1,
             queue: QUEUE.to_owned(),
             role: wire::Role::Serve.into(),
+            contract,
             ..wire::Consume::default()
         };
         connection.ask(Opcode::Consume, &serve)?;
@@ -69,11 +71,12 @@ impl Drop for Responder {
 }
 
 /// Builds a call that asks for the price of one item.
-pub(crate) fn call(sku: &str) -> wire::Call {
+pub(crate) fn call(sku: &str, contract: Bytes) -> wire::Call {
     wire::Call {
         queue: QUEUE.to_owned(),
         payload: QuoteRequest { sku: sku.to_owned(), quantity: 1 }.encode_to_vec().into(),
         timeout_ms: CALL_TIMEOUT_MS,
+        contract,
         ..wire::Call::default()
     }
 }

@@ -14,7 +14,8 @@ use crate::connection::Connection;
 use crate::pricing::{self, Responder};
 use crate::story::{
     BLOCKED_KEY, Behavior, NEW_CONTRACT_S, ORDER, ORDER_ERRORS, ORDER_S, PAYMENT_S, QUEUES,
-    QUOTE_INTERVAL_S, Queue, ROUTER, STAGES, STEP_S, WORKERS, WRONG_SCHEMA_S, Worker, outage_error,
+    QUOTE_INTERVAL_S, Queue, ROUTER, STAGES, STEP_S, UPDATED_WORKER, WORKERS, WRONG_SCHEMA_S,
+    Worker, outage_error,
 };
 
 const CONTRACTS: &str = include_str!("shop.proto");
@@ -22,8 +23,13 @@ const CUSTOMERS: [&str; 7] = ["ada", "ben", "chen", "dara", "emil", "fatima", "g
 const SKUS: [&str; 7] =
     ["sku-1001", "sku-2240", "sku-3377", "sku-4810", "sku-5566", "sku-7002", BLOCKED_KEY];
 
+/// The contract version that a service was generated from: a fingerprint for each queue.
+type Fingerprints = BTreeMap<&'static str, Bytes>;
+
 pub(crate) struct Shop {
     broker: SocketAddr,
+    /// The fingerprints of the storefront and the pricing service.
+    contracts: Fingerprints,
     now_s: u64,
     /// Number of messages created so far.
     made: u64,
@@ -36,6 +42,7 @@ pub(crate) struct Shop {
 /// The runtime state of a worker.
 struct Service {
     worker: &'static Worker,
+    contracts: Fingerprints,
     connection: Option<Connection>,
     /// The message on which it hangs or fails.
     failing_message: Option<wire::Delivered>,
@@ -46,6 +53,7 @@ impl Shop {
     pub(crate) fn open(broker: SocketAddr) -> io::Result<Shop> {
         let mut storefront = Connection::open(broker, "storefront")?;
         let contract = contract(CONTRACTS);
+        let mut contracts = Fingerprints::new();
         for queue in &QUEUES {
             let mut options = wire::QueueOptions::default();
             (queue.options)(&mut options);
@@ -59,7 +67,7 @@ impl Shop {
                 Opcode::QueueCreate,
                 &wire::QueueCreate { name: queue.name.to_owned(), options: Some(options) },
             )?;
-            storefront.ask(Opcode::SchemaRegister, &for_queue(&contract, queue))?;
+            contracts.insert(queue.name, storefront.register(&for_queue(&contract, queue))?);
             let label = router::split(queue.name)
                 .map(|_| wire::Header { name: router::LABEL.to_owned(), value: ROUTER.to_owned() });
             if label.is_some() || fields != wire::QueueOptions::default() {
@@ -81,7 +89,7 @@ impl Shop {
             reply_type: "shop.v1.Quote".to_owned(),
             ..contract
         };
-        storefront.ask(Opcode::SchemaRegister, &quotes)?;
+        contracts.insert(pricing::QUEUE, storefront.register(&quotes)?);
 
         let queue = "reminders".to_owned();
         let name = "open-carts".to_owned();
@@ -92,10 +100,16 @@ impl Shop {
         )?;
         let services = WORKERS
             .iter()
-            .map(|worker| Service { worker, connection: None, failing_message: None })
+            .map(|worker| Service {
+                worker,
+                contracts: contracts.clone(),
+                connection: None,
+                failing_message: None,
+            })
             .collect();
         Ok(Shop {
             broker,
+            contracts,
             now_s: 0,
             made: 0,
             storefront: Some(storefront),
@@ -109,7 +123,12 @@ impl Shop {
     /// machine slept, reconnects in the next step.
     pub(crate) fn step(&mut self) {
         if !self.pricing.as_ref().is_some_and(Responder::is_connected) {
-            self.pricing = Responder::start(self.broker).ok();
+            self.pricing =
+                Responder::start(self.broker, self.contracts[pricing::QUEUE].clone()).ok();
+        }
+        if self.now_s == NEW_CONTRACT_S {
+            // If this fails, the shop goes on with the first version.
+            let _ = self.deploy_new_contract();
         }
 
         // Slow workers finish the messages from the previous step. The others handle the messages
@@ -120,6 +139,20 @@ impl Shop {
         }
         self.consume(false);
         self.now_s += STEP_S;
+    }
+
+    /// Registers the second version of `orders`, and restarts the services that get it.
+    fn deploy_new_contract(&mut self) -> io::Result<()> {
+        let orders = &QUEUES[0];
+        let second = for_queue(&contract(&CONTRACTS.replace("// Version 2 adds: ", "")), orders);
+        let fingerprint = Connection::open(self.broker, "deploy")?.register(&second)?;
+        self.contracts.insert(orders.name, fingerprint);
+        self.storefront = None;
+        for service in self.services.iter_mut().filter(|it| it.worker.client == UPDATED_WORKER) {
+            service.contracts.clone_from(&self.contracts);
+            service.connection = None;
+        }
+        Ok(())
     }
 
     fn consume(&mut self, slow: bool) {
@@ -139,13 +172,6 @@ impl Shop {
     fn publish(&mut self) -> io::Result<()> {
         let storefront =
             connected(&mut self.storefront, || Connection::open(self.broker, "storefront"))?;
-        if self.now_s == NEW_CONTRACT_S {
-            storefront.send(
-                Opcode::SchemaRegister,
-                &for_queue(&contract(&CONTRACTS.replace("// Version 2 adds: ", "")), &QUEUES[0]),
-            );
-        }
-
         for (at, queue) in (0..).zip(&QUEUES) {
             // On average this is the queue's rate.
             let count = (queue.per_minute * STEP_S + pseudorandom(self.now_s * 16 + at) % 60) / 60;
@@ -163,6 +189,7 @@ impl Shop {
                     &wire::Publish {
                         queue: queue.name.to_owned(),
                         items,
+                        contract: self.contracts[queue.name].clone(),
                         ..wire::Publish::default()
                     },
                 );
@@ -170,7 +197,8 @@ impl Shop {
         }
 
         if self.now_s.is_multiple_of(QUOTE_INTERVAL_S) {
-            storefront.send(Opcode::Call, &pricing::call(SKUS[0]));
+            let contract = self.contracts[pricing::QUEUE].clone();
+            storefront.send(Opcode::Call, &pricing::call(SKUS[0], contract));
         }
 
         // A visitor may have deleted or limited a queue. The shop goes on with the others.
@@ -199,7 +227,8 @@ impl Shop {
 impl Service {
     fn work(&mut self, broker: SocketAddr, now_s: u64) -> io::Result<()> {
         let worker = self.worker;
-        let connection = connected(&mut self.connection, || subscribe(broker, worker))?;
+        let connection =
+            connected(&mut self.connection, || subscribe(broker, worker, &self.contracts))?;
         // A hung handler keeps extending its lease, as in every client library. Waiting for the
         // reply also collects all earlier deliveries.
         let hangs_on = Vec::from_iter(connection.hangs_on.clone());
@@ -303,7 +332,11 @@ fn connected(
     Ok(connection.insert(open))
 }
 
-fn subscribe(broker: SocketAddr, worker: &Worker) -> io::Result<Connection> {
+fn subscribe(
+    broker: SocketAddr,
+    worker: &Worker,
+    contracts: &Fingerprints,
+) -> io::Result<Connection> {
     let mut connection = Connection::open(broker, worker.client)?;
     let at_once = if matches!(worker.behavior, Behavior::Slow) { 1 } else { 8 };
     let is_consumed = |queue: &&Queue| {
@@ -317,6 +350,7 @@ fn subscribe(broker: SocketAddr, worker: &Worker) -> io::Result<Connection> {
             prefetch: at_once,
             concurrency: at_once,
             follows_controls: true,
+            contract: contracts[queue.name].clone(),
             ..wire::Consume::default()
         };
         connection.ask(Opcode::Consume, &consume)?;

@@ -17,8 +17,12 @@ pub(crate) const QUOTE_INTERVAL_S: u64 = 3 * STEP_S;
 /// When the client `old-till` starts to send `amount_cents` as text.
 pub(crate) const WRONG_SCHEMA_S: u64 = 18 * MINUTE;
 
-/// When the second version of the `orders` contract is registered.
+/// When the second version of the `orders` contract is registered. The storefront and
+/// [`UPDATED_WORKER`] are deployed with it, while `shipping-0` stays on the first version.
 pub(crate) const NEW_CONTRACT_S: u64 = 22 * MINUTE;
+
+/// The worker that is deployed at [`NEW_CONTRACT_S`].
+pub(crate) const UPDATED_WORKER: &str = "billing-0";
 
 /// The ordering key that one message blocks.
 pub(crate) const BLOCKED_KEY: &str = "sku-9017";
@@ -131,7 +135,7 @@ pub(crate) enum Behavior {
     Outage(Range<u64>),
 }
 
-pub(crate) static WORKERS: [Worker; 11] = [
+pub(crate) static WORKERS: [Worker; 12] = [
     Worker {
         client: "mailer-0",
         queue: "mails",
@@ -147,11 +151,18 @@ pub(crate) static WORKERS: [Worker; 11] = [
         behavior: Behavior::Slow,
     },
     Worker {
-        client: "billing-0",
+        client: UPDATED_WORKER,
         queue: "orders",
         group: "billing",
         until_s: ALWAYS,
         behavior: Behavior::Bills,
+    },
+    Worker {
+        client: "shipping-0",
+        queue: "orders",
+        group: "shipping",
+        until_s: ALWAYS,
+        behavior: Behavior::Healthy,
     },
     Worker {
         client: "ledger-0",

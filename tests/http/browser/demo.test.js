@@ -64,6 +64,25 @@ test("curves are there without scripts, with their marks", async (t) => {
   assert.match(await page.locator("#consumers").innerText(), /mailer-0[^]*\d(\.\d)? s/);
 });
 
+test("the services show what they use, and which one is on an older contract", async (t) => {
+  const page = await visit(t, "/connections");
+  const cell = (service, label) => page.locator(".services tbody tr", { has: page.locator("b", { hasText: service }) }).locator(`[data-label=${label}]`);
+  assert.equal(await cell("storefront", "Publishes").locator("li").count(), 12);
+  for (const [service, label, text] of [
+    ["storefront", "Calls", "pricing.get_quote"],
+    ["storefront", "Contracts", "current"],
+    ["pricing-0", "Serves", "pricing.get_quote"],
+    ["billing-0", "Reads", "orders as billing"],
+    ["billing-0", "Contracts", "current"],
+    ["shipping-0", "Reads", "orders as shipping"],
+    ["shipping-0", "Contracts", "orders: v1, active is v2"],
+  ]) {
+    assert.equal((await cell(service, label).innerText()).trim(), text, `${service}, ${label}`);
+  }
+  await page.goto("/queues/orders");
+  assert.match(await page.locator("#publishers").innerText(), /^Published by storefront\./);
+});
+
 const PAGES = {
   queues: "/",
   consumers: "/queues/mails/consumers",
@@ -76,6 +95,7 @@ const PAGES = {
   finished: "/queues/orders?state=finished",
   progress: "/queues/invoices?state=in-flight",
   publish: "/queues/orders/publish",
+  services: "/connections",
 };
 
 /** The message that blocks its key. It is in flight for a moment at each attempt. */
@@ -121,8 +141,8 @@ test("the search box finds a queue, an ordering key, a message id and a finished
   await leads(page, () => page.getByRole("link", { name: `the dead letter of message ${letter.source_seq}` }).click());
   await page.locator(`[data-state=dead] [data-id="${letter.id}"]`).waitFor();
   await search("4711");
-  assert.deepEqual(await page.locator(".hit .queue").allInnerTexts(), ["orders", "payments"]);
-  await leads(page, () => page.getByRole("link", { name: /^the record of message/ }).first().click());
+  assert.deepEqual(await page.locator(".hit .queue").allInnerTexts(), ["orders", "orders", "payments"]);
+  await leads(page, () => page.locator(".hit", { hasText: "billing" }).getByRole("link", { name: /^the record of message/ }).click());
   assert.match(await page.locator("details[open] .timeline").innerText(), /attempt 1 failed[^]*attempt 2 failed[^]*acknowledged[^]*inv-/);
 });
 
