@@ -98,7 +98,8 @@ async fn queues(client: &Client, only: Option<&str>) -> Result<Vec<QueueInfo>, F
             client.queue_info(queue).await.map_err(|error| broker::failure(error, Some(queue)))?,
         ]);
     }
-    let mut queues = client.list_queues().await?;
+    // Unlike the plain list, this one omits the queues that the token may only monitor.
+    let mut queues = client.list_queues_with_setup().await?.queues;
     let names: BTreeSet<String> = queues.iter().map(|queue| queue.name.clone()).collect();
     queues.retain(|queue| Findings::searches(&queue.name, |source| names.contains(source)));
     Ok(queues)

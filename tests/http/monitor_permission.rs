@@ -19,9 +19,9 @@ use crate::support::sqs::Sqs;
 const MARK: &str = "PRIVATE";
 
 /// The places in which the scene has a mark.
-const MARKED: [&str; 15] = [
-    "payload", "header", "key", "lane", "delayed", "nack", "reject", "progress", "filter", "label",
-    "schedule", "refused", "finished", "call", "paused",
+const MARKED: [&str; 16] = [
+    "event", "payload", "header", "key", "lane", "delayed", "nack", "reject", "progress", "filter",
+    "label", "schedule", "refused", "finished", "call", "paused",
 ];
 
 const CONTRACT: &str = r#"syntax = "proto3"; message Order { string id = 1; }"#;
@@ -84,6 +84,9 @@ fn scene() -> Broker {
     post("reject", json!({"lease_ids": [leases[1]], "reason": mark("reject")}));
     post("progress", json!({"lease_id": leases[2], "percent": 1, "text": mark("progress")}));
     post("ack", json!({"lease_ids": [leases[3]]}));
+
+    call("PUT", "/queues/events", json!({"mode": "stream"}));
+    call("POST", "/queues/events/messages", json!({"payload_text": mark("event")}));
 
     let invalid = json!({"payload_text": mark("refused")});
     assert_eq!(
@@ -183,14 +186,17 @@ fn frames_until_reply(raw: &mut Raw) -> String {
     }
 }
 
-/// Requests every route and page of the OpenAPI document, for the queue and its dead letters.
+/// Requests every route and page of the OpenAPI document, for the queue, its dead letters and a
+/// stream.
 fn http_answers(broker: &Broker, secret: &str) -> Vec<(String, String)> {
     let document = request(broker, ADMIN, "GET", "/api/v1/openapi.json", &Value::Null).ok();
     let mut requests = BTreeSet::new();
     for (path, item) in document["paths"].as_object().expect("paths") {
         for method in item.as_object().expect("operations").keys() {
             let target = filled(&path.replace("{file}", "dashboard.js"));
-            for target in [target.replace("/orders", "/orders.dlq"), target] {
+            for target in
+                ["/orders", "/orders.dlq", "/events"].map(|it| target.replace("/orders", it))
+            {
                 requests.insert((method.to_uppercase(), path.as_str(), target));
             }
         }
@@ -289,6 +295,20 @@ fn a_monitoring_token_sees_the_counts_and_problems_of_its_queues() {
     contains_all(&stdout(&check), &["orders", "dead letter"]);
     let refusals = get(ADMIN, "/api/v1/audit");
     assert!(!refusals.text().contains("forbidden"), "{}", refusals.text());
+}
+
+#[test]
+fn a_search_skips_the_queues_that_the_token_may_only_monitor() {
+    let broker = scene();
+    let secret = token(&broker, "support", &[("monitor", "*"), ("look", "orders")]);
+    let key = format!("{}_0", mark("key"));
+
+    let found = broker.command(&["find", &key]).env("QWERQ_AUTH_TOKEN", &secret).finish();
+    contains_all(&stdout(&found), &[&mark("payload")]);
+    for path in ["/api/v1/find?value=", "/search?q="] {
+        let found = request(&broker, &secret, "GET", &format!("{path}{key}"), &Value::Null);
+        contains_all(found.text(), &[&mark("payload")]);
+    }
 }
 
 #[test]

@@ -14,6 +14,7 @@ use axum::http::{HeaderMap, Uri, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use qwerq_broker::front_end::LocalSession;
+use qwerq_broker::token::Right;
 use qwerq_proto::{name, op, wire};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -205,7 +206,8 @@ async fn listed(
     let mut list = wire::QueueList { search, limit: LIMIT, ..wire::QueueList::default() };
     let mut queues = Vec::new();
     loop {
-        let listed = session.ask(op::QueueList, &list).await?;
+        let mut listed = session.ask(op::QueueList, &list).await?;
+        listed.queues.retain(|queue| session.caller().principal.may(Right::Look, &queue.name));
         queues.extend(listed.queues);
         if listed.next.is_empty() {
             return Ok(queues);

@@ -100,12 +100,8 @@ impl Principal {
         match right {
             _ if self.may(right, queue) => Ok(()),
             Right::Consume => Err(self.forbidden_group(queue, None)),
-            // Programs may compare the detail `right`, which has always been `look` here.
-            Right::Monitor => {
-                let mut error = self.forbidden(Right::Look.name(), queue);
-                error.message.push_str(", or `monitor`");
-                Err(error)
-            }
+            // Counts are often fetched on the way to messages, for which `monitor` would not help.
+            Right::Monitor => Err(self.forbidden(Right::Look.name(), queue)),
             _ => Err(self.forbidden(right.name(), queue)),
         }
     }

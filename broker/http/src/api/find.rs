@@ -3,6 +3,7 @@
 
 use axum::extract::State;
 use axum::{Extension, Json};
+use qwerq_broker::token::Right;
 use qwerq_json::{Findings, MessageStatus, TrackedMessage, non_empty};
 use qwerq_proto::{ErrorCode, FIND_VALUE_BYTES_MAX, op, wire};
 use qwerq_web::server::Peer;
@@ -84,7 +85,8 @@ pub(crate) async fn find_messages(
             limit: QUEUES_MAX,
             ..wire::QueueList::default()
         };
-        let listed = session.ask(op::QueueList, &list).await?;
+        let mut listed = session.ask(op::QueueList, &list).await?;
+        listed.queues.retain(|queue| session.caller().principal.may(Right::Look, &queue.name));
         (listed.queues, non_empty(listed.next))
     };
     let mut findings = Findings::default();

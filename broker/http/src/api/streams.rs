@@ -3,8 +3,9 @@
 
 use axum::extract::State;
 use axum::response::Response;
+use qwerq_broker::token::Right;
 use qwerq_proto::wire::start_at::At;
-use qwerq_proto::{ErrorCode, op, wire};
+use qwerq_proto::{ErrorCode, Opcode, op, wire};
 use serde::Deserialize;
 use utoipa::IntoParams;
 use utoipa_axum::router::OpenApiRouter;
@@ -53,6 +54,7 @@ pub(crate) async fn read(
     Query(query): Query<ReadQuery>,
 ) -> Result<Response, Problem> {
     let start_at = query.from.as_deref().map(start_at::parse).transpose()?;
+    session.demand(Opcode::Peek, Right::Look, &queue)?;
     let info = session.ask(op::QueueInfo, &wire::QueueName { name: queue.clone() }).await?;
     if info.options.and_then(|options| options.mode).as_deref() != Some("stream") {
         let text = format!(

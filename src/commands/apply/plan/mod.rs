@@ -294,10 +294,10 @@ impl Run<'_> {
     async fn fill(&self, planner: &mut Planner<'_>, broker: &Found) -> Result<(), qwerq::Error> {
         let queue = &planner.wanted.name;
         // The queue listing omits queues that the token may not inspect, so check this one
-        // directly.
+        // directly, with a request that needs `look`.
         if planner.found.is_none()
             && let Some(client) = self.broker.client()
-            && let Err(error) = client.queue_info(queue).await
+            && let Err(error) = client.schema_clients(queue).await
             && error.code() != Some(ErrorCode::QueueNotFound)
         {
             return Err(error);
