@@ -5,7 +5,7 @@ use syn::{Ident, LitStr};
 
 use crate::arguments::Arguments;
 use crate::casing;
-use crate::lock::schema::{Enum, Message};
+use crate::lock::schema::{Enum, Field, Message};
 use crate::lock::{Lock, LockedContract};
 use crate::outline::Scope;
 use crate::suggestion::{self, INFER};
@@ -96,6 +96,18 @@ impl<'l> Definition<'l, Message> {
                 Err(syn::Error::new(proc_macro2::Span::call_site(), what))
             }
         }
+    }
+
+    /// Looks up the message that one of this message's fields holds.
+    pub(crate) fn nested(&self, name: &str) -> Option<Definition<'l, Message>> {
+        let Definition { lock, contract, .. } = *self;
+        let of = lock.message(contract, name)?;
+        Some(Definition { lock, contract, of, shown: name.to_owned() })
+    }
+
+    /// Whether one of this message's fields has proto3's label `optional`.
+    pub(crate) fn declares_optional(&self, field: &Field) -> bool {
+        self.lock.declares_optional(self.contract, &format!("{}.{}", self.of.name, field.name))
     }
 }
 

@@ -44,11 +44,13 @@ mod prost_attribute;
 mod queue;
 mod renumbering;
 mod rust_type;
+mod serde_default;
 mod service;
 mod slot;
 mod subset;
 mod suggestion;
 mod untagged;
+mod wrapped;
 
 use proc_macro::TokenStream;
 
@@ -75,6 +77,10 @@ use proc_macro::TokenStream;
 /// without `Option`. Such a struct is converted when it is sent and received, so it implements
 /// `qwerq::payload::Payload` and `qwerq::AnyContract` instead of `prost::Message` and
 /// `qwerq::Contract`. It has `Debug` and `Default` only if you derive or write them.
+///
+/// An `Option` of a list or map stands for a message that has only that list or map. If the
+/// contract declares a field `optional` and the struct has it without `Option`, its
+/// `#[serde(default)]` replaces an absent value.
 ///
 /// # Enums with data
 ///

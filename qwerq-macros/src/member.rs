@@ -3,6 +3,7 @@
 //! Types are checked in `field_check` for tagged members, and in `inference` for untagged ones.
 
 use proc_macro2::{Span, TokenStream};
+use quote::{ToTokens, quote};
 use syn::ext::IdentExt;
 use syn::spanned::Spanned;
 use syn::{Attribute, Ident, LitStr, Path, Type};
@@ -12,6 +13,7 @@ use crate::casing;
 use crate::diagnostics::{Diagnostics, code};
 use crate::lock::schema::{Field, Message};
 use crate::prost_attribute::ProstAttribute;
+use crate::serde_default;
 use crate::suggestion::{self, INFER};
 
 /// One field or variant.
@@ -32,6 +34,8 @@ pub(crate) struct Member<'i> {
     pub(crate) with: Option<Path>,
     /// `#[qwerq(skip)]`: the member is not part of the message.
     pub(crate) skip: Option<Span>,
+    /// The expression for the member's `#[serde(default)]`, or for that of its struct.
+    pub(crate) default: Option<TokenStream>,
     /// Whether a `#[cfg_attr]` may add a prost attribute, which only prost's derive sees.
     pub(crate) has_hidden_prost: bool,
     /// The `#[cfg]` attributes that may remove the member.
@@ -46,6 +50,21 @@ impl<'i> Member<'i> {
             Member::read(field.ident.as_ref(), place, &field.ty, &field.attrs, false, errors)
         };
         fields.iter().zip(fields.members()).map(member).collect()
+    }
+
+    /// The fields of a struct, which fall back on the `#[serde(default)]` among its `attributes`.
+    pub(crate) fn struct_fields(
+        fields: &'i syn::Fields,
+        attributes: &[Attribute],
+        errors: &mut Diagnostics,
+    ) -> Vec<Member<'i>> {
+        let mut members = Member::fields(fields, errors);
+        if let Some(whole) = serde_default::read(attributes, &quote!(Self)) {
+            for Member { default, place, .. } in &mut members {
+                default.get_or_insert_with(|| quote!(#whole.#place));
+            }
+        }
+        members
     }
 
     /// A variant of an enum, with the type that it holds.
@@ -97,6 +116,7 @@ impl<'i> Member<'i> {
             as_string,
             with,
             skip,
+            default: serde_default::read(attributes, &ty.to_token_stream()),
             has_hidden_prost: attributes.iter().any(|own| {
                 own.path().is_ident("cfg_attr") && code(own).replace(' ', "").contains("prost(")
             }),

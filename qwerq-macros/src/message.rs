@@ -121,7 +121,7 @@ fn bind_struct(
     let subset = arguments.has("subset");
     let mut fields = item.fields.clone();
     name_self(&mut fields, &item.ident);
-    let members = Member::fields(&fields, errors);
+    let members = Member::struct_fields(&fields, &item.attrs, errors);
     let is_tagged = members.iter().any(|member| member.prost.is_numbered());
     if is_tagged {
         untagged::refuse_conversions(&members, arguments, errors);
@@ -287,7 +287,7 @@ pub(crate) fn match_by_name<'a>(
             slots.push(Slot::new(member, Content::Oneof(oneof, fields)));
         } else if let Some(field) = find(member, definition, subset, true, errors) {
             checked.read(field, member.span(), definition, errors);
-            slots.push(Slot::new(member, Content::Field(field)));
+            slots.push(Slot::of_field(member, field, definition));
         }
     }
     slots

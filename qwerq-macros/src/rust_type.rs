@@ -127,6 +127,12 @@ fn split_container(ty: &Type) -> (Wrapper, Option<&Type>, &Type) {
     }
 }
 
+/// Returns the `T` of an `Option<T>`.
+pub(crate) fn option_content(ty: &Type) -> Option<&Type> {
+    let (wrapper, _, content) = split_container(ty);
+    (wrapper == Wrapper::Option).then_some(content)
+}
+
 /// Removes a pointer from a type, unless its target is unsized.
 fn split_pointer(ty: &Type) -> (Option<Pointer>, &Type) {
     let (name, arguments) = generic(ty).unwrap_or_default();

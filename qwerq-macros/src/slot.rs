@@ -5,20 +5,29 @@ use proc_macro2::TokenStream;
 use quote::quote;
 use syn::Type;
 
+use crate::definition::Definition;
 use crate::inference;
-use crate::lock::schema::{Cardinality, Field, FieldType, Scalar};
+use crate::lock::schema::{Cardinality, Field, FieldType, Message, Scalar};
 use crate::member::Member;
 use crate::rust_type::{
     Pointer, RustType, Wrapper, is_builtin, is_bytes, is_primitive, is_range_checked, name_of,
     scalar_name, scalar_type,
 };
+use crate::wrapped::Wrapped;
 
 /// A member and what it holds.
 pub(crate) struct Slot<'a> {
     pub(crate) member: &'a Member<'a>,
+    /// The member's type, or the part of it that a wrapper holds.
+    pub(crate) written: &'a Type,
+    /// The components of `written`.
     pub(crate) ty: RustType<'a>,
     pub(crate) content: Content<'a>,
     pub(crate) fit: Fit,
+    /// The contents of the field's message, if that is a wrapper.
+    pub(crate) wrapped: Option<Box<Wrapped<'a>>>,
+    /// The expression that replaces an absent field.
+    pub(crate) default: Option<TokenStream>,
 }
 
 /// The part of a message that a member holds.
@@ -44,16 +53,71 @@ pub(crate) enum Fit {
 
 impl<'a> Slot<'a> {
     pub(crate) fn new(member: &'a Member<'a>, content: Content<'a>) -> Slot<'a> {
+        Slot::with_type(member, member.ty, content)
+    }
+
+    /// Pairs a struct's member with a field of `message`.
+    ///
+    /// The member's default applies only if the contract records the field's absence apart from
+    /// every value that can be sent. So it never replaces a zero, an empty list or a `None`.
+    pub(crate) fn of_field(
+        member: &'a Member<'a>,
+        field: &'a Field,
+        message: &Definition<'a, Message>,
+    ) -> Slot<'a> {
+        let mut slot = Slot::of_part(member, member.ty, field, message);
+        if let Some(wrapped) = &slot.wrapped {
+            if !wrapped.is_in_option {
+                slot.default.clone_from(&member.default);
+            }
+        } else if member.default.is_some()
+            && member.with.is_none()
+            && slot.ty.wrapper == Wrapper::Plain
+            && message.declares_optional(field)
+        {
+            slot.default.clone_from(&member.default);
+            slot.fit = field_fit(member, &slot.ty, field, true);
+        }
+        slot
+    }
+
+    /// Pairs a member's type, or the part of it that a wrapper holds, with a field of `message`.
+    pub(crate) fn of_part(
+        member: &'a Member<'a>,
+        written: &'a Type,
+        field: &'a Field,
+        message: &Definition<'a, Message>,
+    ) -> Slot<'a> {
+        let mut slot = Slot::with_type(member, written, Content::Field(field));
+        if let Some(wrapped) = Wrapped::find(member, written, field, message) {
+            slot.fit = wrapped.slot.fit.max(Fit::Own);
+            slot.wrapped = Some(Box::new(wrapped));
+        }
+        slot
+    }
+
+    fn with_type(member: &'a Member<'a>, written: &'a Type, content: Content<'a>) -> Slot<'a> {
         let ty = match content {
-            Content::Field(field) => member_type(member, Some(field)),
-            Content::Oneof(..) => member_type(member, None),
+            Content::Field(field) => member_type(written, Some(field)),
+            Content::Oneof(..) => member_type(written, None),
         };
         let fit = match &content {
             _ if member.with.is_some() => Fit::Own,
-            Content::Field(field) => field_fit(member, &ty, field),
+            Content::Field(field) => field_fit(member, &ty, field, false),
             Content::Oneof(..) => oneof_fit(member, &ty),
         };
-        Slot { member, ty, content, fit }
+        Slot { member, written, ty, content, fit, wrapped: None, default: None }
+    }
+
+    /// Returns the slot inside all wrappers, and its message. `message` is this slot's.
+    pub(crate) fn unwrapped<'s>(
+        &'s self,
+        message: &'s Definition<'s, Message>,
+    ) -> (&'s Slot<'s>, &'s Definition<'s, Message>) {
+        match &self.wrapped {
+            Some(wrapped) => wrapped.slot.unwrapped(&wrapped.definition),
+            None => (self, message),
+        }
     }
 
     /// The field, unless the member holds a oneof.
@@ -93,8 +157,8 @@ impl<'a> Slot<'a> {
 ///
 /// An application may have its own `HashSet<T>` or `Arc<T>` that implements `qwerq::Field`. A macro
 /// sees only the name, so it leaves such a type whole wherever the compiler can find the conversion.
-pub(crate) fn member_type<'i>(member: &Member<'i>, field: Option<&Field>) -> RustType<'i> {
-    let mut ty = RustType::of(member.ty);
+pub(crate) fn member_type<'i>(written: &'i Type, field: Option<&Field>) -> RustType<'i> {
+    let mut ty = RustType::of(written);
     let Some(field) = field else { return ty };
     let kind = match &field.kind {
         FieldType::Map(_, value) => value,
@@ -105,7 +169,7 @@ pub(crate) fn member_type<'i>(member: &Member<'i>, field: Option<&Field>) -> Rus
     }
 
     if field.cardinality != Cardinality::Repeated && !ty.has_prost_container() {
-        ty = RustType::single(member.ty);
+        ty = RustType::single(written);
     }
     if ty.pointer == Some(Pointer::Arc) {
         ty.keep_pointer();
@@ -123,7 +187,7 @@ fn oneof_fit(member: &Member<'_>, ty: &RustType<'_>) -> Fit {
     }
 }
 
-fn field_fit(member: &Member<'_>, ty: &RustType<'_>, field: &Field) -> Fit {
+fn field_fit(member: &Member<'_>, ty: &RustType<'_>, field: &Field, has_default: bool) -> Fit {
     if member.prost.kind.as_ref().is_some_and(|(_, written)| !written.is(&field.kind)) {
         return Fit::Mismatch;
     }
@@ -133,7 +197,7 @@ fn field_fit(member: &Member<'_>, ty: &RustType<'_>, field: &Field) -> Fit {
         && field.kind.holds_messages();
     let container = if ty.wrapper == inference::wrapper(member, field) {
         if ty.has_prost_container() { Fit::Prost } else { Fit::Own }
-    } else if is_mandatory {
+    } else if is_mandatory || has_default {
         Fit::Own
     } else {
         return Fit::Mismatch;

@@ -8,6 +8,7 @@ use crate::member::Member;
 use crate::prost_attribute::ProstType;
 use crate::rust_type::{RustType, Wrapper};
 use crate::slot::member_type;
+use crate::wrapped::optional_collection;
 
 /// Generates `MessageType::SUBSET` for a subset that has the fields `reads`.
 pub(crate) fn constant(reads: &[String]) -> TokenStream {
@@ -42,7 +43,8 @@ pub(crate) fn search_fields(
 
     let searches = members.iter().filter(|member| is_searchable(member)).filter_map(|member| {
         let place = &member.place;
-        let values = match member_type(member, member.field_in(message)).wrapper {
+        let field = member.field_in(message);
+        let mut values = match member_type(member.ty, field).wrapper {
             // A tagged oneof is always an `Option`, even behind an alias.
             Wrapper::Plain if oneof_path(member).is_none() || !member.prost.is_numbered() => {
                 quote!(::core::iter::once(&#prefix #place))
@@ -50,7 +52,14 @@ pub(crate) fn search_fields(
             Wrapper::Plain | Wrapper::Option | Wrapper::Vec => quote!(#prefix #place.iter()),
             Wrapper::Map => quote!(#prefix #place.values()),
         };
-        let search = match (oneof_path(member), member.field_in(message)) {
+        if let Some(collection) = field.and_then(|field| optional_collection(member.ty, field)) {
+            values.extend(match RustType::of(collection).wrapper {
+                Wrapper::Map => quote!(.flat_map(|__map| __map.values())),
+                _ => quote!(.flat_map(|__list| __list.iter())),
+            });
+        }
+
+        let search = match (oneof_path(member), field) {
             (Some(path), _) => search_oneof(path),
             (None, Some(field)) => search(member, field)?,
             (None, None) => search_oneof(RustType::of(member.ty).inner),
@@ -89,7 +98,8 @@ fn oneof_path<'m>(member: &'m Member<'_>) -> Option<&'m syn::Path> {
 /// Generates an expression that searches the variable `value`, if `field` holds messages.
 fn search(member: &Member<'_>, field: &Field) -> Option<TokenStream> {
     let name = &field.name;
-    let ty = member_type(member, Some(field)).inner;
+    let written = optional_collection(member.ty, field).unwrap_or(member.ty);
+    let ty = member_type(written, Some(field)).inner;
     let inside = quote!(::qwerq::__private::probe::Message::<#ty>::omitted_field(__value));
     field.kind.holds_messages().then(|| quote!(::qwerq::__private::omitted_below(#name, #inside)))
 }

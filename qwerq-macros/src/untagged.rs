@@ -42,7 +42,8 @@ impl<'a> Untagged<'a> {
         errors: &mut Diagnostics,
     ) -> Untagged<'a> {
         let mut checked = Untagged { layout, ..Untagged::default() };
-        for slot in &slots {
+        for outer in &slots {
+            let (slot, definition) = outer.unwrapped(definition);
             if let Some(span) = slot.member.as_string
                 && !slot.field().is_some_and(|field| is_string(&field.kind))
             {
@@ -55,6 +56,10 @@ impl<'a> Untagged<'a> {
                 );
             } else if layout != Layout::Prost && slot.fit != Fit::Mismatch {
                 checked.assertions.extend(own_types::assertions(ident, slot, definition));
+            } else if outer.wrapped.is_some() {
+                let expectation = own_types::expectation(slot, definition);
+                let found = code(slot.written);
+                errors.on(slot.written, format!("{expectation}; the struct has {found}"));
             } else if let Some(inferred) = infer(slot, definition, errors) {
                 checked.attributes.push(inferred.attribute);
                 checked.assertions.extend(inferred.assertions);

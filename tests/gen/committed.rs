@@ -152,7 +152,7 @@ fn the_code_of_the_outboxs_test_is_current() {
 #[test]
 fn the_code_of_the_rust_clients_tests_is_current() {
     let tests = Path::new(env!("CARGO_MANIFEST_DIR")).join("sdk-templates/rust/runtime/tests");
-    for fixture in ["imports", "ledger", "photos"] {
+    for fixture in ["backups", "imports", "ledger", "photos"] {
         let check = (!bless()).then_some("--check");
         let done = Command::new(binary())
             .arg("gen")

@@ -124,8 +124,7 @@ fn member_message<'l>(
     outer: &Definition<'l, Message>,
 ) -> Option<Definition<'l, Message>> {
     let (FieldType::Message(name) | FieldType::Group(name)) = &field.kind else { return None };
-    let Definition { lock, contract, .. } = *outer;
-    Some(Definition { lock, contract, of: lock.message(contract, name)?, shown: name.clone() })
+    outer.nested(name)
 }
 
 /// Returns the name that a tuple's field has in `message`. A position is matched with a field

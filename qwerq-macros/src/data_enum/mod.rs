@@ -193,7 +193,7 @@ fn wrapping<'i>(
     let attributes = wrapper_attributes(variant, field);
     let member = Member::variant(&variant.ident, &field.ty, &attributes, &mut found);
     let in_contract = message.and_then(|message| member.field_in(message));
-    if member.with.is_none() && member_type(&member, in_contract).wrapper != Wrapper::Plain {
+    if member.with.is_none() && member_type(member.ty, in_contract).wrapper != Wrapper::Plain {
         return None;
     }
     errors.extend(found);

@@ -95,6 +95,10 @@ impl DescriptorProto {
             .map(|field| field.resolve(&self.oneof_decl, &maps, features))
             .collect::<Result<Vec<_>, _>>()?;
 
+        for field in self.field.iter().filter(|field| field.proto3_optional) {
+            file.optional_fields.insert(full_name(&name, &field.name));
+        }
+
         // The synthetic oneofs of proto3 `optional` fields have no members at this point.
         let oneofs = self
             .oneof_decl

@@ -152,6 +152,11 @@ impl Lock {
         contract.files.iter().flat_map(|at| &self.files[*at].messages)
     }
 
+    /// Whether a contract gives the field with this full name proto3's label `optional`.
+    pub(crate) fn declares_optional(&self, contract: &LockedContract, field: &str) -> bool {
+        contract.files.iter().any(|at| self.files[*at].optional_fields.contains(field))
+    }
+
     /// Looks up an enum in a contract.
     pub(crate) fn enumeration<'l>(
         &'l self,

@@ -1,6 +1,7 @@
 //! The resolved messages, fields and enums of a contract. Edition features are expressed in proto2
 //! and proto3 terms, which error messages also use.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 /// The types of one .proto file, nested ones as well.
@@ -10,6 +11,9 @@ pub(crate) struct File {
     pub(crate) messages: Vec<Message>,
     /// Its enums.
     pub(crate) enums: Vec<Enum>,
+    /// The full names of its fields that have proto3's label `optional`. They are not marked in
+    /// [`Field`], because a message field is the same with and without the label.
+    pub(crate) optional_fields: BTreeSet<String>,
 }
 
 /// A message.

@@ -69,7 +69,7 @@ pub(crate) fn assertions(
 }
 
 /// Describes a member's part of the contract, to start an error message.
-pub(super) fn expectation(slot: &Slot<'_>, definition: &Definition<'_, Message>) -> String {
+pub(crate) fn expectation(slot: &Slot<'_>, definition: &Definition<'_, Message>) -> String {
     let shown = &definition.shown;
     match &slot.content {
         Content::Field(field) => {

@@ -1,6 +1,7 @@
 //! Generates the hidden wire type `__Wire`, and the conversions of the user's fields to and from it.
 //!
-//! A conversion fails with the path of the offending field. It never substitutes a default.
+//! A conversion fails with the path of the offending field. It substitutes a default only for an
+//! absent field, and only if the slot has one.
 
 use proc_macro2::TokenStream;
 use quote::{quote, quote_spanned};
@@ -9,7 +10,7 @@ use syn::spanned::Spanned;
 use super::codec::Codec;
 use super::layout::{Layout, Part, hide_if};
 use super::value::{Value, Via};
-use super::{Item, adapter};
+use super::{Item, adapter, wrapper};
 use crate::field::verify_text;
 use crate::hygiene::unlinted;
 use crate::member::Member;
@@ -127,11 +128,21 @@ pub(super) fn field_to_wire(slot: &Slot<'_>, wire: &Codec<'_>, place: &TokenStre
         return with_path(slot, &adapter::to_wire(module, slot, wire, place));
     }
 
+    let containers = quote!(::qwerq::__private::containers);
+    if let Some(wrapped) = &slot.wrapped {
+        let contents = if wrapped.is_in_option {
+            quote!(::core::option::Option::as_ref(&#place))
+        } else {
+            quote!(::core::option::Option::Some(&#place))
+        };
+        let encode = wrapper::to_wire(wrapped, wire.item);
+        return with_path(slot, &quote!(#containers::optional(#contents, #encode)));
+    }
+
     let name = slot.field().map_or("", |field| &field.name);
     let subject = format!("field `{name}` of {}", wire.item.definition.of.name);
     let value = value_to_wire(&Value::of(slot), &subject);
     let key = Value::key(slot).map(|key| value_to_wire(&key, &subject));
-    let containers = quote!(::qwerq::__private::containers);
     let elements = slot.ty.borrow_container(place);
     let result = match (slot.ty.wrapper, wire.wrapper(slot)) {
         (Wrapper::Map, _) => quote!(#containers::map_to_wire(#elements, #key, #value)),
@@ -158,9 +169,32 @@ pub(super) fn field_from_wire(
         return with_path(slot, &adapter::from_wire(module, slot, wire, place));
     }
 
-    let value = value_from_wire(&Value::of(slot));
-    let key = Value::key(slot).map(|key| value_from_wire(&key));
     let containers = quote!(::qwerq::__private::containers);
+    let value = match &slot.wrapped {
+        Some(wrapped) => wrapper::from_wire(wrapped, wire.item),
+        None => value_from_wire(&Value::of(slot)),
+    };
+    if let Some(default) = &slot.default {
+        let received = with_path(slot, &quote!(#containers::optional(#place, #value)));
+        return quote! {
+            match #received {
+                ::core::option::Option::Some(__value) => __value,
+                ::core::option::Option::None => #default,
+            }
+        };
+    }
+    if let Some(wrapped) = &slot.wrapped {
+        let result = if wrapped.is_in_option {
+            quote!(#containers::optional(#place, #value))
+        } else if slot.ty.wrapper == Wrapper::Option {
+            quote!(#containers::optional(#place, #value).map(::core::option::Option::flatten))
+        } else {
+            quote!(#containers::required(#place, #value))
+        };
+        return with_path(slot, &result);
+    }
+
+    let key = Value::key(slot).map(|key| value_from_wire(&key));
     let result = match (slot.ty.wrapper, wire.wrapper(slot), &slot.content) {
         (Wrapper::Map, ..) => quote!(#containers::map_from_wire(#place, #key, #value)),
         (Wrapper::Vec, ..) if !slot.ty.has_prost_container() => {

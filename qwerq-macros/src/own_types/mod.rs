@@ -14,12 +14,13 @@ mod conversion;
 mod layout;
 mod value;
 mod variants;
+mod wrapper;
 
 use proc_macro2::TokenStream;
 use quote::quote;
 use syn::{Attribute, Ident};
 
-pub(crate) use check::assertions;
+pub(crate) use check::{assertions, expectation};
 pub(crate) use layout::{Layout, Part, hide_if};
 pub(crate) use variants::{InlineVariant, Variants};
 

@@ -1,11 +1,12 @@
-//! Structs with the application's own field types, on the contracts in `tests/ledger` and
-//! `tests/imports`.
+//! Structs with the application's own field types, on the contracts in `tests/ledger`,
+//! `tests/imports` and `tests/backups`.
 
 mod client;
 mod enums;
 mod errors;
 mod layouts;
 mod model;
+mod presence;
 mod standard;
 mod wire;
 
