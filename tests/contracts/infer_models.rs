@@ -12,21 +12,21 @@ use crate::support::project::{NOBODY, Project};
 use crate::support::rng::Rng;
 use crate::support::root;
 
-const PROTO: &str = "proto/jobs.proto";
-const UNCHANGED: &str = "nothing to change\n";
+pub(crate) const PROTO: &str = "proto/jobs.proto";
+pub(crate) const UNCHANGED: &str = "nothing to change\n";
 
-fn infer_rust(project: &Project, exit: i32, source: &str) -> String {
+pub(crate) fn infer_rust(project: &Project, exit: i32, source: &str) -> String {
     project.write("src/main.rs", source);
     project.run_in("", exit, &words("contract infer --rust src --out proto/jobs.proto"))
 }
 
-fn infer_schema(project: &Project, exit: i32, schema: &str) -> String {
+pub(crate) fn infer_schema(project: &Project, exit: i32, schema: &str) -> String {
     project.write("job.json", schema);
     let command = "contract infer --json-schema job.json -q jobs --out proto/jobs.proto";
     project.run_in("", exit, &words(command))
 }
 
-fn job(fields: &str) -> String {
+pub(crate) fn job(fields: &str) -> String {
     format!("#[qwerq::queue(\"jobs\")]\nstruct Job {{ {fields} }}\n")
 }
 
@@ -70,7 +70,7 @@ message Job {
     sint64 total = 4;
     optional string note = 1;
     reserved 5 to 6, 100 to max;
-    google.protobuf.Timestamp at = 7;
+    optional google.protobuf.Timestamp at = 7;
     // Obsolete.
     // };
     reserved 3;
@@ -79,7 +79,7 @@ message Job {
 "#;
     const CONFIG: &str = "# Ours.\n[[queue]]\nname = \"jobs\" # busy\nmax_deliveries = 3\n";
     let source = job(
-        "at: SystemTime,\n/// Theirs.\nid: Uuid,\n/// In cents.\ntotal: money::Cents, note: Option<String>",
+        "at: Option<SystemTime>,\n/// Theirs.\nid: Uuid,\n/// In cents.\ntotal: money::Cents, note: Option<String>",
     );
 
     for (mark, ending) in [("", "\n"), ("\u{feff}", "\r\n"), ("", "\r")] {
@@ -104,8 +104,10 @@ fn a_possible_rename_stops_until_the_file_states_it() {
         infer_rust(&project, 0, &job("user: String"));
         let before = project.read(PROTO);
         let refusal = infer_rust(&project, 1, &job("client: String"));
-        contains_all(&refusal, &["change `user` to `client`", "reserved 1; reserved \"user\";"]);
+        contains_all(&refusal, &["#[qwerq(name = \"user\")]", "reserved 1; reserved \"user\";"]);
         assert_eq!(project.read(PROTO), before);
+        let advised = job("#[qwerq(name = \"user\")] client: String");
+        assert_eq!(infer_rust(&project, 0, &advised), UNCHANGED);
 
         project.edit(PROTO, "string user = 1;", statement);
         infer_rust(&project, 0, &job("client: String"));
@@ -144,7 +146,7 @@ fn a_type_that_cannot_be_seen_is_an_error_with_a_remedy() {
         ("Id", "use other::Id; mod local { type Id = u32; }", "`other::Id` is unknown"),
         ("Duration", "struct Duration { days: u8 }", "add `#[qwerq::message]` to `Duration`"),
         ("Color", "enum Color { Red }", "#[qwerq::enumeration]"),
-        ("Option<Vec<String>>", "", "#[qwerq(with = module)]"),
+        ("Option<Vec<Vec<String>>>", "", "#[qwerq(with = module)]"),
         ("A", "type A = B; type B = A;", "is unknown"),
     ] {
         let project = Project::empty();
@@ -152,6 +154,57 @@ fn a_type_that_cannot_be_seen_is_an_error_with_a_remedy() {
         contains_all(&refusal, &["src/main.rs", "`Job.field`", remedy]);
         assert_eq!(project.files().len(), 1);
     }
+}
+
+#[test]
+fn types_are_found_through_reexported_modules() {
+    for (models, path) in [
+        ("pub mod v2; pub use v2::ids;", "crate::models::ids::Id"),
+        ("pub mod v2; pub use self::v2::ids as keys;", "models::keys::Id"),
+        ("pub mod v2; pub use v2::*; pub use super::*;", "models::models::ids::Id"),
+        ("pub mod v2; pub use v2 as latest; pub use latest::ids::*;", "models::Id"),
+        ("#[path = \"v2/ids.rs\"] pub mod keys;", "models::keys::Id"),
+        ("pub use std::num; pub use a as b; pub use b as a;", "models::num::NonZeroU64"),
+    ] {
+        let project = Project::empty();
+        project.write("src/models/mod.rs", models);
+        project.write("src/models/v2/mod.rs", "pub mod ids;");
+        project.write("src/models/v2/ids.rs", "#[derive(qwerq::Field)] pub struct Id(u64);");
+        infer_rust(&project, 0, &format!("mod models; use {path} as Key; {}", job("key: Key")));
+        contains_all(&project.read(PROTO), &["uint64 key"]);
+    }
+}
+
+#[test]
+fn an_annotated_item_is_inferred_or_reported() {
+    const ITEM: &str = "#[qwerq::queue(\"mails\")] struct Mail {}";
+    const SKIPPED: &str = "skipped the type `Mail` of `mails`";
+    let short = ITEM.replace("qwerq::", "");
+    for (source, expected) in [
+        (format!("use qwerq::*; {short}"), "+ queue mails"),
+        (format!("use qwerq::queue; fn f() {{ {short} }}"), "+ queue mails"),
+        (format!("mod all {{ pub use qwerq::queue; }} use all::*; {short}"), "+ queue mails"),
+        (format!("#[macro_use] extern crate qwerq; {short}"), "+ queue mails"),
+        (format!("cfg_if! {{ if #[cfg(unix)] {{ {ITEM} }} }}"), SKIPPED),
+        (format!("impl Job {{ fn f() {{ {ITEM} }} }}"), SKIPPED),
+        (format!("fn f() {{ if true {{ {ITEM} }} }}"), SKIPPED),
+        (format!("const _: () = {{ {ITEM} }};"), SKIPPED),
+        (
+            "macro_rules! m { ($n:ident) => { #[qwerq::message] pub struct $n {} } }".to_owned(),
+            "skipped the type `$n`",
+        ),
+        ("#[qwerq::queue(MAILS)] struct Mail {}".to_owned(), "skipped `Mail`"),
+        ("#[qwerq::message(\"a.b.Mail\")] struct Mail {}".to_owned(), "skipped the types Mail"),
+    ] {
+        let project = Project::empty();
+        infer_rust(&project, 0, &job(""));
+        contains_all(&infer_rust(&project, 0, &(job("") + &source)), &[expected]);
+    }
+
+    let project = Project::empty();
+    contains_all(&infer_rust(&project, 1, &format!("m! {{ {ITEM} }}")), &[SKIPPED]);
+    let in_tests = format!("{} m! {{ #[test] fn f() {{ {ITEM} }} }}", job(""));
+    assert!(!infer_rust(&project, 0, &in_tests).contains("skipped"));
 }
 
 #[test]
@@ -325,6 +378,29 @@ fn a_changed_schema_updates_the_file_and_reports_each_finding_once() {
 
     schema["properties"]["user_id"] = json!({"type": "integer"});
     contains_all(&infer_schema(&project, 0, &schema.to_string()), &["`Job.owner` stays `string`"]);
+}
+
+#[test]
+fn keys_that_the_schema_allows_and_the_contract_refuses_are_reported() {
+    let project = Project::empty();
+    let mut schema = json!({"properties": {
+        "closed": {"allOf": [{"properties": {}}], "unevaluatedProperties": false},
+        "open": {"properties": {}},
+    }});
+    let printed = infer_schema(&project, 0, &schema.to_string());
+    contains_all(&printed, &["leaves `Job`, `Job.Open` open", "additionalProperties"]);
+    assert_eq!(infer_schema(&project, 0, &schema.to_string()), UNCHANGED);
+
+    schema["allOf"] = json!([{
+        "if": {"required": ["open"]},
+        "then": {"properties": {"iban": {}, "open": {}}},
+        "else": {"$ref": "#"},
+    }]);
+    schema["dependentSchemas"] = json!({"open": {"properties": {"bic": {}}}});
+    contains_all(
+        &infer_schema(&project, 0, &schema.to_string()),
+        &["`Job` refuses `bic`, `iban`,"],
+    );
 }
 
 #[test]

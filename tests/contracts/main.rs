@@ -13,6 +13,8 @@ mod corpus;
 mod editions;
 // `contract infer`.
 mod infer;
+// `contract infer` for fields that a message may lack.
+mod infer_defaults;
 // `contract infer` with Rust types or a JSON Schema.
 mod infer_models;
 // Valid and broken payloads of public schemas.

@@ -58,15 +58,19 @@ impl Inferred {
 
     fn record(&mut self, plan: Plan, out: &Path) {
         self.lines.extend(plan.changes);
-        self.mismatches.extend(plan.mismatches.0.iter().cloned());
+        let unresolved = [plan.mismatches.0, plan.omissions.0].concat();
+        self.mismatches.extend_from_slice(&unresolved);
         if plan.updates.is_empty() {
             // The other findings were printed when the file was written, and need no action.
-            self.warnings.extend(plan.mismatches.0);
+            self.warnings.extend(unresolved);
             return;
         }
 
         for (queue, reason) in &plan.skipped {
             self.lines.push(format!("skipped the queue {queue}: {reason}"));
+        }
+        if !plan.skipped_types.is_empty() {
+            self.lines.push(format!("skipped the types {}", plan.skipped_types.join(", ")));
         }
         for update in &plan.updates {
             self.lines.push(format!("wrote {}", update.path.display()));

@@ -5,13 +5,21 @@ use crate::diagnostic::Diagnostic;
 /// The result of reading a model.
 #[derive(Debug, Default)]
 pub(super) struct Draft {
+    /// Whether the model is Rust source, which changes the remedies.
+    pub(super) is_rust: bool,
     pub(super) types: Vec<DraftType>,
     pub(super) queues: Vec<DraftQueue>,
     /// The name of each skipped queue, and the reason.
     pub(super) skipped: Vec<(String, &'static str)>,
+    /// The names of the annotated Rust types that were skipped.
+    pub(super) skipped_types: Vec<String>,
     /// Imports that are needed although no field refers to them.
     pub(super) imports: Vec<String>,
     pub(super) findings: Vec<Diagnostic>,
+    /// Warnings about the parts of the model that the contract lacks.
+    pub(super) omissions: Vec<Diagnostic>,
+    /// Warnings about the fields whose type cannot hold the model's values.
+    pub(super) mismatches: Vec<Diagnostic>,
 }
 
 /// A queue with the full names of its types.

@@ -34,6 +34,7 @@ pub(super) fn merge(
     found: &mut Diagnostics,
 ) -> Merged {
     let mut merge = Merge {
+        is_rust: draft.is_rust,
         drafts: BTreeMap::new(),
         new_types: BTreeMap::new(),
         outline,
@@ -65,6 +66,7 @@ pub(super) fn merge(
 }
 
 struct Merge<'a> {
+    is_rust: bool,
     drafts: BTreeMap<&'a str, &'a DraftType>,
     /// The paths of the types to add, by their scope.
     new_types: BTreeMap<&'a str, Vec<&'a str>>,
@@ -272,10 +274,15 @@ impl<'a> Merge<'a> {
                 new.name
             ));
             let outside = if old.oneof.is_some() { " outside its oneof" } else { "" };
+            // A new name in the contract would change its JSON, which `apply` refuses by default.
+            let rename = if self.is_rust {
+                format!("add `#[qwerq(name = \"{name}\")]` in Rust")
+            } else {
+                "keep the old JSON key, as with pydantic's `alias`".to_owned()
+            };
             self.found.push(error.help(format!(
-                "for a rename, change `{name}` to `{}` in the .proto file; for a removal, replace \
-                 it with `reserved {number}; reserved \"{name}\";`{outside}",
-                new.name
+                "for a rename, {rename}; for a removal, replace `{name}` in the .proto file with \
+                 `reserved {number}; reserved \"{name}\";`{outside}"
             )));
         } else if *number == 0 {
             let error = Diagnostic::error(format!("`{path}` lost `{name}`, but needs a value 0"));

@@ -1,11 +1,13 @@
 //! Writes a contract from the types that a program already has: Rust items or a JSON Schema.
 //!
-//! `rust` and `json_schema` turn a model into a `draft`. `merge` applies the draft to the existing
-//! file, which `outline` reads and `editor` changes, and `numbers` numbers the new members.
+//! `rust` and `json_schema` turn a model into a `draft`, and learn from `history` which fields are
+//! new. `merge` applies the draft to the existing file, which `outline` reads and `editor` changes,
+//! and `numbers` numbers the new members.
 //! `project` declares the queues. The result is compiled, and the caller writes the files.
 
 mod draft;
 mod editor;
+mod history;
 mod json_schema;
 mod locked_types;
 mod merge;
@@ -56,12 +58,16 @@ pub struct Plan {
     pub changes: Vec<String>,
     /// The name of each skipped queue, and the reason.
     pub skipped: Vec<(String, &'static str)>,
+    /// The annotated Rust types that were skipped, although the contract may have them.
+    pub skipped_types: Vec<String>,
     /// Warnings about the ways in which the contract differs from the model.
     pub findings: Diagnostics,
     /// Those of the findings that name a field whose type cannot hold the model's values.
     pub mismatches: Diagnostics,
     /// The fields and enum values that the plan removes, such as `Order.note`.
     pub removed: Vec<String>,
+    /// Those of the findings that name a part of the model that the contract lacks.
+    pub omissions: Diagnostics,
     /// The top-level messages and enums that the model defines.
     pub types: Vec<String>,
     /// Whether the .proto file is missing, although the lock was made from it.
@@ -122,7 +128,8 @@ pub fn from_json_schema(
         return Err(error.help("pass that file as --out, or name another message with -m").into());
     };
 
-    let (mut draft, element) = json_schema::draft(&schema, root, &outline).map_err(located)?;
+    let history = History { outline: &outline, project };
+    let (mut draft, element) = json_schema::draft(&schema, root, history).map_err(located)?;
     let message_type = match element {
         Element::Local(path) => qualified(&outline.package, &path),
         Element::Named(name) => name,
@@ -190,9 +197,11 @@ impl<'a> Target<'a> {
 
     fn plan(&self, draft: Draft, outline: &Outline) -> Result<Plan, Diagnostics> {
         let mut changes = Vec::new();
-        let mut findings = Diagnostics(draft.findings.clone());
-        let Merged { proto, mismatches, removed } =
+        let mut findings =
+            Diagnostics([&draft.findings[..], &draft.omissions, &draft.mismatches].concat());
+        let Merged { proto, mut mismatches, removed } =
             merge::merge(&draft, outline, &self.project, &mut changes, &mut findings);
+        mismatches.0.extend_from_slice(&draft.mismatches);
 
         let mut updates = Vec::new();
         if self.destination.out.is_some() {
@@ -209,15 +218,16 @@ impl<'a> Target<'a> {
         let paths = draft.types.into_iter().map(|drafted| drafted.path);
         let types = paths.filter(|path| !path.contains('.')).collect();
         let is_rebuilt = !self.path().exists() && self.project.has_locked(self.path());
-        let skipped = draft.skipped;
         Ok(Plan {
             proto,
             updates,
             changes,
-            skipped,
+            skipped: draft.skipped,
+            skipped_types: draft.skipped_types,
             findings,
             mismatches,
             removed,
+            omissions: Diagnostics(draft.omissions),
             types,
             is_rebuilt,
         })

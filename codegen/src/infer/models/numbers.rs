@@ -109,7 +109,8 @@ fn signature(name: &str, element: &str, is_collection: bool) -> String {
     format!("{name} {} {is_collection}", split_name(element).1)
 }
 
-fn element_name(kind: &Kind) -> String {
+/// Returns the name of a field's type, or of its values if it is a map.
+pub(super) fn element_name(kind: &Kind) -> String {
     match kind {
         Kind::Message(entry) if entry.is_map_entry() => {
             element_name(&entry.map_entry_value_field().kind())

@@ -63,6 +63,12 @@ pub(super) fn run(args: &InferArgs) -> Result<(), Failure> {
     for (queue, reason) in &plan.skipped {
         output::note(format!("note: skipped the queue {queue}: {reason}"));
     }
+    if !plan.skipped_types.is_empty() {
+        output::note(format!(
+            "note: skipped the types {}: they are in a macro, or may belong to another contract",
+            plan.skipped_types.join(", ")
+        ));
+    }
     if !plan.findings.0.is_empty() {
         output::note_lines(plan.findings.to_string());
     }
@@ -119,6 +125,7 @@ fn plan_json(plan: &Plan) -> Value {
         "written": written(plan),
         "changes": plan.changes,
         "skipped_queues": skipped,
+        "skipped_types": plan.skipped_types,
         "findings": findings,
     })
 }

@@ -3,6 +3,9 @@
 //! The messages of inner objects are nested in the root message, so that several schemas can share
 //! a file even if their definitions have the same names.
 
+mod further_keys;
+mod keywords;
+mod presence;
 mod shape;
 
 use std::collections::BTreeMap;
@@ -10,8 +13,12 @@ use std::collections::BTreeMap;
 use qwerq_contracts::default_json_name;
 use qwerq_contracts::json::Json;
 
+use self::further_keys::FurtherKeys;
+use self::keywords::Keywords;
+use self::presence::Presence;
 use self::shape::{Kind, Reader, Shape, entries, get, list, text, too_large};
 use super::draft::{Draft, DraftType, Element, FieldType, Label, Member, split_name};
+use super::history::{Fields, History};
 use super::outline::{DeclaredMember, Outline};
 use crate::descriptor::qualified;
 use crate::diagnostic::Diagnostic;
@@ -29,8 +36,6 @@ const OPEN: &str = "the object allows further keys, so it is a Struct, which acc
 const CHOICE: &str =
     "it is a string, so that its JSON stays the same; add a value rule to limit it";
 const DATE_TIME: &str = "it is a string; write google.protobuf.Timestamp if it always has a zone";
-const NULL_IS_ABSENT: &str = "null arrives as an absent key; let the model default to null";
-const NULL_IS_EMPTY: &str = "null arrives as an empty list or map";
 
 pub(super) fn parse(text: &str) -> Result<Json, Diagnostic> {
     let schema = Json::parse(text.as_bytes()).map_err(|error| Diagnostic::error(error.message))?;
@@ -53,12 +58,15 @@ pub(super) fn title(schema: &Json) -> Option<&str> {
 pub(super) fn draft(
     schema: &Json,
     root: &str,
-    outline: &Outline,
+    history: History<'_>,
 ) -> Result<(Draft, Element), Diagnostic> {
+    let outline = history.outline;
     let mut drafter = Drafter {
         reader: Reader::new(schema),
         root,
         outline,
+        history,
+        further_keys: FurtherKeys::new(schema),
         names: Messages::default(),
         records: BTreeMap::new(),
         draft: Draft::default(),
@@ -72,7 +80,8 @@ pub(super) fn draft(
     let well_known = match shape.kind {
         _ if shape.is_nullable => VALUE,
         Kind::Record(parts) => {
-            drafter.message(root, parts, 0)?;
+            drafter.message(root, parts, &shape.keywords, 0)?;
+            drafter.further_keys.report(&mut drafter.draft);
             return Ok((drafter.draft, Element::Local(root.to_owned())));
         }
         Kind::Map(_) | Kind::OpenRecord => STRUCT,
@@ -92,6 +101,8 @@ struct Drafter<'a> {
     reader: Reader<'a>,
     root: &'a str,
     outline: &'a Outline,
+    history: History<'a>,
+    further_keys: FurtherKeys<'a>,
     names: Messages,
     /// The schemas of each drafted message, by its path.
     records: BTreeMap<String, Vec<&'a Json>>,
@@ -104,6 +115,8 @@ struct Field<'a> {
     name: &'a str,
     /// Its element type in the existing file.
     written: Option<Element>,
+    /// The fields of its message before this run, unless the message is new.
+    earlier: Option<&'a Fields>,
     depth: usize,
     findings: Vec<&'static str>,
 }
@@ -113,6 +126,7 @@ impl<'a> Drafter<'a> {
         &mut self,
         path: &str,
         parts: Vec<&'a Json>,
+        keywords: &Keywords<'a>,
         depth: usize,
     ) -> Result<(), Diagnostic> {
         let at = self.draft.types.len();
@@ -133,6 +147,12 @@ impl<'a> Drafter<'a> {
             }
         }
 
+        let earlier = self.history.fields(path);
+        if earlier.is_none() {
+            self.further_keys.check_open(path, keywords);
+        }
+        self.further_keys.check_conditional(path, &parts, keywords, &keys);
+
         let declared = self.outline.members(path);
         for (index, name) in field_names(&keys, declared).into_iter().enumerate() {
             let key = keys[index];
@@ -144,6 +164,7 @@ impl<'a> Drafter<'a> {
                 message: path,
                 name: &name,
                 written: written.map(|ty| ty.element),
+                earlier: earlier.as_ref(),
                 depth: depth + 1,
                 findings: Vec::new(),
             };
@@ -181,27 +202,30 @@ impl<'a> Drafter<'a> {
         for schema in schemas {
             shape = shape.and(self.reader.shape(schema, field.depth)?);
         }
-        let is_nullable = shape.is_nullable;
-        let mut ty = self.field_type(field, shape)?;
+        let presence = Presence {
+            is_required,
+            is_nullable: shape.is_nullable,
+            default: shape.keywords.default,
+            refuses_zero: shape.keywords.refuses_zero,
+            earlier: field.earlier.and_then(|fields| fields.get(field.name)),
+            has_older_messages: field.earlier.is_some(),
+        };
 
+        let mut ty = match presence.free_form_type(&shape, &mut field.findings) {
+            Some(ty) => ty,
+            None => self.field_type(field, shape)?,
+        };
         if ty.element.name() == VALUE {
             // Libraries disagree on what `null` means for a repeated Value.
             ty = match ty.label {
                 Label::Map(_) => FieldType::named(STRUCT),
-                Label::Repeated if is_nullable || !is_required => FieldType::named(LIST),
+                Label::Repeated if presence.is_nullable || !is_required => FieldType::named(LIST),
                 _ => ty,
             };
         }
-        if ty.is_collection() {
-            field.findings.extend(is_nullable.then_some(NULL_IS_EMPTY));
-            return Ok(ty);
-        }
 
-        let has_default = get(schemas[0], "default").is_some_and(|value| *value != Json::Null);
-        if is_nullable && (is_required || has_default) && ty.element.name() != VALUE {
-            field.findings.push(NULL_IS_ABSENT);
-        }
-        Ok(if is_nullable || !is_required { ty.with_label(Label::Optional) } else { ty })
+        field.findings.extend(presence.refused_absence(&ty));
+        Ok(presence.label(ty))
     }
 
     fn field_type(
@@ -221,7 +245,7 @@ impl<'a> Drafter<'a> {
             Kind::Map(values) => {
                 self.item_type(field, values)?.with_label(Label::Map("string".to_owned()))
             }
-            Kind::Record(parts) => self.record(field, parts, shape.definition)?,
+            Kind::Record(parts) => self.record(field, parts, shape.definition, &shape.keywords)?,
             Kind::OpenRecord => field.fall_back(STRUCT, OPEN),
         })
     }
@@ -246,6 +270,7 @@ impl<'a> Drafter<'a> {
         field: &Field<'_>,
         parts: Vec<&'a Json>,
         definition: Option<&str>,
+        keywords: &Keywords<'a>,
     ) -> Result<FieldType, Diagnostic> {
         let path = match &field.written {
             Some(Element::Local(path)) => path.clone(),
@@ -254,7 +279,7 @@ impl<'a> Drafter<'a> {
         };
 
         match self.records.get(&path) {
-            None => self.message(&path, parts, field.depth)?,
+            None => self.message(&path, parts, keywords, field.depth)?,
             Some(drafted) if have_same_properties(drafted, &parts) => {}
             Some(_) => {
                 let error = Diagnostic::error(format!(

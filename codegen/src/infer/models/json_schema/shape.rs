@@ -1,8 +1,11 @@
 //! Reduces one level of a JSON Schema to the kinds of value that it allows.
 
+use std::mem;
+
 use qwerq_contracts::json::Json;
 use qwerq_proto::excerpt;
 
+use super::keywords::Keywords;
 use crate::diagnostic::Diagnostic;
 
 /// The maximum nesting depth of schemas, counting references.
@@ -21,6 +24,7 @@ pub(super) struct Shape<'a> {
     pub(super) is_nullable: bool,
     /// The last component of the reference that led here.
     pub(super) definition: Option<&'a str>,
+    pub(super) keywords: Keywords<'a>,
 }
 
 /// The values other than `null`.
@@ -70,7 +74,7 @@ impl<'a> Reader<'a> {
             return Err(too_large(&format!("has more than {VISITS_MAX} subschemas")));
         }
 
-        let mut shape = own_shape(schema)?;
+        let mut shape = Shape { keywords: Keywords::of(schema), ..own_shape(schema)? };
         if let Some(reference) = text(schema, "$ref") {
             let mut target = self.shape(self.follow(reference)?, depth + 1)?;
             // zod numbers its unnamed definitions, so their names are not stable.
@@ -149,11 +153,17 @@ impl<'a> Shape<'a> {
             kind,
             is_nullable: self.is_nullable || other.is_nullable,
             definition: self.definition.or(other.definition),
+            keywords: self.keywords.merge(other.keywords),
         }
     }
 
     /// Returns a shape that allows at least the values that both allow.
-    pub(super) fn and(self, other: Shape<'a>) -> Shape<'a> {
+    pub(super) fn and(mut self, mut other: Shape<'a>) -> Shape<'a> {
+        let keywords = mem::take(&mut self.keywords).merge(mem::take(&mut other.keywords));
+        Shape { keywords, ..self.intersect(other) }
+    }
+
+    fn intersect(self, other: Shape<'a>) -> Shape<'a> {
         let kind = match (&self.kind, &other.kind) {
             (Kind::Any, _) => return other,
             (Kind::Map(values), Kind::Record(_)) if std::ptr::eq(*values, &ANY) => return other,

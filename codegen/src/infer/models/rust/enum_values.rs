@@ -52,6 +52,24 @@ pub(super) fn values(
     values
 }
 
+/// Whether the enum at `path` has a variant for the number 0, which is the value of an unset field.
+pub(super) fn accepts_zero(
+    item: &Item,
+    variants: &[Variant],
+    path: &str,
+    declared: &[DeclaredMember],
+) -> bool {
+    let prefix = split_name(path).1.to_shouty_snake_case();
+    let zero = match declared.first() {
+        Some(first) => Some(first.name.clone()),
+        None => values(item, variants, path, declared).into_iter().next().map(|first| first.name),
+    };
+    variants.iter().any(|variant| {
+        variant.attributes.has("qwerq", "other")
+            || zero == Some(value_name(variant, &prefix, declared))
+    })
+}
+
 fn value_name(variant: &Variant, prefix: &str, declared: &[DeclaredMember]) -> String {
     if let Some(name) = variant.attributes.get("qwerq", "name") {
         return name.to_owned();

@@ -1,13 +1,13 @@
 //! Maps a Rust field's type to the protobuf type that the macros accept for it.
 
-use super::item::{ARRAY, Attributes, Body, Item, RustType, SLICE, last_segment};
+use super::item::{ARRAY, Attributes, Body, Field, Item, RustType, SLICE, last_segment};
 use super::known_types::protobuf_type;
-use super::sources::Resolved;
+use super::paths::Resolved;
 use super::{Drafter, ENUMERATION, MESSAGE, ONEOF, macro_name};
 use crate::infer::models::draft::{FieldType, Label, plain_scalar};
 
 /// The maximum number of aliases and newtypes to follow, which ends a cycle.
-const HOPS_MAX: usize = 32;
+pub(super) const HOPS_MAX: usize = 32;
 
 /// Why a field has no protobuf type, and the remedy in Rust.
 pub(super) struct Unknown {
@@ -107,8 +107,8 @@ impl<'a> Drafter<'a> {
                 "`{}` cannot be inside another container, an alias or a newtype",
                 ty.path
             ),
-            remedy: "write out the alias, drop an `Option` if empty means the same, put it in a \
-                     `#[qwerq::message]` struct, or add `#[qwerq(with = module)]`"
+            remedy: "write out the alias, put it in a `#[qwerq::message]` struct, or add \
+                     `#[qwerq(with = module)]`"
                 .to_owned(),
         })
     }
@@ -149,18 +149,13 @@ impl<'a> Drafter<'a> {
         }
 
         let scope = Scope { item, module: item.module, as_string: false, hops: hops + 1 };
-        let attributes = &item.attributes;
-        let derives_field =
-            attributes.has("derive", "qwerq::Field") || attributes.has("derive", "Field");
         match &item.body {
             Body::Alias(ty) => self.single(ty, scope),
-            _ if derives_field && attributes.has("qwerq", "string") => {
+            _ if derives_field(item) && item.attributes.has("qwerq", "string") => {
                 Ok(FieldType::named("string"))
             }
-            Body::Struct(fields) if derives_field => {
-                let inner =
-                    fields.iter().find(|field| last_segment(&field.ty.path) != "PhantomData");
-                let inner = inner.ok_or_else(|| unseen(&item.name))?;
+            Body::Struct(_) if derives_field(item) => {
+                let inner = newtype_field(item).ok_or_else(|| unseen(&item.name))?;
                 let as_string = inner.attributes.has("qwerq", "string");
                 self.single(&inner.ty, Scope { as_string, ..scope })
             }
@@ -186,6 +181,17 @@ impl<'a> Drafter<'a> {
         let (module, wire) = found.ok_or_else(|| unmarked(item))?;
         self.single(wire, Scope { module, ..scope })
     }
+}
+
+/// Returns the field that a struct with `#[derive(qwerq::Field)]` converts like.
+pub(super) fn newtype_field(item: &Item) -> Option<&Field> {
+    let Body::Struct(fields) = &item.body else { return None };
+    let inner = fields.iter().find(|field| last_segment(&field.ty.path) != "PhantomData");
+    inner.filter(|_| derives_field(item))
+}
+
+fn derives_field(item: &Item) -> bool {
+    item.attributes.has("derive", "qwerq::Field") || item.attributes.has("derive", "Field")
 }
 
 const CONVERT: &str =

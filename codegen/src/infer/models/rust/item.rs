@@ -168,14 +168,30 @@ impl Attributes {
                 let _ =
                     list.parse_args_with(|input: ParseStream<'_>| self.parse(&attribute, input));
             }
-            Meta::NameValue(_) | Meta::Path(_) => {}
+            Meta::NameValue(pair) => {
+                if let Expr::Lit(literal) = &pair.value {
+                    let (attribute, key) = (attribute.clone(), NAME.to_owned());
+                    let value = literal_text(&literal.lit);
+                    self.arguments.push(Argument { attribute, key, value });
+                }
+            }
+            Meta::Path(_) => {}
         }
         self.arguments.push(Argument { attribute, key: String::new(), value: String::new() });
     }
 
     fn parse(&mut self, attribute: &str, input: ParseStream<'_>) -> syn::Result<()> {
         while !input.is_empty() {
-            let key = if input.peek(Lit) { NAME.to_owned() } else { parse_value(input)? };
+            let key = if input.peek(Lit) {
+                NAME.to_owned()
+            } else if input.peek(syn::Ident) && input.peek2(syn::token::Paren) {
+                // A nested list, as in serde's `rename(serialize = "..")`.
+                let name = plain_name(&input.parse()?);
+                input.parse::<proc_macro2::Group>()?;
+                name
+            } else {
+                parse_value(input)?
+            };
             let has_value = key == NAME || input.parse::<Option<Token![=]>>()?.is_some();
             let value = if has_value { parse_value(input)? } else { String::new() };
             self.arguments.push(Argument { attribute: attribute.to_owned(), key, value });

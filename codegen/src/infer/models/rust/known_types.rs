@@ -1,6 +1,6 @@
 //! The types of the standard library and of other crates that the Rust client converts.
 
-use super::item::last_segment;
+use super::item::{SLICE, last_segment};
 
 /// The crates whose type names [`protobuf_type`] knows.
 const CRATES: [&str; 11] = [
@@ -37,6 +37,13 @@ pub(super) fn protobuf_type(path: &str, argument: &str) -> Option<String> {
         _ => return scalar(name).map(str::to_owned),
     };
     Some(format!("google.protobuf.{well_known}"))
+}
+
+/// Whether the `Default` of a type with this name is also the value of an unset field.
+pub(super) fn is_zero_by_default(name: &str) -> bool {
+    let has_no_zero = name.starts_with("NonZero") || name.starts_with("Naive");
+    // The lists that are not repeated fields are bytes.
+    matches!(name, "Vec" | SLICE) || (scalar(name).is_some() && !has_no_zero)
 }
 
 fn scalar(name: &str) -> Option<&'static str> {

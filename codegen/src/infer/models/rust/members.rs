@@ -3,9 +3,11 @@
 use heck::{ToSnakeCase, ToUpperCamelCase};
 
 use super::field_types::Unknown;
-use super::item::{Attributes, Body, Field, Item, NAME, RustType, SLICE, Variant, last_segment};
+use super::item::{Attributes, Body, Field, Item, NAME, Variant};
+use super::wrappers::{Place, is_container, option_content};
 use super::{Drafter, ONEOF};
 use crate::descriptor::qualified;
+use crate::diagnostic::Diagnostic;
 use crate::infer::models::draft::{DraftType, Element, FieldType, Member, split_name};
 use crate::infer::models::outline::DeclaredMember;
 
@@ -19,6 +21,7 @@ impl<'a> Drafter<'a> {
         inherited: &Attributes,
     ) -> Vec<Member> {
         let declared = self.outline.members(path);
+        let earlier = self.history().fields(path);
         let mut members: Vec<Member> = Vec::new();
         for (index, field) in (0..).zip(fields) {
             if field.attributes.has("qwerq", "skip") || field.attributes.is_test_only() {
@@ -28,7 +31,14 @@ impl<'a> Drafter<'a> {
                 && let Body::Enum(variants) = &oneof.body
             {
                 let name = split_name(oneof.attributes.get(ONEOF, NAME).unwrap_or_default()).1;
-                members.extend(self.variants(oneof, path, name, variants));
+                let variants = self.variants(oneof, path, name, variants);
+                let is_added = earlier.as_ref().is_some_and(|earlier| {
+                    variants.iter().all(|variant| !earlier.contains_key(&variant.name))
+                });
+                if is_added && option_content(&field.ty).is_none() {
+                    self.draft.findings.push(unfilled_oneof(path, name));
+                }
+                members.extend(variants);
                 continue;
             }
 
@@ -37,8 +47,15 @@ impl<'a> Drafter<'a> {
                 (None, Some(name)) => existing_name(name, declared).unwrap_or_else(|| name.clone()),
                 (None, None) => tuple_field_name(index, fields.len(), declared),
             };
-            let ty = self.field_type(item, &field.ty, &combined(&field.attributes, inherited));
-            members.push(self.member(item, path, name, ty, &field.attributes));
+            let attributes = &combined(&field.attributes, inherited);
+            let place = Place { item, message: path, name: &name, attributes };
+            let (ty, finding) = match self.struct_field_type(place, field, earlier.as_ref()) {
+                Ok((ty, finding)) => (Ok(ty), finding),
+                Err(unknown) => (Err(unknown), None),
+            };
+            let mut member = self.member(item, path, name, ty, &field.attributes);
+            member.findings.extend(finding);
+            members.push(member);
         }
         // `#[cfg]` can choose between two fields of one name.
         members.dedup_by(|one, other| one.name == other.name && one.ty == other.ty);
@@ -111,10 +128,10 @@ impl<'a> Drafter<'a> {
         Ok(ty)
     }
 
-    /// Names a new variant's message, avoiding one that a renamed variant still uses.
+    /// Names a new variant's message, avoiding a name that another member still uses.
     fn unused_path(&self, parent: &str, variant: &str) -> String {
         let mut path = qualified(parent, &variant.to_upper_camel_case());
-        while self.is_variant_message(&path) {
+        while self.is_variant_message(&path) || self.would_shadow(parent, split_name(&path).1) {
             path += "Data";
         }
         path
@@ -129,7 +146,7 @@ impl<'a> Drafter<'a> {
         })
     }
 
-    fn written_element(&self, path: &str, name: &str) -> Option<Element> {
+    pub(super) fn written_element(&self, path: &str, name: &str) -> Option<Element> {
         let member = self.outline.members(path).iter().find(|member| member.name == name)?;
         Some(self.outline.field_type(path, member)?.element)
     }
@@ -207,16 +224,9 @@ fn tuple_field_name(index: i64, count: usize, declared: &[DeclaredMember]) -> St
     }
 }
 
-/// Whether a type is an option, list or map, none of which a oneof can hold directly.
-fn is_container(ty: &RustType) -> bool {
-    let Some(inner) = ty.arguments.first() else { return false };
-    match last_segment(&ty.path) {
-        "Box" | "Arc" => is_container(inner),
-        "Vec" | SLICE => inner.path != "u8",
-        name => {
-            ["Option", "VecDeque", "HashSet", "BTreeSet", "HashMap", "BTreeMap"].contains(&name)
-        }
-    }
+fn unfilled_oneof(path: &str, name: &str) -> Diagnostic {
+    let reason = "older messages lack it, so they are undecodable; put it in an `Option`";
+    Diagnostic::warning(format!("`{path}.{name}`: {reason}"))
 }
 
 /// Adds a variant's attributes, such as `#[qwerq(string)]`, to those of its field.

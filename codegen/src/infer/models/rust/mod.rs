@@ -1,26 +1,32 @@
 //! Drafts the contracts of the Rust items that have qwerq attributes.
 //!
-//! This module selects and names the items. `sources` finds them, `members` and `enum_values` draft
-//! their contents, and `field_types` maps their types. The mapping must stay within what
-//! qwerq-macros accepts, which `tests/clients/existing_types.rs` checks.
+//! This module selects and names the items. `sources` finds them, and `paths` resolves their names.
+//! `members` and `enum_values` draft their contents. `field_types` maps their types, to which
+//! `defaults` and `wrappers` add presence. The mapping must stay within what qwerq-macros
+//! accepts, which `tests/clients/existing_types.rs` checks.
 
+mod defaults;
 mod enum_values;
 mod field_types;
 mod files;
+mod hidden;
 mod item;
 mod known_types;
 mod members;
 mod nesting;
+mod paths;
 mod sources;
+mod wrappers;
 
 use heck::ToSnakeCase;
 
 use self::field_types::Unknown;
 pub(super) use self::files::SourceFiles;
 use self::item::{Attributes, Body, Item, NAME, RustType, Variant};
-use self::sources::Resolved;
+use self::paths::Resolved;
 pub(super) use self::sources::Sources;
 use super::draft::{Draft, DraftQueue, DraftType, Element, FieldType, Member, split_name};
+use super::history::History;
 use super::outline::Outline;
 use super::project::Project;
 use crate::descriptor::qualified;
@@ -60,22 +66,29 @@ pub(super) fn draft(
     outline: &Outline,
     project: &Project,
 ) -> Result<Draft, Diagnostics> {
-    if sources.items.iter().all(|item| macro_name(item).is_none()) {
-        let error = Diagnostic::error("the sources have no item with a qwerq attribute");
-        return Err(error.help("add `#[qwerq::queue(\"name\")]` to a struct or enum").into());
-    }
-
     let mut drafter = Drafter {
         sources,
         outline,
         project,
         scheduled: Vec::new(),
-        draft: Draft::default(),
+        draft: Draft { is_rust: true, ..Draft::default() },
         errors: Diagnostics::default(),
     };
+    if sources.items.iter().all(|item| macro_name(item).is_none()) {
+        let error = Diagnostic::error("the sources have no item with a qwerq attribute");
+        drafter.errors.push(error.help("add `#[qwerq::queue(\"name\")]` to a struct or enum"));
+    }
+
     for item in &sources.items {
         if let Some(queue) = item.attributes.get(QUEUE, NAME) {
             drafter.add_queue(item, queue);
+        } else if item.attributes.has(QUEUE, "") {
+            let help = "write it as a literal, as in `#[qwerq::queue(\"orders\")]`";
+            drafter.warn_of_omission(
+                item,
+                format!("skipped `{}`, whose queue has no name", item.name),
+                help,
+            );
         }
     }
     let Draft { queues, skipped, .. } = &mut drafter.draft;
@@ -84,7 +97,14 @@ pub(super) fn draft(
     let reached = drafter.draft_scheduled(0);
     drafter.schedule_unreferenced();
     drafter.draft_scheduled(reached);
-    if drafter.errors.has_errors() { Err(drafter.errors) } else { Ok(drafter.draft) }
+    drafter.report_skipped();
+
+    if drafter.errors.has_errors() {
+        // A skipped item may be the cause of an error.
+        drafter.errors.0.append(&mut drafter.draft.omissions);
+        return Err(drafter.errors);
+    }
+    Ok(drafter.draft)
 }
 
 struct Drafter<'a> {
@@ -98,6 +118,10 @@ struct Drafter<'a> {
 }
 
 impl<'a> Drafter<'a> {
+    fn history(&self) -> History<'a> {
+        History { outline: self.outline, project: self.project }
+    }
+
     fn add_queue(&mut self, item: &'a Item, queue: &str) {
         let declared = self.project.declared_type(queue, "message");
         let is_elsewhere = declared.is_some_and(|name| self.own_path(name).is_none());
@@ -159,6 +183,42 @@ impl<'a> Drafter<'a> {
             if is_own && skip_reason(item, self.sources, self.project).is_none() {
                 self.schedule(item, path);
             }
+        }
+    }
+
+    /// Lists the annotated types that were not drafted. One that only a macro or an inner block
+    /// contains is a warning, unless the user has written its contract.
+    fn report_skipped(&mut self) {
+        let sources = self.sources;
+        for item in &sources.items {
+            let is_drafted = self.scheduled.iter().any(|(other, _)| std::ptr::eq(*other, item));
+            if !is_drafted && matches!(macro_name(item), Some(MESSAGE | ENUMERATION)) {
+                self.draft.skipped_types.push(item.name.clone());
+            }
+        }
+
+        for item in sources.hidden.iter().filter(|item| macro_name(item).is_some()) {
+            let has_contract = skip_reason(item, sources, self.project).is_some()
+                || match item.attributes.get(QUEUE, NAME) {
+                    Some(queue) => self.project.declared_type(queue, "message").is_some(),
+                    None => self.outline.types.contains_key(&item.name),
+                };
+            if has_contract {
+                self.draft.skipped_types.push(item.name.clone());
+                continue;
+            }
+
+            let queue = item.attributes.get(QUEUE, NAME).map(|name| format!(" of `{name}`"));
+            let message = format!(
+                "skipped the type `{}`{}, which is inside a macro or an inner block",
+                item.name,
+                queue.unwrap_or_default()
+            );
+            self.warn_of_omission(
+                item,
+                message,
+                "move it to a module, or write its contract yourself",
+            );
         }
     }
 
@@ -292,6 +352,11 @@ impl<'a> Drafter<'a> {
     fn report(&mut self, item: &Item, message: String, help: String) {
         let file = self.sources.modules[item.module].file.display().to_string();
         self.errors.push(Diagnostic::error(message).at(file, None).help(help));
+    }
+
+    fn warn_of_omission(&mut self, item: &Item, message: String, help: &str) {
+        let file = self.sources.modules[item.module].file.display().to_string();
+        self.draft.omissions.push(Diagnostic::warning(message).at(file, None).help(help));
     }
 }
 

@@ -1,47 +1,51 @@
-//! Finds the items of Rust source files, and resolves the paths that refer to them.
-//!
-//! Modules are named after their files and folders. A path that could mean several items resolves
-//! to none of them.
+//! Finds the items of Rust source files. Modules are named after their files and folders.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use syn::{ReturnType, Stmt, UseTree};
+use quote::ToTokens;
+use syn::{Expr, ImplItem, ReturnType, Stmt, UseTree};
 
 use super::files::SourceFiles;
-use super::item::{Attributes, Body, Field, Item, RustType, Variant, last_segment, plain_name};
+use super::hidden;
+use super::item::{
+    Attributes, Body, Field, Item, NAME, RustType, Variant, last_segment, plain_name,
+};
 use super::nesting::{DEPTH_MAX, is_too_deep};
 use crate::diagnostic::Diagnostic;
 use crate::folder::real_path;
 use crate::infer::models::text_file::TextFile;
 
-/// The maximum number of imports and re-exports to follow for one path.
-const HOPS_MAX: usize = 32;
+/// The expressions whose value is `None` or empty, without spaces.
+const EMPTY: [&str; 6] =
+    ["None", "Default::default()", "vec![]", "Vec::new()", "HashMap::new()", "BTreeMap::new()"];
 
 #[derive(Default)]
 pub(in crate::infer::models) struct Sources {
     pub(super) items: Vec<Item>,
+    /// The items inside macros and inner blocks, of which only the attributes are known.
+    pub(super) hidden: Vec<Item>,
     pub(super) modules: Vec<Module>,
+    /// The indexes of the modules with each path. A crate's `lib.rs` and `main.rs` share one path,
+    /// and so do a module and its functions. A module that only contains others has no index.
+    pub(super) by_path: BTreeMap<String, Vec<usize>>,
+    /// Whether a file has `#[macro_use] extern crate qwerq`.
+    pub(super) has_macro_use: bool,
 }
 
 #[derive(Default)]
 pub(super) struct Module {
     pub(super) file: PathBuf,
     /// The module's path, starting with its crate's name.
-    path: String,
+    pub(super) path: String,
     /// The path that each imported name stands for.
-    uses: BTreeMap<String, String>,
+    pub(super) uses: BTreeMap<String, String>,
     /// The paths of the modules that are imported with `*`.
-    globs: Vec<String>,
+    pub(super) globs: Vec<String>,
     /// The `T` and `W` of each `impl Field<W> for T`.
     pub(super) conversions: Vec<(RustType, RustType)>,
-}
-
-/// What a path refers to.
-pub(super) enum Resolved<'a> {
-    Item(&'a Item),
-    /// Something outside the sources, with its imports expanded.
-    External(String),
+    /// The struct and field names for which a handwritten `Default` has one of [`EMPTY`].
+    empty_defaults: BTreeSet<(String, String)>,
 }
 
 impl Sources {
@@ -56,70 +60,8 @@ impl Sources {
         for file in &found.files {
             sources.read_file(file)?;
         }
-        for item in &mut sources.items {
-            for argument in &mut item.attributes.arguments {
-                argument.attribute = sources.modules[item.module].expand(&argument.attribute);
-            }
-        }
+        sources.resolve_attributes();
         Ok(sources)
-    }
-
-    /// Resolves a path that is written in a module.
-    pub(super) fn resolve(&self, module: usize, path: &str) -> Resolved<'_> {
-        let resolved = self.lookup(module, path, HOPS_MAX, &mut BTreeSet::new());
-        resolved.unwrap_or_else(|| Resolved::External(path.to_owned()))
-    }
-
-    fn lookup(
-        &self,
-        module: usize,
-        path: &str,
-        hops: usize,
-        tried: &mut BTreeSet<String>,
-    ) -> Option<Resolved<'_>> {
-        let hops = hops.checked_sub(1).filter(|_| tried.insert(format!("{module} {path}")))?;
-        let mut items = self.items.iter().filter(|item| item.module == module && item.name == path);
-        if let Some(item) = items.next() {
-            return items.next().is_none().then_some(Resolved::Item(item));
-        }
-
-        let scope = &self.modules[module];
-        let expanded = scope.expand(path);
-        if let Some((parent, name)) = expanded.rsplit_once("::") {
-            for target in self.modules_at(scope, parent) {
-                if let Some(resolved) = self.lookup(target, name, hops, tried) {
-                    return Some(resolved);
-                }
-            }
-        }
-        if expanded == path {
-            for target in scope.globs.iter().flat_map(|glob| self.modules_at(scope, glob)) {
-                if let Some(resolved) = self.lookup(target, path, hops, tried) {
-                    return Some(resolved);
-                }
-            }
-            return None;
-        }
-        Some(Resolved::External(expanded))
-    }
-
-    /// Returns the modules that a path in `scope` names. A crate's `lib.rs` and `main.rs` share one
-    /// path, and so do a module and its functions.
-    fn modules_at(&self, scope: &Module, path: &str) -> Vec<usize> {
-        let mut segments: Vec<&str> = scope.path.split("::").collect();
-        for segment in path.split("::") {
-            match segment {
-                "crate" => segments.truncate(1),
-                "super" => segments.truncate(segments.len().saturating_sub(1)),
-                "self" => {}
-                name => segments.push(name),
-            }
-        }
-
-        let relative = segments.join("::");
-        let is_relative = self.modules.iter().any(|module| module.path == relative);
-        let wanted = if is_relative { relative.as_str() } else { path };
-        (0..self.modules.len()).filter(|at| self.modules[*at].path == wanted).collect()
     }
 
     fn read_file(&mut self, path: &Path) -> Result<(), Diagnostic> {
@@ -154,7 +96,12 @@ impl Sources {
 
     fn read_module(&mut self, module: Module, items: Vec<syn::Item>) {
         let at = self.modules.len();
+        for (end, _) in module.path.match_indices("::") {
+            self.by_path.entry(module.path[..end].to_owned()).or_default();
+        }
+        self.by_path.entry(module.path.clone()).or_default().push(at);
         self.modules.push(module);
+
         for item in items {
             match item {
                 syn::Item::Struct(item) => {
@@ -173,17 +120,27 @@ impl Sources {
                     self.add(at, &item.ident, &item.attrs, Body::Alias(RustType::read(&item.ty)));
                 }
                 syn::Item::Use(item) => self.modules[at].read_use("", &item.tree),
-                syn::Item::Impl(item) => self.modules[at].read_impl(&item),
+                syn::Item::ExternCrate(item) if item.ident == "qwerq" => {
+                    self.has_macro_use |= Attributes::read(&item.attrs).has("macro_use", "");
+                }
+                syn::Item::Impl(item) => {
+                    self.modules[at].read_impl(&item);
+                    hidden::find(item.into_token_stream(), at, &mut self.hidden);
+                }
                 syn::Item::Fn(item) if !Attributes::read(&item.attrs).is_test_only() => {
                     self.read_function(at, item);
                 }
                 syn::Item::Mod(item) if !Attributes::read(&item.attrs).is_test_only() => {
-                    let Some((_, items)) = item.content else { continue };
+                    let Some((_, items)) = item.content else {
+                        self.modules[at].read_path_attribute(&item);
+                        continue;
+                    };
                     let mut inner = self.modules[at].sibling();
                     inner.path += &format!("::{}", plain_name(&item.ident));
                     self.read_module(inner, items);
                 }
-                _ => {}
+                syn::Item::Fn(_) | syn::Item::Mod(_) => {}
+                other => hidden::find(other.into_token_stream(), at, &mut self.hidden),
             }
         }
     }
@@ -199,8 +156,9 @@ impl Sources {
 
         let mut items = Vec::new();
         for statement in function.block.stmts {
-            if let Stmt::Item(item) = statement {
-                items.push(item);
+            match statement {
+                Stmt::Item(item) => items.push(item),
+                other => hidden::find(other.into_token_stream(), module, &mut self.hidden),
             }
         }
         if !items.is_empty() {
@@ -229,17 +187,13 @@ impl Module {
         crate_folder(&real_path(&self.file)).to_owned()
     }
 
-    fn sibling(&self) -> Module {
-        Module { file: self.file.clone(), path: self.path.clone(), ..Module::default() }
+    /// Whether the handwritten `Default` of a struct in this module leaves a field `None` or empty.
+    pub(super) fn is_empty_by_default(&self, name: &str, field: &str) -> bool {
+        self.empty_defaults.contains(&(name.to_owned(), field.to_owned()))
     }
 
-    /// Replaces an imported name at the start of `path` with its full path.
-    fn expand(&self, path: &str) -> String {
-        let first = path.split("::").next().unwrap_or(path);
-        match self.uses.get(first) {
-            Some(full) => format!("{full}{}", &path[first.len()..]),
-            None => path.to_owned(),
-        }
+    fn sibling(&self) -> Module {
+        Module { file: self.file.clone(), path: self.path.clone(), ..Module::default() }
     }
 
     fn read_use(&mut self, prefix: &str, tree: &UseTree) {
@@ -263,11 +217,36 @@ impl Module {
         self.uses.insert(alias.unwrap_or_else(|| last_segment(path).to_owned()), path.to_owned());
     }
 
+    /// Treats a module with `#[path = ".."]` as an import of the module that its file is named for.
+    fn read_path_attribute(&mut self, item: &syn::ItemMod) {
+        if let Some(file) = Attributes::read(&item.attrs).get("path", NAME) {
+            let file = self.file.with_file_name(file);
+            self.uses.insert(plain_name(&item.ident), module_path(&file));
+        }
+    }
+
     fn read_impl(&mut self, item: &syn::ItemImpl) {
         let Some((path, _)) = &item.trait_ else { return };
         let implemented = RustType::read_path(path);
-        if let ("Field", [wire]) = (last_segment(&implemented.path), &implemented.arguments[..]) {
-            self.conversions.push((RustType::read(&item.self_ty), wire.clone()));
+        let own = RustType::read(&item.self_ty);
+        match (last_segment(&implemented.path), &implemented.arguments[..]) {
+            ("Field", [wire]) => self.conversions.push((own, wire.clone())),
+            ("Default", []) => self.read_default(&own.path, item),
+            _ => {}
+        }
+    }
+
+    /// Reads an impl of `Default` whose function is only a struct literal.
+    fn read_default(&mut self, name: &str, item: &syn::ItemImpl) {
+        let [ImplItem::Fn(function)] = &item.items[..] else { return };
+        let [Stmt::Expr(Expr::Struct(literal), None)] = &function.block.stmts[..] else { return };
+        for field in &literal.fields {
+            let value = field.expr.to_token_stream().to_string().replace(' ', "");
+            if let syn::Member::Named(ident) = &field.member
+                && EMPTY.contains(&value.as_str())
+            {
+                self.empty_defaults.insert((name.to_owned(), plain_name(ident)));
+            }
         }
     }
 }

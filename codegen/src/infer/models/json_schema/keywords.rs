@@ -1,0 +1,80 @@
+//! The keywords of a JSON Schema that matter to a contract without changing the kind of its values.
+
+use qwerq_contracts::json::Json;
+
+use super::shape::{entries, get, list, text};
+
+/// The keywords of a schema, together with those of its references and combinators.
+#[derive(Default)]
+pub(super) struct Keywords<'a> {
+    pub(super) default: Option<&'a Json>,
+    /// Whether a constraint may refuse the zero, empty string or empty list of an unset field.
+    pub(super) refuses_zero: bool,
+    /// Whether an object is limited to the properties that it declares.
+    pub(super) is_closed: bool,
+    /// The schemas that apply only to some values, such as `then`.
+    pub(super) conditional: Vec<&'a Json>,
+}
+
+impl<'a> Keywords<'a> {
+    /// Reads a schema's own keywords.
+    pub(super) fn of(schema: &'a Json) -> Keywords<'a> {
+        let forbids = |keyword: &str| get(schema, keyword) == Some(&Json::Bool(false));
+
+        let mut conditional = Vec::new();
+        if get(schema, "if").is_some() {
+            conditional.extend(get(schema, "then"));
+            conditional.extend(get(schema, "else"));
+        }
+        for keyword in ["dependentSchemas", "dependencies"] {
+            conditional.extend(entries(schema, keyword).iter().map(|(_, dependent)| dependent));
+        }
+
+        Keywords {
+            default: get(schema, "default"),
+            refuses_zero: refuses_zero(schema),
+            is_closed: forbids("additionalProperties") || forbids("unevaluatedProperties"),
+            conditional,
+        }
+    }
+
+    /// Adds the keywords of another schema for the same value. The first default wins.
+    pub(super) fn merge(mut self, other: Keywords<'a>) -> Keywords<'a> {
+        self.default = self.default.or(other.default);
+        self.refuses_zero |= other.refuses_zero;
+        self.is_closed |= other.is_closed;
+        self.conditional.extend(other.conditional);
+        self
+    }
+}
+
+/// Whether a value is what a reader gets for an unset field without presence.
+pub(super) fn is_zero(value: &Json) -> bool {
+    match value {
+        Json::Null => false,
+        Json::Bool(value) => !value,
+        Json::Number(number) => number.as_f64() == Some(0.0),
+        Json::String(text) => text.is_empty(),
+        Json::Array(items) => items.is_empty(),
+        Json::Object(entries) => entries.is_empty(),
+    }
+}
+
+fn refuses_zero(schema: &Json) -> bool {
+    let bound = |keyword: &str| match get(schema, keyword) {
+        Some(Json::Number(number)) => number.as_f64(),
+        _ => None,
+    };
+    let lower_bounds = ["minimum", "minLength", "minItems", "minProperties"];
+    let is_out_of_range = lower_bounds.into_iter().filter_map(bound).any(|least| least > 0.0)
+        || bound("exclusiveMinimum").is_some_and(|limit| limit >= 0.0)
+        || bound("maximum").is_some_and(|most| most < 0.0)
+        || bound("exclusiveMaximum").is_some_and(|limit| limit <= 0.0);
+
+    let has_form = text(schema, "type") == Some("string")
+        && (get(schema, "format").is_some() || get(schema, "pattern").is_some());
+    let constants = get(schema, "const").map_or(list(schema, "enum"), std::slice::from_ref);
+    let is_no_choice = !constants.is_empty() && !constants.iter().any(is_zero);
+
+    is_out_of_range || has_form || is_no_choice || get(schema, "prefixItems").is_some()
+}

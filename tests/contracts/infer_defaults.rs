@@ -1,0 +1,161 @@
+//! `contract infer` for fields that a message may lack: defaults, nulls and optional lists.
+
+use std::fs;
+
+use serde_json::{Value, json};
+
+use crate::infer_models::{PROTO, UNCHANGED, infer_rust, infer_schema, job};
+use crate::support::cli::{contains_all, words};
+use crate::support::project::{NOBODY, Project};
+use crate::support::root;
+
+const ITEMS: &str = "
+    #[qwerq::enumeration] enum Level { Low }
+    #[qwerq::enumeration] enum Mode { Unspecified, Fast }
+    #[qwerq::message] struct Line {}
+    #[qwerq::oneof(\"jobs.v1.Job.new\")] enum Target { Url(String) }
+    #[derive(Default, qwerq::Field)] struct Count(u32);
+    #[derive(qwerq::Field)] struct Id(Uuid);";
+
+const UNFILLED: &str = "warning: `Job.new`: older messages lack it";
+
+/// Returns a closed object whose properties are all required, as zod exports them.
+fn object(properties: &Value) -> String {
+    let required: Vec<&String> = properties.as_object().expect("an object").keys().collect();
+    json!({"properties": properties, "required": required, "additionalProperties": false})
+        .to_string()
+}
+
+#[test]
+fn the_contract_that_the_macros_are_tested_with_is_the_inferred_one() {
+    const FILE: &str = "tests/backups/proto/backups.proto";
+    let runtime = root().join("sdk-templates/rust/runtime");
+    let read = |path: &str| fs::read_to_string(runtime.join(path)).expect("the file exists");
+    let project = Project::empty();
+    project.write("src/lib.rs", &read("tests/own_types/presence.rs"));
+    project.write("tests/backups/qwerq.toml", &read("tests/backups/qwerq.toml"));
+    let older =
+        "syntax = \"proto3\";\n\npackage backups.v1;\n\nmessage Backup {\n  string name = 1;\n}\n";
+    project.write(FILE, older);
+
+    let infer = words("contract infer --rust ../../src --out proto/backups.proto");
+    project.run_in("tests/backups", 0, &infer);
+    assert_eq!(project.read(FILE), read(FILE));
+    assert_eq!(project.run_in("tests/backups", 0, &infer), UNCHANGED);
+}
+
+#[test]
+fn a_new_rust_field_gets_presence_or_a_warning_if_older_messages_need_it() {
+    for (field, declaration, is_unfilled) in [
+        ("#[serde(default)] new: u32", "  uint32 new", false),
+        ("#[serde(default)] new: Count", "  uint32 new", false),
+        ("#[serde(default)] new: Vec<Id>", "repeated string new", false),
+        ("#[serde(default)] new: Option<Id>", "optional string new", false),
+        ("#[serde(default)] new: Line", "optional Line new", false),
+        ("#[serde(default)] new: Mode", "optional Mode new", false),
+        ("#[serde(default = \"f\")] new: String", "optional string new", false),
+        ("#[serde(default = \"f\")] new: HashMap<u8, u8>", "optional NewMap new", false),
+        ("new: Mode", "  Mode new", false),
+        ("new: Vec<u8>", "  bytes new", false),
+        ("new: Id", "  string new", true),
+        ("new: Level", "  Level new", true),
+        ("new: Box<Line>", "  Line new", true),
+        ("new: SystemTime", "Timestamp new", true),
+        ("new: NonZeroU32", "  uint32 new", true),
+        ("new: [u8; 4]", "  bytes new", true),
+        ("new: Target", "oneof new", true),
+        ("#[qwerq(string)] new: IpAddr", "  string new", true),
+    ] {
+        let project = Project::empty();
+        infer_rust(&project, 0, &(job("id: Id") + ITEMS));
+        let source = job(&format!("id: Id, {field}")) + ITEMS;
+        let printed = infer_rust(&project, 0, &source);
+
+        assert_eq!(printed.contains(UNFILLED), is_unfilled, "{field}: {printed}");
+        contains_all(&project.read(PROTO), &[declaration]);
+        assert_eq!(infer_rust(&project, 0, &source), UNCHANGED, "{field}");
+    }
+}
+
+#[test]
+fn existing_fields_keep_their_types_even_if_only_the_lock_has_them() {
+    let project = Project::empty();
+    infer_rust(&project, 0, &job("a: bool, b: Option<u8>, c: Vec<u32>, d: Option<Vec<u32>>"));
+    project.exits_with(0, NOBODY, &[]);
+    let before = project.read(PROTO);
+
+    let fields = "a: bool, b: Option<u8>, c: Vec<u32>, d: Option<Vec<u32>>";
+    let source = format!("#[serde(default = \"f\")] {}", job(fields));
+    assert_eq!(infer_rust(&project, 0, &source), UNCHANGED);
+
+    fs::remove_file(project.path(PROTO)).expect("the file exists");
+    infer_rust(&project, 0, &source);
+    assert_eq!(project.read(PROTO), before);
+}
+
+#[test]
+fn a_list_that_becomes_optional_is_reported_and_keeps_its_type() {
+    let project = Project::empty();
+    infer_rust(&project, 0, &job("tags: Vec<String>"));
+    let printed = infer_rust(&project, 0, &job("tags: Option<Vec<String>>"));
+    contains_all(&printed, &["nothing to change", "warning: `Job.tags`", "a new name"]);
+}
+
+#[test]
+fn a_new_wrapper_hides_no_type_that_the_message_uses() {
+    let project = Project::empty();
+    let items = "#[qwerq::message] struct TagsList {}";
+    infer_rust(&project, 0, &(job("old: TagsList") + items));
+    let source = job("old: TagsList, tags: Option<Vec<String>>") + items;
+    infer_rust(&project, 0, &source);
+
+    contains_all(&project.read(PROTO), &["optional TagsDataList tags"]);
+    assert_eq!(infer_rust(&project, 0, &source), UNCHANGED);
+}
+
+#[test]
+fn a_new_property_tells_its_default_from_every_value_that_is_sent() {
+    let list = json!({"type": "array", "items": {"type": "string"}});
+    for (property, declaration, is_unfilled) in [
+        (json!({"type": "integer", "default": 30}), "optional int64 new", false),
+        (json!({"allOf": [{"type": "boolean", "default": true}]}), "optional bool new", false),
+        (json!({"type": ["string", "null"], "default": null}), "optional string new", false),
+        (json!({"type": ["integer", "null"], "default": 30}), "protobuf.Value new", false),
+        (json!({"allOf": [list], "default": []}), "repeated string new", false),
+        (json!({"allOf": [list], "default": ["a"]}), "protobuf.ListValue new", false),
+        (
+            json!({"anyOf": [list, {"type": "null"}], "default": null}),
+            "protobuf.ListValue new",
+            false,
+        ),
+        (json!({"anyOf": [list, {"type": "null"}], "default": []}), "protobuf.Value new", false),
+        (json!({"type": "integer", "minimum": 0}), "  int64 new", false),
+        (json!({"type": "integer", "exclusiveMinimum": 0}), "  int64 new", true),
+        (json!({"type": "string", "format": "uuid"}), "  string new", true),
+        (json!({"enum": ["a", "b"]}), "  string new", true),
+        (json!({"properties": {}}), "  New new", true),
+        (json!({"allOf": [list], "minItems": 1}), "repeated string new", true),
+    ] {
+        let project = Project::empty();
+        let id = json!({"type": "string", "format": "uuid"});
+        assert!(!infer_schema(&project, 0, &object(&json!({"id": id}))).contains("warning"));
+        let schema = object(&json!({"id": id, "new": property}));
+        let printed = infer_schema(&project, 0, &schema);
+
+        assert_eq!(printed.contains(UNFILLED), is_unfilled, "{property}: {printed}");
+        contains_all(&project.read(PROTO), &[declaration]);
+        assert_eq!(infer_schema(&project, 0, &schema), UNCHANGED, "{property}");
+    }
+}
+
+#[test]
+fn a_required_property_that_gains_a_default_keeps_its_field() {
+    let project = Project::empty();
+    let mut properties =
+        json!({"fee": {"type": "integer"}, "tags": {"type": "array", "items": {"type": "string"}}});
+    infer_schema(&project, 0, &object(&properties));
+
+    properties["fee"]["default"] = json!(500);
+    properties["tags"]["default"] = json!(["a"]);
+    assert_eq!(infer_schema(&project, 0, &object(&properties)), UNCHANGED);
+}
