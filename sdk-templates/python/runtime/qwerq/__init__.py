@@ -43,6 +43,7 @@ from .process_pool import ProcessPool
 from .progress import Progress
 from .publish import Published, PublishedParts, PublishOptions
 from .publish_batch import Receipt
+from .pydantic_models import from_pydantic, to_pydantic
 from .queue import BaseQueue, BaseResultQueue, Queue, ResultQueue
 from .queues import Queues
 from .responder import Request, Responder
@@ -155,6 +156,8 @@ __all__ = [
     "call_handler",
     "check_value_rules",
     "connect",
+    "from_pydantic",
     "require_runtime",
+    "to_pydantic",
     "unwrap_json",
 ]

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
-__all__ = ["unwrap_json"]
+__all__ = ["EXACT_MAX", "unwrap_json"]
 
 # Every integer up to this magnitude is a double.
-_EXACT_MAX = 2**53
+EXACT_MAX = 2**53
 
 
 def unwrap_json(value: object) -> Any:
@@ -19,7 +19,7 @@ def unwrap_json(value: object) -> Any:
     Raises TypeError for any other type.
     """
     if isinstance(value, float):
-        return int(value) if value.is_integer() and abs(value) <= _EXACT_MAX else value
+        return int(value) if value.is_integer() and abs(value) <= EXACT_MAX else value
     if value is None or isinstance(value, (str, int)):
         return value
 

@@ -7,6 +7,7 @@ from enum import Enum, IntEnum
 from typing import Any, Literal
 from uuid import UUID
 
+from jobs import JOBS
 from pydantic import BaseModel, ConfigDict, Field
 from signup import Signup
 
@@ -73,7 +74,8 @@ SAMPLES: dict[type[BaseModel], list[BaseModel]] = {
 }
 
 if __name__ == "__main__":
-    for model, samples in SAMPLES.items():
+    # The samples of `JOBS` include numbers that JSON text cannot carry.
+    for model, samples in {**SAMPLES, **{job: [] for job in JOBS}}.items():
         schema = model.model_json_schema(mode="serialization")
         dumped = [sample.model_dump(mode="json", by_alias=True) for sample in samples]
         print(json.dumps({"name": model.__name__, "schema": schema, "samples": dumped}))

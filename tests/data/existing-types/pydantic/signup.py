@@ -5,4 +5,4 @@ class Signup(BaseModel):
     email: str
     seats: int
     referrer: str | None = None
-    tags: list[str] | None = None
+    tags: list[str] = []

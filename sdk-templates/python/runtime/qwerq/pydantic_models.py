@@ -1,0 +1,227 @@
+"""Converts between pydantic models and the messages that `contract infer` derives from them.
+
+Both directions go through the model's JSON. A value that would not arrive as it was sent is an
+error for the sender, who can still act on it.
+"""
+
+from __future__ import annotations
+
+import base64
+import json
+import math
+import struct
+from importlib import import_module
+from typing import Any, TypeVar
+
+from .plain_json import EXACT_MAX, unwrap_json
+from .pydantic_schema import Schema
+
+__all__ = ["from_pydantic", "to_pydantic"]
+
+_Message = TypeVar("_Message")
+_Model = TypeVar("_Model")
+
+_VALUE = "google.protobuf.Value"
+_FREE_FORM = ("google.protobuf.ListValue", "google.protobuf.Struct", _VALUE)
+
+
+def from_pydantic(model: object, message_type: type[_Message]) -> _Message:
+    """Converts a pydantic 2 model to a generated message. `to_pydantic` reverses it.
+
+    Raises ValueError, with the field's path, if the model does not fit the contract or a value
+    would change. Examples are an integer beyond 2**53 in free-form JSON, where numbers are
+    doubles, and a None that would be read as the field's default.
+    """
+    source: Any = model
+    kind: Any = message_type
+    name = type(model).__name__
+    document = source.model_dump(mode="json", by_alias=True)
+    _check_serialized(source.model_dump(by_alias=True), document, name)
+    _check_message(document, kind.DESCRIPTOR, Schema.of(type(model)), name)
+
+    # protobuf wants infinity and NaN as strings.
+    document = json.loads(json.dumps(document), parse_constant=str)
+    json_format = _json_format()
+    try:
+        # The constructor of a strict message would need every field.
+        message: _Message = json_format.ParseDict(document, kind.FromString(b""))
+    except json_format.Error as error:
+        raise ValueError(f"{name} does not fit {kind.DESCRIPTOR.full_name}: {error}") from None
+    return message
+
+
+def to_pydantic(message: object, model_type: type[_Model]) -> _Model:
+    """Converts a generated message to a pydantic 2 model, which validates it.
+
+    An absent field gets the model's default, or None if it has none and allows it.
+
+    Raises pydantic's ValidationError if the model refuses the message.
+    """
+    kind: Any = model_type
+    document = _as_input(_read_message(message), Schema.of(model_type))
+    # A strict model accepts a date or a UUID as text only in JSON.
+    model: _Model = kind.model_validate_json(json.dumps(document))
+    return model
+
+
+def _json_format() -> Any:
+    # The rest of the runtime works without protobuf.
+    return import_module("google.protobuf.json_format")
+
+
+def _check_serialized(original: Any, serialized: Any, path: str) -> None:
+    """Refuses the values that pydantic replaces when it serializes them."""
+    if _is_object(original) and _is_object(serialized):
+        for value, (key, result) in zip(original.values(), serialized.items()):
+            _check_serialized(value, result, f"{path}.{key}")
+    elif _is_array(original) and _is_array(serialized):
+        for index, (value, result) in enumerate(zip(original, serialized)):
+            _check_serialized(value, result, f"{path}[{index}]")
+    elif isinstance(original, float) and serialized is None and not math.isfinite(original):
+        raise ValueError(f"{path}: JSON has no {original}")
+    elif hasattr(original, "get_secret_value") and serialized == "**********":
+        raise ValueError(f"{path}: pydantic masks a secret; give the field a serializer")
+
+
+def _check_message(document: Any, descriptor: Any, schema: Schema, path: str) -> None:
+    """Refuses the values that protobuf would change. It reports other mismatches itself."""
+    if descriptor.full_name in _FREE_FORM:
+        _check_free_form(document, path)
+        return
+    if not _is_object(document):
+        return
+
+    declared = schema.fields()
+    by_key = {key: field for field in descriptor.fields for key in (field.name, field.json_name)}
+    for key, value in document.items():
+        if (field := by_key.get(key)) is None:
+            continue
+        own = declared.get(key)
+        if value is not None:
+            _check_field(value, field, own.schema if own else Schema({}, {}), f"{path}.{key}")
+        elif not _keeps_none(field, own is None or own.is_none_if_absent()):
+            raise ValueError(
+                f"{path}.{key}: None would arrive as the field's default; let the model default "
+                f"to None in an optional field, or make the field a {_VALUE}"
+            )
+
+
+def _keeps_none(field: Any, is_none_if_absent: bool) -> bool:
+    if _is_repeated(field):
+        # A contract with such a field has chosen to treat None as empty.
+        return True
+    is_value = field.message_type is not None and field.message_type.full_name == _VALUE
+    return is_value or (field.has_presence and is_none_if_absent)
+
+
+def _check_field(value: Any, field: Any, schema: Schema, path: str) -> None:
+    if (entry_value := _map_value(field)) is not None and _is_object(value):
+        for key, item in value.items():
+            _check_element(item, entry_value, schema.item(), f"{path}.{key}")
+    elif _is_repeated(field) and _is_array(value):
+        for index, item in enumerate(value):
+            _check_element(item, field, schema.item(), f"{path}[{index}]")
+    else:
+        _check_element(value, field, schema, path)
+
+
+def _check_element(value: Any, field: Any, schema: Schema, path: str) -> None:
+    if field.message_type is not None:
+        _check_message(value, field.message_type, schema, path)
+    elif field.type == field.TYPE_DOUBLE and isinstance(value, int):
+        _check_free_form(value, path)
+    elif field.type == field.TYPE_FLOAT and isinstance(value, (int, float)):
+        _check_float(value, path)
+
+
+def _check_free_form(value: Any, path: str) -> None:
+    if _is_object(value):
+        for key, member in value.items():
+            _check_free_form(member, f"{path}.{key}")
+    elif _is_array(value):
+        for index, item in enumerate(value):
+            _check_free_form(item, f"{path}[{index}]")
+    elif isinstance(value, int) and abs(value) > EXACT_MAX:
+        raise ValueError(f"{path}: an integer beyond 2**53 loses digits here; send it as a str")
+    elif isinstance(value, float) and not math.isfinite(value):
+        raise ValueError(f"{path}: JSON has no {value}")
+
+
+def _check_float(value: float, path: str) -> None:
+    try:
+        [rounded] = struct.unpack("<f", struct.pack("<f", value))
+    except (OverflowError, struct.error):
+        raise ValueError(f"{path}: the number is too large for a float; use a double") from None
+    if rounded != value and not math.isnan(value):
+        raise ValueError(f"{path}: a float would round the number; use a double")
+
+
+def _read_message(message: Any) -> Any:
+    """Returns a message as JSON with all of its fields that are not absent, and plain numbers."""
+    descriptor = message.DESCRIPTOR
+    if descriptor.full_name in _FREE_FORM:
+        return unwrap_json(message)
+    if descriptor.full_name.startswith("google.protobuf."):
+        return _json_format().MessageToDict(message)
+
+    document: dict[str, Any] = {}
+    for field in descriptor.fields:
+        value = getattr(message, field.name)
+        if (entry_value := _map_value(field)) is not None:
+            entries = {key: _read_element(value[key], entry_value) for key in value}
+            document[field.json_name] = entries
+        elif _is_repeated(field):
+            document[field.json_name] = [_read_element(item, field) for item in value]
+        elif not field.has_presence or message.HasField(field.name):
+            document[field.json_name] = _read_element(value, field)
+    return document
+
+
+def _read_element(value: Any, field: Any) -> Any:
+    if field.message_type is not None:
+        return _read_message(value)
+    if field.enum_type is not None and value in field.enum_type.values_by_number:
+        return field.enum_type.values_by_number[value].name
+    if isinstance(value, bytes):
+        return base64.b64encode(value).decode()
+    return value
+
+
+def _as_input(value: Any, schema: Schema) -> Any:
+    """Turns serialized JSON into the input of a model, with its aliases and required Nones."""
+    if _is_array(value):
+        return [_as_input(item, schema.item()) for item in value]
+    if not _is_object(value):
+        return value
+    if not (fields := schema.fields()):
+        return {key: _as_input(member, schema.item()) for key, member in value.items()}
+
+    known = {*fields, *schema.computed_keys()}
+    result = {key: member for key, member in value.items() if key not in known}
+    for key, field in fields.items():
+        if key in value:
+            result[field.input_key] = _as_input(value[key], field.schema)
+        elif field.is_required and field.is_none_if_absent():
+            result[field.input_key] = None
+    return result
+
+
+def _map_value(field: Any) -> Any:
+    """Returns the descriptor of a map's values, or None if the field is no map."""
+    entry = field.message_type
+    if entry is None or not entry.GetOptions().map_entry:
+        return None
+    return entry.fields_by_name["value"]
+
+
+def _is_repeated(field: Any) -> bool:
+    # protobuf 7 has replaced `label` with `is_repeated`.
+    return bool(field.is_repeated if hasattr(field, "is_repeated") else field.label == 3)
+
+
+def _is_object(value: object) -> bool:
+    return isinstance(value, dict)
+
+
+def _is_array(value: object) -> bool:
+    return isinstance(value, (list, tuple))
