@@ -72,6 +72,14 @@ fn a_model_that_cannot_be_inferred_changes_nothing() {
 }
 
 #[test]
+fn an_item_inside_a_macro_is_reported_although_no_file_changes() {
+    let project = rust_project(RUST);
+    project.ok(NOBODY, &[]);
+    project.write("src/mail.rs", "jobs! { #[qwerq::queue(\"mails\")] struct Mail {} }");
+    contains_all(&project.exits_with(0, NOBODY, &[]), &["warning", "skipped the type `Mail`"]);
+}
+
+#[test]
 fn schemas_share_a_file_and_a_changed_type_fails_the_check() {
     let tables = [("a.json", "first"), ("b.json", "second"), ("a.json", "third")];
     let project = Project::new(&tables.map(|(file, queue)| schema_table(file, queue)).concat());
