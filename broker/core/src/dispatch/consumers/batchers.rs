@@ -7,6 +7,7 @@
 use crate::dispatch::context::Context;
 use crate::dispatch::group_dispatch::GroupDispatch;
 use crate::dispatch::lease::record::Lease;
+use crate::dispatch::select::lanes::Slot;
 use crate::dispatch::select::limits;
 use crate::dispatch::{Delivery, Dispatch, GroupKey, IsReady};
 use crate::ids::{Millis, SessionId, SubscriptionKey};
@@ -98,7 +99,9 @@ impl Dispatch {
             return self.has_unleased(state, subscription.group);
         }
 
-        let has_waiters = live.keys.waiting() > 0 || live.lanes.waiting() > 0;
+        let has_waiters = live.keys.waiting() > 0
+            || live.lanes.waiting() > 0
+            || live.lanes.get(Slot::UNNAMED).is_full();
         let will_deliver = live.runs.awaits_disk
             || live.lanes.first_awaited.is_some()
             || live.opens_at(context) > context.now;
@@ -108,7 +111,7 @@ impl Dispatch {
         let newest = self.leases.newest_of(subscription.leases).take(size as usize);
         newest
             .take_while(|(counter, _)| *counter > batcher.reported)
-            .any(|(_, lease)| !lease.settling && live.holds_up_others(lease))
+            .any(|(_, lease)| !lease.settling && live.holds_up_others(context, lease))
     }
 
     /// Like [`Dispatch::deliver_next`], but completes the group's runs first.
@@ -212,8 +215,13 @@ impl Dispatch {
 
 impl GroupDispatch {
     /// Whether an undelivered message waits for a lease, because of its key or its lane's limit.
-    fn holds_up_others(&self, lease: &Lease) -> bool {
-        if self.lanes.get(lease.lane).waits_for_room() {
+    fn holds_up_others(&self, context: Context<'_>, lease: &Lease) -> bool {
+        let lane = self.lanes.get(lease.lane);
+        // The messages of the unnamed lane wait beyond the cursor while it is full.
+        let has_unsorted = || {
+            lease.lane == Slot::UNNAMED && self.fresh(context.queue, context.group).next().is_some()
+        };
+        if lane.is_full() && (lane.waiting() > 0 || has_unsorted()) {
             return true;
         }
         let Some(key) = self.runs.key_of(lease.seq) else { return self.keys.is_awaited(lease.seq) };

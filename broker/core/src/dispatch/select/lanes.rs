@@ -78,13 +78,13 @@ impl Lane {
         !self.is_stopped && limits::has_room(self.max_in_flight, self.in_flight.into())
     }
 
-    /// Whether it has messages that wait for its in-flight limit.
-    pub(crate) fn waits_for_room(&self) -> bool {
-        self.waiting() > 0 && !limits::has_room(self.max_in_flight, self.in_flight.into())
+    /// Whether it has reached its in-flight limit.
+    pub(crate) fn is_full(&self) -> bool {
+        !limits::has_room(self.max_in_flight, self.in_flight.into())
     }
 
     /// Returns the number of messages in both of its lines.
-    fn waiting(&self) -> usize {
+    pub(crate) fn waiting(&self) -> usize {
         self.new.len() + self.redeliveries.len()
     }
 

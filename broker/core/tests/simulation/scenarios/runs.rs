@@ -199,6 +199,9 @@ impl World {
             self.log.batch.push(encode(self.now, Body::Claimable(entry)));
         }
 
+        for consumer in &self.consumers {
+            self.dispatch.unthrottle(consumer.key.session);
+        }
         self.dispatch.payloads_ready(QUEUE);
         let cold = self.dice.below(40);
         while let Some(delivery) =
