@@ -1,13 +1,13 @@
 //! The headers that record where a dead letter came from and why it failed.
 
+pub(crate) use qwerq_contracts::written_version::{
+    CONTRACT_QUEUE, FAILED_AT, REASON, SOURCE_QUEUE,
+};
 use qwerq_core::Millis;
 use qwerq_core::stored::header;
 
 use crate::limits::DEAD_LETTER_TEXT_BYTES_MAX;
 use crate::timestamp;
-
-/// Why the message is a dead letter.
-pub(crate) const REASON: &str = "qwerq-reason";
 
 /// The error text of the consumer or of the broker.
 pub(crate) const ERROR: &str = "qwerq-error";
@@ -18,9 +18,6 @@ const STACK: &str = "qwerq-stack";
 /// The message's position in its source queue, if it had one.
 pub(crate) const SOURCE_SEQ: &str = "qwerq-source-seq";
 
-/// The queue that it comes from.
-pub(crate) const SOURCE_QUEUE: &str = "qwerq-source-queue";
-
 /// The number of finished delivery attempts, in the source queue and in any queue that the message
 /// was in before.
 pub(crate) const ATTEMPTS: &str = "qwerq-attempts";
@@ -28,16 +25,9 @@ pub(crate) const ATTEMPTS: &str = "qwerq-attempts";
 /// The time at which the first attempt in the source queue ended.
 pub(crate) const FIRST_FAILED_AT: &str = "qwerq-first-failed-at";
 
-/// The queue whose contract the payload has, if that is neither the queue that holds it nor its
-/// source.
-pub(crate) const CONTRACT_QUEUE: &str = "qwerq-contract-queue";
-
 /// The group that a redrive returns the message to. If the header is absent, it returns to all
 /// groups. If it is empty, it returns to none, because all groups had settled the message.
 pub(crate) const GROUP: &str = "qwerq-group";
-
-/// When it became a dead letter.
-pub(crate) const FAILED_AT: &str = "qwerq-failed-at";
 
 /// On the copy that a redrive appends to a stream for one group: that group.
 pub(crate) const REDRIVE_GROUP: &str = "qwerq-redrive-group";

@@ -43,7 +43,7 @@ mod tls;
 pub mod token;
 mod token_mark;
 pub mod traces;
-pub mod written_version;
+mod written_version;
 
 pub use cluster::{ClusterConfig, ElectionTimeout, NodeName, Recovery, RecoveryError, Survivor};
 pub use config::{Config, Durability};

@@ -116,6 +116,7 @@ const MANAGEMENT_FIELDS: &[(&str, &[&str])] = &[
             "last_run",
             "jitter_ms",
             "from_code",
+            "contract_warning",
         ],
     ),
     ("ScheduleList", &[]),

@@ -141,6 +141,9 @@ pub const DELAY_KEY_BYTES_MAX: usize = 256;
 /// The maximum length of a unique key, in bytes.
 pub const UNIQUE_KEY_BYTES_MAX: usize = 1_024;
 
+/// Largest `descriptors` of a request that the broker reads, in bytes.
+pub const DESCRIPTORS_BYTES_MAX: usize = 64 << 10;
+
 /// Largest result in an ack, in bytes.
 pub const RESULT_BYTES_MAX: usize = 64 << 10;
 

@@ -398,6 +398,61 @@ pub struct Consume {
     /// see `Delivered.follows`. Brokers before `0.1.5` ignore it.
     #[prost(bool, tag = "22")]
     pub key_runs: bool,
+    /// An encoded `Descriptors` of the consumer's contract. The broker reads it only if it does not know
+    /// `contract`, and ignores it if it is malformed or exceeds 64 KiB. Brokers before `0.1.5` ignore it.
+    #[prost(bytes = "bytes", tag = "26")]
+    pub descriptors: ::prost::bytes::Bytes,
+}
+/// The types of a client's contract, reduced to what determines how it decodes a payload.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Descriptors {
+    /// The message type first, then every message that it or the reply type can contain.
+    #[prost(message, repeated, tag = "1")]
+    pub messages: ::prost::alloc::vec::Vec<TypeDescriptor>,
+    /// The enums that those messages use.
+    #[prost(message, repeated, tag = "2")]
+    pub enums: ::prost::alloc::vec::Vec<TypeDescriptor>,
+    /// The full name of the reply or result type. Empty if there is none.
+    #[prost(string, tag = "3")]
+    pub reply_type: ::prost::alloc::string::String,
+}
+/// A message or an enum.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TypeDescriptor {
+    /// The full name, without a leading dot.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The fields without extensions. For an enum, its values in declaration order.
+    #[prost(message, repeated, tag = "2")]
+    pub fields: ::prost::alloc::vec::Vec<FieldDescriptor>,
+    /// Whether the message is the entry of a map.
+    #[prost(bool, tag = "3")]
+    pub map_entry: bool,
+}
+/// A field, or an enum value, which has only a name and a number.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FieldDescriptor {
+    /// The name in the .proto file.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The number. A negative enum value is sent as its two's complement.
+    #[prost(uint32, tag = "2")]
+    pub number: u32,
+    /// A `google.protobuf.FieldDescriptorProto.Type`, with the features of editions resolved.
+    #[prost(uint32, tag = "3")]
+    pub kind: u32,
+    /// A `google.protobuf.FieldDescriptorProto.Label`, likewise.
+    #[prost(uint32, tag = "4")]
+    pub label: u32,
+    /// The full name of its message or enum type.
+    #[prost(string, tag = "5")]
+    pub type_name: ::prost::alloc::string::String,
+    /// The name of its oneof. Empty if it has none, or only the one that `optional` implies.
+    #[prost(string, tag = "6")]
+    pub oneof_name: ::prost::alloc::string::String,
+    /// The explicit default, written as in a `google.protobuf.FieldDescriptorProto`.
+    #[prost(string, optional, tag = "7")]
+    pub default_value: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// The fields of a message that a consumer reads. The broker names these consumers when a new contract version changes one of the fields. It
 /// always delivers whole messages. More than 100 fields, or more than 2 KiB, mean all fields.
@@ -646,6 +701,9 @@ pub struct Fetch {
     /// See the field of the same name in `Consume`.
     #[prost(message, optional, tag = "9")]
     pub reads: ::core::option::Option<Reads>,
+    /// See the field of the same name in `Consume`.
+    #[prost(bytes = "bytes", tag = "10")]
+    pub descriptors: ::prost::bytes::Bytes,
 }
 /// FETCHED: the reply to FETCH, PEEK and DEAD_LETTERS.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -757,6 +815,9 @@ pub struct Call {
     /// Set only in frames to a responder: the contract version that the request was validated against.
     #[prost(uint32, tag = "8")]
     pub schema_version: u32,
+    /// Set only in frames to a responder: see the field of the same name in `Delivered`.
+    #[prost(string, tag = "9")]
+    pub warning: ::prost::alloc::string::String,
 }
 /// CALL_RESPONSE: the reply to a call, from the responder to the broker and from the broker to the caller.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -781,6 +842,9 @@ pub struct CallResponse {
     /// give the call to another responder.
     #[prost(bool, tag = "6")]
     pub not_started: bool,
+    /// Set only in frames to a caller: see the field of the same name in `Delivered`.
+    #[prost(string, tag = "7")]
+    pub warning: ::prost::alloc::string::String,
 }
 /// CANCEL: the client no longer waits for a request.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1976,6 +2040,13 @@ pub struct DeadLetters {
     /// See the field of the same name in `Peek`. Requires the `values` feature.
     #[prost(string, tag = "10")]
     pub filter: ::prost::alloc::string::String,
+    /// DEAD_LETTERS: as in `Consume`. The first dead letter of each version that the client would
+    /// misread has a `warning`. Brokers before `0.1.5` ignore it.
+    #[prost(bytes = "bytes", tag = "11")]
+    pub contract: ::prost::bytes::Bytes,
+    /// DEAD_LETTERS: see the field of the same name in `Consume`.
+    #[prost(bytes = "bytes", tag = "12")]
+    pub descriptors: ::prost::bytes::Bytes,
 }
 /// DEAD_LETTER_KINDS: the reply to DEAD_LETTERS_BY_ERROR. It counts one bounded step; the client adds the steps up.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2113,6 +2184,10 @@ pub struct ScheduleSet {
     /// definition, and `apply --prune` keeps the schedule. Brokers before `0.1.2` ignore it.
     #[prost(bool, tag = "15")]
     pub from_code: bool,
+    /// The fingerprint of the contract version that encoded `payload`. If the active version would
+    /// misread the payload, the broker re-encodes it. Brokers before `0.1.5` ignore it.
+    #[prost(bytes = "bytes", tag = "16")]
+    pub contract: ::prost::bytes::Bytes,
 }
 /// SCHEDULE_INFO, SCHEDULE_PAUSE, SCHEDULE_RESUME, SCHEDULE_RUN and SCHEDULE_DELETE: names a schedule.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2123,6 +2198,10 @@ pub struct ScheduleName {
     /// The name of the schedule.
     #[prost(string, tag = "2")]
     pub name: ::prost::alloc::string::String,
+    /// SCHEDULE_INFO: the fingerprint of the contract version that decodes the payload. If that version
+    /// would misread it, the reply has it re-encoded. Brokers before `0.1.5` ignore it.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub contract: ::prost::bytes::Bytes,
 }
 /// SCHEDULE_LIST: asks for one page of schedules, in the order of their queues and names.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2212,6 +2291,10 @@ pub struct ScheduleInfo {
     /// See the field of the same name in `ScheduleSet`.
     #[prost(bool, tag = "21")]
     pub from_code: bool,
+    /// A warning for the client's log if the payload could not be re-encoded from or for the request's
+    /// `contract`.
+    #[prost(string, tag = "22")]
+    pub contract_warning: ::prost::alloc::string::String,
 }
 /// A run time of a schedule.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2563,6 +2646,12 @@ pub struct MessageStatus {
     /// `message-not-found`, `message-failed`, or `forbidden` if the token may not see the result.
     #[prost(bool, tag = "4")]
     pub waits: bool,
+    /// See the field of the same name in `Consume`. Brokers before `0.1.5` ignore it.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub contract: ::prost::bytes::Bytes,
+    /// See the field of the same name in `Consume`.
+    #[prost(bytes = "bytes", tag = "6")]
+    pub descriptors: ::prost::bytes::Bytes,
 }
 /// MESSAGE_STATUS_RESPONSE: the reply to MESSAGE_STATUS.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2613,6 +2702,9 @@ pub struct MessageStatusResponse {
     /// enable them.
     #[prost(string, tag = "15")]
     pub note: ::prost::alloc::string::String,
+    /// A warning for the client's log if its contract version misreads `result`.
+    #[prost(string, tag = "16")]
+    pub warning: ::prost::alloc::string::String,
 }
 /// PROGRESS: reports a handler's progress. The leader keeps the last report in memory until the
 /// lease ends. A report renews no lease, and one for a lease that has ended changes nothing.

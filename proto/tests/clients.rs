@@ -21,7 +21,7 @@ const PYTHON_MESSAGES: &str = "Hello HelloAck Header Error Parts Part PublishIte
     MessageStatus MessageStatusResponse Progress PauseFor OptionChanges Control Pause Controlled \
     Controls ScheduleSet ScheduleName ScheduleList ScheduleTime ScheduleRun ScheduleInfo \
     ScheduleListResponse SourceFile SchemaRegister SchemaGet SchemaVersion SchemaResponse \
-    SchemaList SchemaListResponse";
+    SchemaList SchemaListResponse FieldDescriptor TypeDescriptor Descriptors";
 
 /// The last field that the Python client reads of these messages. It skips the others.
 const PYTHON_LAST_FIELDS: [(&str, u32); 7] = [
@@ -146,8 +146,8 @@ fn python_messages(pool: &DescriptorPool) -> String {
 """The protocol messages. `publish`, `lease` and `delivery_decoder` have codecs for the hot paths.
 
 These are plain dataclasses, so the runtime neither needs a protobuf library nor registers types in
-one. Fields are declared in number order, starting at 1; see docs/reference/protocol.md. `codec`
-encodes them according to their annotations, and omits fields that are None.
+one. Fields are declared in number order, and state their number only after a gap. `codec` encodes
+them according to their annotations, and omits fields that are None.
 """
 
 from __future__ import annotations
@@ -170,13 +170,19 @@ fn python_class(pool: &DescriptorPool, name: &str) -> String {
     let mut fields: Vec<FieldDescriptor> =
         message.fields().filter(|field| field.number() <= last).collect();
     fields.sort_by_key(FieldDescriptor::number);
-    assert!(
-        fields.iter().zip(1..).all(|(field, number)| field.number() == number),
-        "codec.py cannot read {name}: its numbers have a gap"
-    );
 
-    let body =
-        lines(&fields, |field| format!("    {}: {}", field.name(), python_type_and_default(field)));
+    let mut body = String::new();
+    let mut expected = 1;
+    for field in &fields {
+        let mut declaration = python_type_and_default(field);
+        if field.number() != expected {
+            let (annotation, default) = declaration.split_once(" = ").expect("it has a default");
+            let metadata = format!("{{\"number\": {}}}", field.number());
+            declaration = format!("{annotation} = field(default={default}, metadata={metadata})");
+        }
+        body.push_str(&format!("    {}: {declaration}\n", field.name()));
+        expected = field.number() + 1;
+    }
     format!(
         "\n\n@dataclass\nclass {name}:\n{}",
         if fields.is_empty() { "    pass\n" } else { &body }

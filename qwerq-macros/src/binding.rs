@@ -7,12 +7,13 @@ use syn::Type;
 use syn::spanned::Spanned;
 
 use crate::assertion;
+use crate::descriptors;
 use crate::lock::LockedContract;
 use crate::lock::schema::Field;
 use crate::outline::Scope;
 use crate::queue;
 
-/// Generates a contract's `ContractInfo`.
+/// Generates a contract's `ContractInfo`, without descriptors.
 pub(crate) fn contract_info(contract: &LockedContract) -> TokenStream {
     let queue = &contract.queue;
     let message_type = &contract.message_type;
@@ -21,9 +22,16 @@ pub(crate) fn contract_info(contract: &LockedContract) -> TokenStream {
     quote!(::qwerq::ContractInfo::new(#queue, #message_type, #fingerprint, #version))
 }
 
+/// Generates the `ContractInfo` of a client that receives payloads, which includes descriptors.
+pub(crate) fn described_info(scope: Scope<'_>) -> TokenStream {
+    let info = contract_info(scope.contract);
+    let descriptors = descriptors::literal(Some(scope));
+    quote!(#info.described_by(#descriptors))
+}
+
 /// Generates a consumer's `ContractInfo`, including the fields it reads if its type is a subset.
-pub(crate) fn consumer_info(contract: &LockedContract, rust: &Type) -> TokenStream {
-    let info = contract_info(contract);
+pub(crate) fn consumer_info(scope: Scope<'_>, rust: &Type) -> TokenStream {
+    let info = described_info(scope);
     let reads = reads_of(rust);
     quote! {{
         let mut __info = #info;

@@ -23,6 +23,7 @@ mod debug;
 mod defaults;
 mod definition;
 mod derivation;
+mod descriptors;
 mod diagnostics;
 mod duration;
 mod enum_impls;

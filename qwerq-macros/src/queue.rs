@@ -129,6 +129,7 @@ impl Target<'_> {
         let oneofs = scope.map_or_else(|| quote!(&[]), binding::oneofs);
         let fingerprint = fingerprint(contract.map_or(&[0; 32], |contract| &contract.fingerprint));
         let version = contract.map_or(0, |contract| contract.version);
+        let descriptors = crate::descriptors::literal(scope);
         let reads = reads.unwrap_or_else(|| quote!(::core::option::Option::None));
         let omitted = omitted_field(body);
 
@@ -150,6 +151,7 @@ impl Target<'_> {
                 const VERSION: u32 = #version;
                 const READS: ::core::option::Option<&'static [&'static str]> = #reads;
                 type Message = #body;
+                const DESCRIPTORS: &'static [u8] = #descriptors;
                 const ONEOFS: ::qwerq::__private::Oneofs = #oneofs;
                 const OMITTED_FROM_MESSAGE: #omitted;
             }
@@ -161,7 +163,9 @@ impl Target<'_> {
             #[automatically_derived]
             impl ::qwerq::AnyContract for #ident where #converts {
                 const CONTRACT: ::qwerq::ContractInfo =
-                    ::qwerq::ContractInfo::new(#queue, #message_type, #fingerprint, #version).reading(#reads);
+                    ::qwerq::ContractInfo::new(#queue, #message_type, #fingerprint, #version)
+                        .reading(#reads)
+                        .described_by(#descriptors);
                 type Body = #body;
                 const BODY_ONEOFS: ::qwerq::__private::Oneofs = #oneofs;
                 const OMITTED_FROM_BODY: #omitted;

@@ -412,6 +412,7 @@ pub const RUNTIME: &[(&str, &str)] = &[
     ("dead_letters.go", include_str!("../go/runtime/dead_letters.go")),
     ("deadlock.go", include_str!("../go/runtime/deadlock.go")),
     ("delivery.go", include_str!("../go/runtime/delivery.go")),
+    ("descriptors.go", include_str!("../go/runtime/descriptors.go")),
     ("dial_options.go", include_str!("../go/runtime/dial_options.go")),
     ("encode.go", include_str!("../go/runtime/encode.go")),
     ("errors.go", include_str!("../go/runtime/errors.go")),

@@ -102,6 +102,8 @@ pub struct QueueMember {
     pub checks_rules: bool,
     /// The fingerprint's bytes in rows; no rows where it is not known.
     pub fingerprint: Vec<String>,
+    /// The rows of a byte string with the encoded descriptors; no rows if there are none.
+    pub descriptors: Vec<String>,
     /// The reply's full protobuf name; empty where the queue answers no call.
     pub reply_type: String,
     /// `const REPLY_TYPE: ...;`.

@@ -301,6 +301,7 @@ const RUNTIME: &[(&str, &str)] = &[
     ("deadlock.ts", include_str!("../typescript/runtime/src/deadlock.ts")),
     ("delivery.ts", include_str!("../typescript/runtime/src/delivery.ts")),
     ("delivery_decoder.ts", include_str!("../typescript/runtime/src/delivery_decoder.ts")),
+    ("descriptors.ts", include_str!("../typescript/runtime/src/descriptors.ts")),
     ("encode.ts", include_str!("../typescript/runtime/src/encode.ts")),
     ("errors.ts", include_str!("../typescript/runtime/src/errors.ts")),
     ("exchange.ts", include_str!("../typescript/runtime/src/exchange.ts")),

@@ -19,6 +19,7 @@ use crate::input::payload::{Bytes, parse_header, parse_hex, read_raw};
 use crate::input::queue_arg::QueueAndBodyArgs;
 use crate::input::text;
 use crate::output::Output;
+use crate::output::message_json::MessageLines;
 
 /// Text that `--help` prints after the flags.
 pub(super) const EXAMPLES: &str = "The command fails immediately if no responder is serving the \
@@ -131,11 +132,10 @@ fn source(args: &CallArgs) -> Result<Source, Failure> {
 
 /// Prints the reply as JSON if a contract decodes it, and otherwise its bytes.
 async fn print(client: &Client, args: &CallArgs, replied: &Replied) -> Result<(), Failure> {
-    let contract = match replied.schema_version {
-        0 => None,
-        version => JsonContract::fetch_reply(client, &args.target.queue, version).await?,
-    };
-    let payload = Payload::new(&replied.payload, contract.as_ref().map(JsonContract::descriptor));
+    let reply_type = MessageLines::default()
+        .answer_type(client, &args.target.queue, replied.schema_version, &replied.payload)
+        .await?;
+    let payload = Payload::new(&replied.payload, reply_type.as_ref());
     let mut output = Output::stdout();
     if args.json {
         let headers = replied

@@ -3,6 +3,8 @@
 
 // Rust: apps with `#[qwerq::consumer]` and `#[qwerq::service]`.
 mod apps;
+// A value crosses a breaking change on every path, in each language.
+mod contract_break;
 // Every language talks to every language.
 mod conversation;
 // The failures that a worker in any language must survive.

@@ -1,5 +1,8 @@
 //! Stored messages across a contract change: counts, warnings, deliveries and redrives.
 
+mod schedules;
+mod unregistered;
+
 use std::fs;
 
 use bytes::Bytes;
@@ -94,12 +97,11 @@ impl Bank {
 }
 
 #[test]
-fn a_break_names_the_messages_publishers_and_schedules_of_the_old_version() {
+fn a_break_names_the_messages_and_publishers_of_the_old_version() {
     let bank = Bank::new();
     bank.register("pay", OLD);
     bank.dead_letter();
     bank.publish("--delay 30d");
-    bank.run(&format!("schedule create rent -q pay --every 30d --body {PAYMENT}"));
     let mut publisher = bank.raw();
     publisher.publish(&wire::Publish {
         queue: "pay".into(),
@@ -110,12 +112,8 @@ fn a_break_names_the_messages_publishers_and_schedules_of_the_old_version() {
 
     contains_all(
         &bank.register("pay", NEW),
-        &[
-            "warning: Payment.cents: this version misreads the messages of version 1: 2500 \
-             waiting, 1 delayed and 1 dead messages; the connected publisher `",
-            "the schedule `rent`",
-            "does not cover schedules",
-        ],
+        &["warning: Payment.cents: this version misreads the messages of version 1: 2500 \
+             waiting, 1 delayed and 1 dead messages; the connected publisher `"],
     );
     bank.publish("");
     assert_eq!(bank.counts(), [json!([2500, 1, 1]), json!([1, 0, 0])]);
@@ -140,6 +138,37 @@ fn a_first_contract_and_a_removed_field_warn_about_the_backlog() {
         &removal,
         &["Payment.cents: this version ignores", "version 1: 1 waiting message"],
     );
+}
+
+#[test]
+fn a_field_that_gains_presence_warns_about_the_backlog_once() {
+    let bank = Bank::new();
+    bank.register("pay", OLD);
+    bank.publish("");
+    let optional = OLD.replace("int64", "optional int64");
+    bank.write(&optional);
+    contains_all(
+        &bank.run("contract register pay -p bank.proto -m Payment"),
+        &["Payment.cents: this version reads a zero", "version 1: 1 waiting message"],
+    );
+
+    let later = bank.register("pay", &format!("{optional} optional bool urgent = 3;"));
+    assert!(!later.contains("warning"), "{later}");
+}
+
+#[test]
+fn json_shows_a_field_that_was_published_before_its_version() {
+    for (fields, is_shown) in [(OLD, true), (NEW, false)] {
+        let bank = Bank::new();
+        bank.register("pay", OLD);
+        // 991 cents, and the note "early" in field 3.
+        bank.run("publish pay --hex 10df071a056561726c79");
+        bank.register("pay", &format!("{fields} string note = 3;"));
+        for shown in [bank.run("peek pay"), bank.broker.get("/api/v1/queues/pay/messages").1] {
+            contains_all(&shown, &["\"cents\":\"991\""]);
+            assert_eq!(shown.contains("\"note\":\"early\""), is_shown, "{shown}");
+        }
+    }
 }
 
 #[test]
@@ -373,6 +402,9 @@ fn a_dead_letter_keeps_its_version_when_its_holder_gets_a_contract_later() {
 
     assert_eq!(bank.counts(), [json!([0, 0, 1]), json!([0, 0, 0])]);
     contains_all(&bank.run("dlq peek pay --where cents==991"), &["\"991\""]);
+    contains_all(&bank.run("peek failed --where cents==991"), &["\"991\""]);
+    contains_all(&bank.broker.get("/api/v1/queues/failed/messages").1, &["\"991\""]);
+    bank.run("queue purge failed --where cents<0 --yes");
     let mut consumer = bank.consumer(2, |consume| consume.queue = "failed".into());
     contains_all(&consumer.take(1)[0].warning, &["`Payment.cents`"]);
     drop(consumer);

@@ -151,13 +151,18 @@ fn the_code_of_the_outboxs_test_is_current() {
 
 #[test]
 fn the_code_of_the_rust_clients_tests_is_current() {
-    let tests = Path::new(env!("CARGO_MANIFEST_DIR")).join("sdk-templates/rust/runtime/tests");
-    for fixture in ["backups", "imports", "ledger", "photos"] {
+    for fixture in [
+        "sdk-templates/rust/runtime/tests/backups",
+        "sdk-templates/rust/runtime/tests/imports",
+        "sdk-templates/rust/runtime/tests/ledger",
+        "sdk-templates/rust/runtime/tests/photos",
+        "tests/clients/contract_break/new",
+    ] {
         let check = (!bless()).then_some("--check");
         let done = Command::new(binary())
             .arg("gen")
             .args(check)
-            .current_dir(tests.join(fixture))
+            .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(fixture))
             .env("QWERQ_BROKER", NOBODY)
             .finish();
         assert!(done.status.success(), "{fixture}: {}; {NEXT}", stderr(&done));

@@ -220,7 +220,13 @@ pub(crate) fn send(raw: &mut Raw, opcode: Opcode, id: u32) -> bool {
         Opcode::MessageStatus => raw.send(
             opcode,
             id,
-            &wire::MessageStatus { queue, id: vec![7; 16].into(), group, waits: false },
+            &wire::MessageStatus {
+                queue,
+                id: vec![7; 16].into(),
+                group,
+                waits: false,
+                ..Default::default()
+            },
         ),
         Opcode::Progress => {
             raw.send(opcode, id, &wire::Progress { confirm: true, ..wire::Progress::default() })
@@ -243,7 +249,11 @@ pub(crate) fn send(raw: &mut Raw, opcode: Opcode, id: u32) -> bool {
         | Opcode::ScheduleResume
         | Opcode::ScheduleRun
         | Opcode::ScheduleDelete => {
-            raw.send(opcode, id, &wire::ScheduleName { queue, name: "nightly".to_owned() });
+            raw.send(
+                opcode,
+                id,
+                &wire::ScheduleName { queue, name: "nightly".to_owned(), ..Default::default() },
+            );
         }
         Opcode::ScheduleList => raw.send(opcode, id, &wire::ScheduleList::default()),
         Opcode::SchemaRegister => {

@@ -18,10 +18,12 @@ use crate::descriptors::{
     link,
     option_order::link_sorted,
     pool::{self, PoolError, descriptor_pool},
+    reduced,
     rules::{self, Breach},
     schema::LinkedFiles,
     split,
 };
+use crate::registry::Side;
 use crate::validator::{Unknown, check, exact::explain, tables::Tables, violation::Violation};
 use crate::value_rules::ValueRules;
 use crate::{Answer, Fingerprint, canonical, stated_rules};
@@ -102,6 +104,21 @@ impl StoredFiles {
         answer: impl Into<Answer<'a>>,
     ) -> Result<Fingerprint, SchemaError> {
         fingerprint_in(self.sorted().unwrap_or(&self.schema), message_type, answer.into())
+    }
+
+    /// Returns the encoded `qwerq.v1.Descriptors` that a client of the contract with these types
+    /// sends. They are empty if a broker would ignore them because of their size.
+    ///
+    /// # Errors
+    /// Fails if the files do not define the types.
+    pub fn client_descriptors(
+        &self,
+        message_type: &str,
+        answer_type: Option<&str>,
+    ) -> Result<Vec<u8>, SchemaError> {
+        let message = find_message(&self.schema, message_type)?;
+        let reply = answer_type.map(|name| find_message(&self.schema, name)).transpose()?;
+        Ok(reduced::encode(&self.schema, message, reply))
     }
 
     fn sorted(&self) -> Option<&LinkedFiles> {
@@ -244,6 +261,32 @@ impl Contract {
         })
     }
 
+    /// Builds a contract from a client's encoded `qwerq.v1.Descriptors`, to compare it with other
+    /// versions. It has no files or value rules, and its fingerprint is a hash of those bytes.
+    /// Returns `None` if they are malformed or too large. No input causes a panic.
+    #[must_use]
+    pub fn from_descriptors(encoded: &[u8]) -> Option<Contract> {
+        let (schema, reply) = reduced::link(encoded)?;
+        let roots: Vec<u32> = [Some(0), reply].into_iter().flatten().collect();
+        let tables = Arc::new(Tables::compile(&schema, &roots));
+        let fingerprint = Sha256::new_with_prefix("qwerq-descriptors").chain_update(encoded);
+        let fingerprint = fingerprint.finalize().into();
+
+        Some(Contract {
+            message_type: schema.message(0).full_name.clone(),
+            answer_type: reply.map(|reply| schema.message(reply).full_name.clone()),
+            has_result: false,
+            fingerprint,
+            sorted_fingerprint: fingerprint,
+            value_rules: Arc::default(),
+            predefined: Vec::new(),
+            tables,
+            reply: reply.map(|reply| u32::from(reply != 0)),
+            files: Vec::new(),
+            breach: None,
+        })
+    }
+
     /// Returns the first protoc rule that the contract violates although it links. The broker
     /// refuses a new contract with such a violation. Always `None` for a restored contract.
     #[must_use]
@@ -279,6 +322,13 @@ impl Contract {
             Some(reply) => check(&self.tables, reply, payload, unknown),
             None => Ok(()),
         }
+    }
+
+    /// Whether a payload is valid, and has no field or enum value that the contract lacks.
+    #[must_use]
+    pub fn declares_all_of(&self, side: Side, payload: &[u8]) -> bool {
+        self.root(side)
+            .is_none_or(|root| check(&self.tables, root, payload, Unknown::Refuse).is_ok())
     }
 
     /// Returns the contract's protovalidate rules.
@@ -417,6 +467,14 @@ impl Contract {
     /// Replaces the tables with those of another contract that has the same fingerprint.
     pub(crate) fn share_tables(&mut self, tables: Arc<Tables>) {
         self.tables = tables;
+    }
+
+    /// Returns the index of the message type in the tables, or that of the reply or result type.
+    pub(crate) fn root(&self, side: Side) -> Option<u32> {
+        match side {
+            Side::Message => Some(0),
+            Side::Reply => self.reply,
+        }
     }
 
     pub(crate) fn tables(&self) -> &Arc<Tables> {

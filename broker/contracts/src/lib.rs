@@ -18,6 +18,7 @@
 //! | [`compatibility`] | the breaking changes in a new version, and the clients that they affect |
 //! | `stated_rules` | the value rules as declared in options, for comparing versions |
 //! | [`registry`] | the contracts of all queues, and the choice of the validating version |
+//! | [`written_version`] | the version that a stored message was written with |
 //! | [`json`] | payloads as JSON and back |
 //! | [`proto_text`] | descriptors as .proto text |
 //!
@@ -46,6 +47,7 @@ mod stated_rules;
 mod validator;
 mod value_rules;
 mod values;
+pub mod written_version;
 
 pub use self::{
     answer::Answer,

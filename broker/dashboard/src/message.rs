@@ -3,7 +3,6 @@
 //!
 //! A page fetches each contract version once.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -12,6 +11,7 @@ use qwerq_broker::quantity;
 use qwerq_core::MessageId;
 use qwerq_json::id_text;
 use qwerq_proto::{name, wire};
+use qwerq_web::stored_types::StoredTypes;
 use serde::Serialize;
 
 use qwerq_contracts::Unknown;
@@ -72,19 +72,23 @@ pub(super) struct LoadedContract {
     pub(super) message: Option<MessageDescriptor>,
 }
 
-/// A per-page cache of one queue's contract versions.
+/// A per-page cache of the contract versions of one queue's messages.
 pub(super) struct PageContracts {
     queue: String,
-    /// Keyed by version number, where 0 is the active version.
-    known: HashMap<u32, Option<LoadedContract>>,
+    types: StoredTypes,
+    /// Whether `active` has been looked up.
+    has_active: bool,
+    active: Option<LoadedContract>,
 }
 
 impl PageContracts {
-    /// Creates the cache for `queue`. Dead letters use the contracts of their source queue.
+    /// Creates the cache for `queue`.
     pub(super) fn of(queue: &str) -> PageContracts {
         PageContracts {
-            queue: queue.strip_suffix(name::DLQ_SUFFIX).unwrap_or(queue).to_owned(),
-            known: HashMap::new(),
+            queue: queue.to_owned(),
+            types: StoredTypes::default(),
+            has_active: false,
+            active: None,
         }
     }
 
@@ -94,25 +98,38 @@ impl PageContracts {
         visit: &mut Visit,
         message: wire::Delivered,
     ) -> MessageView {
-        if qwerq_json::local_version(&self.queue, &message) != message.schema_version {
+        let loaded = self.of_message(visit, &message).await;
+        let owner = visit.broker().contracts().version_owner(&self.queue, (&message).into());
+        if loaded.is_none() && owner.is_some_and(|owner| owner != self.source()) {
             let contract = format!("version {} of another queue", message.schema_version);
             return MessageView { contract, ..view(message, None) };
         }
-        let loaded = self.version(visit, message.schema_version).await;
-        view(message, loaded)
+        view(message, loaded.as_ref())
     }
 
-    /// Returns a contract version, or the active one if `version` is 0.
-    pub(super) async fn version(
+    /// Returns the version that validated a message, or the active one if none has.
+    pub(super) async fn of_message(
         &mut self,
         visit: &mut Visit,
-        version: u32,
-    ) -> Option<&LoadedContract> {
-        if !self.known.contains_key(&version) {
-            let loaded = visit.contract(&self.queue, version).await;
-            self.known.insert(version, loaded);
+        message: &wire::Delivered,
+    ) -> Option<LoadedContract> {
+        if message.schema_version == 0 {
+            return self.active(visit).await.cloned();
         }
-        self.known.get(&version).and_then(Option::as_ref)
+        visit.contract_of(&mut self.types, &self.queue, message).await
+    }
+
+    /// Returns the active version. Dead letters use that of their source queue.
+    pub(super) async fn active(&mut self, visit: &mut Visit) -> Option<&LoadedContract> {
+        if !self.has_active {
+            self.active = visit.active_contract(self.source()).await;
+            self.has_active = true;
+        }
+        self.active.as_ref()
+    }
+
+    fn source(&self) -> &str {
+        self.queue.strip_suffix(name::DLQ_SUFFIX).unwrap_or(&self.queue)
     }
 }
 

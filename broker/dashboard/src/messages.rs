@@ -224,7 +224,7 @@ async fn own_search(visit: &mut Visit, listing: &Listing<'_>) -> Option<Search> 
     if query.condition.is_empty() {
         return query.has_text().then(|| query.search());
     }
-    let active = PageContracts::of(&listing.queue.name).version(visit, 0).await?.version.clone();
+    let active = PageContracts::of(&listing.queue.name).active(visit).await?.version.clone();
     Some(query.search().with_filter(active.contract.filter(&query.condition).ok()?))
 }
 

@@ -42,7 +42,7 @@ pub(super) async fn publish(
     let queue = visit.queue(&name).await?;
     visit.demand(Right::Publish, &name)?;
     let head = QueueHead::of(&mut visit, &queue, Tab::Publish).await?;
-    let loaded = visit.contract(&name, 0).await;
+    let loaded = visit.active_contract(&name).await;
     let root = loaded.as_ref().and_then(|loaded| Some((&loaded.version, loaded.message.as_ref()?)));
     let options = queue.options.unwrap_or_default();
     let or_none = |ms: Option<u64>| {

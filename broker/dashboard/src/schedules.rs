@@ -145,7 +145,11 @@ pub(super) async fn schedules(
         let listed = visit.ask(op::ScheduleList, &list).await?;
         (listed, None)
     } else {
-        let named = wire::ScheduleName { queue: queue_name.clone(), name: params.name };
+        let named = wire::ScheduleName {
+            queue: queue_name.clone(),
+            name: params.name,
+            ..Default::default()
+        };
         let mut info = visit.ask(op::ScheduleInfo, &named).await?;
         let facts = facts(&info);
         let wire::PublishItem { payload, headers, ordering_key, lane, priority, .. } =

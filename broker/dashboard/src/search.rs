@@ -146,7 +146,7 @@ impl Search {
     ) -> Vec<bool> {
         let mut loaded = Vec::with_capacity(messages.len());
         for message in messages {
-            let version = contracts.version(visit, message.schema_version).await.cloned();
+            let version = contracts.of_message(visit, &message).await;
             loaded.push((message, version));
         }
 

@@ -42,7 +42,7 @@ pub(super) async fn view(
     queue: &str,
     tracked: wire::Tracked,
 ) -> (MessageView, Timeline) {
-    let result_type = visit.result_type(queue, tracked.result_version).await;
+    let result_type = visit.result_type(queue, &tracked).await;
     let last_attempt = tracked.delivered_at_ms.zip(tracked.ended_at_ms);
     let timeline = Timeline {
         duration: last_attempt.map(|(from, to)| handler_time(Some(to.saturating_sub(from)))),

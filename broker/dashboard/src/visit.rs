@@ -14,6 +14,7 @@ use qwerq_http::dashboard::{Problem, caller};
 use qwerq_proto::op::Operation;
 use qwerq_proto::{op, wire};
 use qwerq_web::server::Peer;
+use qwerq_web::stored_types::StoredTypes;
 
 use super::frame::{Appearance, ErrorPage, Frame, Section};
 use super::message::LoadedContract;
@@ -119,16 +120,15 @@ impl Visit {
         &self.state
     }
 
-    /// Returns a version of the contract of `queue`, or `None` if it does not exist. Version 0 is
-    /// the active one.
-    pub(super) async fn contract(&mut self, queue: &str, version: u32) -> Option<LoadedContract> {
+    /// Returns the active version of the contract of `queue`, if it has one.
+    pub(super) async fn active_contract(&mut self, queue: &str) -> Option<LoadedContract> {
         let contract = self
             .session
             .broker()
             .contracts()
             .get(queue)
             .filter(|_| self.caller().principal.knows(queue))?;
-        let version = if version == 0 { contract.active() } else { contract.version(version) }?;
+        let version = contract.active()?;
         let typed = self.state.contracts().version(&mut self.session, queue, version.version).await;
         Some(LoadedContract {
             version: Arc::clone(version),
@@ -136,19 +136,28 @@ impl Visit {
         })
     }
 
-    /// Returns the result type of a version of the contract of `queue`.
+    /// Returns the version that validated a message of `queue`.
+    pub(super) async fn contract_of(
+        &mut self,
+        types: &mut StoredTypes,
+        queue: &str,
+        message: &wire::Delivered,
+    ) -> Option<LoadedContract> {
+        let typed =
+            types.of_message(self.state.contracts(), &mut self.session, queue, message).await?;
+        Some(LoadedContract { version: typed.version, message: typed.descriptor })
+    }
+
+    /// Returns the type of a message's result.
     pub(super) async fn result_type(
         &mut self,
         queue: &str,
-        version: u32,
+        tracked: &wire::Tracked,
     ) -> Option<MessageDescriptor> {
-        self.state
-            .contracts()
-            .version(&mut self.session, queue, version)
-            .await?
-            .types
-            .result
-            .clone()
+        let version = tracked.result_version;
+        StoredTypes::default()
+            .of_answer(self.state.contracts(), &mut self.session, queue, version, tracked.result())
+            .await
     }
 
     /// Returns the authenticated visitor.

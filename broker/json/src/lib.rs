@@ -43,7 +43,7 @@ pub use group::{Group, GroupEffect, Lane, Pause};
 pub use history::{History, HistoryMark, HistoryStep};
 pub use message::{
     CallAnswer, Cancelled, DelayedMessage, Message, Payload, Published, durability_word, headers,
-    id_text, local_version,
+    id_text,
 };
 pub use message_state::{FailedAttempt, MessageState};
 pub use parts::{Part, Parts, Released};

@@ -11,7 +11,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use prost_reflect::MessageDescriptor;
 use qwerq_contracts::json;
 use qwerq_core::MessageId;
-use qwerq_proto::{name, wire};
+use qwerq_proto::wire;
 use qwerq_text::timestamp::format_ms;
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -73,7 +73,7 @@ pub struct Message {
     /// The payload as text, if it is UTF-8 and there is no `body`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub payload_text: Option<String>,
-    /// The payload in base64, if there is no `body`.
+    /// The payload in base64, if there is no `body`, or if that has another queue's contract.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub payload_base64: Option<String>,
 }
@@ -124,6 +124,14 @@ impl Message {
             payload_base64,
             ..Message::head(queue, delivered)
         }
+    }
+
+    /// Adds the raw payload beside the body. A message with another queue's contract has both,
+    /// because a reader without a permission for that queue gets no body.
+    #[must_use]
+    pub fn with_raw_payload(self, payload: &[u8]) -> Message {
+        let Payload { payload_text, payload_base64, .. } = Payload::new(payload, None);
+        Message { payload_text, payload_base64, ..self }
     }
 }
 
@@ -340,15 +348,4 @@ pub fn headers(headers: &[wire::Header]) -> BTreeMap<String, String> {
 pub fn id_text(bytes: &[u8]) -> String {
     <[u8; 16]>::try_from(bytes)
         .map_or_else(|_| hex::encode(bytes), |bytes| MessageId(bytes).to_string())
-}
-
-/// Returns a message's version in the contract of `queue`. Returns 0 for a dead letter that has
-/// kept the version of another queue, because the same number in this contract would misread it.
-#[inline]
-#[must_use]
-pub fn local_version(queue: &str, message: &wire::Delivered) -> u32 {
-    let owner = queue.strip_suffix(name::DLQ_SUFFIX).unwrap_or(queue);
-    let is_foreign =
-        message.headers.iter().any(|it| it.name == "qwerq-contract-queue" && it.value != owner);
-    if is_foreign { 0 } else { message.schema_version }
 }

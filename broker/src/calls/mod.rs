@@ -4,10 +4,11 @@
 //! Calls need no commit, so they do not pass through the shard: connection tasks run the state
 //! machine themselves, one at a time behind a lock that is never held during I/O. Only subscription
 //! changes go through the shard, which owns their numbers. This module does not use sockets,
-//! journal or store. See `check.rs` and `answer.rs`.
+//! journal or store. See `check.rs`, `misreads.rs` and `answer.rs`.
 
 mod answer;
 mod check;
+mod misreads;
 mod uses;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -15,7 +16,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message;
-use qwerq_core::calls::{End, Event, NewCall, Serve, Timing};
+use qwerq_core::calls::{End, Event, NewCall, Serve, Serving, Timing};
 use qwerq_core::dispatch::Bounds;
 use qwerq_core::{CallId, Caller, Calls as Machine, Millis, SessionId, SubscriptionKey};
 use qwerq_proto::{ErrorCode, HANDLER_DETAIL, Opcode, encode_frame, encode_header, wire};
@@ -25,12 +26,13 @@ use tokio::time::Instant;
 
 use crate::dead_letter::is_redrive_mark;
 use crate::limits::FINISH_CALLS;
-use crate::metrics::{CallOutcome, EndedCall, Metrics, Sender};
+use crate::metrics::{CallOutcome, EndedCall, Metrics, MisreadStats, Sender, now_ms};
 use crate::policies::Policies;
 use crate::session::{Outbox, wire_number};
 use qwerq_contracts::registry::Registry;
 
 use check::Checker;
+use misreads::Misreads;
 use uses::Uses;
 
 pub(crate) use uses::CallUse;
@@ -75,6 +77,7 @@ struct State {
     /// Outboxes with new frames. They are woken after the lock is released.
     filled: Vec<Arc<Outbox>>,
     uses: Uses,
+    misreads: Misreads,
 }
 
 impl Calls {
@@ -95,6 +98,7 @@ impl Calls {
                 draining: false,
                 filled: Vec::new(),
                 uses: Uses::default(),
+                misreads: Misreads::default(),
             }),
             check: Checker { registry, policies, metrics: Arc::clone(&metrics), max_message_bytes },
             metrics,
@@ -108,6 +112,13 @@ impl Calls {
         self.lock().outboxes.insert(session, outbox);
     }
 
+    /// Like [`Calls::opened`], for the session of a front end.
+    pub(crate) fn opened_by_front_end(&self, session: SessionId, outbox: Arc<Outbox>) {
+        let mut state = self.lock();
+        state.outboxes.insert(session, outbox);
+        state.misreads.front_ends.insert(session);
+    }
+
     /// Removes a connection, whose outbox must still be open. If the broker closed it (`graceful`),
     /// its pending calls receive an error.
     pub fn closed(&self, session: SessionId, graceful: bool) {
@@ -115,6 +126,7 @@ impl Calls {
             state.machine.disconnect(now, session);
             self.send_events(state, graceful.then_some(session));
             state.outboxes.remove(&session);
+            state.misreads.closed(session);
         });
     }
 
@@ -154,6 +166,16 @@ impl Calls {
         Some(wire::CallStats { responders, ..totals.unwrap_or_default() })
     }
 
+    /// Returns the requests and replies of a queue that were misread recently.
+    pub(crate) fn misreads_of(&self, queue: &Arc<str>) -> Vec<MisreadStats> {
+        self.lock().misreads.recent.get(queue, now_ms())
+    }
+
+    /// Forgets the misreads of a deleted queue.
+    pub(crate) fn forget_misreads(&self, queue: &str) {
+        self.lock().misreads.recent.forget(&queue.into());
+    }
+
     /// Lists every open responder with its subscription, queue, credit bounds and number of calls
     /// in progress.
     #[must_use]
@@ -190,7 +212,7 @@ impl Calls {
                 schema_version,
                 ..wire::Call::default()
             };
-            self.start_call(caller, &queue, &contract, timeout_ms, request.encode_to_vec())
+            self.start_call(caller, &contract, timeout_ms, &request)
         });
         if let Err(error) = taken {
             let outcome = answer::outcome_of_refusal(&error);
@@ -210,11 +232,18 @@ impl Calls {
     fn start_call(
         &self,
         caller: Caller,
-        queue: &str,
-        contract: &[u8],
+        declared: &[u8],
         timeout_ms: u64,
-        request: Vec<u8>,
+        request: &wire::Call,
     ) -> Result<(), wire::Error> {
+        let queue = request.queue.as_str();
+        let contract = misreads::caller_contract(
+            &self.check.registry,
+            queue,
+            declared,
+            request.schema_version,
+        );
+        let request = request.encode_to_vec();
         let timeout = if timeout_ms == 0 {
             TIMEOUT_DEFAULT
         } else {
@@ -226,11 +255,11 @@ impl Calls {
                 return Err(ErrorCode::Draining
                     .with("the broker is shutting down; reconnect and retry the call"));
             }
-            state.uses.used(caller.session, queue, false, contract);
+            state.uses.used(caller.session, queue, false, declared);
             let deadline = now + wait_ms + BEGUN_MS;
             state
                 .machine
-                .call(now, NewCall { caller, queue, deadline, request })
+                .call(now, NewCall { caller, queue, deadline, request, contract })
                 .map_err(|not_taken| answer::not_taken(queue, not_taken))?;
             self.metrics.calls_in_flight.inc();
             self.send_events(state, None);
@@ -283,18 +312,32 @@ impl Calls {
             };
         }
 
-        let serving = {
-            let state = self.lock();
-            state
-                .machine
-                .serving(session, id)
-                .map(|serving| (Arc::clone(serving.queue), serving.contract))
+        let served_queue;
+        let serving = match self.lock().machine.serving(session, id) {
+            Some(serving) => {
+                served_queue = Arc::clone(serving.queue);
+                let Serving { subscription, contract, caller, caller_contract, .. } = serving;
+                Some(Serving {
+                    queue: &served_queue,
+                    subscription,
+                    contract,
+                    caller,
+                    caller_contract,
+                })
+            }
+            None => None,
         };
 
         // Checked without the lock. If the call ends meanwhile, the reply is dropped as late.
-        let verdict = serving.map(|(queue, contract)| {
-            (self.check.reply(sender, &queue, contract, &response), queue)
+        let verdict = serving.map(|serving| {
+            (self.check.reply(sender, serving.queue, serving.contract, &response), serving.queue)
         });
+        let misread = match (serving, &verdict) {
+            (Some(serving), Some((Ok(version), _))) => {
+                misreads::in_reply(&self.check.registry, serving, *version, &response.payload)
+            }
+            _ => None,
+        };
         if let Some((Err(error), queue)) = &verdict {
             self.check.note_refusal(sender, queue, error, &response.payload);
         }
@@ -315,19 +358,16 @@ impl Calls {
                     Ok(schema_version) => {
                         let error = response.error.as_ref();
                         let outcome = error.map_or(CallOutcome::Replied, |_| CallOutcome::Failed);
-                        self.count_end(now, &queue, timing, outcome, error);
+                        self.count_end(now, queue, timing, outcome, error);
+                        response.warning = misread
+                            .map(|misread| state.misreads.note(caller.session, queue, misread))
+                            .unwrap_or_default();
                         state.forward_reply(caller, response, schema_version);
                     }
                     Err(error) => {
-                        self.count_end(
-                            now,
-                            &queue,
-                            timing,
-                            CallOutcome::InvalidReply,
-                            Some(&error),
-                        );
-                        self.metrics.checked(&queue, &error);
-                        let to_caller = answer::invalid_reply(&queue, error.clone());
+                        self.count_end(now, queue, timing, CallOutcome::InvalidReply, Some(&error));
+                        self.metrics.checked(queue, &error);
+                        let to_caller = answer::invalid_reply(queue, error.clone());
                         self.refuse(state, caller.session, Some(caller.request_id), &to_caller);
                         let to_responder = error
                             .detail("call", answer::shown_id(&response.call_id))
@@ -488,7 +528,16 @@ impl Calls {
         while let Some(event) = state.machine.next_event() {
             match event {
                 Event::Handed { to, call, request, remaining_ms } => {
-                    state.put(to.session, |out| put_call(out, to, call, &request, remaining_ms))
+                    let mut warning = String::new();
+                    if let Some(serving) = state.machine.serving(to.session, call)
+                        && let Some(misread) =
+                            misreads::in_request(&self.check.registry, serving, &request)
+                    {
+                        warning = state.misreads.note(to.session, serving.queue, misread);
+                    }
+                    state.put(to.session, |out| {
+                        put_call(out, to, call, &request, remaining_ms, warning)
+                    })
                 }
                 Event::Ended { caller, queue, end, timing } => {
                     self.count_end(state.now, &queue, timing, answer::outcome(end), None);
@@ -572,11 +621,13 @@ fn put_call(
     call: CallId,
     request: &[u8],
     remaining_ms: u64,
+    warning: String,
 ) {
     let own = wire::Call {
         timeout_ms: remaining_ms.saturating_sub(BEGUN_MS).max(1),
         call_id: Bytes::copy_from_slice(&call.to_bytes()),
         subscription: wire_number(to),
+        warning,
         ..wire::Call::default()
     };
     encode_header(out, Opcode::Call, None, request.len() + own.encoded_len());

@@ -41,7 +41,7 @@ impl LocalSession {
         let shared = &broker.shared;
         let session = shared.new_session();
         let outbox = shared.new_outbox();
-        shared.calls.opened(session, Arc::clone(&outbox));
+        shared.calls.opened_by_front_end(session, Arc::clone(&outbox));
         let opened = Command::Opened {
             session,
             outbox: Arc::clone(&outbox),

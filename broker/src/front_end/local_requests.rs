@@ -23,8 +23,7 @@ use crate::session::local::{
 };
 use crate::session::{Caller, Claim, MemoryPermit, Requester, action_of};
 use crate::shard::{
-    ATTEMPTS, CONTRACT_QUEUE, Command, FIRST_FAILED_AT, PublishCommand, REDEEMED, SOURCE_QUEUE,
-    WithReceipts,
+    ATTEMPTS, Command, FIRST_FAILED_AT, PublishCommand, REDEEMED, SOURCE_QUEUE, WithReceipts,
 };
 use crate::timestamp;
 use crate::token::Right;
@@ -47,8 +46,6 @@ pub struct Received {
     pub deliveries: u32,
     /// The queue that a dead letter comes from.
     pub source_queue: Option<String>,
-    /// The queue whose contract `schema_version` refers to, if the message names one.
-    pub contract_queue: Option<String>,
 }
 
 /// A FETCHED whose messages are not decoded yet.
@@ -81,7 +78,6 @@ impl Received {
             first_delivered_at_ms: before.unwrap_or(first_delivered_at_ms),
             deliveries: message.attempt.saturating_add(earlier),
             source_queue: header(SOURCE_QUEUE).map(str::to_owned),
-            contract_queue: header(CONTRACT_QUEUE).map(str::to_owned),
             message,
         })
     }

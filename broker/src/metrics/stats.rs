@@ -4,6 +4,7 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
+use qwerq_contracts::registry::{Misread, Route};
 use qwerq_core::GroupId;
 use qwerq_core::controls::Limits;
 use qwerq_core::dispatch::Symptom;
@@ -371,6 +372,8 @@ impl Occurrences {
 /// The deliveries of one contract version to a group whose consumers misread it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MisreadStats {
+    /// Whether these were messages, requests or replies.
+    pub route: Route,
     /// The group's name. It is empty for readers without a group, and for dead letter handlers.
     pub group: String,
     /// The name of the last such consumer.
@@ -385,6 +388,22 @@ pub struct MisreadStats {
     pub deliveries: u64,
     /// The time of the last one, in milliseconds since 1970.
     pub last_ms: u64,
+}
+
+impl MisreadStats {
+    /// Counts one payload at the time `now_ms`, without a group or a client.
+    pub(crate) fn new(misread: Misread, now_ms: u64) -> MisreadStats {
+        MisreadStats {
+            route: misread.route,
+            group: String::new(),
+            client: String::new(),
+            written: misread.written,
+            read: misread.read,
+            field: misread.difference.path,
+            deliveries: 1,
+            last_ms: now_ms,
+        }
+    }
 }
 
 /// Messages that a stream deleted before one of its groups had settled them.

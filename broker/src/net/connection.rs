@@ -240,6 +240,7 @@ async fn run_session(
             }
 
             shared.calls.closed(session, end.is_ok());
+            shared.registry.forget_descriptions(session.0);
             let _ = close_reason.set(match &end {
                 Ok(()) => CloseReason::Draining,
                 Err(Disconnect::Gone) => CloseReason::Left,

@@ -8,6 +8,7 @@
 pub(crate) mod cluster;
 pub(crate) mod connection;
 mod connections;
+mod descriptors;
 mod filters;
 mod hello;
 mod phase;

@@ -35,7 +35,7 @@ use qwerq_contracts::registry::QueueContract;
 use qwerq_contracts::{Answer, Contract, SchemaError};
 
 use super::rules::{self, TimeSlice};
-use super::{Shared, cluster, filters};
+use super::{Shared, cluster, descriptors, filters};
 
 /// Longest path of a source file of a contract, in bytes. The broker stores it.
 const PATH_BYTES_MAX: usize = 4_096;
@@ -267,9 +267,7 @@ async fn route(
         Request::Call(request) => call(incoming, request).await?,
         Request::CallResponse(request) => respond_to_call(incoming, request).await?,
         Request::Consume(request) => consume(incoming, request).await?,
-        Request::Fetch(request) => {
-            incoming.forward(request, |from, fetch| Command::Fetch(from, Box::new(fetch)))?
-        }
+        Request::Fetch(request) => fetch(incoming, request).await?,
         Request::Cancel(request) => cancel(incoming, request)?,
         Request::Credit(request) => {
             incoming.forward(request, |_, credit| Command::Credit(session, credit))?
@@ -335,11 +333,22 @@ async fn respond_to_call(
     Ok(())
 }
 
-/// Compiles the filter of a CONSUME, and sends the request to the shard.
+/// Compiles the filter and the descriptors of a CONSUME, and sends the request to the shard.
 async fn consume(incoming: Incoming<'_>, request: Encoded<wire::Consume>) -> Result<(), Refused> {
-    let (requester, consume) = incoming.read(request)?;
+    let (requester, mut consume) = incoming.read(request)?;
+    let wire::Consume { queue, contract, descriptors: sent, .. } = &mut consume;
+    descriptors::record(incoming.shared, requester.session, queue, contract, sent).await;
     filters::compile(incoming.shared, &consume.queue, &consume.filter).await;
     incoming.shared.send(Command::Consume(requester, Box::new(consume)));
+    Ok(())
+}
+
+/// Compiles the descriptors of a FETCH, and sends the request to the shard.
+async fn fetch(incoming: Incoming<'_>, request: Encoded<wire::Fetch>) -> Result<(), Refused> {
+    let (requester, mut fetch) = incoming.read(request)?;
+    let wire::Fetch { queue, contract, descriptors: sent, .. } = &mut fetch;
+    descriptors::record(incoming.shared, requester.session, queue, contract, sent).await;
+    incoming.shared.send(Command::Fetch(requester, Box::new(fetch)));
     Ok(())
 }
 
@@ -358,7 +367,20 @@ fn cancel(incoming: Incoming<'_>, request: Encoded<wire::Cancel>) -> Result<(), 
 /// operation has a filter or a large reply.
 async fn operate(incoming: Incoming<'_>, request: Encoded<Box<Operation>>) -> Result<(), Refused> {
     let shared = incoming.shared;
-    let (requester, operation) = incoming.read(request)?;
+    let (requester, mut operation) = incoming.read(request)?;
+    if let Operation::DeadLetters(wire::DeadLetters {
+        queue, contract, descriptors: sent, ..
+    })
+    | Operation::MessageStatus(wire::MessageStatus {
+        queue,
+        contract,
+        descriptors: sent,
+        ..
+    }) = &mut *operation
+    {
+        descriptors::record(shared, requester.session, queue, contract, sent).await;
+    }
+
     let expressions = filters::expressions_of(&operation);
     let has_filter = !expressions.is_empty();
     for expression in expressions {

@@ -3,6 +3,7 @@
 
 use std::cmp::Reverse;
 
+use qwerq_contracts::registry::{Misread, Route};
 use qwerq_proto::{name, wire};
 
 use super::{Report, remedy};
@@ -46,18 +47,31 @@ fn describe_clock_step(ClockStep { at_ms, forward_ms }: ClockStep) -> wire::Trou
 }
 
 fn describe_misread(queue: &str, misread: &MisreadStats) -> wire::Trouble {
-    let MisreadStats { group, client, written, read, field, deliveries, last_ms } = misread;
+    let MisreadStats { route, group, client, written, read, field, deliveries, last_ms } = misread;
+    let [noun, plural] = route.nouns();
+    let own = Misread::version_text("contract version", *read);
+    let theirs = Misread::version_text("version", *written);
+
     let mut report = Report::of_queue("misread", NOTE, queue);
     report
         .since(*last_ms)
         .in_group(group, !group.is_empty())
         .text(" has delivered ")
-        .highlight(counted(*deliveries, "incompatible message", "incompatible messages"))
-        .end_title(": ")
-        .client(client)
-        .text(format!(" has contract version {read}, and misreads "))
+        .highlight(counted(
+            *deliveries,
+            &format!("incompatible {noun}"),
+            &format!("incompatible {plural}"),
+        ))
+        .end_title(": ");
+    if *route == Route::Message {
+        report.client(client);
+    } else {
+        report.text(format!("a {}", route.reader()));
+    }
+    report
+        .text(format!(" has {own}, and misreads "))
         .name(field)
-        .text(format!(" in messages of version {written}. Check what it did with the values."))
+        .text(format!(" in {plural} of {theirs}. Check what it did with the values."))
         .detail("message_version", written)
         .detail("consumer_version", read)
         .detail("field", field);

@@ -51,6 +51,7 @@ pub fn schedule(set: &wire::ScheduleSet) -> Result<Schedule, wire::Error> {
         ttl_ms: item.ttl_ms,
         jitter_ms: Some(definition.jitter.max_ms),
         from_code: set.from_code,
+        ..wire::ScheduleSet::default()
     };
     Ok(Schedule { set, stored_bytes: definition.message.bytes(), message_bytes, warning })
 }

@@ -78,7 +78,7 @@ use storage::payloads::Payloads;
 use timers::{Stage, Timeout};
 use waiting::Reason;
 
-pub(crate) use crate::dead_letter::{ATTEMPTS, CONTRACT_QUEUE, FIRST_FAILED_AT, SOURCE_QUEUE};
+pub(crate) use crate::dead_letter::{ATTEMPTS, FIRST_FAILED_AT, SOURCE_QUEUE};
 pub use admin::contracts::compatibility::compare;
 pub(crate) use audit::denials::denied_to;
 pub use command::{
@@ -88,7 +88,7 @@ pub use command::{
 pub(crate) use connections::reply::for_each_item;
 pub(crate) use delivery::receipts::REDEEMED;
 pub use fault::Fault;
-pub(crate) use filters::matcher::version_for;
+pub(crate) use filters::matcher::{contract_owner, version_for};
 pub(crate) use history::Unsaved;
 pub(crate) use lookup::queue_not_found;
 pub use queries::Query;

@@ -1,8 +1,8 @@
 //! A cache of contract descriptors, for converting payloads to and from JSON. Descriptors are large
 //! and slow to build, so they are cached by fingerprint.
 //!
-//! A stored message names its own contract version. For a new message, the registry selects the
-//! version and validates the bytes.
+//! For a new message, the registry selects the version and validates the bytes. `stored_types.rs`
+//! finds the type of a stored one.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 use prost_reflect::MessageDescriptor;
 use qwerq_broker::front_end::{Broker, Cache, LocalSession};
-use qwerq_proto::{ErrorCode, Opcode, name, op, wire};
+use qwerq_proto::{ErrorCode, Opcode, op, wire};
 
 use qwerq_contracts::json::{JsonError, Transcoder};
 use qwerq_contracts::registry::ContractVersion;
@@ -92,18 +92,14 @@ impl TypeCache {
         }
     }
 
-    /// Returns the contract version that a stored message was accepted under. Dead letters keep the
-    /// contract of their source queue.
-    ///
-    /// Returns `None` if the message was accepted without a contract, the version no longer exists,
-    /// or its types cannot be built.
+    /// Returns a version of a queue's contract. Returns `None` if it does not exist, if the caller
+    /// may not know the queue, or if its types cannot be built.
     pub async fn version(
         &self,
         session: &mut LocalSession,
         queue: &str,
         version: u32,
     ) -> Option<Typed> {
-        let queue = queue.strip_suffix(name::DLQ_SUFFIX).unwrap_or(queue);
         let contract = session
             .broker()
             .contracts()

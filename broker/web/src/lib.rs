@@ -15,3 +15,4 @@ mod half_close;
 pub mod json_lists;
 mod limiter;
 pub mod server;
+pub mod stored_types;

@@ -4,6 +4,7 @@
 //! Schemas from different contracts are combined here (see [`reconcile`] and [`merge`]), and all
 //! conflicts are collected before lowering. Language-specific naming is done in `lower/`.
 
+mod client_descriptors;
 pub(crate) mod clients;
 pub(crate) mod comments;
 mod editions;
@@ -81,6 +82,9 @@ pub(crate) struct QueueContract {
     pub(crate) reads: Option<Vec<String>>,
     /// Whether its messages have value rules that the generated code checks.
     pub(crate) checks_rules: bool,
+    /// The encoded descriptors that its consumers send. Only Rust needs them, because the other
+    /// clients read them from their message types.
+    pub(crate) descriptors: Vec<u8>,
     /// The service RPC that this queue implements, if any.
     pub(crate) rpc: Option<Rpc>,
 }
@@ -110,6 +114,10 @@ impl Model {
         }
 
         let mut methods = rpc::Methods::default();
+        let mut descriptors = match request.language {
+            Language::Rust => client_descriptors::by_queue(&contracts),
+            _ => BTreeMap::new(),
+        };
         let contracts = contracts
             .into_iter()
             .map(|source| QueueContract {
@@ -121,6 +129,7 @@ impl Model {
                 result_type: source.result_type.clone(),
                 reads: None,
                 checks_rules: false,
+                descriptors: descriptors.remove(source.queue.as_str()).unwrap_or_default(),
                 rpc: methods.find(source),
             })
             .collect();

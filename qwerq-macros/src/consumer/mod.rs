@@ -91,7 +91,7 @@ fn contract(
     let scope = Scope { lock: &lock, contract };
     let type_assertion = (!options.unchecked)
         .then(|| binding::assert_message_type(message, scope, "holds", &contract.message_type));
-    let info = binding::consumer_info(contract, message);
+    let info = binding::consumer_info(scope, message);
     let oneofs = binding::oneofs(scope);
     let call = if source.is_some() {
         TokenStream::new()

@@ -120,7 +120,7 @@ impl Rpc {
         );
         let reply = binding::assert_message_type(&method.reply, scope, "replies with", reply_type);
         Rpc {
-            info: binding::contract_info(contract),
+            info: binding::described_info(scope),
             reply_type: reply_type.clone(),
             assertions: quote!(#request #reply),
             method,

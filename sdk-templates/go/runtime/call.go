@@ -97,6 +97,7 @@ func (c *Client) sendCall(ctx context.Context, to destination, payload []byte, h
 	if err := response.decode(answered.frame); err != nil {
 		return Reply{}, err
 	}
+	c.logWarning(to.queue, response.Warning)
 	if response.Error != nil {
 		return Reply{}, response.Error.fromWire()
 	}

@@ -20,7 +20,7 @@ type consumeOptions struct {
 	visibility     time.Duration
 	start          *StartAt
 	tail           bool
-	contract       []byte
+	contract       declaredContract
 	reads          *wireReads
 	declaredGroups []string
 	requestedLimit *SharedLimit
@@ -148,8 +148,8 @@ func Wait(limit time.Duration) ConsumeOption { return func(o *consumeOptions) { 
 // Other methods ignore this option.
 func Detached() ConsumeOption { return func(o *consumeOptions) { o.detached = true } }
 
-func withContract(fingerprint []byte) ConsumeOption {
-	return func(o *consumeOptions) { o.contract = fingerprint }
+func withContract(declared declaredContract) ConsumeOption {
+	return func(o *consumeOptions) { o.contract = declared }
 }
 
 // StartAt is a position at which a group or reader starts. Create one with [Beginning], [End],

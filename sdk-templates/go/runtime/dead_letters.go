@@ -75,14 +75,22 @@ type Redriven struct {
 
 // DeadLetters yields the dead letters of a queue, oldest first.
 func (c *Client) DeadLetters(ctx context.Context, queue string, filter DeadLetterFilter) iter.Seq2[*DeadLetter, error] {
+	return c.deadLetters(ctx, queue, filter, declaredContract{})
+}
+
+// deadLetters also logs a warning if the declared contract misreads a dead letter.
+func (c *Client) deadLetters(ctx context.Context, queue string, filter DeadLetterFilter, declared declaredContract) iter.Seq2[*DeadLetter, error] {
 	return func(yield func(*DeadLetter, error) bool) {
 		for from, more := uint64(0), true; more; {
 			var page wireFetched
-			if err := c.request(ctx, opDeadLetters, filter.toWire(queue, from), opFetched, &page, true); err != nil {
+			wanted := filter.toWire(queue, from)
+			wanted.Contract, wanted.Descriptors = declared.fingerprint, declared.descriptors
+			if err := c.request(ctx, opDeadLetters, wanted, opFetched, &page, true); err != nil {
 				yield(nil, err)
 				return
 			}
 			for _, letter := range page.Messages {
+				c.logWarning(queue, letter.Warning)
 				if !yield(newDeadLetter(letter), nil) {
 					return
 				}
@@ -169,7 +177,7 @@ type TypedDeadLetter[M proto.Message] struct {
 // error ends the iteration.
 func (q *Queue[M]) DeadLetters(ctx context.Context, filter DeadLetterFilter) iter.Seq2[*TypedDeadLetter[M], error] {
 	return func(yield func(*TypedDeadLetter[M], error) bool) {
-		for letter, err := range q.client.DeadLetters(ctx, q.contract.Queue, filter) {
+		for letter, err := range q.client.deadLetters(ctx, q.contract.Queue, filter, q.declared()) {
 			if err != nil {
 				yield(nil, err)
 				return

@@ -34,6 +34,13 @@ type line struct {
 	once    bool // log each distinct text only once
 }
 
+// logWarning logs a warning from the broker, unless it is empty. The caller must not hold c.mu.
+func (c *Client) logWarning(queue, text string) {
+	if text != "" {
+		c.log.report(brokerWarning(queue, text))
+	}
+}
+
 // brokerWarning returns the line for a warning that the broker has sent.
 func brokerWarning(queue, text string) line {
 	return line{event: "a warning from the broker", queue: queue, why: text, once: true}

@@ -50,7 +50,9 @@ type Queue[M proto.Message] struct {
 	to       destination
 	// A nil pointer of the generated message type. M itself is an interface in a SubsetQueue.
 	prototype M
-	oneofs    *oneofWatch
+	// A nil pointer of the result type, or nil if the contract has none.
+	result proto.Message
+	oneofs *oneofWatch
 }
 
 // NewQueue returns a typed handle for a contract's queue. It is called by generated code.
@@ -189,13 +191,17 @@ func (q *Queue[M]) Fetch(ctx context.Context, limit int, options ...ConsumeOptio
 	return messages, errors.Join(broken...)
 }
 
+func (q *Queue[M]) declared() declaredContract {
+	return declareContract(q.to, q.prototype, q.result)
+}
+
 // declare adds the contract to the options and returns the fields to decode.
 func (q *Queue[M]) declare(options []ConsumeOption) ([]ConsumeOption, parts) {
 	all := make([]ConsumeOption, 0, len(options)+3)
 	if q.contract.Reads != nil {
 		all = append(all, Reads(q.contract.Reads...))
 	}
-	all = append(append(all, options...), withContract([]byte(q.to.contract)))
+	all = append(append(all, options...), withContract(q.declared()))
 	all = append(all, func(o *consumeOptions) { o.declaredGroups = q.contract.Groups })
 	reads := newConsumeOptions(all).reads
 	if reads == nil {
@@ -304,7 +310,9 @@ func (s *Service[Req, Rep]) untyped(
 		payload, err := encode(reply)
 		return Reply{Payload: payload}, err
 	}
-	return untyped, append(options[:len(options):len(options)], withContract([]byte(s.to.contract)))
+	var request Req
+	var reply Rep
+	return untyped, append(options[:len(options):len(options)], withContract(declareContract(s.to, request, reply)))
 }
 
 func decode[M proto.Message](payload []byte) (M, error) {

@@ -391,6 +391,9 @@ func (s *session) onCall(f frame, now time.Time) error {
 		incoming.answer(s.client, notStarted())
 		return nil
 	}
+	if call.Warning != "" {
+		s.client.reportBeforeClose(brokerWarning(sub.queue, call.Warning))
+	}
 	sub.calls = append(sub.calls, incoming)
 	if sub.responder != nil {
 		sub.responder.dispatch()

@@ -121,7 +121,10 @@ type ResultQueue[M, R proto.Message] struct {
 
 // NewResultQueue returns a typed handle for a queue with results. It is called by generated code.
 func NewResultQueue[M, R proto.Message](client *Client, contract *Contract) *ResultQueue[M, R] {
-	return &ResultQueue[M, R]{NewQueue[M](client, contract)}
+	var result R
+	queue := NewQueue[M](client, contract)
+	queue.result = result
+	return &ResultQueue[M, R]{queue}
 }
 
 // Process is like [Queue.Handle], but the handler also returns a result, or nil, that

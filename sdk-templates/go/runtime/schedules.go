@@ -109,7 +109,7 @@ func (q *Queue[M]) UpsertSchedule(ctx context.Context, name string, body M, opti
 	if err != nil {
 		return Schedule[M]{}, err
 	}
-	set.Queue, set.Name, set.Payload = q.Name(), name, &payload
+	set.Queue, set.Name, set.Payload, set.Contract = q.Name(), name, &payload, []byte(q.to.contract)
 
 	var info wireScheduleInfo
 	send := func(op opcode) error {
@@ -126,6 +126,8 @@ func (q *Queue[M]) UpsertSchedule(ctx context.Context, name string, body M, opti
 	if err != nil {
 		return Schedule[M]{}, err
 	}
+
+	q.client.logWarning(q.Name(), info.ContractWarning)
 
 	// The reply omits the message.
 	sent := &wirePublishItem{
@@ -155,6 +157,7 @@ func (q *Queue[M]) Schedules(ctx context.Context) ([]Schedule[M], error) {
 			return nil, err
 		}
 
+		q.client.logWarning(q.Name(), info.ContractWarning)
 		message := cmp.Or(info.Message, &wirePublishItem{})
 		body, err := decode[M](message.Payload)
 		if err != nil {
@@ -186,7 +189,7 @@ func (q *Queue[M]) scheduleNames(ctx context.Context) (names []*wireScheduleName
 			return nil, err
 		}
 		for _, schedule := range page.Schedules {
-			names = append(names, &wireScheduleName{Queue: q.Name(), Name: schedule.Name})
+			names = append(names, &wireScheduleName{Queue: q.Name(), Name: schedule.Name, Contract: []byte(q.to.contract)})
 		}
 		if list.After = page.Next; page.Next == "" {
 			return names, nil

@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -93,7 +94,7 @@ func (c *Client) Status(ctx context.Context, queue string, id MessageID, options
 	if err := c.afterEarlierPublishes(ctx, queue); err != nil {
 		return Status{}, err
 	}
-	return c.askStatus(ctx, &wireMessageStatus{Queue: queue, ID: id[:], Group: newConsumeOptions(options).group})
+	return c.askStatus(ctx, statusQuestion(queue, id, options, false))
 }
 
 // Wait blocks until the message is acknowledged and returns its result, or nil if it has none. It
@@ -109,7 +110,7 @@ func (c *Client) Wait(ctx context.Context, queue string, id MessageID, timeout t
 	deadlock, end := c.beginWait(ctx, queue)
 	defer end()
 
-	result, err := c.poll(limited, &wireMessageStatus{Queue: queue, ID: id[:], Group: newConsumeOptions(options).group, Waits: true})
+	result, err := c.poll(limited, statusQuestion(queue, id, options, true))
 	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
 		advice := "wait again, or check its status"
 		if deadlock != "" {
@@ -119,6 +120,13 @@ func (c *Client) Wait(ctx context.Context, queue string, id MessageID, timeout t
 		return nil, &Error{Code: ErrTimeout, Name: ErrTimeout.String(), Message: text, cause: err}
 	}
 	return result, err
+}
+
+func statusQuestion(queue string, id MessageID, options []ConsumeOption, waits bool) *wireMessageStatus {
+	o := newConsumeOptions(options)
+	return &wireMessageStatus{
+		Queue: queue, ID: id[:], Group: o.group, Waits: waits, Contract: o.contract.fingerprint, Descriptors: o.contract.descriptors,
+	}
 }
 
 func (c *Client) poll(ctx context.Context, question *wireMessageStatus) ([]byte, error) {
@@ -147,6 +155,7 @@ func (c *Client) askStatus(ctx context.Context, question *wireMessageStatus) (St
 	if err := c.exchange(ctx, r, question, opMessageStatusResponse, &said); err != nil {
 		return Status{}, err
 	}
+	c.logWarning(question.Queue, said.Warning)
 	status := Status{
 		State: Stage(said.State), Outcome: Outcome(said.Outcome), Group: said.Group, Attempt: said.Attempt, Error: said.Error, Reason: said.Reason,
 		Withheld: said.Withheld, PublishedAt: timeOrZero(&said.PublishedAtMS), DueAt: timeOrZero(said.DueAtMS), EndedAt: timeOrZero(said.EndedAtMS),
@@ -171,11 +180,11 @@ func timeOrZero(ms *uint64) time.Time {
 
 // Status returns the status of the message with the given ID. See [Client.Status].
 func (q *Queue[M]) Status(ctx context.Context, id MessageID, options ...ConsumeOption) (Status, error) {
-	return q.client.Status(ctx, q.contract.Queue, id, options...)
+	return q.client.Status(ctx, q.contract.Queue, id, append(slices.Clip(options), withContract(q.declared()))...)
 }
 
 // Wait blocks until the message is acknowledged and returns its encoded result. See [Client.Wait],
 // and [ResultQueue.Wait] for a decoded result.
 func (q *Queue[M]) Wait(ctx context.Context, id MessageID, timeout time.Duration, options ...ConsumeOption) ([]byte, error) {
-	return q.client.Wait(ctx, q.contract.Queue, id, timeout, options...)
+	return q.client.Wait(ctx, q.contract.Queue, id, timeout, append(slices.Clip(options), withContract(q.declared()))...)
 }

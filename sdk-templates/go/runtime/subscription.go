@@ -376,7 +376,8 @@ func (s *Subscription) toWire() *wireConsume {
 	o := s.options
 	consume := &wireConsume{
 		Subscription: s.number, Queue: s.queue, Group: o.group, Prefetch: o.prefetch, PrefetchBytes: o.bytes, Concurrency: o.concurrency,
-		VisibilityTimeoutMS: milliseconds(o.visibility), StartAt: o.start.toWire(), Contract: o.contract, Reads: o.reads, Adaptive: o.adaptive,
+		VisibilityTimeoutMS: milliseconds(o.visibility), StartAt: o.start.toWire(), Reads: o.reads, Adaptive: o.adaptive,
+		Contract: o.contract.fingerprint, Descriptors: o.contract.descriptors,
 	}
 	switch {
 	case s.serve:

@@ -132,6 +132,29 @@ type wireConsume struct {
 	Resumes             bool         `wire:"20,resumes"`
 	BatchSize           uint32       `wire:"21,batch_size"`
 	KeyRuns             bool         `wire:"22,key_runs"`
+	Descriptors         []byte       `wire:"26,descriptors"`
+}
+
+type wireDescriptors struct {
+	Messages  []*wireTypeDescriptor `wire:"1,messages"`
+	Enums     []*wireTypeDescriptor `wire:"2,enums"`
+	ReplyType string                `wire:"3,reply_type"`
+}
+
+type wireTypeDescriptor struct {
+	Name     string                 `wire:"1,name"`
+	Fields   []*wireFieldDescriptor `wire:"2,fields"`
+	MapEntry bool                   `wire:"3,map_entry"`
+}
+
+type wireFieldDescriptor struct {
+	Name         string  `wire:"1,name"`
+	Number       uint32  `wire:"2,number"`
+	Kind         uint32  `wire:"3,kind"`
+	Label        uint32  `wire:"4,label"`
+	TypeName     string  `wire:"5,type_name"`
+	OneofName    string  `wire:"6,oneof_name"`
+	DefaultValue *string `wire:"7,default_value"`
 }
 
 type wireReads struct {
@@ -223,6 +246,7 @@ type wireFetch struct {
 	StartAt             *wireStartAt `wire:"7,start_at"`
 	Contract            []byte       `wire:"8,contract"`
 	Reads               *wireReads   `wire:"9,reads"`
+	Descriptors         []byte       `wire:"10,descriptors"`
 }
 
 type wireFetched struct {
@@ -272,6 +296,7 @@ type wireCall struct {
 	CallID        []byte        `wire:"6,call_id"`
 	Subscription  uint32        `wire:"7,subscription"`
 	SchemaVersion uint32        `wire:"8,schema_version"`
+	Warning       string        `wire:"9,warning"`
 }
 
 type wireCallResponse struct {
@@ -281,6 +306,7 @@ type wireCallResponse struct {
 	Error         *wireError    `wire:"4,error"`
 	SchemaVersion uint32        `wire:"5,schema_version"`
 	NotStarted    bool          `wire:"6,not_started"`
+	Warning       string        `wire:"7,warning"`
 }
 
 type wireCancel struct {
@@ -761,16 +787,18 @@ type wireDelayedCancelled struct {
 }
 
 type wireDeadLetters struct {
-	Queue   string  `wire:"1,queue"`
-	Group   string  `wire:"2,group"`
-	ID      []byte  `wire:"3,id"`
-	Reason  string  `wire:"4,reason"`
-	SinceMS *uint64 `wire:"5,since_ms"`
-	UntilMS *uint64 `wire:"6,until_ms"`
-	Max     uint32  `wire:"7,max"`
-	FromSeq uint64  `wire:"8,from_seq"`
-	Error   *string `wire:"9,error"`
-	Filter  string  `wire:"10,filter"`
+	Queue       string  `wire:"1,queue"`
+	Group       string  `wire:"2,group"`
+	ID          []byte  `wire:"3,id"`
+	Reason      string  `wire:"4,reason"`
+	SinceMS     *uint64 `wire:"5,since_ms"`
+	UntilMS     *uint64 `wire:"6,until_ms"`
+	Max         uint32  `wire:"7,max"`
+	FromSeq     uint64  `wire:"8,from_seq"`
+	Error       *string `wire:"9,error"`
+	Filter      string  `wire:"10,filter"`
+	Contract    []byte  `wire:"11,contract"`
+	Descriptors []byte  `wire:"12,descriptors"`
 }
 
 type wireDeadLetterKinds struct {
@@ -822,11 +850,13 @@ type wireScheduleSet struct {
 	TtlMS           *uint64       `wire:"13,ttl_ms"`
 	JitterMS        *uint64       `wire:"14,jitter_ms"`
 	FromCode        bool          `wire:"15,from_code"`
+	Contract        []byte        `wire:"16,contract"`
 }
 
 type wireScheduleName struct {
-	Queue string `wire:"1,queue"`
-	Name  string `wire:"2,name"`
+	Queue    string `wire:"1,queue"`
+	Name     string `wire:"2,name"`
+	Contract []byte `wire:"3,contract"`
 }
 
 type wireScheduleList struct {
@@ -861,6 +891,7 @@ type wireScheduleInfo struct {
 	Warning         string              `wire:"19,warning"`
 	JitterMS        uint64              `wire:"20,jitter_ms"`
 	FromCode        bool                `wire:"21,from_code"`
+	ContractWarning string              `wire:"22,contract_warning"`
 }
 
 type wireScheduleTime struct {
@@ -993,10 +1024,12 @@ type wireFound struct {
 }
 
 type wireMessageStatus struct {
-	Queue string `wire:"1,queue"`
-	ID    []byte `wire:"2,id"`
-	Group string `wire:"3,group"`
-	Waits bool   `wire:"4,waits"`
+	Queue       string `wire:"1,queue"`
+	ID          []byte `wire:"2,id"`
+	Group       string `wire:"3,group"`
+	Waits       bool   `wire:"4,waits"`
+	Contract    []byte `wire:"5,contract"`
+	Descriptors []byte `wire:"6,descriptors"`
 }
 
 type wireMessageStatusResponse struct {
@@ -1015,6 +1048,7 @@ type wireMessageStatusResponse struct {
 	DueAtMS       *uint64 `wire:"13,due_at_ms"`
 	EndedAtMS     *uint64 `wire:"14,ended_at_ms"`
 	Note          string  `wire:"15,note"`
+	Warning       string  `wire:"16,warning"`
 }
 
 type wireProgress struct {

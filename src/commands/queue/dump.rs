@@ -52,7 +52,7 @@ pub(super) async fn run(args: DumpArgs) -> Result<(), Failure> {
     let info = client.queue_info(queue).await.map_err(failure)?;
     let mut file = DumpFile {
         count: 0,
-        payloads: Payloads::new(&client, queue, args.bodies).await.map_err(failure)?,
+        payloads: Payloads::new(&client, queue, args.bodies),
         progress: progress::counter("{spinner} {human_pos} messages, {per_sec}", true),
     };
     let mut warnings = match client.dump(queue, group, None).await {

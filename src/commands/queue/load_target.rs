@@ -8,7 +8,7 @@ use qwerq_contracts::{Answer, Contract};
 use qwerq_proto::excerpt;
 
 use super::dump_file::DumpedContract;
-use super::dump_payloads::fetch;
+use crate::broker::stored_types::fetch;
 use crate::broker::{self, contract::JsonContract};
 use crate::failure::Failure;
 use crate::output;

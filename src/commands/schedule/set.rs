@@ -207,5 +207,6 @@ async fn request(
         priority: args.priority.map(u32::from),
         ttl_ms: args.ttl,
         from_code: false,
+        ..wire::ScheduleSet::default()
     })
 }

@@ -341,7 +341,11 @@ fn jitter_is_a_stable_delay_per_name_that_leaves_the_scheduled_time_unchanged() 
                 "x",
             ],
         );
-        let request = wire::ScheduleName { queue: "jobs".to_owned(), name: name.to_owned() };
+        let request = wire::ScheduleName {
+            queue: "jobs".to_owned(),
+            name: name.to_owned(),
+            ..Default::default()
+        };
         Raw::hello(broker.address)
             .ask::<wire::ScheduleInfo>(Opcode::ScheduleInfo, &request, Opcode::ScheduleInfoResponse)
             .next[0]
@@ -411,7 +415,11 @@ fn a_schedule_from_code_is_upserted_and_stays_marked_as_from_code() {
     run_ok(&broker, &tick("update", &["--every", "2h"]));
     broker.kill();
     broker.restart();
-    let name = wire::ScheduleName { queue: "jobs".to_owned(), name: "tick".to_owned() };
+    let name = wire::ScheduleName {
+        queue: "jobs".to_owned(),
+        name: "tick".to_owned(),
+        ..Default::default()
+    };
     let stored: wire::ScheduleInfo =
         Raw::hello(broker.address).ask(Opcode::ScheduleInfo, &name, Opcode::ScheduleInfoResponse);
     assert_eq!((stored.from_code, stored.message.unwrap().ttl_ms), (true, None));

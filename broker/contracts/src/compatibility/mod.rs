@@ -38,11 +38,11 @@ use bytes::Bytes;
 pub use self::{
     change::{Breaks, Change, Layer},
     inherited::ALREADY_BROKEN_RULE,
-    reading::{Difference, Effect, Reading},
+    reading::{Conversion, Difference, Effect, Reading},
     reads::Reader,
     rule::Rule,
     source_locations::{SourceLocation, SourceLocations},
-    stored::{VersionUsers, new_harm},
+    stored::{VersionUsers, new_harms},
     verdict::{
         Candidate, Verdict, allow_rollback, describe, is_advisory, is_break, is_stricter_rule,
     },

@@ -7,11 +7,14 @@
 use qwerq_proto::{STORED_RULE, wire};
 
 use super::clients::listed;
-use super::reading::{Difference, Effect};
+use super::reading::{Conversion, Difference, Effect};
 use crate::Contract;
 
 /// The maximum number of publishers, and of schedules, that a finding names.
 const NAMED_MAX: usize = 10;
+
+/// The maximum number of fields with new presence that are reported for one version.
+const UNSET_MAX: usize = 10;
 
 /// Everything that holds or produces a queue's payloads.
 #[derive(Debug, Default)]
@@ -20,41 +23,75 @@ pub struct VersionUsers {
     pub counts: wire::SchemaCounts,
     /// The connected publishers, each with its version.
     pub publishers: Vec<(String, u32)>,
-    /// The names of the schedules. Their payloads have the active version.
-    pub schedules: Vec<String>,
+    /// The schedules whose bodies stay as they are, and are not misread.
+    unchanged_schedules: Vec<String>,
+    /// The schedules whose bodies are misread, because they cannot be re-encoded.
+    misread_schedules: Vec<String>,
     /// The active version before the change, or 0 if there is none.
-    pub active: u32,
+    active: u32,
 }
 
-/// Returns the worst thing that `candidate` does to the messages of `writer`, apart from what the
-/// `active` version already does. So a harmless change does not repeat an earlier warning.
+/// Returns the worst thing that `candidate` does to the messages of `writer`, followed by the fields
+/// that gain presence. It omits what the `active` version already does, so a harmless change does
+/// not repeat an earlier warning.
 #[must_use]
-pub fn new_harm(candidate: &Contract, active: &Contract, writer: &Contract) -> Option<Difference> {
+pub fn new_harms(candidate: &Contract, active: &Contract, writer: &Contract) -> Vec<Difference> {
     let reading = candidate.reading(writer, None);
-    let mut harms: Vec<&Difference> =
-        reading.differences().iter().filter(|it| it.effect != Effect::Renamed).collect();
-    if !harms.is_empty() {
-        let today = active.reading(writer, None);
-        harms.retain(|harm| !today.differences().contains(harm));
+    if reading.differences().is_empty() && reading.gained_presence().is_empty() {
+        return Vec::new();
     }
-    harms.into_iter().min_by_key(|harm| harm.effect).cloned()
+
+    let today = active.reading(writer, None);
+    let is_new = |harm: &&Difference| {
+        harm.effect != Effect::Renamed
+            && !today.differences().contains(harm)
+            && !today.gained_presence().contains(harm)
+    };
+    let worst = reading.differences().iter().filter(is_new).min_by_key(|harm| harm.effect);
+    let unset = reading.gained_presence().iter().filter(is_new).take(UNSET_MAX);
+    worst.into_iter().chain(unset).cloned().collect()
 }
 
 impl VersionUsers {
+    /// Creates an empty list for a queue with that active version, which is 0 if it has none.
+    #[must_use]
+    pub fn new(active: u32) -> VersionUsers {
+        VersionUsers { active, ..VersionUsers::default() }
+    }
+
+    /// Records a schedule with what the candidate version does to its body, which has the active
+    /// version.
+    pub fn add_schedule(&mut self, name: &str, conversion: &Conversion) {
+        match conversion {
+            Conversion::Unneeded => self.unchanged_schedules.push(name.to_owned()),
+            Conversion::Lossy(_) => self.misread_schedules.push(name.to_owned()),
+            Conversion::Converted(_) => {}
+        }
+    }
+
     /// Whether a version may have messages, publishers or schedules.
     #[must_use]
     pub fn uses(&self, version: u32) -> bool {
-        self.describe(version).is_some()
+        let all_schedules = [&self.unchanged_schedules[..], &self.misread_schedules].concat();
+        self.describe(version, &all_schedules).is_some()
     }
 
     /// Returns the warning about the harm to one version, or `None` if nothing uses that version.
     #[must_use]
     pub fn harm_finding(&self, version: u32, harm: Difference) -> Option<wire::SchemaFinding> {
-        let users = self.describe(version)?;
+        let is_misread = harm.effect <= Effect::Narrowed;
+        let schedules =
+            if is_misread { &self.misread_schedules } else { &self.unchanged_schedules };
+        let users = self.describe(version, schedules)?;
         let (verb, instead) = match harm.effect {
             Effect::Dropped | Effect::Renamed => (
                 "ignores this value in",
                 "if the value still matters, handle these messages before you update the consumers",
+            ),
+            Effect::Unset => (
+                "reads a zero or empty value of this field as unset in",
+                "if consumers replace an unset value with a default, handle these messages and \
+                 update their publishers first, or add a new field instead",
             ),
             Effect::Narrowed => (
                 "misreads any value that does not fit its type in",
@@ -62,16 +99,16 @@ impl VersionUsers {
             ),
             Effect::Misread => (
                 "misreads",
-                "drain or migrate the messages, and update their publishers and schedules; with \
+                "drain or migrate the messages, and update their publishers; with \
                  `on_incompatible = \"dlq\"`, no group gets a message that it would misread. A \
                  stream cannot be drained: see docs/guides/changing-contracts.md",
             ),
         };
         let mut instead = instead.to_owned();
-        if harm.effect <= Effect::Narrowed && version == self.active && !self.schedules.is_empty() {
+        if is_misread && version == self.active && !schedules.is_empty() {
             instead.push_str(
-                ". `on_incompatible` does not cover schedules: set the body of each one again, in \
-                 qwerq.toml or with `qwer-q schedule update`",
+                ". Re-encoding the schedules' bodies would lose a value, and `on_incompatible` does \
+                 not cover them: set each body again, in qwerq.toml or with `qwer-q schedule update`",
             );
         }
         Some(wire::SchemaFinding {
@@ -101,12 +138,12 @@ impl VersionUsers {
         })
     }
 
-    fn describe(&self, version: u32) -> Option<String> {
+    fn describe(&self, version: u32, schedules: &[String]) -> Option<String> {
         let mut users = Vec::from_iter(self.describe_messages(version));
         let publishers = self.publishers.iter().filter(|(_, used)| *used == version);
         users.extend(named("connected publisher", publishers.map(|(name, _)| name).collect()));
         if version == self.active {
-            users.extend(named("schedule", self.schedules.iter().collect()));
+            users.extend(named("schedule", schedules.iter().collect()));
         }
         (!users.is_empty()).then(|| users.join("; "))
     }

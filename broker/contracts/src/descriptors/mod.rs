@@ -4,8 +4,8 @@
 //! `link` resolves every name and builds the `schema`; `error` has its errors. `lowered` translates
 //! editions to proto2 and proto3, and `pool` builds a `prost-reflect` pool. `rules` and `limits`
 //! have the extra checks for new contracts. `imports` resolves public imports. `edition_files`
-//! supports compiling .proto text in editions. Files are kept as raw bytes, so that custom options
-//! survive.
+//! supports compiling .proto text in editions, and `reduced` is the form that clients send. Files
+//! are kept as raw bytes, so that custom options survive.
 
 pub(crate) mod edition_files;
 pub(crate) mod error;
@@ -17,6 +17,7 @@ pub(crate) mod lowered;
 pub(crate) mod name_conflicts;
 pub(crate) mod option_order;
 pub(crate) mod pool;
+pub(crate) mod reduced;
 pub(crate) mod rules;
 pub(crate) mod schema;
 

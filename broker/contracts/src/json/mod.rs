@@ -6,6 +6,7 @@
 //! the two differ and why. Start at `decode` (JSON to payload) and `encode` (payload to JSON).
 //! `transcode` is the fast equivalent of `decode`, for callers that convert many messages.
 
+mod added_fields;
 mod decode;
 mod encode;
 mod error;
@@ -25,8 +26,8 @@ use bytes::Bytes;
 use prost_reflect::MessageDescriptor;
 
 pub use self::{
-    error::JsonError, omitted::omitted, transcode::Transcoder, tree::Json,
-    zero_enums::name_zero_enums,
+    added_fields::can_replace, error::JsonError, omitted::omitted, transcode::Transcoder,
+    tree::Json, zero_enums::name_zero_enums,
 };
 
 /// Converts JSON text to a payload.

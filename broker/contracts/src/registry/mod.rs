@@ -5,8 +5,10 @@
 
 mod choice;
 mod filters;
+mod misread;
 mod readings;
 mod rules;
+mod unregistered;
 
 use std::{
     collections::HashMap,
@@ -18,7 +20,11 @@ use arc_swap::ArcSwap;
 use qwerq_proto::option_value::Rules;
 use rustc_hash::FxBuildHasher;
 
-pub use self::{choice::Choice, rules::Side};
+pub use self::{
+    choice::Choice,
+    misread::{MISREAD_WARNING_BYTES_MAX, Misread, Route},
+    rules::Side,
+};
 use crate::validator::tables::Tables;
 use crate::{Contract, Fingerprint, LaneField};
 
@@ -34,6 +40,7 @@ pub struct Registry {
     tables: Mutex<HashMap<Fingerprint, Weak<Tables>>>,
     filters: filters::RecentFilters,
     readings: readings::Readings,
+    unregistered: unregistered::Unregistered,
 }
 
 type Shard = HashMap<String, Arc<QueueContract>, FxBuildHasher>;
@@ -54,8 +61,10 @@ pub struct QueueContract {
 /// One version of a queue's contract.
 #[derive(Debug)]
 pub struct ContractVersion {
-    /// The version number, starting at 1.
+    /// The version number, starting at 1. It is 0 for a contract that is not registered.
     pub version: u32,
+    /// When it was registered, in milliseconds since 1970.
+    pub registered_at: u64,
     /// The compiled contract.
     pub contract: Contract,
 }
@@ -138,6 +147,7 @@ impl Default for Registry {
             tables: Mutex::default(),
             filters: Default::default(),
             readings: Default::default(),
+            unregistered: Default::default(),
         }
     }
 }
@@ -169,14 +179,14 @@ impl Registry {
     pub fn install(
         &self,
         queue: &str,
-        version: u32,
-        mut contract: Contract,
+        mut installed: ContractVersion,
         active: bool,
     ) -> Arc<QueueContract> {
         let mut tables = self.lock();
-        share(&mut tables, &mut contract);
+        share(&mut tables, &mut installed.contract);
+        let version = installed.version;
         self.update(queue, |queue| {
-            let installed = Arc::new(ContractVersion { version, contract });
+            let installed = Arc::new(installed);
             match queue.versions.binary_search_by_key(&version, |known| known.version) {
                 Ok(index) => queue.versions[index] = Arc::clone(&installed),
                 Err(index) => queue.versions.insert(index, Arc::clone(&installed)),

@@ -1,9 +1,9 @@
 //! A cache of [`Reading`]s, so that a pair of versions is not compared again for each message.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use super::Registry;
+use super::{Registry, Side};
 use crate::compatibility::Reading;
 use crate::{Contract, Fingerprint};
 
@@ -13,8 +13,8 @@ const BYTES_MAX: usize = 4 << 20;
 /// The memory of an entry without differences and fields.
 const ENTRY_BYTES: usize = 512;
 
-/// The reader, the writer, and the fields that are read.
-type Key = (Fingerprint, Fingerprint, Option<Arc<[String]>>);
+/// The reader, the writer, the fields that are read, and whether they are those of a reply.
+type Key = (Fingerprint, Fingerprint, Option<Arc<[String]>>, bool);
 
 #[derive(Debug, Default)]
 pub(super) struct Readings(Mutex<Cache>);
@@ -23,6 +23,12 @@ pub(super) struct Readings(Mutex<Cache>);
 struct Cache {
     entries: HashMap<Key, Arc<Reading>>,
     bytes: usize,
+}
+
+impl Readings {
+    fn lock(&self) -> MutexGuard<'_, Cache> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 impl Registry {
@@ -34,15 +40,29 @@ impl Registry {
         writer: &Contract,
         fields: Option<&Arc<[String]>>,
     ) -> Arc<Reading> {
-        let mut cache = self.readings.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let key = (*reader.fingerprint(), *writer.fingerprint(), fields.cloned());
-        if let Some(known) = cache.entries.get(&key) {
+        self.reading_of(Side::Message, reader, writer, fields)
+    }
+
+    /// Like [`Registry::reading`], for either messages or replies and results.
+    #[must_use]
+    pub fn reading_of(
+        &self,
+        side: Side,
+        reader: &Contract,
+        writer: &Contract,
+        fields: Option<&Arc<[String]>>,
+    ) -> Arc<Reading> {
+        let key =
+            (*reader.fingerprint(), *writer.fingerprint(), fields.cloned(), side == Side::Reply);
+        if let Some(known) = self.readings.lock().entries.get(&key) {
             return Arc::clone(known);
         }
 
-        let reading = Arc::new(reader.reading(writer, key.2.as_deref()));
+        // The shard and the calls share the cache, so it is not locked during a comparison.
+        let reading = Arc::new(reader.reading_of(side, writer, key.2.as_deref()));
         let paths = key.2.as_deref().unwrap_or_default();
         let path_bytes: usize = paths.iter().map(|path| size_of::<String>() + path.len()).sum();
+        let mut cache = self.readings.lock();
         if cache.bytes >= BYTES_MAX {
             *cache = Cache::default();
         }

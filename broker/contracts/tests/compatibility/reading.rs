@@ -2,8 +2,8 @@
 
 use prost::Message;
 use prost_reflect::{DynamicMessage, Kind, MessageDescriptor, ReflectMessage, Value};
-use qwerq_contracts::Contract;
-use qwerq_contracts::compatibility::{Effect, Version, compare};
+use qwerq_contracts::compatibility::{Conversion, Effect, Version, compare};
+use qwerq_contracts::{Contract, StoredFiles, json};
 use qwerq_proto::option_value::{Direction, Level};
 
 use crate::compile::compile_sources;
@@ -15,6 +15,12 @@ fn descriptors(syntax: &str, body: &str) -> Vec<u8> {
 
 fn contract(syntax: &str, body: &str) -> Contract {
     Contract::compile(&descriptors(syntax, body), "M", None).expect("it compiles")
+}
+
+/// Returns the descriptors that a client of the contract sends.
+fn client_descriptors(body: &str) -> Vec<u8> {
+    let files = StoredFiles::of_set(descriptors("proto3", body).into()).expect("it links");
+    files.client_descriptors("M", None).expect("it has the type")
 }
 
 /// Returns the most serious difference, as its effect and path.
@@ -90,6 +96,60 @@ fn a_break_inside_a_oneof_member_spares_the_other_members() {
         let misread = payloads.map(|payload| reading.misread(&payload).is_some());
         assert_eq!(misread, expected, "{before} -> {after}");
     }
+}
+
+#[test]
+fn a_misread_payload_is_converted_by_name_unless_that_loses_a_value() {
+    let swapped = ("string a = 1; string b = 2;", "string b = 1; string a = 2;");
+    let enums = ("enum E { X = 0; Y = 1; } E a = 1;", "enum E { Y = 0; X = 1; } E a = 1;");
+    let maps = ("map<string, int64> a = 1;", "map<string, sint64> a = 1;");
+    let lists = ("repeated int32 a = 1;", "sint32 a = 1;");
+    for ((written, read), sent, expected) in [
+        (swapped, r#"{"a":"ann"}"#, r#"{"a":"ann"}"#),
+        (swapped, "{}", "unneeded"),
+        (enums, "{}", r#"{"a":"X"}"#),
+        (maps, r#"{"a":{"k":"-991"}}"#, r#"{"a":{"k":"-991"}}"#),
+        (lists, r#"{"a":[7]}"#, r#"{"a":7}"#),
+        (lists, r#"{"a":[7,8]}"#, "loses M.a"),
+        (("int64 a = 1;", "sint32 a = 1;"), r#"{"a":"5000000000"}"#, "loses M.a"),
+        (("int64 a = 1;", "string a = 1;"), r#"{"a":"1"}"#, "loses M.a"),
+        (("int32 a = 1; bool b = 2;", "sint32 a = 1;"), r#"{"a":1,"b":true}"#, "loses M.b"),
+    ] {
+        let [writer, reader] = [written, read].map(|body| contract("proto3", body));
+        let root =
+            |it: &Contract| it.pool().expect("it links").get_message_by_name("M").expect("M");
+        let payload = json::decode(&root(&writer), sent.as_bytes()).expect("it fits");
+
+        let outcome = match reader.convert(&writer, &reader.reading(&writer, None), &payload) {
+            Conversion::Unneeded => "unneeded".to_owned(),
+            Conversion::Lossy(difference) => format!("loses {}", difference.path),
+            Conversion::Converted(bytes) => {
+                let message = DynamicMessage::decode(root(&reader), &bytes[..]).expect("valid");
+                serde_json::to_string(&message).expect("it has a JSON form")
+            }
+        };
+        assert_eq!(outcome, expected, "{written} -> {read}: {sent}");
+    }
+}
+
+#[test]
+fn damaged_client_descriptors_cause_no_panic() {
+    let body = "enum E { X = 0; } map<string, M> a = 1; oneof o { E b = 2; sint32 c = 3; }";
+    let writer = contract("proto3", body);
+    let intact = client_descriptors(body);
+    let mut usable = 0;
+    for index in 0..intact.len() {
+        for byte in [0, 1, 2, 3, 10, 11, 14, 0x7f, 0xff] {
+            let mut damaged = intact.clone();
+            damaged[index] = byte;
+            let Some(reader) = Contract::from_descriptors(&damaged) else { continue };
+            let reading = reader.reading(&writer, None);
+            let _ =
+                reader.first_change(&writer, &reading, None, b"\x0a\x05\x0a\x01k\x12\0\x10\x05");
+            usable += 1;
+        }
+    }
+    assert!(usable > 20 && usable < intact.len() * 9, "{usable}");
 }
 
 const TYPES: [&str; 17] = [
@@ -276,6 +336,9 @@ fn random_changes_are_reported_if_they_change_a_value_and_not_if_they_are_compat
         for (from, to) in [(0, 1), (1, 0)] {
             let ((writer, written_type), (reader, read_type)) = (&versions[from], &versions[to]);
             let reading = reader.reading(writer, None);
+            let described = Contract::from_descriptors(&client_descriptors(&texts[to]));
+            let described = described.expect("the descriptors are usable");
+            let described_reading = described.reading(writer, None);
             for _ in 0..8 {
                 let written = random_message(rng, written_type, 2);
                 let payload = written.encode_to_vec();
@@ -286,6 +349,8 @@ fn random_changes_are_reported_if_they_change_a_value_and_not_if_they_are_compat
                 let context = format!("seed {seed}: {} -> {}", texts[from], texts[to]);
                 assert!(effect.is_some() || !is_changed, "not reported; {context}");
                 assert!(effect.is_none() || is_changed || !is_compatible, "reported; {context}");
+                let is_noticed = described_reading.misread(&payload).is_some();
+                assert!(is_noticed || !is_changed, "not reported with descriptors; {context}");
                 changed += usize::from(is_changed);
                 narrowed += usize::from(effect == Some(Effect::Narrowed));
             }

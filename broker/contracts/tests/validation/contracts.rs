@@ -8,7 +8,7 @@ use prost_reflect::prost_types::{
     DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto,
     FileDescriptorSet,
 };
-use qwerq_contracts::registry::Registry;
+use qwerq_contracts::registry::{ContractVersion, Registry};
 use qwerq_contracts::{Contract, Fingerprint, SchemaError, Unknown, descriptor_set, lowered};
 
 use super::payloads::payloads;
@@ -391,7 +391,11 @@ fn queues_with_one_fingerprint_share_tables() {
     let registry = Registry::new();
     assert!(registry.get("a").is_none());
     for queue in 0..300 {
-        registry.install(&format!("q{queue}"), 1, contract(), true);
+        registry.install(
+            &format!("q{queue}"),
+            ContractVersion { version: 1, registered_at: 0, contract: contract() },
+            true,
+        );
     }
 
     let first = registry.get("q0").expect("it is there");
@@ -409,8 +413,9 @@ fn activating_a_version_keeps_other_versions_and_snapshots() {
     let registry = Registry::new();
     let order = Contract::compile(&set, "shop.Order", None).expect("it compiles");
     let line = Contract::compile(&set, "shop.Line", None).expect("it compiles");
-    registry.install("q", 2, line.clone(), true);
-    let held = registry.install("q", 1, order.clone(), false);
+    let numbered = |version, contract| ContractVersion { version, registered_at: 0, contract };
+    registry.install("q", numbered(2, line.clone()), true);
+    let held = registry.install("q", numbered(1, order.clone()), false);
     let active = |registry: &Registry| {
         let queue = registry.get("q").expect("it is there");
         queue.active().map(|active| active.version)

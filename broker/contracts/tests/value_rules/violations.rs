@@ -1,6 +1,7 @@
 //! The content of rule violations, and which value a rule checks if a field occurs several times.
 
-use qwerq_contracts::{Contract, StoredFiles, Unknown, ViolationKind, registry::Registry};
+use qwerq_contracts::registry::{ContractVersion, Registry};
+use qwerq_contracts::{Contract, StoredFiles, Unknown, ViolationKind};
 
 use super::{HEAD, NOW_MS, broken, contract, payload, set_of};
 use crate::support::delimited;
@@ -149,12 +150,8 @@ fn two_queues_with_one_fingerprint_keep_their_own_predefined_rules() {
     let registry = Registry::new();
     for (queue, text) in [("below", text("<", [a, b])), ("above", text(">", [b, a]))] {
         let files = StoredFiles::of_set(set_of(&[("m.proto", &text)]).into()).unwrap();
-        registry.install(
-            queue,
-            1,
-            files.contract("M", None, files.fingerprint("M", None).unwrap()).unwrap(),
-            true,
-        );
+        let contract = files.contract("M", None, files.fingerprint("M", None).unwrap()).unwrap();
+        registry.install(queue, ContractVersion { version: 1, registered_at: 0, contract }, true);
     }
 
     let [below, above] = ["below", "above"]

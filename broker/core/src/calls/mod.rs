@@ -23,7 +23,7 @@ use crate::ids::{Millis, SessionId, SubscriptionKey};
 pub use call_id::CallId;
 use line::Line;
 pub use line::{LINE_BYTES_MAX, LINE_CALLS_MAX};
-pub use responder::{FRAME_BYTES, Serve, Serving};
+pub use responder::{CallerContract, FRAME_BYTES, Serve, Serving};
 use responder::{Responder, ResponderNumber};
 pub use timing::Timing;
 
@@ -51,6 +51,8 @@ pub struct NewCall<'a> {
     pub deadline: Millis,
     /// The request. It is opaque here.
     pub request: Vec<u8>,
+    /// The caller's contract, which [`Serving`] reports.
+    pub contract: CallerContract,
 }
 
 /// A message that the broker must send to a client.
@@ -133,6 +135,7 @@ pub struct CallStats {
 #[derive(Debug)]
 struct Call {
     caller: Caller,
+    contract: CallerContract,
     queue: Arc<str>,
     timing: Timing,
     /// When it expires: at its deadline, or earlier while its queue has no responder.
@@ -379,6 +382,7 @@ impl Calls {
             counter,
             Call {
                 caller: call.caller,
+                contract: call.contract,
                 queue: Arc::clone(&queue),
                 timing,
                 expires_at,
@@ -401,7 +405,9 @@ impl Calls {
     /// Describes the responder that is handling a call, if it belongs to `session`.
     #[must_use]
     pub fn serving(&self, session: SessionId, id: CallId) -> Option<Serving<'_>> {
-        self.responder_of(session, id).map(Responder::serving)
+        let responder = self.responder_of(session, id)?;
+        let call = self.calls.get(&id.counter)?;
+        Some(responder.serving(call.caller.session, call.contract))
     }
 
     /// Completes a call and returns its caller. Returns `None` if the call has ended, is unknown,

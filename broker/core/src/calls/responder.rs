@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::dispatch::Bounds;
-use crate::ids::SubscriptionKey;
+use crate::ids::{SessionId, SubscriptionKey};
 
 /// Identifies a responder for as long as it has calls, even if the client reuses its subscription
 /// number.
@@ -27,7 +27,16 @@ pub struct Serve<'a> {
     pub contract: Option<[u8; 32]>,
 }
 
-/// The queue and contract of a responder.
+/// The contract of a caller.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct CallerContract {
+    /// The fingerprint of the version that encoded the request, if there is one.
+    pub fingerprint: Option<[u8; 32]>,
+    /// Whether the caller has declared that version, and so decodes the reply with it.
+    pub is_declared: bool,
+}
+
+/// The queue of a call, and the contracts of its responder and its caller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Serving<'a> {
     /// The subscription.
@@ -36,6 +45,10 @@ pub struct Serving<'a> {
     pub queue: &'a Arc<str>,
     /// The contract that it declared.
     pub contract: Option<[u8; 32]>,
+    /// The caller's connection.
+    pub caller: SessionId,
+    /// The caller's contract.
+    pub caller_contract: CallerContract,
 }
 
 #[derive(Debug)]
@@ -121,7 +134,17 @@ impl Responder {
         self.late_bytes = 0;
     }
 
-    pub(super) fn serving(&self) -> Serving<'_> {
-        Serving { subscription: self.key, queue: &self.queue, contract: self.contract }
+    pub(super) fn serving(
+        &self,
+        caller: SessionId,
+        caller_contract: CallerContract,
+    ) -> Serving<'_> {
+        Serving {
+            subscription: self.key,
+            queue: &self.queue,
+            contract: self.contract,
+            caller,
+            caller_contract,
+        }
     }
 }

@@ -1,6 +1,6 @@
 //! A responder that receives more calls than it can answer, in simulated time.
 
-use qwerq_core::calls::{Event, NewCall, Serve};
+use qwerq_core::calls::{CallerContract, Event, NewCall, Serve};
 use qwerq_core::dispatch::Bounds;
 use qwerq_core::{Caller, Calls, SessionId, SubscriptionKey};
 
@@ -42,7 +42,13 @@ fn replies(timer: Timer, spread_ms: u64) -> u64 {
             calls
                 .call(
                     now,
-                    NewCall { caller: caller_at(now), queue: "q", deadline, request: Vec::new() },
+                    NewCall {
+                        caller: caller_at(now),
+                        contract: CallerContract::default(),
+                        queue: "q",
+                        deadline,
+                        request: Vec::new(),
+                    },
                 )
                 .expect("the line has room");
         }

@@ -1,8 +1,8 @@
 //! One test for each rule of calls.
 
 use qwerq_core::calls::{
-    CallId, End, Event, FRAME_BYTES, KEPT_BYTES_MAX, LINE_BYTES_MAX, LINE_CALLS_MAX, NewCall,
-    NotTaken, Serve,
+    CallId, CallerContract, End, Event, FRAME_BYTES, KEPT_BYTES_MAX, LINE_BYTES_MAX,
+    LINE_CALLS_MAX, NewCall, NotTaken, Serve,
 };
 use qwerq_core::dispatch::Bounds;
 use qwerq_core::{Caller, Calls, SessionId, SubscriptionKey};
@@ -27,7 +27,16 @@ fn served_by(prefetches: &[u32]) -> Calls {
 
 fn call(calls: &mut Calls, now: u64, request_id: u32, deadline: u64) -> Result<(), NotTaken> {
     let caller = Caller { session: SessionId(CALLER), request_id };
-    calls.call(now, NewCall { caller, queue: "q", deadline, request: vec![0; 10] })
+    calls.call(
+        now,
+        NewCall {
+            caller,
+            contract: CallerContract::default(),
+            queue: "q",
+            deadline,
+            request: vec![0; 10],
+        },
+    )
 }
 
 /// Expects a handover as the next event, and returns its session and call id.
@@ -164,6 +173,7 @@ fn waiting_calls_are_limited_in_bytes() {
             0,
             NewCall {
                 caller,
+                contract: CallerContract::default(),
                 queue: "q",
                 deadline: 100,
                 request: vec![0; usize::try_from(bytes).unwrap()],
@@ -260,6 +270,7 @@ fn call_beyond_the_kept_bytes_limit_cannot_be_given_back() {
                 0,
                 NewCall {
                     caller,
+                    contract: CallerContract::default(),
                     queue: "q",
                     deadline: 100,
                     request: vec![0; usize::try_from(bytes).unwrap()],

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use qwerq_core::calls::{CallId, Event, NewCall, Serve};
+use qwerq_core::calls::{CallId, CallerContract, Event, NewCall, Serve};
 use qwerq_core::dispatch::Bounds;
 use qwerq_core::{Caller, Calls, SessionId, SubscriptionKey};
 
@@ -100,7 +100,10 @@ impl World {
         let deadline = self.now + self.random.within(1, 100);
         let bytes = if self.random.one_in(10) { 6 << 20 } else { self.random.below(30) };
         let request = vec![0; usize::try_from(bytes).expect("small")];
-        let taken = self.calls.call(self.now, NewCall { caller, queue, deadline, request });
+        let taken = self.calls.call(
+            self.now,
+            NewCall { caller, contract: CallerContract::default(), queue, deadline, request },
+        );
         let expected = self.model.call(self.now, caller, queue, deadline, bytes);
         assert_eq!(taken, expected.map(|_| ()));
         if let Ok(number) = expected {

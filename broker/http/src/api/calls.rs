@@ -12,6 +12,7 @@ use qwerq_broker::token::Right;
 use qwerq_json::{CallAnswer, Payload, headers};
 use qwerq_proto::{ErrorCode, Opcode, op, wire};
 use qwerq_web::server::Peer;
+use qwerq_web::stored_types::StoredTypes;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
@@ -156,12 +157,10 @@ pub(crate) async fn call(
         return Ok((names, reply.payload).into_response());
     }
 
-    let typed = match schema_version {
-        Some(version) => state.contracts.version(&mut session, &queue, version).await,
-        None => None,
-    };
-    let payload =
-        Payload::new(&reply.payload, typed.as_ref().and_then(|typed| typed.types.reply.as_ref()));
+    let reply_type = StoredTypes::default()
+        .of_answer(&state.contracts, &mut session, &queue, reply.schema_version, &reply.payload)
+        .await;
+    let payload = Payload::new(&reply.payload, reply_type.as_ref());
     Ok(Json(CallAnswer { payload, headers: headers(&reply.headers), schema_version })
         .into_response())
 }

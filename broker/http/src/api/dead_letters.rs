@@ -141,6 +141,7 @@ pub(crate) async fn list(
         from_seq: query.from_seq,
         error: query.error,
         filter: searched::filter(query.filter)?,
+        ..wire::DeadLetters::default()
     };
     let mut page = wire::Fetched::default();
     let mut bytes = 0;

@@ -5,6 +5,7 @@ use axum::Json;
 use axum::extract::State;
 use qwerq_json::{Cancelled, DelayedMessage, Released, non_empty};
 use qwerq_proto::{op, wire};
+use qwerq_web::stored_types::StoredTypes;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
@@ -63,21 +64,14 @@ pub(crate) async fn list_delayed(
         .ask(op::PeekDelayed, &wire::PeekDelayed { queue: queue.clone(), after, max, delay_key })
         .await?;
     let mut messages = Vec::with_capacity(page.messages.len());
-    let mut known = (0, None);
+    let mut types = StoredTypes::default();
     for stored in page.messages {
-        let version = stored.message.as_ref().map_or(0, |message| message.schema_version);
-        if known.0 != version {
-            known = (
-                version,
-                if version == 0 {
-                    None
-                } else {
-                    state.contracts.version(&mut session, &queue, version).await
-                },
-            );
+        let mut descriptor = None;
+        if let Some(message) = &stored.message {
+            let typed = types.of_message(&state.contracts, &mut session, &queue, message).await;
+            descriptor = typed.and_then(|typed| typed.descriptor);
         }
-        let descriptor = known.1.as_ref().map(|typed| &typed.types.message);
-        let mut message = DelayedMessage::new(&queue, stored, descriptor);
+        let mut message = DelayedMessage::new(&queue, stored, descriptor.as_ref());
         super::message::compact(&mut message.payload.body);
         messages.push(message);
     }

@@ -7,6 +7,7 @@ use qwerq_broker::token::Right;
 use qwerq_json::{Findings, MessageStatus, TrackedMessage, non_empty};
 use qwerq_proto::{ErrorCode, FIND_VALUE_BYTES_MAX, op, wire};
 use qwerq_web::server::Peer;
+use qwerq_web::stored_types::StoredTypes;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
@@ -162,13 +163,13 @@ pub(crate) async fn message_status(
         queue,
         id: parse_id(&id)?,
         group: query.group.unwrap_or_default(),
-        waits: false,
+        ..wire::MessageStatus::default()
     };
     let status =
         Peer::while_there(peer.as_deref(), session.ask(op::MessageStatus, &request)).await??;
-    let typed = state.contracts.version(&mut session, &request.queue, status.result_version).await;
-    Ok(Json(MessageStatus::new(
-        status,
-        typed.as_ref().and_then(|typed| typed.types.result.as_ref()),
-    )))
+    let version = status.result_version;
+    let result_type = StoredTypes::default()
+        .of_answer(&state.contracts, &mut session, &request.queue, version, status.result())
+        .await;
+    Ok(Json(MessageStatus::new(status, result_type.as_ref())))
 }

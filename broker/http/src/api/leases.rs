@@ -118,6 +118,7 @@ pub(crate) async fn fetch(
         start_at: request.from.as_deref().map(start_at::parse).transpose()?,
         contract: Bytes::new(),
         reads: None,
+        ..wire::Fetch::default()
     };
     let fetched: wire::Fetched =
         Peer::while_there(peer.as_deref(), session.ask(op::Fetch, &fetch)).await??;

@@ -1,15 +1,14 @@
 //! Messages in a response: as JSON, or as one raw payload with the other fields in a header.
 
-use std::collections::BTreeMap;
-
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use qwerq_broker::front_end::LocalSession;
 use qwerq_core::MessageId;
-use qwerq_json::{Body, Message, TrackedMessage, local_version};
+use qwerq_json::{Body, Message, TrackedMessage};
 use qwerq_proto::{ErrorCode, wire};
-use qwerq_web::contracts::{TypeCache, Typed};
+use qwerq_web::contracts::TypeCache;
+use qwerq_web::stored_types::StoredTypes;
 use serde::Serialize;
 
 use crate::problem::Problem;
@@ -27,16 +26,16 @@ pub(crate) async fn decode_all(
     queue: &str,
     delivered: &[wire::Delivered],
 ) -> Vec<Message> {
-    let mut known: BTreeMap<u32, Option<Typed>> = BTreeMap::new();
+    let mut types = StoredTypes::default();
     let mut messages = Vec::with_capacity(delivered.len());
     let mut bytes = 0;
     for delivered in delivered {
-        let version = local_version(queue, delivered);
-        if version != 0 && !known.contains_key(&version) {
-            known.insert(version, contracts.version(session, queue, version).await);
+        let typed = types.of_message(contracts, session, queue, delivered).await;
+        let descriptor = typed.as_ref().and_then(|typed| typed.descriptor.as_ref());
+        let mut message = Message::new(queue, delivered, descriptor);
+        if typed.is_some_and(|typed| typed.is_foreign) {
+            message = message.with_raw_payload(&delivered.payload);
         }
-        let typed = known.get(&version).and_then(Option::as_ref);
-        let mut message = Message::new(queue, delivered, typed.map(|typed| &typed.types.message));
         bytes += delivered.payload.len();
         if bytes > TREE_BYTES_MAX {
             compact(&mut message.body);
@@ -60,16 +59,16 @@ pub(crate) async fn decode_tracked(
     queue: &str,
     tracked: &wire::Tracked,
 ) -> TrackedMessage {
-    let version = tracked.message.as_ref().map_or(0, |message| local_version(queue, message));
-    let of_message = contracts.version(session, queue, version).await;
-    let of_result = contracts.version(session, queue, tracked.result_version).await;
-    let result_type = of_result.as_ref().and_then(|typed| typed.types.result.as_ref());
-    let mut converted = TrackedMessage::new(
-        queue,
-        tracked,
-        of_message.as_ref().map(|typed| &typed.types.message),
-        result_type,
-    );
+    let mut types = StoredTypes::default();
+    let mut message_type = None;
+    if let Some(message) = &tracked.message {
+        let typed = types.of_message(contracts, session, queue, message).await;
+        message_type = typed.and_then(|typed| typed.descriptor);
+    }
+    let result_type =
+        types.of_answer(contracts, session, queue, tracked.result_version, tracked.result()).await;
+    let mut converted =
+        TrackedMessage::new(queue, tracked, message_type.as_ref(), result_type.as_ref());
     compact(&mut converted.payload.body);
     if let Some(result) = &mut converted.result {
         compact(&mut result.body);

@@ -97,6 +97,7 @@ impl ScheduleSettings {
             lane,
             priority,
             ttl_ms,
+            ..wire::ScheduleSet::default()
         })
     }
 }

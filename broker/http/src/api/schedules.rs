@@ -95,7 +95,9 @@ pub(crate) async fn info(
     Session(mut session): Session,
     Path((queue, name)): Names,
 ) -> Result<Json<Schedule>, Problem> {
-    let info = session.ask(op::ScheduleInfo, &wire::ScheduleName { queue, name }).await?;
+    let info = session
+        .ask(op::ScheduleInfo, &wire::ScheduleName { queue, name, ..Default::default() })
+        .await?;
     let typed = state
         .contracts
         .active(&mut session, Opcode::ScheduleInfo, &info.queue)
@@ -172,7 +174,9 @@ pub(crate) async fn delete(
     Session(mut session): Session,
     Path((queue, name)): Names,
 ) -> Result<StatusCode, Problem> {
-    session.ask(op::ScheduleDelete, &wire::ScheduleName { queue, name }).await?;
+    session
+        .ask(op::ScheduleDelete, &wire::ScheduleName { queue, name, ..Default::default() })
+        .await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -191,7 +195,9 @@ pub(crate) async fn pause(
     NoBody: NoBody,
 ) -> Result<Json<Schedule>, Problem> {
     Ok(Json(Schedule::new(
-        session.ask(op::SchedulePause, &wire::ScheduleName { queue, name }).await?,
+        session
+            .ask(op::SchedulePause, &wire::ScheduleName { queue, name, ..Default::default() })
+            .await?,
         None,
     )))
 }
@@ -211,7 +217,9 @@ pub(crate) async fn resume(
     NoBody: NoBody,
 ) -> Result<Json<Schedule>, Problem> {
     Ok(Json(Schedule::new(
-        session.ask(op::ScheduleResume, &wire::ScheduleName { queue, name }).await?,
+        session
+            .ask(op::ScheduleResume, &wire::ScheduleName { queue, name, ..Default::default() })
+            .await?,
         None,
     )))
 }
@@ -231,7 +239,9 @@ pub(crate) async fn run(
     NoBody: NoBody,
 ) -> Result<Json<Schedule>, Problem> {
     Ok(Json(Schedule::new(
-        session.ask(op::ScheduleRun, &wire::ScheduleName { queue, name }).await?,
+        session
+            .ask(op::ScheduleRun, &wire::ScheduleName { queue, name, ..Default::default() })
+            .await?,
         None,
     )))
 }

@@ -9,6 +9,7 @@ use qwerq_broker::front_end::{Receive, Received, Redeem, Redeemed, Redemption};
 use qwerq_contracts::json;
 use qwerq_proto::Opcode;
 use qwerq_web::server::Peer;
+use qwerq_web::stored_types::StoredTypes;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
@@ -224,21 +225,11 @@ async fn text_of_payload(call: &mut Call<'_>, queue: &str, received: &Received) 
         return plain();
     }
 
-    // If this queue has no contract, the message was moved here, and its version belongs to another
-    // queue's contract.
-    let has_contract = call
-        .endpoint
-        .broker
-        .contracts()
-        .get(queue)
-        .is_some_and(|contract| contract.active().is_some());
-    let source = received.source_queue.as_deref().filter(|_| !has_contract);
-    let owner = received.contract_queue.as_deref().or(source).unwrap_or(queue);
-    let typed =
-        call.endpoint.contracts.version(&mut call.session, owner, message.schema_version).await;
-    let Some(json) =
-        typed.and_then(|typed| json::encode(&typed.types.message, &message.payload).ok())
-    else {
+    let typed = StoredTypes::default()
+        .of_message(&call.endpoint.contracts, &mut call.session, queue, message)
+        .await;
+    let descriptor = typed.and_then(|typed| typed.descriptor);
+    let Some(json) = descriptor.and_then(|it| json::encode(&it, &message.payload).ok()) else {
         // A dead letter from a REST publish that violated the contract holds the original JSON.
         return plain().filter(|text| serde_json::from_str::<IgnoredAny>(text).is_ok());
     };

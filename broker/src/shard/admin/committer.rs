@@ -88,6 +88,11 @@ impl Committer<'_> {
         self.shard.log.push(self.shard.clock.now(), body);
     }
 
+    /// Whether the batch can take an entry of that size.
+    pub(super) fn has_room(&self, bytes: usize) -> bool {
+        self.shard.log.has_room(bytes)
+    }
+
     /// Adds an operator's intervention to an empty batch. The caller commits it at once.
     pub(super) fn propose_intervention(
         &mut self,

@@ -264,6 +264,14 @@ impl Clients {
         Some(self.connected.get(&session)?.sighting(what, now, now))
     }
 
+    /// Whether a known client has published to the queue with that contract.
+    pub(in crate::shard) fn has_publisher(&self, queue: QueueId, contract: [u8; 32]) -> bool {
+        let wanted = Use { queue, role: Role::Publish, contract: Some(contract), reads: None };
+        let mut gone = self.gone.range((wanted.clone(), ClientName::default())..);
+        gone.next().is_some_and(|((what, _), _)| *what == wanted)
+            || self.connected.values().any(|client| client.uses.contains_key(&wanted))
+    }
+
     /// Returns the name of a queue's most recently disconnected responder, and when it was last
     /// seen.
     pub(in crate::shard) fn last_responder(&self, queue: QueueId) -> Option<(&str, Millis)> {

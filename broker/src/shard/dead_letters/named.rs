@@ -14,9 +14,7 @@ use crate::session::RESERVED_HEADER;
 use crate::session::item::priority_of;
 use crate::shard::inspect::View;
 use crate::shard::publish::relations::PARTS_HEADERS;
-use crate::written_version::{
-    changed_value, contract_queue, is_numbered_by_holder, typed_since, written_version,
-};
+use crate::written_version::{changed_value, contract_queue, version_owner, written_version};
 
 /// The history of a message that has been a dead letter before.
 #[derive(Default)]
@@ -53,7 +51,7 @@ pub(in crate::shard) fn version_in_source(
     holder: &Queue,
     message: &wire::Delivered,
 ) -> u32 {
-    if is_numbered_by_holder(typed_since(holder), message) {
+    if version_owner(holder, message) == Some(&*holder.name) {
         version_in(source, holder, message.schema_version)
     } else {
         message.schema_version

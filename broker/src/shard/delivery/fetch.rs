@@ -12,7 +12,7 @@ use qwerq_proto::name::DEFAULT_GROUP;
 use qwerq_proto::{ErrorCode, MAX_FRAME_BYTES, Opcode, encode_frame, encode_payload_frame, wire};
 
 use super::consume::{check_group_and_timeout, or_default};
-use super::misreads::{TypedConsumer, WARNINGS_BYTES};
+use super::misreads::{Surroundings, TypedConsumer, WARNINGS_BYTES};
 use super::receipts::LeasedReplies;
 use super::{Deliveries, put_delivered};
 use crate::limits::ALLOWANCE_BYTES;
@@ -407,13 +407,12 @@ impl Shard {
                 self.put_with_receipt(now, fetch.subscribe.group, &delivery, &mut fetched.bytes)?
             } else {
                 let put = |stored: &[u8]| put_fetched(&mut fetched, &delivery, stored);
-                self.leader.misreads.read(
-                    &self.state,
-                    &self.deps.registry,
-                    &mut self.payloads,
-                    (&delivery).into(),
-                    put,
-                )?
+                let around = Surroundings {
+                    state: &self.state,
+                    registry: &self.deps.registry,
+                    clients: &self.leader.clients,
+                };
+                self.leader.misreads.read(around, &mut self.payloads, (&delivery).into(), put)?
             };
             messages += u64::from(is_read);
         }

@@ -9,31 +9,32 @@ use std::sync::Arc;
 
 use prost::Message;
 use qwerq_contracts::Fingerprint;
-use qwerq_contracts::compatibility::Difference;
-use qwerq_contracts::registry::Registry;
+use qwerq_contracts::registry::{
+    ContractVersion, MISREAD_WARNING_BYTES_MAX, Misread, Registry, Route,
+};
 use qwerq_core::dispatch::Reading;
 use qwerq_core::options::OnIncompatible;
 use qwerq_core::stored::Fields;
 use qwerq_core::{
     Delivery, LeaseId, Millis, Queue, QueueId, Seq, SessionId, State, SubscriptionKey,
 };
-use qwerq_proto::{Excerpt, wire};
+use qwerq_proto::wire;
 use rustc_hash::FxHashMap;
 
 use crate::dead_letter::{CONTRACT_QUEUE, FAILED_AT};
 use crate::limits::MESSAGE_BYTES_MAX;
 use crate::metrics::MisreadStats;
-use crate::shard::clients::seen::DeclaredContract;
+use crate::shard::clients::seen::{Clients, DeclaredContract};
+use crate::shard::inspect::dead_letters::source_name;
 use crate::shard::storage::payloads::Payloads;
 use crate::shard::{Fault, Shard};
-use crate::written_version::{contract_queue, written_version};
+use crate::written_version::{Versioned, contract_queue, written_version};
 
-/// The maximum size of a warning, and the maximum number of them for one subscription.
-const WARNING_BYTES_MAX: usize = 1_500;
+/// The maximum number of warnings for one subscription or reply.
 const WARNINGS_MAX: usize = 16;
 
 /// The space that a frame must leave for warnings, with their tags and lengths.
-pub(super) const WARNINGS_BYTES: usize = WARNINGS_MAX * (WARNING_BYTES_MAX + 8);
+pub(super) const WARNINGS_BYTES: usize = WARNINGS_MAX * (MISREAD_WARNING_BYTES_MAX + 8);
 
 /// The consumers that have declared a contract version, and what their checks have found.
 #[derive(Default)]
@@ -52,8 +53,24 @@ pub(super) struct TypedConsumer {
     fields: Option<Arc<[String]>>,
     /// The versions of its queue that it always reads correctly.
     readable: Vec<u32>,
-    /// The versions that it has been warned about.
-    warned: Vec<u32>,
+    warned: Warned,
+}
+
+/// The versions that a client has been warned about.
+#[derive(Debug, Clone, Default)]
+pub(in crate::shard) struct Warned(Vec<u32>);
+
+impl Warned {
+    /// Whether a message of that version and size gets a warning. If so, later ones get none.
+    pub(in crate::shard) fn admits(&mut self, version: u32, message_bytes: usize) -> bool {
+        let admits = !self.0.contains(&version)
+            && self.0.len() < WARNINGS_MAX
+            && message_bytes + WARNINGS_BYTES <= MESSAGE_BYTES_MAX as usize;
+        if admits {
+            self.0.push(version);
+        }
+        admits
+    }
 }
 
 /// A message that is about to be sent.
@@ -64,6 +81,21 @@ pub(super) struct Outgoing {
     pub(super) seq: Seq,
     /// `None` for a reader without a group.
     pub(super) lease: Option<LeaseId>,
+}
+
+/// The parts of the shard that a check reads.
+#[derive(Clone, Copy)]
+pub(super) struct Surroundings<'a> {
+    pub(super) state: &'a State,
+    pub(super) registry: &'a Registry,
+    pub(super) clients: &'a Clients,
+}
+
+impl Outgoing {
+    /// Whether it can become a dead letter of `queue`, which holds it.
+    fn can_withhold(self, queue: &Queue) -> bool {
+        self.lease.is_some() && !queue.is_dlq() && queue.handler().is_none()
+    }
 }
 
 impl From<&Delivery> for Outgoing {
@@ -79,15 +111,6 @@ impl From<&Reading> for Outgoing {
     }
 }
 
-/// A pair of versions, and why one misreads the other.
-#[derive(Debug, Clone)]
-struct Misread {
-    written: u32,
-    read: u32,
-    /// The field, with its two declarations.
-    difference: Difference,
-}
-
 struct Found {
     message: Outgoing,
     misread: Misread,
@@ -101,18 +124,17 @@ impl TypedConsumer {
             fingerprint: declared.contract.try_into().ok()?,
             fields: declared.fields(),
             readable: Vec::new(),
-            warned: Vec::new(),
+            warned: Warned::default(),
         })
     }
 
     /// Returns `None` if the message is read correctly, or if either version is unknown.
     fn check(
         &mut self,
-        state: &State,
-        registry: &Registry,
-        queue: QueueId,
+        Surroundings { state, registry, clients }: Surroundings<'_>,
+        outgoing: Outgoing,
         message: Fields<'_>,
-    ) -> Option<Misread> {
+    ) -> Option<Found> {
         // A dead letter may still have the version number from the queue in which it failed, so
         // the cache of this queue's readable versions does not apply to it.
         let own_version = message.schema_version_unless(&[CONTRACT_QUEUE, FAILED_AT]);
@@ -120,12 +142,11 @@ impl TypedConsumer {
             return None;
         }
 
-        let holder = numbering_queue(state, state.queue(queue)?);
-        let writer = written_version(state, registry, holder, message)?;
-        let owners = [contract_queue(holder, message)?, &holder.name];
-        let reader = owners
-            .into_iter()
-            .find_map(|name| registry.get(name)?.by_fingerprint(&self.fingerprint).cloned())?;
+        let queue = state.queue(outgoing.queue)?;
+        let source = source_name(&public_queue(state, queue).name);
+        let client = (outgoing.to.session, source, &self.fingerprint);
+        let (reader, writer) =
+            versions_to_compare(state, registry, client, numbering_queue(state, queue), message)?;
 
         let reading = registry.reading(&reader.contract, &writer.contract, self.fields.as_ref());
         if let Some(version) = own_version
@@ -133,9 +154,55 @@ impl TypedConsumer {
         {
             self.readable.push(version);
         }
-        let difference = reading.misread(message.payload().0)?.clone();
-        Some(Misread { written: writer.version, read: reader.version, difference })
+        let payload = message.payload().0;
+        let mut difference = reading.misread(payload)?;
+
+        let mut is_withheld =
+            outgoing.can_withhold(queue) && queue.options.on_incompatible == OnIncompatible::Dlq;
+        if is_withheld && reader.version == 0 {
+            // Nobody has approved this break, so only a proven change keeps a message from its
+            // handler. A publisher with the same contract stores its messages under the active
+            // version, although this consumer reads them correctly.
+            let fields = self.fields.as_deref();
+            let change = reader.contract.first_change(&writer.contract, &reading, fields, payload);
+            is_withheld = change.is_some() && !clients.has_publisher(queue.id, self.fingerprint);
+            difference = change.unwrap_or(difference);
+        }
+
+        let misread = Misread {
+            route: Route::Message,
+            written: writer.version,
+            read: reader.version,
+            difference: difference.clone(),
+        };
+        Some(Found { message: outgoing, misread, is_withheld })
     }
+}
+
+/// Returns the versions with which a client reads a message of `holder`, and with which it was
+/// written. The client is given by its connection, the queue that it names, and its fingerprint.
+pub(in crate::shard) fn versions_to_compare<'a>(
+    state: &State,
+    registry: &Registry,
+    (session, named, declared): (SessionId, &str, &Fingerprint),
+    holder: &'a Queue,
+    message: impl Versioned<'a>,
+) -> Option<(Arc<ContractVersion>, Arc<ContractVersion>)> {
+    let writer = written_version(state, registry, holder, message)?;
+    let owner = contract_queue(holder, message)?;
+    let registered = [owner, &holder.name]
+        .into_iter()
+        .find_map(|name| registry.get(name)?.by_fingerprint(declared).cloned());
+    if let Some(reader) = registered {
+        return Some((reader, writer));
+    }
+
+    // A warning quotes the writer's contract, and the client may have no permission for other
+    // queues.
+    if owner != named && owner != &*holder.name {
+        return None;
+    }
+    Some((registry.declared_version(session.0, named, declared)?, writer))
 }
 
 /// Returns the queue by which the version numbers of a queue's messages are resolved. The reports
@@ -169,8 +236,7 @@ impl Misreads {
     /// Call [`Shard::handle_misreads`] before the next command runs.
     pub(super) fn read(
         &mut self,
-        state: &State,
-        registry: &Registry,
+        around: Surroundings<'_>,
         payloads: &mut Payloads,
         message: Outgoing,
         send: impl FnOnce(&[u8]),
@@ -180,7 +246,7 @@ impl Misreads {
         }
 
         let sent = payloads.with(message.queue, message.seq, |stored| {
-            self.screen(state, registry, message, stored).map(|bytes| send(&bytes))
+            self.screen(around, message, stored).map(|bytes| send(&bytes))
         })?;
         Ok(sent.flatten().is_some())
     }
@@ -189,8 +255,7 @@ impl Misreads {
     /// must be withheld.
     fn screen<'a>(
         &mut self,
-        state: &State,
-        registry: &Registry,
+        around: Surroundings<'_>,
         message: Outgoing,
         stored: &'a [u8],
     ) -> Option<Cow<'a, [u8]>> {
@@ -199,28 +264,24 @@ impl Misreads {
         let Some(consumer) = session.and_then(|session| session.get_mut(&message.to.number)) else {
             return unchanged;
         };
-        let Some(misread) = consumer.check(state, registry, message.queue, Fields::of(stored))
-        else {
+        let Some(found) = consumer.check(around, message, Fields::of(stored)) else {
             return unchanged;
         };
 
-        let queue = state.queue(message.queue).expect("a message comes from a queue");
-        let can_withhold = message.lease.is_some() && !queue.is_dlq() && queue.handler().is_none();
-        let is_withheld = can_withhold && queue.options.on_incompatible == OnIncompatible::Dlq;
-        let warns = !consumer.warned.contains(&misread.written)
-            && consumer.warned.len() < WARNINGS_MAX
-            && stored.len() + WARNINGS_BYTES <= MESSAGE_BYTES_MAX as usize;
-        let bytes = if is_withheld {
+        let bytes = if found.is_withheld {
             None
-        } else if warns {
-            consumer.warned.push(misread.written);
-            let warning = misread.warning(&public_queue(state, queue).name, can_withhold);
+        } else if consumer.warned.admits(found.misread.written, stored.len()) {
+            let queue = around.state.queue(message.queue).expect("a message comes from a queue");
+            let would_withhold =
+                message.can_withhold(queue) && queue.options.on_incompatible != OnIncompatible::Dlq;
+            let name = &public_queue(around.state, queue).name;
+            let warning = found.misread.warning(name, would_withhold);
             let field = wire::Delivered { warning, ..wire::Delivered::default() };
             Some(Cow::Owned([stored, &field.encode_to_vec()].concat()))
         } else {
             unchanged
         };
-        self.found.push(Found { message, misread, is_withheld });
+        self.found.push(found);
         bytes
     }
 }
@@ -228,30 +289,6 @@ impl Misreads {
 /// Returns the queue that users know. A dead letter handler's own queue is internal.
 fn public_queue<'a>(state: &'a State, queue: &'a Queue) -> &'a Queue {
     queue.handler().and_then(|handler| state.queue(handler.source)).unwrap_or(queue)
-}
-
-impl Misread {
-    fn error(&self) -> String {
-        let Misread { written, read, difference } = self;
-        format!(
-            "the message has contract version {written}, which a consumer of version {read} \
-             misreads: {difference}"
-        )
-    }
-
-    fn warning(&self, queue: &str, can_withhold: bool) -> String {
-        let Misread { written, read, difference } = self;
-        let mut text = format!(
-            "this consumer of `{queue}` has contract version {read}, and misreads messages of \
-             version {written}: {difference}. Handle them with a consumer of version {written}"
-        );
-        if can_withhold {
-            text.push_str(&format!(
-                ", or dead-letter them: qwer-q queue update {queue} --on-incompatible dlq"
-            ));
-        }
-        Excerpt::<WARNING_BYTES_MAX>::from(text).into()
-    }
 }
 
 impl Shard {
@@ -295,11 +332,7 @@ impl Shard {
         let stats = MisreadStats {
             group,
             client: client.unwrap_or_default(),
-            written: misread.written,
-            read: misread.read,
-            field: misread.difference.path,
-            deliveries: 1,
-            last_ms: self.clock.wall_at(now),
+            ..MisreadStats::new(misread, self.clock.wall_at(now))
         };
         self.activities.misreads.add(queue.id, stats);
     }

@@ -41,7 +41,7 @@ use super::lookup::{gap_before, peeked, queue_of};
 use super::{Fault, Shard};
 use crate::limits::{ALLOWANCE_BYTES, DELIVER_BYTES};
 use crate::session::Requester;
-use misreads::Outgoing;
+use misreads::{Outgoing, Surroundings};
 
 /// The maximum number of messages delivered to consumers in one turn.
 const DELIVERIES_PER_TURN: usize = 4_096;
@@ -268,13 +268,12 @@ impl Shard {
             let fetches = &mut self.leader.fetches;
             if !fetches.keep_for_receipt(delivery) {
                 let put = |stored: &[u8]| fetches.put(delivery, stored);
-                self.leader.misreads.read(
-                    &self.state,
-                    &self.deps.registry,
-                    &mut self.payloads,
-                    delivery.into(),
-                    put,
-                )?;
+                let around = Surroundings {
+                    state: &self.state,
+                    registry: &self.deps.registry,
+                    clients: &self.leader.clients,
+                };
+                self.leader.misreads.read(around, &mut self.payloads, delivery.into(), put)?;
             }
             return Ok(0);
         }
@@ -303,8 +302,12 @@ impl Shard {
         });
         let before = frame.bytes.len();
         let put = |stored: &[u8]| put(&mut frame.bytes, stored);
-        let misreads = &mut self.leader.misreads;
-        if !misreads.read(&self.state, &self.deps.registry, &mut self.payloads, message, put)? {
+        let around = Surroundings {
+            state: &self.state,
+            registry: &self.deps.registry,
+            clients: &self.leader.clients,
+        };
+        if !self.leader.misreads.read(around, &mut self.payloads, message, put)? {
             // Reading it was work too.
             let facts =
                 self.state.queue(message.queue).and_then(|it| it.messages().get(message.seq));

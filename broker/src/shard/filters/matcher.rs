@@ -14,7 +14,6 @@ use qwerq_proto::{ErrorCode, Excerpt, excerpt, name, wire};
 
 use super::other_versions::OtherVersions;
 use crate::dead_letter::REASON;
-use crate::written_version::typed_since;
 
 /// The queue whose contract a filter on `queue` uses. Dead letters have the contract of the queue
 /// that they come from.
@@ -39,7 +38,7 @@ impl Matcher {
     /// Compiles a filter on `queue` against the active version. For a request, the connection has
     /// already compiled it into the cache.
     pub(in crate::shard) fn new(
-        registry: &Registry,
+        registry: &Arc<Registry>,
         queue: &str,
         expression: &str,
     ) -> Result<Matcher, wire::Error> {
@@ -49,12 +48,16 @@ impl Matcher {
         let filter = registry
             .filter(&version.contract, expression)
             .map_err(|error| invalid(owner, expression, &error))?;
-        Ok(Matcher { version, filter, others: OtherVersions::new(owner, contract, expression) })
+        Ok(Matcher {
+            version,
+            filter,
+            others: OtherVersions::new(registry, queue, contract, expression),
+        })
     }
 
     /// Declares that the messages are dead letters in `holder`, which may number its own versions.
-    pub(in crate::shard) fn set_holder(&mut self, registry: &Registry, holder: &Queue) {
-        self.others.holder = registry.get(&holder.name).zip(typed_since(holder));
+    pub(in crate::shard) fn set_holder(&mut self, holder: &Queue) {
+        self.others.holder = Arc::clone(&holder.name);
     }
 
     /// Whether a group's filter definitely does not match a payload that its version accepts.

@@ -4,15 +4,14 @@
 use std::sync::{Arc, Mutex, PoisonError};
 
 use qwerq_contracts::compatibility::Reading;
-use qwerq_contracts::registry::{ContractVersion, QueueContract};
+use qwerq_contracts::registry::{ContractVersion, QueueContract, Registry};
 use qwerq_contracts::{Contract, Filter, Fingerprint};
-use qwerq_core::Millis;
 use qwerq_core::stored::Fields;
 use qwerq_proto::Excerpt;
 use rustc_hash::FxHashMap;
 
-use crate::dead_letter::CONTRACT_QUEUE;
-use crate::written_version::{changed_value, is_numbered_by_holder};
+use crate::dead_letter::{CONTRACT_QUEUE, FAILED_AT};
+use crate::written_version::{Versioned, changed_value};
 
 /// The filter for the messages of one version, or the reason why they cannot be evaluated.
 type Compiled = Result<Filter, Excerpt>;
@@ -24,23 +23,24 @@ type Forms = FxHashMap<Fingerprint, (Reading, Option<Compiled>)>;
 /// The forms of one filter, each compiled on first use. Clones share them.
 #[derive(Debug, Clone)]
 pub(super) struct OtherVersions {
-    queue: Arc<str>,
+    registry: Arc<Registry>,
     contract: Arc<QueueContract>,
-    /// The contract of the dead letter queue that holds the messages, and since when it has one.
-    pub(super) holder: Option<(Arc<QueueContract>, Millis)>,
+    /// The queue that holds the messages.
+    pub(super) holder: Arc<str>,
     expression: Arc<str>,
     compiled: Arc<Mutex<Forms>>,
 }
 
 impl OtherVersions {
     pub(super) fn new(
-        queue: &str,
+        registry: &Arc<Registry>,
+        holder: &str,
         contract: Arc<QueueContract>,
         expression: &str,
     ) -> OtherVersions {
         OtherVersions {
-            queue: queue.into(),
-            holder: None,
+            registry: Arc::clone(registry),
+            holder: holder.into(),
             contract,
             expression: expression.into(),
             compiled: Arc::default(),
@@ -55,15 +55,16 @@ impl OtherVersions {
         active: &Contract,
         filter: &Filter,
     ) -> Option<Compiled> {
-        let contract = match &self.holder {
-            Some((holder, since)) if is_numbered_by_holder(Some(*since), message) => holder,
-            _ => &self.contract,
+        let of_dead_letter;
+        let written = match message.schema_version_unless(&[CONTRACT_QUEUE, FAILED_AT]) {
+            Some(own) => self.contract.version(own)?,
+            None => {
+                of_dead_letter = self.registry.written_version(&self.holder, message.mark())?.1;
+                &of_dead_letter
+            }
         };
-        let written = contract.version(message.schema_version())?;
         let fingerprint = written.contract.fingerprint();
-        if fingerprint == active.fingerprint()
-            || message.header(CONTRACT_QUEUE).is_some_and(|queue| queue != &*self.queue)
-        {
+        if fingerprint == active.fingerprint() {
             return None;
         }
 

@@ -8,6 +8,8 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
 use bytes::{Buf, BufMut, Bytes};
+use std::sync::Arc;
+
 use qwerq_contracts::registry::Registry;
 use qwerq_core::dispatch::{GroupKey, Held};
 use qwerq_core::options::Mode;
@@ -56,7 +58,7 @@ impl Cursor {
 
 /// The groups of a queue as a change would leave them.
 struct Groups<'a> {
-    registry: &'a Registry,
+    registry: &'a Arc<Registry>,
     queue: &'a Queue,
     /// The new filter of each group whose filter changes. An empty text removes it.
     changed: BTreeMap<&'a str, &'a str>,

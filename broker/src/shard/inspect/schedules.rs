@@ -2,13 +2,17 @@
 //! delay.
 
 use jiff::tz::TimeZone;
-use qwerq_core::schedule::{Blocker, Key, Schedule, Times, Timing};
+use qwerq_contracts::Contract;
+use qwerq_contracts::compatibility::Conversion;
+use qwerq_contracts::registry::{Misread, Route};
+use qwerq_core::schedule::{Blocker, Key, Schedule, Template, Times, Timing};
 use qwerq_core::{Millis, Queue};
 use qwerq_proto::{ErrorCode, excerpt, wire};
 
 use super::View;
 use crate::calendar::expression::warning_of;
 use crate::calendar::{Calendar, zone};
+use crate::schedule::body;
 use crate::schedule::message::item_of;
 use crate::session::Requester;
 use crate::shard::connections::reply::Handled;
@@ -27,10 +31,45 @@ impl<'a> View<'a> {
         request: &wire::ScheduleName,
     ) -> Handled<wire::ScheduleInfo> {
         let (key, schedule) = self.schedule_of(&request.queue, &request.name)?;
-        Ok(wire::ScheduleInfo {
-            message: Some(item_of(&schedule.definition.message)),
-            ..self.described(&key, schedule, NEXT_TIMES)
-        })
+        let mut info = self.described(&key, schedule, NEXT_TIMES);
+        let mut item = item_of(&schedule.definition.message);
+
+        let registry = &self.deps.registry;
+        if let Some(contract) = registry.get(&request.queue)
+            && let Some((active, own)) =
+                contract.active().zip(contract.by_fingerprint(&request.contract))
+        {
+            match body::convert(
+                registry,
+                &own.contract,
+                &active.contract,
+                &schedule.definition.message,
+            ) {
+                Conversion::Unneeded => {}
+                Conversion::Converted(payload) => item.payload = payload.into(),
+                Conversion::Lossy(difference) => {
+                    let (written, read) = (active.version, own.version);
+                    let misread = Misread { route: Route::Schedule, written, read, difference };
+                    info.contract_warning = misread.warning(&request.queue, false);
+                }
+            }
+        }
+        Ok(wire::ScheduleInfo { message: Some(item), ..info })
+    }
+
+    /// Returns what becomes of a schedule's body when `contract` replaces the active version.
+    pub(in crate::shard) fn conversion_for(
+        &self,
+        queue: &Queue,
+        contract: &Contract,
+        message: &Template,
+    ) -> Conversion {
+        let registry = &self.deps.registry;
+        let known = registry.get(&queue.name);
+        let Some(active) = known.as_ref().and_then(|known| known.active()) else {
+            return Conversion::Unneeded;
+        };
+        body::convert(registry, contract, &active.contract, message)
     }
 
     /// Handles SCHEDULE_LIST. The cursor is `QUEUE/NAME`, which is unambiguous because names
@@ -134,6 +173,7 @@ impl<'a> View<'a> {
         wire::ScheduleInfo {
             queue: queue.to_owned(),
             name: key.1.to_string(),
+            contract_warning: String::new(),
             warning: warning_of(&cron).unwrap_or_default(),
             cron,
             every_ms,

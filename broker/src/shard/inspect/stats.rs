@@ -67,7 +67,7 @@ impl View<'_> {
                 .active()
                 .map_or(self.clock.wall_at(queue.created_at), |record| record.registered_at),
             activity: self.activities.get(queue.id),
-            misreads: self.activities.misreads.get(queue.id, self.clock.wall_at(now)),
+            misreads: self.activities.misreads.get(&queue.id, self.clock.wall_at(now)),
             schedules,
             schedules_waiting,
             stuck_sets: self.stuck_sets.count(queue),
@@ -77,6 +77,9 @@ impl View<'_> {
             is_paused: queue.usual_rules().pause().holds(now),
             ..QueueStats::default()
         };
+        if queue.schemas().active().is_some_and(|active| active.reply_type.is_some()) {
+            stats.misreads.extend(self.deps.calls.misreads_of(&queue.name));
+        }
         stats.records_evicted_lately = stats.activity.records_evicted.if_recent(now);
         stats.unmatched_lately = stats.activity.unmatched_dropped.if_recent(now);
         stats.unevaluated_lately = stats.activity.unevaluated.if_recent(now);

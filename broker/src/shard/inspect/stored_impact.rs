@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use qwerq_contracts::Contract;
-use qwerq_contracts::compatibility::{Difference, VersionUsers, new_harm};
+use qwerq_contracts::compatibility::{Conversion, Difference, VersionUsers, new_harms};
 use qwerq_contracts::registry::ContractVersion;
 use qwerq_proto::{Opcode, wire};
 
@@ -19,7 +19,7 @@ use crate::shard::connections::reply;
 use crate::shard::jobs::budget::Meter;
 use crate::token::Right;
 
-/// The maximum number of versions that a reply warns about. The newest come first.
+/// The maximum number of warnings in a reply. Those about the newest versions come first.
 const FINDINGS_MAX: usize = 20;
 
 /// A reply that waits for its warnings.
@@ -55,18 +55,17 @@ impl View<'_> {
             return None;
         }
 
-        let mut users = VersionUsers {
-            active: active.as_ref().map_or(0, |active| active.version),
-            ..VersionUsers::default()
-        };
+        let mut users = VersionUsers::new(active.as_ref().map_or(0, |active| active.version));
         for seen in self.clients_of(queue, self.clock.now()) {
             if seen.connected && seen.what.role == Role::Publish {
                 users.publishers.push((seen.client.name.to_string(), seen.version));
             }
         }
         for ((_, name), schedule) in self.state.schedules().of(queue.id, "") {
-            if !schedule.definition.message.payload.is_empty() {
-                users.schedules.push(name.to_string());
+            let message = &schedule.definition.message;
+            let conversion = self.conversion_for(queue, &candidate, message);
+            if conversion != Conversion::Unneeded || !message.payload.is_empty() {
+                users.add_schedule(name, &conversion);
             }
         }
 
@@ -103,7 +102,7 @@ impl Reader<'_> {
         while let Some(active) = &job.active
             && let Some(writer) = job.versions.pop()
         {
-            if let Some(harm) = new_harm(&job.candidate, &active.contract, &writer.contract) {
+            for harm in new_harms(&job.candidate, &active.contract, &writer.contract) {
                 job.harms.push((writer.version, harm));
             }
             if meter.should_yield() {

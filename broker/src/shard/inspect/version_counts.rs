@@ -20,7 +20,7 @@ use crate::shard::Fault;
 use crate::shard::connections::reply::{self, Handled};
 use crate::shard::jobs::budget::Meter;
 use crate::shard::lookup::{queue_of, version_with};
-use crate::written_version::{is_numbered_by_holder, typed_since, written_version};
+use crate::written_version::{version_owner, written_version};
 
 /// How long one place is counted. After that, the result is a lower bound.
 const PLACE_TIME: Duration = Duration::from_secs(2);
@@ -88,7 +88,7 @@ impl View<'_> {
         }
 
         let registry = &self.deps.registry;
-        let record = if is_own && is_numbered_by_holder(typed_since(queue), message) {
+        let record = if is_own && version_owner(queue, message) == Some(&*queue.name) {
             queue.schemas().version(message.schema_version())
         } else {
             written_version(self.state, registry, holder, message)

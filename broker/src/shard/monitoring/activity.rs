@@ -4,15 +4,15 @@
 use qwerq_core::QueueId;
 use rustc_hash::FxHashMap;
 
-use super::misreads::RecentMisreads;
 use crate::metrics::Activity;
+use crate::metrics::RecentMisreads;
 
 /// The counts of all queues. Events come in runs for one queue, so the last queue is cached.
 #[derive(Default)]
 pub(in crate::shard) struct Activities {
     queues: FxHashMap<QueueId, Activity>,
     current: Option<(QueueId, Activity)>,
-    pub(in crate::shard) misreads: RecentMisreads,
+    pub(in crate::shard) misreads: RecentMisreads<QueueId>,
 }
 
 impl Activities {
@@ -38,7 +38,7 @@ impl Activities {
     pub(in crate::shard) fn forget(&mut self, queue: QueueId) {
         self.current.take_if(|(current, _)| *current == queue);
         self.queues.remove(&queue);
-        self.misreads.forget(queue);
+        self.misreads.forget(&queue);
     }
 
     fn put_back(&mut self) {

@@ -3,6 +3,5 @@
 
 pub(super) mod activity;
 pub(super) mod latencies;
-mod misreads;
 mod stats;
 pub(super) mod traces;

@@ -473,7 +473,8 @@ async fn stored_schedule_with_an_unknown_zone_loads_and_reports_the_cause() {
     ));
     let mut stepped = Stepped::start(data.path());
     rest(&mut stepped);
-    let name = wire::ScheduleName { queue: "jobs".to_owned(), name: "0".to_owned() };
+    let name =
+        wire::ScheduleName { queue: "jobs".to_owned(), name: "0".to_owned(), ..Default::default() };
     let info = ask(&mut stepped, Operation::ScheduleInfo(name)).await.unwrap();
     assert!(
         info.cause == "unknown-times" && info.cause_text.contains("Mars/Olympus") && info.runs == 0,

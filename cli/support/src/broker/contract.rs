@@ -4,7 +4,7 @@
 //! (`qwerq-codegen` does).
 
 use prost_reflect::MessageDescriptor;
-use qwerq::{Client, SchemaVersion};
+use qwerq::Client;
 use qwerq_contracts::json::{self, Json, JsonError};
 use qwerq_contracts::message_descriptor;
 use qwerq_proto::{ErrorCode, name};
@@ -30,43 +30,12 @@ impl JsonContract {
         queue: &str,
         version: Option<u32>,
     ) -> Result<Option<JsonContract>, Failure> {
-        // Dead letters keep the contract of the queue that they came from.
+        // A publish to a dead letter queue is refused by the broker, not for its JSON.
         let queue = queue.strip_suffix(name::DLQ_SUFFIX).unwrap_or(queue);
-        JsonContract::fetch_type(client, queue, version, |version| &version.message_type).await
-    }
-
-    /// Fetches the reply type of a contract version. Returns `None` if the type is no longer known.
-    pub async fn fetch_reply(
-        client: &Client,
-        queue: &str,
-        version: u32,
-    ) -> Result<Option<JsonContract>, Failure> {
-        JsonContract::fetch_type(client, queue, Some(version), |version| &version.reply_type).await
-    }
-
-    /// Fetches the type of the results that handlers return with their acks.
-    pub async fn fetch_result(
-        client: &Client,
-        queue: &str,
-        version: u32,
-    ) -> Result<Option<JsonContract>, Failure> {
-        JsonContract::fetch_type(client, queue, Some(version), |version| &version.result_type).await
-    }
-
-    async fn fetch_type(
-        client: &Client,
-        queue: &str,
-        version: Option<u32>,
-        which: fn(&SchemaVersion) -> &String,
-    ) -> Result<Option<JsonContract>, Failure> {
         match client.schema(queue, version).await {
-            Ok(schema) if which(&schema.version).is_empty() => Ok(None),
-            Ok(schema) => JsonContract::new(&schema.descriptor_set, which(&schema.version))
+            Ok(schema) => JsonContract::new(&schema.descriptor_set, &schema.version.message_type)
                 .map(Some)
-                .map_err(|why| {
-                    Failure::failed(format!("cannot read the contract of {queue}: {why}"))
-                        .next_step("publish raw bytes with --hex or --raw")
-                }),
+                .map_err(|why| unreadable(queue, &why)),
             Err(error) => match error.code() {
                 Some(ErrorCode::SchemaNotFound | ErrorCode::QueueNotFound) => Ok(None),
                 _ => Err(error.into()),
@@ -99,6 +68,12 @@ impl JsonContract {
     pub fn decode(&self, payload: &[u8]) -> Result<Json, JsonError> {
         json::encode(&self.message, payload)
     }
+}
+
+/// Returns the failure for a contract whose types cannot be built.
+pub(crate) fn unreadable(queue: &str, why: &str) -> Failure {
+    Failure::failed(format!("cannot read the contract of {queue}: {why}"))
+        .next_step("publish raw bytes with --hex or --raw")
 }
 
 #[cfg(test)]

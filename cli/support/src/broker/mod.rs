@@ -8,6 +8,7 @@ pub mod http;
 pub mod predefined;
 pub mod records;
 pub mod setup;
+pub mod stored_types;
 pub mod suggestion;
 
 use std::future::Future;

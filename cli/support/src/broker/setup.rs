@@ -180,6 +180,7 @@ fn schedule(info: wire::ScheduleInfo) -> Schedule {
         priority: Some(message.priority.unwrap_or(qwerq_proto::PRIORITY_DEFAULT.into())),
         ttl_ms: message.ttl_ms,
         from_code: false,
+        ..wire::ScheduleSet::default()
     };
     Schedule { set, is_paused: info.paused, is_from_code: info.from_code }
 }

@@ -2,25 +2,23 @@
 //!
 //! Each contract version is fetched once, and decodes the payloads that were published with it.
 
-use std::collections::HashMap;
-use std::collections::hash_map::Entry;
-
 use bytes::Bytes;
 use prost_reflect::MessageDescriptor;
 use qwerq::{Client, Delivery, Headers, Peeked, StoredMessage};
-use qwerq_json::{DelayedMessage, Message, TrackedMessage, local_version};
-use qwerq_proto::{PRIORITY_DEFAULT, wire};
+use qwerq_contracts::registry::Side;
+use qwerq_json::{DelayedMessage, Message, TrackedMessage};
+use qwerq_proto::{PRIORITY_DEFAULT, name, wire};
 use serde::Serialize;
 
-use crate::broker::contract::JsonContract;
+use crate::broker::contract::unreadable;
+use crate::broker::stored_types::{StoredTypes, Version};
 use crate::failure::Failure;
 use crate::input::time;
 
 /// Formats a queue's messages as JSON, caching its contracts by version.
 #[derive(Debug, Default)]
 pub struct MessageLines {
-    known: HashMap<u32, Option<JsonContract>>,
-    results: HashMap<u32, Option<JsonContract>>,
+    types: StoredTypes,
 }
 
 /// Converts the fields that `Delivery` and `Peeked` share to their wire form.
@@ -70,12 +68,7 @@ impl MessageLines {
         queue: &str,
         message: &Peeked,
     ) -> Result<String, Failure> {
-        let message = on_wire(message);
-        Ok(line(&Message::new(
-            queue,
-            &message,
-            self.descriptor(client, queue, local_version(queue, &message)).await?,
-        )))
+        Ok(line(&self.message(client, queue, &on_wire(message)).await?))
     }
 
     /// Formats a delayed message of `queue` as a JSON line.
@@ -85,8 +78,8 @@ impl MessageLines {
         queue: &str,
         delayed: &StoredMessage,
     ) -> Result<String, Failure> {
-        let descriptor = self.descriptor(client, queue, delayed.message.schema_version).await?;
-        Ok(line(&delayed_object(queue, delayed, descriptor)))
+        let descriptor = self.message_type(client, queue, &on_wire(&delayed.message)).await?;
+        Ok(line(&delayed_object(queue, delayed, descriptor.as_ref())))
     }
 
     /// Returns the JSON object for a message's state in one group, including its result.
@@ -96,22 +89,26 @@ impl MessageLines {
         queue: &str,
         tracked: &wire::Tracked,
     ) -> Result<TrackedMessage, Failure> {
-        let version = tracked.message.as_ref().map_or(0, |message| local_version(queue, message));
-        let result_version = tracked.result_version;
-        let message_type = self.descriptor(client, queue, version).await?.cloned();
-        let result = match self.results.entry(result_version) {
-            Entry::Occupied(known) => known.into_mut(),
-            Entry::Vacant(unknown) if result_version == 0 => unknown.insert(None),
-            Entry::Vacant(unknown) => {
-                unknown.insert(JsonContract::fetch_result(client, queue, result_version).await?)
-            }
-        };
-        Ok(TrackedMessage::new(
-            queue,
-            tracked,
-            message_type.as_ref(),
-            result.as_ref().map(JsonContract::descriptor),
-        ))
+        let mut message_type = None;
+        if let Some(message) = &tracked.message {
+            message_type = self.message_type(client, queue, message).await?;
+        }
+        let result_type =
+            self.answer_type(client, queue, tracked.result_version, tracked.result()).await?;
+        Ok(TrackedMessage::new(queue, tracked, message_type.as_ref(), result_type.as_ref()))
+    }
+
+    /// Returns the type of a reply or result that a version of `queue` has accepted.
+    pub async fn answer_type(
+        &mut self,
+        client: &Client,
+        queue: &str,
+        version: u32,
+        payload: &[u8],
+    ) -> Result<Option<MessageDescriptor>, Failure> {
+        let version = self.types.version(client, queue, version).await?;
+        let version = version.filter(|version| version.answer_type().name().is_some());
+        self.descriptor(client, version.as_deref(), Side::Reply, payload).await
     }
 
     /// Like [`Self::tracked`], but serialized as a line.
@@ -136,37 +133,52 @@ impl MessageLines {
         if record.payload_left_out {
             return Ok(line(&Message::head(queue, &message)));
         }
-        Ok(line(&Message::new(
-            queue,
-            &message,
-            self.descriptor(client, queue, local_version(queue, &message)).await?,
-        )))
+        Ok(line(&self.message(client, queue, &message).await?))
     }
 
     async fn delivery(&mut self, client: &Client, delivery: &Delivery) -> Result<Message, Failure> {
         let delivered = wire::Delivered { skipped: delivery.skipped, ..delivered!(delivery) };
-        let version = local_version(delivery.queue(), &delivered);
-        let descriptor = self.descriptor(client, delivery.queue(), version).await?;
         let attempt = Some(delivery.attempt).filter(|attempt| *attempt > 0);
-        Ok(Message { attempt, ..Message::new(delivery.queue(), &delivered, descriptor) })
+        Ok(Message { attempt, ..self.message(client, delivery.queue(), &delivered).await? })
+    }
+
+    async fn message(
+        &mut self,
+        client: &Client,
+        queue: &str,
+        stored: &wire::Delivered,
+    ) -> Result<Message, Failure> {
+        let version = self.types.written_version(client, queue, stored).await?;
+        let descriptor =
+            self.descriptor(client, version.as_deref(), Side::Message, &stored.payload).await?;
+        let message = Message::new(queue, stored, descriptor.as_ref());
+
+        let source = queue.strip_suffix(name::DLQ_SUFFIX).unwrap_or(queue);
+        let is_foreign = version.is_some_and(|version| version.schema.version.queue != source);
+        Ok(if is_foreign { message.with_raw_payload(&stored.payload) } else { message })
+    }
+
+    async fn message_type(
+        &mut self,
+        client: &Client,
+        queue: &str,
+        stored: &wire::Delivered,
+    ) -> Result<Option<MessageDescriptor>, Failure> {
+        let version = self.types.written_version(client, queue, stored).await?;
+        self.descriptor(client, version.as_deref(), Side::Message, &stored.payload).await
     }
 
     async fn descriptor(
         &mut self,
         client: &Client,
-        queue: &str,
-        version: u32,
-    ) -> Result<Option<&MessageDescriptor>, Failure> {
-        if version == 0 {
-            return Ok(None);
-        }
-        let contract = match self.known.entry(version) {
-            Entry::Occupied(known) => known.into_mut(),
-            Entry::Vacant(unknown) => {
-                unknown.insert(JsonContract::fetch(client, queue, Some(version)).await?)
-            }
-        };
-        Ok(contract.as_ref().map(JsonContract::descriptor))
+        version: Option<&Version>,
+        side: Side,
+        payload: &[u8],
+    ) -> Result<Option<MessageDescriptor>, Failure> {
+        let Some(version) = version else { return Ok(None) };
+        let contract = self.types.for_payload(client, version, side, payload).await?;
+        let contract = contract.map_err(|why| unreadable(&version.schema.version.queue, &why))?;
+        Ok(Some(contract.descriptor().clone()))
     }
 }
 
@@ -209,6 +221,7 @@ fn line(object: &impl Serialize) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::broker::contract::JsonContract;
     use crate::broker::contract::tests::contract;
 
     fn text(payload: &[u8], contract: Option<&JsonContract>) -> String {

@@ -16,6 +16,9 @@ use crate::settings::Settings;
 /// rustfmt's `chain_width`.
 const CHAIN_WIDTH: usize = 60;
 
+/// The length of a row of a byte string, without its indentation.
+const BYTE_STRING_WIDTH: usize = 84;
+
 /// The view of the clients' file.
 pub(super) fn view(
     model: &ClientModel<'_>,
@@ -66,6 +69,7 @@ pub(super) fn view(
             version: contract.version,
             checks_rules: contract.checks_rules,
             fingerprint: contract.known_fingerprint().map(fingerprint_rows).unwrap_or_default(),
+            descriptors: byte_string_rows(&contract.descriptors),
             reply_type: contract.reply_type.clone().unwrap_or_default(),
             reply_type_constant: contract
                 .reply_type
@@ -87,6 +91,20 @@ pub(super) fn view(
     let outbox =
         model.members.iter().filter(|member| member.has_outbox()).map(outbox_method).collect();
     ClientsFile { members, groups, routers, declared, outbox }
+}
+
+/// Splits bytes into the rows of a byte string. Spaces are escaped, because a row may begin with one.
+fn byte_string_rows(bytes: &[u8]) -> Vec<String> {
+    let mut rows: Vec<String> = Vec::new();
+    for byte in bytes {
+        let escaped =
+            if *byte == b' ' { "\\x20".to_owned() } else { byte.escape_ascii().to_string() };
+        match rows.last_mut() {
+            Some(row) if row.len() + escaped.len() <= BYTE_STRING_WIDTH => row.push_str(&escaped),
+            _ => rows.push(escaped),
+        }
+    }
+    rows
 }
 
 /// The method named `method` that returns a queue's handle, with the types as `path` writes them.

@@ -157,6 +157,12 @@ pub mod contracts {
         ];
         const VERSION: u32 = 1;
         type Message = super::super::shop::v1::QuoteRequest;
+        #[rustfmt::skip]
+        const DESCRIPTORS: &'static [u8] = b"\
+            \n9\n\x14shop.v1.QuoteRequest\x12\x0f\n\x07article\x10\x01\x18\t\x20\x01\x12\x10\n\
+            \x08quantity\x10\x02\x18\r\x20\x01\n6\n\rshop.v1.Quote\x12\x13\n\x0btotal_cents\x10\
+            \x01\x18\x04\x20\x01\x12\x10\n\x08discount\x10\x02\x18\t\x20\x01\x1a\rshop.v1.Quote\
+        ";
     }
 
     impl ::qwerq::CallContract for PricingGetQuote {

@@ -73,5 +73,10 @@ pub mod contracts {
         ];
         const VERSION: u32 = 1;
         type Message = super::super::bank::v1::Movement;
+        #[rustfmt::skip]
+        const DESCRIPTORS: &'static [u8] = b"\
+            \nA\n\x10bank.v1.Movement\x12\x0f\n\x07account\x10\x01\x18\t\x20\x01\x12\x0e\n\x06am\
+            ount\x10\x02\x18\x03\x20\x01\x12\x0c\n\x04text\x10\x03\x18\t\x20\x01\
+        ";
     }
 }

@@ -35,10 +35,11 @@ def _plan(message: type[Any]) -> dict[int, _Field]:
     plan = _PLANS.get(message)
     if plan is None:
         hints = get_type_hints(message)
-        plan = {
-            number: _field(part.name, hints[part.name])
-            for number, part in enumerate(fields(message), 1)
-        }
+        plan = {}
+        number = 0
+        for part in fields(message):
+            number = part.metadata.get("number", number + 1)
+            plan[number] = _field(part.name, hints[part.name])
         _PLANS[message] = plan
     return plan
 

@@ -12,6 +12,7 @@ from functools import partial
 from types import WrapperDescriptorType
 from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar, cast
 
+from .descriptors import describe
 from .errors import invalid
 from .reads import cut, parts_of
 from .subset_mark import INCOMPLETE, MARKED_SERIALIZERS, hide_mark
@@ -82,6 +83,11 @@ class BaseContract(Generic[M, Group, Body, Records]):
         renamed = copy(self)
         renamed.queue = name
         return renamed
+
+    def _descriptors(self) -> bytes:
+        """The encoded types, for a broker that does not know the fingerprint."""
+        answer = getattr(self, "reply", None) or getattr(self, "result", None)
+        return describe(self.message, answer) if self.fingerprint else b""
 
     def __repr__(self) -> str:
         return (

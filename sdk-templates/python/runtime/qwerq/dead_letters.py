@@ -125,22 +125,21 @@ def _wire(queue: str, chosen: DeadLetterFilter, from_seq: int) -> WireDeadLetter
 
 
 async def dead_letters(
-    admin: Admin, source: Source, chosen: DeadLetterFilter
+    admin: Admin, source: Source, chosen: DeadLetterFilter, contract: bytes, descriptors: bytes
 ) -> AsyncIterator[DeadLetter[Any]]:
-    """The dead letters of a queue, oldest first."""
+    """The dead letters of a queue, oldest first. Logs a warning if `contract` misreads one."""
     next_seq: int | None = 0
     while next_seq is not None:
-        request = Request(
-            opcode.DEAD_LETTERS,
-            encode(_wire(source.queue, chosen, next_seq)),
-            opcode.FETCHED,
-            repeats=True,
-        )
+        wanted = _wire(source.queue, chosen, next_seq)
+        wanted.contract, wanted.descriptors = contract, descriptors
+        request = Request(opcode.DEAD_LETTERS, encode(wanted), opcode.FETCHED, repeats=True)
         payload = await admin.send(request)
         fetched = decode_fetched(payload)
         for at, end in fetched.messages:
             letter = DeadLetter[Any](source)
             read_message(letter, payload, at, end)
+            if letter._warning:
+                warn_once(letter._warning, queue=source.queue)
             yield letter
         next_seq = fetched.next_seq
 

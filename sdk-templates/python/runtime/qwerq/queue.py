@@ -35,6 +35,7 @@ from .process_inline import runs_inline
 from .publish import NO_OPTIONS, Published, PublishedParts, PublishOptions
 from .publish_batch import Receipt
 from .publisher import Outgoing, all_of, with_places
+from .report import warn_once
 from .request import Request
 from .results import Around, ResultWriter, ignoring, returning
 from .schedules import Schedule, ScheduleOptions, delete_schedule, list_schedules, upsert_schedule
@@ -385,6 +386,7 @@ class BaseQueue(Generic[T, Group, Body, Records]):
             )
 
     async def _status(self, question: MessageStatus) -> Status[Any]:
+        question.contract, question.descriptors = self._fingerprint, self._descriptors()
         answer = await self._client.admin.ask(
             opcode.MESSAGE_STATUS,
             question,
@@ -393,6 +395,8 @@ class BaseQueue(Generic[T, Group, Body, Records]):
             repeats=True,
             need=(V0_1_1, "the status of a message"),
         )
+        if answer.warning:
+            warn_once(answer.warning, queue=self.name)
         return status_of(answer, self._decode_result)
 
     def _decode_result(self, result: bytes) -> Any:
@@ -445,6 +449,7 @@ class BaseQueue(Generic[T, Group, Body, Records]):
             returns_results=returns_results,
             shared_limit=shared_limit,
             batching=batching,
+            descriptors=self._descriptors(),
         )
 
     def handle(
@@ -508,6 +513,7 @@ class BaseQueue(Generic[T, Group, Body, Records]):
             {"group": group, "concurrency": concurrency, "start_at": start_at},
             adaptive=True,
             dead_letters=True,
+            descriptors=self._descriptors(),
         )
         return Handling(
             self._client._connection,
@@ -607,6 +613,7 @@ class BaseQueue(Generic[T, Group, Body, Records]):
             start_at=wire_start_at(start_at),
             contract=self._fingerprint,
             reads=None if reads is None else Reads(list(reads)),
+            descriptors=self._descriptors(),
         )
         request = Request(opcode.FETCH, encode(message), opcode.FETCHED, may_wait=True)
         payload, session = await self._client._connection.request(request)
@@ -634,7 +641,9 @@ class BaseQueue(Generic[T, Group, Body, Records]):
             async for letter in client.queue("emails").dead_letters(group="mailer"):
                 print(letter.id, letter.error)
         """
-        return dead_letters(self._client.admin, self._source(None), chosen)
+        return dead_letters(
+            self._client.admin, self._source(None), chosen, self._fingerprint, self._descriptors()
+        )
 
     @watched
     async def redrive(self, **chosen: Unpack[DeadLetterFilter]) -> Redriven:
@@ -682,12 +691,14 @@ class BaseQueue(Generic[T, Group, Body, Records]):
             await client.queue("reports").upsert_schedule("acme", b"acme", cron="0 3 * * *")
         """
         payload = self._encode(body)
-        return await upsert_schedule(self._client.admin, self.name, name, body, payload, options)
+        return await upsert_schedule(
+            self._client.admin, self.name, name, body, payload, options, self._fingerprint
+        )
 
     @watched
     async def schedules(self) -> list[Schedule[T]]:
         """Returns the queue's schedules, ordered by name. This takes one request for each."""
-        return await list_schedules(self._client.admin, self._source(None))
+        return await list_schedules(self._client.admin, self._source(None), self._fingerprint)
 
     @watched
     async def delete_schedule(self, name: str) -> bool:
@@ -698,6 +709,9 @@ class BaseQueue(Generic[T, Group, Body, Records]):
         if self.contract is not None and self.contract.reads is not None:
             options.setdefault("reads", self.contract.reads)
         return options
+
+    def _descriptors(self) -> bytes:
+        return b"" if self.contract is None else self.contract._descriptors()
 
     def _source(self, reads: Sequence[str] | None) -> Source:
         decode = raw if self.contract is None else decoder(self.contract.message, reads)

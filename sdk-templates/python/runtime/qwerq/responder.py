@@ -19,7 +19,7 @@ from .errors import ClosedError, DecodeError, QwerqError
 from .failure import INTERNAL, handler_error, is_relayed
 from .hooks import Hooks, run_around
 from .option_features import Need
-from .report import warn
+from .report import warn, warn_once
 from .subscription import PREFETCH_MAX, TURN, checked
 from .threads import Threads
 from .unawaited import watched
@@ -86,6 +86,7 @@ class Responder:
         message_type: str,
         handler: Callable[[Any], Any],
         hooks: Sequence[Hooks] = (),
+        descriptors: bytes = b"",
     ) -> None:
         """Internal; use `Service.serve`."""
         self.number = number
@@ -94,6 +95,7 @@ class Responder:
         self.queue = queue
         self._connection = connection
         self._contract = contract
+        self._descriptors = descriptors
         self._concurrency = min(
             checked({"concurrency": concurrency}).get("concurrency") or CONCURRENCY_DEFAULT,
             PREFETCH_MAX,
@@ -182,6 +184,7 @@ class Responder:
             concurrency=self._concurrency,
             role=ROLE_SERVE,
             contract=self._contract,
+            descriptors=self._descriptors,
         )
 
     def opened(self, ack: ConsumeAck) -> None:
@@ -195,6 +198,8 @@ class Responder:
 
     def called(self, session: Session, call: Call) -> None:
         """See `request.Receiver`."""
+        if call.warning:
+            warn_once(call.warning, queue=self.queue)
         until = monotonic() + call.timeout_ms / 1000
         if len(self._running) < self._concurrency:
             self._begin(session, call, until)

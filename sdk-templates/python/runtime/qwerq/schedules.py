@@ -14,6 +14,7 @@ from .durations import Duration, date, milliseconds
 from .errors import DecodeError, IgnoreRefusal, invalid
 from .flow_control import checked_priority
 from .option_features import FLOW_CONTROL, V0_1_1, Need
+from .report import warn_once
 from .responder import headers_of
 
 __all__ = ["Schedule", "ScheduleOptions", "delete_schedule", "list_schedules", "upsert_schedule"]
@@ -102,9 +103,15 @@ class Schedule(Generic[T]):
 
 
 async def upsert_schedule(
-    admin: Admin, queue: str, name: str, body: T, payload: bytes, options: ScheduleOptions
+    admin: Admin,
+    queue: str,
+    name: str,
+    body: T,
+    payload: bytes,
+    options: ScheduleOptions,
+    contract: bytes,
 ) -> Schedule[T]:
-    """Implements `Queue.upsert_schedule`. `payload` is the encoded `body`."""
+    """Implements `Queue.upsert_schedule`. `payload` is `body` as `contract` encodes it."""
     if unknown := options.keys() - ScheduleOptions.__annotations__.keys():
         raise TypeError(f"unknown schedule option: {', '.join(sorted(unknown))}")
     if (options.get("cron") is None) == (options.get("every") is None):
@@ -127,6 +134,7 @@ async def upsert_schedule(
         ttl_ms=_optional_ms(options.get("ttl")),
         jitter_ms=_optional_ms(options.get("jitter")),
         from_code=True,
+        contract=contract,
     )
     need = (V0_1_1, "the jitter of a schedule") if request.jitter_ms else _SCHEDULES
 
@@ -145,12 +153,13 @@ async def upsert_schedule(
     return _schedule(await _ask(admin, opcode.SCHEDULE_UPDATE, request, need), sent, body)
 
 
-async def list_schedules(admin: Admin, source: Source) -> list[Schedule[Any]]:
+async def list_schedules(admin: Admin, source: Source, contract: bytes) -> list[Schedule[Any]]:
     """Implements `Queue.schedules`. The broker's list has no bodies, so each is fetched."""
     schedules: list[Schedule[Any]] = []
     for name in await _names(admin, source.queue):
         with IgnoreRefusal("schedule-not-found"):
-            info = await _ask(admin, opcode.SCHEDULE_INFO, wire.ScheduleName(source.queue, name))
+            request = wire.ScheduleName(source.queue, name, contract)
+            info = await _ask(admin, opcode.SCHEDULE_INFO, request)
             message = info.message or wire.PublishItem()
             schedules.append(_schedule(info, message, _body(name, message, source)))
     return schedules
@@ -186,7 +195,7 @@ async def _names(admin: Admin, queue: str) -> list[str]:
 async def _ask(
     admin: Admin, code: int, request: object, need: Need = _SCHEDULES
 ) -> wire.ScheduleInfo:
-    return await admin.ask(
+    info = await admin.ask(
         code,
         request,
         opcode.SCHEDULE_INFO_RESPONSE,
@@ -194,6 +203,9 @@ async def _ask(
         repeats=True,
         need=need,
     )
+    if info.contract_warning:
+        warn_once(info.contract_warning, queue=info.queue)
+    return info
 
 
 def _body(name: str, message: wire.PublishItem, source: Source) -> Any:

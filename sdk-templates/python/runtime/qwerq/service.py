@@ -17,6 +17,7 @@ from .errors import DecodeError, QwerqError, UnavailableError, from_wire
 from .hooks import run_around
 from .outbox_row import headers_fit
 from .queue import payload_of
+from .report import warn_once
 from .request import Request as Asked
 from .responder import Request, Responder, headers_of
 from .time_limit import limited
@@ -50,6 +51,7 @@ class Service(Generic[I, O]):
     def __init__(self, client: Client, queue: str | CallContract[Any, Any]) -> None:
         """Internal; use `Client.service`."""
         self._client = client
+        self._contract = queue if isinstance(queue, CallContract) else None
         if isinstance(queue, CallContract):
             request, reply = queue.message, queue.reply
             self.name = queue.queue
@@ -109,6 +111,8 @@ class Service(Generic[I, O]):
         try:
             payload, _ = await limited(connection.request(asked), limit)
             response = decode(CallResponse, payload)
+            if response.warning:
+                warn_once(response.warning, queue=self.name)
             if response.error is not None:
                 raise from_wire(response.error)
         except asyncio.TimeoutError:
@@ -157,6 +161,7 @@ class Service(Generic[I, O]):
             self._types[0],
             handler,
             self._client._hooks,
+            b"" if self._contract is None else self._contract._descriptors(),
         )
 
     def __repr__(self) -> str:

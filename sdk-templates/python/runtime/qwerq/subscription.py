@@ -190,6 +190,7 @@ class Subscription(Generic[T]):
         dead_letters: bool = False,
         shared_limit: tuple[int, int, int] = (0, 0, 0),
         batching: Batching | None = None,
+        descriptors: bytes = b"",
     ) -> None:
         """Internal; use `Queue.consume`.
 
@@ -211,6 +212,7 @@ class Subscription(Generic[T]):
         if connection.work.under_test is not None:
             source.errors = connection.work.under_test.errors
         self._contract = contract
+        self._descriptors = descriptors
         self._is_adaptive = adaptive
         self._shared_limit = shared_limit
         self._batching = batching
@@ -580,6 +582,7 @@ class Subscription(Generic[T]):
             weight=self._shared_limit[2],
             batch_size=0 if batching is None else min(batching.size, PREFETCH_MAX),
             key_runs=batching is not None and batching.key_runs,
+            descriptors=self._descriptors,
         )
 
     def opened(self, ack: ConsumeAck) -> None:

@@ -2,8 +2,8 @@
 """The protocol messages. `publish`, `lease` and `delivery_decoder` have codecs for the hot paths.
 
 These are plain dataclasses, so the runtime neither needs a protobuf library nor registers types in
-one. Fields are declared in number order, starting at 1; see docs/reference/protocol.md. `codec`
-encodes them according to their annotations, and omits fields that are None.
+one. Fields are declared in number order, and state their number only after a gap. `codec` encodes
+them according to their annotations, and omits fields that are None.
 """
 
 from __future__ import annotations
@@ -26,9 +26,11 @@ __all__ = [
     "Credit",
     "DeadLetters",
     "DelayedCancelled",
+    "Descriptors",
     "Done",
     "Error",
     "Fetch",
+    "FieldDescriptor",
     "GoAway",
     "GroupRequest",
     "Header",
@@ -76,6 +78,7 @@ __all__ = [
     "SourceFile",
     "StartAt",
     "SubscriptionEnded",
+    "TypeDescriptor",
     "Unsubscribe",
 ]
 
@@ -228,6 +231,7 @@ class Consume:
     resumes: bool = False
     batch_size: int = 0
     key_runs: bool = False
+    descriptors: bytes = field(default=b"", metadata={"number": 26})
 
 
 @dataclass
@@ -295,6 +299,7 @@ class Fetch:
     start_at: StartAt | None = None
     contract: bytes = b""
     reads: Reads | None = None
+    descriptors: bytes = b""
 
 
 @dataclass
@@ -333,6 +338,7 @@ class Call:
     call_id: bytes = b""
     subscription: int = 0
     schema_version: int = 0
+    warning: str = ""
 
 
 @dataclass
@@ -343,6 +349,7 @@ class CallResponse:
     error: Error | None = None
     schema_version: int = 0
     not_started: bool = False
+    warning: str = ""
 
 
 @dataclass
@@ -480,6 +487,8 @@ class DeadLetters:
     from_seq: int = 0
     error: str | None = None
     filter: str = ""
+    contract: bytes = b""
+    descriptors: bytes = b""
 
 
 @dataclass
@@ -531,6 +540,8 @@ class MessageStatus:
     id: bytes = b""
     group: str = ""
     waits: bool = False
+    contract: bytes = b""
+    descriptors: bytes = b""
 
 
 @dataclass
@@ -550,6 +561,7 @@ class MessageStatusResponse:
     due_at_ms: int | None = None
     ended_at_ms: int | None = None
     note: str = ""
+    warning: str = ""
 
 
 @dataclass
@@ -617,12 +629,14 @@ class ScheduleSet:
     ttl_ms: int | None = None
     jitter_ms: int | None = None
     from_code: bool = False
+    contract: bytes = b""
 
 
 @dataclass
 class ScheduleName:
     queue: str = ""
     name: str = ""
+    contract: bytes = b""
 
 
 @dataclass
@@ -667,6 +681,7 @@ class ScheduleInfo:
     warning: str = ""
     jitter_ms: int = 0
     from_code: bool = False
+    contract_warning: str = ""
 
 
 @dataclass
@@ -732,3 +747,28 @@ class SchemaList:
 @dataclass
 class SchemaListResponse:
     versions: list[SchemaVersion] = field(default_factory=list[SchemaVersion])
+
+
+@dataclass
+class FieldDescriptor:
+    name: str = ""
+    number: int = 0
+    kind: int = 0
+    label: int = 0
+    type_name: str = ""
+    oneof_name: str = ""
+    default_value: str | None = None
+
+
+@dataclass
+class TypeDescriptor:
+    name: str = ""
+    fields: list[FieldDescriptor] = field(default_factory=list[FieldDescriptor])
+    map_entry: bool = False
+
+
+@dataclass
+class Descriptors:
+    messages: list[TypeDescriptor] = field(default_factory=list[TypeDescriptor])
+    enums: list[TypeDescriptor] = field(default_factory=list[TypeDescriptor])
+    reply_type: str = ""

@@ -66,8 +66,10 @@ def test_fields_are_those_of_wire_proto(kind: Any) -> None:
     message = re.search(rf"\nmessage {kind.__name__} {{(}}|.*?\n}})", WIRE, re.DOTALL)
     assert message is not None
     declared = {number: name for name, number in re.findall(r"(\w+) = (\d+);", message[1])}
-    fields = {str(number): field.name for number, field in enumerate(dataclasses.fields(kind), 1)}
-    assert fields.items() <= declared.items()
+    number = 0
+    for field in dataclasses.fields(kind):
+        number = field.metadata.get("number", number + 1)
+        assert declared.get(str(number)) == field.name
 
 
 def value_of(hint: Any, value: Any) -> Any:

@@ -94,9 +94,14 @@ impl Log {
             if arrival.skipped > 0 {
                 self.gap(queue, arrival.skipped, arrival.seq);
             }
-            if !arrival.warning.is_empty() {
-                self.warn_once(format_args!("queue {queue}: {}", arrival.warning));
-            }
+            self.broker_warning(queue, &arrival.warning);
+        }
+    }
+
+    /// Logs a warning from the broker once, unless it is empty.
+    pub(crate) fn broker_warning(&self, queue: &str, warning: &str) {
+        if !warning.is_empty() {
+            self.warn_once(format_args!("queue {queue}: {warning}"));
         }
     }
 

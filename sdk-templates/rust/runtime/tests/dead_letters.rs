@@ -67,6 +67,7 @@ async fn every_part_of_a_filter_reaches_the_wire() {
         from_seq: 4,
         error: None,
         filter: String::new(),
+        ..wire::DeadLetters::default()
     };
     assert_eq!(asked, expected);
     let page = letters.unwrap();
@@ -193,7 +194,7 @@ async fn dead_letters_are_typed_and_carry_their_failure_details() {
     );
     assert_eq!(
         (consume.queue.as_str(), consume.group.as_str(), consume.contract.len()),
-        ("q.dlq", "repair", 0)
+        ("q.dlq", "repair", 32)
     );
     drop(letters.unwrap());
 }

@@ -24,7 +24,7 @@ import { type PartsOptions, type PublishedParts, publishSet } from "./parts.js";
 import { type Identity, programIdentity } from "./identity.js";
 import { type HeadersInit, type Published, type PublishOptions, wireHeaders } from "./publish.js";
 import { type OutMessage, Publisher, type Receipt } from "./publisher.js";
-import type { Reply, Request } from "./request.js";
+import type { Fingerprint, Reply, Request } from "./request.js";
 import { type CallContext, Responder, type ServeOptions } from "./responder.js";
 import { type Processed, RAW_RESULTS, RESULTS, returning } from "./results.js";
 import { prepareScopes } from "./scope.js";
@@ -32,7 +32,7 @@ import { addressesOf } from "./addresses.js";
 import { Loop, TIMER_MS_MAX } from "./shutdown.js";
 import type { Hooks } from "./hooks.js";
 import { closeOnSignals } from "./signals.js";
-import { type Limit, type Status, type StatusOptions, finished, statusOf } from "./status.js";
+import { type Limit, type Status, type StatusOptions, type TypedStatusOptions, finished, statusOf } from "./status.js";
 import { logDelivery } from "./stream_position.js";
 import { type ConsumeOptions, type StartAt, Subscription, wireStartAt } from "./subscription.js";
 import { type Dial, dial } from "./transport.js";
@@ -320,12 +320,14 @@ export class Client implements AsyncDisposable {
   /** Where the newest message with that id stands. A message that has ended is known while the queue keeps its record (`keep_finished`). */
   status(queue: string, id: string, options?: StatusOptions): Promise<Status<Uint8Array>>;
   /** @internal */
-  status<R>(queue: string, id: string, options: StatusOptions | undefined, decode: Decode<R>, wait?: Limit): Promise<Status<R>>;
-  async status(queue: string, id: string, { group, signal }: StatusOptions = {}, decode: Decode<unknown> = raw, wait?: Limit): Promise<Status<unknown>> {
-    const question = encodeExactly(MessageStatusSchema, { queue, id: parseId(id), group, waits: wait !== undefined });
+  status<R>(queue: string, id: string, options: TypedStatusOptions | undefined, decode: Decode<R>, wait?: Limit): Promise<Status<R>>;
+  async status(queue: string, id: string, { group, signal, declared }: TypedStatusOptions = {}, decode: Decode<unknown> = raw, wait?: Limit): Promise<Status<unknown>> {
+    const question = encodeExactly(MessageStatusSchema, { queue, id: parseId(id), group, waits: wait !== undefined, ...declared });
     const options: AskOptions = { safe: true, needs: [V0_1_1, "the status of a message"], signal, timeout: wait };
     const { payload } = await this.#ask(Opcode.MessageStatus, question, Opcode.MessageStatusResponse, options);
-    return statusOf(fromWireBytes(MessageStatusResponseSchema, payload), decode);
+    const response = fromWireBytes(MessageStatusResponseSchema, payload);
+    this.#connection.work.log.warnFromBroker(queue, response.warning);
+    return statusOf(response, decode);
   }
 
   /**
@@ -334,7 +336,7 @@ export class Client implements AsyncDisposable {
    */
   wait(queue: string, id: string, timeoutMs: number, options?: StatusOptions): Promise<Uint8Array | undefined>;
   /** @internal */
-  wait<R>(queue: string, id: string, timeoutMs: number, options: StatusOptions | undefined, decode: Decode<R>): Promise<R | undefined>;
+  wait<R>(queue: string, id: string, timeoutMs: number, options: TypedStatusOptions | undefined, decode: Decode<R>): Promise<R | undefined>;
   wait(queue: string, id: string, timeoutMs: number, options?: StatusOptions, decode: Decode<unknown> = raw): Promise<unknown> {
     const ask = (limit: Limit): Promise<Status<unknown>> => this.status(queue, id, options, decode, limit);
     const call = Outbox.current();
@@ -383,7 +385,7 @@ export class Client implements AsyncDisposable {
     return this.deadLettersAs(queue, filter, raw);
   }
 
-  /** @internal */
+  /** @internal The typed queues of older outputs call it too. */
   deadLettersAs<T>(queue: string, filter: DeadLetterFilter, decode: Decode<T>): AsyncGenerator<DeadLetter<T>, void, undefined> {
     return deadLetters(this.admin, queue, filter, decode);
   }
@@ -408,7 +410,7 @@ export class Client implements AsyncDisposable {
   async fetch(
     queue: string,
     options: FetchOptions = {},
-    contract: Uint8Array = NO_CONTRACT,
+    contract: Fingerprint = NO_CONTRACT,
     decode: Decode<unknown> = raw,
   ): Promise<Delivery<unknown>[]> {
     const { group, max = 1, detached, startAt, reads } = options;
@@ -420,6 +422,7 @@ export class Client implements AsyncDisposable {
       visibilityTimeoutMs: millis("visibilityTimeoutMs", options.visibilityTimeoutMs),
       detached,
       contract,
+      descriptors: contract.descriptors,
       startAt: startAt && wireStartAt(startAt),
       reads: reads && { fields: [...reads] },
     });
@@ -484,6 +487,7 @@ export class Client implements AsyncDisposable {
       },
     });
     const response = fromWireBytes(CallResponseSchema, reply.payload);
+    this.#connection.work.log.warnFromBroker(queue, response.warning);
     if (response.error !== undefined) {
       throw fromWire(response.error);
     }

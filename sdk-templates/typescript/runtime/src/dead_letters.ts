@@ -76,7 +76,7 @@ export function choiceOf(queue: string, { group, id, reason, since, until }: Dea
 
 /** All of them, page by page. */
 export async function* deadLetters<T>(
-  admin: Admin,
+  admin: Pick<Admin, "deadLetterPage">,
   queue: string,
   filter: DeadLetterFilter,
   decode: Decode<T>,

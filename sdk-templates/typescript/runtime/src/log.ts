@@ -86,9 +86,11 @@ export class Log {
     }
   }
 
-  /** Writes a warning that the broker has sent, once. */
-  warnFromBroker(queue: string, text: string): void {
-    this.warnDistinct("a warning from the broker", queue, text);
+  /** Writes a warning that the broker has sent, if any, once. */
+  warnFromBroker(queue: string, text: string | undefined): void {
+    if (text) {
+      this.warnDistinct("a warning from the broker", queue, text);
+    }
   }
 
   /** Writes the counts that are still open. */

@@ -3,12 +3,15 @@
 import { fromBinary, isMessage } from "@bufbuild/protobuf";
 import type { DescMessage, MessageShape } from "@bufbuild/protobuf";
 
+import type { Admin } from "./admin.js";
 import type { Client, FetchOptions } from "./client.js";
-import type { DeadLetter, DeadLetterFilter } from "./dead_letters.js";
+import { type DeadLetter, type DeadLetterFilter, deadLetters } from "./dead_letters.js";
 import { type Decode, type Delivery, raw } from "./delivery.js";
+import { described } from "./descriptors.js";
 import { DecodeError, QwerqError, invalid } from "./errors.js";
 import { V0_1_1, V0_1_2, neededByMessage } from "./features.js";
 import type { Cancellation } from "./handlers.js";
+import { Log } from "./log.js";
 import { type Encode, encoder } from "./message_encoder.js";
 import type { MessageInput } from "./message_input.js";
 import { createNamed } from "./named_queue.js";
@@ -18,9 +21,10 @@ import type { Published, PublishOptions } from "./publish.js";
 import { type OutMessage, type Receipt, refusalOf, withPlaces } from "./publisher.js";
 import { type PauseOptions, type QueueCounts, type RedriveResult, type ResumeOptions, inspectQueue, redrive, setPaused } from "./queue_controls.js";
 import { decodeSubset, partsOf } from "./reads.js";
+import type { Fingerprint } from "./request.js";
 import { type Processed, RESULTS, type ResultWriter, returning } from "./results.js";
 import { type Schedule, type ScheduleInput, type ScheduleOptions, Schedules } from "./schedules.js";
-import type { Status, StatusOptions } from "./status.js";
+import type { Declared, Status, StatusOptions } from "./status.js";
 import type { ConsumeOptions, Subscription } from "./subscription.js";
 import { UnknownMembers } from "./unknown_members.js";
 
@@ -54,9 +58,10 @@ export class Queue<D extends DescMessage, Result = unknown> {
   readonly #client: Client;
   readonly #schema: D;
   readonly #encode: Encode;
-  readonly #fingerprint: Uint8Array;
+  readonly #fingerprint: Fingerprint;
   readonly #decodeResult: Decode<Result>;
   readonly #unknownMembers: UnknownMembers;
+  #log: Log | undefined;
   /** Creates a handle of the same class. */
   readonly #withContract: (contract: ContractInfo) => DeclaredQueue;
 
@@ -67,6 +72,7 @@ export class Queue<D extends DescMessage, Result = unknown> {
     contract: ContractInfo,
     decodeResult: Decode<unknown> = raw,
     withContract = (other: ContractInfo): DeclaredQueue => new Queue(client, schema, other),
+    result?: DescMessage,
   ) {
     this.#withContract = withContract;
     this.#decodeResult = decodeResult as Decode<Result>;
@@ -74,7 +80,7 @@ export class Queue<D extends DescMessage, Result = unknown> {
     this.#client = client;
     this.#schema = schema;
     this.#encode = encoder(schema, contract.strict, client.logger);
-    this.#fingerprint = fingerprintBytes(contract);
+    this.#fingerprint = described(fingerprintBytes(contract), schema, result);
     this.#unknownMembers = new UnknownMembers(schema, client.logger);
   }
 
@@ -145,12 +151,12 @@ export class Queue<D extends DescMessage, Result = unknown> {
 
   /** Where the message with that id stands: its state, attempt and progress, and its result or error. See `Client.status`. */
   async status(id: string, options?: StatusOptions): Promise<Status<Result>> {
-    return this.#clientWith("wait").status(this.contract.queue, id, options, this.#decodeResult);
+    return this.#clientWith("wait").status(this.contract.queue, id, { ...options, declared: this.#declared() }, this.#decodeResult);
   }
 
   /** Waits until the message is acknowledged, and resolves with its result if it has one. See `Client.wait` for what it throws. */
   async wait(id: string, timeoutMs: number, options?: StatusOptions): Promise<Result | undefined> {
-    return this.#clientWith("wait").wait(this.contract.queue, id, timeoutMs, options, this.#decodeResult);
+    return this.#clientWith("wait").wait(this.contract.queue, id, timeoutMs, { ...options, declared: this.#declared() }, this.#decodeResult);
   }
 
   /** Removes the delayed message with that delay key, and says whether there was one. See `Client.cancel`. */
@@ -184,7 +190,12 @@ export class Queue<D extends DescMessage, Result = unknown> {
 
   /** The queue's dead letters, oldest first: `for await (const letter of queue.deadLetters({ group: "billing" }))`. */
   deadLetters(filter: DeadLetterFilter = {}): AsyncGenerator<DeadLetter<MessageShape<D>>, void, undefined> {
-    return this.#client.deadLettersAs(this.contract.queue, filter, decoder(this.#schema));
+    const deadLetterPage: Admin["deadLetterPage"] = async (choice) => {
+      const page = await this.#client.admin.deadLetterPage({ ...choice, ...this.#declared() });
+      page.arrivals.forEach(({ warning }) => this.#warn(warning));
+      return page;
+    };
+    return deadLetters({ deadLetterPage }, this.contract.queue, filter, decoder(this.#schema));
   }
 
   /** Sends matching dead letters back to their groups, and resets their attempts. */
@@ -227,7 +238,17 @@ export class Queue<D extends DescMessage, Result = unknown> {
   }
 
   #schedules(): Schedules<MessageShape<D>> {
-    return new Schedules(this.#client, this.contract.queue, decoder(this.#schema));
+    return new Schedules(this.#client, this.contract.queue, decoder(this.#schema), this.#fingerprint, (warning) => this.#warn(warning));
+  }
+
+  #declared(): Declared {
+    return { contract: this.#fingerprint, descriptors: this.#fingerprint.descriptors };
+  }
+
+  /** Logs a warning from the broker once. The client of an older output has no logger. */
+  #warn(warning: string | undefined): void {
+    this.#log ??= new Log(this.#client.logger ?? console);
+    this.#log.warnFromBroker(this.contract.queue, warning);
   }
 
   /** The client of an older output would ignore the options that it does not know. */
@@ -282,7 +303,7 @@ export class ResultQueue<D extends DescMessage, R extends DescMessage> extends Q
 
   /** @internal Use `makeResultQueue`. */
   constructor(client: Client, schema: D, result: R, contract: ContractInfo) {
-    super(client, schema, contract, decoder(result), (other) => new ResultQueue(client, schema, result, other));
+    super(client, schema, contract, decoder(result), (other) => new ResultQueue(client, schema, result, other), result);
     const encode = encoder(result, contract.strict, client.logger);
     this.results = { contract: fingerprintBytes(contract), encode: (value) => encode(checkType(result, value)), fits: (value) => looksLike(result, value) };
   }

@@ -14,6 +14,9 @@ import type { Running } from "./shutdown.js";
 import type { Survivors } from "./survivors.js";
 import type { Call, CallResponseSchema, ConsumeAck } from "./wire_pb.js";
 
+/** A contract's fingerprint. That of a typed handle also has the encoded descriptors of its types. */
+export type Fingerprint = Uint8Array & { readonly descriptors?: Uint8Array };
+
 /** A correlated frame and who waits for its reply. */
 export interface Request {
   readonly opcode: number;

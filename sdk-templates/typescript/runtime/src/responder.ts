@@ -8,7 +8,7 @@ import { ClosedError, DecodeError, QwerqError } from "./errors.js";
 import { reasonOf } from "./failure.js";
 import { STUCK_MS } from "./handlers.js";
 import { type HeadersInit, wireHeaders } from "./publish.js";
-import type { Answer, Receiver } from "./request.js";
+import type { Answer, Fingerprint, Receiver } from "./request.js";
 import { type Scope, scopes } from "./scope.js";
 import { TIMER_MS_MAX, background } from "./shutdown.js";
 import { type Call, ConsumeSchema } from "./wire_pb.js";
@@ -67,7 +67,7 @@ export class Responder<I> implements AsyncDisposable {
   readonly closed: Promise<void>;
   readonly #connection: Connection;
   readonly #number: number;
-  readonly #contract: Uint8Array;
+  readonly #contract: Fingerprint;
   readonly #concurrency: number;
   readonly #decode: Decode<I>;
   readonly #handler: (request: I, context: CallContext) => Uint8Array | Promise<Uint8Array>;
@@ -153,6 +153,7 @@ export class Responder<I> implements AsyncDisposable {
           concurrency: this.#concurrency,
           role: SERVE,
           contract: this.#contract,
+          descriptors: this.#contract.descriptors,
         }),
       opened: () => this.#readyDone?.resolve(),
       delivered: () => {},

@@ -102,11 +102,21 @@ export class Schedules<T> {
   readonly #client: Client;
   readonly #queue: string;
   readonly #decode: Decode<T>;
+  readonly #contract: Uint8Array;
+  readonly #warn: (warning: string) => void;
 
-  constructor(client: Client, queue: string, decode: Decode<T>) {
+  constructor(
+    client: Client,
+    queue: string,
+    decode: Decode<T>,
+    contract: Uint8Array,
+    warn: (warning: string) => void,
+  ) {
     this.#client = client;
     this.#queue = queue;
     this.#decode = decode;
+    this.#contract = contract;
+    this.#warn = warn;
   }
 
   async upsert(name: string, payload: Uint8Array, options: ScheduleInput): Promise<Schedule<T>> {
@@ -133,6 +143,7 @@ export class Schedules<T> {
       ttlMs: millis("ttlMs", ttlMs),
       replacesHeaders: true,
       fromCode: true,
+      contract: this.#contract,
     };
     const send = (opcode: number): Promise<ScheduleInfo> =>
       this.#client.request(
@@ -158,7 +169,7 @@ export class Schedules<T> {
         .request(
           Opcode.ScheduleInfo,
           ScheduleNameSchema,
-          { queue: this.#queue, name },
+          { queue: this.#queue, name, contract: this.#contract },
           Opcode.ScheduleInfoResponse,
           ScheduleInfoSchema,
           true,
@@ -208,6 +219,7 @@ export class Schedules<T> {
 
   #schedule(info: ScheduleInfo, message: WireMessage): Schedule<T> {
     const { payload, headers, orderingKey = info.name, lane = "", priority, ttlMs } = message;
+    this.#warn(info.contractWarning);
     const decode = this.#decode;
     let body: T | undefined;
     return {

@@ -3,6 +3,7 @@
 import type { DescMessage, MessageShape } from "@bufbuild/protobuf";
 
 import type { CallOptions, Client } from "./client.js";
+import { described } from "./descriptors.js";
 import { QwerqError } from "./errors.js";
 import { encoder } from "./message_encoder.js";
 import type { MessageInput, Replying } from "./message_input.js";
@@ -30,7 +31,7 @@ export function makeService<I extends DescMessage, O extends DescMessage>(
   reply: O,
   contract: ContractInfo,
 ): Service<I, O> {
-  const fingerprint = fingerprintBytes(contract);
+  const fingerprint = described(fingerprintBytes(contract), request, reply);
   const encodeRequest = encoder(request, contract.strict, client.logger);
   const encodeReply = encoder(reply, contract.strict, client.logger);
   const decodeReply = decoder(reply);

@@ -125,6 +125,7 @@ export class Receivers {
 
   onCall(frame: Frame): void {
     const call = decode(CallSchema, frame);
+    this.#work.log.warnFromBroker(call.queue, call.warning);
     const answer = (response: Answer): void => {
       if (!this.#exchange.isOver) {
         this.#exchange.put(encodeFrame(Opcode.CallResponse, undefined, this.#encodeAnswer(call, response)));

@@ -48,6 +48,17 @@ export interface Status<R> {
   readonly note: string;
 }
 
+/** The fields of a request that let the broker check a payload against the client's contract. */
+export interface Declared {
+  readonly contract: Uint8Array;
+  readonly descriptors: Uint8Array | undefined;
+}
+
+/** The options with which a typed queue asks. */
+export interface TypedStatusOptions extends StatusOptions {
+  readonly declared?: Declared;
+}
+
 /** What the broker's answer says. */
 export function statusOf<R>(answer: MessageStatusResponse, decode: Decode<R>): Status<R> {
   const { state, outcome, group, attempt, percent, progressText: text, result, error, reason, withheld, note } = answer;

@@ -36,7 +36,5 @@ export function logDelivery(log: Log, queue: string, { seq, skipped, warning }: 
       why: `skipped ${skipped} before offset ${seq}; raise its retention limits, or consume faster`,
     });
   }
-  if (warning) {
-    log.warnFromBroker(queue, warning);
-  }
+  log.warnFromBroker(queue, warning);
 }

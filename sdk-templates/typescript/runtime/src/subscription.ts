@@ -9,7 +9,7 @@ import type { Need } from "./features.js";
 import { type Cancellation, type HandlerLimit, Handlers, type Returned, checkLimit } from "./handlers.js";
 import { type Leases, type Lease, leaveLoop } from "./lease.js";
 import { microtask } from "./real_timers.js";
-import type { Receiver } from "./request.js";
+import type { Fingerprint, Receiver } from "./request.js";
 import type { Gate } from "./shared_limit.js";
 import { Loop } from "./shutdown.js";
 import { logDelivery, resumePosition } from "./stream_position.js";
@@ -102,7 +102,7 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
   readonly #connection: Connection;
   readonly #number: number;
   readonly #options: ConsumeOptions;
-  readonly #contract: Uint8Array;
+  readonly #contract: Fingerprint;
   readonly #decode: Decode<T>;
   /** Listens to the signal no longer. */
   #forget: () => void = () => {};
@@ -448,6 +448,7 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
       visibilityTimeoutMs: millis("visibilityTimeoutMs", visibilityTimeoutMs),
       role: isDeadLetterHandler ? DEAD_LETTERS : tail === true ? TAIL : undefined,
       contract: this.#contract,
+      descriptors: this.#contract.descriptors,
       startAt: begin && wireStartAt(begin),
       reads: reads && { fields: [...reads] },
     });
@@ -463,9 +464,7 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
     if (this.#prefetch === 0) {
       this.#connection.session?.receivers.credit(this.#number, 0, this.#prefetchBytes);
     }
-    if (ack.warning) {
-      this.#connection.work.log.warnFromBroker(this.queue, ack.warning);
-    }
+    this.#connection.work.log.warnFromBroker(this.queue, ack.warning);
     if (ack.onFailure !== "" && ack.onFailure !== "dlq") {
       this.#connection.work.log.warn("failed jobs do not reach the dead letter handler", { queue: this.queue, why: `the queue's on_failure is ${ack.onFailure}` });
     }

@@ -17,13 +17,13 @@ import { wireFile } from "./wire_file.js";
  */
 export const file_qwerq_v1_wire: GenFile = /*@__PURE__*/
   wireFile(`Header nameI valueI
-PublishAck resultsK*PublishResult durabilityM contract_unknownH
-PublishResult idL seqD? schema_versionM duplicateH errorKError dead_letteredH replacedH lateH
-Error codeM nameI messageI detailsK% retry_after_msD subscriptionM?
-Deliver subscriptionM messagesK*Delivered searchedKSearched report_begunH
-Delivered lease_idL seqD attemptM skippedD lease_msD idL published_at_msD schema_versionM headersK*Header ordering_keyI laneI priorityM? delay_keyI payloadL15 last_attemptH warningI
+PublishAck resultsK*.PublishResult durabilityM contractUnknownH
+PublishResult idL seqD? schemaVersionM duplicateH errorK.Error deadLetteredH replacedH lateH
+Error codeM nameI messageI detailsK% retryAfterMsD subscriptionM?
+Deliver subscriptionM messagesK*.Delivered searchedK.Searched reportBegunH
+Delivered leaseIdL seqD attemptM skippedD leaseMsD idL publishedAtMsD schemaVersionM headersK*.Header orderingKeyI laneI priorityM? delayKeyI payloadL15 lastAttemptH warningI
 Searched readD unevaluatedD reasonI leftD
-Progress lease_idL confirmH percentM textI`);
+Progress leaseIdL confirmH percentM textI`);
 
 /**
  * @generated from message qwerq.v1.Header

@@ -24,7 +24,8 @@ function message(line: string, mapEntry = false): Descriptor {
   const nestedType: Descriptor[] = [];
   let number = 0;
   const field = fields.map((text) => {
-    let [, id = "", type = "", given, mark, word, of] = /^([a-z\d_]+)([A-R])(\d*)([*?%]?)(\w*)(?:\|(\w+))?$/.exec(text) ?? [];
+    let [, jsonName = "", type = "", given, mark, word, of] = /(\w+)([A-R])(\d*)([*?%]?)\.?(\w*)\|?(\w*)/.exec(text) ?? [];
+    const id = jsonName.replace(/[A-Z]/g, "_$&").toLowerCase();
     number = given ? Number(given) : number + 1;
     if (mark === "%") {
       // A map from text to text has a message for its entries.
@@ -38,7 +39,7 @@ function message(line: string, mapEntry = false): Descriptor {
     }
     return {
       name: id,
-      jsonName: protoCamelCase(id),
+      jsonName,
       number,
       label: mark === "*" || mark === "%" ? REPEATED : OPTIONAL,
       type: type.charCodeAt(0) - 64,

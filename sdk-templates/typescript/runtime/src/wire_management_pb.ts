@@ -17,24 +17,24 @@ import { wireFile } from "./wire_file.js";
  */
 export const file_qwerq_v1_wire: GenFile = /*@__PURE__*/
   wireFile(`Header nameI valueI
-PublishItem payloadL headersK*Header ordering_keyI ttl_msD7? laneI9 priorityM?
+PublishItem payloadL headersK*.Header orderingKeyI ttlMsD7? laneI9 priorityM?
 Done droppedD? removedD? repeatedD?
-QueueOptions modeI? visibility_timeout_msD? max_deliveriesM? on_failureI? retry_backoff_first_msD? retry_backoff_max_msD? schema_modeI? on_invalidI? compatibilityI? max_messagesD? max_bytesD? max_age_msD? on_fullI? dedup_window_msD? dedup_max_keysD? message_ttl_msD? on_expiryI? delay_msD? max_message_bytesD? group_expiry_msD? max_unsettledD? lane_byI? lane_max_messagesD? max_in_flightD? rateI? lane_max_in_flightD? lane_rateI? rulesI? groupsI? dead_letter_queueI? on_unmatchedI? keep_finished_msD? keep_finished_bytesD? find_byI? burstM? lane_burstM? redrive_scopeI? on_incompatibleI?
-QueueCreate nameI optionsKQueueOptions
+QueueOptions modeI? visibilityTimeoutMsD? maxDeliveriesM? onFailureI? retryBackoffFirstMsD? retryBackoffMaxMsD? schemaModeI? onInvalidI? compatibilityI? maxMessagesD? maxBytesD? maxAgeMsD? onFullI? dedupWindowMsD? dedupMaxKeysD? messageTtlMsD? onExpiryI? delayMsD? maxMessageBytesD? groupExpiryMsD? maxUnsettledD? laneByI? laneMaxMessagesD? maxInFlightD? rateI? laneMaxInFlightD? laneRateI? rulesI? groupsI? deadLetterQueueI? onUnmatchedI? keepFinishedMsD? keepFinishedBytesD? findByI? burstM? laneBurstM? redriveScopeI? onIncompatibleI?
+QueueCreate nameI optionsK.QueueOptions
 QueueName nameI
-QueueInfo optionsK2QueueOptions depthD readyD5 delayedD backing_offD in_flightD
-Control queueI groupI laneI? pauseKPauseFor|change resumeH|change
-PauseFor for_msD?
-Controlled pauseKPause
-Pause groupI until_msD?
-Controls pauseK2Pause
-ScheduleSet queueI nameI cronI? every_msD? tzI? missedI? payloadL? headersK*Header replaces_headersH ordering_keyI? laneI? priorityM? ttl_msD? jitter_msD? from_codeH
-ScheduleName queueI nameI
+QueueInfo optionsK2.QueueOptions depthD readyD5 delayedD backingOffD inFlightD
+Control queueI groupI laneI? pauseK.PauseFor|change resumeH|change
+PauseFor forMsD?
+Controlled pauseK.Pause
+Pause groupI untilMsD?
+Controls pauseK2.Pause
+ScheduleSet queueI nameI cronI? everyMsD? tzI? missedI? payloadL? headersK*.Header replacesHeadersH orderingKeyI? laneI? priorityM? ttlMsD? jitterMsD? fromCodeH contractL
+ScheduleName queueI nameI contractL
 ScheduleList queueI afterI
-ScheduleListResponse schedulesK*ScheduleInfo nextI
-ScheduleInfo nameI2 cronI every_msD tzI missedI messageKPublishItem pausedH nextK*ScheduleTime last_runKScheduleRun jitter_msD20 from_codeH
-ScheduleTime at_msD localI
-ScheduleRun scheduled_forKScheduleTime published_atKScheduleTime seqD`);
+ScheduleListResponse schedulesK*.ScheduleInfo nextI
+ScheduleInfo nameI2 cronI everyMsD tzI missedI messageK.PublishItem pausedH nextK*.ScheduleTime lastRunK.ScheduleRun jitterMsD20 fromCodeH contractWarningI
+ScheduleTime atMsD localI
+ScheduleRun scheduledForK.ScheduleTime publishedAtK.ScheduleTime seqD`);
 
 /**
  * @generated from message qwerq.v1.Header
@@ -605,6 +605,11 @@ export type ScheduleSet = Message<"qwerq.v1.ScheduleSet"> & {
    * @generated from field: bool from_code = 15;
    */
   fromCode: boolean;
+
+  /**
+   * @generated from field: bytes contract = 16;
+   */
+  contract: Uint8Array;
 };
 
 /**
@@ -627,6 +632,11 @@ export type ScheduleName = Message<"qwerq.v1.ScheduleName"> & {
    * @generated from field: string name = 2;
    */
   name: string;
+
+  /**
+   * @generated from field: bytes contract = 3;
+   */
+  contract: Uint8Array;
 };
 
 /**
@@ -738,6 +748,11 @@ export type ScheduleInfo = Message<"qwerq.v1.ScheduleInfo"> & {
    * @generated from field: bool from_code = 21;
    */
   fromCode: boolean;
+
+  /**
+   * @generated from field: string contract_warning = 22;
+   */
+  contractWarning: string;
 };
 
 /**

@@ -3,8 +3,10 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use qwerq_broker::schedule::preview;
 use qwerq_codegen::diagnostic::Place;
+use qwerq_contracts::compatibility::Conversion;
 use qwerq_core::options::{Mode, Rules};
 use qwerq_proto::{PRIORITY_DEFAULT, size, wire};
 use toml::Value;
@@ -39,8 +41,9 @@ impl Planner<'_> {
             self.plan.schedule_bytes += schedule.set.payload().len();
             let typed =
                 self.contract.as_deref().filter(|_| self.has_new_contract || begins_to_enforce);
-            if let Some(why) = typed
-                .and_then(|typed| self.violation(typed, schedule.set.payload(), self.options.rules))
+            let payload = self.payload_after_contract(schedule.set.payload());
+            if let Some(why) =
+                typed.and_then(|typed| self.violation(typed, &payload, self.options.rules))
             {
                 let what =
                     format!("the queue would refuse the message of its schedule `{name}`: {why}");
@@ -55,6 +58,21 @@ impl Planner<'_> {
         }
     }
 
+    /// Returns what the broker does to a schedule's body when the file's contract becomes active.
+    pub(super) fn conversion_of(&self, payload: &[u8]) -> Conversion {
+        let (Some(new), Some(old)) = (&self.contract, &self.contract_before) else {
+            return Conversion::Unneeded;
+        };
+        new.contract.convert(&old.contract, &new.contract.reading(&old.contract, None), payload)
+    }
+
+    fn payload_after_contract(&self, payload: &[u8]) -> Bytes {
+        match self.conversion_of(payload) {
+            Conversion::Converted(converted) => converted.into(),
+            Conversion::Unneeded | Conversion::Lossy(_) => Bytes::copy_from_slice(payload),
+        }
+    }
+
     fn plan_schedule(&mut self, wanted: &wanted::Schedule, found: Option<&Schedule>) {
         let new = || wire::ScheduleSet {
             queue: self.wanted.name.clone(),
@@ -62,13 +80,16 @@ impl Planner<'_> {
             ..wire::ScheduleSet::default()
         };
         let before = found.map_or_else(new, |found| found.set.clone());
+        // The schedule is updated after the contract, which may re-encode its body.
+        let kept = before.payload.as_ref().map(|body| self.payload_after_contract(body));
+        let is_reencoded = kept != before.payload;
 
         // Keep the existing payload if the file's body is equivalent.
         let has_body = wanted.keys.iter().any(|key| matches!(key.value, ScheduleKey::Body(_)));
         let base = if self.prunes {
-            wire::ScheduleSet { payload: before.payload.clone().filter(|_| has_body), ..new() }
+            wire::ScheduleSet { payload: kept.filter(|_| has_body), ..new() }
         } else {
-            before.clone()
+            wire::ScheduleSet { payload: kept, ..before.clone() }
         };
         let validated = self
             .with_keys(&base, &wanted.keys)
@@ -94,6 +115,9 @@ impl Planner<'_> {
         };
 
         if *set == before {
+            if is_reencoded {
+                self.step(Phase::Members, Step::UpdateSchedule(set));
+            }
             return;
         }
         let mut values = differences(
@@ -141,10 +165,15 @@ impl Planner<'_> {
                 .then_some("an update cannot remove `ttl`"),
         };
         match recreate_reason {
-            None => self.step(
-                if blocks_contract { Phase::Clear } else { Phase::Members },
-                Step::UpdateSchedule(set),
-            ),
+            None => {
+                if blocks_contract {
+                    self.step(Phase::Clear, Step::UpdateSchedule(set.clone()));
+                }
+                // The broker takes a body that it already has for one of the old version.
+                if !blocks_contract || self.conversion_of(set.payload()) != Conversion::Unneeded {
+                    self.step(Phase::Members, Step::UpdateSchedule(set));
+                }
+            }
             Some(why) => {
                 change.notes.push(format!("{why}, so the schedule is deleted and created again"));
                 self.step(Phase::Clear, Step::DeleteSchedule(wanted.name.clone()));

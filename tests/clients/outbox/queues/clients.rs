@@ -83,6 +83,12 @@ pub mod contracts {
         ];
         const VERSION: u32 = 0;
         type Message = super::super::shop::v1::Order;
+        #[rustfmt::skip]
+        const DESCRIPTORS: &'static [u8] = b"\
+            \nM\n\rshop.v1.Order\x12\n\n\x02id\x10\x01\x18\t\x20\x01\x12\x13\n\x0btotal_cents\
+            \x10\x02\x18\x03\x20\x01\x12\x1b\n\x05lines\x10\x03\x18\x0b\x20\x03*\x0cshop.v1.Line\
+            \n\x1f\n\x0cshop.v1.Line\x12\x0f\n\x07article\x10\x01\x18\t\x20\x01\
+        ";
         const VALUE_RULES: ::core::option::Option<::qwerq::RuleCheck<Self::Message>> =
             ::core::option::Option::Some(::qwerq::ValueRules::broken_rules);
     }
@@ -101,5 +107,9 @@ pub mod contracts {
         ];
         const VERSION: u32 = 0;
         type Message = super::super::shop::v1::Outbox;
+        #[rustfmt::skip]
+        const DESCRIPTORS: &'static [u8] = b"\
+            \n\x1c\n\x0eshop.v1.Outbox\x12\n\n\x02id\x10\x01\x18\t\x20\x01\
+        ";
     }
 }

@@ -7,13 +7,11 @@ use std::ptr;
 use qwerq_proto::excerpt;
 
 use super::narrowing::{Check, Integer, PayloadChecks};
+use super::pair::{Field, Pair, confuses_time_and_duration, fields, numbered};
 use super::{Difference, Effect, Reading};
-use crate::canonical::default_json_name;
 use crate::compatibility::reads::Part;
 use crate::descriptors::schema::Label;
-use crate::validator::tables::{FieldInfo, FieldKind, Tables};
-use crate::values::declarations::WellKnown;
-use crate::values::reader::Stored;
+use crate::validator::tables::{FieldKind, Tables};
 
 /// The maximum number of fields and enum values to visit, which take some tens of milliseconds.
 /// Two cycles of types can produce as many pairs as the product of their lengths.
@@ -21,30 +19,6 @@ const VISITS_MAX: usize = 400_000;
 
 /// The maximum number of differences to keep for each effect.
 const DIFFERENCES_MAX: usize = 100;
-
-/// The number of a map entry's key field.
-const MAP_KEY: u32 = 1;
-
-/// The selection of a reader that reads a whole message. Pairs are identified by its address.
-static WHOLE: Part = Part::All;
-
-/// A field of one version.
-#[derive(Clone, Copy)]
-struct Field<'a> {
-    tables: &'a Tables,
-    index: u32,
-    info: &'a FieldInfo,
-}
-
-/// The message types that the writer and the reader have at the same place.
-#[derive(Clone, Copy)]
-struct Pair<'a> {
-    written: u32,
-    read: u32,
-    part: &'a Part,
-    /// The reader's map field, if these are its entries.
-    map: Option<Field<'a>>,
-}
 
 struct Comparison<'a> {
     writer: &'a Tables,
@@ -61,11 +35,11 @@ struct Comparison<'a> {
     containers: HashMap<usize, Vec<usize>>,
     visits: usize,
     /// The number of differences for each effect.
-    found: [usize; 4],
+    found: [usize; 5],
     reading: Reading,
 }
 
-pub(super) fn compare(writer: &Tables, reader: &Tables, part: &Part) -> Reading {
+pub(super) fn compare<'a>(writer: &'a Tables, reader: &'a Tables, root: Pair<'a>) -> Reading {
     let mut comparison = Comparison {
         writer,
         reader,
@@ -76,10 +50,10 @@ pub(super) fn compare(writer: &Tables, reader: &Tables, part: &Part) -> Reading 
         misread_pairs: Vec::new(),
         containers: HashMap::new(),
         visits: 0,
-        found: [0; 4],
+        found: [0; 5],
         reading: Reading::default(),
     };
-    comparison.schedule(Pair { written: 0, read: 0, part, map: None });
+    comparison.schedule(root);
     while let Some(&pair) = comparison.pairs.get(comparison.current) {
         if comparison.visits > VISITS_MAX {
             comparison.reading.is_partial = true;
@@ -99,14 +73,8 @@ pub(super) fn compare(writer: &Tables, reader: &Tables, part: &Part) -> Reading 
 
 impl<'a> Comparison<'a> {
     /// Returns the number of a pair, and schedules its comparison if it is new.
-    fn schedule(&mut self, mut pair: Pair<'a>) -> usize {
-        // A client that names an unknown field is assumed to read everything.
-        let is_known = |name: &String| fields(self.reader, pair.read).any(|it| it.is_called(name));
-        match pair.part {
-            Part::Some(parts) if pair.map.is_some() || parts.keys().all(is_known) => {}
-            _ => pair.part = &WHOLE,
-        }
-
+    fn schedule(&mut self, pair: Pair<'a>) -> usize {
+        let pair = pair.resolved(self.reader);
         let key = (pair.written, pair.read, ptr::from_ref(pair.part));
         *self.pair_numbers.entry(key).or_insert_with(|| {
             self.pairs.push(pair);
@@ -149,6 +117,9 @@ impl<'a> Comparison<'a> {
             }
             if is_renamed {
                 self.report(Effect::Renamed, Some(written), Some(read));
+            }
+            if pair.map.is_none() && gains_presence(written, read) {
+                self.report(Effect::Unset, Some(written), Some(read));
             }
             self.compare_types(written, read, part);
         }
@@ -217,12 +188,7 @@ impl<'a> Comparison<'a> {
             (FieldKind::Message, FieldKind::Message) | (FieldKind::Group, FieldKind::Group)
                 if !confuses_time_and_duration(written, read) =>
             {
-                let inner = self.schedule(Pair {
-                    written: written.info.target,
-                    read: read.info.target,
-                    part,
-                    map: read.info.map.then_some(read),
-                });
+                let inner = self.schedule(Pair::inside(written, read, part));
                 if written.info.oneof.is_none() || read.info.oneof.is_none() {
                     self.containers.entry(inner).or_default().push(self.current);
                 }
@@ -304,7 +270,7 @@ impl<'a> Comparison<'a> {
         self.add(effect, read.or(written)?, || declarations().into())
     }
 
-    /// Adds a difference at a field, and returns its index. Returns `None` if there are too many.
+    /// Adds a difference at a field, and returns its index. Returns `None` if it gets none.
     fn add(
         &mut self,
         effect: Effect,
@@ -317,35 +283,19 @@ impl<'a> Comparison<'a> {
         }
         let path = self.pairs[self.current].map.unwrap_or(field).path();
         let (written, read) = declarations();
+        let difference = Difference { effect, path, written, read };
+        if effect == Effect::Unset {
+            self.reading.gained_presence.push(difference);
+            return None;
+        }
+
         let index = self.reading.differences.len();
-        self.reading.differences.push(Difference { effect, path, written, read });
+        self.reading.differences.push(difference);
         if effect == Effect::Misread {
             self.misread_pairs.push((self.current, index));
         }
         Some(index)
     }
-}
-
-impl<'a> Pair<'a> {
-    /// Returns what is read of a field of the reader's type, or `None` if it is not read.
-    fn part_below(self, field: Field<'_>) -> Option<&'a Part> {
-        let Part::Some(parts) = self.part else { return Some(&WHOLE) };
-        if self.map.is_some() {
-            // A path continues in a map's values.
-            return Some(if field.info.number == MAP_KEY { &WHOLE } else { self.part });
-        }
-        let mut named = parts.iter().filter(|(name, _)| field.is_called(name));
-        let (_, part) = named.next()?;
-        Some(if named.next().is_some() { &WHOLE } else { part })
-    }
-}
-
-fn fields(tables: &Tables, message: u32) -> impl Iterator<Item = Field<'_>> {
-    tables.field_range(message).map(|index| Field::new(tables, index))
-}
-
-fn numbered(tables: &Tables, message: u32, number: u32) -> Option<Field<'_>> {
-    tables.find_field(message, number).map(|index| Field::new(tables, index))
 }
 
 /// Whether two fields agree on the number of values, and on the meaning of an absent one.
@@ -357,70 +307,7 @@ fn has_same_form(written: Field<'_>, read: Field<'_>) -> bool {
     }
 }
 
-/// `Timestamp` and `Duration` have the same fields, but not the same meaning.
-fn confuses_time_and_duration(written: Field<'_>, read: Field<'_>) -> bool {
-    let types = [written, read].map(|it| it.tables.declarations.well_known(it.info.target));
-    types.contains(&WellKnown::Timestamp) && types.contains(&WellKnown::Duration)
-}
-
-impl<'a> Field<'a> {
-    fn new(tables: &'a Tables, index: u32) -> Field<'a> {
-        Field { tables, index, info: tables.field(index) }
-    }
-
-    fn name(self) -> &'a str {
-        self.tables.field_name(self.info)
-    }
-
-    fn path(self) -> String {
-        let message = self.tables.message_name(self.tables.message_of(self.index));
-        format!("{}.{}", excerpt(message), excerpt(self.name()))
-    }
-
-    fn oneof_name(self) -> Option<&'a str> {
-        let oneof = self.info.oneof?;
-        self.tables.declarations.oneof_name(self.tables.message_of(self.index), oneof)
-    }
-
-    /// Whether a client may declare the field by this name.
-    fn is_called(self, name: &str) -> bool {
-        if self.name() == name || self.oneof_name() == Some(name) {
-            return true;
-        }
-        match self.tables.declarations.chosen_json_name(self.index) {
-            Some(json_name) => json_name == name,
-            None => default_json_name(self.name()) == name,
-        }
-    }
-
-    /// Formats the default value, unless it is zero or empty.
-    fn default_text(self) -> Option<String> {
-        match (self.tables.declarations.default(self.index)?, self.info.kind) {
-            (Stored::Bytes([]) | Stored::Message(_), _) => None,
-            (Stored::Bytes(bytes), _) => Some(format!("\"{}\"", bytes.escape_ascii())),
-            (Stored::Number(bits), FieldKind::Double) => Some(f64::from_bits(bits).to_string()),
-            (Stored::Number(bits), FieldKind::Float) => {
-                Some(f32::from_bits(u32::try_from(bits).ok()?).to_string())
-            }
-            (Stored::Number(raw), kind) => Some(Integer::from_kind(kind)?.decode(raw).to_string()),
-        }
-    }
-
-    /// Formats the field much as a .proto file declares it.
-    fn declaration(self) -> String {
-        let label = match self.info.label {
-            Label::Repeated if !self.info.map => "repeated ",
-            Label::Required => "required ",
-            _ => "",
-        };
-        let type_name = self.tables.type_name(self.info);
-        let mut text = format!("{label}{type_name} {} = {}", self.name(), self.info.number);
-        if let Some(default) = self.default_text() {
-            text.push_str(&format!(" [default = {default}]"));
-        }
-        if let Some(oneof) = self.oneof_name() {
-            text = format!("oneof {oneof} {{ {text} }}");
-        }
-        excerpt(&text).to_string()
-    }
+/// Whether the reader takes a zero for an unset field, because the writer does not encode it.
+fn gains_presence(written: Field<'_>, read: Field<'_>) -> bool {
+    !written.has_presence() && read.has_presence() && !read.info.is_message()
 }

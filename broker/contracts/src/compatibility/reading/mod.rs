@@ -4,21 +4,31 @@
 //! and generated code. This module asks only what happens to the values of a binary payload, in
 //! one direction. It works on the validator's tables, so it is fast enough for the shard's thread.
 //!
-//! `compare.rs` compares the types, and `narrowing.rs` checks single payloads.
+//! `compare.rs` compares the types, and `narrowing.rs` quickly rules out single payloads.
+//! `changes.rs` compares a payload's values, and `convert.rs` re-encodes them for the reader.
 
+mod changes;
 mod compare;
+mod convert;
+mod decoded;
 mod narrowing;
+mod pair;
 
 use std::fmt;
 
 use super::reads::Part;
 use crate::Contract;
+use crate::registry::Side;
+pub use convert::Conversion;
 use narrowing::PayloadChecks;
+use pair::Pair;
 
 /// What a reader makes of the payloads that another version has written.
 #[derive(Debug, Default)]
 pub struct Reading {
     differences: Vec<Difference>,
+    /// The fields with the effect [`Effect::Unset`], which are not among the `differences`.
+    gained_presence: Vec<Difference>,
     /// The index of a difference that affects every payload.
     always_misread: Option<usize>,
     checks: PayloadChecks,
@@ -50,6 +60,8 @@ pub enum Effect {
     Dropped,
     /// The reader gets the value under another name.
     Renamed,
+    /// The field has gained presence, so the reader takes a zero or empty value for an unset field.
+    Unset,
 }
 
 impl Contract {
@@ -57,10 +69,23 @@ impl Contract {
     /// reader declares, or `None` if it reads everything.
     #[must_use]
     pub fn reading(&self, writer: &Contract, fields: Option<&[String]>) -> Reading {
-        if self.fingerprint() == writer.fingerprint() {
-            return Reading::default();
+        self.reading_of(Side::Message, writer, fields)
+    }
+
+    /// Like [`Contract::reading`], for either messages or replies and results.
+    pub(crate) fn reading_of(
+        &self,
+        side: Side,
+        writer: &Contract,
+        fields: Option<&[String]>,
+    ) -> Reading {
+        let part = Part::of(fields);
+        match Pair::root(writer, self, side, &part) {
+            Some(root) if self.fingerprint() != writer.fingerprint() => {
+                compare::compare(writer.tables(), self.tables(), root)
+            }
+            _ => Reading::default(),
         }
-        compare::compare(writer.tables(), self.tables(), &Part::of(fields))
     }
 }
 
@@ -68,7 +93,9 @@ impl Reading {
     /// Estimates the memory that it has allocated, in bytes.
     pub(crate) fn memory_bytes(&self) -> usize {
         let mut bytes = self.checks.0.capacity() * size_of::<((usize, u32), narrowing::Check)>();
-        for Difference { path, written, read, .. } in &self.differences {
+        for Difference { path, written, read, .. } in
+            self.differences.iter().chain(&self.gained_presence)
+        {
             bytes += size_of::<Difference>() + path.len() + written.len() + read.len();
         }
         bytes
@@ -110,6 +137,17 @@ impl Reading {
     #[must_use]
     pub fn differences(&self) -> &[Difference] {
         &self.differences
+    }
+
+    /// Returns the fields that have presence only in the reader's version.
+    #[must_use]
+    pub fn gained_presence(&self) -> &[Difference] {
+        &self.gained_presence
+    }
+
+    /// Returns the difference at the field `path`, or else `fallback`.
+    fn at<'a>(&'a self, path: &str, fallback: &'a Difference) -> &'a Difference {
+        self.differences.iter().find(|difference| difference.path == path).unwrap_or(fallback)
     }
 }
 

@@ -95,10 +95,26 @@ impl Integer {
         range.contains(other.range().start()) && range.contains(other.range().end())
     }
 
-    fn range(self) -> RangeInclusive<i128> {
+    pub(super) fn range(self) -> RangeInclusive<i128> {
         let values = 1i128 << self.bits;
         let min = if self.is_signed { -values / 2 } else { 0 };
         min..=min + values - 1
+    }
+
+    /// Returns the wire form of a number in this type's range.
+    pub(super) fn encode(self, number: i128) -> RawValue<'static> {
+        let number = if self.encoding == Encoding::Zigzag {
+            (number << 1) ^ (number >> 127)
+        } else {
+            number
+        };
+        let bytes = number.to_le_bytes();
+        let low: [u8; 8] = std::array::from_fn(|index| bytes[index]);
+        match self.encoding {
+            Encoding::Varint | Encoding::Zigzag => RawValue::Varint(u64::from_le_bytes(low)),
+            Encoding::Fixed32 => RawValue::Fixed32(std::array::from_fn(|index| bytes[index])),
+            Encoding::Fixed64 => RawValue::Fixed64(low),
+        }
     }
 
     /// Whether a value of this type, or each value of a packed list, is in `range`.
@@ -113,7 +129,7 @@ impl Integer {
     }
 
     /// Removes the first number from `encoded`.
-    fn take(self, encoded: &mut &[u8]) -> Option<u64> {
+    pub(super) fn take(self, encoded: &mut &[u8]) -> Option<u64> {
         let length = match self.encoding {
             Encoding::Varint | Encoding::Zigzag => return take_varint(encoded),
             Encoding::Fixed32 => 4,

@@ -4,6 +4,7 @@
 //! `versions.rs` activates, retires and deletes versions. `compatibility.rs` checks compatibility.
 
 use bytes::Bytes;
+use qwerq_contracts::registry::ContractVersion;
 use qwerq_contracts::{Answer, Contract, Fingerprint, SchemaError, StoredFiles};
 use qwerq_core::options::{Mode, Rules};
 use qwerq_core::{Body, Format, Queue, QueueId, QueueOptions, SchemaRecord};
@@ -184,6 +185,7 @@ impl Committer<'_> {
 
         if !is_active {
             self.push_change(Body::SchemaActive { queue: id, version });
+            self.push_schedule_bodies(id, &command.contract)?;
         }
         self.commit_with_rules(id, command)?;
         if is_refreshed && !keeps_descriptors {
@@ -203,6 +205,7 @@ impl Committer<'_> {
         let version = record.version;
         self.push_files(command)?;
         self.push_change(Body::SchemaVersion { queue: id, record });
+        self.push_schedule_bodies(id, &command.contract)?;
         self.commit_with_rules(id, command)?;
         self.planner().install(command, version, true);
         self.planner().follow_policy(&command.queue);
@@ -311,7 +314,11 @@ impl Planner<'_> {
         // Validation needs the tables only; the files are in the state.
         let mut contract = Contract::clone(&command.contract);
         contract.take_files();
-        self.view.deps.registry.install(&command.queue, version, contract, is_active);
+        let queue = self.view.state.queue_named(&command.queue);
+        let record = queue.and_then(|queue| queue.schemas().version(version));
+        let registered_at = record.expect("the version is committed").registered_at;
+        let installed = ContractVersion { version, registered_at, contract };
+        self.view.deps.registry.install(&command.queue, installed, is_active);
     }
 
     fn new_record(&self, queue: &Queue, command: &RegisterCommand) -> SchemaRecord {
@@ -376,7 +383,9 @@ impl Planner<'_> {
             };
             let active =
                 queue.schemas().active().is_some_and(|active| active.version == record.version);
-            self.view.deps.registry.install(&queue.name, record.version, contract, active);
+            let SchemaRecord { version, registered_at, .. } = *record;
+            let installed = ContractVersion { version, registered_at, contract };
+            self.view.deps.registry.install(&queue.name, installed, active);
             self.view.deps.registry.set_rules(&queue.name, queue.options.rules);
             if queue.schemas().is_retired(record.version) {
                 self.view.deps.registry.retire(&queue.name, record.version);

@@ -77,7 +77,13 @@ impl Committer<'_> {
         }
 
         if queue.schemas().active().is_none_or(|active| active.version != select.version) {
-            self.commit_alone(Body::SchemaActive { queue: id, version: select.version })?;
+            self.commit()?;
+            self.push_change(Body::SchemaActive { queue: id, version: select.version });
+            let contract = self.deps().registry.get(&select.queue);
+            if let Some(selected) = contract.as_ref().and_then(|it| it.version(select.version)) {
+                self.push_schedule_bodies(id, &selected.contract)?;
+            }
+            self.commit()?;
             self.follow_active(id, select.version);
         }
         let wire::SchemaResponse { version, existed, .. } =

@@ -175,6 +175,8 @@ impl Admin<'_> {
         };
         let Chosen { queue, base, mut dead_letters, next_page, searched, .. } =
             self.choose(&wanted, Seq::MAX, Scope::BothQueues)?;
+        let letters = dead_letters.iter_mut().map(|(.., dead_letter)| dead_letter);
+        self.warn_of_misreads(&wanted, queue, letters);
         self.planner().translate_versions(queue, source_name(&wanted.queue), &mut dead_letters);
         let messages = dead_letters
             .into_iter()
@@ -425,7 +427,7 @@ impl Admin<'_> {
             .then(|| self.reader.begin_search(source, &wanted.filter))
             .transpose()?;
         if let (Some(search), Some(dlq)) = (&mut search, dlq) {
-            search.matcher.set_holder(&self.view.deps.registry, dlq);
+            search.matcher.set_holder(dlq);
         }
 
         // A scan that continues from the named queue into the `.dlq` gets a new end here.

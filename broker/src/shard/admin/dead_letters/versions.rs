@@ -1,19 +1,52 @@
 //! Chooses the contract version of a message that moves into a queue, and warns if the move may
 //! change its meaning. Bytes of one type often parse as another, so validation alone proves little.
+//! It also warns a client that lists dead letters of a version that it misreads.
 
 use std::sync::Arc;
 
-use qwerq_contracts::registry::ContractVersion;
+use prost::Message as _;
+use qwerq_contracts::registry::{ContractVersion, Route};
 use qwerq_core::dispatch::Reason;
 use qwerq_core::{Queue, QueueId};
 use qwerq_proto::wire;
 
 use crate::dead_letter::{REASON, SOURCE_QUEUE};
-use crate::shard::admin::Planner;
+use crate::shard::admin::{Admin, Planner};
+use crate::shard::delivery::misreads::{Warned, versions_to_compare};
+use crate::shard::inspect::dead_letters::source_name;
 use crate::written_version::{Versioned, changed_value, written_version};
 
 /// The maximum number of warnings in one reply.
 const WARNINGS_MAX: usize = 10;
+
+impl Admin<'_> {
+    /// Adds a warning to the first dead letter of each version that the requesting client misreads.
+    pub(super) fn warn_of_misreads<'m>(
+        &self,
+        wanted: &wire::DeadLetters,
+        holder: QueueId,
+        dead_letters: impl Iterator<Item = &'m mut wire::Delivered>,
+    ) {
+        let state = self.view.state;
+        let Some((session, holder)) = self.context.session.zip(state.queue(holder)) else { return };
+        let Ok(declared) = wanted.contract.as_ref().try_into() else { return };
+        let registry = &self.view.deps.registry;
+        let source = source_name(&wanted.queue);
+
+        let mut warned = Warned::default();
+        for dead_letter in dead_letters {
+            let client = (session, source, declared);
+            if let Some((reader, writer)) =
+                versions_to_compare(state, registry, client, holder, &*dead_letter)
+                && let Some(misread) =
+                    registry.misread(Route::DeadLetter, &reader, &writer, || &dead_letter.payload)
+                && warned.admits(misread.written, dead_letter.encoded_len())
+            {
+                dead_letter.warning = misread.warning(source, false);
+            }
+        }
+    }
+}
 
 impl Planner<'_> {
     /// Validates a message of `from` against the contract of `queue`. Returns the active version if

@@ -63,6 +63,7 @@ impl Committer<'_> {
         self.planner().note_removal(requester, name, "a queue was deleted");
         self.forget_activity(queue);
         self.deps().metrics.forget_queue(name);
+        self.deps().calls.forget_misreads(name);
         self.deps().registry.remove(name);
         self.deps().policies.set(name, None);
         self.end_subscriptions();

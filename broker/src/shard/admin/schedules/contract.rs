@@ -1,17 +1,25 @@
-//! Checks that a contract version accepts the queue's scheduled messages before it becomes active.
+//! Checks that a contract version accepts the queue's scheduled messages before it becomes active,
+//! and re-encodes those that it would misread.
 //!
-//! `force` does not override this check, because no publisher would notice that a schedule had
+//! `force` does not override the check, because no publisher would notice that a schedule had
 //! stopped.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use qwerq_contracts::Contract;
-use qwerq_core::Queue;
+use qwerq_contracts::compatibility::Conversion;
+use qwerq_contracts::{Contract, Unknown};
 use qwerq_core::options::Rules;
+use qwerq_core::schedule::{Change, Definition, Template};
+use qwerq_core::{Body, Queue, QueueId};
 use qwerq_proto::{ErrorCode, SCHEDULE_RULE, printable, wire};
 
+use crate::limits::SCHEDULED_BYTES_MAX;
 use crate::runtime;
+use crate::schedule::body;
+use crate::shard::Fault;
 use crate::shard::admin::Planner;
+use crate::shard::admin::committer::Committer;
 
 /// The maximum number of schedules that one reply lists.
 const NAMED_MAX: usize = 20;
@@ -23,7 +31,73 @@ const RULES_TIME: Duration = Duration::from_millis(200);
 const INSTEAD: &str = "give the schedule a message that both versions accept, or delete it and \
     create it again afterwards";
 
+impl Committer<'_> {
+    /// Adds the re-encoded bodies for `contract` to the batch that makes it active. The registry must
+    /// still have the previous active version.
+    pub(in crate::shard::admin) fn push_schedule_bodies(
+        &mut self,
+        id: QueueId,
+        contract: &Contract,
+    ) -> Result<(), Fault> {
+        let queue = self.state().queue(id).expect("the caller has just found it");
+        let mut updates = Vec::new();
+        for (key, schedule) in self.state().schedules().of(id, "") {
+            match self.view().conversion_for(queue, contract, &schedule.definition.message) {
+                Conversion::Unneeded => {}
+                Conversion::Converted(payload) => {
+                    let mut definition = Definition::clone(&schedule.definition);
+                    definition.message.payload = payload.into();
+                    let change = Change::Set { definition: Arc::new(definition), begins: None };
+                    updates.push(Body::Schedule { key: key.clone(), change });
+                }
+                Conversion::Lossy(difference) => tracing::warn!(
+                    queue = &*queue.name,
+                    schedule = &*key.1,
+                    "the new contract version misreads the body of a schedule: {difference}; set \
+                     it again with `qwer-q schedule update`"
+                ),
+            }
+        }
+
+        for update in updates {
+            if !self.has_room(SCHEDULED_BYTES_MAX) {
+                self.commit()?;
+            }
+            self.push(update);
+        }
+        Ok(())
+    }
+}
+
 impl Planner<'_> {
+    /// Re-encodes the message of a request for the active version, if the version that the client
+    /// has declared would be misread. Returns a warning if that would lose a value.
+    pub(super) fn convert_from_client(
+        &self,
+        set: &wire::ScheduleSet,
+        message: &mut Template,
+    ) -> Option<String> {
+        set.payload.as_ref()?;
+        let registry = &self.view.deps.registry;
+        let contract = registry.get(&set.queue)?;
+        let (active, own) = contract.active().zip(contract.by_fingerprint(&set.contract))?;
+        own.contract.validate(&message.payload, Unknown::Accept).ok()?;
+
+        match body::convert(registry, &active.contract, &own.contract, message) {
+            Conversion::Unneeded => None,
+            Conversion::Converted(payload) => {
+                message.payload = payload.into();
+                None
+            }
+            Conversion::Lossy(difference) => Some(format!(
+                "this client of `{}` has contract version {}, and the runs of its schedule `{}` \
+                 get version {}, which misreads their body: {difference}. Regenerate the client \
+                 with `qwer-q gen`",
+                set.queue, own.version, set.name, active.version
+            )),
+        }
+    }
+
     /// Returns a finding for each schedule whose message a contract refuses under `rules`, unless
     /// the queue already applies the same checks.
     pub(in crate::shard::admin) fn schedules_broken_by(
@@ -45,7 +119,12 @@ impl Planner<'_> {
         let now_ms = self.view.clock.wall();
         let findings =
             self.view.state.schedules().of(queue.id, "").filter_map(|((_, name), schedule)| {
-                let payload = &schedule.definition.message.payload;
+                let message = &schedule.definition.message;
+                let conversion = self.view.conversion_for(queue, contract, message);
+                let payload: &[u8] = match &conversion {
+                    Conversion::Converted(converted) => converted,
+                    _ => &message.payload,
+                };
                 let violation = match rules == Rules::Enforce && runtime::since(began) < RULES_TIME
                 {
                     true => contract.validate_with_rules(payload, unknown, now_ms).err()?,

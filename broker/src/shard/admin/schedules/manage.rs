@@ -25,7 +25,17 @@ impl Committer<'_> {
         set: &wire::ScheduleSet,
     ) -> Handled<wire::ScheduleInfo> {
         self.commit()?;
-        let definition = self.check_new_schedule(set)?;
+        let mut definition = self.check_new_schedule(set)?;
+        let warning = self.planner().convert_from_client(set, &mut definition.message);
+        let info = self.create_schedule(set, definition)?;
+        Ok(wire::ScheduleInfo { contract_warning: warning.unwrap_or_default(), ..info })
+    }
+
+    fn create_schedule(
+        &mut self,
+        set: &wire::ScheduleSet,
+        definition: Definition,
+    ) -> Handled<wire::ScheduleInfo> {
         if self.state().queue_named(&set.queue).is_none() {
             self.create_queue(&set.queue)?;
         }
@@ -94,8 +104,10 @@ impl Committer<'_> {
     ) -> Handled<wire::ScheduleInfo> {
         self.commit()?;
         let (_, known) = self.view().schedule_of(&set.queue, &set.name)?;
-        let definition = definition_of(set, Some(&known.definition), self.clock().wall())?;
-        self.replace_schedule(set, definition)
+        let mut definition = definition_of(set, Some(&known.definition), self.clock().wall())?;
+        let warning = self.planner().convert_from_client(set, &mut definition.message);
+        let info = self.replace_schedule(set, definition)?;
+        Ok(wire::ScheduleInfo { contract_warning: warning.unwrap_or_default(), ..info })
     }
 
     /// Replaces the definition of the schedule that `set` names. Its pause and history stay.

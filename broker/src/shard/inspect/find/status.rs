@@ -4,6 +4,7 @@
 //! Waiting clients poll, so the broker tracks no waiters. They get an error once the message can no
 //! longer succeed.
 
+use qwerq_contracts::registry::Route;
 use qwerq_core::{MessageId, Queue};
 use qwerq_proto::name::DEFAULT_GROUP;
 use qwerq_proto::tracked::{outcome, state};
@@ -55,6 +56,22 @@ impl View<'_> {
             group_of(self.state, &queue.name, given)?;
         }
         Ok(given.to_owned())
+    }
+
+    /// Returns a warning if the requester's contract version misreads the result.
+    fn result_warning(
+        &self,
+        requester: Requester,
+        request: &wire::MessageStatus,
+        status: &wire::MessageStatusResponse,
+    ) -> Option<String> {
+        let result = status.result.as_ref()?;
+        let registry = &self.deps.registry;
+        let queue = &request.queue;
+        let reader = registry.declared_version(requester.session.0, queue, &request.contract)?;
+        let contract = registry.get(queue)?;
+        let writer = contract.version(status.result_version)?;
+        Some(registry.misread(Route::Result, &reader, writer, || result)?.warning(queue, false))
     }
 
     fn note_for(&self, queue: &Queue, entry: &wire::Tracked) -> String {
@@ -112,7 +129,9 @@ impl Reader<'_> {
             sees_results.clone()?;
         }
 
-        let status = response(entry, group, note, sees_results.is_ok());
+        let mut status = response(entry, group, note, sees_results.is_ok());
+        status.warning =
+            self.view.result_warning(job.requester, request, &status).unwrap_or_default();
         if request.waits {
             check_may_succeed(queue, id_of(request)?, &status)?;
         }

@@ -81,6 +81,24 @@ pub mod contracts {
         const VERSION: u32 = 0;
         type Message = super::super::shop::v1::Order;
         #[rustfmt::skip]
+        const DESCRIPTORS: &'static [u8] = b"\
+            \n\xa8\x02\n\rshop.v1.Order\x12\x13\n\x0bcustomer_id\x10\x01\x18\t\x20\x01\x12!\n\
+            \x05lines\x10\x02\x18\x0b\x20\x03*\x12shop.v1.Order.Line\x12,\n\tplaced_at\x10\x03\
+            \x18\x0b\x20\x01*\x19google.protobuf.Timestamp\x12\x20\n\x04kind\x10\x04\x18\x0e\x20\
+            \x01*\x12shop.v1.Order.Kind\x12\x15\n\x04card\x10\x05\x18\t\x20\x012\x07payment\x12$\
+            \n\x04cash\x10\x06\x18\x0b\x20\x01*\rshop.v1.Money2\x07payment\x12/\n\tdiscounts\x10\
+            \x07\x18\x0b\x20\x03*\x1cshop.v1.Order.DiscountsEntry\x12\x0f\n\x07express\x10\x08\
+            \x18\x08\x20\x01\x12\x10\n\x08old_note\x10\x0b\x18\t\x20\x01\nN\n\x12shop.v1.Order.L\
+            ine\x12\x0b\n\x03sku\x10\x01\x18\t\x20\x01\x12\r\n\x05count\x10\x02\x18\r\x20\x01\
+            \x12\x1c\n\x05price\x10\x03\x18\x0b\x20\x01*\rshop.v1.Money\n;\n\x19google.protobuf.\
+            Timestamp\x12\x0f\n\x07seconds\x10\x01\x18\x03\x20\x01\x12\r\n\x05nanos\x10\x02\x18\
+            \x05\x20\x01\n0\n\rshop.v1.Money\x12\x10\n\x08currency\x10\x01\x18\t\x20\x01\x12\r\n\
+            \x05units\x10\x02\x18\x03\x20\x01\nK\n\x1cshop.v1.Order.DiscountsEntry\x12\x0b\n\x03\
+            key\x10\x01\x18\t\x20\x01\x12\x1c\n\x05value\x10\x02\x18\x0b\x20\x01*\rshop.v1.Money\
+            \x18\x01\x12H\n\x12shop.v1.Order.Kind\x12\x12\n\x10KIND_UNSPECIFIED\x12\r\n\tKIND_GI\
+            FT\x10\x01\x12\x0f\n\x0bKIND_SAMPLE\x10\x02\
+        ";
+        #[rustfmt::skip]
         const ONEOFS: ::qwerq::__private::Oneofs = &[
             (1, "customer_id", ""),
             (2, "lines", ""),
@@ -108,6 +126,15 @@ pub mod contracts {
         ];
         const VERSION: u32 = 0;
         type Message = super::super::shop::v1::QuoteRequest;
+        #[rustfmt::skip]
+        const DESCRIPTORS: &'static [u8] = b"\
+            \n9\n\x14shop.v1.QuoteRequest\x12!\n\x05lines\x10\x01\x18\x0b\x20\x03*\x12shop.v1.Or\
+            der.Line\n-\n\rshop.v1.Quote\x12\x1c\n\x05total\x10\x01\x18\x0b\x20\x01*\rshop.v1.Mo\
+            ney\nN\n\x12shop.v1.Order.Line\x12\x0b\n\x03sku\x10\x01\x18\t\x20\x01\x12\r\n\x05cou\
+            nt\x10\x02\x18\r\x20\x01\x12\x1c\n\x05price\x10\x03\x18\x0b\x20\x01*\rshop.v1.Money\
+            \n0\n\rshop.v1.Money\x12\x10\n\x08currency\x10\x01\x18\t\x20\x01\x12\r\n\x05units\
+            \x10\x02\x18\x03\x20\x01\x1a\rshop.v1.Quote\
+        ";
     }
 
     impl ::qwerq::CallContract for PricingGetQuote {

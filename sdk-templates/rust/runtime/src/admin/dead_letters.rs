@@ -19,6 +19,7 @@ use crate::codec::wire_time::epoch_millis;
 use crate::connection::feature::{Feature, Needed};
 use crate::connection::request::Encoded;
 use crate::consume::delivery::Peeked;
+use crate::contract::ContractInfo;
 use crate::error::{Error, Refusal};
 use crate::id::MessageId;
 
@@ -248,13 +249,27 @@ impl<'a> DeadLetterSelection<'a> {
     /// # Errors
     /// See [`DeadLetterSelection`].
     pub async fn page(&self, from_seq: u64) -> Result<DeadLetterPage, Error> {
+        self.page_for(None, from_seq).await
+    }
+
+    /// Like [`DeadLetterSelection::page`], and logs a warning if `contract` misreads a dead letter.
+    pub(crate) async fn page_for(
+        &self,
+        contract: Option<&ContractInfo>,
+        from_seq: u64,
+    ) -> Result<DeadLetterPage, Error> {
         if self.filter.max == Some(0) {
             return Ok(DeadLetterPage::default());
         }
-        let request = self.to_wire(&Progress { from_seq, left: self.filter.max })?;
+        let mut request = self.to_wire(&Progress { from_seq, left: self.filter.max })?;
+        if let Some(contract) = contract {
+            request.contract = contract.fingerprint_to_wire();
+            request.descriptors = contract.descriptors_to_wire();
+        }
         let reply =
             self.client.exchange(Encoded::new(self.needed(), op::DeadLetters, &request)).await?;
         let page = Fetched::decode(&reply.payload)?;
+        self.client.shared().log.deliveries(self.queue, &page.arrivals);
         if let Some(searched) = &page.searched {
             (self.watcher.0)(searched);
         }
@@ -409,6 +424,7 @@ impl<'a> DeadLetterSelection<'a> {
                 .map(filters::checked)
                 .transpose()?
                 .unwrap_or_default(),
+            ..wire::DeadLetters::default()
         })
     }
 }

@@ -10,7 +10,7 @@ use qwerq_proto::wire::control::Change;
 use qwerq_proto::{ErrorCode, op, wire};
 
 use crate::admin::controls::Target;
-use crate::client::Client;
+use crate::client::{Client, Declared};
 use crate::codec::delivery_decoder::Fetched;
 use crate::connection::feature::{Feature, Needed};
 use crate::connection::request::Encoded;
@@ -96,7 +96,8 @@ impl Client {
     ) -> Result<Subscription, Error> {
         let mut buffer = SubscriptionBuffer::new(self.next_subscription(), queue.into());
         buffer.filter = checked(expression)?;
-        Subscription::open(self, Arc::new(buffer), options.tail(), None, false).await
+        let declared = Declared::default();
+        Subscription::open(self, Arc::new(buffer), options.tail(), declared, false).await
     }
 
     /// Creates a consumer group that receives only the messages matching a CEL expression. The

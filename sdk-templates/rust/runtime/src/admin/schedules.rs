@@ -95,5 +95,5 @@ impl Client {
 }
 
 fn named(queue: &str, name: &str) -> ScheduleName {
-    ScheduleName { queue: queue.to_owned(), name: name.to_owned() }
+    ScheduleName { queue: queue.to_owned(), name: name.to_owned(), ..ScheduleName::default() }
 }

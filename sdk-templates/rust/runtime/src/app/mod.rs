@@ -386,8 +386,7 @@ impl App {
             let queue = method.queue();
             let failed = move |source: Error| AppError::Service { service, queue, source };
             let at_once = options.at_once();
-            let responder =
-                self.client.serve(queue, method.serve_options(options)).await.map_err(failed)?;
+            let responder = method.open(&self.client, options).await.map_err(failed)?;
             let stop = stop.clone();
             parts.push(Box::pin(async move {
                 serving::answer_calls(method, responder, at_once, stop).await.map_err(failed)

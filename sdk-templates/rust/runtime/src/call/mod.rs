@@ -16,10 +16,11 @@ use qwerq_proto::{ErrorCode, FRAME_OVERHEAD_BYTES, Opcode, op, wire};
 use tokio::time::Instant;
 
 use crate::call::error::CallError;
-use crate::client::Client;
 use crate::client::users::ConsumerHandle;
+use crate::client::{Client, Declared};
 use crate::codec::wire_time::millis;
 use crate::consume::buffer::SubscriptionBuffer;
+use crate::contract::ContractInfo;
 use crate::error::Error;
 use crate::publish::message::{Headers, Message};
 
@@ -138,6 +139,7 @@ impl Client {
                 );
                 Err(Error::local(ErrorCode::Timeout, text))
             })?;
+        self.shared().log.broker_warning(queue, &response.warning);
         match response.error {
             Some(error) => Err(error.into()),
             None => Ok(Replied {
@@ -167,7 +169,7 @@ impl Client {
     /// # Errors
     /// Fails with `reply-type-missing`; in strict mode also `contract-required`; see [`Error`].
     pub async fn serve(&self, queue: &str, options: ServeOptions) -> Result<Responder, Error> {
-        Responder::open(self, queue, options).await
+        Responder::open(self, queue, options, Declared::default()).await
     }
 }
 
@@ -196,7 +198,22 @@ pub struct Responder {
 }
 
 impl Responder {
-    async fn open(client: &Client, queue: &str, options: ServeOptions) -> Result<Responder, Error> {
+    /// Serves the queue of a contract, and declares that contract.
+    async fn typed(
+        client: &Client,
+        contract: &ContractInfo,
+        options: ServeOptions,
+    ) -> Result<Responder, Error> {
+        let options = ServeOptions { contract: contract.known_fingerprint(), ..options };
+        Responder::open(client, contract.queue, options, Declared::of(contract)).await
+    }
+
+    async fn open(
+        client: &Client,
+        queue: &str,
+        options: ServeOptions,
+        declared: Declared,
+    ) -> Result<Responder, Error> {
         let buffer = Arc::new(SubscriptionBuffer::new(client.next_subscription(), queue.into()));
         let mut responder = Responder {
             client: ConsumerHandle::new(client.clone(), buffer.number),
@@ -204,7 +221,7 @@ impl Responder {
             ready: VecDeque::new(),
             over: false,
         };
-        match client.open_serve(buffer, options).await {
+        match client.open_serve(buffer, options, declared).await {
             Ok(_) => Ok(responder),
             Err(error) => {
                 responder.over = true;

@@ -177,8 +177,7 @@ where
         &self,
         options: ServeOptions,
     ) -> Result<TypedResponder<Req, Rep>, Error> {
-        let options = ServeOptions { contract: self.contract.known_fingerprint(), ..options };
-        let inner = self.client.serve(self.contract.queue, options).await?;
+        let inner = Responder::typed(&self.client, &self.contract, options).await?;
         Ok(TypedResponder {
             inner,
             contract: self.contract,

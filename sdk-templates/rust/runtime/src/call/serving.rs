@@ -16,6 +16,7 @@ use crate::app::stop::Stop;
 use crate::call::error::CallError;
 use crate::call::status::Status;
 use crate::call::{Call, CallInfo, Responder, ServeOptions};
+use crate::client::Client;
 use crate::client::shared::Shared;
 use crate::consume::yielding;
 use crate::contract::ContractInfo;
@@ -95,8 +96,12 @@ impl Method {
         self.contract.queue
     }
 
-    pub(crate) fn serve_options(&self, options: ServeOptions) -> ServeOptions {
-        ServeOptions { contract: self.contract.known_fingerprint(), ..options }
+    pub(crate) async fn open(
+        &self,
+        client: &Client,
+        options: ServeOptions,
+    ) -> Result<Responder, Error> {
+        Responder::typed(client, &self.contract, options).await
     }
 
     /// Answers one request, and logs panics, `internal` errors and relayed failures.

@@ -33,6 +33,7 @@ use crate::consume::buffer::SubscriptionBuffer;
 use crate::consume::delivery::{Delivery, LeaseId, Settlement};
 use crate::consume::settlement::{LeaseAction, Note};
 use crate::consume::subscription::{ConsumeOptions, PREFETCH_MAX, StartAt, Subscription};
+use crate::contract::ContractInfo;
 use crate::contract::any::{AnyCallContract, AnyContract};
 use crate::error::Error;
 use crate::hooks::HookList;
@@ -100,13 +101,23 @@ impl WeakClient {
     }
 }
 
-/// The fields that a consumer reads, or `None` for all fields. See [`crate::Contract::READS`].
-pub(crate) type Reads = Option<&'static [&'static str]>;
+/// What a typed consumer declares about its contract, apart from the fingerprint.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Declared {
+    reads: Option<&'static [&'static str]>,
+    pub(crate) descriptors: bytes::Bytes,
+}
 
-pub(crate) fn reads_to_wire(reads: Reads) -> Option<wire::Reads> {
-    reads.map(|fields| wire::Reads {
-        fields: fields.iter().map(|field| (*field).to_owned()).collect(),
-    })
+impl Declared {
+    pub(crate) fn of(contract: &ContractInfo) -> Declared {
+        Declared { reads: contract.reads, descriptors: contract.descriptors_to_wire() }
+    }
+
+    pub(crate) fn reads_to_wire(&self) -> Option<wire::Reads> {
+        self.reads.map(|fields| wire::Reads {
+            fields: fields.iter().map(|field| (*field).to_owned()).collect(),
+        })
+    }
 }
 
 /// Options for [`Client::fetch`].
@@ -281,19 +292,19 @@ impl Client {
         queue: &str,
         options: ConsumeOptions,
     ) -> Result<Subscription, Error> {
-        self.consume_reading(queue, options, None).await
+        self.consume_reading(queue, options, Declared::default()).await
     }
 
-    /// Like [`Client::consume`], and declares the fields that the consumer reads.
+    /// Like [`Client::consume`], for a typed consumer.
     pub(crate) async fn consume_reading(
         &self,
         queue: &str,
         options: ConsumeOptions,
-        reads: Reads,
+        declared: Declared,
     ) -> Result<Subscription, Error> {
         let buffer: Arc<SubscriptionBuffer<Delivery>> =
             Arc::new(SubscriptionBuffer::new(self.next_subscription(), queue.into()));
-        Subscription::open(self, buffer, options, reads, false).await
+        Subscription::open(self, buffer, options, declared, false).await
     }
 
     /// Pulls up to `max` messages, waiting up to `wait` for the first one. Messages that arrive
@@ -317,15 +328,15 @@ impl Client {
     /// Fails with [`Error::Refused`] (`queue-not-found`, `group-required`, ...),
     /// [`Error::Disconnected`], [`Error::Closed`].
     pub async fn fetch(&self, queue: &str, options: FetchOptions) -> Result<Vec<Delivery>, Error> {
-        self.fetch_reading(queue, options, None).await
+        self.fetch_reading(queue, options, Declared::default()).await
     }
 
-    /// Like [`Client::fetch`], and declares the fields that the consumer reads.
+    /// Like [`Client::fetch`], for a typed consumer.
     pub(crate) async fn fetch_reading(
         &self,
         queue: &str,
         options: FetchOptions,
-        reads: Reads,
+        declared: Declared,
     ) -> Result<Vec<Delivery>, Error> {
         let request = wire::Fetch {
             queue: queue.to_owned(),
@@ -338,7 +349,8 @@ impl Client {
             contract: options.contract.map_or_else(bytes::Bytes::new, |contract| {
                 bytes::Bytes::copy_from_slice(&contract)
             }),
-            reads: reads_to_wire(reads),
+            reads: declared.reads_to_wire(),
+            descriptors: declared.descriptors,
         };
         let reply = self.exchange(Encoded::new(None, op::Fetch, &request)).await?;
         let arrivals = Fetched::decode(&reply.payload)?.arrivals;
@@ -510,13 +522,13 @@ impl Client {
         &self,
         buffer: Arc<SubscriptionBuffer<Delivery>>,
         options: ConsumeOptions,
-        reads: Reads,
+        declared: Declared,
         adaptive: bool,
     ) -> Result<wire::ConsumeAck, Error> {
         self.subscribe(Open {
             buffer: AnyBuffer::Deliveries(buffer),
             options: Arc::new(options),
-            reads,
+            declared,
             adaptive,
         })
         .await
@@ -526,6 +538,7 @@ impl Client {
         &self,
         buffer: Arc<SubscriptionBuffer<Call>>,
         options: ServeOptions,
+        declared: Declared,
     ) -> Result<wire::ConsumeAck, Error> {
         let options = ConsumeOptions {
             prefetch: options.concurrency.min(PREFETCH_MAX),
@@ -536,7 +549,7 @@ impl Client {
         self.subscribe(Open {
             buffer: AnyBuffer::Calls(buffer),
             options: Arc::new(options),
-            reads: None,
+            declared,
             adaptive: false,
         })
         .await

@@ -12,9 +12,9 @@ use qwerq_proto::{FRAME_OVERHEAD_BYTES, MAX_FRAME_BYTES, Opcode, wire};
 use tokio::sync::{oneshot, watch};
 
 use crate::call::Call;
+use crate::client::Declared;
 use crate::client::builder::ClientBuilder;
 use crate::client::shutdown::Close;
-use crate::client::{Reads, reads_to_wire};
 use crate::connection::feature::{Feature, Features};
 use crate::connection::reconnect;
 use crate::connection::request::Request;
@@ -115,7 +115,7 @@ pub(crate) enum Command {
 pub(crate) struct Open {
     pub(crate) buffer: AnyBuffer,
     pub(crate) options: Arc<ConsumeOptions>,
-    pub(crate) reads: Reads,
+    pub(crate) declared: Declared,
     /// The broker may hold back messages that no handler is ready for.
     pub(crate) adaptive: bool,
 }
@@ -352,7 +352,12 @@ impl Open {
             // The broker counts messages, so it cannot apply a shared limit to batches.
             consume.shared_limit = 0;
         }
-        wire::Consume { reads: reads_to_wire(self.reads), adaptive: self.adaptive, ..consume }
+        wire::Consume {
+            reads: self.declared.reads_to_wire(),
+            descriptors: self.declared.descriptors.clone(),
+            adaptive: self.adaptive,
+            ..consume
+        }
     }
 }
 

@@ -9,7 +9,7 @@ use qwerq_proto::wire;
 use tokio::sync::oneshot;
 
 use crate::client::users::ConsumerHandle;
-use crate::client::{Client, Reads};
+use crate::client::{Client, Declared};
 use crate::codec::wire_time::{epoch_millis, millis};
 use crate::consume::buffer::SubscriptionBuffer;
 use crate::consume::credit::Credit;
@@ -161,6 +161,7 @@ impl ConsumeOptions {
             weight: 0,
             batch_size: 0,
             key_runs: false,
+            descriptors: Bytes::new(),
         }
     }
 }
@@ -226,7 +227,7 @@ impl Subscription {
         client: &Client,
         buffer: Arc<SubscriptionBuffer<Delivery>>,
         options: ConsumeOptions,
-        reads: Reads,
+        declared: Declared,
         adaptive: bool,
     ) -> Result<Subscription, Error> {
         let mut subscription = Subscription {
@@ -240,7 +241,7 @@ impl Subscription {
             written: None,
             over: false,
         };
-        match client.open_consume(buffer, options, reads, adaptive).await {
+        match client.open_consume(buffer, options, declared, adaptive).await {
             Ok(ack) => {
                 subscription.group = ack.group;
                 subscription.group_existed = ack.group_existed;

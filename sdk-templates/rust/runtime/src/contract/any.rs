@@ -68,7 +68,9 @@ pub trait AnyResultContract: AnyContract {
 #[diagnostic::do_not_recommend]
 impl<C: Contract> AnyContract for C {
     const CONTRACT: ContractInfo =
-        ContractInfo::new(C::QUEUE, C::MESSAGE_TYPE, C::FINGERPRINT, C::VERSION).reading(C::READS);
+        ContractInfo::new(C::QUEUE, C::MESSAGE_TYPE, C::FINGERPRINT, C::VERSION)
+            .reading(C::READS)
+            .described_by(C::DESCRIPTORS);
     type Body = C::Message;
     const BODY_ONEOFS: Oneofs = C::ONEOFS;
     const OMITTED_FROM_BODY: OmittedField<C::Message> = C::OMITTED_FROM_MESSAGE;

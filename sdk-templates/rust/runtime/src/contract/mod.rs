@@ -10,6 +10,10 @@ pub(crate) mod startup_check;
 pub(crate) mod subset;
 pub(crate) mod value_rules;
 
+use std::fmt;
+
+use bytes::Bytes;
+
 use crate::contract::any::AnyContract;
 use crate::contract::oneofs::Oneofs;
 use crate::contract::subset::OmittedField;
@@ -36,6 +40,10 @@ pub trait Contract: 'static {
     const READS: Option<&'static [&'static str]> = None;
     /// The Rust type of the message.
     type Message: prost::Message + Default + 'static;
+
+    /// The encoded descriptors that a broker needs if it does not know the fingerprint.
+    #[doc(hidden)]
+    const DESCRIPTORS: &'static [u8] = &[];
 
     /// The message's fields, for detecting unknown oneof members.
     #[doc(hidden)]
@@ -75,7 +83,7 @@ pub trait ResultContract: Contract {
 }
 
 /// A [`Contract`]'s constants as a value.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Eq)]
 #[non_exhaustive]
 pub struct ContractInfo {
     /// The queue's name.
@@ -88,6 +96,30 @@ pub struct ContractInfo {
     pub version: u32,
     /// The fields that a consumer reads, or `None` for all fields.
     pub reads: Option<&'static [&'static str]>,
+    descriptors: &'static [u8],
+}
+
+/// Ignores the descriptors, which the fingerprint stands for.
+impl PartialEq for ContractInfo {
+    fn eq(&self, other: &ContractInfo) -> bool {
+        let public =
+            |it: &ContractInfo| (it.queue, it.message_type, it.fingerprint, it.version, it.reads);
+        public(self) == public(other)
+    }
+}
+
+impl fmt::Debug for ContractInfo {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let ContractInfo { queue, message_type, fingerprint, version, reads, descriptors: _ } =
+            self;
+        f.debug_struct("ContractInfo")
+            .field("queue", queue)
+            .field("message_type", message_type)
+            .field("fingerprint", fingerprint)
+            .field("version", version)
+            .field("reads", reads)
+            .finish()
+    }
 }
 
 impl ContractInfo {
@@ -99,7 +131,7 @@ impl ContractInfo {
         fingerprint: [u8; 32],
         version: u32,
     ) -> ContractInfo {
-        ContractInfo { queue, message_type, fingerprint, version, reads: None }
+        ContractInfo { queue, message_type, fingerprint, version, reads: None, descriptors: &[] }
     }
 
     /// Returns the constants of `C`.
@@ -113,6 +145,23 @@ impl ContractInfo {
     #[must_use]
     pub const fn reading(self, reads: Option<&'static [&'static str]>) -> ContractInfo {
         ContractInfo { reads, ..self }
+    }
+
+    /// Sets the encoded descriptors. For macro expansions.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn described_by(self, descriptors: &'static [u8]) -> ContractInfo {
+        ContractInfo { descriptors, ..self }
+    }
+
+    /// The `contract` of a request, which is empty if the fingerprint is unknown.
+    pub(crate) fn fingerprint_to_wire(&self) -> Bytes {
+        self.known_fingerprint().map_or_else(Bytes::new, |it| Bytes::copy_from_slice(&it))
+    }
+
+    /// The `descriptors` of a request.
+    pub(crate) fn descriptors_to_wire(&self) -> Bytes {
+        Bytes::from_static(self.descriptors)
     }
 
     /// The fingerprint, unless it is all zero.

@@ -74,8 +74,8 @@ impl<M: Payload> Queue<M> {
         filter: &DeadLetterFilter,
         from_seq: u64,
     ) -> Result<DeadLetters<M>, Error> {
-        let page =
-            self.publisher().client().dead_letters(self.queue_name(), filter, from_seq).await?;
+        let selection = self.publisher().client().select_dead_letters(self.queue_name(), filter);
+        let page = selection.page_for(Some(self.contract()), from_seq).await?;
         let typed = |stored: Peeked| DeadLetter {
             body: self.decode(stored.seq, &stored.payload),
             info: stored.headers.dead_letter().unwrap_or_default(),
@@ -97,12 +97,7 @@ impl<M: Payload> Queue<M> {
         &self,
         options: ConsumeOptions,
     ) -> Result<TypedSubscription<M>, Error> {
-        // Each dead letter keeps its original contract version.
-        self.consume_from(
-            &format!("{}{QUEUE_SUFFIX}", self.queue_name()),
-            ConsumeOptions { contract: None, ..options },
-        )
-        .await
+        self.consume_from(&format!("{}{QUEUE_SUFFIX}", self.queue_name()), options).await
     }
 }
 

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::client::{Client, FetchOptions};
+use crate::client::{Client, Declared, FetchOptions};
 use crate::consume::delivery::{Delivery, Settlement};
 use crate::consume::subscription::{ConsumeOptions, Subscription};
 use crate::contract::ContractInfo;
@@ -205,7 +205,6 @@ impl<M: Payload> Queue<M> {
     /// # Errors
     /// See [`Client::consume`].
     pub async fn consume(&self, options: ConsumeOptions) -> Result<TypedSubscription<M>, Error> {
-        let options = ConsumeOptions { contract: self.contract.known_fingerprint(), ..options };
         self.consume_from(self.queue_name(), options).await
     }
 
@@ -215,8 +214,12 @@ impl<M: Payload> Queue<M> {
         queue: &str,
         options: ConsumeOptions,
     ) -> Result<TypedSubscription<M>, Error> {
-        let inner =
-            self.publisher.client().consume_reading(queue, options, self.contract.reads).await?;
+        let options = ConsumeOptions { contract: self.contract.known_fingerprint(), ..options };
+        let inner = self
+            .publisher
+            .client()
+            .consume_reading(queue, options, Declared::of(&self.contract))
+            .await?;
         Ok(TypedSubscription {
             inner,
             contract: self.contract,
@@ -238,7 +241,7 @@ impl<M: Payload> Queue<M> {
         let deliveries = self
             .publisher
             .client()
-            .fetch_reading(self.queue_name(), options, self.contract.reads)
+            .fetch_reading(self.queue_name(), options, Declared::of(&self.contract))
             .await?;
         let log = &self.publisher.client().shared().log;
         Ok(deliveries

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use qwerq_proto::{ErrorCode, wire};
+use qwerq_proto::{ErrorCode, op, wire};
 
 use crate::codec::wire_time::{from_epoch_millis, millis};
 use crate::error::Error;
@@ -214,6 +214,7 @@ impl<M: Payload> Queue<M> {
             payload: Some(message.payload.clone()),
             replaces_headers: true,
             from_code: true,
+            contract: self.contract().fingerprint_to_wire(),
             ..options.request
         };
 
@@ -249,7 +250,10 @@ impl<M: Payload> Queue<M> {
 
         let mut schedules = Vec::new();
         for listed in client.list_schedules(Some(queue)).await? {
-            let mut info = match client.schedule_info(queue, &listed.name).await {
+            let contract = self.contract().fingerprint_to_wire();
+            let request =
+                wire::ScheduleName { queue: queue.to_owned(), name: listed.name, contract };
+            let mut info = match client.ask(op::ScheduleInfo, &request).await {
                 Err(error) if error.code() == Some(ErrorCode::ScheduleNotFound) => continue,
                 info => info?,
             };
@@ -275,6 +279,8 @@ impl<M: Payload> Queue<M> {
         info: wire::ScheduleInfo,
         message: wire::PublishItem,
     ) -> Result<Schedule<M>, Error> {
+        let log = &self.publisher().client().shared().log;
+        log.broker_warning(self.queue_name(), &info.contract_warning);
         let body = self.decode(0, &message.payload).map_err(|error| Error::Decode(error.into()))?;
         Ok(Schedule::new(info, message, body))
     }

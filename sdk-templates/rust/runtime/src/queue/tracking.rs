@@ -172,7 +172,7 @@ fn ending(word: &str) -> Option<Ending> {
 fn question(queue: &str, id: MessageId, group: Option<&str>, waits: bool) -> wire::MessageStatus {
     let id = Bytes::copy_from_slice(id.as_bytes());
     let group = group.unwrap_or_default().to_owned();
-    wire::MessageStatus { queue: queue.to_owned(), id, group, waits }
+    wire::MessageStatus { queue: queue.to_owned(), id, group, waits, ..Default::default() }
 }
 
 impl Client {
@@ -189,8 +189,21 @@ impl Client {
         id: MessageId,
         group: Option<&str>,
     ) -> Result<MessageStatus, Error> {
-        self.after_earlier_publishes(queue).await;
-        self.ask(op::MessageStatus, &question(queue, id, group, false)).await.map(MessageStatus::of)
+        self.current_status(&question(queue, id, group, false)).await
+    }
+
+    async fn current_status(&self, question: &wire::MessageStatus) -> Result<MessageStatus, Error> {
+        self.after_earlier_publishes(&question.queue).await;
+        self.ask_status(question).await.map(MessageStatus::of)
+    }
+
+    async fn ask_status(
+        &self,
+        question: &wire::MessageStatus,
+    ) -> Result<wire::MessageStatusResponse, Error> {
+        let status = self.ask(op::MessageStatus, question).await?;
+        self.shared().log.broker_warning(&question.queue, &status.warning);
+        Ok(status)
     }
 
     /// Waits until the message with this id is acknowledged and returns its result, if any. The
@@ -222,21 +235,29 @@ impl Client {
         timeout: Duration,
         group: Option<&str>,
     ) -> Result<Option<Bytes>, Error> {
+        self.wait_for(id, &question(queue, id, group, true), timeout).await
+    }
+
+    async fn wait_for(
+        &self,
+        id: MessageId,
+        question: &wire::MessageStatus,
+        timeout: Duration,
+    ) -> Result<Option<Bytes>, Error> {
+        let queue = question.queue.as_str();
         let until = Instant::now() + timeout.min(YEAR);
         let waiting = Waiting::begin(&self.shared().log, queue);
-        tokio::time::timeout_at(until, self.poll(&question(queue, id, group, true), until))
-            .await
-            .unwrap_or_else(|_| {
-                let advice = waiting.as_ref().map_or_else(
-                    || "wait again, or ask for its status".to_owned(),
-                    |waiting| format!("possible deadlock: {}", waiting.cause(queue)),
-                );
-                let text = format!(
-                    "message {id} of queue {queue} was not reported as finished within \
+        tokio::time::timeout_at(until, self.poll(question, until)).await.unwrap_or_else(|_| {
+            let advice = waiting.as_ref().map_or_else(
+                || "wait again, or ask for its status".to_owned(),
+                |waiting| format!("possible deadlock: {}", waiting.cause(queue)),
+            );
+            let text = format!(
+                "message {id} of queue {queue} was not reported as finished within \
                      {timeout:?}; {advice}"
-                );
-                Err(Error::local(ErrorCode::Timeout, text))
-            })
+            );
+            Err(Error::local(ErrorCode::Timeout, text))
+        })
     }
 
     async fn poll(
@@ -247,7 +268,7 @@ impl Client {
         self.after_earlier_publishes(&question.queue).await;
         let mut pause = PAUSE_FIRST;
         loop {
-            match self.ask(op::MessageStatus, question).await {
+            match self.ask_status(question).await {
                 Ok(status) if status.state == state::FINISHED => return Ok(status.result),
                 // The broker answers with an error once the message cannot be acknowledged any
                 // more.
@@ -268,7 +289,7 @@ impl<M: Payload> Queue<M> {
     /// # Errors
     /// See [`Client::message_status`].
     pub async fn status(&self, id: MessageId, group: Option<&str>) -> Result<MessageStatus, Error> {
-        self.publisher().client().message_status(self.queue_name(), id, group).await
+        self.publisher().client().current_status(&self.question(id, group, false)).await
     }
 
     /// Waits until the message with that id is acknowledged.
@@ -282,6 +303,14 @@ impl<M: Payload> Queue<M> {
         timeout: Duration,
         group: Option<&str>,
     ) -> Result<Option<Bytes>, Error> {
-        self.publisher().client().wait(self.queue_name(), id, timeout, group).await
+        self.publisher().client().wait_for(id, &self.question(id, group, true), timeout).await
+    }
+
+    fn question(&self, id: MessageId, group: Option<&str>, waits: bool) -> wire::MessageStatus {
+        wire::MessageStatus {
+            contract: self.contract().fingerprint_to_wire(),
+            descriptors: self.contract().descriptors_to_wire(),
+            ..question(self.queue_name(), id, group, waits)
+        }
     }
 }

@@ -63,10 +63,7 @@ impl Session {
         if ack.contract_unknown {
             self.shared.log.contract_unknown(opened.open.buffer.queue());
         }
-        if !ack.warning.is_empty() {
-            let queue = opened.open.buffer.queue();
-            self.shared.log.warn_once(format_args!("queue {queue}: {}", ack.warning));
-        }
+        self.shared.log.broker_warning(opened.open.buffer.queue(), &ack.warning);
         opened.open.note_position(&ack, &self.shared.log);
         if let Some(reply) = opened.reply.take() {
             if !matches!(ack.on_failure.as_str(), "" | "dlq") {
@@ -207,6 +204,7 @@ impl Session {
 
     pub(super) fn on_call(&mut self, frame: Frame, now: Instant) -> Result<(), Error> {
         let call: wire::Call = decode(frame)?;
+        self.shared.log.broker_warning(&call.queue, &call.warning);
         self.shared.turns.had_one(now);
         let opened = self.resumable.open.get(&call.subscription);
         let buffer = opened.map(|opened| &opened.open.buffer);

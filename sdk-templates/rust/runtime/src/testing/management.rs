@@ -59,7 +59,7 @@ impl Management {
                 frame(Opcode::ScheduleInfoResponse, id, &info)
             }
             Opcode::ScheduleInfo => {
-                let wire::ScheduleName { queue, name } = wire::ScheduleName::decode(payload)?;
+                let wire::ScheduleName { queue, name, .. } = wire::ScheduleName::decode(payload)?;
                 let info = self.schedules.get(&(queue, name));
                 info.map_or_else(no_schedule, |info| frame(Opcode::ScheduleInfoResponse, id, info))
             }
@@ -72,7 +72,7 @@ impl Management {
                 frame(Opcode::ScheduleListResponse, id, &list)
             }
             Opcode::ScheduleDelete => {
-                let wire::ScheduleName { queue, name } = wire::ScheduleName::decode(payload)?;
+                let wire::ScheduleName { queue, name, .. } = wire::ScheduleName::decode(payload)?;
                 let info = self.schedules.remove(&(queue, name));
                 info.map_or_else(no_schedule, |_| frame(Opcode::Done, id, &wire::Done::default()))
             }

@@ -9,8 +9,8 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
 use crate::app::stop::Stop;
-use crate::client::Client;
 use crate::client::shared::Shared;
+use crate::client::{Client, Declared};
 use crate::consume::buffer::SubscriptionBuffer;
 use crate::consume::delivery::Delivery;
 use crate::consume::subscription::Subscription;
@@ -45,7 +45,7 @@ impl Running {
         states: Arc<States>,
     ) -> Result<Running, Error> {
         worker.warn_about_ignored_options(&client.shared().log);
-        let reads = worker.contract.and_then(|contract| contract.reads);
+        let declared = worker.contract.as_ref().map(Declared::of).unwrap_or_default();
         // A prefetch that the user has chosen stays as it is.
         let adaptive = worker.options.prefetch == 0 && worker.batching.is_none();
         let mut buffer =
@@ -55,9 +55,14 @@ impl Running {
         buffer.weight = worker.weight;
         buffer.handles_dead_letters = worker.handles_dead_letters;
         buffer.batching = worker.batching;
-        let subscription =
-            Subscription::open(client, Arc::new(buffer), worker.consume_options(), reads, adaptive)
-                .await?;
+        let subscription = Subscription::open(
+            client,
+            Arc::new(buffer),
+            worker.consume_options(),
+            declared,
+            adaptive,
+        )
+        .await?;
         let group = subscription.group().into();
         let waits = match &worker.limit {
             Some(limit) => Arc::clone(&limit.waits),

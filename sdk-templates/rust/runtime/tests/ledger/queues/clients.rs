@@ -217,6 +217,14 @@ pub mod contracts {
         ];
         const VERSION: u32 = 0;
         type Message = super::super::ledger::v1::Account;
+        #[rustfmt::skip]
+        const DESCRIPTORS: &'static [u8] = b"\
+            \n-\n\x11ledger.v1.Account\x12\n\n\x02id\x10\x01\x18\t\x20\x01\x12\x0c\n\x04name\x10\
+            \x02\x18\t\x20\x01\nA\n\x11ledger.v1.Receipt\x12,\n\tbooked_at\x10\x01\x18\x0b\x20\
+            \x01*\x19google.protobuf.Timestamp\n;\n\x19google.protobuf.Timestamp\x12\x0f\n\x07se\
+            conds\x10\x01\x18\x03\x20\x01\x12\r\n\x05nanos\x10\x02\x18\x05\x20\x01\x1a\x11ledger\
+            .v1.Receipt\
+        ";
     }
 
     impl ::qwerq::ResultContract for BooksOpen {
@@ -238,6 +246,10 @@ pub mod contracts {
         ];
         const VERSION: u32 = 0;
         type Message = super::super::ledger::v1::Sweep;
+        #[rustfmt::skip]
+        const DESCRIPTORS: &'static [u8] = b"\
+            \n\x11\n\x0fledger.v1.Sweep\
+        ";
     }
 
     /// The contract of queue `ledger.entries`.
@@ -254,6 +266,58 @@ pub mod contracts {
         ];
         const VERSION: u32 = 0;
         type Message = super::super::ledger::v1::Entry;
+        #[rustfmt::skip]
+        const DESCRIPTORS: &'static [u8] = b"\
+            \n\x82\x06\n\x0fledger.v1.Entry\x12\n\n\x02id\x10\x01\x18\t\x20\x01\x12\x0e\n\x06raw\
+            _id\x10\x02\x18\x0c\x20\x01\x12\x0e\n\x06parent\x10\x03\x18\t\x20\x01\x12\x0f\n\x07r\
+            elated\x10\x04\x18\t\x20\x03\x12/\n\nwrapped_id\x10\x05\x18\x0b\x20\x01*\x1bgoogle.p\
+            rotobuf.StringValue\x12\r\n\x05cents\x10\x06\x18\x12\x20\x01\x12\x0e\n\x06splits\x10\
+            \x07\x18\x12\x20\x03\x12\x0c\n\x04host\x10\x08\x18\t\x20\x01\x12\x0e\n\x06digest\x10\
+            \t\x18\x0c\x20\x01\x12\x20\n\x06status\x10\n\x18\x0e\x20\x01*\x10ledger.v1.Status\
+            \x12!\n\x07history\x10\x0b\x18\x0e\x20\x03*\x10ledger.v1.Status\x12-\n\x07reviews\
+            \x10\x0c\x18\x0b\x20\x03*\x1cledger.v1.Entry.ReviewsEntry\x12/\n\x08accounts\x10\r\
+            \x18\x0b\x20\x03*\x1dledger.v1.Entry.AccountsEntry\x12\x20\n\x05owner\x10\x0e\x18\
+            \x0b\x20\x01*\x11ledger.v1.Account\x12\x20\n\x05payee\x10\x0f\x18\x0b\x20\x01*\x11le\
+            dger.v1.Account\x12\"\n\x07signers\x10\x10\x18\x0b\x20\x03*\x11ledger.v1.Account\x12\
+            \x14\n\x04card\x10\x11\x18\t\x20\x012\x06method\x12+\n\x08transfer\x10\x12\x18\x0b\
+            \x20\x01*\x11ledger.v1.Account2\x06method\x12)\n\x07pending\x10\x13\x18\x0e\x20\x01*\
+            \x10ledger.v1.Status2\x06method\x12\x1e\n\x05times\x10\x14\x18\x0b\x20\x01*\x0fledge\
+            r.v1.Times\x12(\n\x08metadata\x10\x15\x18\x0b\x20\x01*\x16google.protobuf.Struct\x12\
+            $\n\x05extra\x10\x16\x18\x0b\x20\x01*\x15google.protobuf.Value\x12\'\n\x04tags\x10\
+            \x17\x18\x0b\x20\x01*\x19google.protobuf.ListValue\x12\"\n\x07scalars\x10\x18\x18\
+            \x0b\x20\x01*\x11ledger.v1.Scalars\x12\x0c\n\x04blob\x10\x19\x18\x0c\x20\x01\n,\n\
+            \x1bgoogle.protobuf.StringValue\x12\r\n\x05value\x10\x01\x18\t\x20\x01\nN\n\x1cledge\
+            r.v1.Entry.ReviewsEntry\x12\x0b\n\x03key\x10\x01\x18\t\x20\x01\x12\x1f\n\x05value\
+            \x10\x02\x18\x0e\x20\x01*\x10ledger.v1.Status\x18\x01\nP\n\x1dledger.v1.Entry.Accoun\
+            tsEntry\x12\x0b\n\x03key\x10\x01\x18\t\x20\x01\x12\x20\n\x05value\x10\x02\x18\x0b\
+            \x20\x01*\x11ledger.v1.Account\x18\x01\n-\n\x11ledger.v1.Account\x12\n\n\x02id\x10\
+            \x01\x18\t\x20\x01\x12\x0c\n\x04name\x10\x02\x18\t\x20\x01\ng\n\x0fledger.v1.Times\
+            \x12+\n\x08instants\x10\x01\x18\x0b\x20\x03*\x19google.protobuf.Timestamp\x12\'\n\
+            \x05spans\x10\x02\x18\x0b\x20\x03*\x18google.protobuf.Duration\nL\n\x16google.protob\
+            uf.Struct\x122\n\x06fields\x10\x01\x18\x0b\x20\x03*\"google.protobuf.Struct.FieldsEn\
+            try\n\x87\x02\n\x15google.protobuf.Value\x123\n\nnull_value\x10\x01\x18\x0e\x20\x01*\
+            \x19google.protobuf.NullValue2\x04kind\x12\x1a\n\x0cnumber_value\x10\x02\x18\x01\x20\
+            \x012\x04kind\x12\x1a\n\x0cstring_value\x10\x03\x18\t\x20\x012\x04kind\x12\x18\n\nbo\
+            ol_value\x10\x04\x18\x08\x20\x012\x04kind\x122\n\x0cstruct_value\x10\x05\x18\x0b\x20\
+            \x01*\x16google.protobuf.Struct2\x04kind\x123\n\nlist_value\x10\x06\x18\x0b\x20\x01*\
+            \x19google.protobuf.ListValue2\x04kind\nB\n\x19google.protobuf.ListValue\x12%\n\x06v\
+            alues\x10\x01\x18\x0b\x20\x03*\x15google.protobuf.Value\n\x8f\x02\n\x11ledger.v1.Sca\
+            lars\x12\x10\n\x08a_double\x10\x01\x18\x01\x20\x01\x12\x0f\n\x07a_float\x10\x02\x18\
+            \x02\x20\x01\x12\x10\n\x08an_int32\x10\x03\x18\x05\x20\x01\x12\x10\n\x08an_int64\x10\
+            \x04\x18\x03\x20\x01\x12\x10\n\x08a_uint32\x10\x05\x18\r\x20\x01\x12\x10\n\x08a_uint\
+            64\x10\x06\x18\x04\x20\x01\x12\x10\n\x08a_sint32\x10\x07\x18\x11\x20\x01\x12\x11\n\t\
+            a_fixed32\x10\x08\x18\x07\x20\x01\x12\x11\n\ta_fixed64\x10\t\x18\x06\x20\x01\x12\x12\
+            \n\na_sfixed32\x10\n\x18\x0f\x20\x01\x12\x12\n\na_sfixed64\x10\x0b\x18\x10\x20\x01\
+            \x12\x0e\n\x06a_bool\x10\x0c\x18\x08\x20\x01\x12\x10\n\x08unpacked\x10\r\x18\x05\x20\
+            \x03\x12\r\n\x05maybe\x10\x0e\x18\r\x20\x01\n;\n\x19google.protobuf.Timestamp\x12\
+            \x0f\n\x07seconds\x10\x01\x18\x03\x20\x01\x12\r\n\x05nanos\x10\x02\x18\x05\x20\x01\n\
+            :\n\x18google.protobuf.Duration\x12\x0f\n\x07seconds\x10\x01\x18\x03\x20\x01\x12\r\n\
+            \x05nanos\x10\x02\x18\x05\x20\x01\nY\n\"google.protobuf.Struct.FieldsEntry\x12\x0b\n\
+            \x03key\x10\x01\x18\t\x20\x01\x12$\n\x05value\x10\x02\x18\x0b\x20\x01*\x15google.pro\
+            tobuf.Value\x18\x01\x12J\n\x10ledger.v1.Status\x12\x14\n\x12STATUS_UNSPECIFIED\x12\
+            \x0f\n\x0bSTATUS_OPEN\x10\x01\x12\x0f\n\x0bSTATUS_PAID\x10\x02\x12)\n\x19google.prot\
+            obuf.NullValue\x12\x0c\n\nNULL_VALUE\
+        ";
         #[rustfmt::skip]
         const ONEOFS: ::qwerq::__private::Oneofs = &[
             (1, "id", ""),
@@ -298,6 +362,17 @@ pub mod contracts {
         ];
         const VERSION: u32 = 0;
         type Message = super::super::ledger::legacy::Record;
+        #[rustfmt::skip]
+        const DESCRIPTORS: &'static [u8] = b"\
+            \n\xaa\x01\n\x14ledger.legacy.Record\x12\n\n\x02id\x10\x01\x18\t\x20\x02\x12\x12\n\
+            \x04rate\x10\x02\x18\x01\x20\x02:\x04-1.5\x12\x15\n\x08currency\x10\x03\x18\t\x20\
+            \x01:\x03EUR\x12(\n\x05level\x10\x04\x18\x0e\x20\x01*\x13ledger.legacy.Level:\x04HIG\
+            H\x12\x20\n\x04part\x10\x05\x18\x0b\x20\x01*\x12ledger.legacy.Part\x12\x0f\n\x07user\
+            _id\x10\x06\x18\t\x20\x01\n;\n\x12ledger.legacy.Part\x12%\n\x04note\x10\x01\x18\n\
+            \x20\x03*\x17ledger.legacy.Part.Note\n\'\n\x17ledger.legacy.Part.Note\x12\x0c\n\x04t\
+            ext\x10\x02\x18\t\x20\x01\x12(\n\x13ledger.legacy.Level\x12\x07\n\x03LOW\x10\x01\x12\
+            \x08\n\x04HIGH\x10\x02\
+        ";
     }
 
     /// The contract of queue `ledger.lookup`.
@@ -314,6 +389,14 @@ pub mod contracts {
         ];
         const VERSION: u32 = 0;
         type Message = super::super::ledger::v1::Account;
+        #[rustfmt::skip]
+        const DESCRIPTORS: &'static [u8] = b"\
+            \n-\n\x11ledger.v1.Account\x12\n\n\x02id\x10\x01\x18\t\x20\x01\x12\x0c\n\x04name\x10\
+            \x02\x18\t\x20\x01\nA\n\x11ledger.v1.Receipt\x12,\n\tbooked_at\x10\x01\x18\x0b\x20\
+            \x01*\x19google.protobuf.Timestamp\n;\n\x19google.protobuf.Timestamp\x12\x0f\n\x07se\
+            conds\x10\x01\x18\x03\x20\x01\x12\r\n\x05nanos\x10\x02\x18\x05\x20\x01\x1a\x11ledger\
+            .v1.Receipt\
+        ";
     }
 
     impl ::qwerq::CallContract for LedgerLookup {
@@ -335,6 +418,12 @@ pub mod contracts {
         ];
         const VERSION: u32 = 0;
         type Message = super::super::ledger::v1::Tree;
+        #[rustfmt::skip]
+        const DESCRIPTORS: &'static [u8] = b"\
+            \nL\n\x0eledger.v1.Tree\x12\x12\n\x04leaf\x10\x01\x18\t\x20\x012\x04node\x12&\n\x06b\
+            ranch\x10\x02\x18\x0b\x20\x01*\x10ledger.v1.Branch2\x04node\n4\n\x10ledger.v1.Branch\
+            \x12\x20\n\x08children\x10\x01\x18\x0b\x20\x03*\x0eledger.v1.Tree\
+        ";
         #[rustfmt::skip]
         const ONEOFS: ::qwerq::__private::Oneofs = &[
             (1, "leaf", "node"),

@@ -356,6 +356,12 @@ pub mod contracts {
         const VERSION: u32 = 0;
         type Message = super::super::photos::v1::Event;
         #[rustfmt::skip]
+        const DESCRIPTORS: &'static [u8] = b"\
+            \nn\n\x0fphotos.v1.Event\x12\x0c\n\x04user\x10\x01\x18\t\x20\x01\x12\x16\n\x08upload\
+            ed\x10\x02\x18\t\x20\x012\x04kind\x12\x14\n\x06erased\x10\x03\x18\t\x20\x012\x04kind\
+            \x12\x1f\n\x06causes\x10\x04\x18\x0b\x20\x03*\x0fphotos.v1.Event\
+        ";
+        #[rustfmt::skip]
         const ONEOFS: ::qwerq::__private::Oneofs = &[
             (1, "user", ""),
             (2, "uploaded", "kind"),
@@ -378,6 +384,10 @@ pub mod contracts {
         ];
         const VERSION: u32 = 0;
         type Message = ();
+        #[rustfmt::skip]
+        const DESCRIPTORS: &'static [u8] = b"\
+            \n\x17\n\x15google.protobuf.Empty\
+        ";
     }
 
     /// The contract of queue `keywords.pause`.
@@ -394,6 +404,10 @@ pub mod contracts {
         ];
         const VERSION: u32 = 0;
         type Message = super::super::photos::v1::Photo;
+        #[rustfmt::skip]
+        const DESCRIPTORS: &'static [u8] = b"\
+            \n\x1d\n\x0fphotos.v1.Photo\x12\n\n\x02id\x10\x01\x18\t\x20\x01\
+        ";
     }
 
     /// The contract of queue `keywords.self`.
@@ -410,6 +424,10 @@ pub mod contracts {
         ];
         const VERSION: u32 = 0;
         type Message = super::super::photos::v1::Photo;
+        #[rustfmt::skip]
+        const DESCRIPTORS: &'static [u8] = b"\
+            \n\x1d\n\x0fphotos.v1.Photo\x12\n\n\x02id\x10\x01\x18\t\x20\x01\
+        ";
     }
 
     /// The contract of queue `keywords.type`.
@@ -426,6 +444,11 @@ pub mod contracts {
         ];
         const VERSION: u32 = 0;
         type Message = super::super::photos::v1::Photo;
+        #[rustfmt::skip]
+        const DESCRIPTORS: &'static [u8] = b"\
+            \n\x1d\n\x0fphotos.v1.Photo\x12\n\n\x02id\x10\x01\x18\t\x20\x01\n\"\n\x13photos.v1.T\
+            humbnail\x12\x0b\n\x03url\x10\x01\x18\t\x20\x01\x1a\x13photos.v1.Thumbnail\
+        ";
     }
 
     impl ::qwerq::ResultContract for KeywordsType {
@@ -447,6 +470,10 @@ pub mod contracts {
         ];
         const VERSION: u32 = 0;
         type Message = super::super::photos::v1::Photo;
+        #[rustfmt::skip]
+        const DESCRIPTORS: &'static [u8] = b"\
+            \n\x1d\n\x0fphotos.v1.Photo\x12\n\n\x02id\x10\x01\x18\t\x20\x01\
+        ";
     }
 
     /// The contract of queue `photos.resize`.
@@ -463,6 +490,11 @@ pub mod contracts {
         ];
         const VERSION: u32 = 0;
         type Message = super::super::photos::v1::Photo;
+        #[rustfmt::skip]
+        const DESCRIPTORS: &'static [u8] = b"\
+            \n\x1d\n\x0fphotos.v1.Photo\x12\n\n\x02id\x10\x01\x18\t\x20\x01\n\"\n\x13photos.v1.T\
+            humbnail\x12\x0b\n\x03url\x10\x01\x18\t\x20\x01\x1a\x13photos.v1.Thumbnail\
+        ";
     }
 
     impl ::qwerq::ResultContract for PhotosResize {

@@ -184,6 +184,10 @@ pub mod contracts {
         ];
         const VERSION: u32 = 0;
         type Message = super::super::photos::v1::Photo;
+        #[rustfmt::skip]
+        const DESCRIPTORS: &'static [u8] = b"\
+            \n\x1d\n\x0fphotos.v1.Photo\x12\n\n\x02id\x10\x01\x18\t\x20\x01\
+        ";
     }
 
     /// The contract of queue `photos.resize`.
@@ -200,6 +204,11 @@ pub mod contracts {
         ];
         const VERSION: u32 = 0;
         type Message = super::super::photos::v1::Photo;
+        #[rustfmt::skip]
+        const DESCRIPTORS: &'static [u8] = b"\
+            \n\x1d\n\x0fphotos.v1.Photo\x12\n\n\x02id\x10\x01\x18\t\x20\x01\n\"\n\x13photos.v1.T\
+            humbnail\x12\x0b\n\x03url\x10\x01\x18\t\x20\x01\x1a\x13photos.v1.Thumbnail\
+        ";
     }
 
     impl ::qwerq::ResultContract for PhotosResize {

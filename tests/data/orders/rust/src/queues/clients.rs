@@ -73,5 +73,12 @@ pub mod contracts {
         ];
         const VERSION: u32 = 1;
         type Message = super::super::shop::v1::Order;
+        #[rustfmt::skip]
+        const DESCRIPTORS: &'static [u8] = b"\
+            \n_\n\rshop.v1.Order\x12\n\n\x02id\x10\x01\x18\t\x20\x01\x12\x10\n\x08customer\x10\
+            \x02\x18\t\x20\x01\x12\x1b\n\x05lines\x10\x03\x18\x0b\x20\x03*\x0cshop.v1.Line\x12\
+            \x13\n\x0btotal_cents\x10\x04\x18\x03\x20\x01\n1\n\x0cshop.v1.Line\x12\x0f\n\x07arti\
+            cle\x10\x01\x18\t\x20\x01\x12\x10\n\x08quantity\x10\x02\x18\r\x20\x01\
+        ";
     }
 }

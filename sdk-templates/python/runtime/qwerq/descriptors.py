@@ -1,0 +1,89 @@
+"""Describes a contract's types to the broker.
+
+A broker that does not know the contract's fingerprint needs them to notice that this program would
+misread a message. It ignores them otherwise.
+"""
+
+from __future__ import annotations
+
+from functools import lru_cache
+from typing import Any
+
+from .codec import encode
+from .wire import Descriptors, FieldDescriptor, TypeDescriptor
+
+__all__ = ["describe"]
+
+_BYTES_MAX = 64 << 10
+"""A broker ignores larger descriptors."""
+
+_OPTIONAL, _REQUIRED, _REPEATED = 1, 2, 3
+
+
+@lru_cache(maxsize=1024)
+def describe(message: type[Any], reply: type[Any] | None) -> bytes:
+    """Returns the encoded descriptors of a message class and its reply or result class.
+
+    They are empty if a class is not a protobuf message, or if they are too large.
+    """
+    roots = [getattr(kind, "DESCRIPTOR", None) for kind in (message, reply) if kind is not None]
+    if not all(hasattr(root, "fields_by_number") for root in roots):
+        return b""
+
+    reached: list[Any] = roots
+    messages: dict[str, TypeDescriptor] = {}
+    enums: dict[str, TypeDescriptor] = {}
+    reply_type = "" if reply is None else reached[1].full_name
+    for descriptor in reached:
+        if descriptor.full_name in messages:
+            continue
+        fields = [_field(field) for field in descriptor.fields]
+        is_entry = descriptor.GetOptions().map_entry
+        messages[descriptor.full_name] = TypeDescriptor(descriptor.full_name, fields, is_entry)
+        for field in descriptor.fields:
+            if field.message_type is not None:
+                reached.append(field.message_type)
+            elif field.enum_type is not None and field.enum_type.full_name not in enums:
+                enums[field.enum_type.full_name] = _enum(field.enum_type)
+
+    encoded = encode(Descriptors(list(messages.values()), list(enums.values()), reply_type))
+    return encoded if len(encoded) <= _BYTES_MAX else b""
+
+
+def _enum(descriptor: Any) -> TypeDescriptor:
+    values = [FieldDescriptor(value.name, value.number % 2**32) for value in descriptor.values]
+    return TypeDescriptor(descriptor.full_name, values)
+
+
+def _field(field: Any) -> FieldDescriptor:
+    target = field.message_type or field.enum_type
+    oneof = field.containing_oneof
+    is_synthetic = oneof is not None and len(oneof.fields) == 1 and oneof.name.startswith("_")
+    return FieldDescriptor(
+        name=field.name,
+        number=field.number,
+        kind=field.type,
+        label=_label(field),
+        type_name="" if target is None else target.full_name,
+        oneof_name="" if oneof is None or is_synthetic else oneof.name,
+        default_value=_default(field) if field.has_default_value else None,
+    )
+
+
+def _label(field: Any) -> int:
+    # protobuf 7 has replaced `label` with these two.
+    if not hasattr(field, "is_required"):
+        return int(field.label)
+    if field.is_repeated:
+        return _REPEATED
+    return _REQUIRED if field.is_required else _OPTIONAL
+
+
+def _default(field: Any) -> str:
+    """Formats a default value as a descriptor has it."""
+    value = field.default_value
+    if field.enum_type is not None:
+        return str(field.enum_type.values_by_number[value].name)
+    if isinstance(value, bytes):
+        return "".join(f"\\{byte:03o}" for byte in value)
+    return str(value).lower() if isinstance(value, bool) else str(value)

@@ -1,0 +1,63 @@
+//! The body of a schedule keeps its meaning across a break.
+
+use bytes::Bytes;
+use qwerq_proto::{Opcode, wire};
+
+use super::{Bank, NEW, OLD, PAYMENT};
+use crate::support::cli::contains_all;
+
+/// Runs the schedule `rent`, and returns its message as JSON.
+fn next_run(bank: &Bank) -> String {
+    bank.run("schedule run rent -q pay");
+    bank.run("consume pay -n 1")
+}
+
+#[test]
+fn a_body_is_reencoded_for_each_active_version() {
+    let mut bank = Bank::new();
+    bank.register("pay", OLD);
+    bank.run(&format!("schedule create rent -q pay --every 30d --body {PAYMENT}"));
+    let registered = bank.register("pay", NEW);
+    assert!(!registered.contains("`rent`"), "{registered}");
+
+    bank.broker.kill();
+    bank.broker.restart();
+    contains_all(&next_run(&bank), &["\"991\""]);
+    bank.run("contract rollback pay --version 1 --force");
+    contains_all(&next_run(&bank), &["\"991\""]);
+}
+
+#[test]
+fn a_body_that_would_lose_a_value_is_kept_and_named() {
+    let bank = Bank::new();
+    bank.register("pay", OLD);
+    bank.run(&format!("schedule create rent -q pay --every 30d --body {PAYMENT}"));
+    bank.run(r#"schedule create free -q pay --every 30d --body {"id":"p"}"#);
+
+    let registered = bank.register("pay", "string id = 1; bool cents = 2;");
+    contains_all(&registered, &["the schedule `rent`", "would lose a value"]);
+    bank.run("contract rollback pay --version 1 --force");
+    contains_all(&next_run(&bank), &["\"991\""]);
+}
+
+#[test]
+fn an_upsert_from_an_older_version_is_reencoded() {
+    let bank = Bank::new();
+    bank.register("pay", OLD);
+    bank.register("pay", NEW);
+
+    // 991 cents as an `int64`.
+    let payload = Bytes::from_static(b"\x10\xdf\x07");
+    let upsert = wire::ScheduleSet {
+        queue: "pay".into(),
+        name: "rent".into(),
+        every_ms: Some(3_600_000),
+        payload: Some(payload),
+        contract: bank.fingerprint(1),
+        ..Default::default()
+    };
+    let info: wire::ScheduleInfo =
+        bank.raw().ask(Opcode::ScheduleCreate, &upsert, Opcode::ScheduleInfoResponse);
+    assert_eq!(info.contract_warning, "");
+    contains_all(&next_run(&bank), &["\"991\""]);
+}
