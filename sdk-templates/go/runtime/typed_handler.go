@@ -15,17 +15,25 @@ func (q *Queue[M]) Handler(handler func(context.Context, *Message[M]) error, opt
 }
 
 // BatchHandler is like [Client.BatchHandler] but decodes the messages. Those that cannot be decoded
-// are rejected and left out of the batch.
+// are rejected and left out of the batch. The rest of their key run is redelivered.
 func (q *Queue[M]) BatchHandler(handler func(context.Context, []*Message[M]) error, options ...ConsumeOption) Handler {
 	options, read := q.declare(options)
 	untyped := func(ctx context.Context, deliveries []*Delivery) error {
 		messages := make([]*Message[M], 0, len(deliveries))
 		var broken []error
+		leftOut := map[uint64]bool{}
 		for _, d := range deliveries {
 			m, err := q.typed(d, read)
 			if err != nil {
 				_ = d.Reject(err.Error())
 				broken = append(broken, err)
+				leftOut[d.Seq] = true
+				continue
+			}
+			// A rejected message returns if the queue retries forever, so its run must wait for it.
+			if d.follows != nil && leftOut[*d.follows] {
+				_ = d.Release()
+				leftOut[d.Seq] = true
 				continue
 			}
 			messages = append(messages, m)

@@ -9,6 +9,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import Any, TypeVar
 
+from .batches import still_in_order
 from .delivery import Message
 from .django_connections import ORM, AsyncConnections, with_fresh_connections
 from .errors import DecodeError
@@ -163,6 +164,9 @@ async def attempt_batch(
             good.append(message)
         except DecodeError:
             await attempt(hooks, group, (message,), _never, None)
+    if len(good) < len(messages):
+        # A rejected message returns if the queue retries forever, so its run must wait for it.
+        good = still_in_order(good)
     if good:
         await attempt(hooks, group, good, call, list(good))
 

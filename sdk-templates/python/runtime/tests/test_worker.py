@@ -274,6 +274,21 @@ def test_a_batch_shares_the_end_of_its_handler(run: Run) -> None:
     run(main())
 
 
+def test_a_key_run_ends_at_an_undecodable_message(run: Run) -> None:
+    async def handler(messages: list[qwerq.Message[Note]]) -> None:
+        assert [message.body.text for message in messages] == ["a"]
+
+    async def main() -> None:
+        batch = [testing.message(body, kind=Note) for body in (Note("a"), BROKEN, Note("b"))]
+        for seq, message in enumerate(batch):
+            message.seq = seq
+            message._follows = seq - 1 if seq else None
+        outcomes = await testing.handle_batch(handler, batch)
+        assert [outcome.settlement for outcome in outcomes] == ["acked", "rejected", "released"]
+
+    run(main())
+
+
 def test_a_worker_handles_batches_and_calls_until_it_is_stopped(run: Run) -> None:
     batches: list[int] = []
     events: list[str] = []

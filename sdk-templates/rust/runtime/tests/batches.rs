@@ -17,6 +17,7 @@ use crate::support::{Peer, bytes_of, connected, delivered, seqs};
     group = "billing",
     batch = 4,
     batch_wait = "10ms",
+    key_runs,
     timeout = "1s",
     schema = "tests/contracts"
 )]
@@ -36,12 +37,19 @@ async fn insert(orders: Batch<Order>) -> Result<(), Failure> {
 /// Delivers one order for each id, or an undecodable payload for an empty id. Returns the opcode
 /// that settles each.
 async fn outcomes(ids: &[&str]) -> Vec<Opcode> {
+    outcomes_with_key(ids, "").await
+}
+
+/// Like `outcomes`. With an ordering key, the orders are one run.
+async fn outcomes_with_key(ids: &[&str], key: &str) -> Vec<Opcode> {
     let (client, mut peer, _broker) = connected().await;
     let app = tokio::spawn(App::new(client).worker(insert).run_until(pending()));
     let subscription = peer.consume_ack().await.subscription;
 
     let message = |(seq, id): (u64, &&str)| wire::Delivered {
         payload: if id.is_empty() { "\u{1}".into() } else { bytes_of(&order(id)) },
+        ordering_key: key.to_owned(),
+        follows: (!key.is_empty() && seq > 1).then(|| seq - 1),
         ..delivered(seq)
     };
     let messages = (1..).zip(ids).map(message).collect();
@@ -71,6 +79,13 @@ async fn a_message_with_its_own_outcome_does_not_share_that_of_its_batch() {
     use Opcode::{Ack, Nack, Reject};
     assert_eq!(outcomes(&["a", "bad", "", "b"]).await, [Ack, Reject, Reject, Ack]);
     assert_eq!(outcomes(&["done", "bad", "fail", "a"]).await, [Ack, Reject, Nack, Nack]);
+}
+
+#[tokio::test]
+async fn a_key_run_ends_at_an_undecodable_message() {
+    use Opcode::{Ack, Reject, Release};
+    let settled = outcomes_with_key(&["a", "", "b", "c"], "ada").await;
+    assert_eq!(settled, [Ack, Reject, Release, Release]);
 }
 
 #[tokio::test]

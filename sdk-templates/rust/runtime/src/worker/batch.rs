@@ -5,6 +5,7 @@ use std::ops::Deref;
 use crate::consume::settlement::{LeaseAction, Settlement};
 use crate::worker::attempt::Outcome;
 use crate::worker::body::Body;
+use crate::worker::collector::RunOrder;
 use crate::worker::ctx::Ctx;
 use crate::worker::failure::Failure;
 
@@ -27,7 +28,8 @@ use crate::worker::failure::Failure;
 /// ```
 ///
 /// The handler's return value settles every message that it has not settled itself. Messages that
-/// cannot be decoded are left out, and follow the `undecodable` option.
+/// cannot be decoded are left out, and follow the `undecodable` option. The rest of their key run
+/// is redelivered.
 ///
 /// Hooks and the handler's other arguments receive one [`Ctx`] for the whole batch. It has the
 /// metadata of the first message.
@@ -50,9 +52,17 @@ impl<M: Body> Batch<M> {
     pub fn decode(attempt: &Ctx) -> Result<Batch<M>, prost::DecodeError> {
         let mut messages = Vec::with_capacity(attempt.messages().len());
         let mut last_error = None;
+        let mut order = RunOrder::default();
         for ctx in attempt.messages().iter().filter(|ctx| !ctx.is_settled()) {
             match M::from_payload(ctx.payload().clone()) {
-                Ok(body) => messages.push(Batched { body, ctx: ctx.clone() }),
+                Ok(body) if order.allows(ctx.delivery()) => {
+                    order.add(ctx.delivery());
+                    messages.push(Batched { body, ctx: ctx.clone() });
+                }
+                // It must not overtake an undecodable message of its run, which may be retried.
+                Ok(_) => {
+                    ctx.settle(LeaseAction::Settle(Settlement::Release));
+                }
                 Err(error) => {
                     ctx.set_own_outcome(Outcome::Undecodable(error.clone()));
                     last_error = Some(error);

@@ -355,6 +355,10 @@ impl Ctx {
         why
     }
 
+    pub(crate) fn delivery(&self) -> &Delivery {
+        &self.attempt.delivery
+    }
+
     pub(crate) fn states(&self) -> &States {
         &self.attempt.states
     }
@@ -376,7 +380,7 @@ impl Ctx {
         let mut order = RunOrder::default();
         let mut has_any = false;
         for member in &self.attempt.members {
-            let delivery = &member.attempt.delivery;
+            let delivery = member.delivery();
             if order.allows(delivery) && member.begin(now) {
                 order.add(delivery);
                 has_any = true;
