@@ -110,6 +110,17 @@ fn a_key_that_another_consumer_holds_does_not_end_the_wait() {
 }
 
 #[test]
+fn a_batch_of_retries_keeps_its_wait() {
+    let (_broker, mut raw) = start("aba", wire::QueueOptions::default(), &batches_of_five(false));
+    let batch = raw.take(2);
+    assert!(is_blocked(&mut raw));
+
+    settle(&mut raw, Opcode::Nack, &batch);
+    assert_eq!(chain(&raw.take(2)), [(0, None, 2), (1, None, 2)]);
+    assert!(!is_blocked(&mut raw));
+}
+
+#[test]
 fn a_run_grows_with_new_messages_up_to_the_batch_size() {
     let (broker, mut raw) = start("aa", wire::QueueOptions::default(), &batches_of_five(true));
     let mut run = raw.take(2);

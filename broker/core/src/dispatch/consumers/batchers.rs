@@ -90,6 +90,19 @@ impl Dispatch {
             return false;
         }
 
+        // A batch of retries keeps its wait. It would otherwise use up its attempts sooner while
+        // the handler's database is down.
+        let collected = || {
+            let newest = self.leases.newest_of(subscription.leases).take(size as usize);
+            newest
+                .take_while(|(counter, _)| *counter > batcher.reported)
+                .map(|(_, lease)| lease)
+                .filter(|lease| !lease.settling)
+        };
+        if collected().all(|lease| lease.attempt > 1) {
+            return false;
+        }
+
         let live = &self.groups[&subscription.group];
         let max_in_flight = context.rules().limits().max_in_flight;
         if is_at_prefetch
@@ -108,10 +121,7 @@ impl Dispatch {
         if !has_waiters || will_deliver {
             return false;
         }
-        let newest = self.leases.newest_of(subscription.leases).take(size as usize);
-        newest
-            .take_while(|(counter, _)| *counter > batcher.reported)
-            .any(|(_, lease)| !lease.settling && live.holds_up_others(context, lease))
+        collected().any(|lease| live.holds_up_others(context, lease))
     }
 
     /// Like [`Dispatch::deliver_next`], but completes the group's runs first.
