@@ -32,6 +32,7 @@ use super::jobs::Jobs;
 use super::publish::relations::Unique;
 use super::publish::rules::RuleTime;
 use super::records::eviction::Eviction;
+use super::schedules::encodings::Encodings;
 use super::storage::backup::Backups;
 use super::waiting::Waiting;
 use crate::config::Commits;
@@ -40,6 +41,7 @@ use crate::config::Commits;
 pub(super) struct Leader {
     pub(super) dispatch: Dispatch,
     pub(super) agenda: Agenda,
+    pub(super) encodings: Encodings,
     pub(super) pending: Pending,
     pub(super) unique: Unique,
     pub(super) set_retries: SetRetries,
@@ -86,6 +88,7 @@ impl Leader {
         Leader {
             dispatch: Dispatch::new(&State::default(), 0),
             agenda: Agenda::default(),
+            encodings: Encodings::default(),
             pending: Pending::default(),
             unique: Unique::default(),
             set_retries: SetRetries::default(),

@@ -21,6 +21,7 @@ macro_rules! view {
             dispatch: &$shard.leader.dispatch,
             unique_keys: &$shard.leader.unique.keys,
             agenda: &$shard.leader.agenda,
+            encodings: &$shard.leader.encodings,
             stuck_sets: &$shard.leader.stuck_sets,
             filters: &$shard.leader.filters,
             clients: &$shard.leader.clients,

@@ -61,3 +61,36 @@ fn an_upsert_from_an_older_version_is_reencoded() {
     assert_eq!(info.contract_warning, "");
     contains_all(&next_run(&bank), &["\"991\""]);
 }
+
+#[test]
+fn a_body_that_was_set_before_its_version_is_not_reencoded() {
+    let staging = Bank::new();
+    staging.register("pay", NEW);
+    let bank = Bank::new();
+    bank.register("pay", OLD);
+
+    // 991 cents as an `sint64`.
+    let payload = Bytes::from_static(b"\x10\xbe\x0f");
+    let upsert = wire::ScheduleSet {
+        queue: "pay".into(),
+        name: "rent".into(),
+        every_ms: Some(3_600_000),
+        payload: Some(payload),
+        contract: staging.fingerprint(1),
+        ..Default::default()
+    };
+    let _: wire::ScheduleInfo =
+        bank.raw().ask(Opcode::ScheduleCreate, &upsert, Opcode::ScheduleInfoResponse);
+    bank.register("pay", NEW);
+    contains_all(&next_run(&bank), &["\"991\""]);
+}
+
+#[test]
+fn a_body_that_was_kept_is_not_reencoded_by_a_rollback() {
+    let bank = Bank::new();
+    bank.register("pay", OLD);
+    bank.run(&format!("schedule create rent -q pay --every 30d --body {PAYMENT}"));
+    contains_all(&bank.register("pay", "sint64 cents = 2;"), &["would lose a value"]);
+    bank.run("contract rollback pay --version 1 --force");
+    contains_all(&next_run(&bank), &["\"991\""]);
+}

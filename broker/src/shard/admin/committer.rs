@@ -4,8 +4,9 @@
 //! These handlers therefore borrow a narrower view between commits. This is the only file in
 //! `admin/` that can reach the shard itself.
 
+use qwerq_contracts::Fingerprint;
 use qwerq_core::dispatch::{GroupKey, Inapplicable, Intervention};
-use qwerq_core::schedule::Run;
+use qwerq_core::schedule::{Key, Run};
 use qwerq_core::{Body, DelayedKey, DelayedMessage, QueueId, Seq, SessionId, State};
 use qwerq_proto::{ErrorCode, wire};
 
@@ -118,6 +119,11 @@ impl Committer<'_> {
         self.shard
             .publish_run(run)
             .inspect_err(|error| self.shard.note_run(&key, Outcome::Refused, error))
+    }
+
+    /// Records which contract version has encoded the body of a schedule.
+    pub(super) fn note_encoding(&mut self, key: Key, writer: Option<Fingerprint>) {
+        self.shard.leader.encodings.set(&self.shard.state, key, writer);
     }
 
     /// Adds the entry that makes a delayed message due now.

@@ -40,6 +40,7 @@ use super::filters::Filters;
 use super::filters::search::Search;
 use super::jobs::budget::Budget;
 use super::monitoring::activity::Activities;
+use super::schedules::encodings::Encodings;
 use super::storage::payloads::Payloads;
 use super::{Fault, ShardDeps};
 use crate::clock::Clock;
@@ -56,6 +57,7 @@ pub(super) struct View<'a> {
     pub(super) dispatch: &'a Dispatch,
     pub(super) unique_keys: &'a UniqueKeys,
     pub(super) agenda: &'a Agenda,
+    pub(super) encodings: &'a Encodings,
     pub(super) stuck_sets: &'a StuckSets,
     pub(super) filters: &'a Filters,
     pub(super) clients: &'a Clients,

@@ -61,9 +61,13 @@ impl<'a> View<'a> {
     pub(in crate::shard) fn conversion_for(
         &self,
         queue: &Queue,
+        key: &Key,
         contract: &Contract,
         message: &Template,
     ) -> Conversion {
+        if self.encodings.is_from(key, contract) {
+            return Conversion::Unneeded;
+        }
         let registry = &self.deps.registry;
         let known = registry.get(&queue.name);
         let Some(active) = known.as_ref().and_then(|known| known.active()) else {

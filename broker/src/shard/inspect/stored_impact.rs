@@ -61,11 +61,11 @@ impl View<'_> {
                 users.publishers.push((seen.client.name.to_string(), seen.version));
             }
         }
-        for ((_, name), schedule) in self.state.schedules().of(queue.id, "") {
+        for (key, schedule) in self.state.schedules().of(queue.id, "") {
             let message = &schedule.definition.message;
-            let conversion = self.conversion_for(queue, &candidate, message);
+            let conversion = self.conversion_for(queue, key, &candidate, message);
             if conversion != Conversion::Unneeded || !message.payload.is_empty() {
-                users.add_schedule(name, &conversion);
+                users.add_schedule(&key.1, &conversion);
             }
         }
 

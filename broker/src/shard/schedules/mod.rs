@@ -3,6 +3,7 @@
 //! `crate::calendar` computes the times, the core's `Agenda` selects those to publish, and
 //! `publish/scheduled.rs` builds the message. `admin/schedules/` handles requests.
 
+pub(super) mod encodings;
 mod overdue;
 #[cfg(test)]
 mod tests;

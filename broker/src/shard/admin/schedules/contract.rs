@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use qwerq_contracts::compatibility::Conversion;
-use qwerq_contracts::{Contract, Unknown};
+use qwerq_contracts::{Contract, Fingerprint, Unknown};
 use qwerq_core::options::Rules;
 use qwerq_core::schedule::{Change, Definition, Template};
 use qwerq_core::{Body, Queue, QueueId};
@@ -40,25 +40,35 @@ impl Committer<'_> {
         contract: &Contract,
     ) -> Result<(), Fault> {
         let queue = self.state().queue(id).expect("the caller has just found it");
+        let active = self.deps().registry.get(&queue.name).and_then(|it| it.active().cloned());
+        let previous = active.map(|active| *active.contract.fingerprint());
         let mut updates = Vec::new();
+        let mut encodings = Vec::new();
         for (key, schedule) in self.state().schedules().of(id, "") {
-            match self.view().conversion_for(queue, contract, &schedule.definition.message) {
+            match self.view().conversion_for(queue, key, contract, &schedule.definition.message) {
                 Conversion::Unneeded => {}
                 Conversion::Converted(payload) => {
                     let mut definition = Definition::clone(&schedule.definition);
                     definition.message.payload = payload.into();
                     let change = Change::Set { definition: Arc::new(definition), begins: None };
                     updates.push(Body::Schedule { key: key.clone(), change });
+                    encodings.push((key.clone(), None));
                 }
-                Conversion::Lossy(difference) => tracing::warn!(
-                    queue = &*queue.name,
-                    schedule = &*key.1,
-                    "the new contract version misreads the body of a schedule: {difference}; set \
-                     it again with `qwer-q schedule update`"
-                ),
+                Conversion::Lossy(difference) => {
+                    tracing::warn!(
+                        queue = &*queue.name,
+                        schedule = &*key.1,
+                        "the new contract version misreads the body of a schedule: {difference}; \
+                         set it again with `qwer-q schedule update`"
+                    );
+                    encodings.push((key.clone(), self.view().encodings.get(key).or(previous)));
+                }
             }
         }
 
+        for (key, writer) in encodings {
+            self.note_encoding(key, writer);
+        }
         for update in updates {
             if !self.has_room(SCHEDULED_BYTES_MAX) {
                 self.commit()?;
@@ -66,6 +76,14 @@ impl Committer<'_> {
             self.push(update);
         }
         Ok(())
+    }
+
+    /// Records the client's version if its request has stored a body that was not re-encoded.
+    pub(super) fn note_body(&mut self, set: &wire::ScheduleSet) {
+        let Ok((key, schedule)) = self.view().schedule_of(&set.queue, &set.name) else { return };
+        let is_as_sent = schedule.definition.message.payload[..] == *set.payload();
+        let writer = Fingerprint::try_from(&set.contract[..]).ok().filter(|_| is_as_sent);
+        self.note_encoding(key, writer);
     }
 }
 
@@ -118,9 +136,10 @@ impl Planner<'_> {
         let began = runtime::now();
         let now_ms = self.view.clock.wall();
         let findings =
-            self.view.state.schedules().of(queue.id, "").filter_map(|((_, name), schedule)| {
+            self.view.state.schedules().of(queue.id, "").filter_map(|(key, schedule)| {
+                let name = &key.1;
                 let message = &schedule.definition.message;
-                let conversion = self.view.conversion_for(queue, contract, message);
+                let conversion = self.view.conversion_for(queue, key, contract, message);
                 let payload: &[u8] = match &conversion {
                     Conversion::Converted(converted) => converted,
                     _ => &message.payload,

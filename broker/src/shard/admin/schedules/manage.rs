@@ -28,6 +28,7 @@ impl Committer<'_> {
         let mut definition = self.check_new_schedule(set)?;
         let warning = self.planner().convert_from_client(set, &mut definition.message);
         let info = self.create_schedule(set, definition)?;
+        self.note_body(set);
         Ok(wire::ScheduleInfo { contract_warning: warning.unwrap_or_default(), ..info })
     }
 
@@ -107,6 +108,9 @@ impl Committer<'_> {
         let mut definition = definition_of(set, Some(&known.definition), self.clock().wall())?;
         let warning = self.planner().convert_from_client(set, &mut definition.message);
         let info = self.replace_schedule(set, definition)?;
+        if set.payload.is_some() {
+            self.note_body(set);
+        }
         Ok(wire::ScheduleInfo { contract_warning: warning.unwrap_or_default(), ..info })
     }
 
