@@ -40,12 +40,15 @@ fn publisher(broker: &Broker, secret: &str, queues: &[&str]) -> Raw {
     raw
 }
 
-/// Returns the queue, client and token of each listed client.
+/// Returns the queue, client and tokens of each listed client.
 #[track_caller]
 fn listed(broker: &Broker, secret: &str, name: &str) -> Vec<String> {
     let describe = |line: &str| {
         let client: Value = serde_json::from_str(line).expect("a line is JSON");
-        ["queue", "client", "token"].map(|field| client[field].as_str().unwrap_or("-")).join(" ")
+        let mut fields = vec![&client["queue"], &client["client"]];
+        fields.extend(client["tokens"].as_array().into_iter().flatten());
+        let texts: Vec<&str> = fields.into_iter().filter_map(Value::as_str).collect();
+        texts.join(" ")
     };
     let command = format!("contract clients --json {name}");
     run(broker, secret, command.trim_end()).lines().map(describe).collect()
@@ -60,10 +63,11 @@ fn services_with_one_name_are_told_apart_for_admins_even_after_a_restart() {
     });
     let viewer = run(&broker, ADMIN, "token create viewer --look orders");
     let check = |broker: &Broker| {
-        let both = ["orders gunicorn backoffice", "orders gunicorn checkout"];
-        assert_eq!(listed(broker, ADMIN, "orders"), both);
-        assert_eq!(listed(broker, ADMIN, "").len(), 4);
-        assert_eq!(listed(broker, &viewer, ""), ["orders gunicorn -"]);
+        assert_eq!(listed(broker, ADMIN, "orders"), ["orders gunicorn backoffice checkout"]);
+        assert_eq!(listed(broker, ADMIN, "").len(), 2);
+        assert_eq!(listed(broker, &viewer, ""), ["orders gunicorn"]);
+        let table = run(broker, ADMIN, "contract clients orders");
+        assert_eq!(table.matches("gunicorn").count(), 2, "{table}");
     };
 
     check(&broker);
@@ -91,7 +95,7 @@ fn a_router_lists_the_clients_of_the_job_types_that_the_token_may_look_at() {
     let both = ["photos.resize gunicorn admin", "photos.tag gunicorn admin"];
     assert_eq!(listed(&broker, ADMIN, "photos"), both);
     let tagger = run(&broker, ADMIN, "token create tagger --look photos.tag --publish photos.*");
-    assert_eq!(listed(&broker, &tagger, "photos"), ["photos.tag gunicorn -"]);
+    assert_eq!(listed(&broker, &tagger, "photos"), ["photos.tag gunicorn"]);
 
     let blind = run(&broker, ADMIN, "token create blind --publish photos.*");
     let refused = broker.run(&["contract", "clients", "photos", "--auth-token", &blind]);

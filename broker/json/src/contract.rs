@@ -1,6 +1,6 @@
 //! Versions of a contract, the differences between two, and the clients that use them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -222,8 +222,8 @@ pub struct SchemaClient {
     pub queue: String,
     /// The name of the client.
     pub client: String,
-    /// The name of its token. Only admins see it, and they get an entry for each token.
-    pub token: Option<String>,
+    /// The names of the tokens that it has used. Only admins see them.
+    pub tokens: Option<Vec<String>>,
     /// The version that the client reports.
     pub client_version: Option<String>,
     /// `publish`, `consume`, ...
@@ -245,13 +245,45 @@ pub struct SchemaClient {
     pub last_seen: String,
 }
 
+impl SchemaClient {
+    /// Converts the entries of CLIENT_LIST, and merges those that differ only in their token. A
+    /// script thus finds the same clients whether or not its own token is an admin's.
+    #[must_use]
+    pub fn merged(entries: Vec<wire::ClientUse>) -> Vec<SchemaClient> {
+        let mut groups: Vec<Vec<wire::ClientUse>> = Vec::new();
+        let mut positions = HashMap::new();
+        for entry in entries {
+            let client = entry.client.clone().unwrap_or_default();
+            let identity = wire::SchemaClient { connected: false, last_seen_ms: 0, ..client };
+            let key = (entry.queue.clone(), identity);
+            let position = *positions.entry(key).or_insert(groups.len());
+            match groups.get_mut(position) {
+                Some(group) => group.push(entry),
+                None => groups.push(vec![entry]),
+            }
+        }
+        groups.into_iter().filter_map(SchemaClient::of_tokens).collect()
+    }
+
+    /// Describes one client, given an entry for each of its tokens.
+    fn of_tokens(entries: Vec<wire::ClientUse>) -> Option<SchemaClient> {
+        let tokens: Vec<String> =
+            entries.iter().filter_map(|entry| non_empty(entry.token.clone())).collect();
+        let latest = entries.into_iter().max_by_key(|entry| {
+            entry.client.as_ref().map(|client| (client.connected, client.last_seen_ms))
+        })?;
+        let tokens = Some(tokens).filter(|tokens| !tokens.is_empty());
+        Some(SchemaClient { tokens, ..SchemaClient::from(latest) })
+    }
+}
+
 impl From<wire::ClientUse> for SchemaClient {
     fn from(entry: wire::ClientUse) -> SchemaClient {
         let client = entry.client.unwrap_or_default();
         SchemaClient {
             queue: entry.queue,
             client: client.client,
-            token: non_empty(entry.token),
+            tokens: non_empty(entry.token).map(|token| vec![token]),
             active_version: Some(entry.active_version).filter(|version| *version > 0),
             client_version: non_empty(client.client_version),
             role: client.role,

@@ -46,13 +46,14 @@ pub(super) async fn run(args: ClientsArgs) -> Result<(), Failure> {
         Some(name) => of_name(&client, name, args.router.is_router).await?,
         None => of_all(&client).await?,
     };
-    let clients: Vec<SchemaClient> = uses.into_iter().map(SchemaClient::from).collect();
     let mut output = Output::stdout();
     if args.json {
-        for client in &clients {
-            output.json(client)?;
+        for client in SchemaClient::merged(uses) {
+            output.json(&client)?;
         }
     } else {
+        // The table has a row for each token, because services may share a client name.
+        let clients: Vec<SchemaClient> = uses.into_iter().map(SchemaClient::from).collect();
         let names_queues = name.is_none_or(|name| clients.iter().any(|it| it.queue != name));
         client_table(&clients, names_queues).print(&mut output)?;
     }
@@ -127,7 +128,7 @@ async fn of_queue(client: &Client, queue: &str) -> Result<Vec<ClientUse>, qwerq:
 }
 
 fn client_table(clients: &[SchemaClient], names_queues: bool) -> Table {
-    let names_tokens = clients.iter().any(|client| client.token.is_some());
+    let names_tokens = clients.iter().any(|client| client.tokens.is_some());
     let columns = [
         ("QUEUE", names_queues),
         ("CLIENT", true),
@@ -156,7 +157,7 @@ fn client_table(clients: &[SchemaClient], names_queues: bool) -> Table {
         let cells = [
             client.queue.clone(),
             client.client.clone(),
-            or_dash(client.token.clone()),
+            or_dash(client.tokens.as_ref().map(|tokens| tokens.join(", "))),
             client.role.clone(),
             or_dash(client.group.clone()),
             version_words(client),

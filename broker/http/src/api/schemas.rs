@@ -475,5 +475,5 @@ pub(crate) async fn clients(
     Path(queue): Path<String>,
 ) -> Result<Json<SchemaClients>, Problem> {
     let found = session.clients(Some(&queue)).await?;
-    Ok(Json(SchemaClients { clients: found.into_iter().map(SchemaClient::from).collect() }))
+    Ok(Json(SchemaClients { clients: SchemaClient::merged(found) }))
 }
