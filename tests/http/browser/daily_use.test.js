@@ -135,6 +135,7 @@ test("an expression needs no spaces, and a wrong field is explained", async (t) 
   assert.equal(await search('custmer=="ada"'), 0);
   assert.equal(await page.locator("#mistake mark").innerText(), "custmer");
   assert.match(await page.locator("#mistake p").innerText(), /did you mean customer/);
+  assert.match(await page.locator("#mistake").innerText(), /begin with text:/);
 });
 
 test("options are grouped, named as in qwerq.toml, and marked when changed", async (t) => {
