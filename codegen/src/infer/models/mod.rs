@@ -23,6 +23,7 @@ use std::path::{Path, PathBuf};
 use heck::ToSnakeCase;
 
 use self::draft::{Draft, DraftQueue, Element, split_name};
+use self::history::History;
 use self::merge::Merged;
 use self::outline::Outline;
 use self::project::Project;
