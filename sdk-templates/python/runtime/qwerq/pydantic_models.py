@@ -10,11 +10,12 @@ import base64
 import json
 import math
 import struct
+from collections.abc import Sequence
 from importlib import import_module
 from typing import Any, TypeVar
 
 from .plain_json import EXACT_MAX, unwrap_json
-from .pydantic_schema import Schema
+from .pydantic_schema import Schema, is_array, is_object
 
 __all__ = ["from_pydantic", "to_pydantic"]
 
@@ -71,10 +72,10 @@ def _json_format() -> Any:
 
 def _check_serialized(original: Any, serialized: Any, path: str) -> None:
     """Refuses the values that pydantic replaces when it serializes them."""
-    if _is_object(original) and _is_object(serialized):
+    if is_object(original) and is_object(serialized):
         for value, (key, result) in zip(original.values(), serialized.items()):
             _check_serialized(value, result, f"{path}.{key}")
-    elif _is_array(original) and _is_array(serialized):
+    elif is_array(original) and is_array(serialized):
         for index, (value, result) in enumerate(zip(original, serialized)):
             _check_serialized(value, result, f"{path}[{index}]")
     elif isinstance(original, float) and serialized is None and not math.isfinite(original):
@@ -88,7 +89,7 @@ def _check_message(document: Any, descriptor: Any, schema: Schema, path: str) ->
     if descriptor.full_name in _FREE_FORM:
         _check_free_form(document, path)
         return
-    if not _is_object(document):
+    if not is_object(document):
         return
 
     declared = schema.fields()
@@ -115,10 +116,10 @@ def _keeps_none(field: Any, is_none_if_absent: bool) -> bool:
 
 
 def _check_field(value: Any, field: Any, schema: Schema, path: str) -> None:
-    if (entry_value := _map_value(field)) is not None and _is_object(value):
+    if (entry_value := _map_value(field)) is not None and is_object(value):
         for key, item in value.items():
             _check_element(item, entry_value, schema.item(), f"{path}.{key}")
-    elif _is_repeated(field) and _is_array(value):
+    elif _is_repeated(field) and is_array(value):
         for index, item in enumerate(value):
             _check_element(item, field, schema.item(), f"{path}[{index}]")
     else:
@@ -135,10 +136,10 @@ def _check_element(value: Any, field: Any, schema: Schema, path: str) -> None:
 
 
 def _check_free_form(value: Any, path: str) -> None:
-    if _is_object(value):
+    if is_object(value):
         for key, member in value.items():
             _check_free_form(member, f"{path}.{key}")
-    elif _is_array(value):
+    elif is_array(value):
         for index, item in enumerate(value):
             _check_free_form(item, f"{path}[{index}]")
     elif isinstance(value, int) and abs(value) > EXACT_MAX:
@@ -189,9 +190,10 @@ def _read_element(value: Any, field: Any) -> Any:
 
 def _as_input(value: Any, schema: Schema) -> Any:
     """Turns serialized JSON into the input of a model, with its aliases and required Nones."""
-    if _is_array(value):
-        return [_as_input(item, schema.item()) for item in value]
-    if not _is_object(value):
+    schema = schema.choice(value)
+    if is_array(value):
+        return [_as_input(item, schema.item(index)) for index, item in enumerate(value)]
+    if not is_object(value):
         return value
     if not (fields := schema.fields()):
         return {key: _as_input(member, schema.item()) for key, member in value.items()}
@@ -200,10 +202,27 @@ def _as_input(value: Any, schema: Schema) -> Any:
     result = {key: member for key, member in value.items() if key not in known}
     for key, field in fields.items():
         if key in value:
-            result[field.input_key] = _as_input(value[key], field.schema)
+            _insert(result, field.input_path, _as_input(value[key], field.schema))
         elif field.is_required and field.is_none_if_absent():
-            result[field.input_key] = None
+            _insert(result, field.input_path, None)
     return result
+
+
+def _insert(container: Any, path: Sequence[str | int], value: Any) -> None:
+    """Stores a value at an alias's path, and creates the objects and lists on the way."""
+    step, *rest = path
+    if isinstance(step, int):
+        length = step + 1 if step >= 0 else -step
+        container.extend([None] * (length - len(container)))
+    else:
+        container.setdefault(step, None)
+
+    if not rest:
+        container[step] = value
+        return
+    if container[step] is None:
+        container[step] = [] if isinstance(rest[0], int) else {}
+    _insert(container[step], rest, value)
 
 
 def _map_value(field: Any) -> Any:
@@ -217,11 +236,3 @@ def _map_value(field: Any) -> Any:
 def _is_repeated(field: Any) -> bool:
     # protobuf 7 has replaced `label` with `is_repeated`.
     return bool(field.is_repeated if hasattr(field, "is_repeated") else field.label == 3)
-
-
-def _is_object(value: object) -> bool:
-    return isinstance(value, dict)
-
-
-def _is_array(value: object) -> bool:
-    return isinstance(value, (list, tuple))

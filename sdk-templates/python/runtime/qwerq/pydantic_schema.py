@@ -5,11 +5,11 @@ The core schema describes nested models, dataclasses and typed dicts in the same
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-__all__ = ["ModelField", "Schema"]
+__all__ = ["ModelField", "Schema", "is_array", "is_object"]
 
 _Node = Mapping[str, Any]
 
@@ -32,9 +32,12 @@ class Schema:
 
     def fields(self) -> dict[str, ModelField]:
         """Returns the fields of an object, by their key in its serialized JSON."""
-        *_, record = self._layers()
+        *wrappers, record = self._layers()
         if record.get("type") not in _RECORDS:
             return {}
+
+        configs = [layer["config"] for layer in (*wrappers, record) if "config" in layer]
+        by_alias = all(config.get("validate_by_alias", True) for config in configs)
 
         nodes: Any = record["fields"]
         if record["type"] == "dataclass-args":
@@ -43,7 +46,8 @@ class Schema:
         for name, node in nodes.items():
             schema = Schema(node["schema"], self.definitions)
             is_required = node.get("required", True) and schema.find("default") is None
-            field = ModelField(_input_key(name, node), schema, is_required)
+            input_path = _input_path(name, node) if by_alias else [name]
+            field = ModelField(input_path, schema, is_required)
             fields[node.get("serialization_alias", name)] = field
         return fields
 
@@ -53,17 +57,55 @@ class Schema:
         computed = record.get("computed_fields", ())
         return [node.get("alias") or node["property_name"] for node in computed]
 
-    def item(self) -> Schema:
-        """Returns the schema of a list's items or a dictionary's values."""
+    def item(self, index: int = 0) -> Schema:
+        """Returns the schema of a dictionary's values, or of a list's or tuple's item."""
         *_, container = self._layers()
         node: Any = container.get("values_schema") or container.get("items_schema") or {}
         if container.get("type") == "tuple":
-            node = node[0] if container.get("variadic_item_index") == 0 else {}
+            position = min(index, container.get("variadic_item_index", index))
+            node = node[position] if position < len(node) else {}
         return Schema(node, self.definitions)
+
+    def choice(self, value: Any) -> Schema:
+        """Returns the member of a union that has serialized `value`, or else this schema."""
+        for member in self._members():
+            if member._has_serialized(value):
+                return member
+        return self
 
     def find(self, kind: str) -> _Node | None:
         """Returns the value's type or wrapper of a kind such as `nullable`, if it has one."""
         return next((layer for layer in self._layers() if layer.get("type") == kind), None)
+
+    def _members(self) -> Iterator[Schema]:
+        """Yields the members of a union, and of the unions among them."""
+        *_, union = self._layers()
+        choices: Any = union.get("choices", ())
+        for choice in choices.values() if union.get("type") == "tagged-union" else choices:
+            # A member may be paired with a label.
+            node: Any = choice[0] if is_array(choice) else choice
+            member = Schema(node, self.definitions)
+            yield member
+            yield from member._members()
+
+    def _has_serialized(self, value: Any) -> bool:
+        """Whether a value has the keys and literals of this record, or is a list of such values."""
+        if is_array(value):
+            first: Any = next(iter(value), None)
+            item = self.item()
+            return any(schema._has_serialized(first) for schema in (item, *item._members()))
+
+        fields = self.fields()
+        if not fields or not is_object(value):
+            return False
+        for key, field in fields.items():
+            if (literal := field.schema.find("literal")) and key in value:
+                expected = [
+                    getattr(constant, "value", constant) for constant in literal["expected"]
+                ]
+                if value[key] not in expected:
+                    return False
+        return set(value) == {*fields, *self.computed_keys()}
 
     def _layers(self) -> Iterator[_Node]:
         """Yields the wrappers around the value's type, such as validators, and then that type."""
@@ -80,8 +122,8 @@ class Schema:
 class ModelField:
     """A field of a model, dataclass or typed dict."""
 
-    input_key: str
-    """The key that validation reads."""
+    input_path: Sequence[str | int]
+    """The keys and indexes that lead validation to the value."""
     schema: Schema
     is_required: bool
 
@@ -94,11 +136,22 @@ class ModelField:
         return default is not None and default.get("default", ...) is None
 
 
-def _input_key(name: str, node: _Node) -> str:
+def is_object(value: object) -> bool:
+    """Whether a dumped value is a JSON object."""
+    return isinstance(value, dict)
+
+
+def is_array(value: object) -> bool:
+    """Whether a dumped value is a JSON array."""
+    return isinstance(value, (list, tuple))
+
+
+def _input_path(name: str, node: _Node) -> Sequence[str | int]:
     alias: Any = node.get("validation_alias", name)
     if isinstance(alias, str):
-        return alias
+        return [alias]
 
     # The alias is a path, or a list of paths to choose from.
     paths: Any = [alias] if isinstance(alias[0], str) else alias
-    return next((path[0] for path in paths if len(path) == 1), name)
+    shortest: Sequence[str | int] = min(paths, key=len)
+    return shortest

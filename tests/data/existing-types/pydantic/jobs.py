@@ -11,6 +11,7 @@ from uuid import UUID, uuid4
 
 from pydantic import (
     AliasChoices,
+    AliasPath,
     BaseModel,
     ConfigDict,
     Field,
@@ -79,6 +80,26 @@ class Order(BaseModel):
 class Contact(BaseModel):
     user_id: int = Field(default=0, serialization_alias="userId")
     phone: str | None = Field(validation_alias=AliasChoices("tel", "mobile"))
+
+
+class Sms(BaseModel):
+    kind: Literal["sms"] = "sms"
+    sender: str = Field(default="", serialization_alias="from")
+
+
+class Call(BaseModel):
+    model_config = ConfigDict(validate_by_alias=False, validate_by_name=True)
+    kind: Literal["call"] = "call"
+    caller: str = Field(default="", serialization_alias="from", validation_alias="callerId")
+
+
+class Notify(BaseModel):
+    """Has aliases whose fields would get their defaults if validation missed them."""
+
+    channel: Annotated[Sms | Call, Field(discriminator="kind")]
+    fallback: str | list[Sms | Call]
+    delayed: tuple[int, Sms]
+    city: str = Field(default="", validation_alias=AliasPath("addresses", 1, "city"))
 
 
 @dataclass
@@ -176,6 +197,16 @@ JOBS: dict[type[BaseModel], list[BaseModel]] = {
     ],
     Order: [Order(order_id="", lines_by_sku={"a": Line(quantity=2, price=0)}, gift_note=None)],
     Contact: [Contact.model_validate({"user_id": 7, "tel": phone}) for phone in (None, "1")],
+    Notify: [
+        Notify.model_validate(
+            {
+                "channel": Call(caller="a"),
+                "fallback": [Sms(sender="b"), Call(caller="c")],
+                "delayed": (60, Sms(sender="d")),
+                "addresses": [{}, {"city": "Oslo"}],
+            }
+        )
+    ],
     Thumbnail: [Thumbnail(source=Path("a/b.png"), boxes=(Box(0, None),), formats=[])],
     Completion: [
         Completion(role="user", content=None, stop=None, usage={"tokens": 0, "cost": None}),
