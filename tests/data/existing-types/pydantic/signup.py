@@ -1,7 +1,7 @@
 from pydantic import BaseModel
 
 
-class Signup(BaseModel):
+class Signup(BaseModel, extra="forbid"):
     email: str
     seats: int
     referrer: str | None = None

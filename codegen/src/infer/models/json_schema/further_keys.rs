@@ -83,8 +83,8 @@ impl<'a> FurtherKeys<'a> {
                 listed(&self.open)
             ));
             draft.findings.push(warning.help(
-                "if producers send such keys, declare them, or set `additionalProperties` to true \
-                 before the first inference to get a Struct",
+                "declare the keys that producers send; if there are no others, set \
+                 `additionalProperties` to false, as pydantic's `extra=\"forbid\"` does",
             ));
         }
         draft.omissions.extend(self.omissions);

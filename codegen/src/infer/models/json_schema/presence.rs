@@ -14,9 +14,11 @@ use crate::infer::types::{LIST, STRUCT, VALUE};
 const NULL_AND_DEFAULT: &str = "null differs from its default, so it is a Value, which accepts any \
     JSON; if null is never sent, do not allow it";
 const NULL_AND_EMPTY: &str = "null differs from an empty list or map, so its items are not checked; \
-    if both mean the same, write `repeated` or `map` in the .proto file";
+    if both mean the same, write `repeated` or `map` in the .proto file, with an empty nested \
+    message for items that are objects";
 const DEFAULT_AND_EMPTY: &str = "older messages must get its default, so its items are not checked; \
-    if they may read it as empty, write `repeated` or `map` in the .proto file";
+    if they may read it as empty, write `repeated` or `map` in the .proto file, with an empty \
+    nested message for items that are objects";
 const NULL_IS_ABSENT: &str = "null arrives as an absent key; let the model default to null, unless \
     `qwerq.to_pydantic` reads it";
 const UNFILLED: &str = "older messages lack it, so the model may refuse them; give it a default, \
