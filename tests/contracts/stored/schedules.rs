@@ -86,6 +86,38 @@ fn a_body_that_was_set_before_its_version_is_not_reencoded() {
 }
 
 #[test]
+fn a_body_that_an_older_client_set_before_its_version_is_not_reencoded() {
+    let staging = Bank::new();
+    staging.register("pay", NEW);
+    let bank = Bank::new();
+    bank.register("pay", OLD);
+
+    // A client before 0.1.5 declares its version when it consumes, but not for a schedule.
+    let mut worker = bank.raw();
+    worker.consume_as(&wire::Consume {
+        subscription: 1,
+        queue: "pay".into(),
+        group: "worker".into(),
+        contract: staging.fingerprint(1),
+        ..Default::default()
+    });
+    let upsert = wire::ScheduleSet {
+        queue: "pay".into(),
+        name: "rent".into(),
+        every_ms: Some(3_600_000),
+        payload: Some(Bytes::from_static(b"\x10\xbe\x0f")),
+        from_code: true,
+        ..Default::default()
+    };
+    let _: wire::ScheduleInfo =
+        worker.ask(Opcode::ScheduleCreate, &upsert, Opcode::ScheduleInfoResponse);
+    bank.register("pay", NEW);
+
+    bank.run("schedule run rent -q pay");
+    assert_eq!(Some(worker.take_one().payload), upsert.payload);
+}
+
+#[test]
 fn a_body_that_was_kept_is_not_reencoded_by_a_rollback() {
     let bank = Bank::new();
     bank.register("pay", OLD);

@@ -73,7 +73,27 @@ impl<'a> View<'a> {
         let Some(active) = known.as_ref().and_then(|known| known.active()) else {
             return Conversion::Unneeded;
         };
-        body::convert(registry, contract, &active.contract, message)
+        let conversion = body::convert(registry, contract, &active.contract, message);
+        if conversion != Conversion::Unneeded && self.was_set_ahead(queue, key, contract) {
+            return Conversion::Unneeded;
+        }
+        conversion
+    }
+
+    /// Whether a worker that was deployed before `contract` has presumably set a schedule.
+    ///
+    /// The version of a body is unknown after a restart, or if a client before 0.1.5 has set it.
+    /// The known clients are stored, and show whether such a worker has run.
+    fn was_set_ahead(&self, queue: &Queue, key: &Key, contract: &Contract) -> bool {
+        let schedule = self.state.schedules().get(key);
+        let is_from_code = schedule.is_some_and(|schedule| schedule.definition.is_from_code);
+        if !is_from_code || self.encodings.get(key).is_some() {
+            return false;
+        }
+
+        let fingerprints = [Some(*contract.fingerprint()), Some(*contract.sorted_fingerprint())];
+        let clients = self.clients_of(queue, self.clock.now());
+        clients.iter().any(|seen| seen.version == 0 && fingerprints.contains(&seen.what.contract))
     }
 
     /// Handles SCHEDULE_LIST. The cursor is `QUEUE/NAME`, which is unambiguous because names
