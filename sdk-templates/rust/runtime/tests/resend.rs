@@ -19,7 +19,7 @@ async fn connected() -> (Client, Peer, Broker) {
         Client::builder("test").dial(dial).connect(),
         broker.accept_with(current_ack())
     );
-    (client.unwrap(), peer, broker)
+    (client.expect("it connects"), peer, broker)
 }
 
 #[tokio::test(start_paused = true)]

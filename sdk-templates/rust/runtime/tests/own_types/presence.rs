@@ -93,7 +93,7 @@ fn some_disks() -> Option<Vec<String>> {
 
 #[track_caller]
 fn assert_survives(sent: &Backup) {
-    assert_eq!(decode(&sent.encode_payload().unwrap()).as_ref(), Ok(sent));
+    assert_eq!(decode(&sent.encode_payload().expect("it encodes")).as_ref(), Ok(sent));
 }
 
 #[test]
