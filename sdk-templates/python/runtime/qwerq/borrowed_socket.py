@@ -259,10 +259,11 @@ class BorrowedSocket:
         if flight is None:
             return
         keys = session.work.retry_keys
-        if flight.is_answered or not flight.written:
-            keys.skip(flight.number + 1)
+        is_over = flight.is_answered or not flight.written
+        if self._connection.is_cluster:
+            keys.skip(flight.number + 1 if is_over else flight.number)
+        if is_over:
             return
-        keys.skip(flight.number)
         retry = keys.take().number if self._publisher.needs_retry_key(flight.options) else 0
         flight.receipt = self._publisher.adopt(
             flight.queue, flight.item, flight.size, flight.options, retry

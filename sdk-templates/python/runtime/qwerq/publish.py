@@ -171,16 +171,18 @@ def _bytes_field(tag: int, value: bytes) -> bytes:
 _HEADS: dict[int, bytes] = {}
 _HEADS_MAX = 4096
 
+# The tag and length of the field `idempotency_key`, by the length of a retry key.
+_KEY_HEADS = [bytes((0x22, size)) for size in range(0x80)]
 
-def encode_item(payload: bytes, options: PublishOptions, retry_key: str | None) -> bytes:
+
+def encode_item(payload: bytes, options: PublishOptions, retry_key: bytes | None) -> bytes:
     """The field `items` of a PUBLISH with one message. `retry_key` is the client's own, where the
     caller gave none.
     """
+    key = b"" if retry_key is None else _KEY_HEADS[len(retry_key)] + retry_key
     if not options:
         size = len(payload)
-        # A retry key is ASCII, and short enough for a length of one byte.
-        key = b"" if retry_key is None else f"\x22{chr(len(retry_key))}{retry_key}".encode()
-        sizes = size << 6 | len(key)
+        sizes = size << 8 | len(key)
         head = _HEADS.get(sizes)
         if head is None:
             inner = b"\x0a" + varint.write(size) if size else b""
@@ -188,11 +190,11 @@ def encode_item(payload: bytes, options: PublishOptions, retry_key: str | None) 
             if size < _HEADS_MAX:
                 _HEADS[sizes] = head
         return head + payload + key
-    item = (_bytes_field(0x0A, payload) if payload else b"") + _encode_options(options, retry_key)
+    item = (_bytes_field(0x0A, payload) if payload else b"") + _encode_options(options) + key
     return _bytes_field(0x12, item)
 
 
-def _encode_options(options: PublishOptions, retry_key: str | None) -> bytes:
+def _encode_options(options: PublishOptions) -> bytes:
     if not options.keys() <= _KNOWN:
         raise TypeError(f"unknown publish option: {', '.join(sorted(options.keys() - _KNOWN))}")
     out: list[bytes] = []
@@ -210,9 +212,7 @@ def _encode_options(options: PublishOptions, retry_key: str | None) -> bytes:
             RuntimeWarning,
             stacklevel=2,
         )
-    if key is None or key == "":
-        key = retry_key
-    if key is not None:
+    elif key is not None:
         out.append(_bytes_field(0x22, utf8(key, "the idempotency key")))
     delay, deliver_at, ttl = options.get("delay"), options.get("deliver_at"), options.get("ttl")
     if delay is not None:

@@ -196,11 +196,12 @@ def resolve(
 ) -> None:
     """Resolves the receipts and frees their share of the publish window."""
     messages = size = 0
+    retries: list[int] = []
     for entry, result in zip(entries, results):
         if entry.state == GONE:
             continue
         if entry.retry:
-            work.retry_keys.settle(entry.retry)
+            retries.append(entry.retry)
             if isinstance(result, Published) and (entry.maybe_stored or not entry.deduplicates):
                 # Hide duplicates caused by the client's own resend. A message sent only once can
                 # still be a real duplicate, by its unique key or parts.
@@ -208,6 +209,7 @@ def resolve(
         entry.resolve(result)
         messages += entry.messages
         size += entry.cost
+    work.retry_keys.settle(*retries)
     work.window.give(messages, size)
 
 

@@ -271,18 +271,19 @@ class Publisher:
         if connection.closed is not None:
             raise connection.closed
         is_resent = connection.resends_submits if is_submitted else connection.is_cluster
-        if is_resent and not options.get("idempotency_key"):
-            # A borrow has keys that are not counted yet.
-            if (session := connection.session) is not None:
+        if is_resent and not (options and options.get("idempotency_key")):
+            # In a cluster, a borrow has keys that are not counted yet.
+            if connection.is_cluster and (session := connection.session) is not None:
                 session.take_back()
-            number, key = self._work.retry_keys.take()
+            number, key = self._work.retry_keys.take_encoded()
         else:
             number, key = 0, None
         try:
             item = encode_item(payload, options, key)
             # The frame's overhead has room for the retry key and its two bytes of framing.
-            if len(item) > connection.frame_room + (0 if key is None else len(key) + 2):
-                raise too_large(len(item), connection.frame_room)
+            room = connection.frame_room
+            if len(item) > room and (key is None or len(item) > room + len(key) + 2):
+                raise too_large(len(item), room)
         except BaseException:
             if number:
                 self._work.retry_keys.settle(number)

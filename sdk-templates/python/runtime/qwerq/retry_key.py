@@ -7,7 +7,6 @@ docs/reference/protocol.md specifies their format.
 from __future__ import annotations
 
 import secrets
-from collections import deque
 from typing import NamedTuple
 
 __all__ = ["RETRY_BUDGET", "RetryKey", "RetryKeys"]
@@ -36,10 +35,12 @@ class RetryKeys:
     """Numbers a client's publishes."""
 
     def __init__(self) -> None:
-        self._prefix = MARK + secrets.token_urlsafe(CLIENT_BYTES)
-        # The first number that is not settled, and for each from there on whether it is.
+        # The format of a key, for its number and the distance to the oldest pending publish.
+        self._format = f"{MARK}{secrets.token_urlsafe(CLIENT_BYTES)}%d.%d".encode()
+        self._next = 1
+        # The first number that is not settled, and the later ones that are.
         self._first = 1
-        self._settled: deque[bool] = deque()
+        self._settled: set[int] = set()
 
     def take(self) -> RetryKey:
         """Returns the next key.
@@ -47,29 +48,36 @@ class RetryKeys:
         It encodes the distance to the oldest pending publish, so that the broker can forget earlier
         keys.
         """
-        back = len(self._settled)
-        number = self._first + back
-        self._settled.append(False)
-        fields = number, f"{self._prefix}{number}.{back}"
-        # The constructor of a named tuple would take as long as the rest of this method.
-        return tuple.__new__(RetryKey, fields)  # pyright: ignore[reportUnknownMemberType]
+        number, key = self.take_encoded()
+        return RetryKey(number, key.decode())
 
-    def ahead(self, count: int) -> str:
+    def take_encoded(self) -> tuple[int, bytes]:
+        """Like `take`, but fast enough for every message: it returns the number and the bytes."""
+        number = self._next
+        self._next = number + 1
+        return number, self._format % (number, number - self._first)
+
+    def ahead(self, count: int) -> bytes:
         """Returns the key that would follow `skip(count)`. Thread-safe while none is pending."""
-        return f"{self._prefix}{self._first + count}.0"
+        return self._format % (self._next + count, 0)
 
     def skip(self, count: int) -> None:
         """Marks `count` keys as used and settled. No publish may be pending."""
-        self._first += count
+        self._first = self._next = self._next + count
 
-    def settle(self, number: int) -> None:
-        """Marks a publish as finished, so that it will never be resent."""
-        settled = self._settled
-        settled[number - self._first] = True
-        while settled and settled[0]:
-            settled.popleft()
-            self._first += 1
+    def settle(self, *numbers: int) -> None:
+        """Marks publishes as finished, so that they will never be resent."""
+        first, settled = self._first, self._settled
+        for number in numbers:
+            if number == first:
+                first += 1
+            else:
+                settled.add(number)
+        while first in settled:
+            settled.remove(first)
+            first += 1
+        self._first = first
 
     def is_kept(self, number: int) -> bool:
         """Whether the broker still knows that number, if it ever saw it."""
-        return self._first + len(self._settled) - number <= NUMBERS_KEPT
+        return self._next - number <= NUMBERS_KEPT

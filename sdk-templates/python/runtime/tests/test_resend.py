@@ -12,6 +12,7 @@ from support import broker as playing_broker
 import qwerq
 from qwerq import publish_sent
 from qwerq.publish import encode_item
+from qwerq.retry_key import RetryKeys
 
 Run = Callable[[Coroutine[Any, Any, Any]], Any]
 
@@ -20,7 +21,22 @@ Run = Callable[[Coroutine[Any, Any, Any]], Any]
 @pytest.mark.parametrize("key", ["\x01client-11.0", "\x01client-1123456.1023"])
 def test_a_retry_key_is_encoded_like_an_idempotency_key(size: int, key: str) -> None:
     payload = b"x" * size
-    assert encode_item(payload, {}, key) == encode_item(payload, {"idempotency_key": key}, None)
+    plain: qwerq.PublishOptions = {}
+    ordered: qwerq.PublishOptions = {"ordering_key": "k"}
+    for options in plain, ordered:
+        expected = encode_item(payload, {**options, "idempotency_key": key}, None)
+        assert encode_item(payload, options, key.encode()) == expected
+
+
+def test_keys_that_are_settled_in_any_order_are_all_retired() -> None:
+    keys = RetryKeys()
+    for _ in range(6):
+        keys.take()
+    keys.settle(2, 5)
+    keys.settle(1, 3, 6)
+    assert keys.take().text[9:] == "7.3"
+    keys.settle(7, 4)
+    assert keys.take().text[9:] == "8.0"
 
 
 def test_a_submit_fails_after_the_retry_budget_even_if_the_broker_stays_down(
