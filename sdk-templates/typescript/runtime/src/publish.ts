@@ -111,18 +111,19 @@ export function hasKey(options: PublishOptions): boolean {
 /** The message of one item, under the client's own key if it is to have one. Its payload is copied, so that the caller may go on with it. */
 export function encodeItem(payload: Uint8Array, options: PublishOptions, key?: RetryKey): Item {
   const rest = encodeOptions(options);
-  // A retry key is ASCII, and short enough for a length of one byte. Writing it here keeps a message without options on the fast path.
-  const keyField = key === undefined ? "" : String.fromCharCode(IDEMPOTENCY_KEY_FIELD_TAG, key.text.length) + key.text;
   const head = payload.length === 0 ? 0 : 1 + varintSize(payload.length);
   const keyAt = head + payload.length + rest.length;
-  const bytes = new Uint8Array(keyAt + keyField.length);
+  const bytes = new Uint8Array(key === undefined ? keyAt : keyAt + 2 + key.size);
   if (payload.length > 0) {
     bytes[0] = PAYLOAD_FIELD_TAG;
     bytes.set(payload, writeVarint(bytes, 1, payload.length));
   }
   bytes.set(rest, head + payload.length);
-  for (let at = 0; at < keyField.length; at += 1) {
-    bytes[keyAt + at] = keyField.charCodeAt(at);
+  if (key !== undefined) {
+    // A retry key is short enough for a length of one byte. Writing it here keeps a message without options on the fast path.
+    bytes[keyAt] = IDEMPOTENCY_KEY_FIELD_TAG;
+    bytes[keyAt + 1] = key.size;
+    key.writeAtEnd(bytes);
   }
   return { bytes, keyed: key !== undefined || hasKey(options), retry: key?.number, needs: neededByMessage(options) };
 }

@@ -15,15 +15,61 @@ const NUMBERS_KEPT = 65_536;
 /** How long a publish whose connection was lost is retried. The broker remembers its key for longer. */
 export const RETRY_BUDGET_MS = 120_000;
 
-/** The key of one publish. */
-export interface RetryKey {
+const DIGIT_ZERO = 0x30;
+const DOT = 0x2e;
+
+/** The key of one publish. It writes its own bytes, because a string for each message would slow publishing by a tenth. */
+export class RetryKey {
   readonly number: number;
-  readonly text: string;
+  /** Its length in bytes. */
+  readonly size: number;
+  readonly #prefix: Uint8Array;
+  readonly #back: number;
+
+  constructor(prefix: Uint8Array, number: number, back: number) {
+    this.number = number;
+    this.size = prefix.length + digits(number) + 1 + digits(back);
+    this.#prefix = prefix;
+    this.#back = back;
+  }
+
+  get text(): string {
+    const bytes = new Uint8Array(this.size);
+    this.writeAtEnd(bytes);
+    return String.fromCharCode(...bytes);
+  }
+
+  /** Writes the key into the last `size` bytes. */
+  writeAtEnd(bytes: Uint8Array): void {
+    const dot = writeDigits(bytes, bytes.length, this.#back) - 1;
+    bytes[dot] = DOT;
+    writeDigits(bytes, dot, this.number);
+    bytes.set(this.#prefix, bytes.length - this.size);
+  }
+}
+
+function digits(number: number): number {
+  let count = 1;
+  for (let limit = 10; limit <= number; limit *= 10) {
+    count += 1;
+  }
+  return count;
+}
+
+/** Writes a decimal number that ends before `end`, and returns where it starts. */
+function writeDigits(bytes: Uint8Array, end: number, number: number): number {
+  let at = end;
+  for (let rest = number; rest > 0 || at === end; rest = Math.floor(rest / 10)) {
+    at -= 1;
+    bytes[at] = DIGIT_ZERO + (rest % 10);
+  }
+  return at;
 }
 
 /** Numbers a client's publishes. */
 export class RetryKeys {
-  readonly #client: string;
+  /** The mark and the client's random id. */
+  readonly #prefix: Uint8Array;
   /** The first number that is not settled, and for each from there on whether it is. */
   #first = 1;
   #settled: boolean[] = [];
@@ -33,7 +79,7 @@ export class RetryKeys {
   constructor() {
     const { crypto } = globalThis as unknown as { crypto: { getRandomValues(into: Uint8Array): Uint8Array } };
     const random = crypto.getRandomValues(new Uint8Array(CLIENT_BYTES));
-    this.#client = btoa(String.fromCharCode(...random)).replace(/\W/g, "_");
+    this.#prefix = new TextEncoder().encode(MARK + btoa(String.fromCharCode(...random)).replace(/\W/g, "_"));
   }
 
   /** The next key. It says how far back the oldest publish is whose outcome is open, so that the broker can forget those before it. */
@@ -41,7 +87,7 @@ export class RetryKeys {
     const back = this.#settled.length - this.#gone;
     const number = this.#first + back;
     this.#settled.push(false);
-    return { number, text: `${MARK}${this.#client}${number}.${back}` };
+    return new RetryKey(this.#prefix, number, back);
   }
 
   /** Its outcome is known: it will never be sent again. */
