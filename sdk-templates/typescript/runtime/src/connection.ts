@@ -13,7 +13,7 @@ import { Log, type Warner } from "./log.js";
 import * as Opcode from "./opcode.js";
 import { RecentSettlements } from "./recent_settlements.js";
 import type { Receiver, Request, Work } from "./request.js";
-import { RetryKeys } from "./retry_key.js";
+import { RETRY_BUDGET_MS, RetryKeys } from "./retry_key.js";
 import { leaderAddress } from "./addresses.js";
 import { Running, background } from "./shutdown.js";
 import { type Exit, Session } from "./session.js";
@@ -302,6 +302,14 @@ export class Connection {
         const leftMs = answered + CLOSE_TIMEOUT_MS - performance.now();
         if (leftMs > 0) {
           timer = setTimeout(() => watch(answered), leftMs);
+          return;
+        }
+
+        const hadWork = this.#hasWork;
+        this.#failLatePublishes(0);
+        if (hadWork && !this.#hasWork) {
+          // Those failures are logged, and `publishes` is about to resolve.
+          timer = setTimeout(() => watch(answered), 0);
         } else if (isPublished && this.work.leases.hasUnsent) {
           this.#warnOfUnsentSettlements();
           resolve();
@@ -493,7 +501,7 @@ export class Connection {
           break;
         }
         this.#cannotConnect(last);
-        this.work.batchers.forEach((batcher) => batcher.failLate());
+        this.#failLatePublishes(CLOSE_TIMEOUT_MS);
         if (performance.now() - lostAt >= OFFLINE_WAIT_MS) {
           this.work.leases.failWaiters();
         }
@@ -501,6 +509,16 @@ export class Connection {
     }
     this.work.log.warn("the client gives up connecting, and closes", { why: last.message });
     this.#end(last);
+  }
+
+  /**
+   * Fails the publishes that can no longer be resent. A single broker may be down for long, so they wait only `afterStopMs` for it if they would
+   * keep the process alive after its workers have stopped.
+   */
+  #failLatePublishes(afterStopMs: number): void {
+    const { batchers, keepAlive, receivers } = this.work;
+    const delaysExit = keepAlive.isLoose && receivers.size === 0 && !this.#agreed?.cluster;
+    batchers.forEach((batcher) => batcher.failLate(delaysExit ? afterStopMs : RETRY_BUDGET_MS));
   }
 
   /** The wait before the next attempt; `undefined` when there have been enough. */

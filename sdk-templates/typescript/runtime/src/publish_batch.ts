@@ -76,9 +76,9 @@ export class Batcher {
     this.#batches.unshift(...batches);
   }
 
-  /** Fails the messages that can no longer be resent, so that they do not outlast an outage. */
-  failLate(): void {
-    this.#batches = this.#batches.flatMap((batch) => inTime(batch) ?? []);
+  /** Fails the messages with retry keys that have waited for longer than `budgetMs` to be resent. */
+  failLate(budgetMs: number): void {
+    this.#batches = this.#batches.flatMap((batch) => inTime(batch, budgetMs) ?? []);
   }
 
   get empty(): boolean {
@@ -166,8 +166,8 @@ export function refusedOnce({ entries, atomic, refused, lostAt }: Batch): Batch 
 }
 
 /** What of a batch that is about to go out again the broker will still know; the rest is told. */
-export function inTime(batch: Batch): Batch | undefined {
-  const late = batch.lostAt !== undefined && performance.now() - batch.lostAt > RETRY_BUDGET_MS;
+export function inTime(batch: Batch, budgetMs: number = RETRY_BUDGET_MS): Batch | undefined {
+  const late = batch.lostAt !== undefined && performance.now() - batch.lostAt > budgetMs;
   return late ? keep(batch, (item) => item.retry === undefined, new DisconnectedError(true)) : batch;
 }
 

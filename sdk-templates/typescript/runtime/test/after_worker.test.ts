@@ -1,11 +1,13 @@
 // After its workers have stopped, a client lets the process exit, and can still publish.
 
 import assert from "node:assert/strict";
+import { setImmediate } from "node:timers/promises";
 
-import { connectClient } from "../src/index.js";
+import { DisconnectedError, connectClient } from "../src/index.js";
 import * as Opcode from "../src/opcode.js";
 import { TestBroker } from "../src/testing.js";
 import {
+  PublishSchema,
   SettleSchema,
   SettledSchema,
   SubscriptionEndedSchema,
@@ -15,6 +17,7 @@ import { Worker } from "../src/worker.js";
 import { Mailbox, type Peer } from "./support/broker.js";
 import { agree, bytes } from "./support/consumer.js";
 import { patiently, test } from "./support/patience.js";
+import { scene } from "./support/scene.js";
 import { ScriptedWebSocket } from "./support/websocket.js";
 
 test("an_idle_websocket_is_closed_after_the_worker_and_reopened_for_a_publish", async (t) => {
@@ -78,3 +81,20 @@ for (const isWorkerClient of [true, false]) {
     assert.deepEqual(seen, ["handled", isWorkerClient ? "ended" : "handled"]);
   });
 }
+
+test("a_submit_does_not_wait_two_minutes_for_a_single_broker_after_the_worker_has_stopped", async (t) => {
+  const { client, peer, broker } = await scene(t, {}, { features: ["0.1.5"] });
+  const stopped = new Worker({ client }).stop();
+  peer.send(Opcode.Settled, SettledSchema, {}, (await peer.expect(Opcode.Ack, SettleSchema)).id);
+  await stopped;
+
+  const { result } = await client.submit("q", bytes("m"));
+  await peer.expect(Opcode.Publish, PublishSchema);
+  await broker.close();
+  while (client.isConnected) {
+    await setImmediate();
+  }
+  const later = performance.now() + 6_000;
+  t.mock.method(performance, "now", () => later);
+  await assert.rejects(result, (error) => error instanceof DisconnectedError && error.maybeStored);
+});
