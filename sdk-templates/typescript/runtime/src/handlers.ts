@@ -15,6 +15,7 @@ import { type Scope, scopes } from "./scope.js";
 import type { Gate } from "./shared_limit.js";
 import { background } from "./shutdown.js";
 import type { TestLink } from "./transport.js";
+import { defer } from "./turns.js";
 import { RetryError, SnoozeError, checkReturned, is, verdictOf } from "./verdicts.js";
 
 /** A handler that still runs so long after its cancellation is stuck. */
@@ -164,8 +165,14 @@ export class Handlers {
   /** Without a group, the broker does not hold back a message while its key is busy. Programs rely on that concurrency, so this only warns. */
   #watchKey({ leaseId, orderingKey }: Delivery<unknown>, run: Run): void {
     if (leaseId === undefined && orderingKey && this.#concurrency > 1) {
-      if ((this.#runsByKey.get(orderingKey) ?? run) !== run) {
-        this.#connection.work.log.warnDistinct("a consumer without a group ignores ordering keys", this.queue, "set its concurrency to 1 to keep the order");
+      const earlier = this.#runsByKey.get(orderingKey) ?? run;
+      if (earlier !== run) {
+        // A synchronous handler keeps the order, although its run ends only a few microtasks after it has returned.
+        defer(() => {
+          if (!earlier.isOver) {
+            this.#connection.work.log.warnDistinct("a consumer without a group ignores ordering keys", this.queue, "set its concurrency to 1 to keep the order");
+          }
+        });
       }
       this.#runsByKey.set(orderingKey, run);
       run.onEnd(() => this.#runsByKey.delete(orderingKey));
@@ -283,6 +290,11 @@ export class Run implements Cancellation {
   /** @internal Calls back when the handler returns. */
   onEnd(act: () => void): void {
     (this.#cleanUps ??= []).push(act);
+  }
+
+  /** @internal */
+  get isOver(): boolean {
+    return this.#isOver;
   }
 
   /** @internal */

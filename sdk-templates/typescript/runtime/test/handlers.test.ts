@@ -14,7 +14,7 @@ import { type ConnectOptions, connectClient } from "../src/index.js";
 import { Log } from "../src/log.js";
 import * as Opcode from "../src/opcode.js";
 import { TestBroker } from "../src/testing.js";
-import { PublishAckSchema } from "../src/wire_broker_pb.js";
+import { DeliverSchema, PublishAckSchema } from "../src/wire_broker_pb.js";
 import { ConsumeAckSchema, ConsumeSchema, PublishSchema, RecallSchema, SettleSchema } from "../src/wire_pb.js";
 import { Worker } from "../src/worker.js";
 import { block } from "./support/block.js";
@@ -248,4 +248,24 @@ test("tls_names_the_server_and_a_client_says_why_it_cannot_connect", async (t) =
   assert.match(await logger.until("cannot connect"), /qwerqs:\/\/localhost/);
   stop.abort();
   await assert.rejects(connecting);
+});
+
+test("a_synchronous_handler_without_a_group_is_not_warned_of_overlapping_keys", async (t) => {
+  const logger = new Lines();
+  const { client, peer } = await scene(t, { logger });
+  const handled = new Mailbox<string>();
+  const worker = new Worker({ client }, { concurrency: 4 });
+  worker.handle("events", () => handled.put("handled"));
+  worker.run().catch(() => {});
+  const { subscription } = await agree(peer, "");
+  await worker.ready;
+
+  const messages = [0n, 1n, 2n].map((seq) => ({ seq, id: new Uint8Array(16), orderingKey: "k" }));
+  peer.send(Opcode.Message, DeliverSchema, { subscription, messages });
+  for (let left = messages.length; left > 0; left -= 1) {
+    await handled.take();
+  }
+  await new Promise((resolve) => setImmediate(resolve));
+  logger.put("the end");
+  assert.equal(await logger.take(), "the end");
 });
