@@ -41,6 +41,9 @@ use relations::RelationArgs;
 /// The maximum number of receipts between two checks for a closed stdout.
 const RECEIPTS_PER_CHECK: u64 = 1024;
 
+/// How long a line waits for a reconnect before the command prints a note.
+const OUTAGE_NOTE_AFTER: Duration = Duration::from_secs(5);
+
 /// How often the same error is printed in full before further lines are only counted.
 const REPEATS_MAX: usize = 10;
 
@@ -283,6 +286,28 @@ async fn send_lines(
     }
 }
 
+/// Waits for the result of a line. A reconnect can take a minute, so a note explains a long wait.
+async fn await_receipt(
+    receipt: Receipt,
+    client: &Client,
+    progress: &ProgressBar,
+) -> Result<Published, Error> {
+    let mut receipt = std::pin::pin!(receipt);
+    loop {
+        if let Ok(outcome) = tokio::time::timeout(OUTAGE_NOTE_AFTER, receipt.as_mut()).await {
+            return outcome;
+        }
+        if client.state() == ConnectionState::Reconnecting {
+            note_outage(progress);
+            return receipt.await;
+        }
+    }
+}
+
+fn note_outage(progress: &ProgressBar) {
+    progress.suspend(|| output::note("note: the connection to the broker was lost; trying again"));
+}
+
 /// Reports why each failed line was not published, then the total. Stops if the broker stays
 /// unreachable.
 async fn report_attempts(
@@ -300,7 +325,7 @@ async fn report_attempts(
     let mut unknown = Unknown::default();
     while let Some(Attempt { line, submitted, permit: _permit }) = attempts.recv().await {
         let outcome = match submitted {
-            Submitted::Sent(receipt) => receipt.await,
+            Submitted::Sent(receipt) => await_receipt(receipt, client, &progress).await,
             Submitted::Refused(error) => Err(error),
             Submitted::Invalid(failure) => {
                 report_refusal(&progress, &mut refusals, line, &failure);
@@ -336,9 +361,7 @@ async fn report_attempts(
                     && !args.reconnect.is_never()
                     && client.state() != ConnectionState::Closed
                 {
-                    progress.suspend(|| {
-                        output::note("note: the connection to the broker was lost; trying again")
-                    });
+                    note_outage(&progress);
                 }
             }
             Err(error) => {
@@ -403,8 +426,7 @@ fn fatal_failure(error: Error, args: &PublishArgs) -> Failure {
     }
 }
 
-/// Lines that were in flight when a connection was lost. Resending could duplicate them, so they
-/// are reported instead.
+/// Lines that were in flight when a connection was lost, and that the client could not resend.
 #[derive(Debug, Default)]
 struct Unknown {
     count: u64,
