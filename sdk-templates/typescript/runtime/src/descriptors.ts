@@ -68,7 +68,9 @@ function describe(message: DescMessage, reply: DescMessage | undefined): Uint8Ar
 }
 
 function writeField(writer: BinaryWriter, field: DescField): void {
-  const { type, label, typeName, defaultValue } = field.proto;
+  const { type, label } = field.proto;
+  // The descriptors of wire_file.ts leave out their unset fields.
+  const { typeName = "", defaultValue = "" }: Partial<DescField["proto"]> = field.proto;
   const isGroup = "delimitedEncoding" in field && field.delimitedEncoding;
   const isRequired = Number(field.presence) === LEGACY_REQUIRED;
   const target = field.fieldKind === "map" ? undefined : (field.message ?? field.enum);
