@@ -533,6 +533,7 @@ impl Player {
             ("orders", None) => app.worker_with(obey, options),
             ("orders", Some(limit)) => app.worker_limited_with(obey, limit, options),
             ("mails", None) => app.worker_with(obey_mails, options),
+            ("orders.overlap", None) => app.worker_with(obey_overlapping, options),
             ("orders.acme", None) => app.worker_named(obey, "orders.acme"),
             ("mails", Some(limit)) => app.worker_limited_with(obey_mails, limit, options),
             (other, _) => panic!("no handler consumes {other}"),
@@ -707,6 +708,11 @@ async fn obey_dead_letter(
 #[qwerq::consumer("mails")]
 async fn obey_mails(mail: Raw, ctx: Ctx, gates: State<Gates>) -> Result<(), Failure> {
     obey(mail, ctx, gates).await
+}
+
+#[qwerq::consumer("orders.overlap")]
+async fn obey_overlapping(order: Raw, ctx: Ctx, gates: State<Gates>) -> Result<(), Failure> {
+    obey(order, ctx, gates).await
 }
 
 /// Typed messages; a `String` is `google.protobuf.StringValue`.
