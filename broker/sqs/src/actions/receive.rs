@@ -182,14 +182,15 @@ async fn message(
     received_at_ms: u64,
 ) -> Message {
     let mut attachment = Attachment::decode(&received.attachment[..]).unwrap_or_default();
-    let mut own = Attributes::of_stored(
-        std::mem::take(&mut received.message.headers),
-        std::mem::take(&mut attachment.attributes),
-    );
+    // This comes first, because the headers of a dead letter determine its contract.
     let text = match std::mem::take(&mut attachment.text) {
         text if text.is_empty() => text_of_payload(call, &name.queue, &received).await,
         text => Some(text),
     };
+    let mut own = Attributes::of_stored(
+        std::mem::take(&mut received.message.headers),
+        std::mem::take(&mut attachment.attributes),
+    );
     let body = text.unwrap_or_else(|| {
         own.set_text(ENCODING.to_owned(), "base64".to_owned());
         BASE64.encode(&received.message.payload)
