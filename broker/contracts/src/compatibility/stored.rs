@@ -79,9 +79,15 @@ impl VersionUsers {
     /// Returns the warning about the harm to one version, or `None` if nothing uses that version.
     #[must_use]
     pub fn harm_finding(&self, version: u32, harm: Difference) -> Option<wire::SchemaFinding> {
-        let is_misread = harm.effect <= Effect::Narrowed;
-        let schedules =
-            if is_misread { &self.misread_schedules } else { &self.unchanged_schedules };
+        let misreads_bodies = harm.effect <= Effect::Narrowed && !self.misread_schedules.is_empty();
+        // A narrowed type also limits the values that a schedule can be given later.
+        let schedules: &[String] = if misreads_bodies {
+            &self.misread_schedules
+        } else if harm.effect == Effect::Misread {
+            &[]
+        } else {
+            &self.unchanged_schedules
+        };
         let users = self.describe(version, schedules)?;
         let (verb, instead) = match harm.effect {
             Effect::Dropped | Effect::Renamed => (
@@ -105,7 +111,7 @@ impl VersionUsers {
             ),
         };
         let mut instead = instead.to_owned();
-        if is_misread && version == self.active && !schedules.is_empty() {
+        if misreads_bodies && version == self.active {
             instead.push_str(
                 ". Re-encoding the schedules' bodies would lose a value, and `on_incompatible` does \
                  not cover them: set each body again, in qwerq.toml or with `qwer-q schedule update`",
