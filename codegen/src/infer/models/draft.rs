@@ -18,6 +18,8 @@ pub(super) struct Draft {
     pub(super) findings: Vec<Diagnostic>,
     /// Warnings about the parts of the model that the contract lacks.
     pub(super) omissions: Vec<Diagnostic>,
+    /// The warning about objects that the schema leaves open.
+    pub(super) open_objects: Option<Diagnostic>,
     /// Warnings about the fields whose type cannot hold the model's values.
     pub(super) mismatches: Vec<Diagnostic>,
 }

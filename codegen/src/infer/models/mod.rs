@@ -69,6 +69,8 @@ pub struct Plan {
     pub removed: Vec<String>,
     /// Those of the findings that name a part of the model that the contract lacks.
     pub omissions: Diagnostics,
+    /// The finding about objects that a schema leaves open, as most generators do by default.
+    pub open_objects: Option<Diagnostic>,
     /// The top-level messages and enums that the model defines.
     pub types: Vec<String>,
     /// Whether the .proto file is missing, although the lock was made from it.
@@ -200,6 +202,7 @@ impl<'a> Target<'a> {
         let mut changes = Vec::new();
         let mut findings =
             Diagnostics([&draft.findings[..], &draft.omissions, &draft.mismatches].concat());
+        findings.0.extend(draft.open_objects.clone());
         let Merged { proto, mut mismatches, removed } =
             merge::merge(&draft, outline, &self.project, &mut changes, &mut findings);
         mismatches.0.extend_from_slice(&draft.mismatches);
@@ -229,6 +232,7 @@ impl<'a> Target<'a> {
             mismatches,
             removed,
             omissions: Diagnostics(draft.omissions),
+            open_objects: draft.open_objects,
             types,
             is_rebuilt,
         })

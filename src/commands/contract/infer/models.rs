@@ -51,7 +51,7 @@ fn parse_out(path: &str) -> Result<PathBuf, &'static str> {
 }
 
 pub(super) fn run(args: &InferArgs) -> Result<(), Failure> {
-    let plan = infer(args)?;
+    let mut plan = infer(args)?;
     inference::write(&plan)?;
 
     let mut output = Output::stdout();
@@ -69,6 +69,10 @@ pub(super) fn run(args: &InferArgs) -> Result<(), Failure> {
             plan.skipped_types.join(", ")
         ));
     }
+    // Most schemas leave their objects open. That is listed with the changes, so that an ordinary
+    // run writes nothing to stderr.
+    let open_objects = plan.open_objects.take().filter(|_| args.model.out.is_some());
+    plan.findings.0.retain(|finding| Some(finding) != open_objects.as_ref());
     if !plan.findings.0.is_empty() {
         output::note_lines(plan.findings.to_string());
     }
@@ -80,6 +84,9 @@ pub(super) fn run(args: &InferArgs) -> Result<(), Failure> {
 
     for change in &plan.changes {
         output.line(change)?;
+    }
+    if let Some(finding) = open_objects {
+        output.lines(&finding.to_string())?;
     }
     if plan.updates.is_empty() {
         output.line("nothing to change")?;

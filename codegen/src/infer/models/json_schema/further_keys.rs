@@ -82,7 +82,7 @@ impl<'a> FurtherKeys<'a> {
                 "the schema leaves {} open, but the contract refuses further keys",
                 listed(&self.open)
             ));
-            draft.findings.push(warning.help(
+            draft.open_objects = Some(warning.help(
                 "declare the keys that producers send; if there are no others, set \
                  `additionalProperties` to false, as pydantic's `extra=\"forbid\"` does",
             ));
