@@ -76,7 +76,8 @@ if [ "$mode" = all ]; then
     $as_user initdb --no-sync --auth=trust --username=shop --encoding=UTF8 --locale=C "$work/postgres" >/dev/null
     serve postgres 'ready to accept' $as_user postgres -D "$work/postgres" -k "$work" -h '' -p 5432
     export DATABASE_URL="postgres:///postgres?host=$work&port=5432&user=shop"
-    { cat tables.sql; qwer-q outbox sql; } | psql --quiet --no-psqlrc --set ON_ERROR_STOP=1 "$DATABASE_URL"
+    { echo 'SET client_min_messages = warning;'; cat tables.sql; qwer-q outbox sql; } |
+        psql --quiet --no-psqlrc --set ON_ERROR_STOP=1 "$DATABASE_URL"
 
     serve broker 'is ready' qwer-q serve --apply qwerq.toml --data-dir "$work/broker"
     QWERQ_BROKER=$(sed -n 's/.*is ready.*broker \([^,]*\),.*/\1/p' "$work/broker.log")
