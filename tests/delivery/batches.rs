@@ -4,6 +4,7 @@
 use qwerq_proto::{Opcode, wire};
 
 use crate::support::broker::Broker;
+use crate::support::patience::until;
 use crate::support::raw::Raw;
 
 const QUEUE: &str = "events";
@@ -74,9 +75,10 @@ fn the_wait_ends_only_if_the_backlog_waits_for_the_batch() {
     let limited = wire::QueueOptions { max_in_flight: Some(2), ..unlimited() };
     let limited_lane = wire::QueueOptions { lane_max_in_flight: Some(2), ..unlimited() };
     let cases = [
-        ("aba", unlimited(), plain.clone(), true),
+        ("ababa", unlimited(), plain.clone(), true),
+        ("aba", unlimited(), plain.clone(), false),
         ("ab", unlimited(), plain.clone(), false),
-        ("aba", unlimited(), wire::Consume { batch_size: 0, ..plain.clone() }, false),
+        ("ababa", unlimited(), wire::Consume { batch_size: 0, ..plain.clone() }, false),
         ("aa", unlimited(), batches_of_five(true), false),
         ("---", unlimited(), wire::Consume { prefetch_bytes: 150, ..plain.clone() }, true),
         ("--", unlimited(), wire::Consume { prefetch_bytes: 150, ..plain.clone() }, false),
@@ -98,6 +100,37 @@ fn the_wait_ends_only_if_the_backlog_waits_for_the_batch() {
 }
 
 #[test]
+fn a_handler_that_is_behind_skips_its_wait_until_it_has_caught_up() {
+    let (broker, mut raw) = start("aaaaa", wire::QueueOptions::default(), &batches_of_five(false));
+    for waiting in (0..5).rev() {
+        let batch = raw.take(1);
+        assert_eq!(is_blocked(&mut raw), waiting > 0);
+        settle(&mut raw, Opcode::Ack, &batch);
+    }
+
+    publish(&mut Raw::hello(broker.address), "aa");
+    raw.take(1);
+    assert!(!is_blocked(&mut raw));
+}
+
+#[test]
+fn a_sole_batch_handler_keeps_its_order_after_a_crash() {
+    // TypeScript's concurrency counts messages. Before 0.1.5, it declares no batch size.
+    for batch_size in [5, 0] {
+        let consume = wire::Consume { concurrency: 5, batch_size, ..batches_of_five(false) };
+        let (broker, mut crashed) = start(&"-".repeat(15), wire::QueueOptions::default(), &consume);
+        crashed.take(10);
+        drop(crashed);
+
+        let mut successor = Raw::hello(broker.address);
+        until("the leases have ended", || successor.info(QUEUE).in_flight == 0);
+        successor.consume_as(&consume);
+        let order: Vec<_> = successor.take(10).iter().map(|message| message.seq).collect();
+        assert_eq!(order, Vec::from_iter(0..10), "{batch_size}");
+    }
+}
+
+#[test]
 fn a_key_that_another_consumer_holds_does_not_end_the_wait() {
     let one = wire::Consume { prefetch: 1, batch_size: 0, ..batches_of_five(false) };
     let (broker, mut other) = start("aab", wire::QueueOptions::default(), &one);
@@ -111,7 +144,7 @@ fn a_key_that_another_consumer_holds_does_not_end_the_wait() {
 
 #[test]
 fn a_batch_of_retries_keeps_its_wait() {
-    let (_broker, mut raw) = start("aba", wire::QueueOptions::default(), &batches_of_five(false));
+    let (_broker, mut raw) = start("ababa", wire::QueueOptions::default(), &batches_of_five(false));
     let batch = raw.take(2);
     assert!(is_blocked(&mut raw));
 

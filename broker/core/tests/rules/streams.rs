@@ -47,7 +47,7 @@ fn jobs_that_ran_together_alternate_with_new_ones_only_after_a_crash() {
     for (consumer, expected) in [
         ("lease 30s x2 concurrent; drop", "a #2; c #1; b #2; d #1"),
         ("lease 30s x2 concurrent; +31s; drop", "a #2; c #1; b #2; d #1"),
-        ("pull 30s x2; drop", "a #2; c #1; b #1; d #1"),
+        ("pull 30s x2; drop", "a #2; b #1; c #1; d #1"),
         ("lease 30s x2 concurrent; close", "a #1; b #1; c #1; d #1"),
     ] {
         let setup = format!("publish a b c d; {consumer}");

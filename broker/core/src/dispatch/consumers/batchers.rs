@@ -4,6 +4,7 @@
 //! settlement of that same batch, so dispatch reports the batcher as *blocked*. A batcher may also
 //! take [key runs](crate::dispatch::select::runs).
 
+use crate::dispatch::consumers::subscription::Subscription;
 use crate::dispatch::context::Context;
 use crate::dispatch::group_dispatch::GroupDispatch;
 use crate::dispatch::lease::record::Lease;
@@ -35,13 +36,15 @@ pub(crate) struct Batcher {
     deliveries: u64,
     /// The counter of its newest lease when it was last reported as blocked.
     reported: u64,
+    /// Whether the backlog has been enough for a full batch since it was last empty.
+    is_behind: bool,
 }
 
 impl Dispatch {
     /// Makes a new subscription a batcher. Call it before any delivery.
     pub fn collect_batches(&mut self, key: SubscriptionKey, batching: Batching) {
         let Some(subscription) = self.subscriptions.get(&key) else { return };
-        let batcher = Batcher { batching, deliveries: 0, reported: 0 };
+        let batcher = Batcher { batching, deliveries: 0, reported: 0, is_behind: false };
         self.batchers.insert((subscription.group, key), batcher);
         self.has_runs |= batching.key_runs;
     }
@@ -51,13 +54,41 @@ impl Dispatch {
         std::mem::take(&mut self.blocked)
     }
 
+    /// Whether a subscription is its group's only one, and may handle one batch at a time.
+    ///
+    /// TypeScript counts each message of a batch in its concurrency, and declares no batch size
+    /// before 0.1.5. Such a batcher has a fixed prefetch with room for the next batch.
+    pub(crate) fn may_be_sole_batcher(
+        &self,
+        key: SubscriptionKey,
+        subscription: &Subscription,
+    ) -> bool {
+        let Subscription { group, concurrency, bounds, .. } = *subscription;
+        let runs_one_batch = match self.batchers.get(&(group, key)) {
+            Some(batcher) => concurrency <= batcher.batching.size,
+            None => subscription.window.is_none() && bounds.messages > concurrency,
+        };
+        runs_one_batch && self.groups[&group].consumers == 1
+    }
+
     /// Finds the blocked batchers of a group that cannot deliver anything more.
     pub(crate) fn find_blocked(&mut self, state: &State, now: Millis, group: GroupKey) {
         let Some(context) = Context::of(state, group, now) else { return };
         let first = SubscriptionKey { session: SessionId(0), number: 0 };
-        let batchers = self.batchers.range((group, first)..);
-        let blocked: Vec<_> = batchers
-            .take_while(|((of, _), _)| *of == group)
+        let last = SubscriptionKey { session: SessionId(u64::MAX), number: u64::MAX };
+        let of_group = (group, first)..=(group, last);
+
+        for ((_, key), batcher) in self.batchers.range_mut(of_group.clone()) {
+            let leased = self.groups[&group].leased.len() as u64;
+            let backlog = context.group.lag(context.queue.next_seq()).saturating_sub(leased);
+            let held = u64::from(self.subscriptions[key].unacked());
+            let fills_batch = backlog + held >= u64::from(batcher.batching.size);
+            batcher.is_behind = backlog > 0 && (batcher.is_behind || fills_batch);
+        }
+
+        let blocked: Vec<_> = self
+            .batchers
+            .range(of_group)
             .filter(|((_, key), batcher)| self.is_blocked(state, context, *key, batcher))
             .map(|((_, key), _)| *key)
             .collect();
@@ -112,9 +143,13 @@ impl Dispatch {
             return self.has_unleased(state, subscription.group);
         }
 
-        let has_waiters = live.keys.waiting() > 0
-            || live.lanes.waiting() > 0
-            || live.lanes.get(Slot::UNNAMED).is_full();
+        // Other keys and lanes can still join, and the handler may rely on few, large batches.
+        let is_lane_full = live.lanes.get(Slot::UNNAMED).is_full();
+        if !batcher.is_behind && !batcher.batching.key_runs && !is_lane_full {
+            return false;
+        }
+
+        let has_waiters = live.keys.waiting() > 0 || live.lanes.waiting() > 0 || is_lane_full;
         let will_deliver = live.runs.awaits_disk
             || live.lanes.first_awaited.is_some()
             || live.opens_at(context) > context.now;

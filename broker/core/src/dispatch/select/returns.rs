@@ -167,25 +167,24 @@ impl Dispatch {
     }
 
     /// Makes the messages of a crashed connection alternate with new ones, unless their consumer
-    /// handled one at a time. Call it before its subscriptions are closed.
+    /// may have an order to keep. Call it before its subscriptions are closed.
     ///
     /// A consumer that has unsubscribed did not crash: it was killed during its shutdown.
     pub(crate) fn displace_messages_of(&mut self, session: SessionId) {
         let first = SubscriptionKey { session, number: 0 };
         let last = SubscriptionKey { session, number: u64::MAX };
-        let open = self.subscriptions.range(first..=last).map(|(_, open)| open);
-        let closed = self.closed.range((first, 0)..=(last, u64::MAX)).map(|(_, closed)| closed);
 
-        for subscription in open.chain(closed.filter(|closed| closed.pull.is_some())) {
-            if subscription.is_sequential() || subscription.is_detached() {
+        for (key, subscription) in self.subscriptions.range(first..=last) {
+            if subscription.pull.is_some()
+                || subscription.is_sequential()
+                || self.may_be_sole_batcher(*key, subscription)
+            {
                 continue;
             }
             let Some(live) = self.groups.get_mut(&subscription.group) else { continue };
             let returns = &mut live.returns;
             // Its leases may have timed out before the broker noticed the crash.
-            if subscription.pull.is_none() {
-                returns.displaced.extend(&returns.released);
-            }
+            returns.displaced.extend(&returns.released);
 
             let mut oldest = None;
             for counter in self.leases.of(subscription.leases) {

@@ -61,18 +61,21 @@ impl Model {
         }
     }
 
-    /// After a crash, the messages of pulls and of concurrent consumers lose their place. Only
-    /// the oldest lease of each goes to the newest consumer.
+    /// After a crash, the messages of a concurrent consumer lose their place, unless it may be a
+    /// sole batch handler. Only its oldest lease goes to the newest consumer.
     pub(super) fn displace_messages_of(&mut self, session: SessionId) {
         let mut displaced = Vec::new();
         let mut oldest = Vec::new();
         for holder in self.subscriptions.iter().filter(|it| it.key.session == session) {
             let is_concurrent = holder.open && holder.pull.is_none() && holder.concurrency != 1;
-            if is_concurrent {
+            let consumers =
+                self.subscriptions.iter().filter(|it| it.open && it.group == holder.group);
+            let may_be_sole_batcher = consumers.count() == 1
+                && holder.settled_at.is_none()
+                && holder.bounds.messages > holder.concurrency;
+            if is_concurrent && !may_be_sole_batcher {
                 let released = &self.group(holder.group).unwrap().released;
                 displaced.extend(released.iter().map(|seq| (holder.group, *seq)));
-            }
-            if is_concurrent || (holder.pull.is_some() && !holder.is_detached()) {
                 let held =
                     self.leases.iter().filter(|it| it.serial == holder.serial && !it.settling);
                 let held: Vec<_> = held.map(|lease| (lease.group, lease.seq)).collect();
