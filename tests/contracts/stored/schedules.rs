@@ -1,10 +1,11 @@
 //! The body of a schedule keeps its meaning across a break.
 
 use bytes::Bytes;
-use qwerq_proto::{Opcode, wire};
+use qwerq_proto::{COMMAND_LINE, Opcode, wire};
 
 use super::{Bank, NEW, OLD, PAYMENT};
 use crate::support::cli::contains_all;
+use crate::support::raw::Raw;
 
 /// Runs the schedule `rent`, and returns its message as JSON.
 fn next_run(bank: &Bank) -> String {
@@ -125,4 +126,49 @@ fn a_body_that_was_kept_is_not_reencoded_by_a_rollback() {
     contains_all(&bank.register("pay", "sint64 cents = 2;"), &["would lose a value"]);
     bank.run("contract rollback pay --version 1 --force");
     contains_all(&next_run(&bank), &["\"991\""]);
+}
+
+#[test]
+fn a_body_that_an_older_apply_set_before_its_version_is_not_reencoded() {
+    let bank = Bank::new();
+    bank.register("staging", NEW);
+    bank.register("pay", OLD);
+    bank.run("schedule create rent -q pay --every 30d --body {}");
+    bank.run("schedule create fee -q pay --every 30d --body {}");
+    bank.run(&format!("schedule update fee -q pay --body {PAYMENT}"));
+
+    let mut apply = Raw::connect(bank.broker.address);
+    let hello = wire::Hello {
+        min_protocol: 1,
+        max_protocol: 1,
+        client_name: COMMAND_LINE.into(),
+        ..Default::default()
+    };
+    apply.send(Opcode::Hello, None, &hello);
+    apply.expect::<wire::HelloAck>(Opcode::HelloAck);
+    let update = wire::ScheduleSet {
+        queue: "pay".into(),
+        name: "rent".into(),
+        payload: Some(Bytes::from_static(b"\x10\xbe\x0f")),
+        ..Default::default()
+    };
+    let _: wire::ScheduleInfo =
+        apply.ask(Opcode::ScheduleUpdate, &update, Opcode::ScheduleInfoResponse);
+
+    let get = wire::SchemaGet { queue: "staging".into(), ..Default::default() };
+    let new: wire::SchemaResponse = apply.ask(Opcode::SchemaGet, &get, Opcode::SchemaResponse);
+    let register = wire::SchemaRegister {
+        queue: "pay".into(),
+        descriptor_set: new.descriptor_set,
+        message_type: "Payment".into(),
+        force: true,
+        ..Default::default()
+    };
+    let _: wire::SchemaResponse =
+        apply.ask(Opcode::SchemaRegister, &register, Opcode::SchemaResponse);
+    contains_all(&next_run(&bank), &["\"991\""]);
+
+    // Another command has updated this body, with the old version.
+    bank.run("schedule run fee -q pay");
+    contains_all(&bank.run("consume pay -n 1"), &["\"991\""]);
 }

@@ -4,11 +4,11 @@
 //! These handlers therefore borrow a narrower view between commits. This is the only file in
 //! `admin/` that can reach the shard itself.
 
-use qwerq_contracts::Fingerprint;
+use qwerq_contracts::Contract;
 use qwerq_core::dispatch::{GroupKey, Inapplicable, Intervention};
 use qwerq_core::schedule::{Key, Run};
 use qwerq_core::{Body, DelayedKey, DelayedMessage, QueueId, Seq, SessionId, State};
-use qwerq_proto::{ErrorCode, wire};
+use qwerq_proto::{COMMAND_LINE, ErrorCode, wire};
 
 use super::{Admin, Planner};
 use crate::clock::Clock;
@@ -18,6 +18,7 @@ use crate::shard::context::RequestContext;
 use crate::shard::format::FormatGate;
 use crate::shard::inspect::{Reader, View};
 use crate::shard::records::SettleDetails;
+use crate::shard::schedules::encodings::Writer;
 use crate::shard::{Command, Fault, Shard, ShardDeps};
 use crate::store::Write;
 
@@ -122,8 +123,23 @@ impl Committer<'_> {
     }
 
     /// Records which contract version has encoded the body of a schedule.
-    pub(super) fn note_encoding(&mut self, key: Key, writer: Option<Fingerprint>) {
+    pub(super) fn note_encoding(&mut self, key: Key, writer: Option<Writer>) {
         self.shard.leader.encodings.set(&self.shard.state, key, writer);
+    }
+
+    /// Returns the request's connection, if its client is the command line.
+    pub(super) fn command_line(&self) -> Option<SessionId> {
+        let session = self.context.session?;
+        (&*self.shard.leader.clients.who(session)?.name == COMMAND_LINE).then_some(session)
+    }
+
+    /// Records that `contract` has encoded the bodies that `apply` has updated ahead of it.
+    pub(super) fn attribute_bodies(&mut self, queue: &str, contract: &Contract) {
+        if let Some(command) = self.command_line()
+            && let Some(queue) = self.shard.state.queue_named(queue)
+        {
+            self.shard.leader.encodings.attribute(queue.id, command, contract);
+        }
     }
 
     /// Adds the entry that makes a delayed message due now.

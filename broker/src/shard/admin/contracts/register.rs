@@ -56,6 +56,9 @@ impl Committer<'_> {
         if is_new {
             self.commit_alone(self.state().create_queue(&command.queue, options))?;
         }
+        if !command.dry_run {
+            self.attribute_bodies(&command.queue, &command.contract);
+        }
         let queue = self.state().queue_named(&command.queue).expect("just found or created");
         let id = queue.id;
         let fingerprint = command.contract.fingerprint();

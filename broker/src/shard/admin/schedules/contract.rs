@@ -20,6 +20,7 @@ use crate::schedule::body;
 use crate::shard::Fault;
 use crate::shard::admin::Planner;
 use crate::shard::admin::committer::Committer;
+use crate::shard::schedules::encodings::Writer;
 
 /// The maximum number of schedules that one reply lists.
 const NAMED_MAX: usize = 20;
@@ -67,7 +68,7 @@ impl Committer<'_> {
         }
 
         for (key, writer) in encodings {
-            self.note_encoding(key, writer);
+            self.note_encoding(key, writer.map(Writer::Version));
         }
         for update in updates {
             if !self.has_room(SCHEDULED_BYTES_MAX) {
@@ -79,11 +80,12 @@ impl Committer<'_> {
     }
 
     /// Records the client's version if its request has stored a body that was not re-encoded.
-    pub(super) fn note_body(&mut self, set: &wire::ScheduleSet) {
+    /// Otherwise it records `fallback`.
+    pub(super) fn note_body(&mut self, set: &wire::ScheduleSet, fallback: Option<Writer>) {
         let Ok((key, schedule)) = self.view().schedule_of(&set.queue, &set.name) else { return };
         let is_as_sent = schedule.definition.message.payload[..] == *set.payload();
         let writer = Fingerprint::try_from(&set.contract[..]).ok().filter(|_| is_as_sent);
-        self.note_encoding(key, writer);
+        self.note_encoding(key, writer.map(Writer::Version).or(fallback));
     }
 }
 

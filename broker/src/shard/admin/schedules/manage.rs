@@ -18,6 +18,7 @@ use crate::shard::audit::value;
 use crate::shard::connections::reply::Handled;
 use crate::shard::lookup::{check_name, queue_of};
 use crate::shard::publish::scheduled::check_message;
+use crate::shard::schedules::encodings::Writer;
 
 impl Committer<'_> {
     pub(in crate::shard) fn schedule_create(
@@ -28,7 +29,7 @@ impl Committer<'_> {
         let mut definition = self.check_new_schedule(set)?;
         let warning = self.planner().convert_from_client(set, &mut definition.message);
         let info = self.create_schedule(set, definition)?;
-        self.note_body(set);
+        self.note_body(set, None);
         Ok(wire::ScheduleInfo { contract_warning: warning.unwrap_or_default(), ..info })
     }
 
@@ -109,7 +110,7 @@ impl Committer<'_> {
         let warning = self.planner().convert_from_client(set, &mut definition.message);
         let info = self.replace_schedule(set, definition)?;
         if set.payload.is_some() {
-            self.note_body(set);
+            self.note_body(set, self.command_line().map(Writer::Command));
         }
         Ok(wire::ScheduleInfo { contract_warning: warning.unwrap_or_default(), ..info })
     }
