@@ -391,6 +391,19 @@ fn a_dump_does_not_decode_dead_letters_with_a_later_contract_of_their_holder() {
 }
 
 #[test]
+fn a_listed_dead_letter_with_another_queues_contract_keeps_its_raw_payload() {
+    let bank = Bank::new();
+    bank.register("pay", OLD);
+    bank.run("queue create failed");
+    bank.run("queue update pay --dead-letter-queue failed");
+    bank.dead_letter();
+
+    let peeked: serde_json::Value = serde_json::from_str(&bank.run("peek failed")).expect("JSON");
+    let id = peeked["id"].as_str().expect("an id");
+    contains_all(&bank.run(&format!("find {id} -q failed --json")), &["payload_base64", "\"991\""]);
+}
+
+#[test]
 fn a_dead_letter_keeps_its_version_when_its_holder_gets_a_contract_later() {
     let bank = Bank::new();
     bank.register("pay", OLD);
@@ -446,4 +459,30 @@ fn a_redrive_keeps_the_version_if_the_type_of_a_new_list_has_a_break() {
         let printed = bank.run("peek pay");
         assert!(printed.contains(&format!("\"{value}\"")), "{printed}");
     }
+}
+
+#[test]
+fn a_dead_letter_keeps_its_json_body_after_its_queue_is_created_again() {
+    let bank = Bank::new();
+    bank.register("pay", OLD);
+    bank.dead_letter();
+    bank.run("queue delete pay --yes");
+    bank.register("pay", OLD);
+
+    contains_all(&bank.run("peek pay.dlq"), &[r#""cents":"991""#]);
+    contains_all(&bank.broker.get("/api/v1/queues/pay/dlq").1, &[r#""cents":"991""#]);
+}
+
+#[test]
+fn a_found_dead_letter_of_another_contract_keeps_its_raw_payload() {
+    let bank = Bank::new();
+    bank.run("queue create parked");
+    bank.run("queue create pay --dead-letter-queue parked");
+    bank.register("pay", OLD);
+    bank.dead_letter();
+
+    let letter = json_lines(&bank.broker, &["peek", "parked"]).remove(0);
+    let id = letter["id"].as_str().expect("an id");
+    let (_, found) = bank.broker.get(&format!("/api/v1/find?queue=parked&value={id}"));
+    contains_all(&found, &["payload_base64"]);
 }

@@ -79,8 +79,8 @@ impl<'a> VersionMark<'a> {
 
     /// Whether the message became a dead letter before `time`, in milliseconds since 1970.
     ///
-    /// A version that was registered later is not the message's own. Dead letters outlive their
-    /// queue, and a new queue of that name starts again at version 1.
+    /// A version that was registered later may not be the message's own. Dead letters outlive
+    /// their queue, and a new queue of that name starts again at version 1.
     #[must_use]
     pub fn has_failed_before(self, time: u64) -> bool {
         let failed_at = self.failed_at.and_then(|text| text.parse::<Timestamp>().ok());
@@ -107,6 +107,9 @@ impl Registry {
 
     /// Returns the version that validated a message in the queue `holder`, with the queue that it
     /// belongs to. Returns `None` if there was none, or if it has been deleted.
+    ///
+    /// A version that seems newer than a dead letter still counts. Its queue was usually created
+    /// again with the same contract, or the clock was set back.
     #[must_use]
     pub fn written_version<'a>(
         &self,
@@ -115,6 +118,6 @@ impl Registry {
     ) -> Option<(&'a str, Arc<ContractVersion>)> {
         let owner = self.version_owner(holder, mark)?;
         let version = Arc::clone(self.get(owner)?.version(mark.number)?);
-        (!mark.has_failed_before(version.registered_at)).then_some((owner, version))
+        Some((owner, version))
     }
 }

@@ -57,8 +57,11 @@ impl Payloads {
     pub(super) async fn body(&mut self, message: &Peeked) -> Result<Option<Body>, qwerq::Error> {
         let stored = on_wire(message);
         let mut version = None;
-        if !VersionMark::from(&stored).is_invalid {
+        let mark = VersionMark::from(&stored);
+        if !mark.is_invalid {
             version = self.types.written_version(&self.client, &self.queue, &stored).await?;
+            // A body replaces the bytes, so it must not come from a later queue of the same name.
+            version.take_if(|it| mark.has_failed_before(it.schema.version.registered_at_ms));
         }
 
         if self.wants_bodies {

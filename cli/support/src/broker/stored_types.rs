@@ -62,8 +62,7 @@ impl StoredTypes {
         };
 
         let Some(owner) = mark.owner(holder, typed_since) else { return Ok(None) };
-        let version = self.version(client, owner, mark.number).await?;
-        Ok(version.filter(|it| !mark.has_failed_before(it.schema.version.registered_at_ms)))
+        self.version(client, owner, mark.number).await
     }
 
     /// Returns a version by its number. There is none with the number 0.
