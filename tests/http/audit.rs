@@ -48,6 +48,8 @@ fn a_forbidden_route_is_recorded_once_with_its_token_action_and_queue() {
         ("PATCH", "queues/{queue}", "queue.update"),
         ("DELETE", "queues/{queue}", "queue.delete"),
         ("GET", "queues/{queue}", "queue.info"),
+        ("GET", "streams/{queue}/messages", "queue.info"),
+        ("GET", "schemas/{queue}/clients", "schema.clients"),
         ("POST", "queues/{queue}/purge", "queue.purge"),
         ("POST", "queues/{queue}/messages", "publish"),
         ("POST", "queues/{queue}/call", "call"),

@@ -143,6 +143,8 @@ macro_rules! requests {
             match opcode {
                 $($(Opcode::$request => $action.to_owned(),)?)*
                 $($(Opcode::$operation => $op_action.to_owned(),)?)*
+                // The same command and route sent SCHEMA_CLIENTS before 0.1.5.
+                Opcode::ClientList => action_of(Opcode::SchemaClients),
                 _ => opcode.name().to_lowercase().replace('_', "."),
             }
         }

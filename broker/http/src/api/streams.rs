@@ -54,7 +54,7 @@ pub(crate) async fn read(
     Query(query): Query<ReadQuery>,
 ) -> Result<Response, Problem> {
     let start_at = query.from.as_deref().map(start_at::parse).transpose()?;
-    session.demand(Opcode::Peek, Right::Look, &queue)?;
+    session.demand(Opcode::QueueInfo, Right::Look, &queue)?;
     let info = session.ask(op::QueueInfo, &wire::QueueName { name: queue.clone() }).await?;
     if info.options.and_then(|options| options.mode).as_deref() != Some("stream") {
         let text = format!(
