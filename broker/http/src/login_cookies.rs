@@ -1,7 +1,7 @@
 //! The cookies that carry the id of a login.
 //!
-//! Browsers share cookies among all ports of a host, so the names end with the port. A broker
-//! ignores the ids of other brokers.
+//! Browsers share cookies among all ports of a host, so they also get cookies whose names end with
+//! the port. A broker ignores the ids of other brokers.
 //!
 //! The login cookie is `SameSite=Strict`, so no other site can cause a request to the API with it.
 //! A browser also withholds it when the user follows a link, such as one in an alert. For that case
@@ -43,12 +43,11 @@ fn values<'a>(headers: &'a HeaderMap, prefix: &'static str) -> impl Iterator<Ite
 /// Builds the response that sets the cookies, given the headers of its request. With `is_secure`,
 /// the browser sends them only over TLS.
 pub(crate) fn set(request: &HeaderMap, id: &str, lifetime: Duration, is_secure: bool) -> Response {
-    let port = port(request);
-    let mut cookies =
-        vec![(format!("{COOKIE}_{port}"), "Strict"), (format!("{LINK_COOKIE}_{port}"), "Lax")];
-    if !request.contains_key(header::ORIGIN) {
-        // This is not a browser. A program may look for the name in the OpenAPI document.
-        cookies.push((COOKIE.to_owned(), "Strict"));
+    // Programs expect the name in the OpenAPI document. Browsers always send an origin.
+    let mut cookies = vec![(COOKIE.to_owned(), "Strict")];
+    if let Some(port) = request.get(header::ORIGIN).map(port) {
+        cookies.push((format!("{COOKIE}_{port}"), "Strict"));
+        cookies.push((format!("{LINK_COOKIE}_{port}"), "Lax"));
     }
 
     let secure = if is_secure { "; Secure" } else { "" };
@@ -66,8 +65,7 @@ pub(crate) fn set(request: &HeaderMap, id: &str, lifetime: Duration, is_secure: 
 
 /// Returns the port in the client's URL, or 0 if that names none. Behind a tunnel or in a
 /// container, it is not the port that the broker listens on.
-fn port(headers: &HeaderMap) -> u16 {
-    let address = headers.get(header::ORIGIN).or_else(|| headers.get(header::HOST));
-    let address = address.and_then(|value| Uri::try_from(value.as_bytes()).ok());
+fn port(origin: &HeaderValue) -> u16 {
+    let address = Uri::try_from(origin.as_bytes()).ok();
     address.and_then(|address| address.port_u16()).unwrap_or(0)
 }
