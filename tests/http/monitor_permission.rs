@@ -332,3 +332,27 @@ fn only_creating_a_monitoring_token_starts_format_13() {
     let metrics = request(&broker, &secret, "GET", "/metrics", &Value::Null);
     contains_all(metrics.text(), &["queue=\"orders\""]);
 }
+
+#[test]
+fn only_a_token_that_may_look_gets_links_to_the_jobs_of_a_router() {
+    let broker = Broker::start_with(&[], &[("QWERQ_AUTH_TOKEN", ADMIN)]);
+    let folder = tempfile::tempdir().expect("a folder");
+    let service = format!("{CONTRACT} service Jobs {{ rpc Ship(Order) returns (Order); }}");
+    std::fs::create_dir(folder.path().join("proto")).expect("it is writable");
+    for (path, text) in
+        [("proto/jobs.proto", &*service), ("qwerq.toml", "[[queue]]\njobs = 'Jobs'")]
+    {
+        std::fs::write(folder.path().join(path), text).expect("it is writable");
+    }
+    let applied =
+        broker.command(&["apply"]).current_dir(&folder).env("QWERQ_AUTH_TOKEN", ADMIN).finish();
+    assert!(applied.status.success(), "{applied:?}");
+
+    for right in ["monitor", "look"] {
+        let secret = token(&broker, right, &[(right, "*")]);
+        for path in ["/", "/?router=jobs"] {
+            let page = request(&broker, &secret, "GET", path, &Value::Null);
+            assert_eq!(page.text().contains("/jobs?router="), right == "look", "{right} {path}");
+        }
+    }
+}

@@ -84,6 +84,8 @@ struct Overview {
     sorts: Vec<Choice>,
     /// The only router that is shown, or empty.
     router: String,
+    /// Whether the visitor may list that router's jobs.
+    may_look: bool,
     entries: Vec<Entry>,
     pager: Pager,
 }
@@ -118,6 +120,7 @@ pub(super) async fn overview(
     let all = found.len();
     found.retain(|(queue, _)| queue.name.contains(params.q.trim()));
     found.retain(|(queue, _)| params.router.is_empty() || jobs::belongs_to(queue, &params.router));
+    let may_look = found.iter().all(|(queue, _)| visit.may_look(&queue.name));
 
     // A search lists job types individually, because totals for part of a router would be
     // misleading.
@@ -148,6 +151,7 @@ pub(super) async fn overview(
         shows_all,
         sorts: choices(&sorts, &params.sort),
         search: params.q,
+        may_look,
         entries,
         router: params.router,
         pager,

@@ -39,6 +39,8 @@ pub(super) struct RouterView {
     pub(super) counts: [(&'static str, &'static str, String); 5],
     /// The queues of all job types, separated by spaces.
     pub(super) queues: String,
+    /// The states whose jobs the visitor may list, each with the text of its link.
+    pub(super) job_lists: &'static [(&'static str, &'static str)],
     pub(super) can_pause: bool,
     pub(super) can_resume: bool,
     /// Whether it has more job types than rows.
@@ -209,6 +211,11 @@ fn router_view(
             ("dead", "dead_letters", count(totals.dead_letters)),
         ],
         queues: queues.join(" "),
+        job_lists: if queues.iter().all(|queue| visit.may_look(queue)) {
+            &[("dead", "Dead jobs"), ("finished", "Finished jobs")]
+        } else {
+            &[]
+        },
         can_pause: may_manage && totals.paused < totals.jobs,
         can_resume: may_manage && totals.paused > 0,
         is_truncated: jobs.len() > pager::ROWS,
