@@ -267,7 +267,8 @@ fn a_login_cookie_replaces_the_token_until_logout() {
 fn the_first_cookie_has_the_documented_name_with_or_without_an_origin() {
     let broker = Broker::start_with(&[], &[("QWERQ_AUTH_TOKEN", TOKEN)]);
     let body = json!({"token": TOKEN}).to_string();
-    for headers in [&[JSON][..], &[JSON, ("origin", "http://localhost")]] {
+    let origin = format!("http://localhost:{}", broker.http.port());
+    for headers in [&[JSON][..], &[JSON, ("origin", &origin)]] {
         let login = cookie(&ask(broker.http, "POST", "/api/v1/login", headers, body.as_bytes()));
         assert!(login.starts_with("qwerq_login="), "{login}");
     }
