@@ -209,6 +209,17 @@ fn messages_with_one_id_are_told_apart_by_occurrence_and_source_queue() {
 }
 
 #[test]
+fn a_repeated_load_whose_filter_stamps_a_header_stores_each_message_once() {
+    let broker = Broker::start(&[]);
+    let dump = with_one_id("a", &["MA==", "MQ=="]);
+    for time in ["10:00", "10:01"] {
+        let stamped = format!(r#""headers":[["migrated-at","{time}"]],"id""#);
+        expect_exit(&load(&broker, "new", dump.replace(r#""id""#, &stamped)), 0);
+    }
+    assert_eq!(payloads(&broker, "new"), ["MA==", "MQ=="]);
+}
+
+#[test]
 fn a_dead_letter_that_fails_again_is_loaded_again() {
     let (broker, _) = numbered(1);
     for _ in 0..2 {

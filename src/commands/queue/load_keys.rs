@@ -1,6 +1,6 @@
 //! The idempotency keys with which `queue load` recognizes messages that it has already stored.
 //!
-//! A key depends on neither the line number nor the body, because a corrected filter changes both.
+//! A key depends on none of the line number, body and user headers, because filters change them.
 //! Changing how keys are derived makes a load that another version began store duplicates.
 
 use std::collections::HashMap;
@@ -8,12 +8,12 @@ use std::collections::HashMap;
 use qwerq::MessageId;
 use sha2::{Digest, Sha256};
 
-/// A hash of a dumped message's source queue, id, publish time and headers.
+/// A hash of a dumped message's source queue, id, publish time and broker headers.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Identity([u8; 16]);
 
 impl Identity {
-    /// `headers` must include the broker's own, which distinguish two failures of one message.
+    /// Only the broker's own `headers` count. They distinguish two failures of one message.
     pub(super) fn new(
         queue: &str,
         id: MessageId,
@@ -28,7 +28,7 @@ impl Identity {
         };
         add(queue);
         add(published_at);
-        for (name, value) in headers {
+        for (name, value) in headers.iter().filter(|(name, _)| name.starts_with("qwerq-")) {
             add(name);
             add(value);
         }
