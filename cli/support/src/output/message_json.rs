@@ -6,7 +6,7 @@ use bytes::Bytes;
 use prost_reflect::MessageDescriptor;
 use qwerq::{Client, Delivery, Headers, Peeked, StoredMessage};
 use qwerq_contracts::registry::Side;
-use qwerq_json::{DelayedMessage, Message, TrackedMessage};
+use qwerq_json::{DelayedMessage, Message, Payload, TrackedMessage};
 use qwerq_proto::{PRIORITY_DEFAULT, name, wire};
 use serde::Serialize;
 
@@ -90,12 +90,26 @@ impl MessageLines {
         tracked: &wire::Tracked,
     ) -> Result<TrackedMessage, Failure> {
         let mut message_type = None;
+        let mut raw = None;
         if let Some(message) = &tracked.message {
-            message_type = self.message_type(client, queue, message).await?;
+            let version = self.types.written_version(client, queue, message).await?;
+            message_type = self
+                .descriptor(client, version.as_deref(), Side::Message, &message.payload)
+                .await?;
+            if is_foreign(version.as_deref(), queue) && !tracked.payload_left_out {
+                raw = Some(Payload::new(&message.payload, None));
+            }
         }
         let result_type =
             self.answer_type(client, queue, tracked.result_version, tracked.result()).await?;
-        Ok(TrackedMessage::new(queue, tracked, message_type.as_ref(), result_type.as_ref()))
+
+        let mut object =
+            TrackedMessage::new(queue, tracked, message_type.as_ref(), result_type.as_ref());
+        if let Some(raw) = raw {
+            object.payload.payload_text = raw.payload_text;
+            object.payload.payload_base64 = raw.payload_base64;
+        }
+        Ok(object)
     }
 
     /// Returns the type of a reply or result that a version of `queue` has accepted.
@@ -152,10 +166,10 @@ impl MessageLines {
         let descriptor =
             self.descriptor(client, version.as_deref(), Side::Message, &stored.payload).await?;
         let message = Message::new(queue, stored, descriptor.as_ref());
-
-        let source = queue.strip_suffix(name::DLQ_SUFFIX).unwrap_or(queue);
-        let is_foreign = version.is_some_and(|version| version.schema.version.queue != source);
-        Ok(if is_foreign { message.with_raw_payload(&stored.payload) } else { message })
+        if is_foreign(version.as_deref(), queue) {
+            return Ok(message.with_raw_payload(&stored.payload));
+        }
+        Ok(message)
     }
 
     async fn message_type(
@@ -216,6 +230,13 @@ fn line(object: &impl Serialize) -> String {
     super::json_for_stdout(
         serde_json::to_string(object).expect("strings and numbers always serialise"),
     )
+}
+
+/// Returns whether a message of `queue` has another queue's contract. Its JSON then has the raw
+/// payload beside the body.
+fn is_foreign(version: Option<&Version>, queue: &str) -> bool {
+    let source = queue.strip_suffix(name::DLQ_SUFFIX).unwrap_or(queue);
+    version.is_some_and(|version| version.schema.version.queue != source)
 }
 
 #[cfg(test)]
