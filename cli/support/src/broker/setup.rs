@@ -38,6 +38,9 @@ pub struct Found {
     /// Whether the broker has version 0.1.3 or later. It then records owners, can change the mode
     /// of an unused queue, and checks a contract against its readers under any rule.
     pub has_0_1_3: bool,
+    /// Whether a selected queue has a schedule, and the broker re-encodes its body for a new
+    /// contract, which it does from version 0.1.5 on.
+    pub reencodes_schedules: bool,
 }
 
 /// The configuration of one queue.
@@ -132,6 +135,7 @@ pub async fn read(client: &Client, wants: impl Fn(&str) -> bool) -> Result<Found
     };
     Ok(Found {
         has_0_1_3,
+        reencodes_schedules: reencodes_schedules(client, &queues).await,
         queues,
         other_jobs,
         other_rpcs: others.iter().map(|(info, _)| info).filter(|it| is_rpc(it)).cloned().collect(),
@@ -139,6 +143,13 @@ pub async fn read(client: &Client, wants: impl Fn(&str) -> bool) -> Result<Found
         schedules: schedules.len(),
         defaults,
     })
+}
+
+/// Probes with a request that was added in the same version.
+async fn reencodes_schedules(client: &Client, queues: &BTreeMap<String, Setup>) -> bool {
+    let Some(queue) = queues.values().find(|it| !it.schedules.is_empty()) else { return false };
+    let listed = client.list_clients(Some(&queue.info.name)).await;
+    !listed.is_err_and(|error| error.code() == Some(ErrorCode::Unsupported))
 }
 
 /// Returns whether a queue is a call or a job type.

@@ -221,6 +221,8 @@ struct Planner<'a> {
     is_guest: bool,
     /// Whether the mode may change: the queue has never held a message, and the broker supports it.
     may_change_mode: bool,
+    /// Whether the broker re-encodes the bodies of schedules for a new contract.
+    reencodes_schedules: bool,
     /// Whether the settings of the queue itself are pruned.
     prunes: bool,
     plan: Plan,
@@ -262,6 +264,7 @@ impl Run<'_> {
             is_taken_over,
             is_guest,
             may_change_mode,
+            reencodes_schedules: broker.reencodes_schedules,
             prunes: self.prunes && !is_guest,
             plan: Plan {
                 queue: wanted.name.clone(),

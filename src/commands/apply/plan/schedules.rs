@@ -63,7 +63,13 @@ impl Planner<'_> {
         let (Some(new), Some(old)) = (&self.contract, &self.contract_before) else {
             return Conversion::Unneeded;
         };
-        new.contract.convert(&old.contract, &new.contract.reading(&old.contract, None), payload)
+        let reading = new.contract.reading(&old.contract, None);
+        if self.reencodes_schedules {
+            return new.contract.convert(&old.contract, &reading, payload);
+        }
+
+        let change = new.contract.first_change(&old.contract, &reading, None, payload);
+        change.cloned().map_or(Conversion::Unneeded, Conversion::Lossy)
     }
 
     fn payload_after_contract(&self, payload: &[u8]) -> Bytes {
