@@ -89,7 +89,7 @@ Examples:
 #[derive(Debug, Args)]
 pub struct BenchArgs {
     /// What to measure; can be repeated [default: all but drain, bare-log, sizes, stalls,
-    /// checkpoint, dedup, writes, status, records and find]
+    /// checkpoint, dedup, writes, status, records, find and batches]
     #[arg(long, value_enum)]
     scenario: Vec<Scenario>,
     /// Payload size in bytes

@@ -99,6 +99,7 @@ impl Scenario {
         matches!(
             self,
             Scenario::BareLog
+                | Scenario::Batches
                 | Scenario::Drain
                 | Scenario::Sizes
                 | Scenario::Stalls
