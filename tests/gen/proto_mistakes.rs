@@ -1,5 +1,6 @@
 //! A mistake in a .proto file is reported once, at its line, and without its consequences.
 
+use crate::support::broker::Broker;
 use crate::support::cli::{contains_all, words};
 use crate::support::project::{Project, RUST_FROM_PROTO};
 
@@ -156,13 +157,24 @@ fn a_file_with_cr_line_ends_gives_the_same_code() {
 }
 
 #[test]
-fn a_stray_cr_is_an_error_only_if_it_hides_code() {
-    for hiding in [ORDER.replace("= 1;\n", "= 1; // the key\r"), ORDER.replace("s\nm", "s\rm")] {
-        let output = project_with(&[("order.proto", &hiding)]).run_in(".", 1, &["gen"]);
-        assert_one_error(&output, "carriage return (CR)");
+fn a_stray_cr_is_reported_only_if_it_hides_code() {
+    const CAUSE: &str = "carriage return (CR)";
+    let invalid = project_with(&[("order.proto", &ORDER.replace("s\nm", "s\rm"))]);
+    assert_one_error(&invalid.run_in(".", 1, &["gen"]), CAUSE);
+
+    let valid = project_with(&[("order.proto", &ORDER.replace("= 1;\n", "= 1; // the key\r"))]);
+    let broker = Broker::start(&[]);
+    let address = broker.broker();
+    for command in [
+        format!("contract register copies -p proto/order.proto -m Order -b {address}"),
+        format!("apply -b {address}"),
+        "gen".to_owned(),
+    ] {
+        let output = valid.run_in(".", 0, &words(&command));
+        assert_eq!(output.matches(CAUSE).count(), 1, "{command}: {output}");
     }
 
-    let prose = ORDER.replace("// Imports", "// An order\rof the shop.");
+    let prose = ORDER.replace("Imports", &"A pasted\rlicence. ".repeat(10));
     let output = project_with(&[("order.proto", &prose)]).run_in(".", 0, &["gen"]);
     assert!(!output.contains("warning"), "{output}");
 }

@@ -38,7 +38,7 @@ pub(crate) use descriptor_set::BUILT_IN;
 use include::{IncludeDirs, Sources, import_help};
 use link::Linked;
 use mistake::SourceError;
-pub(crate) use parse::{line_ends::has_cr_line_ends, tokens};
+pub(crate) use parse::{hidden_code_warning, line_ends::has_cr_line_ends, tokens};
 #[doc(hidden)]
 pub use parse::{line_ends::with_hidden_lines, tokens::split_tokens};
 pub(crate) use texts::check_syntax;
@@ -67,6 +67,12 @@ pub struct Compiled {
 }
 
 impl Compiled {
+    /// Returns warnings about source text that compiles, but probably not as intended.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<Diagnostic> {
+        self.sources.iter().filter_map(|(name, text)| hidden_code_warning(name, text)).collect()
+    }
+
     /// Whether a message of that full name exists in the root file or its imports.
     #[must_use]
     pub fn has_message(&self, full_name: &str) -> bool {

@@ -146,6 +146,12 @@ impl Files {
         self.all.iter().flat_map(|file| self.roots(file)).map(|root| &*root.proto)
     }
 
+    /// Returns the warnings about the source texts, once for each file.
+    pub(super) fn warnings(&self) -> impl Iterator<Item = Diagnostic> {
+        let texts: BTreeMap<_, _> = self.runs.iter().flat_map(|run| &run.texts).collect();
+        texts.into_iter().filter_map(|(name, text)| compile::hidden_code_warning(name, text))
+    }
+
     /// Compiles the inputs of `layout`.
     pub(super) fn compile(layout: &Layout) -> Files {
         let includes = &layout.import_dirs;

@@ -351,6 +351,7 @@ fn contracts(
         return Err(Diagnostics(found));
     }
 
+    warnings.extend(files.warnings());
     if contracts.is_empty() {
         warnings.push(
             Diagnostic::warning("no queue is named, so message types are emitted without clients")

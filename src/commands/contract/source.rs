@@ -31,7 +31,12 @@ impl FileArgs {
     fn compile(&self) -> Result<Compiled, Failure> {
         let compiled = compile(&self.proto, &self.includes)
             .map_err(|error| self.failure(error.to_string()))?;
-        self.breaches.get_or_init(|| compiled.breaches.clone());
+        let is_first = self.breaches.set(compiled.breaches.clone()).is_ok();
+        if is_first {
+            for warning in compiled.warnings() {
+                output::note_lines(warning.to_string());
+            }
+        }
         Ok(compiled)
     }
 

@@ -11,10 +11,9 @@ fn bare_returns(text: &str) -> impl Iterator<Item = usize> {
     returns.filter(|at| text.as_bytes().get(at + 1) != Some(&b'\n'))
 }
 
-/// Returns whether most lines end with a bare CR. A tool may have appended a final line feed.
+/// Returns whether all lines end with a bare CR. A tool may have appended a final line feed.
 pub(crate) fn has_cr_line_ends(text: &str) -> bool {
-    let mut returns = bare_returns(text);
-    returns.nth(text.trim_end().matches('\n').count().max(1)).is_some()
+    !text.trim_end().contains('\n') && bare_returns(text).nth(1).is_some()
 }
 
 /// Returns the text with a line feed in place of each bare CR, if that changes its tokens.

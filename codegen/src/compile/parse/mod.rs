@@ -20,6 +20,7 @@ use qwerq_contracts::{Breach, editions::RETAIN_OPTIONS};
 use self::{edits::Lines, statements::Statements};
 use super::edition::{Edition, copy_features_to_map_entries};
 use super::mistake::SourceError;
+use crate::diagnostic::Diagnostic;
 
 /// A parsed file with unresolved names and options.
 #[derive(Debug)]
@@ -38,21 +39,27 @@ pub(super) struct Parsed {
 
 /// Parses the text of the file that imports call `name`.
 pub(super) fn parse(name: &str, text: &str) -> Result<Parsed, SourceError> {
+    parse_text(name, text)
+        .map_err(|error| hidden_code(name, text).as_ref().map_or(error, SourceError::of_breach))
+}
+
+/// Returns a warning if a comment hides code behind a stray CR. protoc accepts such a file.
+pub(crate) fn hidden_code_warning(name: &str, text: &str) -> Option<Diagnostic> {
+    let Breach { file, place, message } = hidden_code(name, text)?;
+    Some(Diagnostic::warning(message).at(file, place))
+}
+
+fn hidden_code(name: &str, text: &str) -> Option<Breach> {
     // What follows a stray CR in a comment may be prose, which does not parse.
     let revealed =
-        line_ends::with_hidden_lines(text).filter(|revealed| parse_text(name, revealed).is_ok());
-    let Some(revealed) = revealed else { return parse_text(name, text) };
-
-    let breach = Breach {
+        line_ends::with_hidden_lines(text).filter(|revealed| parse_text(name, revealed).is_ok())?;
+    Some(Breach {
         file: name.to_owned(),
         place: Some(Lines::new(text).place(line_ends::first_hidden_line(text, &revealed))),
         message: "this comment ends with a bare carriage return (CR), so it hides the code after \
             it; save the file with LF or CRLF line endings"
             .to_owned(),
-    };
-    let mut parsed = parse_text(name, text).map_err(|_| SourceError::of_breach(&breach))?;
-    parsed.breaches.insert(0, breach);
-    Ok(parsed)
+    })
 }
 
 fn parse_text(name: &str, text: &str) -> Result<Parsed, SourceError> {
