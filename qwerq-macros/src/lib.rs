@@ -80,7 +80,7 @@ use proc_macro::TokenStream;
 /// `qwerq::Contract`. It has `Debug` and `Default` only if you derive or write them.
 ///
 /// An `Option` of a list or map stands for a message that has only that list or map. If the
-/// contract declares a field `optional` and the struct has it without `Option`, its
+/// contract declares a scalar or enum `optional` and the struct has it without `Option`, its
 /// `#[serde(default)]` replaces an absent value.
 ///
 /// # Enums with data

@@ -59,7 +59,8 @@ impl<'a> Slot<'a> {
     /// Pairs a struct's member with a field of `message`.
     ///
     /// The member's default applies only if the contract records the field's absence apart from
-    /// every value that can be sent. So it never replaces a zero, an empty list or a `None`.
+    /// every value that can be sent. So it never replaces a zero, an empty list or a `None`. Nor does
+    /// it replace a missing message: a member without `Option` is how a struct requires one.
     pub(crate) fn of_field(
         member: &'a Member<'a>,
         field: &'a Field,
@@ -73,6 +74,7 @@ impl<'a> Slot<'a> {
         } else if member.default.is_some()
             && member.with.is_none()
             && slot.ty.wrapper == Wrapper::Plain
+            && !field.kind.holds_messages()
             && message.declares_optional(field)
         {
             slot.default.clone_from(&member.default);

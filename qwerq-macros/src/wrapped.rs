@@ -9,7 +9,7 @@ use syn::Type;
 use crate::definition::Definition;
 use crate::lock::schema::{Cardinality, Field, FieldType, Message};
 use crate::member::Member;
-use crate::rust_type::{RustType, Wrapper, last_name, option_content};
+use crate::rust_type::{RustType, Wrapper, is_builtin, last_name, option_content};
 use crate::slot::Slot;
 
 /// The end of the name of a wrapper around an `Option`. The name is needed because `Option<T>` may
@@ -44,7 +44,7 @@ impl<'a> Wrapped<'a> {
                 return None;
             }
             (collection, content.is_some())
-        } else if content.is_some() && is_nullable(&definition, parent, ty) {
+        } else if content.is_some() && is_nullable(member, &definition, parent, ty) {
             (ty, false)
         } else {
             return None;
@@ -73,11 +73,15 @@ fn is_collection(ty: &Type) -> bool {
 }
 
 fn is_nullable(
+    member: &Member<'_>,
     wrapper: &Definition<'_, Message>,
     parent: &Definition<'_, Message>,
     ty: &Type,
 ) -> bool {
     let Some((scope, name)) = wrapper.of.name.rsplit_once('.') else { return false };
-    let has_own_struct = last_name(RustType::of(ty).inner).as_deref() == Some(name);
+    let content = RustType::of(ty).inner;
+    // The wrapper exists for a default. Without one, an unknown type is the message's own struct.
+    let has_own_struct = last_name(content).as_deref() == Some(name)
+        || (member.default.is_none() && !is_builtin(content));
     scope == parent.of.name && name.ends_with(NULLABLE_SUFFIX) && !has_own_struct
 }

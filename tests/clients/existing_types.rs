@@ -114,6 +114,10 @@ fn the_zod_recipe_type_checks() {
 fn pydantic_models_publish_and_validate_again() {
     let Some(python) = python::interpreter() else { return };
     let fixture = Fixture::new("pydantic", Project::empty());
+    // Only fields that are added to a message get types that tell `None` from an empty list.
+    let older = "syntax = \"proto3\";\npackage models.v1;\nmessage Email {}\nmessage Webhook {}\n\
+        message Completion {}\nmessage Report {}\n";
+    fixture.project.write("proto/models.proto", older);
     fixture.adopt(&fixture.run(Command::new(&python).arg("models.py")));
 
     fixture.run(Command::new(&python).arg("round_trip.py"));

@@ -40,6 +40,14 @@ fn the_contract_that_the_macros_are_tested_with_is_the_inferred_one() {
 
     let infer = words("contract infer --rust ../../src --out proto/backups.proto");
     project.run_in("tests/backups", 0, &infer);
+
+    // These two fields are optional only because they were added to their messages later.
+    let plain = read(FILE).replace("optional bool private", "bool private");
+    assert_eq!(project.read(FILE), plain.replace("optional uint32 files", "uint32 files"));
+
+    let limits = "  optional uint32 files = 1;\n  optional string note = 2;\n";
+    project.write(FILE, &read(FILE).replace(limits, ""));
+    project.run_in("tests/backups", 0, &infer);
     assert_eq!(project.read(FILE), read(FILE));
     assert_eq!(project.run_in("tests/backups", 0, &infer), UNCHANGED);
 }
@@ -51,7 +59,7 @@ fn a_new_rust_field_gets_presence_or_a_warning_if_older_messages_need_it() {
         ("#[serde(default)] new: Count", "  uint32 new", false),
         ("#[serde(default)] new: Vec<Id>", "repeated string new", false),
         ("#[serde(default)] new: Option<Id>", "optional string new", false),
-        ("#[serde(default)] new: Line", "optional Line new", false),
+        ("#[serde(default)] new: Line", "  Line new", true),
         ("#[serde(default)] new: Mode", "optional Mode new", false),
         ("#[serde(default = \"f\")] new: String", "optional string new", false),
         ("#[serde(default = \"f\")] new: HashMap<u8, u8>", "optional NewMap new", false),
@@ -158,4 +166,36 @@ fn a_required_property_that_gains_a_default_keeps_its_field() {
     properties["fee"]["default"] = json!(500);
     properties["tags"]["default"] = json!(["a"]);
     assert_eq!(infer_schema(&project, 0, &object(&properties)), UNCHANGED);
+}
+
+#[test]
+fn a_contract_that_is_inferred_from_scratch_has_plain_fields_and_typed_lists() {
+    let project = Project::empty();
+    let schema = object(&json!({
+        "days": {"type": "integer", "default": 30},
+        "limit": {"type": ["integer", "null"], "default": 5},
+        "tags": {"type": ["array", "null"], "items": {"type": "string"}},
+    }));
+    let printed = infer_schema(&project, 0, &schema);
+    contains_all(&printed, &["`Job.limit`: null arrives", "`Job.tags`: null arrives"]);
+    contains_all(
+        &project.read(PROTO),
+        &["  int64 days", "optional int64 limit", "repeated string tags"],
+    );
+    assert_eq!(infer_schema(&project, 0, &schema), UNCHANGED);
+
+    let project = Project::empty();
+    let source = job("#[serde(default = \"f\")] days: u32");
+    infer_rust(&project, 0, &source);
+    contains_all(&project.read(PROTO), &["  uint32 days"]);
+    assert_eq!(infer_rust(&project, 0, &source), UNCHANGED);
+}
+
+#[test]
+fn an_own_struct_for_a_message_that_is_named_like_a_wrapper_stays_a_struct() {
+    let project = Project::empty();
+    let source = job("days: Option<Days>")
+        + "#[qwerq::message(\"jobs.v1.Job.DaysOrNull\")] struct Days { value: Option<u32> }";
+    infer_rust(&project, 0, &source);
+    assert_eq!(infer_rust(&project, 0, &source), UNCHANGED);
 }

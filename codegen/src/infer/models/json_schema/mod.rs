@@ -224,6 +224,7 @@ impl<'a> Drafter<'a> {
             };
         }
 
+        field.findings.extend(presence.lost_null(&ty));
         field.findings.extend(presence.refused_absence(&ty));
         Ok(presence.label(ty))
     }

@@ -3,6 +3,9 @@
 //! A model applies its default to an absent key, so no value that is sent may arrive as absent
 //! unless it is that default. `optional` is enough for most fields. The others need one of the types
 //! that hold any JSON, because a wrapper message would change their JSON.
+//!
+//! Both apply only to a field that is added to an existing message. A message that seems new may
+//! have been inferred before, in another checkout, and must get the same types again.
 
 use qwerq_contracts::json::Json;
 
@@ -21,6 +24,10 @@ const DEFAULT_AND_EMPTY: &str = "older messages must get its default, so its ite
     nested message for items that are objects";
 const NULL_IS_ABSENT: &str = "null arrives as an absent key; let the model default to null, unless \
     `qwerq.to_pydantic` reads it";
+const NULL_IS_EMPTY: &str = "null arrives as an empty list or map; if they differ, write \
+    google.protobuf.Value in the .proto file";
+const NULL_IS_DEFAULT: &str = "null arrives as an absent key; let the model default to null, or \
+    write google.protobuf.Value in the .proto file";
 const UNFILLED: &str = "older messages lack it, so the model may refuse them; give it a default, \
     and mark it `optional` in the .proto file";
 const UNFILLED_COLLECTION: &str = "older messages lack it, so the model may refuse them; give it a \
@@ -45,6 +52,10 @@ impl Presence<'_> {
         shape: &Shape<'_>,
         findings: &mut Vec<&'static str>,
     ) -> Option<FieldType> {
+        if !self.has_older_messages {
+            return None;
+        }
+
         let (collection, items) = match shape.kind {
             Kind::Never | Kind::Any | Kind::Union => return None,
             Kind::List(items) => (Some(LIST), Some(items)),
@@ -57,9 +68,7 @@ impl Presence<'_> {
             (true, Some(Json::Null)) => (collection?, NULL_AND_EMPTY),
             (true, Some(_)) => (VALUE, NULL_AND_DEFAULT),
             (true, None) if collection.is_some() => (VALUE, NULL_AND_EMPTY),
-            (false, Some(default)) if self.has_older_messages && !is_zero(default) => {
-                (collection?, DEFAULT_AND_EMPTY)
-            }
+            (false, Some(default)) if !is_zero(default) => (collection?, DEFAULT_AND_EMPTY),
             _ => return None,
         };
         if self.earlier.is_some_and(|old| old.is_collection() || old.element.name() != name) {
@@ -80,12 +89,24 @@ impl Presence<'_> {
     pub(super) fn label(&self, ty: FieldType) -> FieldType {
         // zod exports a property with a default as required. If its field is plain already, a stored
         // zero is absent, and `optional` would turn it into the default.
-        let applies_default =
-            self.default.is_some() && self.earlier.is_none_or(|old| old.label == Label::Optional);
+        let applies_default = self.default.is_some()
+            && self.earlier.map_or(self.has_older_messages, |old| old.label == Label::Optional);
         if !ty.is_collection() && (self.is_nullable || !self.is_required || applies_default) {
             return ty.with_label(Label::Optional);
         }
         ty
+    }
+
+    /// Returns the finding for a new field of type `ty` in which `null` becomes another value.
+    pub(super) fn lost_null(&self, ty: &FieldType) -> Option<&'static str> {
+        if !self.is_nullable {
+            return None;
+        }
+        if ty.is_collection() {
+            return Some(NULL_IS_EMPTY);
+        }
+        let has_other_default = self.default.is_some_and(|value| *value != Json::Null);
+        (has_other_default && ty.element.name() != VALUE).then_some(NULL_IS_DEFAULT)
     }
 
     /// Returns the finding for a new field of type `ty` whose absence the model may refuse.

@@ -1,7 +1,8 @@
 //! Decides what a struct's field is when a message lacks it.
 //!
-//! A new field whose serde default is not protobuf's zero gets presence, and the macros then apply
-//! that default. A new field that older messages cannot fill is reported.
+//! A field that is added to an existing message gets presence if its serde default is not protobuf's
+//! zero, and the macros then apply that default. One that older messages cannot fill is reported.
+//! A message that seems new may have been inferred before, so its fields stay plain.
 
 use super::field_types::{HOPS_MAX, Unknown, newtype_field};
 use super::item::{ARRAY, Attributes, Body, Field, Item, RustType, last_segment};
@@ -9,11 +10,14 @@ use super::known_types::is_zero_by_default;
 use super::paths::Resolved;
 use super::wrappers::{Place, is_container};
 use super::{Drafter, ENUMERATION, enum_values, macro_name};
-use crate::infer::models::draft::{FieldType, Label};
+use crate::descriptor::qualified;
+use crate::infer::models::draft::{Element, FieldType, Label, plain_scalar};
 use crate::infer::models::history::Fields;
 
 const UNFILLED: &str = "older messages lack it, so they may be undecodable; make it an `Option`, or \
     add `#[serde(default)]` and mark it `optional` in the .proto file";
+const UNFILLED_MESSAGE: &str = "older messages lack it, so they are undecodable, even if it has a \
+    serde default; make it an `Option`";
 const UNFILLED_MODULE: &str = "older messages lack it, and its module gets no default; let the \
     module convert to and from an `Option`";
 const UNFILLED_TAGGED: &str = "older messages lack it, and a struct with prost tags gets no \
@@ -71,9 +75,13 @@ impl<'a> Drafter<'a> {
 
         // A wrapper changes the field's JSON, so it is added only for the sake of older messages.
         let ty = self.wrapped_type(place, &field.ty, old, is_added && needs_presence)?;
+        if ty.label == Label::Plain && self.is_message(&ty.element) {
+            return Ok((ty, is_added.then_some(UNFILLED_MESSAGE)));
+        }
+
         let is_optional = match old {
             Some(old) => default.is_some() && old.label == Label::Optional,
-            None => needs_presence,
+            None => is_added && needs_presence,
         };
         if is_optional && ty.label == Label::Plain {
             return Ok((ty.with_label(Label::Optional), None));
@@ -81,6 +89,18 @@ impl<'a> Drafter<'a> {
 
         let is_unfilled = is_added && ty.label == Label::Plain && unset == Unset::Undecodable;
         Ok((ty, is_unfilled.then_some(UNFILLED)))
+    }
+
+    /// Whether a field's type is neither a scalar nor one of the sources' enums.
+    fn is_message(&self, element: &Element) -> bool {
+        let full_name = match element {
+            Element::Named(name) if plain_scalar(name).is_some() => return false,
+            Element::Named(name) => name.trim_start_matches('.').to_owned(),
+            Element::Local(path) => qualified(&self.outline.package, path),
+        };
+        let mut items = self.sources.items.iter();
+        !items
+            .any(|item| macro_name(item) == Some(ENUMERATION) && self.full_name(item) == full_name)
     }
 
     /// Returns the default of a field, which may come from the attribute of its struct.

@@ -46,7 +46,8 @@ impl<'a> Drafter<'a> {
         let content = option_content(ty);
         let mut existing = old.and_then(|old| self.existing_wrapper(old));
         if let Some(content) = content {
-            let mut nullable = existing.take_if(|wrapper| wrapper.is_nullable(place, content));
+            let mut nullable =
+                existing.take_if(|wrapper| self.is_nullable(wrapper, place, content));
             if has_default {
                 nullable = Some(self.new_wrapper(place, NULLABLE_SUFFIX));
             }
@@ -98,6 +99,17 @@ impl<'a> Drafter<'a> {
         false
     }
 
+    /// Whether `wrapper` wraps the field's `Option`, instead of being the message for its `content`.
+    fn is_nullable(&mut self, wrapper: &Wrapper, place: Place<'a, '_>, content: &RustType) -> bool {
+        let (scope, name) = split_name(&wrapper.path);
+        if scope != place.message || !name.ends_with(NULLABLE_SUFFIX) {
+            return false;
+        }
+        let own = self.field_type(place.item, content, place.attributes);
+        name != last_segment(&content.path)
+            && !own.is_ok_and(|ty| ty.element.name() == wrapper.path)
+    }
+
     fn existing_wrapper(&self, old: &FieldType) -> Option<Wrapper> {
         let Element::Local(path) = &old.element else { return None };
         let mut fields = self.history().fields(path).filter(|_| !old.is_collection())?;
@@ -143,14 +155,6 @@ impl<'a> Drafter<'a> {
 }
 
 impl Wrapper {
-    /// Whether this wraps the field's `Option`, instead of being the message for its `content`.
-    fn is_nullable(&self, place: Place<'_, '_>, content: &RustType) -> bool {
-        let (scope, name) = split_name(&self.path);
-        scope == place.message
-            && name.ends_with(NULLABLE_SUFFIX)
-            && name != last_segment(&content.path)
-    }
-
     /// Whether this wraps a list or map, instead of being the message for the items of `held`.
     fn can_hold(&self, held: &FieldType) -> bool {
         self.earlier.as_ref().is_some_and(FieldType::is_collection)

@@ -28,9 +28,8 @@ struct Backup {
     level: Level,
     #[serde(skip, default)]
     owner: Uuid,
-    #[cfg_attr(test, serde(default = "minute"))]
-    timeout: Duration,
-    #[serde(default = "thirty")]
+    timeout: Option<Duration>,
+    #[cfg_attr(test, serde(default = "thirty"))]
     keep_days: Option<u32>,
     #[serde(default = "disks")]
     disks: Vec<String>,
@@ -75,10 +74,6 @@ fn yes() -> bool {
     true
 }
 
-fn minute() -> Duration {
-    Duration::from_secs(60)
-}
-
 fn thirty() -> Option<u32> {
     Some(30)
 }
@@ -109,7 +104,7 @@ fn a_sent_none_zero_or_empty_list_survives() {
     let mut backup = Backup {
         notify: false,
         level: Level::Low,
-        timeout: Duration::ZERO,
+        timeout: Some(Duration::ZERO),
         keep_days: None,
         disks: Vec::new(),
         spares: None,
@@ -183,4 +178,33 @@ fn a_subset_inside_an_optional_map_is_found() {
     let limits = Some([(String::new(), Limits { note: None })].into());
     let omitted = Target::Bucket { limits, private: None }.omitted_field();
     assert_eq!(omitted.as_deref(), Some("bucket.limits.files"));
+}
+
+#[test]
+fn a_required_message_ignores_its_serde_default() {
+    #[qwerq::message(subset, schema = "tests/backups")]
+    #[derive(Debug, PartialEq)]
+    struct Backup {
+        #[cfg_attr(not(test), serde(default = "only_with_serde"))]
+        timeout: Duration,
+    }
+
+    assert_undecodable::<Backup>(b"", "field `timeout`: the field is missing");
+}
+
+#[test]
+fn a_message_that_is_named_like_a_wrapper_may_have_its_own_struct() {
+    #[qwerq::message(subset, schema = "tests/backups")]
+    #[derive(Debug, PartialEq)]
+    struct Backup {
+        keep_days: Option<Days>,
+    }
+
+    #[qwerq::message("backups.v1.Backup.KeepDaysOrNull", schema = "tests/backups")]
+    #[derive(Debug, PartialEq)]
+    struct Days {
+        value: Option<u16>,
+    }
+
+    assert_encoding(Backup { keep_days: Some(Days { value: None }) }, b"\x5a\0");
 }
