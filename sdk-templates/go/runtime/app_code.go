@@ -52,7 +52,8 @@ func FailWith(code AppCode, message string, details map[string]string) error {
 }
 
 // FromHandler reports whether a call failed because its handler returned err. The handler may then
-// have had effects, whatever the code is.
+// have had effects, whatever the code is. It reports false for an [ErrInvalidArgument] or
+// [ErrInternal] without details, which are never retryable.
 func FromHandler(err error) bool {
 	var failed *Error
 	return errors.As(err, &failed) && failed.Details[handlerDetail] != ""
@@ -67,12 +68,16 @@ func (c *Client) handlerError(queue string, err error) *wireError {
 	}
 	sent := toWireError(err)
 
-	var failed *Error
 	if Code(sent.Code) == ErrInternal {
 		c.log.report(failure(line{queue: queue, why: withType(err)}, err))
-	} else if errors.As(err, &failed) && (failed.isRemote || failed.called != "") {
+	} else if isRelayedFault(err) {
 		const event = "a handler relayed the failure of its own request; check for it, and return your own code"
 		c.log.report(line{event: event, queue: queue, why: err.Error()})
+	}
+
+	// Released programs expect a plain invalid-argument or internal to have no details.
+	if len(sent.Details) == 0 && (Code(sent.Code) == ErrInvalidArgument || Code(sent.Code) == ErrInternal) {
+		return sent
 	}
 
 	// Concurrent handlers may return the same error value.
@@ -81,4 +86,15 @@ func (c *Client) handlerError(queue string, err error) *wireError {
 	details[handlerDetail] = queue
 	sent.Details = details
 	return sent
+}
+
+// isRelayedFault reports whether err is the failure of a request that the handler made. Unlike the
+// result of [Fail], that has a cause or names a queue. Passing on an application error or
+// invalid-argument does not count, because those are answers.
+func isRelayedFault(err error) bool {
+	var failed *Error
+	if !errors.As(err, &failed) || failed.Code == codeApplication || failed.Code == ErrInvalidArgument {
+		return false
+	}
+	return failed.cause != nil || failed.Details["queue"] != "" || FromHandler(err)
 }

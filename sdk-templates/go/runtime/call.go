@@ -47,8 +47,7 @@ func (c *Client) Call(ctx context.Context, queue string, payload []byte, options
 
 func (c *Client) call(ctx context.Context, to destination, payload []byte, options []PublishOption) (Reply, error) {
 	if len(c.settings.hooks) == 0 && len(options) == 0 {
-		reply, err := c.sendCall(ctx, to, payload, nil)
-		return reply, withCalled(err, to.queue)
+		return c.sendCall(ctx, to, payload, nil)
 	}
 
 	request := &Publishing{Queue: to.queue}
@@ -63,8 +62,7 @@ func (c *Client) call(ctx context.Context, to destination, payload []byte, optio
 			// Tracing must not make a valid call fail.
 			o.headers = given
 		}
-		reply, err := c.sendCall(ctx, to, payload, o.headers)
-		return reply, withCalled(err, to.queue)
+		return c.sendCall(ctx, to, payload, o.headers)
 	})
 }
 
@@ -102,16 +100,4 @@ func (c *Client) sendCall(ctx context.Context, to destination, payload []byte, h
 		return Reply{}, response.Error.fromWire()
 	}
 	return Reply{response.Payload, fromWireHeaders(response.Headers)}, nil
-}
-
-// withCalled returns err with the name of the called queue, if its type has room for that.
-func withCalled(err error, queue string) error {
-	failed, ok := err.(*Error)
-	if !ok {
-		return err
-	}
-	// All pending requests share the error that ends a client.
-	named := *failed
-	named.called = queue
-	return &named
 }

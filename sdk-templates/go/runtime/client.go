@@ -59,6 +59,7 @@ type Client struct {
 	frameRoom        int         // last negotiated frame capacity, in bytes
 	cluster          bool        // the last broker was a cluster node
 	resendsSubmits   bool        // the last broker had the feature 0.1.5
+	failsSubmits     bool        // see stopResendingSubmits
 	retryKeys        *retryKeys
 	closing          bool
 	unconfirmed      error // set if work was unconfirmed at close

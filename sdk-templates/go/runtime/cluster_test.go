@@ -281,6 +281,7 @@ func TestASubmitFailsAfterTheRetryBudgetEvenIfTheBrokerStaysDown(t *testing.T) {
 		}
 		c.mu.Unlock()
 	}
+	<-receipt.done // Wait would fail it at once.
 	var lost *DisconnectedError
 	if _, err := receipt.Wait(ctx); !errors.As(err, &lost) || !lost.MaybeStored {
 		t.Error(err)

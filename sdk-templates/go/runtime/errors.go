@@ -42,10 +42,6 @@ type Error struct {
 	// RetryAfter is the suggested delay before retrying, or zero if there is no suggestion.
 	RetryAfter time.Duration
 	cause      error
-	// The queue of the call that failed, if any.
-	called string
-	// Whether the error was received from the broker.
-	isRemote bool
 }
 
 // Fail returns an [*Error] with the given code and message. Return it from a call handler to pass
@@ -56,8 +52,9 @@ func Fail(code Code, message string) error {
 
 func (e *Error) Error() string {
 	text := fmt.Sprintf("%s (%d): %s", e.Name, uint32(e.Code), e.Message)
-	if e.called != "" && !strings.Contains(e.Message, e.called) {
-		text += " (calling " + e.called + ")"
+	// Other codes print as in earlier releases, because programs forward and compare the text.
+	if queue := e.Details[handlerDetail]; e.Code == codeApplication && !strings.Contains(e.Message, queue) {
+		text += " (calling " + queue + ")"
 	}
 	return text
 }
@@ -236,7 +233,7 @@ func (e *wireError) fromWire() error {
 	}
 	said := &Error{
 		Code: Code(e.Code), Name: e.Name, Message: e.Message, Details: e.Details,
-		RetryAfter: duration(e.RetryAfterMS), isRemote: true,
+		RetryAfter: duration(e.RetryAfterMS),
 	}
 	if said.Code.protocol() {
 		return fmt.Errorf("%w: %w", ErrProtocol, said)

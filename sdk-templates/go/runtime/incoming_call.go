@@ -41,7 +41,7 @@ func (i *incomingCall) serve(r *responder) wireCallResponse {
 }
 
 func (i *incomingCall) handle(r *responder) (reply Reply, err error) {
-	defer recovered(&err) // A hook may panic too.
+	defer recovered(&err)
 	i.context.parent = r.handling
 	defer i.context.end()
 	i.request = Request{r.subscription.queue, i.wire.Payload, fromWireHeaders(i.wire.Headers), i.wire.SchemaVersion}

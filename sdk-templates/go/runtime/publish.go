@@ -39,7 +39,8 @@ func (c *Client) Publish(ctx context.Context, queue string, payload []byte, opti
 // program exits, to flush pending messages.
 //
 // If the connection is lost, the client resends the message for up to two minutes, and the broker
-// stores it once. A single broker needs version 0.1.5 for that.
+// stores it once. With a single broker, it does so only until the program first checks a receipt or
+// calls Close. From then on such messages fail at once, so that the program can handle them.
 //
 // Messages that one goroutine submits to one queue are stored in order, unless they are resent
 // because the broker is overloaded.
@@ -118,6 +119,9 @@ func (c *Client) handIn(ctx context.Context, to destination, message Outgoing, i
 	receipt.end, receipt.need, receipt.deduplicates = end, encoded.need, encoded.deduplicates
 	if is == unattended {
 		receipt.submittedTo = to.queue
+		if !c.failsSubmits {
+			receipt.resender = c
+		}
 	}
 	l.track(receipt)
 	c.list(l)

@@ -59,6 +59,7 @@ type Receipt struct {
 	done      chan struct{}
 	published Published
 	err       error
+	resender  *Client // the client to notify when the program checks the receipt, or nil
 
 	// Guarded by the client's lock.
 	batch        *batch
@@ -74,7 +75,7 @@ type Receipt struct {
 // without cancelling the publish.
 func (r *Receipt) Wait(ctx context.Context) (Published, error) {
 	select {
-	case <-r.done:
+	case <-r.Done():
 		return r.published, r.err
 	default:
 	}
@@ -87,7 +88,14 @@ func (r *Receipt) Wait(ctx context.Context) (Published, error) {
 }
 
 // Done returns a channel that is closed when the result is available.
-func (r *Receipt) Done() <-chan struct{} { return r.done }
+func (r *Receipt) Done() <-chan struct{} {
+	if c := r.resender; c != nil {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.stopResendingSubmits()
+	}
+	return r.done
+}
 
 func newReceipt() *Receipt { return &Receipt{done: make(chan struct{})} }
 
@@ -226,11 +234,26 @@ func (c *Client) withKey(item []byte, keyed bool) (_ []byte, isKeyed bool, retry
 // withSubmitKey is withKey for a submitted message, which is also resent to a single broker. Other
 // publishes fail at once there, so that their callers can use a fallback.
 func (c *Client) withSubmitKey(item []byte, keyed bool) (_ []byte, isKeyed bool, retry uint64) {
-	if !keyed && c.resendsSubmits {
+	if !keyed && c.resendsSubmits && !c.failsSubmits {
 		return c.withRetryKey(item)
 	}
 	return c.withKey(item, keyed)
 }
+
+// stopResendingSubmits makes submitted messages fail with their connection to a single broker, like
+// other publishes. A program that checks receipts or closes the client must not wait for an outage
+// to end. The caller must hold Client.mu.
+func (c *Client) stopResendingSubmits() {
+	if !c.failsSubmits {
+		c.failsSubmits = true
+		if c.session == nil {
+			c.failLatePublishes()
+		}
+	}
+}
+
+// mayResend reports whether messages with retry keys outlast their connection.
+func (c *Client) mayResend() bool { return c.cluster || !c.failsSubmits }
 
 func (c *Client) withRetryKey(item []byte) (_ []byte, isKeyed bool, retry uint64) {
 	retry, key := c.retryKeys.take()
@@ -245,12 +268,12 @@ func (c *Client) resendable(b *batch, maybeStored bool) *batch {
 	if b.lostAt.IsZero() {
 		b.lostAt = time.Now()
 	}
-	return c.keep(b, func(e *entry) bool { return e.keyed && (e.retry == 0 || c.retryKeys.isKept(e.retry)) }, lostInFlight)
+	return c.keep(b, func(e *entry) bool { return e.keyed && (e.retry == 0 || c.mayResend() && c.retryKeys.isKept(e.retry)) }, lostInFlight)
 }
 
-// inTime fails the messages whose retry keys may have expired, and returns the rest.
+// inTime fails the messages whose retry keys no longer apply, and returns the rest.
 func (c *Client) inTime(b *batch) *batch {
-	if b.lostAt.IsZero() || time.Since(b.lostAt) <= retryBudget {
+	if b.lostAt.IsZero() || c.mayResend() && time.Since(b.lostAt) <= retryBudget {
 		return b
 	}
 	return c.keep(b, func(e *entry) bool { return e.retry == 0 }, lostInFlight)

@@ -1,4 +1,4 @@
-// The responder's side of calls: a pool of goroutines that grows on demand, up to the concurrency.
+// The responder's side of calls: one goroutine for each call, up to the concurrency.
 // incoming_call.go runs and answers each call.
 
 package qwerq
@@ -55,28 +55,18 @@ func Together(ctx context.Context, functions ...func(context.Context) error) err
 	return context.Cause(ctx)
 }
 
-// responder runs the handlers of one subscription. While calls wait, one more goroutine is always
-// on its way to them, so a handler that blocks delays no other call. Quick handlers share a
-// goroutine, which saves a wakeup for each call.
+// responder runs the handlers of one subscription. It never reuses a goroutine, because a handler
+// may leave state on it, such as a locked thread or profiler labels.
 type responder struct {
 	subscription *Subscription
 	handler      func(context.Context, *Request) (Reply, error)
 	// The parent of the handlers' contexts.
 	handling context.Context
-	// Signalled when the last goroutine has ended.
+	// Signalled when the last handler of an ended subscription has returned.
 	emptied chan struct{}
 
-	// The remaining fields are guarded by Client.mu.
-	places map[*place]struct{}
-	idle   int
-	wakeUp sync.Cond
-	waking bool // a goroutine is about to look for a call
-}
-
-// place is the state of one goroutine of a responder.
-type place struct {
-	// The deadline of its call. It is zero if there is none, or if the call was logged as stuck.
-	deadline time.Time
+	// The running calls, and whether each was logged as stuck. Guarded by Client.mu.
+	running map[*incomingCall]bool
 }
 
 func (s *Subscription) serveCalls(ctx context.Context, handler func(context.Context, *Request) (Reply, error)) error {
@@ -87,13 +77,7 @@ func (s *Subscription) serveCalls(ctx context.Context, handler func(context.Cont
 	defer context.AfterFunc(handling, s.quit)()
 	defer c.awaitWrite()
 
-	r := &responder{subscription: s, handling: handling, emptied: make(chan struct{}, 1), places: map[*place]struct{}{}}
-	r.wakeUp.L = &c.mu
-	// Hooks see a handler's panic as its error.
-	r.handler = func(ctx context.Context, request *Request) (reply Reply, err error) {
-		defer recovered(&err)
-		return handler(ctx, request)
-	}
+	r := &responder{subscription: s, handler: handler, handling: handling, emptied: make(chan struct{}, 1), running: map[*incomingCall]bool{}}
 	c.mu.Lock()
 	s.responder = r
 	r.dispatch()
@@ -119,7 +103,6 @@ func (r *responder) supervise() (interrupted error) {
 			leaving = nil
 		case <-done:
 			done, interrupted = nil, r.handling.Err()
-			r.wakeUp.Broadcast()
 		case <-r.emptied:
 		case now := <-ticker.C:
 			for range r.takeStuck(now) {
@@ -128,7 +111,7 @@ func (r *responder) supervise() (interrupted error) {
 		}
 		s.client.mu.Lock()
 		r.dispatch()
-		finished = done == nil && len(r.places) == 0
+		finished = done == nil && len(r.running) == 0
 		s.client.mu.Unlock()
 	}
 	return interrupted
@@ -139,91 +122,55 @@ func (r *responder) takeStuck(now time.Time) (stuck int) {
 	c := r.subscription.client
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for p := range r.places {
-		if !p.deadline.IsZero() && now.Sub(p.deadline) >= returnTimeout {
-			p.deadline = time.Time{}
+	for call, isLogged := range r.running {
+		if !isLogged && now.Sub(call.context.deadline) >= returnTimeout {
+			r.running[call] = true
 			stuck++
 		}
 	}
 	return stuck
 }
 
-// dispatch sends a goroutine to the waiting calls. If all are busy during a shutdown, the calls go
-// to another responder. The caller must hold Client.mu.
+// dispatch starts the waiting calls whose callers still wait. If all handlers are busy during a
+// shutdown, the calls go to another responder. The caller must hold Client.mu.
 func (r *responder) dispatch() {
 	s := r.subscription
-	switch {
-	case len(s.calls) == 0 || r.waking:
-	case r.idle > 0:
-		r.waking = true
-		r.wakeUp.Signal()
-	case uint32(len(r.places)) < s.options.concurrency:
-		r.waking = true
-		p := &place{}
-		r.places[p] = struct{}{}
-		go r.work(p)
-	case s.ending || s.over:
+	for len(s.calls) > 0 && uint32(len(r.running)) < s.options.concurrency {
+		call := s.calls[0]
+		s.calls[0] = nil
+		s.calls = s.calls[1:]
+		if time.Until(call.context.deadline) <= 0 {
+			call.forget(s.client)
+			continue
+		}
+		r.running[call] = false
+		go r.run(call)
+	}
+	if s.ending || s.over {
 		s.rerouteCalls()
 	}
 }
 
-// work answers calls until the subscription ends.
-func (r *responder) work(p *place) {
-	c, queue := r.subscription.client, r.subscription.queue
-	var call *incomingCall
+// run answers one call, and then starts the next.
+func (r *responder) run(call *incomingCall) {
+	s, c := r.subscription, r.subscription.client
+	var response wireCallResponse
+	hasReturned := false
 	defer func() {
-		if call != nil {
+		if !hasReturned {
 			// The handler has called runtime.Goexit, as t.FailNow does.
-			failed := c.handlerError(queue, errGoexit)
-			c.mu.Lock()
-			call.answer(c, &wireCallResponse{Error: failed})
+			response.Error = c.handlerError(s.queue, errGoexit)
 		}
-		r.remove(p)
-		c.mu.Unlock()
-	}()
 
-	c.mu.Lock()
-	r.waking = false
-	for call = r.next(); call != nil; call = r.next() {
-		p.deadline = call.context.deadline
-		r.dispatch()
-		c.mu.Unlock()
-		response := call.serve(r)
 		c.mu.Lock()
+		defer c.mu.Unlock()
 		call.answer(c, &response)
-		p.deadline = time.Time{}
-	}
-}
-
-// next waits for a call whose caller still waits. It returns nil when the subscription has ended.
-// The caller must hold Client.mu, which is released while waiting.
-func (r *responder) next() *incomingCall {
-	s := r.subscription
-	for {
-		for len(s.calls) > 0 {
-			call := s.calls[0]
-			s.calls[0] = nil
-			s.calls = s.calls[1:]
-			if time.Until(call.context.deadline) > 0 {
-				return call
-			}
-			call.forget(s.client)
+		delete(r.running, call)
+		r.dispatch()
+		if s.over && len(r.running) == 0 {
+			ring(r.emptied)
 		}
-		if s.over {
-			return nil
-		}
-		r.idle++
-		r.wakeUp.Wait()
-		r.idle--
-		r.waking = false
-	}
-}
-
-// remove frees the place of a goroutine that ends. The caller must hold Client.mu.
-func (r *responder) remove(p *place) {
-	delete(r.places, p)
-	r.dispatch()
-	if len(r.places) == 0 {
-		ring(r.emptied)
-	}
+	}()
+	response = call.serve(r)
+	hasReturned = true
 }

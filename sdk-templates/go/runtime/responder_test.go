@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"reflect"
 	"runtime"
+	"runtime/debug"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -45,10 +47,59 @@ func TestAHandlersErrorReachesItsCallerWithItsCode(t *testing.T) {
 			endings <- ending
 			p.sendCall(number)
 			err := p.callResponse().Error.fromWire()
-			if !errors.Is(err, want) || errors.Is(err, ErrAlreadyExists) || FromHandler(err) != (want != nil) {
+			if !errors.Is(err, want) || errors.Is(err, ErrAlreadyExists) || FromHandler(err) != (want != nil && !errors.Is(err, ErrInternal)) {
 				t.Errorf("%v instead of %v", err, want)
 			}
 		}
+	}
+}
+
+func TestAPlainErrorArrivesEqualToTheOneThatTheHandlerReturned(t *testing.T) {
+	c, p := newScripted(t).dial()
+	returned := Fail(ErrInvalidArgument, "no such article")
+	received := make(chan error)
+	go func() {
+		_, err := c.Call(ctx, "prices", nil)
+		received <- err
+	}()
+
+	p.send(opCallResponse, p.expect(opCall, &wireCall{}), &wireCallResponse{Error: c.handlerError("prices", returned)})
+	if err := <-received; !reflect.DeepEqual(err, returned) {
+		t.Errorf("%#v", err)
+	}
+}
+
+func TestEachCallHasItsOwnGoroutine(t *testing.T) {
+	c, p := newScripted(t).dial()
+	go c.Serve(ctx, "prices", func(context.Context, *Request) (Reply, error) {
+		goroutine, _, _ := strings.Cut(string(debug.Stack()), "[")
+		return Reply{Payload: []byte(goroutine)}, nil
+	}, Concurrency(1))
+	number := p.opens("").Subscription
+
+	p.sendCall(number)
+	first := string(p.callResponse().Payload)
+	p.sendCall(number)
+	if string(p.callResponse().Payload) == first {
+		t.Error("both calls ran on", first)
+	}
+}
+
+func TestAHookOfServeRecoversItsHandlersPanic(t *testing.T) {
+	hide := func(ctx context.Context, _ *Request, next func(context.Context) (Reply, error)) (_ Reply, err error) {
+		defer func() {
+			if recover() != nil {
+				err = Fail(ErrInternal, "hidden")
+			}
+		}()
+		return next(ctx)
+	}
+	c, p := newScripted(t).dial(WithHooks(Hooks{AroundServe: hide}))
+	go c.Serve(ctx, "prices", func(context.Context, *Request) (Reply, error) { panic("secret") })
+
+	p.sendCall(p.opens("").Subscription)
+	if failed := p.callResponse().Error; failed.Message != "hidden" {
+		t.Errorf("%+v", failed)
 	}
 }
 
@@ -64,7 +115,7 @@ func TestHandlersThatBlockAllRunAtOnce(t *testing.T) {
 	}, Concurrency(concurrency))
 	number := p.opens("").Subscription
 
-	// The first round starts the goroutines, and the second wakes them.
+	// The second round shows that the first has freed its places.
 	for range 2 {
 		arrived.Add(concurrency)
 		returned.Add(concurrency)

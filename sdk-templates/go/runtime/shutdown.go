@@ -167,6 +167,7 @@ func (c *Client) Close(ctx context.Context) error {
 	default:
 	}
 	c.stopTaking()
+	c.stopResendingSubmits()
 	c.mu.Unlock()
 	c.work.finish(ctx, c.settings.grace, c.ended)
 	return c.leave(ctx)

@@ -112,7 +112,10 @@ type options struct {
 	Prefetch        uint32
 	Weight          int
 	Tail            bool
-	DeadLetters     bool `json:"dead_letters"`
+	IgnoreReceipt   bool   `json:"ignore_receipt"`
+	RetryKeys       bool   `json:"retry_keys"`
+	CheckWhen       string `json:"check_when"`
+	DeadLetters     bool   `json:"dead_letters"`
 	Lane, ID, Rate  string
 	Shared, Group   string
 	Cron, TZ        string
@@ -306,7 +309,10 @@ func (p *player) run(s *step) (any, error) {
 		return map[bool]string{false: "published", true: "replaced"}[published.Replaced], err
 	case "submit":
 		receipt, err := p.client.Submit(ctx, o.Queue, []byte(o.Payload))
-		if err == nil {
+		for o.CheckWhen != "" && string(p.client.State()) != o.CheckWhen && ctx.Err() == nil {
+			time.Sleep(time.Millisecond)
+		}
+		if err == nil && !o.IgnoreReceipt {
 			_, err = receipt.Wait(ctx)
 		}
 		return nil, err
@@ -382,8 +388,8 @@ func (p *player) run(s *step) (any, error) {
 	case "call_error":
 		_, err := p.client.Call(ctx, o.Queue, []byte(o.Payload))
 		failed, ok := err.(*qwerq.Error)
-		if !ok || !strings.Contains(err.Error(), o.Queue) {
-			return nil, fmt.Errorf("the error does not name its method: %v", err)
+		if !ok || strings.HasSuffix(err.Error(), "(calling "+o.Queue+")") != (failed.Code == 1200) {
+			return nil, fmt.Errorf("only an application error must name its method: %v", err)
 		}
 		return fmt.Sprintf("%s retryable=%t handler=%s: %s", failed.Name, qwerq.IsRetryable(err), failed.Details["handler"], failed.Message), nil
 	case "state":

@@ -160,8 +160,13 @@ func (c *Client) handler(queue string, h *handling, function any, options []Cons
 
 // CallHandler is like [Client.Serve] but returns a [Handler] for a [Worker] to run.
 func (c *Client) CallHandler(queue string, handler func(context.Context, *Request) (Reply, error), options ...ConsumeOption) Handler {
+	// In a worker, hooks see a handler's panic as its error. Under Serve, they can recover it.
+	recovering := func(ctx context.Context, request *Request) (reply Reply, err error) {
+		defer recovered(&err)
+		return handler(ctx, request)
+	}
 	return Handler{queue, func(ctx context.Context, _ ConsumeOption) (*Subscription, func(context.Context) error, error) {
 		s, err := c.subscribeCalls(ctx, queue, options)
-		return s, func(ctx context.Context) error { return s.serveCalls(ctx, handler) }, err
+		return s, func(ctx context.Context) error { return s.serveCalls(ctx, recovering) }, err
 	}, nil}
 }
