@@ -57,7 +57,7 @@ def test_only_an_empty_reply_may_be_left_out() -> None:
     worker.call_handler(queues.WALLETS_GET_FUNDS)(nothing)  # type: ignore[arg-type]
 
     async def main() -> None:
-        async with testing.StandIn() as broker:
+        async with testing.StandIn() as broker, broker.serving():
             wallets = queues.Queues(broker.client).wallets
             wallets.freeze.serve(nothing)
             wallets.get_funds.serve(nothing)  # type: ignore[arg-type]

@@ -43,7 +43,10 @@ from .process_pool import ProcessPool
 from .progress import Progress
 from .publish import Published, PublishedParts, PublishOptions
 from .publish_batch import Receipt
-from .pydantic_models import from_pydantic, to_pydantic
+
+# These two are not in `__all__`, so that `import *` does not replace a program's own converters.
+from .pydantic_models import from_pydantic as from_pydantic
+from .pydantic_models import to_pydantic as to_pydantic
 from .queue import BaseQueue, BaseResultQueue, Queue, ResultQueue
 from .queues import Queues
 from .responder import Request, Responder
@@ -156,8 +159,6 @@ __all__ = [
     "call_handler",
     "check_value_rules",
     "connect",
-    "from_pydantic",
     "require_runtime",
-    "to_pydantic",
     "unwrap_json",
 ]

@@ -78,6 +78,7 @@ class Connection:
         self.is_cluster = False
         # Whether submitted messages are resent to the most recent broker.
         self.resends_submits = False
+        self._fails_submits = False
         # Bytes that one frame carries, as last negotiated.
         self.frame_room = FRAME_BYTES_DEFAULT - FRAME_OVERHEAD
         self.grace = grace
@@ -139,6 +140,19 @@ class Connection:
         self._loop.call_later(
             SLOW_PUBLISH / 5, self._watch_publishes, self.work.publish_answers, since
         )
+
+    def stop_resending_submits(self) -> None:
+        """Makes submitted messages fail with their connection to a single broker, like publishes.
+
+        A program that checks receipts or closes the client must not wait for an outage to end.
+        """
+        if self._fails_submits or self.is_cluster:
+            return
+        self._fails_submits = True
+        self.resends_submits = False
+        self.work.retry_keys.abandon()
+        if self.session is None:
+            fail_late(self.work, is_over=True)
 
     def halt(self) -> None:
         """Stops handing out messages ahead of shutdown. Safe in any thread or signal handler."""
@@ -227,7 +241,9 @@ class Connection:
         session = Session(self.work, link)
         self._session = session
         self.is_cluster = link.agreed.is_cluster
-        self.resends_submits = self.is_cluster or V0_1_5 in link.agreed.features
+        self.resends_submits = self.is_cluster or (
+            V0_1_5 in link.agreed.features and not self._fails_submits
+        )
         self.frame_room = max(link.agreed.max_frame_bytes - FRAME_OVERHEAD, 1024)
         link.hand_over(session)
         return session
@@ -269,6 +285,7 @@ class Connection:
     async def _end_with_loop(self) -> None:
         """Flushes acks and publishes while `asyncio.run` waits for its cancelled tasks."""
         self._is_loop_ending = self.work.running.is_stopping = True
+        self.stop_resending_submits()
         session = self.session
         if session is None:
             self._end(ClosedError())
@@ -407,6 +424,7 @@ class Connection:
             return
         running = self.work.running
         running.is_stopping = True
+        self.stop_resending_submits()
         began = monotonic()
         is_heard = await self._stop_taking()
         await running.finished(self.grace)

@@ -67,8 +67,6 @@ class QwerqError(Exception):
     """Machine-readable details, such as `path`, `offset`, `type`, `version`, `limit` or `queue`."""
     retry_after: float | None
     """The suggested delay before a retry, in seconds, or None if the broker sent none."""
-    # The queue whose call has failed. It is not in `message`, which programs compare.
-    _called_queue = ""
 
     def __init__(
         self,
@@ -88,7 +86,12 @@ class QwerqError(Exception):
 
     def __str__(self) -> str:
         text = f"{self.code}: {self.message}"
-        return text if self._called_queue in text else f"{text} (calling {self._called_queue})"
+        # Other codes print as in earlier releases, because programs forward and compare the text.
+        # A subclass with its own constructor may have no number.
+        if getattr(self, "number", 0) != APPLICATION_ERROR:
+            return text
+        queue = self.details.get("handler", "")
+        return text if queue in text else f"{text} (calling {queue})"
 
     def __reduce__(self) -> tuple[Any, ...]:
         # Errors travel between processes (multiprocessing, pytest-xdist), whatever their own

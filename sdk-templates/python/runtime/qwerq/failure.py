@@ -8,7 +8,7 @@ from typing import cast
 
 from . import opcode
 from .durations import Duration, delay_milliseconds, milliseconds
-from .errors import CallError, DecodeError, QwerqError
+from .errors import APPLICATION_ERROR, CallError, DecodeError, QwerqError
 from .lease import ACK, LeaseAction, snoozed
 from .wire import Error
 
@@ -23,7 +23,7 @@ __all__ = [
     "action_of",
     "cause_of",
     "handler_error",
-    "is_relayed",
+    "is_relayed_fault",
     "limited",
     "members_of",
     "reason_of",
@@ -221,12 +221,19 @@ def _text(error: BaseException, with_types: bool, depth: int = 0) -> str:
 def handler_error(error: BaseException, queue: str) -> Error:
     """Like `wire_error`, with the detail that shows the caller that a handler has run."""
     answer = wire_error(error)
-    answer.details = {**answer.details, "handler": queue}
+    # Released programs expect a plain `invalid-argument` or `internal` to have no details.
+    if answer.details or answer.name not in ("invalid-argument", "internal"):
+        answer.details = {**answer.details, "handler": queue}
     return answer
 
 
-def is_relayed(error: BaseException) -> bool:
-    """Returns whether a handler has let the failure of one of its own requests escape."""
+def is_relayed_fault(error: BaseException, answer: Error) -> bool:
+    """Returns whether a handler has let the failure of one of its own requests escape.
+
+    An application error or `invalid-argument` does not count, because those are answers.
+    """
+    if answer.code == APPLICATION_ERROR or answer.name == "invalid-argument":
+        return False
     return isinstance(error, QwerqError) and not isinstance(error, CallError)
 
 

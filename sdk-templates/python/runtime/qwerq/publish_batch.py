@@ -67,6 +67,7 @@ class Receipt:
         "maybe_stored",
         "messages",
         "need",
+        "on_check",
         "queue",
         "retry",
         "state",
@@ -78,6 +79,8 @@ class Receipt:
         self.queue = queue
         # Whether `submit` returned this receipt, which may then never be awaited.
         self.is_submitted = False
+        # Called when the program asks for the result of a submitted message.
+        self.on_check: Callable[[], None] | None = None
         self.item = item
         # It has an idempotency key, so that it may go out twice; and the number of that key, if it
         # is the client's own.
@@ -105,6 +108,8 @@ class Receipt:
     @property
     def result(self) -> Published | QwerqError | None:
         """The confirmation or error, or None while the publish is pending."""
+        if self.on_check is not None:
+            self.on_check()
         return self._result
 
     def resolve(self, result: Published | QwerqError) -> None:
@@ -125,12 +130,14 @@ class Receipt:
 
     def when_resolved(self, act: Callable[[Published | QwerqError], None]) -> None:
         """Calls `act` with the result as soon as it is known."""
-        if self._result is None:
+        if (result := self.result) is None:
             self._when_resolved = act
         else:
-            act(self._result)
+            act(result)
 
     def __await__(self) -> Generator[Any, None, Published]:
+        if self.on_check is not None:
+            self.on_check()
         while self._result is None:
             if self._waiter is None or self._waiter.done():
                 self._waiter = get_running_loop().create_future()

@@ -143,17 +143,20 @@ def put_back(work: Work, batches: Iterable[tuple[PublishQueue, Batch]]) -> None:
             work.list(queue, first=True)
 
 
-def in_time(work: Work, batch: Batch) -> Batch | None:
+def in_time(work: Work, batch: Batch, is_over: bool = False) -> Batch | None:
     """Fails messages whose retry keys the broker may have forgotten, and returns the rest."""
-    if batch.lost_at is None or monotonic() - batch.lost_at <= RETRY_BUDGET:
+    if batch.lost_at is None or (not is_over and monotonic() - batch.lost_at <= RETRY_BUDGET):
         return batch
     return _keep(work, batch, lambda entry: not entry.retry)
 
 
-def fail_late(work: Work) -> None:
-    """Fails the messages that can no longer be resent, so that they do not outlast an outage."""
+def fail_late(work: Work, *, is_over: bool = False) -> None:
+    """Fails the messages that can no longer be resent, so that they do not outlast an outage.
+
+    With `is_over`, that includes the messages whose retry budget has time left.
+    """
     for queue in work.publish_queues:
-        queue.revise(lambda batch: in_time(work, batch))
+        queue.revise(lambda batch: in_time(work, batch, is_over))
 
 
 def supported(work: Work, batch: Batch | None, features: frozenset[str]) -> Batch | None:

@@ -135,7 +135,9 @@ class Publisher:
         except BaseException as error:
             self._forgo(receipt, error)
             raise
-        receipt.is_submitted = is_submitted
+        if is_submitted:
+            receipt.is_submitted = True
+            receipt.on_check = self._connection.stop_resending_submits
         queue.push(receipt)
         if not queue.is_listed:
             self._work.list(queue)

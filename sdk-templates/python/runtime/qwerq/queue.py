@@ -176,7 +176,9 @@ class BaseQueue(Generic[T, Group, Body, Records]):
         failure is logged if nothing is awaiting it.
 
         If the connection is lost, the client resends the message for up to two minutes, and the
-        broker stores it once. A single broker needs version 0.1.5 for that.
+        broker stores it once. With a single broker, it does so only until the program first checks
+        a receipt or closes the client. From then on such messages fail at once, so that the program
+        can handle them.
         """
         return await self._client._publisher.submit(
             self.name, self._fingerprint, self._encode(message), options or NO_OPTIONS

@@ -16,7 +16,7 @@ from .codec import utf8
 from .delivery import Decode
 from .delivery_decoder import Deliver
 from .errors import ClosedError, DecodeError, QwerqError
-from .failure import INTERNAL, handler_error, is_relayed
+from .failure import INTERNAL, handler_error, is_relayed_fault
 from .hooks import Hooks, run_around
 from .option_features import Need
 from .report import warn, warn_once
@@ -287,7 +287,7 @@ class Responder:
         """Logs a failure, unless it is the handler's deliberate answer or the caller's fault."""
         if answer.code == INTERNAL:
             text = f"a call failed: {answer.message}"
-        elif is_relayed(error) and not isinstance(error, _UndecodableRequest):
+        elif is_relayed_fault(error, answer) and not isinstance(error, _UndecodableRequest):
             text = (
                 f"a handler relayed an error; if it is expected, raise a CallError: {answer.name}"
             )

@@ -13,7 +13,7 @@ from .codec import decode, encode
 from .contract import CallContract, decoder, encode_message, type_name
 from .delivery import raw
 from .durations import Duration, milliseconds, seconds
-from .errors import DecodeError, QwerqError, UnavailableError, from_wire
+from .errors import DecodeError, UnavailableError, from_wire
 from .hooks import run_around
 from .outbox_row import headers_fit
 from .queue import payload_of
@@ -110,21 +110,16 @@ class Service(Generic[I, O]):
             asked.refresh = partial(_with_time_left, call, monotonic() + limit)
         try:
             payload, _ = await limited(connection.request(asked), limit)
-            response = decode(CallResponse, payload)
-            if response.warning:
-                warn_once(response.warning, queue=self.name)
-            if response.error is not None:
-                raise from_wire(response.error)
         except asyncio.TimeoutError:
             message = f"nobody on queue {self.name} replied within {limit:g} s"
             if connection.state == "reconnecting":
                 message += "; there is no connection to the broker"
             raise UnavailableError("timeout", message) from None
-        except QwerqError as failure:
-            # All requests share the error that has ended the connection.
-            if failure is not connection.closed:
-                failure._called_queue = self.name
-            raise
+        response = decode(CallResponse, payload)
+        if response.warning:
+            warn_once(response.warning, queue=self.name)
+        if response.error is not None:
+            raise from_wire(response.error)
         try:
             return cast(O, self._decode[1](response.payload))
         except Exception as error:

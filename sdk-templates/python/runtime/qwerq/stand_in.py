@@ -21,8 +21,8 @@ from .codec import decode, encode
 from .codes import NUMBERS
 from .connect import Link
 from .django_connections import SharedConnections, shared_connections
-from .errors import RefusedError
-from .failure import handler_error
+from .errors import APPLICATION_ERROR, RefusedError
+from .failure import handler_error, wire_error
 from .flow_control import PRIORITY_DEFAULT
 from .frame import FRAME_BYTES_DEFAULT, Frame, FrameDecoder, encode_frame
 from .hooks import Hooks
@@ -134,7 +134,7 @@ class StandIn:
         """Creates the fake broker.
 
         `services` maps queue names to functions that take a request payload and return the reply
-        payload. Other calls go to the responders of `Service.serve` and `serving`. `hooks` are
+        payload. Other calls fail with `no-responders`, except during `serving`. `hooks` are
         installed on the client.
 
         `realistic` adds pauses, counts and schedules, which otherwise fail with `unsupported`.
@@ -155,6 +155,7 @@ class StandIn:
         self._drain: Drain | None = None
         self._services = dict(services or {})
         self._calls: dict[bytes, _OpenCall] = {}
+        self._serving_blocks = 0
         self._consumers: list[_Consumer] = []
         self._lent: dict[bytes, _Lent] = {}
         self._deliveries = 0
@@ -248,16 +249,20 @@ class StandIn:
 
     @asynccontextmanager
     async def serving(self, *workers: Worker) -> AsyncGenerator[None]:
-        """Runs the workers on this broker during the block, so that they answer calls."""
+        """Runs the workers during the block, and passes calls to them and to `Service.serve`."""
         if (connections := shared_connections.get()) is not None:
             connections.is_enabled = True
 
-        async with AsyncExitStack() as stack:
-            for worker in workers:
-                task = await stack.enter_async_context(running(worker, self._connect))
-                if task.done():
-                    task.result()
-            yield
+        self._serving_blocks += 1
+        try:
+            async with AsyncExitStack() as stack:
+                for worker in workers:
+                    task = await stack.enter_async_context(running(worker, self._connect))
+                    if task.done():
+                        task.result()
+                yield
+        finally:
+            self._serving_blocks -= 1
 
     def make_due(self, queue: str) -> int:
         """Makes the queue's delayed and snoozed messages due, and returns their number."""
@@ -570,7 +575,10 @@ class StandIn:
         try:
             response.payload = await awaited(service)(call.payload)
         except Exception as error:
-            response.error = handler_error(error, call.queue)
+            response.error = wire_error(error)
+            # Released tests compare the details of the other codes.
+            if response.error.code == APPLICATION_ERROR:
+                response.error = handler_error(error, call.queue)
         transport.say(opcode.CALL_RESPONSE, id, encode(response))
 
     async def _forward(self, call: wire.Call) -> wire.CallResponse | wire.Error:
@@ -580,7 +588,7 @@ class StandIn:
             for one in self._consumers
             if one.request.role == wire.ROLE_SERVE and one.request.queue == call.queue
         ]
-        if not responders:
+        if not responders or not self._serving_blocks:
             return wire.Error(2004, "no-responders", f"nobody serves queue {call.queue}")
 
         responder = responders[-1]

@@ -13,6 +13,7 @@ import pytest
 from support import Playing, broker
 
 import qwerq
+from qwerq import testing
 
 Run = Callable[[Coroutine[Any, Any, Any]], Any]
 
@@ -148,3 +149,29 @@ def test_a_plain_handler_answers_a_call_that_crosses_its_workers_stop(
         worker: qwerq.Worker = qwerq.Worker(address, on_ready=lambda: worker.stop())
         worker.call_handler("prices")(plain)
         run(worker.serve())
+
+
+def test_the_stand_in_passes_calls_to_responders_only_while_serving(run: Run) -> None:
+    async def main() -> None:
+        async with testing.StandIn() as stand_in:
+            service = stand_in.client.service("echo")
+            await service.serve(answer).ready()
+            with pytest.raises(qwerq.UnavailableError, match="no-responders"):
+                await service.call(b"tea")
+            async with stand_in.serving():
+                assert await service.call(b"tea") == b"tea"
+
+    run(main())
+
+
+def test_a_service_of_the_stand_in_fails_with_its_own_details_and_text(run: Run) -> None:
+    def refuse(_: bytes) -> bytes:
+        raise qwerq.CallError("invalid-argument", "no", details={"field": "article"})
+
+    async def main() -> None:
+        async with testing.StandIn(services={"prices": refuse}) as stand_in:
+            with pytest.raises(qwerq.RefusedError, match=r"^invalid-argument: no$") as raised:
+                await stand_in.client.service("prices").call(b"")
+            assert raised.value.details == {"field": "article"}
+
+    run(main())

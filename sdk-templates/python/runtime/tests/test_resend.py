@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 from support import broker as playing_broker
+from support import until
 
 import qwerq
 from qwerq import publish_sent
@@ -40,7 +41,7 @@ def test_keys_that_are_settled_in_any_order_are_all_retired() -> None:
 
 
 def test_a_submit_fails_after_the_retry_budget_even_if_the_broker_stays_down(
-    run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.setattr(publish_sent, "RETRY_BUDGET", 0.1)
     steps: list[dict[str, Any]] = [
@@ -52,6 +53,7 @@ def test_a_submit_fails_after_the_retry_budget_even_if_the_broker_stays_down(
     async def main(address: Any) -> None:
         async with qwerq.connect(address) as client:
             receipt = await client.queue("notes").submit(b"x")
+            await until("the message fails", lambda: "message has failed" in caplog.text)
             with pytest.raises(qwerq.DisconnectedError) as failure:
                 await receipt
             assert failure.value.maybe_stored

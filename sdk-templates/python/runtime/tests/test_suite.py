@@ -183,7 +183,11 @@ class Player:
         return "replaced" if published.replaced else "published"
 
     async def do_submit(self, o: dict[str, Any], _: dict[str, Any]) -> None:
-        await (await self.queue(o["queue"]).submit(o["payload"].encode()))
+        receipt = await self.queue(o["queue"]).submit(o["payload"].encode())
+        if "check_when" in o:
+            await self.do_state(o["check_when"], {})
+        if not o.get("ignore_receipt"):
+            await receipt
 
     async def do_seek(self, o: dict[str, Any], _: dict[str, Any]) -> None:
         await self.connected().admin.seek(o["queue"], o["group"], "beginning")
@@ -427,9 +431,10 @@ class Player:
         return reply.decode()
 
     async def do_call_error(self, o: dict[str, Any], step: dict[str, Any]) -> str:
-        with pytest.raises(qwerq.QwerqError, match=o["queue"]) as raised:
+        with pytest.raises(qwerq.QwerqError) as raised:
             await self.do_call(o, step)
         error = raised.value
+        assert str(error).endswith(f"(calling {o['queue']})") == (error.number == 1200)
         retryable = str(error.retryable).lower()
         handler = error.details.get("handler", "")
         return f"{error.code} retryable={retryable} handler={handler}: {error.message}"
