@@ -1,10 +1,7 @@
 // The error with which a handler fails a call. `responder` sends it.
 
 import { NUMBERS } from "./codes.js";
-import { type ErrorCode, QwerqError } from "./errors.js";
-
-/** The number of every code that the broker does not define. */
-const APPLICATION_ERROR = 1200;
+import { APPLICATION_ERROR, type ErrorCode, QwerqError } from "./errors.js";
 
 /** Any code. Editors suggest the standard ones. */
 type Code =

@@ -23,7 +23,7 @@ import { Outbox, watched } from "./outbox.js";
 import { type PartsOptions, type PublishedParts, publishSet } from "./parts.js";
 import { type Identity, programIdentity } from "./identity.js";
 import { type HeadersInit, type Published, type PublishOptions, wireHeaders } from "./publish.js";
-import { type OutMessage, Publisher, type Receipt } from "./publisher.js";
+import { type OutMessage, Publisher, type Receipt, resentUntilRead } from "./publisher.js";
 import type { Fingerprint, Reply, Request } from "./request.js";
 import { type CallContext, Responder, type ServeOptions } from "./responder.js";
 import { type Processed, RAW_RESULTS, RESULTS, returning } from "./results.js";
@@ -240,6 +240,7 @@ export class Client implements AsyncDisposable {
   /** @internal A worker has stopped. Has its work confirmed. The client stays open, but lets the process end when it has nothing to do. */
   async workerStopped(isLast = false): Promise<void> {
     const connection = this.#connection;
+    connection.stopResendingSubmits();
     // A WebSocket keeps the process alive until it is closed.
     if (connection.stopped !== undefined || (!connection.loosen() && this.#isWorker && connection.work.receivers.size === 0)) {
       return this.close();
@@ -273,14 +274,25 @@ export class Client implements AsyncDisposable {
 
   /**
    * Hands one message in and resolves as soon as the window has room for it. If the connection is lost, the client resends the message for up to
-   * two minutes, and the broker stores it once. A single broker needs version 0.1.5 for that.
+   * two minutes, and the broker stores it once. With a single broker, it does so only outside handlers, and only until the program first reads a
+   * receipt's `result`, stops a worker or closes the client. Otherwise the message fails at once, so that the program can handle it.
    */
   submit(queue: string, payload: Uint8Array, options: PublishOptions = {}, contract: Uint8Array = NO_CONTRACT): Promise<Receipt> {
     const watch = Outbox.watcher();
     // A receipt may be dropped.
     const failed = (error: unknown): void => this.#connection.work.log.warn("a submitted message has failed", { queue, why: reasonOf(error) });
+    if (watch !== undefined) {
+      // The handler's attempt waits for the result, so this is an awaited publish.
+      const watchResult = ({ result }: Receipt): Receipt => {
+        result.catch(failed);
+        return { result: watch(result, true) };
+      };
+      return watch(this.#publisher.submit(queue, payload, options, contract).then(watchResult));
+    }
+
+    const connection = this.#connection;
     const submitted = this.#publisher.submit(queue, payload, options, contract, failed);
-    return watch === undefined ? submitted : watch(submitted.then(({ result }) => ({ result: watch(result, true) })));
+    return connection.resendsSubmits ? submitted.then((receipt) => resentUntilRead(receipt, connection)) : submitted;
   }
 
   /** Publishes many, and throws a BatchError unless all went well; it says what became of each. One bad message does not fail its neighbours. */

@@ -11,6 +11,7 @@ import { KeepAlive } from "./keep_alive.js";
 import { Leases } from "./lease.js";
 import { Log, type Warner } from "./log.js";
 import * as Opcode from "./opcode.js";
+import { V0_1_5 } from "./option_features.js";
 import { RecentSettlements } from "./recent_settlements.js";
 import type { Receiver, Request, Work } from "./request.js";
 import { RETRY_BUDGET_MS, RetryKeys } from "./retry_key.js";
@@ -80,6 +81,7 @@ export class Connection {
   #closed: QwerqError | undefined;
   #closing: Promise<void> | undefined;
   #isStopping = false;
+  #failsSubmits = false;
   #closeTimer: ReturnType<typeof setTimeout> | undefined;
   #closeDone: ((error: QwerqError | undefined) => void) | undefined;
 
@@ -247,6 +249,7 @@ export class Connection {
     this.#closing ??= optional(
       new Promise((resolve, reject) => {
         this.#isStopping = true;
+        this.stopResendingSubmits();
         this.#stopTaking();
         this.#whenAllHasArrived((since) =>
           this.work.running.whenDone(this.#options.graceMs, () => {
@@ -261,6 +264,23 @@ export class Connection {
       }),
     );
     return this.#closing;
+  }
+
+  /** Whether the broker is a single one, and submitted messages are resent to it. */
+  get resendsSubmits(): boolean {
+    return !this.#failsSubmits && this.#agreed?.cluster === false && this.#agreed.features.includes(V0_1_5);
+  }
+
+  /**
+   * Makes submitted messages fail with their connection to a single broker, like other publishes. A program that checks receipts or stops must not
+   * wait for an outage to end.
+   */
+  stopResendingSubmits(): void {
+    if (this.resendsSubmits) {
+      this.work.retryKeys.abandon();
+      this.#failLatePublishes(-1);
+    }
+    this.#failsSubmits = true;
   }
 
   /** From now on only work keeps the process alive. Says whether the transport allows that. */
@@ -302,14 +322,6 @@ export class Connection {
         const leftMs = answered + CLOSE_TIMEOUT_MS - performance.now();
         if (leftMs > 0) {
           timer = setTimeout(() => watch(answered), leftMs);
-          return;
-        }
-
-        const hadWork = this.#hasWork;
-        this.#failLatePublishes(0);
-        if (hadWork && !this.#hasWork) {
-          // Those failures are logged, and `publishes` is about to resolve.
-          timer = setTimeout(() => watch(answered), 0);
         } else if (isPublished && this.work.leases.hasUnsent) {
           this.#warnOfUnsentSettlements();
           resolve();
@@ -501,7 +513,7 @@ export class Connection {
           break;
         }
         this.#cannotConnect(last);
-        this.#failLatePublishes(CLOSE_TIMEOUT_MS);
+        this.#failLatePublishes(RETRY_BUDGET_MS);
         if (performance.now() - lostAt >= OFFLINE_WAIT_MS) {
           this.work.leases.failWaiters();
         }
@@ -511,14 +523,9 @@ export class Connection {
     this.#end(last);
   }
 
-  /**
-   * Fails the publishes that can no longer be resent. A single broker may be down for long, so they wait only `afterStopMs` for it if they would
-   * keep the process alive after its workers have stopped.
-   */
-  #failLatePublishes(afterStopMs: number): void {
-    const { batchers, keepAlive, receivers } = this.work;
-    const delaysExit = keepAlive.isLoose && receivers.size === 0 && !this.#agreed?.cluster;
-    batchers.forEach((batcher) => batcher.failLate(delaysExit ? afterStopMs : RETRY_BUDGET_MS));
+  /** Fails the publishes that have waited for longer than `budgetMs` to be resent. */
+  #failLatePublishes(budgetMs: number): void {
+    this.work.batchers.forEach((batcher) => batcher.failLate(budgetMs));
   }
 
   /** The wait before the next attempt; `undefined` when there have been enough. */

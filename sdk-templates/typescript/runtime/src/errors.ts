@@ -6,6 +6,9 @@ import type { BrokerErrorCode } from "./codes.js";
 import type { Published } from "./publish.js";
 import type { Error as WireError } from "./wire_pb.js";
 
+/** The number of every code that the broker does not define. */
+export const APPLICATION_ERROR = 1200;
+
 /** The broker's codes, as far as this version knows them, and those that only a client has. */
 export type ErrorCode = BrokerErrorCode | "disconnected" | "connect-failed" | "closed" | "undecodable";
 

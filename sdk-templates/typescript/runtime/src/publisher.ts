@@ -7,7 +7,6 @@ import { AbortedError, BatchError, ClosedError, QwerqError, RefusedError } from 
 import { reasonOf } from "./failure.js";
 import { V0_1_1, V0_1_2 } from "./features.js";
 import { checkFlowOptions } from "./flow_control.js";
-import { V0_1_5 } from "./option_features.js";
 import { type Entry, Batcher } from "./publish_batch.js";
 import { type Item, type Published, type PublishOptions, encodeItem, hasKey, itemSize } from "./publish.js";
 import { Window } from "./publish_window.js";
@@ -27,6 +26,16 @@ const SLOW_MS = 5_000;
 export interface Receipt {
   /** Resolves when the message is durable. It goes out whether or not anybody waits, and the client logs a failure. */
   readonly result: Promise<Published>;
+}
+
+/** Wraps the receipt of a message that is resent to a single broker until the program reads a result. */
+export function resentUntilRead({ result }: Receipt, connection: Connection): Receipt {
+  return {
+    get result(): Promise<Published> {
+      connection.stopResendingSubmits();
+      return result;
+    },
+  };
 }
 
 /** A message to publish in a batch. */
@@ -218,7 +227,7 @@ export class Publisher {
    */
   #encode(payload: Uint8Array, options: PublishOptions, isSubmitted?: boolean): Item {
     const { agreed, work } = this.#connection;
-    const isResent = agreed?.cluster || (isSubmitted && agreed?.features.includes(V0_1_5));
+    const isResent = agreed?.cluster || (isSubmitted && this.#connection.resendsSubmits);
     return encodeItem(payload, options, isResent && !hasKey(options) ? work.retryKeys.take() : undefined);
   }
 

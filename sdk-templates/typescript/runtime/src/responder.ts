@@ -4,7 +4,7 @@ import { onAbort } from "./abort.js";
 import { type Decode, headerMap, optional } from "./delivery.js";
 import type { Connection } from "./connection.js";
 import { atOnce, checkWellFormed, encode } from "./encode.js";
-import { ClosedError, DecodeError, QwerqError } from "./errors.js";
+import { APPLICATION_ERROR, ClosedError, DecodeError, QwerqError } from "./errors.js";
 import { reasonOf } from "./failure.js";
 import { STUCK_MS } from "./handlers.js";
 import { type HeadersInit, wireHeaders } from "./publish.js";
@@ -216,7 +216,7 @@ export class Responder<I> implements AsyncDisposable {
     } catch (error) {
       const failure = wireError(error);
       // Released programs expect a plain `invalid-argument` or `internal` to have no details.
-      if (failure.name !== "invalid-argument" && failure.name !== "internal") {
+      if (Object.keys(failure.details ?? {}).length > 0 || (failure.name !== "invalid-argument" && failure.name !== "internal")) {
         failure.details = { ...failure.details, handler: this.queue };
       }
       response.error = failure;
@@ -274,6 +274,9 @@ export const NOT_STARTED: Answer = {
 function eventOf(error: unknown, code: string | undefined): string | undefined {
   if (code === "internal") {
     return "a handler failed";
+  }
+  if (code === "invalid-argument" || (error as QwerqError).number === APPLICATION_ERROR) {
+    return undefined;
   }
   // `instanceof CallError` would put that class and its table of codes into every bundle.
   const kind = (error as QwerqError).constructor as typeof QwerqError;

@@ -35,7 +35,10 @@ type MethodHandlerOf<Q> =
   Q extends Typed<infer T extends StrictTypes>
     ? (request: T["body"], context: CallContext) => StrictReply<T["result"], T["required"]>
     : Q extends Service<infer I, infer O>
-      ? Parameters<Service<I, O>["serve"]>[0]
+      ? (
+          request: MessageShape<I>,
+          context: CallContext,
+        ) => Replying<MessageInput<O>, MessageShape<O>>
       : never;
 
 type StrictReply<M, R> = M extends Message ? Replying<M | Complete<M, R>, M> : never;

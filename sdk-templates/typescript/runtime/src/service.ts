@@ -4,9 +4,9 @@ import type { DescMessage, MessageShape } from "@bufbuild/protobuf";
 
 import type { CallOptions, Client } from "./client.js";
 import { described } from "./descriptors.js";
-import { QwerqError } from "./errors.js";
+import { APPLICATION_ERROR, QwerqError } from "./errors.js";
 import { encoder } from "./message_encoder.js";
-import type { MessageInput, Replying } from "./message_input.js";
+import type { MessageInput } from "./message_input.js";
 import { type ContractInfo, decoder, fingerprintBytes } from "./queue.js";
 import { type CallContext, INVALID_REPLIES, type Responder, type ServeOptions } from "./responder.js";
 
@@ -19,7 +19,7 @@ export interface Service<I extends DescMessage, O extends DescMessage> {
   call(request: MessageInput<I>, options?: CallOptions): Promise<MessageShape<O>>;
   /** Answers calls with what the handler returns. A CallError that it throws reaches the caller as it is. */
   serve(
-    handler: (request: MessageShape<I>, context: CallContext) => Replying<MessageInput<O>, MessageShape<O>>,
+    handler: (request: MessageShape<I>, context: CallContext) => MessageInput<O> | Promise<MessageInput<O>>,
     options?: ServeOptions,
   ): Responder<MessageShape<I>>;
 }
@@ -65,12 +65,14 @@ export function makeService<I extends DescMessage, O extends DescMessage>(
   return Object.assign(ask, { contract, call, serve });
 }
 
-/** Names the called queue in an error's string form and stack. `message` stays as it is, because programs compare it. */
+/** Names the called queue in an error's stack, and in an application error's string form. Released programs compare the other texts. */
 function ofCall(error: QwerqError, queue: string): QwerqError {
   if (!error.message.includes(queue) && !Object.hasOwn(error, "toString") && Object.isExtensible(error)) {
     const named = (): string => `: ${error.message} (calling ${queue})`;
     error.stack &&= error.stack.replace(`: ${error.message}`, named);
-    Object.defineProperty(error, "toString", { value: () => error.name + named(), configurable: true, writable: true });
+    if (error.number === APPLICATION_ERROR) {
+      Object.defineProperty(error, "toString", { value: () => error.name + named(), configurable: true, writable: true });
+    }
   }
   return error;
 }

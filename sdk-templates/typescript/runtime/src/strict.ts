@@ -8,7 +8,6 @@ import type { DeadLetter, DeadLetterFilter } from "./dead_letters.js";
 import type { Delivery } from "./delivery.js";
 import type { QwerqError } from "./errors.js";
 import type { Cancellation } from "./handlers.js";
-import type { Replying } from "./message_input.js";
 import type { OutboxOptions } from "./outbox_row.js";
 import type { PartsOptions, PublishedParts } from "./parts.js";
 import type { Published, PublishOptions } from "./publish.js";
@@ -54,7 +53,7 @@ export type InputOf<Q> =
 export type InGroup<Options, Group> = Options & { group?: Group; reads?: never };
 
 /** The constraint for the return type of a handler that replies with the message `M`. */
-export type Reply<M> = Replying<Input<M>, M>;
+export type Reply<M> = Input<M> | Promise<Input<M>>;
 
 /** Checks the inferred return type of a handler. */
 export type CheckResult<V, T extends StrictTypes> = Check<Awaited<V>, T["result"], T["required"]>;

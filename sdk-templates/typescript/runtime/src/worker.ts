@@ -33,7 +33,7 @@ import type { Service } from "./service.js";
 import { Gate, type SharedLimit, ignoredOption, limitFor, validWeight } from "./shared_limit.js";
 import { TIMER_MS_MAX } from "./shutdown.js";
 import { closeOnSignals } from "./signals.js";
-import type { CheckResult, InGroup, Reply, StrictQueue, StrictResultQueue, StrictService, StrictTypes, Typed } from "./strict.js";
+import type { CheckResult, InGroup, StrictQueue, StrictResultQueue, StrictService, StrictTypes, Typed } from "./strict.js";
 import type { Input } from "./strict_fields.js";
 import type { ConsumeOptions, Subscription } from "./subscription.js";
 import { checkReturned } from "./verdicts.js";
@@ -256,7 +256,7 @@ export class Worker {
   }
 
   /** Answers the calls of a queue with what the handler returns; see `Service.serve`. */
-  serve<I extends DescMessage = never, O extends DescMessage = never, T extends StrictTypes = never, V extends Reply<T["result"]> = never>(
+  serve<I extends DescMessage = never, O extends DescMessage = never, T extends StrictTypes = never, V extends Replying<Input<T["result"]>, T["result"]> = never>(
     this: CheckResult<V, T>,
     service: Service<I, O> | StrictService<T>,
     handler: (

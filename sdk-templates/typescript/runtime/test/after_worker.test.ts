@@ -1,9 +1,8 @@
 // After its workers have stopped, a client lets the process exit, and can still publish.
 
 import assert from "node:assert/strict";
-import { setImmediate } from "node:timers/promises";
 
-import { DisconnectedError, connectClient } from "../src/index.js";
+import { connectClient } from "../src/index.js";
 import * as Opcode from "../src/opcode.js";
 import { TestBroker } from "../src/testing.js";
 import {
@@ -82,19 +81,13 @@ for (const isWorkerClient of [true, false]) {
   });
 }
 
-test("a_submit_does_not_wait_two_minutes_for_a_single_broker_after_the_worker_has_stopped", async (t) => {
-  const { client, peer, broker } = await scene(t, {}, { features: ["0.1.5"] });
+test("a_submit_is_not_resent_to_a_single_broker_after_the_worker_has_stopped", async (t) => {
+  const { client, peer } = await scene(t, {}, { features: ["0.1.5"] });
   const stopped = new Worker({ client }).stop();
   peer.send(Opcode.Settled, SettledSchema, {}, (await peer.expect(Opcode.Ack, SettleSchema)).id);
   await stopped;
 
-  const { result } = await client.submit("q", bytes("m"));
-  await peer.expect(Opcode.Publish, PublishSchema);
-  await broker.close();
-  while (client.isConnected) {
-    await setImmediate();
-  }
-  const later = performance.now() + 6_000;
-  t.mock.method(performance, "now", () => later);
-  await assert.rejects(result, (error) => error instanceof DisconnectedError && error.maybeStored);
+  await client.submit("q", bytes("m"));
+  const { message } = await peer.expect(Opcode.Publish, PublishSchema);
+  assert.equal(message.items[0]?.idempotencyKey, "");
 });

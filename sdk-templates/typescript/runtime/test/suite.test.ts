@@ -41,6 +41,8 @@ const CASES = `${REPOSITORY}sdk-templates/suite/cases/`;
 interface Options {
   queue?: string;
   payload?: string;
+  ignore_receipt?: boolean;
+  check_when?: string;
   key?: string;
   lane?: string;
   priority?: number;
@@ -230,7 +232,10 @@ class Player {
       }
       case "submit": {
         const receipt = await this.#ready.submit(options.queue ?? "", bytes(options.payload ?? ""));
-        return void (await receipt.result);
+        while (options.check_when !== undefined && this.#ready.state !== options.check_when) {
+          await new Promise((resolve) => setTimeout(resolve, 1));
+        }
+        return options.ignore_receipt ? undefined : void (await { ...receipt }.result);
       }
       case "seek":
         return void (await this.#ready.admin.seek(options.queue ?? "", options.group ?? "", "beginning"));
@@ -338,7 +343,8 @@ class Player {
         return makeService(this.#ready, StringValueSchema, StringValueSchema, this.#typed(options).contract)({ value: options.payload }).then(
           () => assert.fail("the call has succeeded"),
           (error: QwerqError) => {
-            assert.ok([String(error), error.stack].every((printed) => printed?.includes(have(options.queue))));
+            assert.ok(error.stack?.includes(have(options.queue)));
+            assert.equal(String(error).endsWith(`(calling ${options.queue})`), error.number === 1200);
             return `${error.code} retryable=${error.retryable} handler=${error.details["handler"] ?? ""}: ${error.message}`;
           },
         );

@@ -88,7 +88,7 @@ const freeze = async (): Promise<void> => {};
 export function service(q: loose.Queues, worker: loose.Worker): void {
   worker.implement(q.wallets, { getFunds: ({ id }) => ({ cents: id.length }), freeze });
   worker.serve(q.wallets.freeze, freeze);
-  q.wallets.freeze.serve(() => {});
+  q.wallets.freeze.serve(() => ({}));
 
   // @ts-expect-error a method is missing
   worker.implement(q.wallets, { getFunds });
@@ -98,10 +98,14 @@ export function service(q: loose.Queues, worker: loose.Worker): void {
   worker.implement(q.wallets, { getFunds: () => ({ cents: "1" }), freeze });
 }
 
+/** Programs wrap the handlers of `serve`, so those always return a reply. */
+type Freeze = Parameters<loose.WalletsCalls["freeze"]["serve"]>[0];
+export const replyOf = (reply: Awaited<ReturnType<Freeze>>): object => reply;
+
 export function strictService(q: strict.Queues, worker: strict.Worker): void {
   worker.implement(q.wallets, { getFunds: ({ id }) => ({ cents: id.length }), freeze });
   worker.serve(q.wallets.freeze, freeze);
-  q.wallets.freeze.serve(() => {});
+  q.wallets.freeze.serve(() => ({}));
 
   // @ts-expect-error a method is missing
   worker.implement(q.wallets, { freeze });
