@@ -158,6 +158,7 @@ impl Publishing {
 
     async fn run(&self, broker: String) -> Vec<Deposit> {
         let client = Client::connect(broker).await.expect("the broker is there");
+        let ledger = client.publisher("ledger").with_retry_keys();
         let mut deposits = Vec::new();
         let mut receipts = Vec::new();
         while !self.is_stopped.load(Ordering::Relaxed) {
@@ -168,7 +169,7 @@ impl Publishing {
                 i32::try_from(number).expect("the test is short")
             };
             let deposit = Deposit { account: format!("a-{:02}", number % ACCOUNTS), cents };
-            receipts.push(client.submit("ledger", deposit.message()).await.expect("it is open"));
+            receipts.push(ledger.submit(deposit.message()).await.expect("it is open"));
             deposits.push(deposit);
             self.submitted.fetch_add(1, Ordering::Relaxed);
             tokio::time::sleep(Duration::from_millis(5)).await;

@@ -9,7 +9,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use qwerq_proto::{Class, ErrorCode, HANDLER_DETAIL, wire};
+use qwerq_proto::{APPLICATION_ERROR, Class, ErrorCode, HANDLER_DETAIL, wire};
 
 use crate::connection::tls;
 
@@ -28,7 +28,7 @@ pub enum Error {
     #[error("{0}")]
     Unavailable(Box<Refusal>),
     /// The broker or a call's handler had an internal error. See its log for the cause.
-    #[error("{}", fault(.0))]
+    #[error("the broker failed: {0}")]
     Fault(Box<Refusal>),
     /// The connection was lost before the reply came. The client reconnects by itself; only this
     /// request is lost.
@@ -51,11 +51,6 @@ pub enum Error {
     /// runtime has ended.
     #[error("the client is closed; connect a new one")]
     Closed,
-}
-
-fn fault(refusal: &Refusal) -> String {
-    let source = if refusal.detail(HANDLER_DETAIL).is_some() { "handler" } else { "broker" };
-    format!("the {source} failed: {refusal}")
 }
 
 fn disconnected(maybe_stored: bool) -> &'static str {
@@ -144,7 +139,8 @@ impl Refusal {
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} ({}): {}", self.name, self.code, self.message)?;
-        match self.detail(HANDLER_DETAIL) {
+        // Other codes print as in earlier releases, because programs forward and compare the text.
+        match self.detail(HANDLER_DETAIL).filter(|_| self.code == APPLICATION_ERROR) {
             Some(queue) if !self.message.contains(queue) => write!(f, " (calling {queue})"),
             _ => Ok(()),
         }
@@ -208,7 +204,8 @@ impl Error {
     }
 
     /// Returns the called queue if its handler returned this error. The handler may then have had
-    /// effects, whatever the code is.
+    /// effects, whatever the code is. An `invalid-argument` or `internal` without details is never
+    /// retryable, and returns `None`.
     #[must_use]
     pub fn handler(&self) -> Option<&str> {
         self.refusal()?.detail(HANDLER_DETAIL)

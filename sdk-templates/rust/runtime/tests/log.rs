@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use crate::call::Quote;
 use crate::support::log::{LINES, NO_SUBSCRIBER};
 use crate::support::{
-    broker, bytes_of, connect, connected, hello_ack, message, publish_ack, stored,
+    broker, bytes_of, connect, connected, delivered, hello_ack, message, publish_ack, stored,
 };
 use qwerq::proto::{ErrorCode, MAX_FRAME_BYTES, Opcode, wire};
 use qwerq::{
@@ -96,6 +96,37 @@ async fn a_dead_letter_handler_that_exceeds_the_jobs_timeout_is_logged_and_finis
     peer.expect::<wire::Settle>(Opcode::Ack).await;
     let overdue = "mark_failed of queue orders is still running after the job's timeout of 1s";
     assert_eq!(lines(overdue).len(), 1);
+}
+
+#[qwerq::consumer("orders", concurrency = 4)]
+async fn report(_order: Raw, ctx: Ctx) -> Result<(), std::io::Error> {
+    Err(std::io::Error::other(format!("reported {}", ctx.seq())))
+}
+
+#[tokio::test(start_paused = true)]
+async fn handlers_that_never_yield_on_one_thread_log_no_overlap_of_their_key() {
+    let (client, mut peer, _broker) = connected().await;
+    tokio::spawn(App::new(client).worker(report).run_until(pending()));
+    let (id, consume) = peer.expect::<wire::Consume>(Opcode::Consume).await;
+    let subscription = consume.subscription;
+    peer.send(Opcode::ConsumeAck, id, &wire::ConsumeAck { subscription, ..Default::default() })
+        .await;
+
+    let keyed = |seq| wire::Delivered {
+        lease_id: Vec::new().into(),
+        ordering_key: "k".into(),
+        ..delivered(seq)
+    };
+    let messages = (1..=3).map(keyed).collect();
+    peer.send(
+        Opcode::Message,
+        None,
+        &wire::Deliver { subscription, messages, ..Default::default() },
+    )
+    .await;
+    // The paused clock advances only when all handlers have returned.
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert_eq!((lines("reported").len(), lines("ignores ordering keys").len()), (3, 0));
 }
 
 struct Hangs;

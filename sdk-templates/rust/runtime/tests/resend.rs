@@ -23,12 +23,12 @@ async fn connected() -> (Client, Peer, Broker) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn bulk_submits_are_resent_only_with_retry_keys() {
+async fn submits_are_resent_only_with_retry_keys() {
     let (client, mut peer, mut broker) = connected().await;
     let plain = client.publisher("q");
     let keyed = plain.clone().with_retry_keys();
     let lost = plain.submit_many([message("lost")]).await;
-    let single = plain.try_submit(message("single")).unwrap().unwrap();
+    let single = keyed.try_submit(message("single")).unwrap().unwrap();
     let many = keyed.submit_many([message("many")]).await;
     let atomic = keyed.submit_atomic([message("atomic")]).await.unwrap();
     let (_, first) = peer.publish().await;
@@ -47,9 +47,9 @@ async fn bulk_submits_are_resent_only_with_retry_keys() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_submit_fails_after_two_minutes_even_if_the_broker_stays_down() {
+async fn a_submit_with_a_retry_key_fails_after_two_minutes_even_if_the_broker_stays_down() {
     let (client, mut peer, broker) = connected().await;
-    let receipt = client.submit("q", message("m")).await.unwrap();
+    let receipt = client.publisher("q").with_retry_keys().submit(message("m")).await.unwrap();
     peer.publish().await;
     drop((peer, broker));
 

@@ -378,7 +378,19 @@ impl Player {
 
     async fn submit(&self, what: &Value) -> Result<(), qwerq::Error> {
         let message = Message::new(text(&what["payload"]));
-        let receipt = self.client().submit(&text(&what["queue"]), message).await?;
+        let mut publisher = self.client().publisher(&text(&what["queue"]));
+        if what["retry_keys"] == true {
+            publisher = publisher.with_retry_keys();
+        }
+        let receipt = publisher.submit(message).await?;
+        if what["check_when"] == "reconnecting" {
+            while self.client().state() != qwerq::ConnectionState::Reconnecting {
+                tokio::task::yield_now().await;
+            }
+        }
+        if what["ignore_receipt"] == true {
+            return Ok(());
+        }
         receipt.await.map(drop)
     }
 
@@ -553,7 +565,8 @@ impl Player {
         let queue = text(&what["queue"]);
         let request = Message::new(text(&what["payload"]));
         let error = self.client().call(&queue, request, WAIT_TIMEOUT).await.unwrap_err();
-        assert!(error.to_string().contains(&queue), "{error}");
+        let names_queue = error.to_string().ends_with(&format!("(calling {queue})"));
+        assert_eq!(names_queue, error.refusal().unwrap().code == 1200, "{error}");
 
         let qwerq::Refusal { name, message, .. } = error.refusal().unwrap();
         let handler = error.handler().unwrap_or_default();
@@ -579,7 +592,7 @@ impl Player {
                     b"missing" => Err(CallError::new(AppCode::NOT_FOUND, "no such wallet")
                         .with_detail("wallet", "w-7")),
                     b"declined" => Err(CallError::new("card-declined", "the card has expired")),
-                    b"relay" => {
+                    b"relay" | b"relay typo" => {
                         client.call("stock", Message::new(""), WAIT_TIMEOUT).await?;
                         Ok(request)
                     }

@@ -94,14 +94,21 @@ impl CallError {
         self.error.details.get(name).map(String::as_str)
     }
 
-    /// Whether this is the failure of a request that the handler made.
-    pub(crate) fn is_relayed(&self) -> bool {
+    /// Whether this is the failure of a request that the handler made. Passing on an application
+    /// error or `invalid-argument` does not count, because those are answers.
+    pub(crate) fn is_relayed_fault(&self) -> bool {
         self.is_relayed
+            && self.error.code != APPLICATION_ERROR
+            && self.error.known_code() != Some(ErrorCode::InvalidArgument)
     }
 
-    /// Marks the error as returned by the handler of `queue`.
+    /// Marks the error as returned by the handler of `queue`. Released programs expect a plain
+    /// `invalid-argument` or `internal` to have no details, so those stay unmarked.
     pub(crate) fn returned_by(self, queue: &str) -> CallError {
-        self.with_detail(HANDLER_DETAIL, queue)
+        let code = self.error.known_code();
+        let is_plain = self.error.details.is_empty()
+            && matches!(code, Some(ErrorCode::InvalidArgument | ErrorCode::Internal));
+        if is_plain { self } else { self.with_detail(HANDLER_DETAIL, queue) }
     }
 
     /// Returns the closest status. An application's code moves into the message.

@@ -114,7 +114,7 @@ impl Method {
     ) -> Result<Bytes, CallError> {
         let handler = Box::pin(async { (self.handler)(payload, info.clone()).await });
         match caught(hooks.around_serve(self.queue(), &info, handler)).await {
-            Ok(Err(error)) if error.is_relayed() => {
+            Ok(Err(error)) if error.is_relayed_fault() => {
                 let reason = format!(
                     "the handler relayed the failure of its own request (catch it, and return your \
                      own code): {error}"

@@ -47,8 +47,8 @@ pub struct Publisher {
     client: Client,
     publish_queue: Arc<PublishQueue>,
     value_rules: Option<PayloadCheck>,
-    /// Where the messages of `submit_many` and `submit_atomic` are resent.
-    resend_batches: Resend,
+    /// Where submitted messages are resent.
+    resend_submits: Resend,
 }
 
 /// The maximum number of messages enqueued per lock acquisition.
@@ -59,17 +59,18 @@ const CHUNK_BYTES_MAX: u32 = 256 * 1024;
 
 impl Publisher {
     pub(crate) fn new(client: Client, publish_queue: Arc<PublishQueue>) -> Publisher {
-        Publisher { client, publish_queue, value_rules: None, resend_batches: Resend::ToCluster }
+        Publisher { client, publish_queue, value_rules: None, resend_submits: Resend::ToCluster }
     }
 
-    /// Makes [`Publisher::submit_many`] and [`Publisher::submit_atomic`] survive the restart of a
-    /// single broker, as [`Publisher::submit`] always does.
+    /// Makes submitted messages survive the restart of a single broker of version 0.1.5 or later.
+    /// Instead of failing with its connection, a message is resent for up to two minutes, and the
+    /// broker stores it once.
     ///
     /// Each message then carries a retry key of about 20 bytes, which lowers the peak throughput. A
     /// cluster receives these keys anyway.
     #[must_use]
     pub fn with_retry_keys(self) -> Publisher {
-        Publisher { resend_batches: Resend::ToAnyBroker, ..self }
+        Publisher { resend_submits: Resend::ToAnyBroker, ..self }
     }
 
     pub(crate) fn with_value_rules(self, value_rules: Option<PayloadCheck>) -> Publisher {
@@ -139,14 +140,13 @@ impl Publisher {
     /// Queues a message for sending, waiting only for space in the publish window. Await the
     /// receipt for the broker's confirmation. The message is sent even if the receipt is dropped.
     ///
-    /// If the connection is lost, the client resends the message for up to two minutes, and the
-    /// broker stores it once. A single broker needs version 0.1.5 for that.
+    /// The message is resent to a single broker only after [`Publisher::with_retry_keys`].
     ///
     /// # Errors
     /// Fails with [`Error::Closed`], `invalid-argument` for a wrong lane, priority or delay key, or
     /// `message-too-large` if the message exceeds the frame limit.
     pub async fn submit(&self, message: Message) -> Result<Receipt, Error> {
-        self.enqueue(message, Resend::ToAnyBroker).await
+        self.enqueue(message, self.resend_submits).await
     }
 
     async fn enqueue(&self, mut message: Message, resend: Resend) -> Result<Receipt, Error> {
@@ -176,7 +176,7 @@ impl Publisher {
             return Ok(Err(message));
         }
         let end = self.client.hooks().publish(self.queue(), &mut message);
-        Ok(Ok(self.enter(message, cost, end, Resend::ToAnyBroker)))
+        Ok(Ok(self.enter(message, cost, end, self.resend_submits)))
     }
 
     /// Queues several messages for sending, waiting for space in the publish window as needed.
@@ -188,7 +188,7 @@ impl Publisher {
         messages: impl IntoIterator<Item = Message, IntoIter = impl Iterator<Item = Message>>,
     ) -> BatchReceipt {
         let mut receipt = BatchReceipt::default();
-        self.enter_many(messages, self.resend_batches, &mut receipt).await;
+        self.enter_many(messages, self.resend_submits, &mut receipt).await;
         receipt
     }
 
@@ -340,7 +340,7 @@ impl Publisher {
         &self,
         messages: impl IntoIterator<Item = Message>,
     ) -> Result<BatchReceipt, Error> {
-        self.enqueue_atomic(messages, self.resend_batches).await
+        self.enqueue_atomic(messages, self.resend_submits).await
     }
 
     async fn enqueue_atomic(

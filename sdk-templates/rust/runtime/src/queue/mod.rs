@@ -194,6 +194,12 @@ impl<M: Payload> Queue<M> {
         self.publisher.submit(self.encode(message)?.with(options)).await
     }
 
+    /// Makes submitted messages survive a broker restart; see [`Publisher::with_retry_keys`].
+    #[must_use]
+    pub fn with_retry_keys(self) -> Queue<M> {
+        Queue { publisher: self.publisher.with_retry_keys(), ..self }
+    }
+
     /// Returns the untyped publisher under this contract.
     #[must_use]
     pub fn publisher(&self) -> &Publisher {

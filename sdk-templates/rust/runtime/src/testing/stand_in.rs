@@ -339,7 +339,7 @@ impl Connection {
             {
                 Ok(payload) => wire::CallResponse { payload, ..wire::CallResponse::default() },
                 Err(mut error) => {
-                    // The mark changes the printed error, which tests of a plain `Status` compare.
+                    // Released tests expect a plain `Status` to have no details.
                     if error != CallError::from(error.to_status()) {
                         error = error.returned_by(method.queue());
                     }

@@ -21,6 +21,7 @@ use crate::own_types::unknown::may_be_newer;
 use crate::queue::result::AckResult;
 use crate::worker::ctx::Ctx;
 use crate::worker::failure::Failure;
+use crate::worker::key_overlap::RunningKeys;
 use crate::worker::{OnUndecodable, Worker, stack};
 
 /// The reason of an attempt that the app has cut short.
@@ -140,7 +141,12 @@ fn not_decoded(worker: &Worker, error: &prost::DecodeError) -> Failure {
 
 /// Runs an attempt and settles the message. When the future is dropped after the handler has begun,
 /// the attempt counts as failed.
-pub(crate) async fn settle(worker: Arc<Worker>, shared: Arc<Shared>, ctx: Ctx) {
+pub(crate) async fn settle(
+    worker: Arc<Worker>,
+    shared: Arc<Shared>,
+    ctx: Ctx,
+    running_keys: Option<RunningKeys>,
+) {
     let now = yielding::before_handler(&shared, worker.at_once()).await;
     if ctx.report_begun() {
         // The handler may block the thread that would write the report.
@@ -153,6 +159,8 @@ pub(crate) async fn settle(worker: Arc<Worker>, shared: Arc<Shared>, ctx: Ctx) {
         return;
     }
 
+    // Keys count only from here: on one thread, handlers that never yield run in order.
+    let _keys = running_keys.and_then(|keys| keys.begin(&ctx, &shared.log));
     let unfinished = Unfinished(&ctx, &worker);
     if let Some(contract) = &worker.contract {
         for message in ctx.messages() {

@@ -143,17 +143,10 @@ impl Handlers {
         for limit in timeout.or(overdue_at).into_iter().chain(ctx.renewed_until()) {
             self.wake_by(limit);
         }
+        let keys = self.running_keys.as_ref().filter(|_| ctx.group().is_empty()).cloned();
         let attempt =
-            attempt::settle(Arc::clone(&self.worker), Arc::clone(&self.shared), ctx.clone());
-        let attempt = waits.holding(attempt);
-        let keys = self.running_keys.as_ref().and_then(|all| all.begin(&ctx, &self.shared.log));
-        let task = match keys {
-            None => self.tasks.spawn(attempt),
-            Some(keys) => self.tasks.spawn(async move {
-                attempt.await;
-                drop(keys);
-            }),
-        };
+            attempt::settle(Arc::clone(&self.worker), Arc::clone(&self.shared), ctx.clone(), keys);
+        let task = self.tasks.spawn(waits.holding(attempt));
         self.running.insert(task.id(), Handler { ctx, task, overdue_at, _slot: slot });
     }
 

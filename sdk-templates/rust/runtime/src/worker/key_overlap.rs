@@ -11,7 +11,7 @@ use crate::sync::unpoisoned::Unpoisoned;
 use crate::worker::ctx::Ctx;
 
 /// The ordering keys of a worker's running handlers.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct RunningKeys(Arc<Unpoisoned<HashSet<String>>>);
 
 /// Counts the keys of one handler as running until it is dropped.
@@ -24,9 +24,6 @@ pub(crate) struct HandlerKeys {
 impl RunningKeys {
     /// Adds the keys of a message or batch without a group, and warns if another handler has one.
     pub(crate) fn begin(&self, ctx: &Ctx, log: &Log) -> Option<HandlerKeys> {
-        if !ctx.group().is_empty() {
-            return None;
-        }
         let keys = ctx.messages().iter().filter_map(Ctx::ordering_key);
         let own: HashSet<String> = keys.map(str::to_owned).collect();
         if own.is_empty() {
