@@ -30,6 +30,8 @@ mod disks;
 mod failover;
 // The next leader has the filters of groups.
 mod filters;
+// An ordinary fleet through deploys and failures, compared with the last release.
+mod fleet;
 // A new format needs nodes that read it.
 mod formats;
 // Each node keeps its own history and refusals.

@@ -99,9 +99,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
 
     // Long steps come first, so that no core is idle at the end.
     let mut steps = client_steps(args, &unavailable, &mut report);
-    if args.has(Suite::Compat) {
-        steps.extend(upgrade_steps(&tests, &mut report));
-    }
+    steps.extend(last_release_steps(args, &tests, &mut report));
 
     if args.has(Suite::Standard) {
         let cluster = tests.iter().filter(|test| test.name() == simulate::CLUSTER_TEST);
@@ -232,10 +230,11 @@ fn client_steps(args: &Args, unavailable: &[String], report: &mut Report) -> Vec
     steps.into_iter().map(with_built_programs).collect()
 }
 
-/// The tests that run the binary of the last release.
-fn upgrade_steps(tests: &[&Test], report: &mut Report) -> Vec<Step> {
-    let mut steps: Vec<Step> =
-        in_suite(tests, Suite::Compat).iter().flat_map(|test| steps_of(test, None)).collect();
+/// The tests of the chosen suites that run the binary of the last release.
+fn last_release_steps(args: &Args, tests: &[&Test], report: &mut Report) -> Vec<Step> {
+    let chosen =
+        tests.iter().filter(|test| suites::needs_last_release(test) && args.has(Suite::of(test)));
+    let mut steps: Vec<Step> = chosen.flat_map(|test| steps_of(test, None)).collect();
     if !steps.is_empty() {
         let (ran, binary) = prepare("binary of the last release", last_release::binary);
         report.add(ran);
@@ -261,10 +260,11 @@ fn runs_cargo(test: &Test) -> bool {
     suites::slow(test) == Some(Slow::Cargo)
 }
 
-/// Returns the steps of the `slow` suite that run in parallel: all except [`Slow::Cargo`] tests.
+/// Returns the steps of the `slow` suite that run in parallel: all except [`Slow::Cargo`] tests and
+/// [`last_release_steps`].
 fn slow_steps(args: &Args, tests: &[&Test], report: &mut Report) -> Result<Vec<Step>> {
     let mut slow = in_suite(tests, Suite::Slow);
-    slow.retain(|test| !runs_cargo(test));
+    slow.retain(|test| !runs_cargo(test) && !suites::needs_last_release(test));
     let mut steps: Vec<Step> = slow.iter().flat_map(|test| steps_of(test, None)).collect();
     for (name, seeds) in simulate::NEW_SEEDS {
         let simulations = tests.iter().filter(|test| test.name() == name);

@@ -70,6 +70,8 @@ pub(super) enum Slow {
     Shipping,
     /// It needs the binary of the last release.
     LastRelease,
+    /// It runs a fleet for minutes, on this build and on the binary of the last release.
+    Fleet,
 }
 
 /// The name prefixes of slow tests. A name consists of the test binary, the modules and the
@@ -109,6 +111,7 @@ const SLOW: &[(Slow, &[&str])] = &[
         ],
     ),
     (Slow::LastRelease, &["cluster::upgrade::", "durability::stored::an_older_version_opens"]),
+    (Slow::Fleet, &["cluster::fleet::"]),
     (Slow::Failures, &["cluster::slow_disks::", "cluster::together::"]),
     (
         Slow::Exhaustive,
@@ -216,6 +219,11 @@ const BACKGROUND: [&str; 3] =
 pub(super) fn runs_in_background(test: &Test) -> bool {
     let name = test.name();
     BACKGROUND.iter().any(|prefix| name.starts_with(prefix))
+}
+
+/// Returns whether a test runs the binary of the last release.
+pub(super) fn needs_last_release(test: &Test) -> bool {
+    matches!(slow(test), Some(Slow::LastRelease | Slow::Fleet))
 }
 
 /// The reason that the table gives for a test, if it lists the test.
