@@ -10,13 +10,13 @@ mod processes;
 mod records;
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use crate::support::broker::binary;
 use crate::support::python::interpreter;
 use crate::support::report::{print_uncaptured, skipped};
 use figures::Figure;
 use processes::Fleet;
-use records::Records;
 
 /// A busy machine can stall a process, or cause an unplanned failover. So a figure must be worse
 /// in this many comparisons in a row. A lost message fails the test at once.
@@ -40,21 +40,17 @@ fn a_fleet_fares_no_worse_than_on_the_last_release() {
         return;
     };
     let Some(python) = interpreter() else { return };
-    let mut fleets = [older.as_str(), binary()].map(|binary| Fleet::start(binary, &python));
 
     let mut regressions = Vec::new();
     for fault in FAULTS {
-        let mut worse = compare(&mut fleets, fault);
+        let mut worse = compare(&older, &python, fault);
         for _ in 1..COMPARISONS_MAX {
             if !worse.is_empty() {
-                worse = &worse & &compare(&mut fleets, fault);
+                worse = &worse & &compare(&older, &python, fault);
             }
         }
         regressions.extend(worse);
     }
-
-    // A panic with running fleets would bury the tables under their logs.
-    drop(fleets);
     assert!(regressions.is_empty(), "worse than on the last release: {regressions:#?}");
 }
 
@@ -120,10 +116,10 @@ fn lose_leader_and_workers(fleet: &mut Fleet) {
 
 /// Takes both fleets through a fault at the same time, so that they share the machine's load.
 /// Prints their figures, and returns the names of those that are worse on this build.
-fn compare([older, newer]: &mut [Fleet; 2], (name, inject): Fault) -> BTreeSet<String> {
+fn compare(older: &str, python: &Path, (name, inject): Fault) -> BTreeSet<String> {
     let (before, after) = std::thread::scope(|scope| {
-        let before = scope.spawn(|| observe(older, inject));
-        let after = observe(newer, inject);
+        let before = scope.spawn(|| observe(older, python, inject));
+        let after = observe(binary(), python, inject);
         (before.join().expect("the last release survives the fault"), after)
     });
 
@@ -143,24 +139,14 @@ fn compare([older, newer]: &mut [Fleet; 2], (name, inject): Fault) -> BTreeSet<S
     worse
 }
 
-/// Measures a fault, from steady traffic until the fleet has caught up.
-fn observe(fleet: &mut Fleet, inject: fn(&mut Fleet)) -> Vec<Figure> {
-    let first_step = fleet.records().steps.len();
-    let first_warning = fleet.records().warnings.len();
-    let earlier_warnings = fleet.broker_warnings();
-
+/// Measures a fault until the fleet has caught up. The fleet is new each time, because a process
+/// logs some warnings only once.
+fn observe(binary: &str, python: &Path, inject: fn(&mut Fleet)) -> Vec<Figure> {
+    let mut fleet = Fleet::start(binary, python);
     fleet.until_traffic_flows();
-    inject(fleet);
+    inject(&mut fleet);
     fleet.until_traffic_flows();
     fleet.release_handlers();
     fleet.until_nothing_is_missing();
-
-    let mut broker_warnings = fleet.broker_warnings();
-    broker_warnings.retain(|line| !earlier_warnings.contains(line));
-    let all = fleet.records();
-    let records = Records {
-        steps: all.steps[first_step..].to_vec(),
-        warnings: all.warnings[first_warning..].to_vec(),
-    };
-    figures::measure(&records, &broker_warnings)
+    figures::measure(&fleet.records(), &fleet.broker_warnings())
 }

@@ -111,12 +111,10 @@ impl Fleet {
         self.start_long_job("jobs");
         let replica = self.long_job_replica().expect("it has just started");
 
-        let batches = || {
-            self.records().of(Step::Held, Work::Rows).filter(|row| row.process == replica).count()
-        };
-        let earlier = batches();
         self.project.write(&format!("holds/batch-{replica}"), "");
-        until("the replica runs a batch", || batches() > earlier);
+        until("the replica runs a batch", || {
+            self.records().of(Step::Held, Work::Rows).any(|row| row.process == replica)
+        });
         self.until_traffic_flows();
         replica
     }

@@ -34,7 +34,6 @@ pub(super) enum Step {
 }
 
 /// One step of one message.
-#[derive(Clone, Copy)]
 pub(super) struct Record {
     pub(super) at: Instant,
     pub(super) process: u64,
