@@ -99,8 +99,10 @@ export function service(q: loose.Queues, worker: loose.Worker): void {
 }
 
 /** Programs wrap the handlers of `serve`, so those always return a reply. */
-type Freeze = Parameters<loose.WalletsCalls["freeze"]["serve"]>[0];
-export const replyOf = (reply: Awaited<ReturnType<Freeze>>): object => reply;
+export function singleMethod(q: loose.Queues): void {
+  // @ts-expect-error only a worker's handler may leave out an Empty reply
+  q.wallets.freeze.serve(freeze);
+}
 
 export function strictService(q: strict.Queues, worker: strict.Worker): void {
   worker.implement(q.wallets, { getFunds: ({ id }) => ({ cents: id.length }), freeze });
