@@ -15,10 +15,14 @@ pub fn folder() -> PathBuf {
     crate::root().join("tests/http/browser")
 }
 
-/// Chromium's path.
+/// Returns Chromium's path. It prefers the headless shell, because the full browser renders its own
+/// user interface for each test, even without a window.
 fn chromium() -> PathBuf {
-    std::env::var_os("QWERQ_CHROMIUM")
-        .map_or_else(|| PathBuf::from("/usr/bin/chromium"), PathBuf::from)
+    if let Some(path) = std::env::var_os("QWERQ_CHROMIUM") {
+        return path.into();
+    }
+    let shell = PathBuf::from("/usr/bin/chromium-headless-shell");
+    if shell.is_file() { shell } else { PathBuf::from("/usr/bin/chromium") }
 }
 
 /// Returns whether everything that a browser test needs is installed. If not, reports the test as
