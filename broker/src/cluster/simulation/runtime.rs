@@ -45,8 +45,8 @@ pub(super) struct Executor {
     /// By how many milliseconds each node's wall clock is ahead, apart from its drift.
     wall_offsets: BTreeMap<u64, i64>,
     paused: BTreeSet<u64>,
-    tasks: BTreeMap<u64, Task>,
-    next_task: u64,
+    /// All tasks by id, with `None` for those that have ended.
+    tasks: Vec<Option<Task>>,
     timers: BTreeMap<(u64, u64), Waker>,
     next_timer: u64,
     ready: Ready,
@@ -55,7 +55,9 @@ pub(super) struct Executor {
     wakeups: BTreeMap<u64, Arc<Notify>>,
 }
 
-type Ready = Arc<Mutex<BTreeSet<u64>>>;
+/// The ids of the woken tasks, in ascending order. Every step reads it, and a tree is slow in an
+/// unoptimised build.
+type Ready = Arc<Mutex<Vec<usize>>>;
 
 struct Task {
     node: u64,
@@ -65,13 +67,16 @@ struct Task {
 }
 
 struct Wakeup {
-    task: u64,
+    task: usize,
     ready: Ready,
 }
 
 impl Wake for Wakeup {
     fn wake(self: Arc<Self>) {
-        self.ready.lock().unwrap().insert(self.task);
+        let mut ready = self.ready.lock().unwrap();
+        if let Err(at) = ready.binary_search(&self.task) {
+            ready.insert(at, self.task);
+        }
     }
 }
 
@@ -89,8 +94,7 @@ pub(super) fn begin(seed: u64) -> Ending {
         drifts: BTreeMap::new(),
         wall_offsets: BTreeMap::new(),
         paused: BTreeSet::new(),
-        tasks: BTreeMap::new(),
-        next_task: 0,
+        tasks: Vec::new(),
         timers: BTreeMap::new(),
         next_timer: 0,
         ready: Ready::default(),
@@ -229,7 +233,8 @@ pub(super) fn pause(node: u64, stop: bool) {
 /// Ends all of a node's tasks.
 pub(super) fn kill(node: u64) {
     let gone: Vec<Task> = with(|executor| {
-        executor.tasks.extract_if(.., |_, task| task.node == node).map(|(_, task)| task).collect()
+        let slots = executor.tasks.iter_mut();
+        slots.filter_map(|slot| slot.take_if(|task| task.node == node)).collect()
     });
     drop(gone);
 }
@@ -237,11 +242,10 @@ pub(super) fn kill(node: u64) {
 /// Spawns a task on a node.
 pub(super) fn spawn_on(node: u64, work: impl Future<Output = ()> + Send + 'static) {
     with(|executor| {
-        let id = executor.next_task;
-        executor.next_task += 1;
+        let id = executor.tasks.len();
         let waker = Waker::from(Arc::new(Wakeup { task: id, ready: Arc::clone(&executor.ready) }));
-        executor.tasks.insert(id, Task { node, work: Some(Box::pin(work)), waker });
-        executor.ready.lock().unwrap().insert(id);
+        executor.tasks.push(Some(Task { node, work: Some(Box::pin(work)), waker }));
+        executor.ready.lock().unwrap().push(id);
     });
 }
 
@@ -257,7 +261,7 @@ pub(super) fn on_node<T>(node: u64, read: impl FnOnce() -> T) -> T {
 pub(super) fn step() -> bool {
     let picked = with(|executor| {
         let id = executor.pick()?;
-        let task = executor.tasks.get_mut(&id)?;
+        let task = executor.tasks[id].as_mut()?;
         executor.current = task.node;
         Some((id, task.work.take().expect("a task does not poll itself"), task.waker.clone()))
     });
@@ -265,13 +269,13 @@ pub(super) fn step() -> bool {
     let polled = work.as_mut().poll(&mut Context::from_waker(&waker));
     let gone = with(|executor| {
         executor.current = WORLD;
-        match (polled, executor.tasks.get_mut(&id)) {
+        match (polled, &mut executor.tasks[id]) {
             (Poll::Pending, Some(task)) => {
                 task.work = Some(work);
                 None
             }
             // It has finished, or has killed its own node.
-            (_, _) => Some((executor.tasks.remove(&id), work)),
+            (_, slot) => Some((slot.take(), work)),
         }
     });
     drop(gone);
@@ -296,18 +300,18 @@ pub(super) fn advance(until: Duration) -> bool {
 
 impl Executor {
     /// Picks a random runnable task.
-    fn pick(&mut self) -> Option<u64> {
+    fn pick(&mut self) -> Option<usize> {
         let mut ready = self.ready.lock().unwrap();
-        let tasks = &self.tasks;
-        ready.retain(|id| tasks.contains_key(id));
-        let paused = &self.paused;
-        let able = || ready.iter().filter(|id| !paused.contains(&tasks[*id].node));
-        let id = match able().count() {
-            0 => return None,
-            count => *able().nth(self.rng.below(count)).expect("one of them"),
+        ready.retain(|id| self.tasks[*id].is_some());
+        let is_runnable = |at: &usize| {
+            self.tasks[ready[*at]].as_ref().is_some_and(|task| !self.paused.contains(&task.node))
         };
-        ready.remove(&id);
-        Some(id)
+        let runnable = || (0..ready.len()).filter(is_runnable);
+        let at = match runnable().count() {
+            0 => return None,
+            count => runnable().nth(self.rng.below(count)).expect("one of them"),
+        };
+        Some(ready.remove(at))
     }
 
     fn rate(&self, node: u64) -> i128 {

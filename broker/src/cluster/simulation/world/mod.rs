@@ -178,13 +178,13 @@ impl World {
     fn pass(&mut self, duration: Duration) {
         let until = runtime::now() + duration;
         loop {
+            // Even without a step, a fault or its end may have left work for a disk.
+            runtime::step();
+            self.service_nodes();
             while runtime::step() {
                 self.service_nodes();
             }
-            self.service_nodes();
-            if runtime::step() {
-                continue;
-            }
+
             let at = self.returns.iter().map(|(at, _)| *at).min();
             if at.is_some_and(|at| at <= runtime::now()) {
                 self.end_due_faults();
