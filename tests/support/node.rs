@@ -8,10 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::report::skipped;
-
-/// V8 options that save a fifth of tsc's CPU time. It exits before inlining has paid off.
-const SHORT_RUN: [&str; 3] =
-    ["--min-semi-space-size=64", "--max-semi-space-size=128", "--no-turbo-inlining"];
+use super::v8::SHORT_RUN;
 
 /// Returns the runtime's `node_modules`. If tsc is not installed, reports the test as skipped and
 /// returns `None`.

@@ -24,7 +24,7 @@ const WITH_TOOLCHAINS: &[Suite] =
     &[Suite::Standard, Suite::Database, Suite::Compat, Suite::Slow, Suite::Release];
 
 pub(crate) const GO: Need =
-    Need { name: "Go modules", suites: WITH_TOOLCHAINS, install: go::download_modules };
+    Need { name: "Go modules", suites: WITH_TOOLCHAINS, install: go::install };
 pub(crate) const PYTHON: Need =
     Need { name: "Python packages", suites: WITH_TOOLCHAINS, install: python::install_for_clients };
 pub(crate) const TYPESCRIPT: Need =

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use crate::areas::{GO, Need, PYTHON, TYPESCRIPT};
 use crate::step::{Step, target_dir};
-use crate::{go, python, typescript};
+use crate::{go, python, typescript, v8};
 
 /// A client library with tests.
 pub(crate) struct Client {
@@ -95,9 +95,15 @@ fn cargo_test(selection: &Selection) -> Step {
 }
 
 fn node_test(selection: &Selection) -> Step {
-    if selection.excluded.is_empty() && selection.files.is_none() {
-        return Step::new("typescript client", "npm", &["test", "--silent"]);
-    }
+    // Today's tests check the declarations of the libraries, so a selection need not.
+    let is_whole = selection.excluded.is_empty() && selection.files.is_none();
+    let script = format!(
+        "node {} node_modules/typescript/bin/tsc --project . --skipLibCheck {} && \
+         node --experimental-websocket --test --test-name-pattern \"$PATTERN\" $FILES",
+        v8::SHORT_RUN.join(" "),
+        !is_whole
+    );
+
     // Node 20 has no flag to skip tests, and takes a name pattern only before the files, where
     // `npm test` cannot put it.
     let mut skipped = vec!["<root>".to_owned()];
@@ -108,20 +114,17 @@ fn node_test(selection: &Selection) -> Step {
     for file in selection.files.unwrap_or(&["*.test.ts".to_owned()]) {
         compiled.push(format!("build/test/{}.js", file.trim_end_matches(".ts")));
     }
-    let script = r#"tsc --project . && node --experimental-websocket --test --test-name-pattern "$PATTERN" $FILES"#;
-    Step::new("typescript client", "npm", &["exec", "--call", script])
+    Step::new("typescript client", "npm", &["exec", "--call", &script])
         .env("PATTERN", format!("^(?!{})", skipped.join("|")))
         .env("FILES", compiled.join(" "))
 }
 
 /// `-race`, because most of these tests are about concurrency. `-v` prints the line for each test
-/// that is counted.
+/// that is counted. `cargo xtask check` runs `go vet`, which here would analyse every dependency
+/// again.
 fn go_test(name: &str, excluded: &[&str]) -> Step {
-    Step::new(
-        name,
-        "go",
-        &["test", "-race", "-v", "-skip", &format!("^({})$", excluded.join("|")), "./..."],
-    )
+    let skipped = format!("^({})$", excluded.join("|"));
+    Step::new(name, "go", &["test", "-race", "-v", "-vet=off", "-skip", &skipped, "./..."])
 }
 
 fn pytest(selection: &Selection) -> Step {
