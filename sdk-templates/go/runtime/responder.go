@@ -144,6 +144,7 @@ func (r *responder) dispatch() {
 			continue
 		}
 		r.running[call] = false
+		call.session.startingHandlers.Add(1)
 		go r.run(call)
 	}
 	if s.ending || s.over {
@@ -153,6 +154,7 @@ func (r *responder) dispatch() {
 
 // run answers one call, and then starts the next.
 func (r *responder) run(call *incomingCall) {
+	call.session.startingHandlers.Add(-1)
 	s, c := r.subscription, r.subscription.client
 	var response wireCallResponse
 	hasReturned := false

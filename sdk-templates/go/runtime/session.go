@@ -11,6 +11,7 @@ import (
 	"net"
 	"runtime"
 	"slices"
+	"sync/atomic"
 	"time"
 )
 
@@ -52,6 +53,9 @@ type session struct {
 	leases          map[*lease]struct{}
 	calls           int // incoming calls awaiting a reply
 	wokenCallers    int // callers that have a reply, and may be about to call again
+
+	startingHandlers atomic.Int32 // calls whose goroutines have not run yet
+
 	notes           []*note
 	recent          recentSettlements
 	reports         map[*lease]Progress // unsent progress reports
@@ -167,6 +171,9 @@ func (s *session) transmit() (closed bool, err error) {
 	defer timer.Stop()
 	var spare []byte
 	for {
+		if s.startingHandlers.Load() > 0 {
+			runtime.Gosched() // Let their replies share this write, as in yieldToCallers.
+		}
 		c.mu.Lock()
 		s.yieldToCallers()
 		now := time.Now()
