@@ -153,6 +153,17 @@ impl TrackedMessage {
             },
         }
     }
+
+    /// Like [`Message::with_raw_payload`], but does nothing if the payload was left out.
+    #[must_use]
+    pub fn with_raw_payload(mut self, payload: &[u8]) -> TrackedMessage {
+        if !self.payload_left_out {
+            let raw = Payload::new(payload, None);
+            self.payload.payload_text = raw.payload_text;
+            self.payload.payload_base64 = raw.payload_base64;
+        }
+        self
+    }
 }
 
 /// A handler's progress report.

@@ -5,7 +5,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use qwerq_broker::front_end::LocalSession;
 use qwerq_core::MessageId;
-use qwerq_json::{Body, Message, Payload, TrackedMessage};
+use qwerq_json::{Body, Message, TrackedMessage};
 use qwerq_proto::{ErrorCode, wire};
 use qwerq_web::contracts::TypeCache;
 use qwerq_web::stored_types::StoredTypes;
@@ -64,8 +64,8 @@ pub(crate) async fn decode_tracked(
     let mut raw = None;
     if let Some(message) = &tracked.message {
         let typed = types.of_message(contracts, session, queue, message).await;
-        if typed.as_ref().is_some_and(|typed| typed.is_foreign) && !tracked.payload_left_out {
-            raw = Some(Payload::new(&message.payload, None));
+        if typed.as_ref().is_some_and(|typed| typed.is_foreign) {
+            raw = Some(&message.payload);
         }
         message_type = typed.and_then(|typed| typed.descriptor);
     }
@@ -74,8 +74,7 @@ pub(crate) async fn decode_tracked(
     let mut converted =
         TrackedMessage::new(queue, tracked, message_type.as_ref(), result_type.as_ref());
     if let Some(raw) = raw {
-        converted.payload.payload_text = raw.payload_text;
-        converted.payload.payload_base64 = raw.payload_base64;
+        converted = converted.with_raw_payload(raw);
     }
     compact(&mut converted.payload.body);
     if let Some(result) = &mut converted.result {

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use prost_reflect::MessageDescriptor;
 use qwerq::{Client, Delivery, Headers, Peeked, StoredMessage};
 use qwerq_contracts::registry::Side;
-use qwerq_json::{DelayedMessage, Message, Payload, TrackedMessage};
+use qwerq_json::{DelayedMessage, Message, TrackedMessage};
 use qwerq_proto::{PRIORITY_DEFAULT, name, wire};
 use serde::Serialize;
 
@@ -96,8 +96,8 @@ impl MessageLines {
             message_type = self
                 .descriptor(client, version.as_deref(), Side::Message, &message.payload)
                 .await?;
-            if is_foreign(version.as_deref(), queue) && !tracked.payload_left_out {
-                raw = Some(Payload::new(&message.payload, None));
+            if is_foreign(version.as_deref(), queue) {
+                raw = Some(&message.payload);
             }
         }
         let result_type =
@@ -106,8 +106,7 @@ impl MessageLines {
         let mut object =
             TrackedMessage::new(queue, tracked, message_type.as_ref(), result_type.as_ref());
         if let Some(raw) = raw {
-            object.payload.payload_text = raw.payload_text;
-            object.payload.payload_base64 = raw.payload_base64;
+            object = object.with_raw_payload(raw);
         }
         Ok(object)
     }
