@@ -6,8 +6,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{BufRead, BufReader};
 use std::net::TcpListener;
-use std::os::unix::fs::PermissionsExt;
-use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc;
@@ -433,69 +431,6 @@ fn a_second_broker_on_the_same_directory_is_refused_and_an_injected_port_only_wa
     contains_all(&stderr(&second), &["error: ", &directory, &broker.pid().to_string()]);
     contains_all(&stderr(&second), &["WARN", "QWERQ_PORT starts with tcp://"]);
     run_ok(&broker, &["publish", "-q", "still", "--body", "x"]);
-}
-
-#[test]
-fn an_unusable_data_directory_is_reported_with_a_remedy() {
-    let directory = tempfile::tempdir().expect("a temporary directory");
-    let file = directory.path().join("file");
-    fs::write(&file, "").expect("the directory is ours");
-    let uid = rustix::process::geteuid().as_raw();
-    // Not even root can create a directory in /sys.
-    for (data_dir, parts) in [
-        (
-            "/sys/qwerq".to_owned(),
-            vec![format!("uid {uid} cannot write to /sys"), format!("chown -R {uid}")],
-        ),
-        (file.join("data").display().to_string(), vec!["Not a directory".to_owned()]),
-    ] {
-        let output = Command::new(binary())
-            .args(["serve", "--port", "0", "--metrics-port", "0", "--data-dir", &data_dir])
-            .env_remove("QWERQ_AUTH_TOKEN")
-            .finish();
-        assert_eq!((output.status.code(), stdout(&output).as_str()), (Some(1), ""), "{data_dir}");
-        let said = stderr(&output);
-        contains_all(
-            &said,
-            &[
-                &format!("error: cannot start on the data directory {data_dir}"),
-                "choose another --data-dir",
-            ],
-        );
-        contains_all(&said, &parts.iter().map(String::as_str).collect::<Vec<_>>());
-        assert_eq!(said.matches("os error").count(), 1, "the cause is said once: {said}");
-    }
-}
-
-#[test]
-fn a_data_directory_without_permissions_gets_a_recursive_chown_or_chmod_hint() {
-    const NOBODY: u32 = 65_534;
-    let directory = tempfile::tempdir().expect("a temporary directory");
-    let rights = |path: &Path, mode| {
-        fs::set_permissions(path, fs::Permissions::from_mode(mode)).expect("the directory is ours")
-    };
-    let data = directory.path().join("data");
-    fs::create_dir_all(data.join("store")).expect("the directory is ours");
-    rights(directory.path(), 0o755);
-
-    // Root ignores permissions, so it runs the broker as another user. Other users remove their own
-    // write permission.
-    let (mut serve, remedy) = if rustix::process::geteuid().is_root() {
-        let copy = directory.path().join("qwer-q");
-        fs::copy(binary(), &copy).expect("copied");
-        let mut serve = Command::new(copy);
-        serve.uid(NOBODY).current_dir(directory.path());
-        (serve, format!("owner of the whole data directory (chown -R {NOBODY} {})", data.display()))
-    } else {
-        rights(&data.join("store"), 0o555);
-        (Command::new(binary()), format!("(chmod -R u+rwX {})", data.display()))
-    };
-    let refused = serve
-        .args(["serve", "--port", "0", "--metrics-port", "0", "--data-dir"])
-        .arg(&data)
-        .finish();
-    assert_eq!(refused.status.code(), Some(1));
-    contains_all(&stderr(&refused), &["cannot use", &remedy, "or choose another --data-dir"]);
 }
 
 fn settings_file(broker: &Broker, text: &str) -> std::path::PathBuf {

@@ -21,6 +21,8 @@ mod demo;
 mod effects;
 // Dead letters by their error, and redrives at a rate.
 mod error_kinds;
+// Data directories and keys that the broker cannot use.
+mod file_access;
 // Text encodings, malformed addresses and environment variables.
 mod forms;
 // `message`: looking at single messages, and retrying, rejecting or dropping one.

@@ -4,7 +4,7 @@
 
 use std::fmt;
 use std::fs::File;
-use std::io::Read;
+use std::io::{ErrorKind, Read};
 use std::path::Path;
 
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -122,7 +122,13 @@ fn read(path: &Path, what: &str) -> Result<Vec<Block>, FileError> {
         File::open(path).and_then(|file| file.take(BYTES_MAX + 1).read_to_end(&mut bytes))
     {
         if is_file_name(path) {
-            return Err(FileError::new(path, format_args!("it cannot be read: {error}")));
+            let remedy = match error.kind() {
+                ErrorKind::PermissionDenied => {
+                    "; give the user that runs this process read access to the file and its folder"
+                }
+                _ => "",
+            };
+            return Err(FileError::new(path, format_args!("it cannot be read: {error}{remedy}")));
         }
         let reason = format!(
             "no file has the name that was given ({error}); give the name of a file, not the text \
