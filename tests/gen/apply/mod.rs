@@ -21,6 +21,8 @@ mod handovers;
 mod mistakes;
 // `contract breaking` predicts what `apply` refuses.
 mod offline;
+// Plans for the broker of the last release.
+mod older_broker;
 // The order of the steps, an interrupted run, and two runs at once.
 mod order;
 // Owners, tables with only groups, and tokens for one group.

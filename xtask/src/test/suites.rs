@@ -110,7 +110,14 @@ const SLOW: &[(Slow, &[&str])] = &[
             "xtask::step::tests::every_test_that_a_command_names",
         ],
     ),
-    (Slow::LastRelease, &["cluster::upgrade::", "durability::stored::an_older_version_opens"]),
+    (
+        Slow::LastRelease,
+        &[
+            "cluster::upgrade::",
+            "durability::stored::an_older_version_opens",
+            "gen::apply::older_broker::",
+        ],
+    ),
     (Slow::Fleet, &["cluster::fleet::"]),
     (Slow::Failures, &["cluster::slow_disks::", "cluster::together::"]),
     (

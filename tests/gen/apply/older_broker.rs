@@ -1,0 +1,38 @@
+//! Today's `apply` with the broker of an earlier release, which `QWERQ_OLDER_BINARY` names.
+
+use super::{apply, command, exits_with, queue, shop};
+use crate::support::broker::{Broker, other_binary};
+use crate::support::child::Finish;
+use crate::support::cli::{contains_all, run_ok, stderr};
+use crate::support::report::skipped;
+
+/// Brokers before 0.1.5 cannot re-encode the body, and refuse the contract.
+#[test]
+fn a_dry_run_predicts_whether_a_schedule_blocks_a_contract() {
+    let Ok(older) = std::env::var("QWERQ_OLDER_BINARY") else {
+        skipped("QWERQ_OLDER_BINARY is not set; run `cargo xtask test gen --only compat`");
+        return;
+    };
+    let home = tempfile::tempdir().expect("a temporary directory");
+    let older = Broker::start_via(other_binary(&older, ""), home.path().join("data"));
+    let current = Broker::start(&[]);
+
+    let project = shop(&queue("orders", "shop.v1.Order"));
+    for broker in [&older, &current] {
+        apply(broker, &project, &[]);
+        let create = r#"schedule create daily -q orders --every 1d --body {"totalCents":991}"#;
+        run_ok(broker, &create.split(' ').collect::<Vec<_>>());
+    }
+    project.edit("order.proto", "int64 total_cents = 3", "string note = 3; int64 total_cents = 5");
+
+    let dry_run = ["apply", "--force", "orders", "--dry-run"];
+    exits_with(4, &current, &project, &dry_run);
+    apply(&current, &project, &["--force", "orders"]);
+
+    let plan = command(&older, &project, &dry_run).finish();
+    if plan.status.code() == Some(4) {
+        apply(&older, &project, &["--force", "orders"]);
+    } else {
+        contains_all(&stderr(&plan), &["its schedule `daily`"]);
+    }
+}
