@@ -137,8 +137,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     }
 
     if args.has(Suite::Release) {
-        let steps = load_steps(&tests, &mut report)?;
-        pool::run(steps, &mut report);
+        run_load_tests(&tests, &mut report)?;
         if args.area.is_none() {
             report
                 .add(trial("image", |tally| image::run(&image::Args::default(), tally).map(drop)));
@@ -246,14 +245,30 @@ fn last_release_steps(args: &Args, tests: &[&Test], report: &mut Report) -> Vec<
     steps
 }
 
-/// Makes a release build, and returns the load and memory tests that use it.
-fn load_steps(tests: &[&Test], report: &mut Report) -> Result<Vec<Step>> {
+/// Makes a release build, and runs the load and memory tests with it.
+fn run_load_tests(tests: &[&Test], report: &mut Report) -> Result<()> {
     let tests = in_suite(tests, Suite::Release);
     if tests.is_empty() {
-        return Ok(Vec::new());
+        return Ok(());
     }
     let release = report.time("release build", release::build_for_tests)?;
-    Ok(tests.iter().flat_map(|test| steps_of(test, Some(&release))).collect())
+
+    let mut parallel = Vec::new();
+    let mut serial = Vec::new();
+    for test in tests {
+        let steps = steps_of(test, Some(&release));
+        if suites::slow(test) == Some(Slow::Saturating) {
+            serial.extend(steps);
+        } else {
+            parallel.extend(steps);
+        }
+    }
+
+    pool::run(parallel, report);
+    for step in serial {
+        report.add(step.run_tests());
+    }
+    Ok(())
 }
 
 fn runs_cargo(test: &Test) -> bool {

@@ -33,7 +33,7 @@ impl Suite {
             None => Suite::Standard,
             Some(Slow::Database) => Suite::Database,
             Some(Slow::LastRelease) => Suite::Compat,
-            Some(Slow::Load) => Suite::Release,
+            Some(Slow::Load | Slow::Saturating) => Suite::Release,
             Some(_) => Suite::Slow,
         }
     }
@@ -44,6 +44,9 @@ impl Suite {
 pub(super) enum Slow {
     /// It puts a broker under load or measures its memory, so it gets a release build.
     Load,
+    /// Like [`Slow::Load`], but it keeps several cores busy for minutes. Such tests run one at a
+    /// time, because together they would slow each other down until they count as hung.
+    Saturating,
     /// It takes a cluster through many failures in a row.
     Failures,
     /// It tries many or very large inputs of a feature that also has quicker tests.
@@ -75,8 +78,9 @@ pub(super) enum Slow {
 }
 
 /// The name prefixes of slow tests. A name consists of the test binary, the modules and the
-/// function.
+/// function. The first match applies.
 const SLOW: &[(Slow, &[&str])] = &[
+    (Slow::Saturating, &["delivery::memory_limit::load::a_mix_of_loads_"]),
     (
         Slow::Load,
         &[
