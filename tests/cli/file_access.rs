@@ -1,4 +1,4 @@
-//! A broker that cannot use its data directory or its key names the remedy.
+//! If `serve` cannot access its data directory or TLS key, the error says how to fix that.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -20,7 +20,7 @@ fn chmod(path: &Path, mode: u32) {
 /// Runs `serve` on `folder/data`, and returns the error with which it exits.
 fn serve_error(folder: &Path, flags: &[String]) -> String {
     let mut serve = Command::new(binary());
-    // Root ignores permissions, so it runs the broker as another user.
+    // File permissions do not apply to root, so run a copy of the binary as an unprivileged user.
     if rustix::process::geteuid().is_root() {
         let copy = folder.join("qwer-q");
         fs::copy(binary(), &copy).expect("copied");

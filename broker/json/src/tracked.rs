@@ -154,7 +154,8 @@ impl TrackedMessage {
         }
     }
 
-    /// Like [`Message::with_raw_payload`], but does nothing if the payload was left out.
+    /// Adds the raw payload beside the decoded body, as [`Message::with_raw_payload`] does. It adds
+    /// nothing if the broker did not send the payload.
     #[must_use]
     pub fn with_raw_payload(mut self, payload: &[u8]) -> TrackedMessage {
         if !self.payload_left_out {

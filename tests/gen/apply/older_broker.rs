@@ -1,4 +1,4 @@
-//! Today's `apply` with the broker of an earlier release, which `QWERQ_OLDER_BINARY` names.
+//! Runs this build's `apply` against an older broker. `QWERQ_OLDER_BINARY` is its path.
 
 use super::{apply, command, exits_with, queue, shop};
 use crate::support::broker::{Broker, other_binary};
@@ -29,6 +29,7 @@ fn a_dry_run_predicts_whether_a_schedule_blocks_a_contract() {
     exits_with(4, &current, &project, &dry_run);
     apply(&current, &project, &["--force", "orders"]);
 
+    // Exit code 4 means that changes are pending. Applying them must then succeed.
     let plan = command(&older, &project, &dry_run).finish();
     if plan.status.code() == Some(4) {
         apply(&older, &project, &["--force", "orders"]);

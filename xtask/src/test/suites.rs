@@ -45,7 +45,7 @@ pub(super) enum Slow {
     /// It puts a broker under load or measures its memory, so it gets a release build.
     Load,
     /// Like [`Slow::Load`], but it keeps several cores busy for minutes. Such tests run one at a
-    /// time, because together they would slow each other down until they count as hung.
+    /// time, because in parallel they can exceed CI's timeout for a single test.
     Saturating,
     /// It takes a cluster through many failures in a row.
     Failures,
@@ -78,7 +78,7 @@ pub(super) enum Slow {
 }
 
 /// The name prefixes of slow tests. A name consists of the test binary, the modules and the
-/// function. The first match applies.
+/// function. If several prefixes match a test, the first one decides.
 const SLOW: &[(Slow, &[&str])] = &[
     (Slow::Saturating, &["delivery::memory_limit::load::a_mix_of_loads_"]),
     (
