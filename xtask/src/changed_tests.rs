@@ -18,6 +18,10 @@ impl File {
         self.name.starts_with("test_") || self.name.ends_with(".test.ts")
     }
 
+    fn names_any(&self, paths: &[&str]) -> bool {
+        paths.iter().any(|path| self.text.contains(path))
+    }
+
     /// Any mention of the other file's name counts as an import, so a doubt repeats the test.
     fn may_depend_on(&self, other: &File) -> bool {
         let module = other.name.split('.').next().unwrap_or_default();
@@ -27,15 +31,15 @@ impl File {
     }
 }
 
-/// Returns the names of the Python or TypeScript test files in `released` that must run. If the
-/// shared cases have changed, these include the tests that read them.
+/// Returns the names of the Python or TypeScript test files in `released` that must run. These
+/// include the tests that name one of the paths in `changed_data`.
 ///
 /// # Errors
 /// When `released` cannot be read.
-pub(crate) fn find(released: &Path, current: &Path, cases_changed: bool) -> Result<Vec<String>> {
+pub(crate) fn find(released: &Path, current: &Path, changed_data: &[&str]) -> Result<Vec<String>> {
     let (mut pending, mut unchanged): (Vec<File>, Vec<File>) = compare(released, current)?
         .into_iter()
-        .partition(|file| file.has_changed || (cases_changed && file.text.contains("suite/cases")));
+        .partition(|file| file.has_changed || file.names_any(changed_data));
 
     let mut names = Vec::new();
     while let Some(changed) = pending.pop() {
@@ -48,7 +52,8 @@ pub(crate) fn find(released: &Path, current: &Path, cases_changed: bool) -> Resu
     Ok(names)
 }
 
-/// Returns whether `current` has every file of `released`, with the same contents.
+/// Returns whether `current` has every file of `released`, with the same contents. The two are
+/// both files, or both folders.
 ///
 /// # Errors
 /// When `released` cannot be read.
@@ -56,24 +61,23 @@ pub(crate) fn is_unchanged(released: &Path, current: &Path) -> Result<bool> {
     Ok(compare(released, current)?.iter().all(|file| !file.has_changed))
 }
 
-/// Reads the files under `released`, and compares each with the one under `current`.
+/// Reads the file `released`, or the files under it, and compares each with the one in `current`.
 fn compare(released: &Path, current: &Path) -> Result<Vec<File>> {
+    if released.is_file() {
+        let bytes = fs::read(released)?;
+        return Ok(vec![File {
+            name: released.file_name().unwrap_or_default().to_string_lossy().into_owned(),
+            text: String::from_utf8_lossy(&bytes).into_owned(),
+            has_changed: fs::read(current).ok() != Some(bytes),
+        }]);
+    }
+
     let mut files = Vec::new();
     for entry in fs::read_dir(released)? {
         let name = entry?.file_name();
-        let (released, current) = (released.join(&name), current.join(&name));
-        if released.is_dir() {
-            if name != "__pycache__" {
-                files.extend(compare(&released, &current)?);
-            }
-            continue;
+        if name != "__pycache__" {
+            files.extend(compare(&released.join(&name), &current.join(&name))?);
         }
-        let bytes = fs::read(released)?;
-        files.push(File {
-            name: name.to_string_lossy().into_owned(),
-            text: String::from_utf8_lossy(&bytes).into_owned(),
-            has_changed: fs::read(current).ok() != Some(bytes),
-        });
     }
     Ok(files)
 }
@@ -95,8 +99,11 @@ mod tests {
             fs::write(released.path().join(name), text).unwrap();
             fs::write(current.path().join(name), text).unwrap();
         }
+        if changed.contains('/') {
+            return find(released.path(), current.path(), &[changed]).unwrap();
+        }
         fs::write(current.path().join(changed), "pass").unwrap();
-        find(released.path(), current.path(), changed == "cases").unwrap()
+        find(released.path(), current.path(), &[]).unwrap()
     }
 
     #[test]
@@ -105,6 +112,6 @@ mod tests {
         assert_eq!(after_changing("test_tls.py"), ["test_tls.py"]);
         assert_eq!(after_changing("jobs.py"), ["test_pool.py", "test_startup.py"]);
         assert_eq!(after_changing("conftest.py").len(), 4);
-        assert_eq!(after_changing("cases"), ["test_suite.py"]);
+        assert_eq!(after_changing("suite/cases"), ["test_suite.py"]);
     }
 }

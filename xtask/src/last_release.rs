@@ -16,19 +16,29 @@ use crate::source_copy::copy_sources;
 use crate::step::{Step, output_of, root, run_all, target_dir};
 use crate::{changed_tests, typescript};
 
-/// The commit of the last release, 0.1.4.
-const COMMIT: &str = "3ae04262";
+/// The commit of the last release, 0.1.5.
+const COMMIT: &str = "dbb4001b";
 
 /// The cases that the tests of all clients read.
 const CASES: &str = "sdk-templates/suite/cases";
 
+/// The protocol's reference and test vectors. The tests compare them with their own tables of
+/// opcodes and messages, so they must come from the same release.
+const PROTOCOL_PAGE: &str = "docs/reference/protocol.md";
+const VECTORS: &str = "proto/tests/vectors.md";
+
+/// The data that the tests read from outside their own folders.
+const SHARED_DATA: [&str; 3] = [CASES, PROTOCOL_PAGE, VECTORS];
+
 /// Git pathspecs for the client tests and their data.
-const CLIENT_TESTS: [&str; 5] = [
+const CLIENT_TESTS: [&str; 7] = [
     "sdk-templates/go/*_test.go",
     "sdk-templates/python/runtime/tests",
     "sdk-templates/rust/runtime/tests",
-    CASES,
     "sdk-templates/typescript/runtime/test",
+    CASES,
+    PROTOCOL_PAGE,
+    VECTORS,
 ];
 
 /// The file that lists the release's tests that are not run.
@@ -104,15 +114,21 @@ impl ClientTests {
     /// # Errors
     /// When the copy cannot be read.
     pub(crate) fn leave_out_unchanged(&mut self) -> Result<()> {
-        let cases_changed =
-            !changed_tests::is_unchanged(&self.tree.join(CASES), &root().join(CASES))?;
+        let mut changed_data = Vec::new();
+        for data in SHARED_DATA {
+            if !changed_tests::is_unchanged(&self.tree.join(data), &root().join(data))? {
+                // Tests name it by a relative path, which may leave out this folder.
+                changed_data.push(data.trim_start_matches("sdk-templates/"));
+            }
+        }
+
         for client in &OTHER_LANGUAGES {
             let Some(tests) = client.test_folder else { continue };
             let folder = Path::new(client.folder).join(tests);
             let changed = changed_tests::find(
                 &self.tree.join(&folder),
                 &root().join(&folder),
-                cases_changed,
+                &changed_data,
             )?;
             self.files.insert(client.folder, changed);
         }

@@ -12,7 +12,7 @@ import (
 )
 
 // Version is the version of this package.
-const Version = "0.1.5"
+const Version = "0.1.6"
 
 // DialOption configures the client returned by [Dial].
 type DialOption func(*settings)
