@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::figure::Figure;
 use super::records::{Records, STEADY, Step, Work};
 
 /// Elections and reconnects have random delays, and a split vote repeats them. This is well below
@@ -17,22 +18,6 @@ const IGNORED_WARNINGS: [&str; 5] = [
     "for a broker",
     "more like this",
 ];
-
-/// One measurement of one fault.
-pub(super) struct Figure {
-    pub(super) name: String,
-    pub(super) value: usize,
-    /// How far the value may exceed that of the last release.
-    pub(super) tolerance: usize,
-    /// The counted warnings.
-    pub(super) texts: BTreeSet<String>,
-}
-
-impl Figure {
-    fn new(name: &str, value: usize, tolerance: usize) -> Figure {
-        Figure { name: name.to_owned(), value, tolerance, texts: BTreeSet::new() }
-    }
-}
 
 /// Computes the figures from the records of one fault.
 pub(super) fn measure(records: &Records, broker_warnings: &[(u64, String)]) -> Vec<Figure> {

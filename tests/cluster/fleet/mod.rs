@@ -4,10 +4,16 @@
 //! `QWERQ_OLDER_BINARY` names the older `qwer-q`. `cargo xtask test --only slow` sets it to the last
 //! release. The traffic is light, so that timers determine the figures, and a build's speed does
 //! not. The test holds the handlers that a fault interrupts, so that both fleets lose the same work.
+//!
+//! [`scorecard`] uses the same parts to measure single workloads.
 
+mod brokers;
+mod figure;
 mod figures;
 mod processes;
+mod programs;
 mod records;
+mod scorecard;
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -15,7 +21,7 @@ use std::path::Path;
 use crate::support::broker::binary;
 use crate::support::python::interpreter;
 use crate::support::report::{print_uncaptured, skipped};
-use figures::Figure;
+use figure::Figure;
 use processes::Fleet;
 
 /// A busy machine can stall a process, or cause an unplanned failover. So a figure must be worse
@@ -81,35 +87,34 @@ fn crash_worker(fleet: &mut Fleet) {
 
 fn restart_leader(fleet: &mut Fleet) {
     fleet.occupy_replica();
-    let leader = fleet.nodes.leader();
-    fleet.nodes.stop(leader);
-    fleet.start_node(leader);
+    let leader = fleet.cluster.nodes.leader();
+    fleet.cluster.restart_node(leader);
 }
 
 fn lose_leader(fleet: &mut Fleet) {
     fleet.occupy_replica();
-    let leader = fleet.nodes.leader();
-    fleet.nodes.kill(leader);
+    let leader = fleet.cluster.nodes.leader();
+    fleet.cluster.nodes.kill(leader);
     fleet.until_traffic_flows();
-    fleet.start_node(leader);
+    fleet.cluster.start_node(leader);
 }
 
 /// Leaves one replica, which the next leader could mistake for a sole consumer's successor.
 fn lose_leader_and_workers(fleet: &mut Fleet) {
     let busy = [fleet.occupy_replica(), fleet.occupy_replica()];
-    let leader = fleet.nodes.leader();
+    let leader = fleet.cluster.nodes.leader();
     // The pause keeps the leader and the replicas from noticing each other's end.
-    fleet.nodes.pause(leader);
+    fleet.cluster.nodes.pause(leader);
     for replica in busy {
         fleet.kill_replica(replica);
     }
-    fleet.nodes.kill(leader);
+    fleet.cluster.nodes.kill(leader);
 
     // Otherwise a returning long job would occupy the survivor.
     fleet.release_handlers();
     fleet.until_traffic_flows();
 
-    fleet.start_node(leader);
+    fleet.cluster.start_node(leader);
     fleet.add_replica();
     fleet.add_replica();
 }
@@ -127,7 +132,7 @@ fn compare(older: &str, python: &Path, (name, inject): Fault) -> BTreeSet<String
     let mut table = vec![format!("{name:<34}  last release  this build")];
     for (before, after) in before.iter().zip(&after) {
         let mut row = format!("  {:<32}{:>14}{:>12}", after.name, before.value, after.value);
-        if after.value > before.value + after.tolerance {
+        if after.is_worse_than(before.value) {
             row.push_str("  worse");
             worse.insert(format!("{name}: {}", after.name));
         }
@@ -148,5 +153,5 @@ fn observe(binary: &str, python: &Path, inject: fn(&mut Fleet)) -> Vec<Figure> {
     fleet.until_traffic_flows();
     fleet.release_handlers();
     fleet.until_nothing_is_missing();
-    figures::measure(&fleet.records(), &fleet.broker_warnings())
+    figures::measure(&fleet.records(), &fleet.cluster.warnings())
 }

@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Instant;
 
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
 
 /// A kind of traffic. Each numbers its messages from 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
@@ -55,6 +57,8 @@ impl Record {
 #[derive(Default)]
 pub(super) struct Records {
     pub(super) steps: Vec<Record>,
+    /// The JSON objects, whose fields a program chooses.
+    reports: Vec<Value>,
     /// The other lines, each with its process.
     pub(super) warnings: Vec<(u64, String)>,
 }
@@ -64,6 +68,8 @@ impl Records {
     pub(super) fn add(&mut self, process: u64, line: String) {
         if let Ok((step, work, id, attempt)) = serde_json::from_str(&line) {
             self.steps.push(Record { at: Instant::now(), process, step, work, id, attempt });
+        } else if let Ok(report @ Value::Object(_)) = serde_json::from_str(&line) {
+            self.reports.push(report);
         } else if line.starts_with(|first| first != ' ') {
             self.warnings.push((process, line));
         }
@@ -71,6 +77,11 @@ impl Records {
 
     pub(super) fn of(&self, step: Step, work: Work) -> impl Iterator<Item = &Record> {
         self.steps.iter().filter(move |record| record.step == step && record.work == work)
+    }
+
+    /// Returns the reports that have the fields of `T`.
+    pub(super) fn reports<T: DeserializeOwned>(&self) -> Vec<T> {
+        self.reports.iter().filter_map(|report| T::deserialize(report).ok()).collect()
     }
 
     pub(super) fn ids(&self, step: Step, work: Work) -> BTreeSet<u32> {
