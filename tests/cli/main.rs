@@ -25,6 +25,8 @@ mod error_kinds;
 mod file_access;
 // Text encodings, malformed addresses and environment variables.
 mod forms;
+// Signals to process 1, and the token of a Docker secret.
+mod in_container;
 // `message`: looking at single messages, and retrying, rejecting or dropping one.
 mod interventions;
 // The objects that `--json` and REST have in common.

@@ -57,7 +57,7 @@ use qwerq_broker::embedded::{Server, UNOPTIMISED_WARNING};
 use qwerq_cli_support::broker;
 use qwerq_cli_support::failure::Failure;
 use qwerq_cli_support::input::interruption::interruption;
-use qwerq_cli_support::input::{setting, text};
+use qwerq_cli_support::input::{setting, token_file};
 use qwerq_cli_support::output::{self, Output, progress};
 
 use bound::Bounds;
@@ -222,7 +222,7 @@ fn prepare(args: &BenchArgs, server: &'static Server<Failure>) -> Result<Bench, 
         given: args.broker.clone().map(|address| Target {
             address,
             http_address: None,
-            token: args.auth_token.as_ref().map(|token| text::token(token.expose()).into()),
+            token: token_file::given_or_fallback(args.auth_token.as_ref()),
             tls_ca: args.tls_ca.clone(),
         }),
         load: Load {

@@ -10,6 +10,8 @@ use std::process::ExitCode;
 use qwerq::Refusal;
 use qwerq_proto::printable;
 
+use crate::input::token_file;
+
 /// Base URL of the error code documentation.
 const PAGES: &str = concat!(env!("CARGO_PKG_REPOSITORY"), "/blob/main/docs/errors/");
 
@@ -115,6 +117,10 @@ impl Failure {
             }
         }
 
+        if refusal.known() == Some(qwerq_proto::ErrorCode::Unauthorized) {
+            failure.context.extend(token_file::fallback_hint());
+        }
+
         // A request/reply queue exists only once a responder serves it.
         if let Some(qwerq_proto::ErrorCode::QueueNotFound | qwerq_proto::ErrorCode::NoResponders) =
             refusal.known()
@@ -126,6 +132,11 @@ impl Failure {
             Some(step) => failure.next_step(step),
             None => failure,
         }
+    }
+
+    /// Returns what went wrong, without the context and the next step.
+    pub(crate) fn cause(&self) -> &str {
+        &self.cause
     }
 
     /// Returns the queue name if a missing queue may have caused this failure.

@@ -15,12 +15,12 @@ use qwerq_proto::secret::Secret;
 use qwerq_proto::wire::QueueOptions;
 use qwerq_proto::{duration, size};
 
-use super::admin_token;
 use super::memory::memory_of_machine;
 use super::memory_setting::LimitSetting;
 use crate::broker::address::without_secret;
 use crate::input::queue_option;
 use crate::input::setting::{Setting, one_of};
+use crate::input::token_file;
 
 /// Whether queues without a rule of their own need contracts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -275,7 +275,7 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
         default: "",
         doc: "The admin token. Clients must send it, or a token of their own. Prefer the file or \
             the variable: other users of this machine can see the command line.",
-        set: |s, text| store(&mut s.auth_token, admin_token::parse(text).map(Some)),
+        set: |s, text| store(&mut s.auth_token, token_file::parse(text).map(Some)),
     },
     BrokerSetting {
         flag: "auth-token-file",

@@ -16,6 +16,7 @@ use super::{admin_token, declared};
 use crate::failure::Failure;
 use crate::input::setting::Setting;
 use crate::input::text;
+use crate::input::token_file;
 
 /// The key of the `[[token]]` tables, which are not settings.
 const TOKENS: &str = "token";
@@ -200,7 +201,7 @@ impl Sources {
                 .next_step("keep one of them"));
         }
         if let Some(path) = settings.auth_token_file.as_deref().filter(|_| file > token) {
-            settings.auth_token = Some(admin_token::read(path)?);
+            settings.auth_token = Some(token_file::read(path)?);
         }
         Ok(())
     }

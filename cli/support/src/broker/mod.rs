@@ -25,7 +25,7 @@ use qwerq_text::shell_word;
 use qwerq_tls::{CertificateRefused, FileError};
 
 use crate::failure::Failure;
-use crate::input::text;
+use crate::input::token_file;
 
 const DEFAULT_BROKER: &str = "localhost:9876";
 
@@ -38,7 +38,7 @@ pub struct BrokerArgs {
     #[arg(short, long, value_name = "HOST:PORT", env = "QWERQ_BROKER", default_value = DEFAULT_BROKER, hide_env_values = true,
           value_parser = address::brokers)]
     broker: String,
-    /// Access token, if the broker requires one
+    /// Access token, if the broker requires one [default: the file in QWERQ_AUTH_TOKEN_FILE]
     #[arg(long, value_name = "TOKEN", env = "QWERQ_AUTH_TOKEN", hide_env_values = true)]
     auth_token: Option<Secret>,
     /// PEM file with the CA that signed the broker's certificate; without it, the system's CAs are
@@ -48,6 +48,9 @@ pub struct BrokerArgs {
     /// Name to expect in the broker's certificate, if it differs from the host in the address
     #[arg(long, value_name = "NAME")]
     tls_server_name: Option<String>,
+    /// Whether the broker runs in this process.
+    #[arg(skip)]
+    is_local: bool,
 }
 
 impl BrokerArgs {
@@ -58,6 +61,7 @@ impl BrokerArgs {
             auth_token: None,
             tls_ca: None,
             tls_server_name: None,
+            is_local: true,
         }
     }
 
@@ -85,9 +89,14 @@ impl BrokerArgs {
             builder = builder.tls_server_name(name);
         }
 
-        builder.token(
-            self.auth_token.as_ref().map(|token| text::token(token.expose())).unwrap_or_default(),
-        )
+        builder.token(self.token().as_ref().map_or("", Secret::expose))
+    }
+
+    fn token(&self) -> Option<Secret> {
+        if self.is_local {
+            return None;
+        }
+        token_file::given_or_fallback(self.auth_token.as_ref())
     }
 
     /// Connects without retrying. Fails with exit code 3 if the broker is unreachable.
@@ -125,7 +134,7 @@ impl BrokerArgs {
 
     /// Whether a token was given.
     pub fn has_token(&self) -> bool {
-        self.auth_token.is_some()
+        self.token().is_some()
     }
 
     /// Returns a queue if it exists and the token may look at it. A token searches the list of

@@ -7,6 +7,7 @@
 
 use std::future::Future;
 use std::sync::mpsc::sync_channel;
+use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -22,6 +23,9 @@ const DUPLICATE_WINDOW: Duration = Duration::from_secs(1);
 
 /// How long to wait for the final log line before exiting.
 const FINAL_LOG_TIMEOUT: Duration = Duration::from_millis(300);
+
+/// The signals that the command handles itself.
+static CAUGHT: Mutex<Vec<SignalKind>> = Mutex::new(Vec::new());
 
 /// Tracks whether a shutdown signal has been received.
 #[derive(Debug, Clone)]
@@ -57,7 +61,9 @@ impl Interruption {
             runtime.block_on(async move {
                 let listen = |kinds: Vec<SignalKind>| kinds.into_iter().map(signal).collect::<Result<Vec<Signal>, _>>();
                 let (kinds, notes): (Vec<_>, Vec<_>) = noted.into_iter().unzip();
+                let caught = [ending.as_slice(), &kinds].concat();
                 let (Ok(mut signals), Ok(mut noted)) = (listen(ending.clone()), listen(kinds)) else { return };
+                CAUGHT.lock().unwrap_or_else(PoisonError::into_inner).extend(caught);
                 // Tell the caller that the signal handlers are installed.
                 let _ = ready.send(());
                 let mut interrupted: Option<Instant> = None;
@@ -108,6 +114,11 @@ impl Interruption {
     }
 }
 
+/// Returns whether an [`Interruption`] handles this signal.
+pub(super) fn is_caught(kind: SignalKind) -> bool {
+    CAUGHT.lock().unwrap_or_else(PoisonError::into_inner).contains(&kind)
+}
+
 fn exit_immediately(why: &'static str) -> ! {
     // Writing to stderr may block too.
     let (logged, is_logged) = sync_channel(1);
@@ -123,7 +134,7 @@ fn exit_immediately(why: &'static str) -> ! {
 }
 
 /// Waits for the next of these signals, and returns its index.
-async fn any(signals: &mut [Signal]) -> usize {
+pub(super) async fn any(signals: &mut [Signal]) -> usize {
     std::future::poll_fn(|context| {
         let received = signals.iter_mut().position(|signal| signal.poll_recv(context).is_ready());
         received.map_or(std::task::Poll::Pending, std::task::Poll::Ready)
