@@ -158,7 +158,9 @@ impl Report {
                 "" => jobs,
                 name => shared.item.kind.subject(name, &jobs),
             };
-            self.line(undeclared_line(shared.item, &subject, &self.config))?;
+            self.line(
+                undeclared_line(shared.item, &subject, &self.config) + self.remedy(shared.item),
+            )?;
         }
 
         let others = &found.others;
@@ -325,7 +327,17 @@ impl Report {
         if let Some(callers) = callers.filter(|callers| callers.removed_from.is_none()) {
             line += &format!("; it is used by {}", callers.list());
         }
-        self.line(line)
+        self.line(line + self.remedy(undeclared))
+    }
+
+    /// Returns the ending for an undeclared setting's line. A log is read line by line, so each
+    /// line there names the remedy.
+    fn remedy(&self, undeclared: &Undeclared) -> &'static str {
+        if self.is_log && undeclared.can_be_pruned() {
+            "; if you have deleted or renamed it, run `qwer-q apply --prune`"
+        } else {
+            ""
+        }
     }
 
     /// Prints only the contracts that have a break, for a run that is refused.

@@ -42,7 +42,7 @@ impl Undeclared {
 
     /// Whether `--prune` would reset or remove it.
     pub(in crate::commands::apply) fn can_be_pruned(&self) -> bool {
-        !matches!(self.kind, Kind::Contract | Kind::Group) && !self.guards_messages
+        !matches!(self.kind, Kind::Queue | Kind::Contract | Kind::Group) && !self.guards_messages
     }
 }
 
