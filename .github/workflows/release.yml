@@ -1,5 +1,6 @@
 # A tag vVERSION publishes a release. `cargo xtask release` does the work; started by hand, the workflow only packs.
-# The registries trust this file by its name. docs/contributing/releasing.md says what the first release needs by hand.
+# It needs only the repository's own token. The registries are optional, and trust this file by its name; see
+# docs/contributing/releasing.md.
 name: release
 on:
   push:
@@ -15,6 +16,7 @@ jobs:
 
   # Compiles each crate from its package, as users do.
   crates:
+    if: vars.PUBLISH_TO_REGISTRIES == 'true' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-24.04
     steps:
       - uses: actions/checkout@v6
@@ -29,6 +31,9 @@ jobs:
     steps:
       - uses: actions/checkout@v6
       - run: cargo --locked xtask release pack
+        env:
+          # A Rust project from `init` depends on the tag in this repository.
+          QWERQ_RELEASE_REPOSITORY: ${{ github.server_url }}/${{ github.repository }}
       - uses: actions/upload-artifact@v5
         with:
           name: packages-${{ matrix.os }}
@@ -37,12 +42,11 @@ jobs:
 
   publish:
     if: github.event_name == 'push'
-    needs: [test, crates, pack]
+    needs: [test, pack]
     runs-on: ubuntu-24.04
     permissions:
       contents: write # the release's page, and the tags of the Go modules
       packages: write # the image
-      id-token: write # trusted publishing to the registries of crates, npm and PyPI
     steps:
       - uses: actions/checkout@v6
       - uses: actions/download-artifact@v6
@@ -55,18 +59,36 @@ jobs:
           registry: ghcr.io
           username: ${{ github.actor }}
           password: ${{ github.token }}
+      - run: cargo --locked xtask release publish --only image,page,go
+        env:
+          GH_TOKEN: ${{ github.token }}
+
+  # The owner enables this job with a repository variable, once the registries trust this workflow.
+  registries:
+    if: vars.PUBLISH_TO_REGISTRIES == 'true' && github.event_name == 'push'
+    needs: [publish, crates]
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: read
+      id-token: write # trusted publishing to the registries of crates, npm and PyPI
+    steps:
+      - uses: actions/checkout@v6
+      - uses: actions/download-artifact@v6
+        with:
+          pattern: packages-*
+          path: target/packages
+          merge-multiple: true
       - uses: actions/setup-node@v6
         with:
           node-version: 24 # trusted publishing needs npm 11.5.1
           package-manager-cache: false
       # This builds xtask before the 30 minutes of the next step's token begin.
-      - run: cargo --locked xtask release --dry-run publish
+      - run: cargo --locked xtask release --dry-run publish --only crates,npm,pypi
       - uses: rust-lang/crates-io-auth-action@v1
         id: crates
-      - run: cargo --locked xtask release publish
+      - run: cargo --locked xtask release publish --only crates,npm,pypi
         env:
           CARGO_REGISTRY_TOKEN: ${{ steps.crates.outputs.token }}
-          GH_TOKEN: ${{ github.token }}
 
   # The manual of the newest release. A tag with a hyphen is a prerelease.
   book:

@@ -107,7 +107,8 @@ pub enum Runtime {
 }
 
 impl Runtime {
-    /// The default for an output. It is `Copy` until the packages are published.
+    /// The default for an output. It must stay `Copy` even after the packages are published:
+    /// existing projects import the copied files, which `gen` would otherwise delete.
     pub const DEFAULT: Runtime = Runtime::Copy;
 }
 

@@ -2,6 +2,12 @@
 
 use std::path::Path;
 
+/// The repository that has this version's tag. The release workflow names the one that it runs in.
+const REPOSITORY: &str = match option_env!("QWERQ_RELEASE_REPOSITORY") {
+    Some(url) => url,
+    None => env!("CARGO_PKG_REPOSITORY"),
+};
+
 /// A copy of the QWER-Q repository.
 #[derive(Debug, Clone)]
 pub(super) enum Source {
@@ -15,7 +21,7 @@ impl Source {
     /// Returns the clone that this binary was built in, or else the tag of its release.
     pub(super) fn of_this_build() -> Source {
         Source::folder(env!("CARGO_MANIFEST_DIR")).unwrap_or_else(|_| Source::Git {
-            url: env!("CARGO_PKG_REPOSITORY").to_owned(),
+            url: REPOSITORY.to_owned(),
             revision: Some(concat!("v", env!("CARGO_PKG_VERSION")).to_owned()),
         })
     }

@@ -56,8 +56,8 @@ enum Part {
     /// Builds the binary for this machine's platform, packs it into target/packages, and sends a
     /// message through the packed binary.
     Pack,
-    /// Publishes the packages of all platforms, which are in target/packages, and the crates, the
-    /// Go modules and the image.
+    /// Publishes the image, the packages of all platforms, which are in target/packages, the Go
+    /// modules and the crates.
     Publish {
         /// Publishes only to these destinations.
         #[arg(long, value_delimiter = ',')]

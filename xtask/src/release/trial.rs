@@ -60,6 +60,8 @@ pub(super) fn run(binary: &Path, tally: &mut Tally) -> Result<()> {
     let python = python?;
     for (name, trial) in [
         ("the archive runs where it is unpacked", from_archive(&unpacked, archive)),
+        ("its `init` makes a TypeScript project that works", with_init(&unpacked, "typescript")),
+        ("its `init` makes a Python project that works", with_init(&unpacked, "python")),
         ("npx runs the command", from_npm(&node, npm_binary, npm_command)),
         ("npm's command passes signals on to the broker", passes_signals_on(&node)),
         ("the wheel brings the command", from_wheel(&python, wheel)),
@@ -116,6 +118,41 @@ fn unpack_and_run(project: &Path, archive: &Path) -> Result<()> {
             .current_dir(project),
     )?;
     works(project, || Command::new(project.join("qwer-q")))
+}
+
+/// Runs the commands that `init` prints, except for the worker, and consumes the published order.
+/// `unpacked` is the project of [`from_archive`].
+fn with_init(unpacked: &Path, language: &str) -> Result<()> {
+    let project = tempfile::tempdir()?;
+    let project = project.path();
+    let command = || Command::new(unpacked.join("qwer-q"));
+    let printed = output_of(command().args(["init", "--lang", language]).current_dir(project))?;
+
+    // An archive is enough: nothing may come from a registry or from the clone.
+    for manifest in ["package.json", "requirements.txt"] {
+        let text = fs::read_to_string(project.join(manifest)).unwrap_or_default();
+        ensure!(!text.contains("qwer"), "{manifest} depends on a package of ours: {text}");
+    }
+
+    let (broker, _) = Broker::applying("qwerq.toml", command(), project)?;
+    let run = |mut command: Command| {
+        output_of(command.env("QWERQ_BROKER", &broker.address).current_dir(project))
+    };
+    let (_, steps) = printed.split_once("Install the dependencies").context("no next steps")?;
+    let mut steps: Vec<&str> = steps.lines().filter_map(|line| line.strip_prefix("  ")).collect();
+    // The worker is last. It and `dev` run until they are stopped.
+    steps.pop();
+    for step in steps.into_iter().filter(|step| *step != "qwer-q dev") {
+        let mut shell = Command::new("sh");
+        shell.args(["-c", step]);
+        run(shell)?;
+    }
+
+    let mut consume = command();
+    consume.args(["consume", "orders", "--group", "billing", "-n", "1", "--wait", "20s"]);
+    let consumed = run(consume)?;
+    ensure!(consumed.contains(r#""id":"o-1""#), "`consume` has printed {consumed:?}");
+    Ok(())
 }
 
 fn from_npm(project: &Path, binary: &Path, command: &Path) -> Result<()> {
@@ -218,19 +255,15 @@ struct Broker {
 
 impl Broker {
     /// Waits until the broker is ready. Also returns the command's process.
-    fn start(mut command: Command, project: &Path) -> Result<(Broker, Child)> {
+    fn start(command: Command, project: &Path) -> Result<(Broker, Child)> {
+        Broker::applying("proto/qwerq.toml", command, project)
+    }
+
+    /// Like [`Broker::start`], with the queues of the project's file `config`.
+    fn applying(config: &str, mut command: Command, project: &Path) -> Result<(Broker, Child)> {
         let data = tempfile::tempdir()?;
         command
-            .args([
-                "serve",
-                "--port",
-                "0",
-                "--metrics-port",
-                "0",
-                "--apply",
-                "proto/qwerq.toml",
-                "--data-dir",
-            ])
+            .args(["serve", "--port", "0", "--metrics-port", "0", "--apply", config, "--data-dir"])
             .arg(data.path().join("data"));
         command
             .stdin(Stdio::null())

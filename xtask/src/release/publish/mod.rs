@@ -8,6 +8,7 @@ mod mock;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -21,78 +22,68 @@ use super::{VERSION, archive, crates, empty_folder, go_modules, npm, wheel};
 use crate::step::root;
 use crate::{image, python};
 
-/// A manual step that must wait until the packages are published.
-const LAST_STEP: &str = "last step: the clients' runtimes are in the registries. To have \
-    generated code depend on them unless it is told otherwise, set `Runtime::DEFAULT` in \
-    codegen/src/contract.rs to `Runtime::Package`";
-
-/// The destinations of a release, in publishing order.
+/// The destinations of a release, in publishing order. The first three need only the repository's
+/// own token, and the others an account with a registry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum Destination {
+    /// The container image.
+    Image,
+    /// The page of the release, with the archives.
+    Page,
+    /// The tags of the Go modules. GitHub may refuse them, so they follow the image and the page.
+    Go,
     /// The crates.
     Crates,
     /// The command and the TypeScript client.
     Npm,
     /// The command and the Python client.
     Pypi,
-    /// The tags of the Go modules.
-    Go,
-    /// The container image.
-    Image,
-    /// The page of the release, with the archives.
-    Page,
+}
+
+impl Destination {
+    /// Returns the destinations in `only` in publishing order, or all if it is empty.
+    fn selected(only: &[Destination]) -> Vec<Destination> {
+        let mut destinations = Destination::value_variants().to_vec();
+        destinations.retain(|destination| only.is_empty() || only.contains(destination));
+        destinations
+    }
+
+    /// Returns the files that it needs from `pack`, which runs on each platform.
+    fn packed_files(self) -> Vec<String> {
+        match self {
+            Destination::Image | Destination::Page => downloads().collect(),
+            Destination::Go | Destination::Crates => Vec::new(),
+            Destination::Npm => npm::binaries().iter().map(|name| npm::file(name)).collect(),
+            Destination::Pypi => wheel::files(),
+        }
+    }
 }
 
 /// Publishes what is in `folder`, to all destinations if `only` is empty. With `dry_run` it shows
 /// the commands.
 pub(super) fn run(folder: &Path, only: &[Destination], dry_run: bool) -> Result<()> {
-    let missing: Vec<String> =
-        packed_by_platforms().filter(|name| !folder.join(name).is_file()).collect();
-    let notes = notes(&fs::read_to_string(root().join("CHANGELOG.md"))?);
-    go_modules::check(root())?;
-    if dry_run {
-        for name in missing {
-            println!("not here: {name}, which its own platform packs");
-        }
-        if let Err(error) = &notes {
-            println!("before the release: {error:#}");
-        }
-    } else {
-        // Everything that can fail without a registry fails before the first upload.
-        ensure!(
-            missing.is_empty(),
-            "not in {}: {missing:?}. Run `cargo xtask release pack` on each platform",
-            folder.display()
-        );
-        check_tag()?;
-        fs::write(folder.join("notes.md"), notes?)?;
-        npm::pack_command(folder)?;
-        npm::pack_runtime(folder)?;
-        wheel::pack_runtime(folder)?;
-        python::install_twine()?;
-    }
-
     let publisher = Publisher {
         workspace: root(),
         folder,
+        repository: repository(std::env::var("GITHUB_REPOSITORY").ok())?,
         is_prerelease: !env!("CARGO_PKG_VERSION_PRE").is_empty(),
         registries: Registries::public(),
         uploader: Uploader::new(dry_run),
     };
-    let mut destinations = Destination::value_variants()
-        .iter()
-        .filter(|destination| only.is_empty() || only.contains(destination));
-    destinations.try_for_each(|destination| publisher.publish(*destination))?;
-    if only.is_empty() {
-        println!("{LAST_STEP}");
+    if !dry_run {
+        check_tag()?;
     }
-    Ok(())
+    publisher.release(&Destination::selected(only))
 }
 
-fn packed_by_platforms() -> impl Iterator<Item = String> {
-    downloads()
-        .chain(wheel::files())
-        .chain(npm::binaries().into_iter().map(|name| npm::file(&name)))
+/// Returns `OWNER/NAME` of the repository that runs the workflow, or else of the one in Cargo.toml.
+fn repository(of_workflow: Option<String>) -> Result<String> {
+    if let Some(repository) = of_workflow {
+        return Ok(repository);
+    }
+    let url = env!("CARGO_PKG_REPOSITORY");
+    let path = url.strip_prefix("https://github.com/");
+    Ok(path.with_context(|| format!("{url} is not on GitHub"))?.to_owned())
 }
 
 /// The files on the page of the release.
@@ -152,6 +143,8 @@ struct Publisher<'a> {
     workspace: &'a Path,
     /// The packages.
     folder: &'a Path,
+    /// `OWNER/NAME` of the GitHub repository that gets the image and the page.
+    repository: String,
     /// The version is one like `0.2.0-rc.1`, which must not become `latest` anywhere.
     is_prerelease: bool,
     registries: Registries,
@@ -159,14 +152,57 @@ struct Publisher<'a> {
 }
 
 impl Publisher<'_> {
+    fn release(&self, destinations: &[Destination]) -> Result<()> {
+        self.prepare(destinations)?;
+        for destination in destinations {
+            self.publish(*destination)?;
+        }
+        Ok(())
+    }
+
+    /// Does everything that can fail without a network, so that it fails before the first upload.
+    /// It needs no package or tool of any other destination.
+    fn prepare(&self, destinations: &[Destination]) -> Result<()> {
+        let needed = destinations.iter().flat_map(|destination| destination.packed_files());
+        let missing: BTreeSet<String> =
+            needed.filter(|name| !self.folder.join(name).is_file()).collect();
+        let notes = notes(&fs::read_to_string(self.workspace.join("CHANGELOG.md"))?);
+        go_modules::check(self.workspace)?;
+        if self.uploader.dry_run {
+            for name in missing {
+                println!("not here: {name}, which its own platform packs");
+            }
+            if let Err(error) = &notes {
+                println!("before the release: {error:#}");
+            }
+            return Ok(());
+        }
+
+        ensure!(
+            missing.is_empty(),
+            "not in {}: {missing:?}. Run `cargo xtask release pack` on each platform",
+            self.folder.display()
+        );
+        fs::write(self.folder.join("notes.md"), notes?)?;
+        if destinations.contains(&Destination::Npm) {
+            npm::pack_command(self.folder)?;
+            npm::pack_runtime(self.folder)?;
+        }
+        if destinations.contains(&Destination::Pypi) {
+            wheel::pack_runtime(self.folder)?;
+            python::install_twine()?;
+        }
+        Ok(())
+    }
+
     fn publish(&self, destination: Destination) -> Result<()> {
         let published = self.uploader.retry_while_limited(|| match destination {
+            Destination::Image => self.image(),
+            Destination::Page => self.page(),
+            Destination::Go => self.uploader.run(&mut go_modules::push_tags(self.workspace)),
             Destination::Crates => self.crates(),
             Destination::Npm => self.npm(),
             Destination::Pypi => self.pypi(),
-            Destination::Go => self.uploader.run(&mut go_modules::push_tags(self.workspace)),
-            Destination::Image => self.image(),
-            Destination::Page => self.page(),
         });
         published.with_context(|| {
             format!(
@@ -252,7 +288,7 @@ impl Publisher<'_> {
     /// One image for each processor, from the binary that is in the archive, and one name for all
     /// of them.
     fn image(&self) -> Result<()> {
-        let name = image_name()?;
+        let name = self.image_name();
         let exists = |tag: &str| {
             self.uploader
                 .ask(&mut self.tool("docker", &["buildx", "imagetools", "inspect", tag]))
@@ -301,6 +337,11 @@ impl Publisher<'_> {
         self.uploader.run(&mut join)
     }
 
+    /// Returns the image's name in GitHub's container registry, which refuses upper case.
+    fn image_name(&self) -> String {
+        format!("ghcr.io/{}", self.repository.to_lowercase())
+    }
+
     /// Creates the output of the Dockerfile's stage `build` from an archive.
     fn build_stage(&self, archive: &str, processor: &str) -> Result<PathBuf> {
         let folder = empty_folder(self.folder.join("image").join(processor))?;
@@ -324,21 +365,18 @@ impl Publisher<'_> {
             "--jq",
             r#".assets[] | select(.state == "uploaded") | .name"#,
         ];
-        let uploaded = self.uploader.ask(&mut self.tool("gh", &list));
+        let uploaded = self.uploader.ask(&mut self.gh(&list));
         if uploaded.is_none() {
-            let mut create = self.tool(
-                "gh",
-                &[
-                    "release",
-                    "create",
-                    &tag,
-                    "--draft",
-                    "--title",
-                    &tag,
-                    "--notes-file",
-                    "notes.md",
-                ],
-            );
+            let mut create = self.gh(&[
+                "release",
+                "create",
+                &tag,
+                "--draft",
+                "--title",
+                &tag,
+                "--notes-file",
+                "notes.md",
+            ]);
             self.uploader.run(create.args(self.is_prerelease.then_some("--prerelease")))?;
         }
 
@@ -347,19 +385,24 @@ impl Publisher<'_> {
             downloads().filter(|file| !uploaded.lines().any(|line| line == file)).collect();
         if !missing.is_empty() {
             // An interrupted upload leaves an asset behind, so overwrite it.
-            self.uploader
-                .run(self.tool("gh", &["release", "upload", &tag, "--clobber"]).args(missing))?;
+            self.uploader.run(self.gh(&["release", "upload", &tag, "--clobber"]).args(missing))?;
         }
 
-        let is_draft = self.uploader.ask(
-            &mut self
-                .tool("gh", &["release", "view", &tag, "--json", "isDraft", "--jq", ".isDraft"]),
-        );
+        let is_draft = self
+            .uploader
+            .ask(&mut self.gh(&["release", "view", &tag, "--json", "isDraft", "--jq", ".isDraft"]));
         if is_draft.is_some_and(|is_draft| is_draft.trim() == "false") {
             return Ok(());
         }
-        let mut publish = self.tool("gh", &["release", "edit", &tag, "--draft=false"]);
+        let mut publish = self.gh(&["release", "edit", &tag, "--draft=false"]);
         self.uploader.run(publish.args(self.is_prerelease.then_some("--latest=false")))
+    }
+
+    /// GitHub's command line, for the repository of this release.
+    fn gh(&self, arguments: &[&str]) -> Command {
+        let mut gh = self.tool("gh", arguments);
+        gh.env("GH_REPO", &self.repository);
+        gh
     }
 
     /// A tool that runs in the folder of the packages.
@@ -368,13 +411,4 @@ impl Publisher<'_> {
         command.args(arguments).current_dir(self.folder);
         command
     }
-}
-
-/// Returns the image's name in the repository's GitHub container registry.
-fn image_name() -> Result<String> {
-    let repository = env!("CARGO_PKG_REPOSITORY");
-    let path = repository
-        .strip_prefix("https://github.com/")
-        .with_context(|| format!("{repository} is not on GitHub"))?;
-    Ok(format!("ghcr.io/{path}"))
 }

@@ -21,10 +21,12 @@ while [ $# -gt 0 ]; do [ "$1" != --tag ] || echo "$2" >> pushed; shift; done
 const GH: &str = r#"#!/bin/sh
 case $2 in
   view) if [ "$5" != isDraft ]; then grep -qs ^create pushed && cat pushed; elif grep -q ^edit pushed; then echo false; else echo true; fi ;;
-  create | edit) shift; echo "$*" >> pushed ;;
+  create | edit) shift; echo "$* in $GH_REPO" >> pushed ;;
   upload) shift 4; printf '%s\n' "$@" >> pushed ;;
 esac
 "#;
+
+const REPOSITORY: &str = "Acme-Corp/QWER-Q";
 
 const CRATES: [&str; 3] = ["first", "second", "third"];
 
@@ -54,6 +56,7 @@ impl Release {
             "clone/.cargo/config.toml",
             &format!("registries.mock.index = \"sparse+{}/index/\"\n", release.mock.url),
         );
+        release.write("clone/CHANGELOG.md", &format!("## {VERSION}\n\n- A change.\n"));
         release.write("clone/.gitignore", "target\n");
         let mut needs = String::new();
         for name in CRATES {
@@ -84,6 +87,7 @@ impl Release {
     }
 
     fn pack(&self) {
+        self.pack_archives();
         for package in
             npm::binaries().iter().map(String::as_str).chain([npm::RUNTIME, npm::COMMAND])
         {
@@ -104,6 +108,14 @@ impl Release {
             self.shell(&format!("python3 -m zipfile -c packages/{file} {about}"));
         }
 
+        self.write(
+            "npmrc",
+            &format!("{}/:_authToken=mock\n", self.mock.url.trim_start_matches("http:")),
+        );
+    }
+
+    /// Writes the archives, and the stand-ins for the tools that publish them.
+    fn pack_archives(&self) {
         self.write("archive/qwer-q", "");
         downloads().for_each(|file| drop(self.shell(&format!("tar -czf packages/{file} archive"))));
         for (name, script) in [("bin/docker", DOCKER), ("bin/gh", GH)] {
@@ -111,11 +123,6 @@ impl Release {
             fs::set_permissions(self.home.path().join(name), fs::Permissions::from_mode(0o755))
                 .unwrap();
         }
-
-        self.write(
-            "npmrc",
-            &format!("{}/:_authToken=mock\n", self.mock.url.trim_start_matches("http:")),
-        );
     }
 
     /// Returns a publisher whose tools cannot see the user's settings or tokens.
@@ -152,6 +159,7 @@ impl Release {
         };
         let uploader = Uploader { dry_run: false, pause: Duration::ZERO, environment };
         Publisher {
+            repository: REPOSITORY.to_owned(),
             is_prerelease: false,
             workspace: &self.workspace,
             folder: &self.folder,
@@ -197,6 +205,70 @@ fn are_installed(tools: &[&str]) -> bool {
     )
     .unwrap();
     false
+}
+
+fn workflow() -> String {
+    fs::read_to_string(root().join(".github/workflows/release.yml")).unwrap()
+}
+
+/// Returns the text of one job of the workflow.
+fn job(name: &str) -> String {
+    let workflow = workflow();
+    let (_, rest) = workflow.split_once(&format!("\n  {name}:\n")).unwrap();
+    rest.split("\n\n").next().unwrap().to_owned()
+}
+
+/// Returns the destinations to which a job of the workflow publishes.
+fn destinations_of(name: &str) -> Vec<Destination> {
+    let job = job(name);
+    let (_, rest) = job.split_once("xtask release publish --only ").unwrap();
+    let names = rest.lines().next().unwrap().split(',');
+    let only: Vec<_> = names.map(|name| Destination::from_str(name, false).unwrap()).collect();
+    Destination::selected(&only)
+}
+
+#[test]
+fn a_release_without_registry_accounts_publishes_the_image_the_page_and_then_the_go_tags() {
+    if !are_installed(&["git"]) {
+        return;
+    }
+    let release = Release::new();
+    release.pack_archives();
+    release.write("origin/hooks/post-receive", "#!/bin/sh\ncut -d' ' -f3 >> ../packages/pushed\n");
+    release.shell("chmod +x origin/hooks/post-receive");
+
+    release.publisher().release(&destinations_of("publish")).unwrap();
+
+    assert_eq!(release.mock.state().uploads, []);
+    let image = format!("ghcr.io/acme-corp/qwer-q:{VERSION}");
+    let mut expected = vec![
+        format!("{image}-amd64"),
+        format!("{image}-arm64"),
+        "ghcr.io/acme-corp/qwer-q:latest".to_owned(),
+        image,
+        format!(
+            "create v{VERSION} --draft --title v{VERSION} --notes-file notes.md in {REPOSITORY}"
+        ),
+    ];
+    expected.extend(downloads());
+    expected.push(format!("edit v{VERSION} --draft=false in {REPOSITORY}"));
+    expected.extend([go::RUNTIME, go::OTEL].map(|module| format!("refs/tags/{module}/v{VERSION}")));
+    assert_eq!(release.shell("cat packages/pushed").lines().collect::<Vec<_>>(), expected);
+
+    let refused = release.publisher().release(&destinations_of("registries")).unwrap_err();
+    assert!(refused.to_string().contains(".whl"), "{refused}");
+}
+
+#[test]
+fn the_registries_are_optional_and_no_other_job_waits_for_them() {
+    let destinations = [destinations_of("publish"), destinations_of("registries")].concat();
+    assert_eq!(destinations, Destination::value_variants());
+
+    for name in ["crates", "registries"] {
+        assert!(job(name).contains("if: vars.PUBLISH_TO_REGISTRIES == 'true'"), "{name}");
+    }
+    assert!(job("publish").contains("needs: [test, pack]"));
+    assert!(job("book").contains("needs: [publish]"));
 }
 
 #[test]
@@ -247,7 +319,7 @@ fn a_release_resumes_after_429_or_a_failure_and_publishes_nothing_twice() {
     assert_eq!(release.mock.state().uploads, expected);
     let others = || release.shell("cat packages/pushed; git -C origin show-ref --tags");
     let published = others();
-    let image = image_name().unwrap();
+    let image = release.publisher().image_name();
     let tags = [
         format!("{image}:{VERSION}"),
         format!("{image}:{VERSION}-arm64"),
@@ -387,8 +459,7 @@ fn a_release_resumes_after_the_go_tags_were_pushed_by_hand() {
 
 #[test]
 fn the_release_workflow_needs_no_stored_token() {
-    let workflow = fs::read_to_string(root().join(".github/workflows/release.yml")).unwrap();
-    assert!(!workflow.contains("secrets."));
+    assert!(!workflow().contains("secrets."));
 }
 
 #[test]
