@@ -1,13 +1,16 @@
 # A cluster of three nodes on one machine: docker compose -f compose.cluster.yaml up
 # In production, give each node its own machine (docs/operations/clustering.md).
 #
-# The host reaches the nodes at localhost:9876, :9886 and :9896, but a follower redirects clients to
-# the leader's advertised address, such as node2:9876. So run clients in this network, like the
-# `client` service. Alternatively, map the three names to 127.0.0.1, and give each node a different
-# port that is the same inside and outside its container.
+# Run commands in a node's container:
+#   docker compose -f compose.cluster.yaml exec node1 qwer-q cluster status
 #
-# Other machines can reach these ports, and without a token they can read and delete everything. Set
-# QWERQ_AUTH_TOKEN in your shell, or publish the ports only on loopback, as in 127.0.0.1:9876:9876.
+# Clients on the host follow the leader if they list all three published ports:
+# localhost:9876,localhost:9886,localhost:9896.
+#
+# Other machines can reach these ports, and without a token they can read and delete everything. Put
+# QWERQ_AUTH_TOKEN into the file .env in this folder, or publish the ports only on loopback, as in
+# 127.0.0.1:9876:9876. Do not rely on your shell for the token: from a shell without it, Compose
+# recreates the nodes without one.
 x-token: &token
   QWERQ_AUTH_TOKEN: ${QWERQ_AUTH_TOKEN:-}
 x-node: &node
@@ -58,7 +61,7 @@ services:
       - "9897:9877"
     volumes:
       - node3-data:/data
-  # docker compose -f compose.cluster.yaml run --rm client cluster status
+  # The command line for scripts: docker compose -f compose.cluster.yaml run --rm client cluster status
   client:
     <<: *node
     profiles: [client]

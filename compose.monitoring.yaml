@@ -3,7 +3,7 @@
 # the alert rules from docs/alerts.yml.
 #
 # Prometheus scrapes with QWERQ_AUTH_TOKEN. To let it read only metrics, and no messages, set
-# PROMETHEUS_QWERQ_TOKEN to the secret that `qwer-q token create prometheus --monitor '*'` prints.
+# PROMETHEUS_QWERQ_TOKEN in .env to the secret that `qwer-q token create prometheus --monitor '*'` prints.
 services:
   prometheus:
     image: prom/prometheus:v3.5.0

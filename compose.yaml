@@ -1,5 +1,7 @@
 # One broker, with its data in a volume. `docker compose up` builds the image from this folder, fully
 # optimised. That takes about 40 minutes of CPU time and 4 GB of memory; `release` needs less.
+#
+# Run commands in the broker's container: docker compose exec qwer-q qwer-q queue list
 services:
   qwer-q:
     image: qwer-q
@@ -8,8 +10,9 @@ services:
       args:
         PROFILE: dist
     pull_policy: build
-    # Other machines can reach these ports. Set QWERQ_AUTH_TOKEN in your shell, or publish them only
-    # on loopback, as in 127.0.0.1:9876:9876.
+    # Other machines can reach these ports. Put QWERQ_AUTH_TOKEN into the file .env in this folder, or
+    # publish them only on loopback, as in 127.0.0.1:9876:9876. Do not rely on your shell for the token:
+    # from a shell without it, Compose recreates the broker without one.
     ports:
       - "9876:9876" # broker
       - "9877:9877" # HTTP: dashboard, REST, metrics, probes
@@ -28,8 +31,9 @@ services:
     restart: unless-stopped
     # The broker drains within 10 s of SIGTERM.
     stop_grace_period: 15s
-  # The command line, as in `docker compose run --rm cli queue list`. Copy its `depends_on` to make
-  # your own services wait until the broker is ready.
+  # The command line for scripts, as in `docker compose run --rm cli queue list`. Unlike `exec`, that
+  # also recreates the broker if its settings differ, so without the token in .env it can open the
+  # broker to everyone. Copy this `depends_on` to make your own services wait until the broker is ready.
   cli:
     image: qwer-q
     pull_policy: never

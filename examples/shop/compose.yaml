@@ -18,6 +18,7 @@ services:
       test: ["CMD", "pg_isready", "--host", "127.0.0.1", "--username", "shop"]
       interval: 2s
       retries: 30
+    restart: unless-stopped
   qwer-q:
     image: qwer-q
     build: ../..
@@ -30,6 +31,7 @@ services:
       - ./qwerq.toml:/shop/qwerq.toml:ro
       - ./shop.proto:/shop/shop.proto:ro
       - qwer-q-data:/data
+    restart: unless-stopped
   relay:
     image: qwer-q
     pull_policy: never

@@ -344,6 +344,10 @@ fn the_relay_of_the_shop_finds_its_tables_and_its_broker_and_passes_the_health_c
         (&broker["image"], &Value::from("qwer-q:9876"))
     );
 
+    for service in [postgres, broker, relay] {
+        assert_eq!(service["restart"], "unless-stopped");
+    }
+
     let login = ["POSTGRES_USER", "POSTGRES_PASSWORD", "POSTGRES_USER"]
         .map(|name| postgres["environment"][name].as_str().expect("text"));
     assert_eq!(

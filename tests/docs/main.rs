@@ -1,6 +1,8 @@
 //! Checks the documentation: runs its pages, builds and runs the examples, and compares files that
 //! must agree.
 
+// The files that `.dockerignore` passes to the image's build.
+mod build_context;
 // The Helm chart.
 mod chart;
 // The compose files.
