@@ -73,6 +73,7 @@ impl fmt::Debug for wire::Hello {
             token,
             features,
             client_language,
+            application,
         } = self;
         f.debug_struct("Hello")
             .field("min_protocol", min_protocol)
@@ -82,6 +83,7 @@ impl fmt::Debug for wire::Hello {
             .field("token", &Secret::from(token.as_str()))
             .field("features", features)
             .field("client_language", client_language)
+            .field("application", application)
             .finish()
     }
 }

@@ -24,6 +24,11 @@ pub struct Hello {
     /// The language of the client, such as `go`, for the log.
     #[prost(string, tag = "7")]
     pub client_language: ::prost::alloc::string::String,
+    /// The application that the client belongs to, if `client_name` names a launcher such as `next` or
+    /// `gunicorn`, or one of several programs. The list of clients shows it. Brokers before `0.1.6`
+    /// ignore it.
+    #[prost(string, tag = "8")]
+    pub application: ::prost::alloc::string::String,
 }
 /// HELLO_ACK: the negotiated parameters of the connection.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1127,6 +1132,10 @@ pub struct ClientUse {
     /// get a separate entry for each token. Empty if the broker knows none.
     #[prost(string, tag = "4")]
     pub token: ::prost::alloc::string::String,
+    /// The application sent in HELLO. Each application has a separate entry. Empty if the client sent
+    /// none, and on brokers before `0.1.6`.
+    #[prost(string, tag = "5")]
+    pub application: ::prost::alloc::string::String,
 }
 /// One version of a queue's contract.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

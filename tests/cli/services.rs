@@ -25,11 +25,23 @@ fn run(broker: &Broker, secret: &str, line: &str) -> String {
 
 /// Connects with the client name `gunicorn`, and publishes to each queue.
 fn publisher(broker: &Broker, secret: &str, queues: &[&str]) -> Raw {
+    build(broker, secret, ("", ""), queues)
+}
+
+/// Like [`publisher`], for one version of an application.
+fn build(
+    broker: &Broker,
+    secret: &str,
+    (application, version): (&str, &str),
+    queues: &[&str],
+) -> Raw {
     let mut raw = Raw::connect(broker.address);
     let hello = wire::Hello {
         min_protocol: 1,
         max_protocol: 1,
         client_name: "gunicorn".to_owned(),
+        client_version: version.to_owned(),
+        application: application.to_owned(),
         token: secret.to_owned(),
         ..wire::Hello::default()
     };
@@ -76,6 +88,45 @@ fn services_with_one_name_are_told_apart_for_admins_even_after_a_restart() {
     broker.terminate();
     broker.restart();
     check(&broker);
+}
+
+#[test]
+fn the_table_and_the_pages_have_one_row_for_each_application_and_json_has_every_build() {
+    let mut broker = Broker::start(&[]);
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let proto = folder.path().join("order.proto");
+    fs::write(&proto, "syntax = \"proto3\"; message Order {}").expect("a writable folder");
+    run(&broker, "", &format!("contract register orders -p {} -m Order", proto.display()));
+    for identity in [("shop", "1"), ("shop", "2"), ("<i>kiosk\u{1b}[2J\n", "2")] {
+        build(&broker, "", identity, &["orders"]);
+    }
+    let _running = build(&broker, "", ("shop", "3"), &["orders"]);
+
+    let check = |broker: &Broker, connected: &str| {
+        let table = run(broker, "", "contract clients orders");
+        let rows: Vec<Vec<&str>> =
+            table.lines().map(|row| row.split_whitespace().collect()).collect();
+        assert_eq!(rows.len(), 3, "{table}");
+        assert_eq!(rows[0][..2], ["CLIENT", "APPLICATION"]);
+        assert_eq!(rows[2][..6], ["gunicorn", "shop", "publish", "-", "-", connected]);
+        assert!(!table.contains('\u{1b}'), "{table}");
+
+        let json = run(broker, "", "contract clients orders --json");
+        let builds: Vec<Value> =
+            json.lines().map(|line| serde_json::from_str(line).expect("a line is JSON")).collect();
+        assert!(builds.iter().all(|build| build["client"] == "gunicorn"), "{json}");
+        assert_eq!(builds.iter().filter(|build| build["application"] == "shop").count(), 3);
+
+        for path in ["/queues/orders/contract", "/connections"] {
+            let (_, page) = broker.get(path);
+            assert_eq!(page.matches("shop (gunicorn)").count(), 1, "{page}");
+            assert!(page.contains("kiosk") && !page.contains("<i>kiosk"), "{page}");
+        }
+    };
+    check(&broker, "yes");
+    broker.terminate();
+    broker.restart();
+    check(&broker, "no");
 }
 
 #[test]

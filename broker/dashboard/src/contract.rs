@@ -4,7 +4,7 @@
 use askama::Template;
 use axum::response::Response;
 use qwerq_contracts::{Answer, bundled};
-use qwerq_json::StoredCount;
+use qwerq_json::{SchemaClient, StoredCount};
 use qwerq_proto::{op, wire};
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -13,6 +13,7 @@ use super::contracts::GEN_COMMANDS;
 use super::extract::{LenientQuery, QueueName};
 use super::frame::{ErrorPage, Frame, Section, page};
 use super::queue_head::{QueueHead, Tab};
+use super::services;
 use super::time::Time;
 use super::visit::Visit;
 
@@ -142,7 +143,7 @@ pub(super) async fn contract(
             .map_or_else(|| "message.proto".to_owned(), |file| file.path.clone()),
         files,
         gen_commands: GEN_COMMANDS,
-        clients: clients.into_iter().map(client).collect(),
+        clients: SchemaClient::latest_builds(clients).into_iter().map(client).collect(),
         message_type: current.message_type,
         reply_type: current.reply_type,
         result_type: current.result_type,
@@ -202,7 +203,7 @@ fn client(entry: wire::ClientUse) -> ClientView {
     let client = entry.client.unwrap_or_default();
     ClientView {
         token: entry.token,
-        name: client.client,
+        name: services::label(&client.client, &entry.application),
         role: client.role,
         group: client.group,
         version: match (client.version, client.contract.is_empty()) {

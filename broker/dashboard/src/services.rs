@@ -1,7 +1,8 @@
 //! The table of services: what each one publishes, reads, calls and serves, and whether its
 //! contracts are current. It is built from the broker's records of its clients.
 //!
-//! A service is a client name. For admins, it is a client name together with a token.
+//! A service is a client name and its application, if any. For admins, each token makes a service
+//! of its own.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,6 +19,7 @@ const UNFOLDED_MAX: usize = 12;
 
 /// A row of `service_table.html`.
 pub(super) struct Service {
+    /// See [`label`].
     pub(super) client: String,
     /// Empty if the broker knows none, or if the visitor is not an admin.
     pub(super) token: String,
@@ -42,6 +44,7 @@ pub(super) struct Cell {
 
 /// One way in which a service uses a queue.
 struct Use {
+    application: String,
     queue: String,
     active_version: u32,
     client: wire::SchemaClient,
@@ -49,26 +52,48 @@ struct Use {
 
 /// Groups the records by service, and sorts the services by name.
 pub(super) fn of(records: Vec<wire::ClientUse>) -> Vec<Service> {
-    let mut services: BTreeMap<(String, String), Vec<Use>> = BTreeMap::new();
-    for wire::ClientUse { queue, active_version, client, token } in records {
+    let mut clients: BTreeMap<(String, String), Vec<Use>> = BTreeMap::new();
+    for wire::ClientUse { queue, active_version, client, token, application } in records {
         let client = client.unwrap_or_default();
         // An operator's command is not a service once it has ended.
         if client.connected || client.client != COMMAND_LINE {
-            let uses = services.entry((client.client.clone(), token)).or_default();
-            uses.push(Use { queue, active_version, client });
+            let uses = clients.entry((client.client.clone(), token)).or_default();
+            uses.push(Use { application, queue, active_version, client });
         }
     }
-    services.into_iter().map(|(name, uses)| service(name, &without_earlier_builds(uses))).collect()
+
+    let mut services: BTreeMap<(String, String), Vec<Use>> = BTreeMap::new();
+    for ((client, token), uses) in clients {
+        for used in without_earlier_builds(uses) {
+            let name = label(&client, &used.application);
+            services.entry((name, token.clone())).or_default().push(used);
+        }
+    }
+    services.into_iter().map(|(name, uses)| service(name, &uses)).collect()
 }
 
-/// Keeps the connected uses of each queue, role and group, or else the most recent one. Otherwise
-/// an updated service would look outdated for 30 days.
+/// Returns the name to show for a client, such as `billing` or `storefront (next)`.
+pub(super) fn label(client: &str, application: &str) -> String {
+    match (client, application) {
+        ("", "") => "(no name)".to_owned(),
+        (name, "") | ("", name) => name.to_owned(),
+        _ => format!("{application} ({client})"),
+    }
+}
+
+/// Keeps the connected uses of each application, queue, role and group, or else the most recent one.
+/// Otherwise an updated service would look outdated for 30 days.
 fn without_earlier_builds(mut uses: Vec<Use>) -> Vec<Use> {
     uses.sort_by_key(|it| std::cmp::Reverse((it.client.connected, it.client.last_seen_ms)));
-    let mut known = BTreeSet::new();
+    let mut known: BTreeMap<_, BTreeSet<String>> = BTreeMap::new();
     uses.retain(|it| {
         let key = (it.queue.clone(), it.client.role.clone(), it.client.group.clone());
-        known.insert(key) || it.client.connected
+        let later = known.entry(key).or_default();
+        // Clients before 0.1.6 report no application, so any later build may be their successor.
+        let is_earlier =
+            later.contains(&it.application) || (it.application.is_empty() && !later.is_empty());
+        later.insert(it.application.clone());
+        !is_earlier || it.client.connected
     });
     uses
 }
@@ -90,7 +115,7 @@ fn service((client, token): (String, String), uses: &[Use]) -> Service {
     let is_connected = uses.iter().any(|it| it.client.connected);
     let last_seen_ms = uses.iter().map(|it| it.client.last_seen_ms).max().unwrap_or(0);
     Service {
-        client: if client.is_empty() { "(no name)".to_owned() } else { client },
+        client,
         token,
         cells: ROLES.into_iter().map(|role| cell(role, uses)).collect(),
         mismatches,
@@ -147,8 +172,23 @@ mod tests {
             queue: "orders".to_owned(),
             active_version: 2,
             client: Some(client),
-            token: String::new(),
+            ..wire::ClientUse::default()
         }
+    }
+
+    #[test]
+    fn applications_under_one_launcher_are_separate_services() {
+        let of_application = |application: &str, connected, last_seen_ms| wire::ClientUse {
+            application: application.to_owned(),
+            ..billing(2, connected, last_seen_ms)
+        };
+        // The build without an application is from before an upgrade of the client library.
+        let records = vec![
+            of_application("shop", true, 9),
+            of_application("kiosk", false, 7),
+            of_application("", false, 5),
+        ];
+        assert_eq!(names(records, "consume"), ["kiosk (billing)", "shop (billing)"]);
     }
 
     #[test]

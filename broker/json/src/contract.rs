@@ -222,6 +222,9 @@ pub struct SchemaClient {
     pub queue: String,
     /// The name of the client.
     pub client: String,
+    /// The application that the client belongs to, if its name is that of a launcher such as `next`,
+    /// or of one of several programs.
+    pub application: Option<String>,
     /// The names of the tokens that it has used. Only admins see them.
     pub tokens: Option<Vec<String>>,
     /// The version that the client reports.
@@ -250,31 +253,59 @@ impl SchemaClient {
     /// script thus finds the same clients whether or not its own token is an admin's.
     #[must_use]
     pub fn merged(entries: Vec<wire::ClientUse>) -> Vec<SchemaClient> {
-        let mut groups: Vec<Vec<wire::ClientUse>> = Vec::new();
-        let mut positions = HashMap::new();
-        for entry in entries {
-            let client = entry.client.clone().unwrap_or_default();
-            let identity = wire::SchemaClient { connected: false, last_seen_ms: 0, ..client };
-            let key = (entry.queue.clone(), identity);
-            let position = *positions.entry(key).or_insert(groups.len());
-            match groups.get_mut(position) {
-                Some(group) => group.push(entry),
-                None => groups.push(vec![entry]),
-            }
-        }
+        let groups = grouped(entries, |entry| entry.token.clear());
         groups.into_iter().filter_map(SchemaClient::of_tokens).collect()
+    }
+
+    /// Keeps one entry for the builds of a client that differ only in their version: a connected
+    /// one, or else the most recent.
+    #[must_use]
+    pub fn latest_builds(entries: Vec<wire::ClientUse>) -> Vec<wire::ClientUse> {
+        let groups =
+            grouped(entries, |entry| entry.client.get_or_insert_default().client_version.clear());
+        groups.into_iter().filter_map(latest).collect()
     }
 
     /// Describes one client, given an entry for each of its tokens.
     fn of_tokens(entries: Vec<wire::ClientUse>) -> Option<SchemaClient> {
         let tokens: Vec<String> =
             entries.iter().filter_map(|entry| non_empty(entry.token.clone())).collect();
-        let latest = entries.into_iter().max_by_key(|entry| {
-            entry.client.as_ref().map(|client| (client.connected, client.last_seen_ms))
-        })?;
         let tokens = Some(tokens).filter(|tokens| !tokens.is_empty());
-        Some(SchemaClient { tokens, ..SchemaClient::from(latest) })
+        Some(SchemaClient { tokens, ..SchemaClient::from(latest(entries)?) })
     }
+}
+
+/// Groups the entries that differ only in when they were seen, and in the fields that `ignore`
+/// clears. The groups are in the order of their first entries.
+fn grouped(
+    entries: Vec<wire::ClientUse>,
+    ignore: impl Fn(&mut wire::ClientUse),
+) -> Vec<Vec<wire::ClientUse>> {
+    let mut groups: Vec<Vec<wire::ClientUse>> = Vec::new();
+    let mut positions = HashMap::new();
+    for entry in entries {
+        let mut key = entry.clone();
+        ignore(&mut key);
+        key.client = key.client.map(|client| wire::SchemaClient {
+            connected: false,
+            last_seen_ms: 0,
+            ..client
+        });
+
+        let position = *positions.entry(key).or_insert(groups.len());
+        match groups.get_mut(position) {
+            Some(group) => group.push(entry),
+            None => groups.push(vec![entry]),
+        }
+    }
+    groups
+}
+
+/// Returns a connected entry, or else the most recently seen.
+fn latest(entries: Vec<wire::ClientUse>) -> Option<wire::ClientUse> {
+    entries.into_iter().max_by_key(|entry| {
+        entry.client.as_ref().map(|client| (client.connected, client.last_seen_ms))
+    })
 }
 
 impl From<wire::ClientUse> for SchemaClient {
@@ -283,6 +314,7 @@ impl From<wire::ClientUse> for SchemaClient {
         SchemaClient {
             queue: entry.queue,
             client: client.client,
+            application: non_empty(entry.application),
             tokens: non_empty(entry.token).map(|token| vec![token]),
             active_version: Some(entry.active_version).filter(|version| *version > 0),
             client_version: non_empty(client.client_version),

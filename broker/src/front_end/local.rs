@@ -48,6 +48,7 @@ impl LocalSession {
             caller: Arc::clone(&caller),
             client: name.into(),
             client_version: "".into(),
+            application: "".into(),
             schema_events: false,
             any_node: false,
         };

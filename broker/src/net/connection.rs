@@ -201,7 +201,7 @@ async fn run_session(
     let mut buffer = BytesMut::new();
     let refused;
     match handshake(&mut source, &mut buffer, shared, session, peer, interface).await {
-        Ok(Handshake { request_id, principal, client, client_version, ack }) => {
+        Ok(Handshake { request_id, principal, client, client_version, application, ack }) => {
             outbox.append(|out| encode_frame(out, Opcode::HelloAck, request_id, &ack));
             outbox.wake();
             let _entered = shared.connections.enter(session, peer, &client);
@@ -215,6 +215,7 @@ async fn run_session(
                 caller: Arc::clone(&caller),
                 client: client.clone(),
                 client_version,
+                application,
                 schema_events,
                 any_node,
             });
@@ -310,6 +311,7 @@ struct Handshake {
     /// The name that the client reported.
     client: Excerpt,
     client_version: Excerpt,
+    application: Excerpt,
     ack: wire::HelloAck,
 }
 
@@ -386,6 +388,7 @@ async fn handshake(
         principal,
         client: hello.client_name.into(),
         client_version: hello.client_version.into(),
+        application: hello.application.into(),
         ack,
     })
 }

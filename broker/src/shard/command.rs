@@ -246,6 +246,8 @@ pub enum Command {
         client: Excerpt,
         /// The version that the client reports. May be empty.
         client_version: Excerpt,
+        /// The application that the client reports. May be empty.
+        application: Excerpt,
         /// Whether the client wants an event when a contract changes.
         schema_events: bool,
         /// Whether it only sends requests about the cluster, which any node can answer.

@@ -330,6 +330,7 @@ impl Shard {
                 caller,
                 client,
                 client_version,
+                application,
                 schema_events,
                 any_node: _,
             } => {
@@ -337,7 +338,13 @@ impl Shard {
                 // name.
                 let client = qwerq_proto::excerpt(&qwerq_proto::secret::hidden(&client));
                 let token = clients::tokens::token_name(&caller.principal);
-                self.leader.clients.opened(session, &client, &client_version, token);
+                let application = qwerq_proto::excerpt(&qwerq_proto::secret::hidden(&application));
+                let who = clients::seen::ClientName {
+                    name: (*client).into(),
+                    application: (*application).into(),
+                    version: (*client_version).into(),
+                };
+                self.leader.clients.opened(session, who, token);
                 self.sessions.open(session, outbox, caller, client, schema_events);
             }
             Command::Closed { session, graceful } => self.close_session(session, graceful),

@@ -94,6 +94,7 @@ impl Stepped {
             caller: Caller::in_tests(),
             client: "a test".into(),
             client_version: "".into(),
+            application: "".into(),
             schema_events: false,
             any_node: false,
         });
@@ -161,6 +162,7 @@ impl ThreadedShard {
             caller: Caller::in_tests(),
             client: "a test".into(),
             client_version: "".into(),
+            application: "".into(),
             schema_events: false,
             any_node: false,
         });
@@ -447,6 +449,7 @@ async fn the_next_large_answer_waits_until_the_last_one_is_read() {
         caller: Caller::in_tests(),
         client: client.into(),
         client_version: "".into(),
+        application: "".into(),
         schema_events: false,
         any_node: false,
     });

@@ -194,7 +194,8 @@ func (c *Client) hello(address string, conn net.Conn) (*link, error) {
 	hello := wireHello{
 		MinProtocol: protocolVersion, MaxProtocol: protocolVersion, Token: *c.settings.token,
 		ClientName: c.settings.name, ClientVersion: c.settings.version, ClientLanguage: "go",
-		Features: []string{featureCluster, featureFlowControl, featureV011},
+		Application: c.settings.application,
+		Features:    []string{featureCluster, featureFlowControl, featureV011},
 	}
 	if _, err := conn.Write(appendFrame(nil, opHello, 0, marshal(&hello))); err != nil {
 		return nil, err

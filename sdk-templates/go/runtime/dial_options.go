@@ -22,6 +22,7 @@ type settings struct {
 	token          *string // a pointer, so that fmt does not print it with a Client
 	name           string
 	version        string
+	application    string
 	windowMessages int
 	windowBytes    int
 	heartbeat      time.Duration
@@ -51,7 +52,10 @@ func newSettings(address string, options []DialOption) settings {
 	for _, option := range options {
 		option(&s)
 	}
-	name, version := identity()
+	name, version, application := identity()
+	if s.name == "" {
+		s.application = presentable(application)
+	}
 	s.name, s.version = presentable(cmp.Or(s.name, name)), presentable(cmp.Or(s.version, version))
 	return s
 }

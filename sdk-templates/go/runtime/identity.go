@@ -14,8 +14,8 @@ import (
 // nameBytesMax limits names so that HELLO fits in its frame.
 const nameBytesMax = 256
 
-// identity returns the program's name and, if the build recorded one, its version.
-func identity() (name, version string) {
+// identity returns the program's name and, if the build recorded them, its version and application.
+func identity() (name, version, application string) {
 	build, ok := debug.ReadBuildInfo()
 	if !ok {
 		build = &debug.BuildInfo{}
@@ -23,7 +23,20 @@ func identity() (name, version string) {
 	if build.Main.Version != "(devel)" {
 		version = build.Main.Version
 	}
-	return cmp.Or(os.Getenv("OTEL_SERVICE_NAME"), packageName(build.Path), programName()), version
+	if name := os.Getenv("OTEL_SERVICE_NAME"); name != "" {
+		return name, version, ""
+	}
+	name = cmp.Or(packageName(build.Path), programName())
+	return name, version, applicationName(build.Main.Path, name)
+}
+
+// applicationName returns the name of the main module, which tells apart programs with a common name
+// such as cmd/worker. It returns "" if the program has that name already.
+func applicationName(modulePath, program string) string {
+	if name := packageName(modulePath); name != program {
+		return name
+	}
+	return ""
 }
 
 // tokenOfEnvironment returns QWERQ_AUTH_TOKEN without the byte order mark or newline that a token

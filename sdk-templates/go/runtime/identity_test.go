@@ -34,6 +34,23 @@ func TestAClientIsCalledLikeItsServiceElseLikeItsPackage(t *testing.T) {
 	}
 }
 
+func TestAProgramWithoutAChosenNameReportsItsModuleAsTheApplication(t *testing.T) {
+	for module, want := range map[string]string{
+		"example.com/checkout": "checkout", "example.com/checkout/v2": "checkout", "example.com/worker": "", "": "",
+	} {
+		if got := applicationName(module, "worker"); got != want {
+			t.Errorf("%q: %q instead of %q", module, got, want)
+		}
+	}
+	if s := newSettings("", []DialOption{WithName("shop")}); s.application != "" {
+		t.Error(s.application)
+	}
+	t.Setenv("OTEL_SERVICE_NAME", "billing")
+	if s := newSettings("", nil); s.application != "" {
+		t.Error(s.application)
+	}
+}
+
 func TestNoSecretIsPrinted(t *testing.T) {
 	client := &Client{settings: newSettings("a:1", []DialOption{WithToken("s3cret")})}
 	printed := fmt.Sprintf("%v %+v %#v", client, client, client)

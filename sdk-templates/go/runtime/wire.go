@@ -14,6 +14,7 @@ type wireHello struct {
 	Token          string   `wire:"5,token"`
 	Features       []string `wire:"6,features"`
 	ClientLanguage string   `wire:"7,client_language"`
+	Application    string   `wire:"8,application"`
 }
 
 type wireHelloAck struct {
@@ -419,6 +420,7 @@ type wireClientUse struct {
 	ActiveVersion uint32            `wire:"2,active_version"`
 	Client        *wireSchemaClient `wire:"3,client"`
 	Token         string            `wire:"4,token"`
+	Application   string            `wire:"5,application"`
 }
 
 type wireSchemaVersion struct {

@@ -53,6 +53,7 @@ pub(super) async fn run(args: ClientsArgs) -> Result<(), Failure> {
         }
     } else {
         // The table has a row for each token, because services may share a client name.
+        let uses = SchemaClient::latest_builds(uses);
         let clients: Vec<SchemaClient> = uses.into_iter().map(SchemaClient::from).collect();
         let names_queues = name.is_none_or(|name| clients.iter().any(|it| it.queue != name));
         client_table(&clients, names_queues).print(&mut output)?;
@@ -122,16 +123,18 @@ async fn of_queue(client: &Client, queue: &str) -> Result<Vec<ClientUse>, qwerq:
         queue: queue.to_owned(),
         active_version,
         client: Some(client),
-        token: String::new(),
+        ..ClientUse::default()
     };
     Ok(clients.into_iter().map(entry).collect())
 }
 
 fn client_table(clients: &[SchemaClient], names_queues: bool) -> Table {
     let names_tokens = clients.iter().any(|client| client.tokens.is_some());
+    let names_applications = clients.iter().any(|client| client.application.is_some());
     let columns = [
         ("QUEUE", names_queues),
         ("CLIENT", true),
+        ("APPLICATION", names_applications),
         ("TOKEN", names_tokens),
         ("ROLE", true),
         ("GROUP", true),
@@ -141,15 +144,17 @@ fn client_table(clients: &[SchemaClient], names_queues: bool) -> Table {
         ("LAST SEEN", true),
         ("READS", true),
     ];
-    let overflow = [
+    let mut overflow = vec![
         ("READS", Overflow::KeepStart(20)),
         ("CLIENT", Overflow::KeepStart(20)),
+        ("APPLICATION", Overflow::KeepStart(20)),
         ("GROUP", Overflow::KeepStart(12)),
         ("LAST SEEN", Overflow::Hide),
         ("CLIENT", Overflow::KeepStart(12)),
     ];
     let shown = columns.iter().filter(|(_, is_shown)| *is_shown);
     let names: Vec<_> = shown.map(|(name, _)| *name).collect();
+    overflow.retain(|(column, _)| names.contains(column));
     let mut table = Table::new(&names).with_overflow(&overflow);
 
     let or_dash = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
@@ -157,6 +162,7 @@ fn client_table(clients: &[SchemaClient], names_queues: bool) -> Table {
         let cells = [
             client.queue.clone(),
             client.client.clone(),
+            or_dash(client.application.clone()),
             or_dash(client.tokens.as_ref().map(|tokens| tokens.join(", "))),
             client.role.clone(),
             or_dash(client.group.clone()),

@@ -80,7 +80,8 @@ fn leave_marks(broker: &Broker, text: &str) -> Raw {
     let mut raw = Raw::connect(broker.address);
     let client_name = text.to_owned();
     let client_version = text.to_owned();
-    let hello = wire::Hello { client_name, client_version, ..protocol::hello(ADMIN) };
+    let application = text.to_owned();
+    let hello = wire::Hello { client_name, client_version, application, ..protocol::hello(ADMIN) };
     let _: wire::HelloAck = raw.ask(Opcode::Hello, &hello, Opcode::HelloAck);
     let _: wire::SchemaResponse =
         raw.ask(Opcode::SchemaRegister, &protocol::contract("marked"), Opcode::SchemaResponse);

@@ -60,6 +60,7 @@ impl ClientPort {
             caller: Caller::in_tests(),
             client: "a simulated client".into(),
             client_version: "".into(),
+            application: "".into(),
             schema_events: false,
             any_node: false,
         });

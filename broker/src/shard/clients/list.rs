@@ -8,7 +8,8 @@ use qwerq_core::{Millis, Queue, QueueId};
 use qwerq_proto::{ErrorCode, wire};
 use rustc_hash::FxHashMap;
 
-use super::seen::{ClientName, REMEMBERED_MS, SeenClient, Sighting, Use};
+use super::records::is_expired;
+use super::seen::{ClientName, SeenClient, Sighting, Use};
 use crate::limits::LISTED_BYTES_MAX;
 use crate::session::Requester;
 use crate::shard::connections::reply::Handled;
@@ -67,6 +68,7 @@ impl View<'_> {
                     active_version: queue.schemas().active().map_or(0, |active| active.version),
                     client: Some(seen.on_wire(self.clock)),
                     token: token.map(ToString::to_string).unwrap_or_default(),
+                    application: who.application.to_string(),
                 };
                 bytes += entry.encoded_len() + TAGS_BYTES;
                 uses.push(entry);
@@ -90,9 +92,9 @@ impl View<'_> {
             let Sighting { what, who, token, connected, last_ms } = sighting;
             let mut tokens = Vec::new();
             if by_token && !connected {
-                let remembered = self.clients.stored.tokens_of(&what, who);
-                let recent =
-                    remembered.filter(|(_, last)| last.saturating_add(REMEMBERED_MS) > now);
+                let record = self.clients.records.all.get(&(what.clone(), who.clone()));
+                let remembered = record.into_iter().flat_map(|record| record.tokens.iter());
+                let recent = remembered.filter(|(_, last)| !is_expired(*last, now));
                 tokens.extend(recent.map(|(token, last)| (Some(token), last)));
             }
             if tokens.is_empty() {

@@ -1,7 +1,8 @@
 //! Tracks each queue's publishers, consumers, callers and responders, and the contract version each
 //! was generated from.
 //!
-//! `stored.rs` persists the list, and `admin/contracts/impact.rs` checks new versions against it.
+//! `records.rs` remembers the clients that have left, `stored.rs` persists them, and
+//! `admin/contracts/impact.rs` checks new versions against them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,10 +10,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use qwerq_contracts::registry::Registry;
 use qwerq_core::{Millis, Queue, QueueId, SessionId};
-use qwerq_proto::{COMMAND_LINE, excerpt, wire};
+use qwerq_proto::{COMMAND_LINE, wire};
 use rustc_hash::FxHashMap;
 
-use super::stored::{StoredClients, is_same_day};
+use super::records::{Build, REMEMBERED_MAX, Record, Records, Seen, is_expired, is_same_day};
+use super::stored::StoredClients;
 use crate::calls::CallUse;
 use crate::clock::Clock;
 use crate::shard::Shard;
@@ -20,13 +22,6 @@ use crate::shard::connections::reply::Handled;
 use crate::shard::inspect::View;
 use crate::shard::lookup::queue_of;
 use crate::shard::lookup::version_with;
-
-/// How long a disconnected client is remembered.
-pub(in crate::shard) const REMEMBERED_MS: Millis = 30 * 24 * 60 * 60 * 1_000;
-
-/// The maximum number of disconnected clients to remember. The least recently seen are forgotten
-/// first.
-pub(in crate::shard) const REMEMBERED_MAX: usize = 10_000;
 
 /// The maximum number of fields that a consumer may declare, and their total size. A consumer that
 /// declares more counts as reading all fields.
@@ -43,10 +38,12 @@ pub(in crate::shard) struct Use {
     pub(in crate::shard) reads: Option<Arc<[String]>>,
 }
 
-/// A client's name and version, from its HELLO.
+/// A client's name, application and version: excerpts from its HELLO.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(in crate::shard) struct ClientName {
     pub(in crate::shard) name: Arc<str>,
+    /// Empty if the client reported none. Contract checks ignore it.
+    pub(in crate::shard) application: Arc<str>,
     /// Empty if the client reported none.
     pub(in crate::shard) version: Arc<str>,
 }
@@ -110,15 +107,17 @@ impl Connected {
 pub(in crate::shard) struct Sighting<'a> {
     pub(super) what: Use,
     pub(super) who: &'a ClientName,
-    /// The connection's token. [`StoredClients`] has those of a disconnected client.
+    /// The connection's token. [`Records`] has those of a disconnected client.
     pub(super) token: Option<&'a Arc<str>>,
     pub(super) connected: bool,
     pub(super) last_ms: Millis,
 }
 
 impl<'a> Sighting<'a> {
-    fn gone(((what, who), last): (&'a (Use, ClientName), &Millis)) -> Sighting<'a> {
-        Sighting { what: what.clone(), who, token: None, connected: false, last_ms: *last }
+    /// Returns `None` if none of the build's connections has closed.
+    fn gone(((what, who), record): (&'a Build, &Record)) -> Option<Sighting<'a>> {
+        let last_ms = record.gone_ms?;
+        Some(Sighting { what: what.clone(), who, token: None, connected: false, last_ms })
     }
 }
 
@@ -126,8 +125,8 @@ impl<'a> Sighting<'a> {
 #[derive(Debug, Default)]
 pub(in crate::shard) struct Clients {
     connected: FxHashMap<SessionId, Connected>,
-    gone: BTreeMap<(Use, ClientName), Millis>,
-    /// Tracks which clients have been persisted.
+    pub(super) records: Records,
+    /// Schedules the writes of the records.
     pub(in crate::shard) stored: StoredClients,
 }
 
@@ -135,12 +134,9 @@ impl Clients {
     pub(in crate::shard) fn opened(
         &mut self,
         session: SessionId,
-        name: &str,
-        version: &str,
+        who: ClientName,
         token: Option<Arc<str>>,
     ) {
-        let who =
-            ClientName { name: Arc::from(&*excerpt(name)), version: Arc::from(&*excerpt(version)) };
         self.connected.insert(session, Connected { who, token, uses: FxHashMap::default() });
         // Calls do not pass through the shard, so it must poll for them.
         self.stored.look_soon();
@@ -188,10 +184,14 @@ impl Clients {
         match client.uses.get_mut(&what) {
             Some(last) if is_same_day(*last, now) => *last = now,
             // Bound the uses, because a client can name a different contract in each request.
-            None if is_full => self.stored.forgot(now),
+            None if is_full => {
+                self.records.forgot(now);
+                self.stored.look_soon();
+            }
             _ => {
-                self.stored.saw(&what, &client.who, now);
-                self.stored.saw_token(&what, &client.who, client.token.as_ref(), now);
+                let seen = Seen { at: now, token: client.token.as_ref(), is_connected: true };
+                self.records.saw((what.clone(), client.who.clone()), seen, now);
+                self.stored.look_soon();
                 client.uses.insert(what, now);
             }
         }
@@ -200,33 +200,42 @@ impl Clients {
     /// Notes that a connection has closed. `calls` are its uses as a caller or responder.
     fn closed(&mut self, session: SessionId, calls: impl Iterator<Item = Use>, now: Millis) {
         let Some(mut client) = self.connected.remove(&session) else { return };
-        for what in calls {
-            self.stored.saw(&what, &client.who, now);
-            client.uses.insert(what, now);
-        }
+        client.uses.extend(calls.map(|what| (what, now)));
         for (what, last) in client.uses {
-            let seen = what.last_seen(last, now);
-            self.stored.saw_token(&what, &client.who, client.token.as_ref(), seen);
-            let known = self.gone.entry((what, client.who.clone())).or_default();
-            *known = seen.max(*known);
+            let at = what.last_seen(last, now);
+            let seen = Seen { at, token: client.token.as_ref(), is_connected: false };
+            self.records.saw((what, client.who.clone()), seen, now);
         }
-        if self.gone.len() > REMEMBERED_MAX {
-            self.forget(now);
+        if !self.records.unwritten.is_empty() {
+            self.stored.look_soon();
         }
     }
 
-    /// Restores a stored client.
-    pub(in crate::shard) fn remember(&mut self, what: Use, who: ClientName, last: Millis) {
-        self.gone.insert((what, who), last);
+    /// Notes a current use by a connection that the shard does not handle itself, such as a call.
+    /// Returns its build, or `None` if the connection has closed.
+    pub(super) fn saw_call(&mut self, session: SessionId, what: Use, now: Millis) -> Option<Build> {
+        let client = self.connected.get(&session)?;
+        let build = (what, client.who.clone());
+        let seen = Seen { at: now, token: client.token.as_ref(), is_connected: true };
+        self.records.saw(build.clone(), seen, now);
+        Some(build)
     }
 
-    /// Every use except the calls of connected clients. A client with several connections appears
-    /// several times.
-    pub(in crate::shard) fn all(&self, now: Millis) -> impl Iterator<Item = Sighting<'_>> {
-        let connected = self.connected.values().flat_map(move |client| {
-            client.uses.iter().map(move |(what, last)| client.sighting(what.clone(), *last, now))
-        });
-        self.gone.iter().map(Sighting::gone).chain(connected)
+    /// Drops the expired records, and renews those of the connected clients, which may send nothing
+    /// for days.
+    pub(super) fn start_day(&mut self, now: Millis) {
+        for client in self.connected.values() {
+            for (what, last) in &client.uses {
+                let at = what.last_seen(*last, now);
+                let seen = Seen { at, token: client.token.as_ref(), is_connected: true };
+                self.records.saw((what.clone(), client.who.clone()), seen, now);
+            }
+        }
+        self.records.expire(now);
+    }
+
+    fn records_from(&self, first: Use) -> impl Iterator<Item = (&Build, &Record)> {
+        self.records.all.range((first, ClientName::default())..)
     }
 
     /// The uses of `queues` in the last 30 days. `calls` are their connected callers and
@@ -240,9 +249,9 @@ impl Clients {
         let mut found = Vec::new();
         for &queue in queues {
             let first = Use { queue, role: Role::Publish, contract: None, reads: None };
-            let gone = self.gone.range((first, ClientName::default())..).map(Sighting::gone);
-            let gone = gone.take_while(|seen| seen.what.queue == queue);
-            found.extend(gone.filter(|seen| seen.last_ms.saturating_add(REMEMBERED_MS) > now));
+            let records = self.records_from(first).take_while(|((what, _), _)| what.queue == queue);
+            let gone = records.filter_map(Sighting::gone);
+            found.extend(gone.filter(|seen| !is_expired(seen.last_ms, now)));
         }
         for client in self.connected.values() {
             for (what, last) in client.uses.iter().filter(|(what, _)| queues.contains(&what.queue))
@@ -255,20 +264,14 @@ impl Clients {
     }
 
     /// Returns a current use by a connection, or `None` if that has closed.
-    pub(super) fn sighting(
-        &self,
-        session: SessionId,
-        what: Use,
-        now: Millis,
-    ) -> Option<Sighting<'_>> {
+    fn sighting(&self, session: SessionId, what: Use, now: Millis) -> Option<Sighting<'_>> {
         Some(self.connected.get(&session)?.sighting(what, now, now))
     }
 
     /// Whether a known client has published to the queue with that contract.
     pub(in crate::shard) fn has_publisher(&self, queue: QueueId, contract: [u8; 32]) -> bool {
         let wanted = Use { queue, role: Role::Publish, contract: Some(contract), reads: None };
-        let mut gone = self.gone.range((wanted.clone(), ClientName::default())..);
-        gone.next().is_some_and(|((what, _), _)| *what == wanted)
+        self.records_from(wanted.clone()).next().is_some_and(|((what, _), _)| *what == wanted)
             || self.connected.values().any(|client| client.uses.contains_key(&wanted))
     }
 
@@ -284,13 +287,11 @@ impl Clients {
         queue: QueueId,
         role: &Role,
     ) -> Option<(&str, Millis)> {
-        let first =
-            (Use { queue, role: role.clone(), contract: None, reads: None }, ClientName::default());
-        let gone = self
-            .gone
-            .range(first..)
-            .take_while(|((what, _), _)| what.queue == queue && what.role == *role);
-        gone.map(|((_, who), seen)| (&*who.name, *seen)).max_by_key(|(_, seen)| *seen)
+        let first = Use { queue, role: role.clone(), contract: None, reads: None };
+        self.records_from(first)
+            .take_while(|((what, _), _)| what.queue == queue && what.role == *role)
+            .filter_map(|((_, who), record)| Some((&*who.name, record.gone_ms?)))
+            .max_by_key(|(_, gone_ms)| *gone_ms)
     }
 
     /// The name of a connection's client.
@@ -298,28 +299,8 @@ impl Clients {
         self.connected.get(&session).map(|client| &client.who)
     }
 
-    /// Forgets clients that disconnected too long ago. If too many remain, it also forgets the
-    /// oldest tenth, so that this rarely runs.
-    fn forget(&mut self, now: Millis) {
-        self.gone.retain(|_, seen| seen.saturating_add(REMEMBERED_MS) > now);
-        let surplus = self.gone.len().saturating_sub(REMEMBERED_MAX * 9 / 10);
-        if self.gone.len() <= REMEMBERED_MAX {
-            return;
-        }
-        let mut times: Vec<_> = self.gone.values().copied().collect();
-        let (_, last, _) = times.select_nth_unstable(surplus - 1);
-        let last = *last;
-        let mut left = surplus;
-        self.stored.forgot(now);
-        self.gone.retain(|_, seen| {
-            let goes = *seen <= last && left > 0;
-            left -= usize::from(goes);
-            !goes
-        });
-    }
-
     /// The clients of a queue, sorted by name, including callers and responders. A client with
-    /// several connections appears once.
+    /// several connections or applications appears once.
     fn of(
         &self,
         registry: &Registry,
@@ -330,7 +311,8 @@ impl Clients {
         let calls = calls.iter().map(|(session, call)| (*session, Use::of_call(queue.id, *call)));
         let mut clients: BTreeMap<(Use, ClientName), (bool, Millis)> = BTreeMap::new();
         for seen in self.sightings(&BTreeSet::from([queue.id]), calls, now) {
-            let entry = clients.entry((seen.what, seen.who.clone())).or_default();
+            let who = ClientName { application: Arc::default(), ..seen.who.clone() };
+            let entry = clients.entry((seen.what, who)).or_default();
             *entry = (entry.0 || seen.connected, entry.1.max(seen.last_ms));
         }
 
@@ -412,7 +394,7 @@ impl SeenClient {
 
 impl Use {
     /// A connected publisher was last seen at its last publish, and any other role now.
-    fn last_seen(&self, last: Millis, now: Millis) -> Millis {
+    pub(super) fn last_seen(&self, last: Millis, now: Millis) -> Millis {
         if self.role == Role::Publish { last } else { now }
     }
 
@@ -473,6 +455,11 @@ mod tests {
     use qwerq_core::{Entry, QueueOptions, State};
 
     use super::*;
+    use crate::shard::clients::records::REMEMBERED_MS;
+
+    fn named(name: &str) -> ClientName {
+        ClientName { name: name.into(), ..ClientName::default() }
+    }
 
     #[test]
     fn clients_are_known_while_connected_and_for_thirty_days_after() {
@@ -481,8 +468,8 @@ mod tests {
         state.apply(Entry { now: 0, body });
         let queue = state.queue_named("orders").unwrap();
         let mut clients = Clients::default();
-        clients.opened(SessionId(1), "shop", "", None);
-        clients.opened(SessionId(2), "billing", "1.4", None);
+        clients.opened(SessionId(1), named("shop"), None);
+        clients.opened(SessionId(2), named("billing"), None);
         clients.published(SessionId(1), queue.id, &[7; 32], 1_000);
         clients.consumed(SessionId(2), queue.id, "g", DeclaredContract::default(), 1_000);
         let told = |clients: &Clients, now| -> Vec<String> {
@@ -523,8 +510,8 @@ mod tests {
         state.apply(Entry { now: 0, body });
         let queue = state.queue_named("pricing").unwrap();
         let mut clients = Clients::default();
-        clients.opened(SessionId(1), "shop", "", None);
-        clients.opened(SessionId(2), "desk", "", None);
+        clients.opened(SessionId(1), named("shop"), None);
+        clients.opened(SessionId(2), named("desk"), None);
         let call = CallUse { serves: false, contract: Some([7; 32]) };
         let serve = CallUse { serves: true, contract: None };
         let live = [(SessionId(1), call), (SessionId(2), serve)];
@@ -548,22 +535,5 @@ mod tests {
             "shop (calls, no known version, last seen 4 s ago)",
         ];
         assert_eq!(told(&clients, &[]), gone);
-    }
-
-    #[test]
-    fn oldest_clients_are_forgotten_beyond_the_limit() {
-        let mut clients = Clients::default();
-        for number in 0..REMEMBERED_MAX as u64 + 5 {
-            clients.opened(SessionId(number), &format!("client {number}"), "", None);
-            clients.published(SessionId(number), QueueId(0), b"", number);
-            clients.closed(SessionId(number), [].into_iter(), number);
-        }
-        assert!((REMEMBERED_MAX * 9 / 10..=REMEMBERED_MAX).contains(&clients.gone.len()));
-        let first = clients.gone.values().min().copied();
-        assert_eq!(
-            first,
-            Some((REMEMBERED_MAX + 5 - clients.gone.len()) as u64),
-            "those who are gone for longest are forgotten"
-        );
     }
 }

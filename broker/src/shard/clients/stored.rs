@@ -5,26 +5,21 @@
 //! The rows are written every few seconds, not with each message. A client that connects briefly
 //! just before a crash may be missing. See docs/adr/contracts/0009.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use prost::Message;
 use qwerq_core::{Body, ClientKey, Millis, Queue, QueueId, SessionId, State};
 use qwerq_proto::{duration, name, wire};
-use rustc_hash::FxHashMap;
 use sha2::{Digest as _, Sha256};
 
-use super::seen::{
-    ClientName, Clients, READS_MAX, REMEMBERED_MAX, REMEMBERED_MS, Role, Sighting, Use,
-};
+use super::records::{Build, REMEMBERED_MAX, Record, Records, is_expired, is_same_day};
+use super::seen::{ClientName, Clients, READS_MAX, Role, Use};
 use super::tokens::{TOKENS_MAX, TokenNames, TokenRow};
 use crate::calls::CallUse;
 use crate::runtime;
 use crate::shard::Shard;
 use crate::shard::inspect::View;
-
-const DAY_MS: Millis = 24 * 60 * 60 * 1_000;
 
 /// How long newly seen clients are collected before their rows are written.
 const COLLECTING: Duration = Duration::from_secs(10);
@@ -36,10 +31,10 @@ const ROWS_AT_ONCE: usize = 100;
 /// names of the client and its tokens.
 const ROW_BYTES_MAX: usize = 8 << 10;
 
-/// A row holds each declared field with its length, and a few numbers. A client's name and version
-/// are excerpts of 256 bytes each.
+/// A row holds each declared field with its length, and a few numbers. A client's name, application
+/// and version are excerpts of 256 bytes each.
 const _: () = assert!(
-    256 * 2
+    256 * 3
         + name::NAME_BYTES_MAX
         + READS_MAX.1
         + 2 * READS_MAX.0
@@ -74,6 +69,9 @@ struct ClientRow {
     /// Versions before 0.1.5 skip this field, and drop it when they rewrite the row.
     #[prost(message, repeated, tag = "9")]
     tokens: Vec<TokenRow>,
+    /// Versions before 0.1.6 skip this field.
+    #[prost(string, tag = "10")]
+    application: String,
 }
 
 impl ClientRow {
@@ -94,10 +92,11 @@ impl ClientRow {
             reads: what.reads.as_ref().map(|fields| wire::Reads { fields: fields.to_vec() }),
             last,
             tokens: Vec::new(),
+            application: who.application.to_string(),
         }
     }
 
-    fn into_use(self) -> (Use, ClientName, Millis) {
+    fn into_build(self) -> Build {
         let role = match self.role {
             0 => Role::Publish,
             1 => Role::Consume(self.group),
@@ -111,15 +110,17 @@ impl ClientRow {
             contract: self.contract.as_slice().try_into().ok(),
             reads,
         };
-        (
-            what,
-            ClientName { name: self.client.into(), version: self.client_version.into() },
-            self.last,
-        )
+        let who = ClientName {
+            name: self.client.into(),
+            application: self.application.into(),
+            version: self.client_version.into(),
+        };
+        (what, who)
     }
 
-    /// The row's key. It depends on everything but the time and the tokens.
-    fn key(&self) -> ClientKey {
+    /// The key that earlier releases use for this row, and rewrite after a rollback. It depends on
+    /// everything but the time and the tokens.
+    fn preferred_key(&self) -> ClientKey {
         let hash = Sha256::digest(
             ClientRow { last: 0, tokens: Vec::new(), ..self.clone() }.encode_to_vec(),
         );
@@ -127,101 +128,21 @@ impl ClientRow {
     }
 }
 
-/// Which clients are stored, and which are still to be stored.
+/// When the rows of clients are written.
 #[derive(Debug, Default)]
 pub(in crate::shard) struct StoredClients {
-    /// The day stored in each client's row, or 0 if the row has yet to be written.
-    days: FxHashMap<(Use, ClientName), Millis>,
-    /// The tokens of the clients in `days`.
-    tokens: FxHashMap<(Use, ClientName), TokenNames>,
-    /// The clients whose rows must be written, and when they were last seen.
-    unwritten: BTreeMap<(Use, ClientName), Millis>,
     /// When the first pending row was queued.
     since: Option<Instant>,
     /// Whether the last turn could not write all rows.
     has_more: bool,
     /// When all clients were last examined, which happens once a day.
     scanned_at: Millis,
-    /// When clients last had to be forgotten.
-    forgotten: Option<Millis>,
-    /// Whether `forgotten` has changed and is not stored yet.
-    forgot: bool,
 }
 
 impl StoredClients {
-    /// Notes a use. Its row is written at most once a day.
-    pub(in crate::shard) fn saw(&mut self, what: &Use, who: &ClientName, at: Millis) {
-        let client = (what.clone(), who.clone());
-        match self.days.get(&client) {
-            Some(day) if *day >= at / DAY_MS => return,
-            Some(_) => {}
-            None if self.days.len() >= REMEMBERED_MAX => return self.forgot(at),
-            None => {
-                self.days.insert(client.clone(), 0);
-            }
-        }
-        self.write_soon(client, at);
-    }
-
-    /// Notes the token of a use that [`Self::saw`] has noted. Each token causes at most one write a
-    /// day.
-    pub(super) fn saw_token(
-        &mut self,
-        what: &Use,
-        who: &ClientName,
-        token: Option<&Arc<str>>,
-        at: Millis,
-    ) {
-        let Some(token) = token else { return };
-        let client = (what.clone(), who.clone());
-        let Some(&day) = self.days.get(&client) else { return };
-        if self.tokens.entry(client.clone()).or_default().saw(token, at) {
-            // Another token may have used it later, and the row must keep that day.
-            self.write_soon(client, at.max(day * DAY_MS));
-        }
-    }
-
-    fn saw_with_token(&mut self, seen: &Sighting<'_>) {
-        self.saw(&seen.what, seen.who, seen.last_ms);
-        self.saw_token(&seen.what, seen.who, seen.token, seen.last_ms);
-    }
-
-    /// Returns the tokens that a client has used, and when each was last seen.
-    pub(super) fn tokens_of(
-        &self,
-        what: &Use,
-        who: &ClientName,
-    ) -> impl Iterator<Item = (&Arc<str>, Millis)> {
-        self.tokens.get(&(what.clone(), who.clone())).into_iter().flat_map(TokenNames::iter)
-    }
-
-    fn write_soon(&mut self, client: (Use, ClientName), at: Millis) {
-        let last = self.unwritten.entry(client).or_default();
-        *last = at.max(*last);
-        self.look_soon();
-    }
-
-    /// Returns the entry that stores a client, and marks its row as written.
-    fn write(&mut self, what: Use, who: ClientName, last: Millis) -> Body {
-        let mut facts = ClientRow::new(&what, &who, last);
-        let client = (what, who);
-        facts.tokens = self.tokens.get(&client).map(TokenNames::to_rows).unwrap_or_default();
-        self.days.insert(client, last / DAY_MS);
-        Body::ClientSeen { client: facts.key(), facts: facts.encode_to_vec() }
-    }
-
     /// Starts the timer, because there may be rows to write.
     pub(in crate::shard) fn look_soon(&mut self) {
         self.since.get_or_insert_with(runtime::now);
-    }
-
-    /// Records that a client which was last seen at that time is forgotten.
-    pub(in crate::shard) fn forgot(&mut self, at: Millis) {
-        if self.forgotten.is_none_or(|known| known / DAY_MS < at / DAY_MS) {
-            self.forgot = true;
-            self.look_soon();
-        }
-        self.forgotten = self.forgotten.max(Some(at));
     }
 
     /// How long until rows are written, if any wait.
@@ -233,9 +154,27 @@ impl StoredClients {
     }
 }
 
-/// Whether both times fall on the same day of the logical clock.
-pub(in crate::shard) fn is_same_day(one: Millis, other: Millis) -> bool {
-    one / DAY_MS == other / DAY_MS
+impl Records {
+    /// Returns the entry that stores a record, if it has to be written.
+    fn write(&mut self, build: &Build) -> Option<Body> {
+        self.unwritten.take(build)?;
+        let record = self.all.get(build)?;
+        let (what, who) = build;
+        let row = ClientRow {
+            tokens: record.tokens.to_rows(),
+            ..ClientRow::new(what, who, record.last_ms)
+        };
+
+        let key = record.key.unwrap_or_else(|| self.take_key(row.preferred_key()));
+        self.all.get_mut(build)?.key = Some(key);
+        Some(Body::ClientSeen { client: key, facts: row.encode_to_vec() })
+    }
+
+    /// Returns the entry of the next row that has to be written.
+    fn write_next(&mut self) -> Option<Body> {
+        let build = self.unwritten.first()?.clone();
+        self.write(&build)
+    }
 }
 
 impl Clients {
@@ -247,20 +186,18 @@ impl Clients {
             // until it reconnects.
             let Ok(mut facts) = ClientRow::decode(facts) else { continue };
             if *key == FORGOTTEN {
-                clients.stored.forgotten = Some(facts.last);
+                clients.records.forgotten = Some(facts.last);
                 continue;
             }
-            let tokens = std::mem::take(&mut facts.tokens);
-            let (what, who, last) = facts.into_use();
-            if !tokens.is_empty() {
-                let tokens = TokenNames::from_rows(tokens);
-                clients.stored.tokens.insert((what.clone(), who.clone()), tokens);
-            }
             // A row counts toward the limit until it expires, even if its queue was deleted.
-            clients.stored.days.insert((what.clone(), who.clone()), last / DAY_MS);
-            if state.queue(what.queue).is_some() {
-                clients.remember(what, who, last);
-            }
+            let record = Record {
+                last_ms: facts.last,
+                is_connected: false,
+                gone_ms: state.queue(QueueId(facts.queue)).map(|_| facts.last),
+                tokens: TokenNames::from_rows(std::mem::take(&mut facts.tokens)),
+                key: Some(*key),
+            };
+            clients.records.restore(facts.into_build(), record);
         }
         clients
     }
@@ -278,17 +215,15 @@ impl Shard {
         let what = Use::of_call(queue.id, CallUse { serves: true, contract });
 
         let now = self.clock.now();
-        let Some(seen) = self.leader.clients.sighting(session, what, now) else { return };
-        let who = seen.who.clone();
-        let token = seen.token.cloned();
-        let what = seen.what;
-        let stored = &mut self.leader.clients.stored;
-        stored.saw(&what, &who, now);
-        stored.saw_token(&what, &who, token.as_ref(), now);
+        let clients = &mut self.leader.clients;
+        let Some(build) = clients.saw_call(session, what, now) else { return };
         if self.log.has_room(ROW_BYTES_MAX)
-            && let Some(((what, who), last)) = stored.unwritten.remove_entry(&(what, who))
+            && let Some(body) = clients.records.write(&build)
         {
-            self.log.push(now, stored.write(what, who, last));
+            self.log.push(now, body);
+        }
+        if !clients.records.unwritten.is_empty() {
+            clients.stored.look_soon();
         }
     }
 
@@ -305,51 +240,37 @@ impl Shard {
             return;
         }
 
-        let mut stored = std::mem::take(&mut self.leader.clients.stored);
-        if !stored.has_more {
-            let calls = self
-                .state
-                .queues()
-                .filter(|queue| has_reply(queue))
-                .flat_map(|queue| self.view().calls_of(queue));
-            calls
-                .filter_map(|(session, what)| self.leader.clients.sighting(session, what, now))
-                .for_each(|seen| stored.saw_with_token(&seen));
+        if !self.leader.clients.stored.has_more {
+            let queues = self.state.queues().filter(|queue| has_reply(queue));
+            let calls: Vec<_> = queues.flat_map(|queue| self.view().calls_of(queue)).collect();
+            for (session, what) in calls {
+                self.leader.clients.saw_call(session, what, now);
+            }
         }
 
+        let clients = &mut self.leader.clients;
         if is_new_day {
-            stored
-                .days
-                .retain(|_, day| *day == 0 || *day + REMEMBERED_MS / DAY_MS + 1 >= now / DAY_MS);
-            stored.tokens.retain(|client, _| stored.days.contains_key(client));
-            // A client that has been connected since yesterday may send nothing that reaches the
-            // shard.
-            for seen in self.leader.clients.all(now) {
-                stored.saw_with_token(&seen);
-            }
-            stored.scanned_at = now;
+            clients.start_day(now);
+            clients.stored.scanned_at = now;
         }
 
         let mut written = 0;
         while (written < ROWS_AT_ONCE || is_last)
             && self.log.has_room(ROW_BYTES_MAX)
-            && let Some(((what, who), last)) = stored.unwritten.pop_first()
+            && let Some(body) = clients.records.write_next()
         {
-            self.log.push(self.clock.now(), stored.write(what, who, last));
+            self.log.push(self.clock.now(), body);
             written += 1;
         }
 
-        if std::mem::take(&mut stored.forgot) {
-            let facts = ClientRow { last: stored.forgotten.unwrap_or(now), ..ClientRow::default() };
-            self.log.push(
-                self.clock.now(),
-                Body::ClientSeen { client: FORGOTTEN, facts: facts.encode_to_vec() },
-            );
+        if std::mem::take(&mut clients.records.is_forgotten_unwritten) {
+            let last = clients.records.forgotten.unwrap_or(now);
+            let facts = ClientRow { last, ..ClientRow::default() }.encode_to_vec();
+            self.log.push(self.clock.now(), Body::ClientSeen { client: FORGOTTEN, facts });
         }
 
-        stored.has_more = !stored.unwritten.is_empty();
-        stored.since = None;
-        self.leader.clients.stored = stored;
+        clients.stored.has_more = !clients.records.unwritten.is_empty();
+        clients.stored.since = None;
     }
 }
 
@@ -370,8 +291,8 @@ impl View<'_> {
     pub(in crate::shard) fn incomplete_reason(&self, now: Millis) -> Option<String> {
         let enough = Millis::try_from(self.deps.config.clients_known_after.as_millis())
             .unwrap_or(Millis::MAX);
-        match (self.state.clients_watched_since(), self.clients.stored.forgotten) {
-            (_, Some(at)) if at.saturating_add(REMEMBERED_MS) > now => Some(format!(
+        match (self.state.clients_watched_since(), self.clients.records.forgotten) {
+            (_, Some(at)) if !is_expired(at, now) => Some(format!(
                 "there were more than {REMEMBERED_MAX} clients in the last 30 days, and the \
                  broker had to forget some"
             )),
@@ -406,27 +327,62 @@ fn has_reply(queue: &Queue) -> bool {
 mod tests {
     use super::*;
     use crate::shard::Shard;
+    use crate::shard::clients::records::{REMEMBERED_MS, Seen};
     use crate::shard::tests::Stepped;
 
-    #[test]
-    fn client_row_is_queued_once_a_day_and_only_up_to_the_limit() {
-        let mut stored = StoredClients::default();
-        let what = Use { queue: QueueId(1), role: Role::Publish, contract: None, reads: None };
-        let who = |number: usize| ClientName {
-            name: format!("client {number}").into(),
-            version: "".into(),
-        };
-        for number in 0..=REMEMBERED_MAX {
-            stored.saw(&what, &who(number), 5 * DAY_MS);
-        }
+    /// Records a build that has left.
+    fn left(shard: &mut Shard, what: &Use, name: &str, version: &str, at: Millis) {
+        let who =
+            ClientName { name: name.into(), application: "shop".into(), version: version.into() };
+        let seen = Seen { at, token: None, is_connected: false };
+        shard.leader.clients.records.saw((what.clone(), who), seen, at);
+    }
 
-        assert_eq!((stored.unwritten.len(), stored.forgotten), (REMEMBERED_MAX, Some(5 * DAY_MS)));
-        stored.unwritten.clear();
-        stored.days.values_mut().for_each(|day| *day = 5);
-        stored.saw(&what, &who(0), 6 * DAY_MS - 1);
-        assert!(stored.unwritten.is_empty());
-        stored.saw(&what, &who(0), 6 * DAY_MS);
-        assert_eq!(stored.unwritten.len(), 1);
+    fn write_all(stepped: &mut Stepped) {
+        while !stepped.shard.leader.clients.records.unwritten.is_empty() {
+            stepped.shard.leader.clients.stored.has_more = true;
+            stepped.turn();
+        }
+    }
+
+    #[test]
+    fn new_builds_overwrite_the_rows_of_superseded_ones() {
+        let data = tempfile::tempdir().expect("a folder");
+        let mut stepped = Stepped::start(data.path());
+        let what = Use { queue: QueueId(1), role: Role::Publish, contract: None, reads: None };
+        let now = stepped.shard.clock.now();
+        left(&mut stepped.shard, &what, "weekly", "1", now - 1);
+        for version in 0..REMEMBERED_MAX + 500 {
+            left(&mut stepped.shard, &what, "worker", &version.to_string(), now);
+            if version % 1_000 == 998 {
+                write_all(&mut stepped);
+            }
+        }
+        left(&mut stepped.shard, &what, "newcomer", "1", now);
+        write_all(&mut stepped);
+        drop(stepped);
+
+        let shard = Stepped::start(data.path()).shard;
+        assert_eq!(shard.state.clients_seen().count(), REMEMBERED_MAX);
+        let records = &shard.leader.clients.records;
+        for name in ["weekly", "newcomer"] {
+            assert!(records.all.keys().any(|(_, who)| &*who.name == name), "{name}");
+        }
+        assert_eq!(records.forgotten, None);
+    }
+
+    #[test]
+    fn daily_scan_does_not_store_expired_clients_again() {
+        let data = tempfile::tempdir().expect("a folder");
+        let mut stepped = Stepped::start(data.path());
+        let what = Use { queue: QueueId(1), role: Role::Publish, contract: None, reads: None };
+        let long_ago = stepped.shard.clock.now() - REMEMBERED_MS;
+        left(&mut stepped.shard, &what, "retired", "1", long_ago);
+
+        stepped.shard.leader.clients.stored.scanned_at = 0;
+        stepped.turn();
+        assert!(stepped.shard.leader.clients.records.all.is_empty());
+        assert_eq!(stepped.shard.state.clients_seen().count(), 0);
     }
 
     #[test]
@@ -448,8 +404,7 @@ mod tests {
 
         // More rows than one turn writes.
         for number in 0..=ROWS_AT_ONCE {
-            let who = ClientName { name: format!("client {number}").into(), version: "1.4".into() };
-            shard.leader.clients.remember(what.clone(), who, now);
+            left(shard, &what, &format!("client {number}"), "1.4", now);
         }
 
         shard.leader.clients.stored.scanned_at = 0;
@@ -459,11 +414,12 @@ mod tests {
         drop(stepped);
 
         let mut shard = Stepped::start(data.path()).shard;
-        let known = shard
-            .leader
-            .clients
-            .all(now)
-            .filter(|seen| (&seen.what, &*seen.who.version, seen.last_ms) == (&what, "1.4", now))
+        let records = shard.leader.clients.records.all.iter();
+        let known = records
+            .filter(|((used, who), record)| {
+                (used, &*who.application, &*who.version, record.gone_ms)
+                    == (&what, "shop", "1.4", Some(now))
+            })
             .count();
         assert_eq!(known, ROWS_AT_ONCE + 1);
 
@@ -477,7 +433,7 @@ mod tests {
 
         let later = shard.clock.now() + REMEMBERED_MS;
         assert_eq!(because(&mut shard, later), "");
-        shard.leader.clients.stored.forgot(later);
+        shard.leader.clients.records.forgot(later);
         assert!(because(&mut shard, later).contains("had to forget some"));
         assert_eq!(because(&mut shard, later + REMEMBERED_MS), "");
     }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use prost::Message;
 use qwerq_core::Millis;
 
-use super::stored::is_same_day;
+use super::records::is_same_day;
 use crate::token::Principal;
 
 /// The maximum number of tokens to remember for one client and use. The least recently seen are

@@ -158,6 +158,7 @@ mod tests {
             caller: Caller::in_tests(),
             client: "a test".into(),
             client_version: "".into(),
+            application: "".into(),
             schema_events: false,
             any_node: false,
         });

@@ -159,6 +159,7 @@ class Client:
             token=token_of_environment() if token is None else token,
             name=presentable(options.get("name") or who.name),
             version=presentable(options.get("version") or who.version or VERSION),
+            application="" if options.get("name") else presentable(who.application),
             connect_timeout=seconds(options.get("connect_timeout", 5.0)),
             heartbeat=None if heartbeat is None else seconds(heartbeat),
             tls=True if seeds.tls and not tls else tls,

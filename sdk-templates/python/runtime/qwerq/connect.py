@@ -50,6 +50,8 @@ class Greeting:
     """The TLS setting, or None for plaintext."""
     tls_server_name: str | None
     """The name to verify in the certificate, if it differs from the host."""
+    application: str = ""
+    """The application, if `name` is that of its launcher."""
 
 
 class Link(asyncio.Protocol):
@@ -179,6 +181,7 @@ def _hello(greeting: Greeting) -> Hello:
         token=greeting.token,
         features=[CLUSTER, FLOW_CONTROL, V0_1_1],
         client_language="python",
+        application=greeting.application,
     )
 
 

@@ -9,6 +9,8 @@ from importlib import import_module
 from pathlib import Path
 from typing import NamedTuple
 
+from .launcher import LAUNCHED, is_installed
+
 __all__ = ["Identity", "presentable", "program", "token_of_environment"]
 
 NAME_BYTES_MAX = 256
@@ -20,6 +22,8 @@ class Identity(NamedTuple):
 
     name: str
     version: str
+    application: str = ""
+    """The application, if `name` is that of its launcher."""
 
 
 @cache
@@ -32,8 +36,21 @@ def program() -> Identity:
     module = spec.name.removesuffix(".__main__") if spec is not None else ""
     file = Path(getattr(main, "__file__", None) or sys.argv[0] or "python")
     project = _project(file)
-    name = os.environ.get("OTEL_SERVICE_NAME") or project.name or module or file.stem
-    return Identity(name, project.version)
+    if chosen := os.environ.get("OTEL_SERVICE_NAME"):
+        return Identity(chosen, project.version)
+    name = project.name or module or file.stem
+    application = _application(file)
+    return Identity(name, project.version, "" if application == name else application)
+
+
+def _application(main: Path) -> str:
+    """Returns the name of the project or package that a launcher runs, or an empty string."""
+    if LAUNCHED is not None:
+        return _project(LAUNCHED.file).name or LAUNCHED.package
+    if is_installed(main):
+        # The application is installed too, so only the working directory can identify it.
+        return _project(Path("pyproject.toml")).name
+    return ""
 
 
 def _project(file: Path) -> Identity:

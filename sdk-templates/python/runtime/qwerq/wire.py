@@ -97,6 +97,7 @@ class Hello:
     token: str = ""
     features: list[str] = field(default_factory=list[str])
     client_language: str = ""
+    application: str = ""
 
 
 @dataclass

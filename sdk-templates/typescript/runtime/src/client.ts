@@ -202,6 +202,7 @@ export class Client implements AsyncDisposable {
         token: options.token ?? identity.token ?? "",
         clientName: (options.clientName ?? identity.clientName ?? "qwerq-typescript").slice(0, NAME_CHARS_MAX),
         clientVersion: (options.clientVersion ?? identity.clientVersion ?? VERSION).slice(0, NAME_CHARS_MAX),
+        application: options.clientName === undefined ? (identity.application ?? "").slice(0, NAME_CHARS_MAX) : "",
         connectTimeoutMs: options.connectTimeoutMs ?? 5_000,
         heartbeatMs: options.heartbeatMs,
         maxLeaseMs: options.maxLeaseMs ?? 12 * 60 * 60 * 1000,

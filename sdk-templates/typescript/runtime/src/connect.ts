@@ -39,6 +39,7 @@ export interface HelloOptions {
   readonly token: string;
   readonly clientName: string;
   readonly clientVersion: string;
+  readonly application: string;
   readonly connectTimeoutMs: number;
   /** How often this side says something at least; never less often than the broker wants. */
   readonly heartbeatMs: number | undefined;
@@ -173,6 +174,7 @@ async function sayHello(address: string, options: HelloOptions, signal: AbortSig
       maxProtocol: PROTOCOL_VERSION,
       clientName: options.clientName,
       clientVersion: options.clientVersion,
+      application: options.application,
       token: options.token,
       features: [CLUSTER, FLOW_CONTROL, VALUES, V0_1_1],
       clientLanguage: "typescript",

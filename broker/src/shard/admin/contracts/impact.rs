@@ -312,7 +312,11 @@ mod tests {
         let reads = fields.as_deref().map(Into::into);
         let what =
             Use { queue: queue.id, role: Role::Consume("g".repeat(200)), contract: None, reads };
-        let client = ClientName { name: format!("{number:0200}").into(), version: "1.4".into() };
+        let client = ClientName {
+            name: format!("{number:0200}").into(),
+            version: "1.4".into(),
+            ..ClientName::default()
+        };
         (
             SeenClient { client, what, version: 1, connected: true, last_ms: 0 },
             Reader { version: 1, fields, ..Reader::default() },

@@ -166,6 +166,7 @@ async fn a_read_waits_for_the_publishes_of_its_own_connection_only() {
         outbox: Arc::clone(&outbox),
         client: "another".into(),
         client_version: "".into(),
+        application: "".into(),
         schema_events: false,
         any_node: false,
     });

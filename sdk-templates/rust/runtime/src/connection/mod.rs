@@ -529,6 +529,8 @@ async fn hello(
         client_name: settings.name.clone(),
         client_version: settings.version.clone(),
         client_language: "rust".to_owned(),
+        // No launcher hides a Rust program: the default name is that of its own executable.
+        application: String::new(),
         token: settings.token.expose().to_owned(),
         features: [CLUSTER]
             .into_iter()
