@@ -17,10 +17,13 @@ const (
 	failoverPauseMax = 100 * time.Millisecond
 	// Maximum delay while there are leases to claim, which the broker reserves only briefly.
 	claimPauseMax = time.Second
+	// Maximum delay while no broker is ready, unless the program has set a policy.
+	outagePauseMax = time.Second
 )
 
 type backoff struct {
 	policy    Reconnect
+	isDefault bool // the program has left the delays to the client
 	doublings int
 	failures  int
 	// Whether the next attempt has no delay, and whether the last one had none.
@@ -54,7 +57,13 @@ func (b *backoff) nextAfter(err error, hasClaims bool) (time.Duration, bool) {
 		return rand.N(failoverPauseMax), true
 	}
 
-	pause, ok := b.next()
+	var pause time.Duration
+	ok := true
+	if b.isDefault && isOutage(err) && b.longest() > outagePauseMax {
+		pause = rand.N(outagePauseMax)
+	} else {
+		pause, ok = b.next()
+	}
 	if electing, isElecting := electingFor(err); isElecting {
 		// The cluster is reachable and elections are short, so retry soon.
 		pause = max(electing, min(pause, electionPauseMax)) + rand.N(electing+1)

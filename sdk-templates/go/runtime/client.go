@@ -58,8 +58,9 @@ type Client struct {
 	publishWatch     *time.Timer // nil while no publish waits
 	frameRoom        int         // last negotiated frame capacity, in bytes
 	cluster          bool        // the last broker was a cluster node
-	resendsSubmits   bool        // the last broker had the feature 0.1.5
-	failsSubmits     bool        // see stopResendingSubmits
+	knowsRetryKeys   bool        // the last broker had the feature 0.1.5
+	failsProvisional bool        // set by Close; see Receipt.provisional
+	unreported       unreportedFailures
 	retryKeys        *retryKeys
 	closing          bool
 	unconfirmed      error // set if work was unconfirmed at close
@@ -169,7 +170,7 @@ func (c *Client) run(s *session) {
 	defer close(c.ended)
 	defer c.log.flush()
 	defer c.abort()
-	patience := &backoff{policy: c.settings.reconnect}
+	patience := &backoff{policy: c.settings.reconnect, isDefault: !c.settings.hasReconnect}
 	for {
 		leader, closed := s.run()
 		if leader == "" {

@@ -6,6 +6,7 @@ import (
 	"bufio"
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -98,6 +99,31 @@ func electingFor(err error) (time.Duration, bool) {
 	return failed.electing, true
 }
 
+// isOutage reports whether err means that no broker was ready.
+func isOutage(err error) bool {
+	var failed *ConnectError
+	return errors.As(err, &failed) && !failed.refused
+}
+
+// isRefusal reports whether an attempt reached a broker that is ready, but failed in TLS or in the
+// handshake. A connection that is just closed does not count, because proxies do that while a
+// broker is down.
+func isRefusal(err error) bool {
+	var (
+		said        *Error
+		final       refusedHello
+		certificate *tls.CertificateVerificationError
+		plain       tls.RecordHeaderError
+		alert       *net.OpError
+	)
+	if errors.As(err, &said) {
+		return !errors.Is(err, ErrStarting) && !errors.Is(err, ErrDraining) && !errors.Is(err, ErrNotLeader)
+	}
+	// crypto/tls has no exported type for an alert from the peer.
+	isAlert := errors.As(err, &alert) && alert.Op == "remote error"
+	return isAlert || errors.As(err, &final) || errors.As(err, &certificate) || errors.As(err, &plain)
+}
+
 // connect tries all addresses. The first round uses a short timeout, so that a paused node does not
 // delay finding the leader.
 func (c *Client) connect(ctx context.Context, leader string) (*link, error) {
@@ -144,6 +170,7 @@ func (c *Client) connectAny(ctx context.Context, limit time.Duration, leader str
 		failed.Tried = append(failed.Tried, fmt.Sprintf("%s: %v", address, err))
 		failed.last = err
 		failed.slow = failed.slow || errors.Is(err, errNoAnswer)
+		failed.refused = failed.refused || isRefusal(err)
 		if said := notLeader(err); said != nil {
 			failed.electing = max(failed.electing, cmp.Or(said.RetryAfter, electionPause))
 			if leader := said.Details["leader"]; leader != "" {
@@ -275,6 +302,11 @@ func agree(ack *wireHelloAck, wanted time.Duration) agreed {
 // reconnect retries until it connects, the client closes, or the attempts run out.
 func (c *Client) reconnect(patience *backoff, leader string) (*link, error) {
 	var last error = &DisconnectedError{}
+	var logAt time.Time
+	connect := c.connect
+	if patience.isDefault {
+		connect = c.connectWithProbes
+	}
 	for {
 		c.mu.Lock()
 		c.failOverdueWaiters()
@@ -292,7 +324,7 @@ func (c *Client) reconnect(patience *backoff, leader string) (*link, error) {
 			timer.Stop()
 			return nil, ErrClosed
 		}
-		link, err := c.connect(c.closingContext, leader)
+		link, err := connect(c.closingContext, leader)
 		switch {
 		case err == nil && c.closingContext.Err() != nil:
 			link.conn.Close()
@@ -307,8 +339,10 @@ func (c *Client) reconnect(patience *backoff, leader string) (*link, error) {
 			// The refusal is permanent.
 			return nil, err
 		}
-		if !patience.isFailingOver() {
+		// The addresses are in random order, so the log would not aggregate these lines.
+		if !patience.isFailingOver() && time.Now().After(logAt) {
 			c.cannotConnect(err)
+			logAt = time.Now().Add(foldFor)
 		}
 		last = err
 	}

@@ -31,6 +31,7 @@ type settings struct {
 	grace          time.Duration
 	maxLease       time.Duration
 	reconnect      Reconnect
+	hasReconnect   bool // the program has set the policy
 	dial           func(ctx context.Context, address string) (net.Conn, error)
 	tls            *tls.Config  // nil for an unencrypted connection
 	log            *slog.Logger // nil: the default logger
@@ -126,9 +127,11 @@ func WithConnectTimeout(timeout time.Duration) DialOption {
 // then expires, the handler's context is cancelled and the attempt fails. The default is 12 hours.
 func WithMaxLease(limit time.Duration) DialOption { return func(s *settings) { s.maxLease = limit } }
 
-// WithReconnect sets the reconnect policy. By default, the client retries forever, with a backoff
-// that grows from 100 milliseconds to 10 seconds.
-func WithReconnect(policy Reconnect) DialOption { return func(s *settings) { s.reconnect = policy } }
+// WithReconnect sets the reconnect policy. By default, the client retries forever, at least once a
+// second while the broker is down.
+func WithReconnect(policy Reconnect) DialOption {
+	return func(s *settings) { s.reconnect, s.hasReconnect = policy, true }
+}
 
 // WithDialer replaces the default TCP dialer, for example to use a proxy or an in-process broker.
 // If TLS is enabled, the client runs it over the returned connection.

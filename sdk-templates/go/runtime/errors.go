@@ -176,6 +176,8 @@ type ConnectError struct {
 	electing time.Duration
 	// At least one attempt timed out.
 	slow bool
+	// A broker was ready, but turned the client away.
+	refused bool
 }
 
 func (e *ConnectError) Error() string {

@@ -11,22 +11,30 @@ import (
 // Named returns a handle with the same contract for the queue called name. It does not contact the
 // broker; create the queue first with [Queue.CreateNamed].
 func (q *Queue[M]) Named(name string) *Queue[M] {
-	return NewQueue[M](q.client, q.contract.named(name))
+	handle := NewQueue[M](q.client, q.contract.named(name))
+	handle.retryKeys = q.retryKeys
+	return handle
 }
 
 // Named is like [Queue.Named].
 func (q *ResultQueue[M, R]) Named(name string) *ResultQueue[M, R] {
-	return NewResultQueue[M, R](q.client, q.contract.named(name))
+	handle := NewResultQueue[M, R](q.client, q.contract.named(name))
+	handle.retryKeys = q.retryKeys
+	return handle
 }
 
 // Named is like [Queue.Named].
 func (q *SubsetQueue[M, S]) Named(name string) *SubsetQueue[M, S] {
-	return NewSubsetQueue[M, S](q.client, q.contract.named(name))
+	handle := NewSubsetQueue[M, S](q.client, q.contract.named(name))
+	handle.retryKeys = q.retryKeys
+	return handle
 }
 
 // Named is like [Queue.Named].
 func (q *SubsetResultQueue[M, R, S]) Named(name string) *SubsetResultQueue[M, R, S] {
-	return NewSubsetResultQueue[M, R, S](q.client, q.contract.named(name))
+	handle := NewSubsetResultQueue[M, R, S](q.client, q.contract.named(name))
+	handle.retryKeys = q.retryKeys
+	return handle
 }
 
 func (k *Contract) named(name string) *Contract {

@@ -38,9 +38,9 @@ func (c *Client) Publish(ctx context.Context, queue string, payload []byte, opti
 // Waiting on the receipt is optional, and failures are also logged. Call [Client.Close] before the
 // program exits, to flush pending messages.
 //
-// If the connection is lost, the client resends the message for up to two minutes, and the broker
-// stores it once. With a single broker, it does so only until the program first checks a receipt or
-// calls Close. From then on such messages fail at once, so that the program can handle them.
+// Use [RetryKeys] or [Queue.WithRetryKeys] so that the message survives a broker restart. Without
+// them, a message whose receipt you check fails as soon as its connection to a single broker is
+// lost.
 //
 // Messages that one goroutine submits to one queue are stored in order, unless they are resent
 // because the broker is overloaded.
@@ -110,18 +110,19 @@ func (c *Client) handIn(ctx context.Context, to destination, message Outgoing, i
 		return nil, ErrClosed
 	}
 	l := c.publishQueueOf(to)
-	withKey := c.withKey
-	if is == unattended {
-		withKey = c.withSubmitKey
+	item, keyed, retry := c.withKey(encoded.item, encoded.keyed)
+	// Other publishes to a single broker fail at once, so that their callers can use a fallback.
+	isResent := is == unattended && !keyed && c.knowsRetryKeys && (encoded.retryKeys || !c.failsProvisional)
+	if isResent {
+		item, keyed, retry = c.withRetryKey(item)
 	}
-	item, keyed, retry := withKey(encoded.item, encoded.keyed)
 	receipt := l.push(item, keyed, retry, cost, c.frameRoom)
 	receipt.end, receipt.need, receipt.deduplicates = end, encoded.need, encoded.deduplicates
 	if is == unattended {
 		receipt.submittedTo = to.queue
-		if !c.failsSubmits {
-			receipt.resender = c
-		}
+		receipt.client = c
+		receipt.provisional = isResent && !encoded.retryKeys
+		receipt.mustReport = encoded.retryKeys
 	}
 	l.track(receipt)
 	c.list(l)
@@ -270,6 +271,7 @@ type encoded struct {
 	keyed        bool
 	need         *need
 	deduplicates bool
+	retryKeys    bool
 }
 
 func (m *Outgoing) options() (o publishOptions) {
@@ -286,5 +288,5 @@ func (m *Outgoing) encode(to destination) (encoded, error) {
 	}
 	item := appendItem(make([]byte, 0, len(m.Payload)+64), m.Payload, &o)
 	deduplicates := o.uniqueKey != "" || o.parts != nil || o.part != nil
-	return encoded{item, o.idempotencyKey != "", neededBy(publishOptionFeatures, item), deduplicates}, nil
+	return encoded{item, o.idempotencyKey != "", neededBy(publishOptionFeatures, item), deduplicates, o.retryKeys}, nil
 }

@@ -5,7 +5,6 @@ package qwerq
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -59,10 +58,15 @@ type Receipt struct {
 	done      chan struct{}
 	published Published
 	err       error
-	resender  *Client // the client to notify when the program checks the receipt, or nil
+	client    *Client // set if the message was submitted
+	// It was submitted to a single broker without retry keys. It is resent only until the program
+	// checks this receipt or calls Close, because that must not wait for long.
+	provisional bool
 
 	// Guarded by the client's lock.
 	batch        *batch
+	checked      bool         // the program has asked for the result of a provisional message
+	mustReport   bool         // Close returns its failure, unless Wait has done so
 	unread       bool         // nobody waits for the result any more
 	end          func(Result) // the hooks' result callback, or nil
 	generation   *generation
@@ -76,12 +80,12 @@ type Receipt struct {
 func (r *Receipt) Wait(ctx context.Context) (Published, error) {
 	select {
 	case <-r.Done():
-		return r.published, r.err
+		return r.result()
 	default:
 	}
 	select {
 	case <-r.done:
-		return r.published, r.err
+		return r.result()
 	case <-ctx.Done():
 		return Published{}, ctx.Err()
 	}
@@ -89,12 +93,18 @@ func (r *Receipt) Wait(ctx context.Context) (Published, error) {
 
 // Done returns a channel that is closed when the result is available.
 func (r *Receipt) Done() <-chan struct{} {
-	if c := r.resender; c != nil {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		c.stopResendingSubmits()
+	if r.provisional {
+		r.client.stopResending(r)
 	}
 	return r.done
+}
+
+// result returns the outcome of a completed receipt to the program.
+func (r *Receipt) result() (Published, error) {
+	if r.err != nil && r.client != nil {
+		r.client.markReported(r)
+	}
+	return r.published, r.err
 }
 
 func newReceipt() *Receipt { return &Receipt{done: make(chan struct{})} }
@@ -193,6 +203,9 @@ func (c *Client) resolve(b *batch, result func(position int) (Published, error))
 		if r := e.receipt; r.err != nil && r.submittedTo != "" {
 			c.reportBeforeClose(line{event: "a submitted message is not confirmed", queue: r.submittedTo, why: r.err.Error(), isError: true})
 		}
+		if r := e.receipt; r.err != nil && r.mustReport {
+			c.unreported.add(r.err)
+		}
 		c.tell(e.receipt)
 		messages += e.messages
 		bytes += e.bytes
@@ -221,76 +234,6 @@ func (c *Client) tell(r *Receipt) {
 
 func (c *Client) resolveAll(b *batch, err error) {
 	c.resolve(b, func(int) (Published, error) { return Published{}, err })
-}
-
-// withKey adds a retry key to an item that has no idempotency key, if the broker is a cluster node.
-func (c *Client) withKey(item []byte, keyed bool) (_ []byte, isKeyed bool, retry uint64) {
-	if keyed || !c.cluster {
-		return item, keyed, 0
-	}
-	return c.withRetryKey(item)
-}
-
-// withSubmitKey is withKey for a submitted message, which is also resent to a single broker. Other
-// publishes fail at once there, so that their callers can use a fallback.
-func (c *Client) withSubmitKey(item []byte, keyed bool) (_ []byte, isKeyed bool, retry uint64) {
-	if !keyed && c.resendsSubmits && !c.failsSubmits {
-		return c.withRetryKey(item)
-	}
-	return c.withKey(item, keyed)
-}
-
-// stopResendingSubmits makes submitted messages fail with their connection to a single broker, like
-// other publishes. A program that checks receipts or closes the client must not wait for an outage
-// to end. The caller must hold Client.mu.
-func (c *Client) stopResendingSubmits() {
-	if !c.failsSubmits {
-		c.failsSubmits = true
-		if c.session == nil {
-			c.failLatePublishes()
-		}
-	}
-}
-
-// mayResend reports whether messages with retry keys outlast their connection.
-func (c *Client) mayResend() bool { return c.cluster || !c.failsSubmits }
-
-func (c *Client) withRetryKey(item []byte) (_ []byte, isKeyed bool, retry uint64) {
-	retry, key := c.retryKeys.take()
-	return appendString(item, itemIdempotencyKey, key), true, retry
-}
-
-// resendable returns the messages that are safe to resend after a disconnect, and fails the rest.
-func (c *Client) resendable(b *batch, maybeStored bool) *batch {
-	if b = c.wanted(b); b == nil || !maybeStored {
-		return b
-	}
-	if b.lostAt.IsZero() {
-		b.lostAt = time.Now()
-	}
-	return c.keep(b, func(e *entry) bool { return e.keyed && (e.retry == 0 || c.mayResend() && c.retryKeys.isKept(e.retry)) }, lostInFlight)
-}
-
-// inTime fails the messages whose retry keys no longer apply, and returns the rest.
-func (c *Client) inTime(b *batch) *batch {
-	if b.lostAt.IsZero() || c.mayResend() && time.Since(b.lostAt) <= retryBudget {
-		return b
-	}
-	return c.keep(b, func(e *entry) bool { return e.retry == 0 }, lostInFlight)
-}
-
-// failLatePublishes fails the messages that can no longer be resent, so that they do not outlast an
-// outage.
-func (c *Client) failLatePublishes() {
-	for _, l := range c.listed {
-		for i, b := range l.batches {
-			if !b.lostAt.IsZero() {
-				b.sweep()
-				l.batches[i] = c.inTime(b)
-			}
-		}
-		l.batches = slices.DeleteFunc(l.batches, func(b *batch) bool { return b == nil })
-	}
 }
 
 func lostInFlight() error { return &DisconnectedError{MaybeStored: true} }

@@ -34,6 +34,7 @@ type publishOptions struct {
 	requireSuccess bool
 	part           *Part
 	each           func(place int) []PublishOption
+	retryKeys      bool
 }
 
 // check rejects options that are invalid on every broker or cannot be encoded losslessly.

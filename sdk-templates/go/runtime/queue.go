@@ -8,6 +8,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"iter"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 )
@@ -53,6 +54,8 @@ type Queue[M proto.Message] struct {
 	// A nil pointer of the result type, or nil if the contract has none.
 	result proto.Message
 	oneofs *oneofWatch
+	// Set by WithRetryKeys.
+	retryKeys bool
 }
 
 // NewQueue returns a typed handle for a contract's queue. It is called by generated code.
@@ -81,6 +84,9 @@ func (q *Queue[M]) Submit(ctx context.Context, message M, options ...PublishOpti
 	payload, err := encode(message)
 	if err != nil {
 		return nil, err
+	}
+	if q.retryKeys {
+		options = append(slices.Clip(options), RetryKeys())
 	}
 	return q.client.submit(ctx, q.to, Outgoing{payload, options}, unattended)
 }

@@ -95,7 +95,7 @@ func (c *Client) newSession(l *link) *session {
 	defer c.mu.Unlock()
 	c.frameRoom = max(int(l.agreed.maxFrameBytes)-frameOverheadBytes, 1024)
 	c.cluster = l.agreed.cluster
-	c.resendsSubmits = slices.Contains(l.agreed.features, featureV015)
+	c.knowsRetryKeys = slices.Contains(l.agreed.features, featureV015)
 	c.session = s
 	s.resume(now)
 	waiting := c.out

@@ -154,9 +154,21 @@ func (c *Client) handling(ctx context.Context) (context.Context, context.CancelF
 //
 // Running handlers can still publish and make calls during the grace period. After that, requests
 // fail with [ErrClosed]. If ctx is done first, the connection is closed immediately. An error means
-// that some publishes or acknowledgements may be unconfirmed.
+// that some publishes or acknowledgements may be unconfirmed. Close also returns a failure that no
+// receipt has reported; see [Queue.WithRetryKeys].
 func (c *Client) Close(ctx context.Context) error {
 	defer c.telling.Wait()
+	err := c.shutDown(ctx)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	unreported := c.unreported.take()
+	if err != nil {
+		return err
+	}
+	return unreported
+}
+
+func (c *Client) shutDown(ctx context.Context) error {
 	c.mu.Lock()
 	select {
 	case <-c.ended:
@@ -167,7 +179,7 @@ func (c *Client) Close(ctx context.Context) error {
 	default:
 	}
 	c.stopTaking()
-	c.stopResendingSubmits()
+	c.stopProvisionalResends()
 	c.mu.Unlock()
 	c.work.finish(ctx, c.settings.grace, c.ended)
 	return c.leave(ctx)

@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -114,6 +115,8 @@ type options struct {
 	Tail            bool
 	IgnoreReceipt   bool   `json:"ignore_receipt"`
 	RetryKeys       bool   `json:"retry_keys"`
+	RustRetryKeys   bool   `json:"rust_retry_keys"`
+	SilentAddress   bool   `json:"silent_address"`
 	CheckWhen       string `json:"check_when"`
 	DeadLetters     bool   `json:"dead_letters"`
 	Lane, ID, Rate  string
@@ -308,7 +311,11 @@ func (p *player) run(s *step) (any, error) {
 		published, err := p.client.Publish(ctx, o.Queue, []byte(o.Payload), publishing(&o)...)
 		return map[bool]string{false: "published", true: "replaced"}[published.Replaced], err
 	case "submit":
-		receipt, err := p.client.Submit(ctx, o.Queue, []byte(o.Payload))
+		var options []qwerq.PublishOption
+		if o.RetryKeys {
+			options = append(options, qwerq.RetryKeys())
+		}
+		receipt, err := p.client.Submit(ctx, o.Queue, []byte(o.Payload), options...)
 		for o.CheckWhen != "" && string(p.client.State()) != o.CheckWhen && ctx.Err() == nil {
 			time.Sleep(time.Millisecond)
 		}
@@ -547,8 +554,17 @@ func reading(o *options) []qwerq.ConsumeOption {
 
 func (p *player) connect(ctx context.Context, o *options) (err error) {
 	dialling := []qwerq.DialOption{
-		qwerq.WithReconnect(qwerq.Reconnect{First: time.Millisecond, Max: 20 * time.Millisecond}), qwerq.WithWait(milliseconds(o.WaitMs)),
-		qwerq.WithLogger(slog.New(slog.NewTextHandler(p, nil))),
+		qwerq.WithWait(milliseconds(o.WaitMs)), qwerq.WithLogger(slog.New(slog.NewTextHandler(p, nil))),
+	}
+	if o.SilentAddress {
+		silent, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			return err
+		}
+		p.t.Cleanup(func() { silent.Close() })
+		dialling = append(dialling, qwerq.WithAddress(silent.Addr().String()), qwerq.WithConnectTimeout(time.Hour))
+	} else {
+		dialling = append(dialling, qwerq.WithReconnect(qwerq.Reconnect{First: time.Millisecond, Max: 20 * time.Millisecond}))
 	}
 	if o.GraceMs != 0 {
 		dialling = append(dialling, qwerq.WithGrace(milliseconds(o.GraceMs)))

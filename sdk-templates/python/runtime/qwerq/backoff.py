@@ -23,6 +23,9 @@ FAILOVER_PAUSE = 0.1
 CLAIM_PAUSE = 1.0
 """The longest delay while there are leases to claim, which the broker reserves only briefly."""
 
+OUTAGE_PAUSE = 1.0
+"""The longest delay while no broker is ready, unless the program has set a policy."""
+
 
 @dataclass(frozen=True)
 class Reconnect:
@@ -42,8 +45,10 @@ class Reconnect:
 class Backoff:
     """The backoff state of one client."""
 
-    def __init__(self, policy: Reconnect) -> None:
-        self._policy = policy
+    def __init__(self, policy: Reconnect | None) -> None:
+        # Whether the program has left the delays to the client.
+        self.is_default = policy is None
+        self._policy = policy or Reconnect()
         self._doublings = 0
         self._failures = 0
         self._has_hurried = False
@@ -66,13 +71,18 @@ class Backoff:
             return 0.0
         return random.random() * FAILOVER_PAUSE if monotonic() < self._failover_until else None
 
-    def next(self, *, has_claims: bool = False) -> float | None:
-        """Returns the next delay in seconds, or None if the attempts are used up."""
+    def next(self, *, has_claims: bool = False, is_outage: bool = False) -> float | None:
+        """Returns the next delay in seconds, or None if the attempts are used up.
+
+        `is_outage` means that the last attempt found no broker that was ready.
+        """
         if self._policy.attempts is not None and self._failures >= self._policy.attempts:
             return None
         self._failures += 1
         longest = min(self._policy.first * 2**self._doublings, self._policy.longest)
-        if longest < self._policy.longest:
+        if is_outage and self.is_default and longest > OUTAGE_PAUSE:
+            longest = OUTAGE_PAUSE
+        elif longest < self._policy.longest:
             self._doublings += 1
         # Shorter delays would make a client with limited attempts give up sooner.
         if has_claims and self._policy.attempts is None:

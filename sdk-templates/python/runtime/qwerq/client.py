@@ -85,8 +85,8 @@ class ConnectOptions(TypedDict, total=False):
     reconnect: Reconnect
     """The reconnect policy.
 
-    By default the client retries forever, with random delays whose upper bound grows from 0.1 s to
-    10 s.
+    By default the client retries forever, at least once a second while the broker is down. With a
+    policy, the delays grow to its `longest`.
     """
     publish_window: int
     """The maximum number of unconfirmed messages; further publishes wait. Defaults to 1,024."""
@@ -175,7 +175,7 @@ class Client:
             work,
             seeds.addresses,
             greeting,
-            options.get("reconnect") or Reconnect(),
+            options.get("reconnect"),
             wait=seconds(options.get("wait", 0.0)),
             grace=seconds(options.get("grace", 25.0)),
         )
@@ -285,7 +285,8 @@ class Client:
         and are redelivered. Finally sends pending publishes and acks and waits for confirmation,
         giving up if the broker is silent for 5 s.
 
-        Raises `DisconnectedError` if a publish or ack may not have reached the broker.
+        Raises `DisconnectedError` if a publish or ack may not have reached the broker. It also
+        raises a failure that no receipt has reported; see `Queue.with_retry_keys`.
         """
         await self._connection.close()
 

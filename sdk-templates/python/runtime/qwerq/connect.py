@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import ssl
 from asyncio import Future
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -19,7 +20,7 @@ from .time_limit import limited
 from .tls import Tls, context_of, explained
 from .wire import Error, Hello, HelloAck
 
-__all__ = ["Greeting", "Link", "connect_any", "connect_one"]
+__all__ = ["Greeting", "Link", "connect_any", "connect_one", "is_refusal"]
 
 PROTOCOL_VERSION = 1
 
@@ -31,6 +32,9 @@ ELECTION_PAUSE = 0.25
 
 SOON = 1.0
 """Seconds before trying the next node. A paused node accepts connections but never answers."""
+
+NOT_READY = ("starting", "draining", "not-leader")
+"""The error codes of a broker that is not ready to serve any client."""
 
 CLUSTER = "cluster"
 """The protocol feature that reveals whether the broker is a cluster node."""
@@ -111,7 +115,7 @@ async def connect_any(leader: str | None, addresses: Sequence[str], greeting: Gr
         route = Route(leader, addresses)
         tried: list[str] = []
         electing: float | None = None
-        is_slow = False
+        is_slow = is_refused = False
         last: Exception | None = None
         while (address := route.next()) is not None:
             try:
@@ -119,6 +123,7 @@ async def connect_any(leader: str | None, addresses: Sequence[str], greeting: Gr
             except (QwerqError, OSError, asyncio.TimeoutError) as error:
                 is_silent = isinstance(error, asyncio.TimeoutError) and not str(error)
                 is_slow = is_slow or is_silent
+                is_refused = is_refused or is_refusal(error)
                 # Treat a broker that is shutting down as unreachable.
                 if isinstance(error, QwerqError) and not isinstance(
                     error, (UnavailableError, FaultError)
@@ -133,9 +138,22 @@ async def connect_any(leader: str | None, addresses: Sequence[str], greeting: Gr
                     f"{address}: {f'no answer within {limit:g} s' if is_silent else error}"
                 )
         if not is_slow or limit >= longest:
-            raise ConnectError(tried, electing) from last
+            failure = ConnectError(tried, electing)
+            failure._is_refusal = is_refused
+            raise failure from last
         limit = min(longest, limit * 2) if electing is not None else longest
         leader = None
+
+
+def is_refusal(error: Exception) -> bool:
+    """Whether an attempt reached a broker that is ready, but failed in TLS or in the handshake.
+
+    A connection that is just closed does not count, because proxies do that while a broker is down.
+    """
+    if isinstance(error, QwerqError):
+        return error.code not in NOT_READY
+    cause = error.__cause__ or error
+    return isinstance(cause, ssl.SSLError) and not isinstance(cause, ssl.SSLEOFError)
 
 
 async def connect_one(address: str, greeting: Greeting, limit: float = SOON) -> Link:

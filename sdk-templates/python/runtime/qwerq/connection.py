@@ -17,8 +17,9 @@ from .connect import Greeting, Link, connect_any, connect_one
 from .errors import ClosedError, ConnectError, DisconnectedError, FaultError, QwerqError
 from .frame import FRAME_BYTES_DEFAULT
 from .option_features import V0_1_5
+from .probes import connect_with_probes
 from .publish_sent import fail_late, resolve_all
-from .report import flush, log, printable, warn
+from .report import FOLD_INTERVAL, flush, log, printable, warn
 from .request import Receiver, Request, Work
 from .session import Exit, Session
 from .time_limit import within
@@ -66,7 +67,7 @@ class Connection:
         work: Work,
         addresses: Sequence[str],
         greeting: Greeting,
-        reconnect: Reconnect,
+        reconnect: Reconnect | None,
         wait: float,
         grace: float,
     ) -> None:
@@ -76,9 +77,8 @@ class Connection:
         self.closed: QwerqError | None = None
         # Whether the most recent broker was a cluster node.
         self.is_cluster = False
-        # Whether submitted messages are resent to the most recent broker.
-        self.resends_submits = False
-        self._fails_submits = False
+        # Whether the most recent broker recognizes a resent message by its retry key.
+        self.knows_retry_keys = False
         # Bytes that one frame carries, as last negotiated.
         self.frame_room = FRAME_BYTES_DEFAULT - FRAME_OVERHEAD
         self.grace = grace
@@ -141,18 +141,11 @@ class Connection:
             SLOW_PUBLISH / 5, self._watch_publishes, self.work.publish_answers, since
         )
 
-    def stop_resending_submits(self) -> None:
-        """Makes submitted messages fail with their connection to a single broker, like publishes.
-
-        A program that checks receipts or closes the client must not wait for an outage to end.
-        """
-        if self._fails_submits or self.is_cluster:
-            return
-        self._fails_submits = True
-        self.resends_submits = False
-        self.work.retry_keys.abandon()
+    def _stop_provisional_resends(self) -> None:
+        """Keeps a closing client from waiting for submits that did not ask for retry keys."""
+        self.work.resends_provisional = False
         if self.session is None:
-            fail_late(self.work, is_over=True)
+            fail_late(self.work)
 
     def halt(self) -> None:
         """Stops handing out messages ahead of shutdown. Safe in any thread or signal handler."""
@@ -241,9 +234,7 @@ class Connection:
         session = Session(self.work, link)
         self._session = session
         self.is_cluster = link.agreed.is_cluster
-        self.resends_submits = self.is_cluster or (
-            V0_1_5 in link.agreed.features and not self._fails_submits
-        )
+        self.knows_retry_keys = self.is_cluster or V0_1_5 in link.agreed.features
         self.frame_room = max(link.agreed.max_frame_bytes - FRAME_OVERHEAD, 1024)
         link.hand_over(session)
         return session
@@ -285,7 +276,7 @@ class Connection:
     async def _end_with_loop(self) -> None:
         """Flushes acks and publishes while `asyncio.run` waits for its cancelled tasks."""
         self._is_loop_ending = self.work.running.is_stopping = True
-        self.stop_resending_submits()
+        self._stop_provisional_resends()
         session = self.session
         if session is None:
             self._end(ClosedError())
@@ -352,13 +343,17 @@ class Connection:
     async def _reconnect(self, leader: str) -> Link:
         """Reconnects with backoff, or raises the last error."""
         last: QwerqError = DisconnectedError(False)
-        lost_at = monotonic()
+        lost_at = log_at = monotonic()
+        connect = connect_with_probes if self._backoff.is_default else connect_any
         while (pause := self._next_pause(last)) is not None:
             await asyncio.sleep(pause)
             try:
-                link = await connect_any(leader, self._addresses, self._greeting)
+                link = await connect(leader, self._addresses, self._greeting)
             except ConnectError as error:
-                warn(f"waiting for a broker: {error}")
+                # The addresses are in random order, so the log would not fold these lines.
+                if monotonic() >= log_at:
+                    warn(f"waiting for a broker: {error}")
+                    log_at = monotonic() + FOLD_INTERVAL
                 last = error
                 if monotonic() - lost_at >= OFFLINE_WAIT:
                     self.work.leases.fail_waiters()
@@ -374,7 +369,10 @@ class Connection:
         if (extra := self._backoff.extra()) is not None:
             return extra
         leases = self.work.leases
-        pause = self._backoff.next(has_claims=len(leases) > 0 or leases.has_unsent)
+        pause = self._backoff.next(
+            has_claims=len(leases) > 0 or leases.has_unsent,
+            is_outage=isinstance(last, ConnectError) and not last._is_refusal,
+        )
         if pause is None or not isinstance(last, ConnectError) or last.electing is None:
             return pause
         # The cluster is there, and an election takes a moment only.
@@ -420,11 +418,14 @@ class Connection:
         return confirmed.done() and confirmed.exception() is None
 
     async def _close(self) -> None:
-        if self._ended.is_set():
-            return
+        if not self._ended.is_set():
+            await self._shut_down()
+        self.work.unreported.check()
+
+    async def _shut_down(self) -> None:
         running = self.work.running
         running.is_stopping = True
-        self.stop_resending_submits()
+        self._stop_provisional_resends()
         began = monotonic()
         is_heard = await self._stop_taking()
         await running.finished(self.grace)

@@ -276,6 +276,8 @@ class ConnectError(QwerqError, ConnectionError):
     """The address and error of each connection attempt."""
     electing: float | None
     """The suggested retry delay in seconds if the cluster is electing a leader; otherwise None."""
+    _is_refusal = False
+    """Whether a running broker turned the client away; see `connect.is_refusal`."""
 
     def __init__(self, tried: Sequence[str], electing: float | None = None) -> None:
         super().__init__(

@@ -198,9 +198,9 @@ class _PublisherProxy:
     def publish(self, *arguments: Any) -> Awaitable[Any]:
         return self._forward("publish", *arguments)
 
-    async def submit(self, *arguments: Any) -> Awaitable[Any]:
+    async def submit(self, *arguments: Any, retry_keys: bool) -> Awaitable[Any]:
         """Waits for the confirmation, because the end of the job cancels its pending calls."""
-        receipt = self.publish(*arguments, None)
+        receipt = self.publish(*arguments, None, retry_keys)
         await receipt
         return receipt
 

@@ -15,6 +15,7 @@ from .errors import QwerqError
 from .option_features import Need
 from .publish import Published
 from .report import warn
+from .unreported import UnreportedFailures
 from .varint import write
 
 __all__ = ["BATCH_BYTES_MAX", "Batch", "PublishQueue", "Receipt"]
@@ -60,6 +61,8 @@ class Receipt:
         "cost",
         "deduplicates",
         "group",
+        "is_checked",
+        "is_provisional",
         "is_submitted",
         "is_unwanted",
         "item",
@@ -71,6 +74,7 @@ class Receipt:
         "queue",
         "retry",
         "state",
+        "unreported",
     )
 
     def __init__(
@@ -79,8 +83,14 @@ class Receipt:
         self.queue = queue
         # Whether `submit` returned this receipt, which may then never be awaited.
         self.is_submitted = False
-        # Called when the program asks for the result of a submitted message.
-        self.on_check: Callable[[], None] | None = None
+        # It was submitted to a single broker without `with_retry_keys`. It is resent only until the
+        # program checks this receipt or closes the client, because that must not wait for long.
+        self.is_provisional = False
+        self.is_checked = False
+        # Called when the program first asks for the result of a provisional message.
+        self.on_check: Callable[[Receipt], None] | None = None
+        # With `with_retry_keys`, where its failure is kept until the program receives it.
+        self.unreported: UnreportedFailures | None = None
         self.item = item
         # It has an idempotency key, so that it may go out twice; and the number of that key, if it
         # is the client's own.
@@ -109,13 +119,21 @@ class Receipt:
     def result(self) -> Published | QwerqError | None:
         """The confirmation or error, or None while the publish is pending."""
         if self.on_check is not None:
-            self.on_check()
+            self.on_check(self)
+        self._mark_reported()
         return self._result
+
+    def _mark_reported(self) -> None:
+        if self.unreported is not None and isinstance(self._result, QwerqError):
+            self.unreported.remove(self._result)
+            self.unreported = None
 
     def resolve(self, result: Published | QwerqError) -> None:
         """Sets the result and wakes the waiter. Only the first call has an effect."""
         if self._result is None:
             self._result = result
+            if self.unreported is not None and isinstance(result, QwerqError):
+                self.unreported.add(result)
             generation = self._generation
             generation.count -= 1
             if generation.done is not None and not generation.count:
@@ -137,12 +155,13 @@ class Receipt:
 
     def __await__(self) -> Generator[Any, None, Published]:
         if self.on_check is not None:
-            self.on_check()
+            self.on_check(self)
         while self._result is None:
             if self._waiter is None or self._waiter.done():
                 self._waiter = get_running_loop().create_future()
             yield from self._waiter
         if isinstance(self._result, QwerqError):
+            self._mark_reported()
             raise self._result
         return self._result
 

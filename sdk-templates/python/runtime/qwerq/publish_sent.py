@@ -102,11 +102,7 @@ class SentPublish:
             self.batch.lost_at = monotonic()
         for entry in self.batch.entries:
             entry.maybe_stored = True
-        kept = _keep(
-            work,
-            self.batch,
-            lambda entry: entry.keyed and (not entry.retry or work.retry_keys.is_kept(entry.retry)),
-        )
+        kept = _keep(work, self.batch, lambda entry: _may_resend(work, entry))
         if kept is None or len(kept.entries) < len(self.batch.entries):
             session.is_unconfirmed = True
         if kept is not None:
@@ -123,6 +119,13 @@ class SentPublish:
         for entry in batch.entries:
             entry.state = WAITING
         session.after(pause, lambda: put_back(session.work, [(self.queue, batch)]))
+
+
+def _may_resend(work: Work, entry: Receipt) -> bool:
+    """Whether a message outlasts the connection on which it may have been stored."""
+    if entry.is_provisional and (entry.is_checked or not work.resends_provisional):
+        return False
+    return entry.keyed and (not entry.retry or work.retry_keys.is_kept(entry.retry))
 
 
 def _is_overloaded(result: object) -> bool:
@@ -143,20 +146,24 @@ def put_back(work: Work, batches: Iterable[tuple[PublishQueue, Batch]]) -> None:
             work.list(queue, first=True)
 
 
-def in_time(work: Work, batch: Batch, is_over: bool = False) -> Batch | None:
+def in_time(work: Work, batch: Batch) -> Batch | None:
     """Fails messages whose retry keys the broker may have forgotten, and returns the rest."""
-    if batch.lost_at is None or (not is_over and monotonic() - batch.lost_at <= RETRY_BUDGET):
+    if batch.lost_at is None or monotonic() - batch.lost_at <= RETRY_BUDGET:
         return batch
     return _keep(work, batch, lambda entry: not entry.retry)
 
 
-def fail_late(work: Work, *, is_over: bool = False) -> None:
-    """Fails the messages that can no longer be resent, so that they do not outlast an outage.
+def fail_late(work: Work) -> None:
+    """Fails the messages that can no longer be resent, so that they do not outlast an outage."""
 
-    With `is_over`, that includes the messages whose retry budget has time left.
-    """
+    def rest(batch: Batch) -> Batch | None:
+        if batch.lost_at is None:
+            return batch
+        kept = _keep(work, batch, lambda entry: _may_resend(work, entry))
+        return kept and in_time(work, kept)
+
     for queue in work.publish_queues:
-        queue.revise(lambda batch: in_time(work, batch, is_over))
+        queue.revise(rest)
 
 
 def supported(work: Work, batch: Batch | None, features: frozenset[str]) -> Batch | None:

@@ -11,7 +11,15 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from .codec import utf8
 from .durations import Duration, seconds
-from .errors import BatchError, ClosedError, QwerqError, UnconfirmedError, invalid, too_large
+from .errors import (
+    BatchError,
+    ClosedError,
+    DisconnectedError,
+    QwerqError,
+    UnconfirmedError,
+    invalid,
+    too_large,
+)
 from .features import needed_by
 from .hooks import Done, Hooks, Publishing
 from .option_features import PUBLISH
@@ -53,14 +61,20 @@ class Publisher:
         payload: bytes,
         options: PublishOptions,
         timeout: Duration | None,
+        retry_keys: bool = False,
     ) -> Published:
-        """Publishes one message and returns when it is durable."""
+        """Publishes one message and returns when it is durable.
+
+        `retry_keys` is for the submits of a process pool, which wait without a timeout.
+        """
         if timeout is not None:
             [result] = await self.publish_batch(queue, contract, [(payload, options)], timeout)
             if isinstance(result, QwerqError):
                 raise result
             return result
-        receipt = await self._submit(self._queue(queue, contract), payload, options)
+        receipt = await self._submit(
+            self._queue(queue, contract), payload, options, False, retry_keys
+        )
         try:
             return await receipt
         except asyncio.CancelledError:
@@ -68,10 +82,10 @@ class Publisher:
             raise
 
     def submit(
-        self, queue: str, contract: bytes, payload: bytes, options: PublishOptions
+        self, queue: str, contract: bytes, payload: bytes, options: PublishOptions, retry_keys: bool
     ) -> Awaitable[Receipt]:
         """Queues a message as soon as the publish window has capacity."""
-        return self._submit(self._queue(queue, contract), payload, options, True)
+        return self._submit(self._queue(queue, contract), payload, options, True, retry_keys)
 
     async def answered(self, queue: str) -> None:
         """Returns when all that was published to the queue so far has its results, under any
@@ -127,8 +141,11 @@ class Publisher:
         payload: bytes,
         options: PublishOptions,
         is_submitted: bool = False,
+        retry_keys: bool = False,
     ) -> Receipt:
-        receipt = self._receipt(queue, payload, options, is_submitted)
+        is_provisional = is_submitted and not retry_keys and not self._connection.is_cluster
+        is_resent = retry_keys or (is_submitted and self._work.resends_provisional)
+        receipt = self._receipt(queue, payload, options, is_resent)
         try:
             if not self._window.try_take(1, receipt.cost):
                 await self._window.take(1, receipt.cost)
@@ -137,12 +154,24 @@ class Publisher:
             raise
         if is_submitted:
             receipt.is_submitted = True
-            receipt.on_check = self._connection.stop_resending_submits
+            if retry_keys:
+                receipt.unreported = self._work.unreported
+            elif is_provisional and receipt.retry:
+                receipt.is_provisional = True
+                receipt.on_check = self._checked
         queue.push(receipt)
         if not queue.is_listed:
             self._work.list(queue)
             self._connection.wake_to_publish()
         return receipt
+
+    def _checked(self, receipt: Receipt) -> None:
+        """Stops resending a provisional message, and fails it if its connection is already lost."""
+        receipt.on_check = None
+        receipt.is_checked = True
+        is_lost = receipt.state == WAITING and receipt.maybe_stored
+        if is_lost and self._connection.session is None:
+            self._give_up(receipt, DisconnectedError(True))
 
     async def publish_batch(
         self,
@@ -252,14 +281,17 @@ class Publisher:
         queue: PublishQueue,
         payload: bytes,
         options: PublishOptions,
-        is_submitted: bool = False,
+        is_resent: bool = False,
     ) -> Receipt:
-        """Runs the hooks, validates and encodes a message, and returns its receipt."""
+        """Runs the hooks, validates and encodes a message, and returns its receipt.
+
+        `is_resent` asks for a retry key on a single broker too. In a cluster, all messages get one.
+        """
         if not self._hooks:
-            return self._written(queue, payload, options, is_submitted)
+            return self._written(queue, payload, options, is_resent)
         around = _Around(self._hooks, queue.name)
         try:
-            receipt = self._written(queue, payload, around.added(options), is_submitted)
+            receipt = self._written(queue, payload, around.added(options), is_resent)
         except BaseException as error:
             around.failed(error)
             raise
@@ -267,13 +299,13 @@ class Publisher:
         return receipt
 
     def _written(
-        self, queue: PublishQueue, payload: bytes, options: PublishOptions, is_submitted: bool
+        self, queue: PublishQueue, payload: bytes, options: PublishOptions, is_resent: bool
     ) -> Receipt:
         connection = self._connection
         if connection.closed is not None:
             raise connection.closed
-        is_resent = connection.resends_submits if is_submitted else connection.is_cluster
-        if is_resent and not (options and options.get("idempotency_key")):
+        needs_key = connection.knows_retry_keys if is_resent else connection.is_cluster
+        if needs_key and not (options and options.get("idempotency_key")):
             # In a cluster, a borrow has keys that are not counted yet.
             if connection.is_cluster and (session := connection.session) is not None:
                 session.take_back()
@@ -322,12 +354,12 @@ class Publisher:
             if isinstance(receipt, Receipt) and receipt.result is None:
                 self._give_up(receipt)
 
-    def _give_up(self, receipt: Receipt) -> None:
+    def _give_up(self, receipt: Receipt, error: QwerqError | None = None) -> None:
         """Abandons a publish, or its whole atomic batch. Unsent messages are withdrawn."""
         if receipt.result is not None:
             return
         entries = receipt.group or (receipt,)
-        error = UnconfirmedError(receipt.state == SENT or receipt.maybe_stored)
+        error = error or UnconfirmedError(receipt.state == SENT or receipt.maybe_stored)
         if receipt.state == WAITING:
             receipt.queue.forget(entries)
             self._window.give(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
+from copy import copy
 from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, TypeAlias, TypeVar, cast
 from uuid import UUID
@@ -106,6 +107,8 @@ class BaseQueue(Generic[T, Group, Body, Records]):
     Annotate a parameter with `BaseQueue[Order, Any, Any, Any]` to accept any queue of orders.
     """
 
+    _has_retry_keys = False
+
     def __init__(self, client: Client, queue: str | AnyContract) -> None:
         """Internal; use `Client.queue`."""
         self._client = client
@@ -130,7 +133,25 @@ class BaseQueue(Generic[T, Group, Body, Records]):
         This does not contact the broker; see `create_named`.
         """
         queue = name if self.contract is None else self.contract.named(name)
-        return type(self)(self._client, queue)
+        handle = type(self)(self._client, queue)
+        handle._has_retry_keys = self._has_retry_keys
+        return handle
+
+    def with_retry_keys(self) -> Self:
+        """Returns a handle whose submitted messages survive a broker restart.
+
+        If the connection is lost, the client resends an unconfirmed message for up to two minutes,
+        and the broker stores it once. If a message fails and its receipt has not reported that,
+        `Client.close` raises the error. A single broker needs version 0.1.5 or later.
+
+        Example::
+
+            events = client.queue("events").with_retry_keys()
+            await events.submit(b"signed up")
+        """
+        handle = copy(self)
+        handle._has_retry_keys = True
+        return handle
 
     @watched
     async def create_named(self, name: str) -> None:
@@ -175,13 +196,15 @@ class BaseQueue(Generic[T, Group, Body, Records]):
         Waits only while the publish window is full. Await the returned receipt for the result; a
         failure is logged if nothing is awaiting it.
 
-        If the connection is lost, the client resends the message for up to two minutes, and the
-        broker stores it once. With a single broker, it does so only until the program first checks
-        a receipt or closes the client. From then on such messages fail at once, so that the program
-        can handle them.
+        Use `with_retry_keys` so that the message survives a broker restart. Without it, a message
+        whose receipt you check fails as soon as its connection to a single broker is lost.
         """
         return await self._client._publisher.submit(
-            self.name, self._fingerprint, self._encode(message), options or NO_OPTIONS
+            self.name,
+            self._fingerprint,
+            self._encode(message),
+            options or NO_OPTIONS,
+            retry_keys=self._has_retry_keys,
         )
 
     @watched

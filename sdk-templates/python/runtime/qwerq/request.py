@@ -19,6 +19,7 @@ from .recent_settlements import RecentSettlements
 from .retry_key import RetryKeys
 from .shutdown import Running
 from .stand_in_state import UnderTest
+from .unreported import UnreportedFailures
 from .wire import Call, Consume, ConsumeAck
 
 if TYPE_CHECKING:
@@ -125,6 +126,9 @@ class Work:
         # The client is closing, and nothing runs any more: nothing new comes.
         self.is_closing = False
         self.retry_keys = RetryKeys()
+        # False once the client closes; see `Receipt.is_provisional`.
+        self.resends_provisional = True
+        self.unreported = UnreportedFailures()
         # How many PUBLISH frames the broker has answered.
         self.publish_answers = 0
 

@@ -41,8 +41,6 @@ class RetryKeys:
         # The first number that is not settled, and the later ones that are.
         self._first = 1
         self._settled: set[int] = set()
-        # The numbers below this one are not resent.
-        self._kept_from = 1
 
     def take(self) -> RetryKey:
         """Returns the next key.
@@ -80,10 +78,6 @@ class RetryKeys:
             first += 1
         self._first = first
 
-    def abandon(self) -> None:
-        """Makes all pending publishes fail with their connection, instead of being resent."""
-        self._kept_from = self._next
-
     def is_kept(self, number: int) -> bool:
-        """Whether the number is not abandoned, and the broker still knows it if it ever saw it."""
-        return number >= self._kept_from and self._next - number <= NUMBERS_KEPT
+        """Whether the broker still knows the number, if it ever saw it."""
+        return self._next - number <= NUMBERS_KEPT

@@ -89,6 +89,22 @@ def test_a_drain_runs_the_jobs_that_a_handler_has_only_submitted() -> None:
     assert seen == [b"abc", b"bc", b"c", b""]
 
 
+def test_a_drain_runs_the_jobs_that_were_submitted_with_retry_keys() -> None:
+    worker = qwerq.Worker()
+    seen: list[bytes] = []
+
+    @worker.handler("notes")
+    async def split(message: qwerq.Message[bytes]) -> None:
+        seen.append(message.body)
+        for _ in message.body:
+            await worker.client.queue("notes").with_retry_keys().submit(b"")
+
+    with testing.SyncStandIn() as broker:
+        broker.client.queue("notes").publish(b"ab")
+        broker.drain(worker)
+    assert seen == [b"ab", b"", b""]
+
+
 def test_a_listed_schedule_has_its_options() -> None:
     plain = qwerq.ScheduleOptions(every=60, ordering_key=None, priority=None, ttl=None)
     tuned = qwerq.ScheduleOptions(every=60, missed="all", jitter=5, headers={"a": "b"}, lane="acme")

@@ -7,10 +7,11 @@ from __future__ import annotations
 
 import asyncio
 import json
+import socket
 from asyncio.subprocess import PIPE, Process
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Coroutine
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from tempfile import gettempdir
 from time import monotonic, sleep
@@ -62,6 +63,7 @@ async def play(suite: str, path: Path, log: pytest.LogCaptureFixture) -> None:
                 timeout=1 if failure else WAIT_TIMEOUT,
             )
     finally:
+        player.cleanup.close()
         broker.stdin.close()
         if failure is not None:
             broker.kill()  # it may wait for what never comes
@@ -129,6 +131,7 @@ class Player:
         self.log = log
         self.broker = broker
         self.address = address
+        self.cleanup = ExitStack()
         self.loops: dict[str, Subscription[bytes]] = {}
         self.messages: dict[str, qwerq.Message[bytes]] = {}
         self.limits: dict[str, qwerq.SharedLimit] = {}
@@ -166,14 +169,20 @@ class Player:
         return self.connected().queue(name)
 
     async def do_connect(self, o: dict[str, Any], _: dict[str, Any]) -> None:
-        self.client = await qwerq.connect(
-            self.address,
-            reconnect=qwerq.Reconnect(first=0.001, longest=0.02),
-            wait=o.get("wait_ms", 0) / 1000,
-            grace=o.get("grace_ms", 25_000) / 1000,
-            name=o.get("name"),
-            max_lease=o.get("max_lease_ms", 3_600_000) / 1000,
-        )
+        addresses = [self.address]
+        options: dict[str, Any] = {
+            "wait": o.get("wait_ms", 0) / 1000,
+            "grace": o.get("grace_ms", 25_000) / 1000,
+            "name": o.get("name"),
+            "max_lease": o.get("max_lease_ms", 3_600_000) / 1000,
+        }
+        if o.get("silent_address"):
+            silent = self.cleanup.enter_context(socket.create_server(("127.0.0.1", 0)))
+            addresses.append(f"127.0.0.1:{silent.getsockname()[1]}")
+            options["connect_timeout"] = 3600
+        else:
+            options["reconnect"] = qwerq.Reconnect(first=0.001, longest=0.02)
+        self.client = await qwerq.connect(addresses, **options)
 
     async def do_publish(self, o: dict[str, Any], _: dict[str, Any]) -> str:
         timeout = o["timeout_ms"] / 1000 if "timeout_ms" in o else None
@@ -183,7 +192,10 @@ class Player:
         return "replaced" if published.replaced else "published"
 
     async def do_submit(self, o: dict[str, Any], _: dict[str, Any]) -> None:
-        receipt = await self.queue(o["queue"]).submit(o["payload"].encode())
+        queue = self.queue(o["queue"])
+        if o.get("retry_keys"):
+            queue = queue.with_retry_keys()
+        receipt = await queue.submit(o["payload"].encode())
         if "check_when" in o:
             await self.do_state(o["check_when"], {})
         if not o.get("ignore_receipt"):

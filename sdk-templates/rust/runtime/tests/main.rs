@@ -37,6 +37,7 @@ mod page;
 mod parts;
 mod pedantic;
 mod publish;
+mod reconnect;
 mod resend;
 mod results;
 mod reuse;

@@ -58,3 +58,20 @@ async fn a_submit_with_a_retry_key_fails_after_two_minutes_even_if_the_broker_st
     assert!((Duration::from_secs(120)..Duration::from_secs(150)).contains(&began.elapsed()));
     assert!(client.close().await.is_ok());
 }
+
+#[tokio::test(start_paused = true)]
+async fn close_reports_a_batch_that_failed_earlier_unless_its_receipt_has() {
+    for is_checked in [false, true] {
+        let (client, mut peer, broker) = connected().await;
+        let publisher = client.publisher("q").with_retry_keys();
+        let receipt = publisher.submit_many([message("a"), message("b")]).await;
+        peer.publish().await;
+        drop((peer, broker));
+
+        tokio::time::sleep(Duration::from_secs(150)).await;
+        if is_checked {
+            assert!(receipt.await.iter().all(Result::is_err));
+        }
+        assert_eq!(client.close().await.is_ok(), is_checked);
+    }
+}

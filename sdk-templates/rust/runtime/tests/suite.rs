@@ -121,6 +121,8 @@ async fn play(program: &Path, case: &Path) -> Result<(), String> {
 /// The client's side of one case.
 struct Player {
     address: String,
+    /// It accepts connections and never answers.
+    silent: std::net::TcpListener,
     told: RefCell<Option<mpsc::UnboundedReceiver<String>>>,
     tell: RefCell<Option<ChildStdin>>,
     client: RefCell<Option<Client>>,
@@ -148,6 +150,7 @@ impl Player {
         });
         Player {
             address: told.recv().await.unwrap(),
+            silent: std::net::TcpListener::bind("127.0.0.1:0").unwrap(),
             told: RefCell::new(Some(told)),
             tell: RefCell::new(broker.stdin.take()),
             client: RefCell::default(),
@@ -346,7 +349,13 @@ impl Player {
             max: Duration::from_millis(20),
             attempts: None,
         };
-        let mut builder = Client::builder(&self.address).reconnect(often).log_to_stderr(false);
+        let mut builder = if options["silent_address"] == true {
+            let addresses = format!("{},{}", self.address, self.silent.local_addr().unwrap());
+            Client::builder(&addresses).connect_timeout(Duration::from_secs(3600))
+        } else {
+            Client::builder(&self.address).reconnect(often)
+        };
+        builder = builder.log_to_stderr(false);
         if let Some(wait) = options.get("wait_ms") {
             builder = builder.wait(milliseconds(wait));
         }
@@ -379,7 +388,7 @@ impl Player {
     async fn submit(&self, what: &Value) -> Result<(), qwerq::Error> {
         let message = Message::new(text(&what["payload"]));
         let mut publisher = self.client().publisher(&text(&what["queue"]));
-        if what["retry_keys"] == true {
+        if what["retry_keys"] == true || what["rust_retry_keys"] == true {
             publisher = publisher.with_retry_keys();
         }
         let receipt = publisher.submit(message).await?;

@@ -13,7 +13,10 @@ const FAILOVER_PAUSE_MS = 100;
 /** The longest wait while there are leases to claim, which the broker reserves only briefly. */
 const CLAIM_PAUSE_MS = 1_000;
 
-/** What a client does when its connection is lost. */
+/** The longest wait while no broker is ready, unless the program has set one of the options. */
+const OUTAGE_PAUSE_MS = 1_000;
+
+/** What a client does when its connection is lost. Without any of these options, it tries at least once a second while the broker is down. */
 export interface ReconnectOptions {
   /** The first wait is between 0 and this. Default: 100 ms. */
   firstMs?: number;
@@ -25,6 +28,8 @@ export interface ReconnectOptions {
 
 /** The waits of one client. */
 export class Backoff {
+  /** Whether the program has left the waits to the client. */
+  readonly isDefault: boolean;
   readonly #firstMs: number;
   readonly #maxMs: number;
   readonly #attempts: number;
@@ -35,6 +40,7 @@ export class Backoff {
   #failoverUntil = 0;
 
   constructor(options: ReconnectOptions = {}) {
+    this.isDefault = (options.firstMs ?? options.maxMs ?? options.attempts) === undefined;
     this.#firstMs = options.firstMs ?? 100;
     this.#maxMs = options.maxMs ?? 10_000;
     this.#attempts = options.attempts ?? Infinity;
@@ -49,12 +55,15 @@ export class Backoff {
     return performance.now() < this.#failoverUntil ? Math.random() * FAILOVER_PAUSE_MS : undefined;
   }
 
-  /** The wait before the next attempt; `undefined` when there have been enough. */
-  next(hasClaims = false): number | undefined {
+  /** The wait before the next attempt; `undefined` when there have been enough. `isOutage` means that the last one found no broker that was ready. */
+  next(hasClaims = false, isOutage = false): number | undefined {
     if (this.#failures >= this.#attempts) {
       return undefined;
     }
     this.#failures += 1;
+    if (isOutage && this.isDefault && this.longestMs > OUTAGE_PAUSE_MS) {
+      return Math.random() * OUTAGE_PAUSE_MS;
+    }
     // Shorter waits would make a client with limited attempts give up sooner.
     const longest = Math.min(this.longestMs, hasClaims && this.#attempts === Infinity ? CLAIM_PAUSE_MS : Infinity);
     this.#doublings += 1;

@@ -23,7 +23,7 @@ import { Outbox, watched } from "./outbox.js";
 import { type PartsOptions, type PublishedParts, publishSet } from "./parts.js";
 import { type Identity, programIdentity } from "./identity.js";
 import { type HeadersInit, type Published, type PublishOptions, wireHeaders } from "./publish.js";
-import { type OutMessage, Publisher, type Receipt, resentUntilRead } from "./publisher.js";
+import { type OutMessage, Publisher, type Receipt } from "./publisher.js";
 import type { Fingerprint, Reply, Request } from "./request.js";
 import { type CallContext, Responder, type ServeOptions } from "./responder.js";
 import { type Processed, RAW_RESULTS, RESULTS, returning } from "./results.js";
@@ -93,7 +93,7 @@ export interface ConnectOptions {
   connectTimeoutMs?: number;
   /** How long a lease is renewed at most, from its delivery. Default: 12 h. */
   maxLeaseMs?: number;
-  /** What to do when the connection is lost. Default: come back for ever. */
+  /** What to do when the connection is lost. Default: try for ever, at least once a second while the broker is down. */
   reconnect?: ReconnectOptions;
   /** Done around each publish and each call of a worker's handler. The first one is the outermost. */
   hooks?: readonly Hooks[];
@@ -241,7 +241,7 @@ export class Client implements AsyncDisposable {
   /** @internal A worker has stopped. Has its work confirmed. The client stays open, but lets the process end when it has nothing to do. */
   async workerStopped(isLast = false): Promise<void> {
     const connection = this.#connection;
-    connection.stopResendingSubmits();
+    connection.stopProvisionalResends();
     // A WebSocket keeps the process alive until it is closed.
     if (connection.stopped !== undefined || (!connection.loosen() && this.#isWorker && connection.work.receivers.size === 0)) {
       return this.close();
@@ -274,26 +274,29 @@ export class Client implements AsyncDisposable {
   }
 
   /**
-   * Hands one message in and resolves as soon as the window has room for it. If the connection is lost, the client resends the message for up to
-   * two minutes, and the broker stores it once. With a single broker, it does so only outside handlers, and only until the program first reads a
-   * receipt's `result`, stops a worker or closes the client. Otherwise the message fails at once, so that the program can handle it.
+   * Hands one message in and resolves as soon as the window has room for it. Set `retryKeys` so that the message survives a broker restart; see
+   * `Queue.withRetryKeys`. Without it, a message whose `result` you read, even with `.catch(log)`, fails as soon as its connection to a single
+   * broker is lost.
    */
-  submit(queue: string, payload: Uint8Array, options: PublishOptions = {}, contract: Uint8Array = NO_CONTRACT): Promise<Receipt> {
+  submit(queue: string, payload: Uint8Array, options: PublishOptions & { retryKeys?: boolean } = {}, contract: Uint8Array = NO_CONTRACT): Promise<Receipt> {
     const watch = Outbox.watcher();
     // A receipt may be dropped.
     const failed = (error: unknown): void => this.#connection.work.log.warn("a submitted message has failed", { queue, why: reasonOf(error) });
-    if (watch !== undefined) {
-      // The handler's attempt waits for the result, so this is an awaited publish.
-      const watchResult = ({ result }: Receipt): Receipt => {
-        result.catch(failed);
-        return { result: watch(result, true) };
-      };
-      return watch(this.#publisher.submit(queue, payload, options, contract).then(watchResult));
-    }
-
-    const connection = this.#connection;
-    const submitted = this.#publisher.submit(queue, payload, options, contract, failed);
-    return connection.resendsSubmits ? submitted.then((receipt) => resentUntilRead(receipt, connection)) : submitted;
+    // A handler's attempt waits for the result, so by default its submit is an awaited publish.
+    const resend = options.retryKeys === true ? "always" : watch === undefined ? "provisionally" : "never";
+    const submitted = this.#publisher.submit(queue, payload, options, contract, failed, resend).then(({ result, onRead }): Receipt => {
+      if (onRead !== undefined) {
+        return {
+          get result(): Promise<Published> {
+            onRead();
+            return result;
+          },
+        };
+      }
+      const receipt = { result: watch?.(result, true) ?? result };
+      return resend === "always" ? this.#connection.unreported.track(receipt, result) : receipt;
+    });
+    return watch?.(submitted) ?? submitted;
   }
 
   /** Publishes many, and throws a BatchError unless all went well; it says what became of each. One bad message does not fail its neighbours. */
@@ -322,6 +325,11 @@ export class Client implements AsyncDisposable {
 
   /** @internal Tells the workers of another output that this client can subscribe to dead letters. */
   get knowsDeadLetterHandlers(): boolean {
+    return true;
+  }
+
+  /** @internal Tells the queues of another output that this client would not ignore `retryKeys`. */
+  get knowsRetryKeys(): boolean {
     return true;
   }
 
@@ -535,7 +543,8 @@ export class Client implements AsyncDisposable {
   /**
    * Takes no more messages and calls, waits up to `graceMs` until handlers and loops are done with what they have, sends all that waits, has it
    * confirmed, and closes the connection. A message that was taken and not settled costs an attempt. Rejects with DisconnectedError when
-   * something could not be sent, or when the broker has not confirmed it for 5 s.
+   * something could not be sent, or when the broker has not confirmed it for 5 s. It also rejects with a failure whose receipt was never read; see
+   * `Queue.withRetryKeys`.
    */
   close(): Promise<void> {
     return this.#connection.close();

@@ -31,6 +31,9 @@ const ELECTION_PAUSE_MS = 250;
 /** How long a node may take to answer before others are asked: one that is paused takes connections and says nothing. */
 const SOON_MS = 1_000;
 
+/** The error codes of a broker that is not ready to serve any client. */
+const NOT_READY: readonly string[] = ["starting", "draining", "not-leader"];
+
 /** What this client would like of the broker: to know whether it is a node of a cluster. */
 const CLUSTER = "cluster";
 
@@ -66,6 +69,21 @@ export class Electing extends ConnectError {
   }
 }
 
+/** A round in which a broker was ready, but turned the client away. */
+export class TurnedAway extends ConnectError {}
+
+/**
+ * Whether an attempt reached a broker that is ready, but failed in TLS or in the handshake. A connection that is just closed does not count,
+ * because proxies do that while a broker is down.
+ */
+export function isRefusal(error: unknown): boolean {
+  if (error instanceof QwerqError) {
+    return !NOT_READY.includes(error.code);
+  }
+  const { code, cause } = (error ?? {}) as { code?: unknown; cause?: { code?: unknown } };
+  return /CERT|TLS|SSL|SIGNATURE/.test(String(code ?? cause?.code));
+}
+
 /**
  * Tries the leader, if one is known, and then every address once, and goes where nodes say that the leader is. A broker that answers and
  * says no is believed. One of several that does not answer soon gets more time only after the others have been asked.
@@ -82,6 +100,7 @@ export async function connectAny(
   let last: unknown;
   let pauseMs: number | undefined;
   let isSlow = false;
+  let isRefused = false;
   for (let address = route.next(); address !== undefined; address = route.next()) {
     signal.throwIfAborted();
     try {
@@ -89,6 +108,7 @@ export async function connectAny(
     } catch (error) {
       signal.throwIfAborted();
       isSlow ||= error instanceof Silence;
+      isRefused ||= isRefusal(error);
       // A broker that is going down is as good as one that is not there.
       if (error instanceof QwerqError && !(error instanceof UnavailableError || error instanceof FaultError)) {
         throw error;
@@ -107,7 +127,10 @@ export async function connectAny(
   if (isSlow && limitMs < options.connectTimeoutMs) {
     return connectAny(undefined, addresses, options, signal, pauseMs === undefined ? options.connectTimeoutMs : limitMs * 2);
   }
-  throw pauseMs === undefined ? new ConnectError(tried, last) : new Electing(tried, last, pauseMs);
+  if (pauseMs !== undefined) {
+    throw new Electing(tried, last, pauseMs);
+  }
+  throw isRefused ? new TurnedAway(tried, last) : new ConnectError(tried, last);
 }
 
 /** Nobody answered in time. */

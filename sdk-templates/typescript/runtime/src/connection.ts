@@ -2,25 +2,29 @@
 
 import { onAbort } from "./abort.js";
 import { Backoff, type ReconnectOptions } from "./backoff.js";
-import { Electing, type HelloOptions, type Link, connectAny, connectOne } from "./connect.js";
+import { Electing, type HelloOptions, type Link, TurnedAway, connectAny, connectOne } from "./connect.js";
 import { optional } from "./delivery.js";
 import { ClosedError, ConnectError, DisconnectedError, ProtocolError, QwerqError, RefusedError } from "./errors.js";
 import type { Agreed } from "./exchange.js";
 import { reasonOf } from "./failure.js";
 import { KeepAlive } from "./keep_alive.js";
 import { Leases } from "./lease.js";
-import { Log, type Warner } from "./log.js";
+import { FOLD_MS, Log, type Warner } from "./log.js";
 import * as Opcode from "./opcode.js";
 import { V0_1_5 } from "./option_features.js";
+import { connectWithProbes } from "./probes.js";
+import { mayResend } from "./publish_batch.js";
 import { RecentSettlements } from "./recent_settlements.js";
 import type { Receiver, Request, Work } from "./request.js";
-import { RETRY_BUDGET_MS, RetryKeys } from "./retry_key.js";
+import { RetryKeys } from "./retry_key.js";
 import { leaderAddress } from "./addresses.js";
-import { Running, background } from "./shutdown.js";
+import { Running } from "./shutdown.js";
 import { type Exit, Session } from "./session.js";
 import { atExit } from "./signals.js";
+import { sleep } from "./sleep.js";
 import { Survivors } from "./survivors.js";
 import { Turns } from "./turns.js";
+import { UnreportedFailures } from "./unreported.js";
 
 /** How long the first connection waits for a cluster that has no leader. */
 const ELECTION_TIMEOUT_MS = 10_000;
@@ -66,6 +70,7 @@ export type ConnectionState =
 /** The connection of one client, through all its sessions. */
 export class Connection {
   readonly work: Work;
+  readonly unreported: UnreportedFailures = new UnreportedFailures();
   readonly turns: Turns = new Turns(() => this.#session?.catchUp());
   readonly #options: ConnectionOptions;
   readonly #backoff: Backoff;
@@ -81,7 +86,6 @@ export class Connection {
   #closed: QwerqError | undefined;
   #closing: Promise<void> | undefined;
   #isStopping = false;
-  #failsSubmits = false;
   #closeTimer: ReturnType<typeof setTimeout> | undefined;
   #closeDone: ((error: QwerqError | undefined) => void) | undefined;
 
@@ -98,6 +102,7 @@ export class Connection {
       calls: new Set(),
       closing: false,
       retryKeys: new RetryKeys(),
+      resendsProvisional: true,
       log,
       keepAlive: new KeepAlive(() => this.#isBusy),
     };
@@ -247,9 +252,9 @@ export class Connection {
    */
   close(): Promise<void> {
     this.#closing ??= optional(
-      new Promise((resolve, reject) => {
+      new Promise<void>((resolve, reject) => {
         this.#isStopping = true;
-        this.stopResendingSubmits();
+        this.stopProvisionalResends();
         this.#stopTaking();
         this.#whenAllHasArrived((since) =>
           this.work.running.whenDone(this.#options.graceMs, () => {
@@ -261,26 +266,26 @@ export class Connection {
             this.#leave(since);
           }),
         );
+      }).then(() => {
+        if (this.unreported.first !== undefined) {
+          throw this.unreported.first;
+        }
       }),
     );
     return this.#closing;
   }
 
-  /** Whether the broker is a single one, and submitted messages are resent to it. */
-  get resendsSubmits(): boolean {
-    return !this.#failsSubmits && this.#agreed?.cluster === false && this.#agreed.features.includes(V0_1_5);
+  /** Whether the last broker recognizes a resent message by its retry key. */
+  get knowsRetryKeys(): boolean {
+    return this.#agreed !== undefined && (this.#agreed.cluster || this.#agreed.features.includes(V0_1_5));
   }
 
-  /**
-   * Makes submitted messages fail with their connection to a single broker, like other publishes. A program that checks receipts or stops must not
-   * wait for an outage to end.
-   */
-  stopResendingSubmits(): void {
-    if (this.resendsSubmits) {
-      this.work.retryKeys.abandon();
-      this.#failLatePublishes(-1);
+  /** Keeps a program that stops from waiting for submits that did not ask for retry keys. */
+  stopProvisionalResends(): void {
+    this.work.resendsProvisional = false;
+    if (this.#session === undefined) {
+      this.#failLatePublishes();
     }
-    this.#failsSubmits = true;
   }
 
   /** From now on only work keeps the process alive. Says whether the transport allows that. */
@@ -495,11 +500,13 @@ export class Connection {
   /** Comes back, or says why not. */
   async #reconnect(leader: string, firstPauseMs?: number): Promise<void> {
     const lostAt = performance.now();
+    const connect = this.#backoff.isDefault ? connectWithProbes : connectAny;
+    let logAt = lostAt;
     let last: QwerqError = new DisconnectedError(false);
     for (let pause = firstPauseMs ?? this.#nextPause(last); pause !== undefined; pause = this.#nextPause(last)) {
       try {
         await sleep(pause, this.stop.signal);
-        const link = await connectAny(leader, this.#options.addresses, this.#options, this.stop.signal);
+        const link = await connect(leader, this.#options.addresses, this.#options, this.stop.signal);
         this.#backoff.connected();
         this.#begin(link);
         return;
@@ -512,8 +519,12 @@ export class Connection {
         if (error instanceof RefusedError) {
           break;
         }
-        this.#cannotConnect(last);
-        this.#failLatePublishes(RETRY_BUDGET_MS);
+        // The addresses are in random order, so the log would not fold these lines.
+        if (performance.now() >= logAt) {
+          this.#cannotConnect(last);
+          logAt = performance.now() + FOLD_MS;
+        }
+        this.#failLatePublishes();
         if (performance.now() - lostAt >= OFFLINE_WAIT_MS) {
           this.work.leases.failWaiters();
         }
@@ -523,9 +534,9 @@ export class Connection {
     this.#end(last);
   }
 
-  /** Fails the publishes that have waited for longer than `budgetMs` to be resent. */
-  #failLatePublishes(budgetMs: number): void {
-    this.work.batchers.forEach((batcher) => batcher.failLate(budgetMs));
+  /** Fails the publishes that can no longer be resent, so that they do not outlast an outage. */
+  #failLatePublishes(): void {
+    this.work.batchers.forEach((batcher) => batcher.failLate((item) => mayResend(item, this.work)));
   }
 
   /** The wait before the next attempt; `undefined` when there have been enough. */
@@ -535,7 +546,8 @@ export class Connection {
       return extra;
     }
     const { held, hasUnsent } = this.work.leases;
-    const pause = this.#backoff.next(held > 0 || hasUnsent);
+    const isOutage = last instanceof ConnectError && !(last instanceof TurnedAway);
+    const pause = this.#backoff.next(held > 0 || hasUnsent, isOutage);
     return pause !== undefined && last instanceof Electing ? electionPause(pause, last) : pause;
   }
 
@@ -579,22 +591,4 @@ export class Connection {
 /** The cluster is there, and an election takes a moment only. */
 function electionPause(pause: number, { pauseMs }: Electing): number {
   return Math.max(pauseMs, Math.min(pause, ELECTION_PAUSE_MS_MAX)) + Math.random() * pauseMs;
-}
-
-/** A pause that a signal ends. `KeepAlive` decides whether the process waits for it. */
-function sleep(ms: number, signal: AbortSignal): Promise<void> {
-  return new Promise((resolve, reject) => {
-    const abort = (): void => {
-      clearTimeout(timer);
-      reject(signal.reason);
-    };
-    const timer = background(() => {
-      forget();
-      resolve();
-    }, ms);
-    const forget = onAbort(signal, abort);
-    if (signal.aborted) {
-      abort();
-    }
-  });
 }

@@ -58,9 +58,9 @@ export class Hooks {
   /** @internal Goes around all that the publisher does by now. */
   wrap(publisher: Publisher): Publisher {
     const { submit, publishAtomic } = publisher;
-    publisher.submit = async (queue, payload, options, contract, failed) => {
+    publisher.submit = async (queue, payload, options, contract, failed, resend) => {
       const begun = this.#publish(queue, options);
-      const sent = submit.call(publisher, queue, payload, begun.options, contract, failed);
+      const sent = submit.call(publisher, queue, payload, begun.options, contract, failed, resend);
       begun.tell(sent.then(({ result }) => result));
       return sent;
     };

@@ -5,7 +5,7 @@ import { framesOf, typedReasonOf } from "./failure.js";
 import { background } from "./shutdown.js";
 
 /** Repeats of a line are counted for so long. */
-const FOLD_MS = 10_000;
+export const FOLD_MS = 10_000;
 
 /** Different lines that are counted at once. Further ones are folded by their event alone. */
 const LINES_MAX = 256;

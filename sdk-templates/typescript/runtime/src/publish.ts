@@ -82,6 +82,11 @@ export interface Item {
   readonly retry: number | undefined;
   /** Only a broker with that feature may get it. */
   readonly needs: Need | undefined;
+  /**
+   * Set if it was submitted to a single broker without asking for retry keys. It is resent only until the program reads its receipt or stops,
+   * because that must not wait for long.
+   */
+  provisional?: "unread" | "read";
 }
 
 // Field numbers times eight, plus 2: what has a length.

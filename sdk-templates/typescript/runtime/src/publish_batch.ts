@@ -4,6 +4,7 @@
 import { DisconnectedError, type QwerqError } from "./errors.js";
 import { lacks, unsupported } from "./features.js";
 import { type Item, type Published, itemSize } from "./publish.js";
+import type { Work } from "./request.js";
 import { RETRY_BUDGET_MS } from "./retry_key.js";
 
 /** Messages of one PUBLISH at most. */
@@ -76,9 +77,16 @@ export class Batcher {
     this.#batches.unshift(...batches);
   }
 
-  /** Fails the messages with retry keys that have waited for longer than `budgetMs` to be resent. */
-  failLate(budgetMs: number): void {
-    this.#batches = this.#batches.flatMap((batch) => inTime(batch, budgetMs) ?? []);
+  /** Fails the messages of lost connections that have waited for too long, or that `may` no longer be resent. */
+  failLate(may: (item: Item) => boolean): void {
+    this.#batches = this.#batches.flatMap((batch) => {
+      if (batch.lostAt === undefined) {
+        return batch;
+      }
+      const waiting = batchOf(batch.entries.filter(isWaiting), batch.atomic, batch.refused, batch.lostAt);
+      const kept = waiting.entries.length > 0 ? keep(waiting, may, new DisconnectedError(true)) : undefined;
+      return (kept && inTime(kept)) ?? [];
+    });
   }
 
   get empty(): boolean {
@@ -165,9 +173,17 @@ export function refusedOnce({ entries, atomic, refused, lostAt }: Batch): Batch 
   return batchOf(entries, atomic, refused + 1, lostAt);
 }
 
+/** Whether a message outlasts the connection on which it may have been stored. */
+export function mayResend({ keyed, retry, provisional }: Item, work: Work): boolean {
+  if (provisional === "read" || (provisional === "unread" && !work.resendsProvisional)) {
+    return false;
+  }
+  return keyed && (retry === undefined || work.retryKeys.isKept(retry));
+}
+
 /** What of a batch that is about to go out again the broker will still know; the rest is told. */
-export function inTime(batch: Batch, budgetMs: number = RETRY_BUDGET_MS): Batch | undefined {
-  const late = batch.lostAt !== undefined && performance.now() - batch.lostAt > budgetMs;
+export function inTime(batch: Batch): Batch | undefined {
+  const late = batch.lostAt !== undefined && performance.now() - batch.lostAt > RETRY_BUDGET_MS;
   return late ? keep(batch, (item) => item.retry === undefined, new DisconnectedError(true)) : batch;
 }
 

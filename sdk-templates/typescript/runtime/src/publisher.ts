@@ -3,7 +3,7 @@
 
 import { onAbort } from "./abort.js";
 import type { Connection } from "./connection.js";
-import { AbortedError, BatchError, ClosedError, QwerqError, RefusedError } from "./errors.js";
+import { AbortedError, BatchError, ClosedError, DisconnectedError, QwerqError, RefusedError } from "./errors.js";
 import { reasonOf } from "./failure.js";
 import { V0_1_1, V0_1_2 } from "./features.js";
 import { checkFlowOptions } from "./flow_control.js";
@@ -28,15 +28,15 @@ export interface Receipt {
   readonly result: Promise<Published>;
 }
 
-/** Wraps the receipt of a message that is resent to a single broker until the program reads a result. */
-export function resentUntilRead({ result }: Receipt, connection: Connection): Receipt {
-  return {
-    get result(): Promise<Published> {
-      connection.stopResendingSubmits();
-      return result;
-    },
-  };
+/** A receipt inside the client, where reading `result` has no effect. */
+export interface Submitted {
+  readonly result: Promise<Published>;
+  /** Set for a provisional message. Call it when the program reads the result. */
+  readonly onRead?: () => void;
 }
+
+/** Whether a message is resent to a single broker: never, as `Item.provisional` describes, or whatever the program does. */
+export type Resend = "never" | "provisionally" | "always";
 
 /** A message to publish in a batch. */
 export interface OutMessage {
@@ -61,14 +61,14 @@ export class Publisher {
     onAbort(connection.stop.signal, () => clearTimeout(this.#watch));
   }
 
-  /** Hands one message in and resolves as soon as the window has room for it. Only a publish that nobody awaits has `failed`, which receives a later failure. */
-  async submit(queue: string, payload: Uint8Array, options: PublishOptions, contract: Uint8Array, failed?: (error: unknown) => void): Promise<Receipt> {
+  /** Hands one message in and resolves as soon as the window has room for it. `failed` receives a later failure. */
+  async submit(queue: string, payload: Uint8Array, options: PublishOptions, contract: Uint8Array, failed?: (error: unknown) => void, resend: Resend = "never"): Promise<Submitted> {
     const { signal } = options;
     if (signal?.aborted === true) {
       throw new AbortedError(false, signal.reason);
     }
     checkFlowOptions(options);
-    const item = this.#encode(payload, options, failed !== undefined);
+    const item = this.#encode(payload, options, resend);
     const cost = this.#window.cost(itemSize(item));
     const generation = this.unanswered.begin(queue);
     try {
@@ -81,11 +81,11 @@ export class Publisher {
       generation.end();
       throw error;
     }
-    const result = this.#enter(this.#batcher(queue, contract), item, cost, signal, generation);
+    const submitted = this.#enter(this.#batcher(queue, contract), item, cost, signal, generation);
     if (failed !== undefined) {
-      result.catch(failed);
+      submitted.result.catch(failed);
     }
-    return { result };
+    return submitted;
   }
 
   /** Publishes many; one result each, in their order. An error among the messages is its own result. */
@@ -225,10 +225,15 @@ export class Publisher {
    * Encodes a message, with a retry key if it may be resent and has no idempotency key. An awaited publish is resent only to a cluster: a single
    * broker may be down for long, so the caller gets an error at once, and can use its fallback.
    */
-  #encode(payload: Uint8Array, options: PublishOptions, isSubmitted?: boolean): Item {
-    const { agreed, work } = this.#connection;
-    const isResent = agreed?.cluster || (isSubmitted && this.#connection.resendsSubmits);
-    return encodeItem(payload, options, isResent && !hasKey(options) ? work.retryKeys.take() : undefined);
+  #encode(payload: Uint8Array, options: PublishOptions, resend: Resend = "never"): Item {
+    const { agreed, knowsRetryKeys, work } = this.#connection;
+    const isProvisional = resend === "provisionally" && work.resendsProvisional && agreed?.cluster === false;
+    const isResent = knowsRetryKeys && (agreed?.cluster || isProvisional || resend === "always");
+    const item = encodeItem(payload, options, isResent && !hasKey(options) ? work.retryKeys.take() : undefined);
+    if (isProvisional && item.retry !== undefined) {
+      item.provisional = "unread";
+    }
+    return item;
   }
 
   /** The item with that number of the client's own will not be sent again. */
@@ -246,10 +251,12 @@ export class Publisher {
     return retry === undefined || result instanceof Error || !result.duplicate || isOwn ? result : { ...result, duplicate: false };
   }
 
-  #enter(batcher: Batcher, item: Item, cost: number, signal: AbortSignal | undefined, generation: Generation): Promise<Published> {
-    return new Promise((resolve, reject) => {
+  #enter(batcher: Batcher, item: Item, cost: number, signal: AbortSignal | undefined, generation: Generation): Submitted {
+    let pending: Entry | undefined;
+    const result = new Promise<Published>((resolve, reject) => {
       const { retry } = item;
       const entry: Entry = entryOf(item, (given) => {
+        pending = undefined;
         forget?.();
         this.#window.give(1, cost);
         generation.end();
@@ -261,9 +268,20 @@ export class Publisher {
         }
       });
       const forget = signal === undefined ? undefined : giveUpOn(signal, batcher, [entry], reject);
+      pending = entry;
       batcher.push(entry);
       this.#list(batcher);
     });
+    return item.provisional === undefined ? { result } : { result, onRead: () => pending && this.#stopResending(batcher, pending) };
+  }
+
+  /** Stops resending a provisional message, and fails it if its connection is already lost. */
+  #stopResending(batcher: Batcher, entry: Entry): void {
+    entry.item.provisional = "read";
+    if (entry.state === "waiting" && entry.maybeStored && this.#connection.session === undefined) {
+      batcher.cancel([entry]);
+      entry.done(new DisconnectedError(true));
+    }
   }
 
   /** Room was taken. A client that is closed, and a publisher that gave up meanwhile, give it back. */

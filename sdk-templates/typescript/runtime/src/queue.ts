@@ -62,6 +62,7 @@ export class Queue<D extends DescMessage, Result = unknown> {
   readonly #decodeResult: Decode<Result>;
   readonly #unknownMembers: UnknownMembers;
   #log: Log | undefined;
+  #hasRetryKeys = false;
   /** Creates a handle of the same class. */
   readonly #withContract: (contract: ContractInfo) => DeclaredQueue;
 
@@ -84,11 +85,25 @@ export class Queue<D extends DescMessage, Result = unknown> {
     this.#unknownMembers = new UnknownMembers(schema, client.logger);
   }
 
-  // These two are static, because a new instance method would break users' fakes and subclasses.
+  // These three are static, because a new instance method would break users' fakes and subclasses.
 
   /** Returns a handle with the contract of `declared` for the queue called `name`. This does not contact the broker; see `createNamed`. */
   static named<Q extends DeclaredQueue>(declared: Q, name: string): Q {
-    return realQueue(declared).#withContract({ ...declared.contract, queue: name }) as Q;
+    const handle = realQueue(declared).#withContract({ ...declared.contract, queue: name });
+    realQueue(handle).#hasRetryKeys = realQueue(declared).#hasRetryKeys;
+    return handle as Q;
+  }
+
+  /**
+   * Returns a handle whose submitted messages survive a broker restart. If the connection is lost, the client resends an unconfirmed message for
+   * up to two minutes, and the broker stores it once. If a message fails and the program never reads its receipt, `close` rejects with the error.
+   * A single broker needs version 0.1.5 or later.
+   */
+  static withRetryKeys<Q extends DeclaredQueue>(queue: Q): Q {
+    realQueue(queue).#clientWith("knowsRetryKeys");
+    const handle = Queue.named(queue, queue.contract.queue);
+    realQueue(handle).#hasRetryKeys = true;
+    return handle;
   }
 
   /**
@@ -106,9 +121,10 @@ export class Queue<D extends DescMessage, Result = unknown> {
     return watched(() => this.#client.publish(this.contract.queue, this.#encode(message), this.#known(options), this.#fingerprint));
   }
 
-  /** Hands one message in and resolves as soon as the window has room; the receipt's result may be awaited later. */
+  /** Hands one message in and resolves as soon as the window has room; the receipt's result may be awaited later. See `withRetryKeys`. */
   submit(message: MessageInput<D>, options?: PublishOptions): Promise<Receipt> {
-    return watched(() => this.#client.submit(this.contract.queue, this.#encode(message), this.#known(options), this.#fingerprint));
+    const all = this.#hasRetryKeys ? { ...options, retryKeys: true } : options;
+    return watched(() => this.#client.submit(this.contract.queue, this.#encode(message), this.#known(all), this.#fingerprint));
   }
 
   /**
@@ -261,7 +277,7 @@ export class Queue<D extends DescMessage, Result = unknown> {
   }
 
   /** `cancel` came with lanes and delay keys, and `wait` with results, unique keys and parts. */
-  #clientWith(member: "cancel" | "wait" | "knowsRequireSuccess" | "knowsDeadLetterHandlers"): Client {
+  #clientWith(member: "cancel" | "wait" | "knowsRequireSuccess" | "knowsDeadLetterHandlers" | "knowsRetryKeys"): Client {
     if (!this.#client[member]) {
       throw new TypeError("the client is of an older output than this queue; generate both with the same version of qwer-q");
     }

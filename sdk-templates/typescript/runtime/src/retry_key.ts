@@ -73,8 +73,6 @@ export class RetryKeys {
   /** The first number that is not settled, and for each from there on whether it is. */
   #first = 1;
   #settled: boolean[] = [];
-  /** The numbers below this one are not resent. */
-  #keptFrom = 1;
   /** Entries of `#settled` before the first number: they are taken out now and then. */
   #gone = 0;
 
@@ -105,14 +103,9 @@ export class RetryKeys {
     }
   }
 
-  /** Makes all pending publishes fail with their connection, instead of being resent. */
-  abandon(): void {
-    this.#keptFrom = this.#next;
-  }
-
-  /** Whether the number is not abandoned, and the broker still knows it if it ever saw it. */
+  /** Whether the broker still knows the number, if it ever saw it. */
   isKept(number: number): boolean {
-    return number >= this.#keptFrom && this.#next - number <= NUMBERS_KEPT;
+    return this.#next - number <= NUMBERS_KEPT;
   }
 
   get #next(): number {

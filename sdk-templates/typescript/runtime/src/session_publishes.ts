@@ -5,7 +5,7 @@ import { type Exchange, OVERLOADED_PAUSE_MS, OVERLOADED_RETRIES_MAX, tooLarge } 
 import { warnOfContract } from "./log.js";
 import * as Opcode from "./opcode.js";
 import { type Item, decodePublishAck, encodePublish } from "./publish.js";
-import { BATCH_BYTES_MAX, type Batch, type Batcher, batchOf, inTime, keep, refusedOnce, resolveAll, understood } from "./publish_batch.js";
+import { BATCH_BYTES_MAX, type Batch, type Batcher, batchOf, inTime, keep, mayResend, refusedOnce, resolveAll, understood } from "./publish_batch.js";
 import type { Work } from "./request.js";
 
 /** The publishes of one connection. */
@@ -142,8 +142,7 @@ export class Publishes {
 
   /** What of a batch may go out again after its connection was lost; the rest is told. */
   survivors(batch: Batch, error: QwerqError): Batch | undefined {
-    const { retryKeys } = this.#work;
-    const kept = ({ keyed, retry }: Item): boolean => keyed && (retry === undefined || retryKeys.isKept(retry));
+    const kept = (item: Item): boolean => mayResend(item, this.#work);
     return keep({ ...batch, lostAt: batch.lostAt ?? performance.now() }, kept, error);
   }
 }

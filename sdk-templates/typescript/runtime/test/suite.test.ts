@@ -4,6 +4,7 @@
 import assert from "node:assert/strict";
 import { type ChildProcess, spawn, spawnSync } from "node:child_process";
 import { existsSync, readFileSync, readdirSync, rmSync } from "node:fs";
+import { type AddressInfo, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { createInterface } from "node:readline";
 import { test as nodeTest } from "node:test";
@@ -43,6 +44,8 @@ interface Options {
   payload?: string;
   ignore_receipt?: boolean;
   check_when?: string;
+  retry_keys?: boolean;
+  silent_address?: boolean;
   key?: string;
   lane?: string;
   priority?: number;
@@ -145,6 +148,12 @@ async function play(program: string, path: string, steps: readonly Step[]): Prom
   }
 }
 
+/** Returns an address that accepts connections and never answers. It does not keep the process alive. */
+function silentAddress(): Promise<string> {
+  const server = createServer((socket) => socket.on("error", () => {}).unref()).unref();
+  return new Promise((resolve) => server.listen(0, "127.0.0.1", () => resolve(`127.0.0.1:${(server.address() as AddressInfo).port}`)));
+}
+
 /** What cases call an error. */
 function nameOf(error: unknown): string {
   if (error instanceof BatchError) {
@@ -231,7 +240,7 @@ class Player {
         return replaced === true ? "replaced" : "published";
       }
       case "submit": {
-        const receipt = await this.#ready.submit(options.queue ?? "", bytes(options.payload ?? ""));
+        const receipt = await this.#ready.submit(options.queue ?? "", bytes(options.payload ?? ""), { retryKeys: options.retry_keys === true });
         while (options.check_when !== undefined && this.#ready.state !== options.check_when) {
           await new Promise((resolve) => setTimeout(resolve, 1));
         }
@@ -381,9 +390,9 @@ class Player {
     return makeQueue(this.#ready, StringValueSchema, { queue, version: 0, fingerprint: "" });
   }
 
-  async #connect({ wait_ms: waitMs, grace_ms: graceMs, max_lease_ms: maxLeaseMs, name }: Options): Promise<void> {
-    this.#client = await connectClient(this.#address, {
-      reconnect: { firstMs: 1, maxMs: 20 },
+  async #connect({ wait_ms: waitMs, grace_ms: graceMs, max_lease_ms: maxLeaseMs, name, silent_address: hasSilent }: Options): Promise<void> {
+    this.#client = await connectClient(hasSilent ? [this.#address, await silentAddress()] : this.#address, {
+      ...(hasSilent ? { connectTimeoutMs: 3_600_000 } : { reconnect: { firstMs: 1, maxMs: 20 } }),
       logger: { warn: (line) => this.#log.push(line) },
       ...(waitMs === undefined ? {} : { waitMs }),
       ...(graceMs === undefined ? {} : { graceMs }),

@@ -42,7 +42,8 @@ pub struct ClientBuilder {
     pub(crate) wait: Duration,
     pub(crate) max_lease: Duration,
     pub(crate) grace: Duration,
-    pub(crate) reconnect: Reconnect,
+    /// The policy that the program has set, if any.
+    pub(crate) reconnect: Option<Reconnect>,
     pub(crate) dial: Dial,
     /// `None` for plaintext connections.
     pub(crate) tls: Option<Tls>,
@@ -105,7 +106,7 @@ impl ClientBuilder {
             wait: Duration::ZERO,
             max_lease: Duration::from_secs(12 * 60 * 60),
             grace: Duration::from_secs(25),
-            reconnect: Reconnect::default(),
+            reconnect: None,
             dial: Dial::tcp(),
             tls: None,
             any_node: false,
@@ -259,10 +260,11 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets the reconnect policy. By default the client retries forever.
+    /// Sets the reconnect policy. By default the client retries forever, at least once a second
+    /// while the broker is down. With a policy, the delays grow to its `max`.
     #[must_use]
     pub fn reconnect(mut self, policy: Reconnect) -> ClientBuilder {
-        self.reconnect = policy;
+        self.reconnect = Some(policy);
         self
     }
 

@@ -405,7 +405,8 @@ impl Client {
     ///
     /// # Errors
     /// Fails with [`Error::Disconnected`] when something was not confirmed, even if a signal or
-    /// another call has closed the client.
+    /// another call has closed the client. It also returns a failure that no receipt has reported;
+    /// see [`Publisher::with_retry_keys`].
     pub async fn close(&self) -> Result<(), Error> {
         self.close_within(self.shared().settings.grace).await
     }
@@ -423,9 +424,11 @@ impl Client {
             .is_err()
         {
             // The client is already closing or closed.
-            return self.shared().closed().await;
+            self.shared().closed().await?;
+        } else {
+            closed.await.unwrap_or(Ok(()))?;
         }
-        closed.await.unwrap_or(Ok(()))
+        self.shared().unreported.check()
     }
 
     pub(crate) fn users(&self) -> &Users {

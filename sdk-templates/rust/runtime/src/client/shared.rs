@@ -28,6 +28,7 @@ use crate::error::Error;
 use crate::log::Log;
 use crate::publish::batch::PublishQueue;
 use crate::publish::retry_key::{Resend, RetryKeys};
+use crate::publish::unreported::UnreportedFailures;
 use crate::publish::window::Window;
 use crate::sync::unpoisoned::Unpoisoned;
 use crate::sync::wake_up::WakeUp;
@@ -64,6 +65,7 @@ pub(crate) struct Shared {
     /// The result of the completed shutdown.
     closed_with: OnceLock<Result<(), Error>>,
     pub(crate) retry_keys: RetryKeys,
+    pub(crate) unreported: Arc<UnreportedFailures>,
     /// Wakes each worker when the broker wants a handler cancelled.
     workers: Unpoisoned<Vec<Weak<WakeUp>>>,
     /// The runtime has ended the connection's task.
@@ -150,6 +152,7 @@ impl Shared {
             connection: watch::Sender::new(ConnectionState::Connected),
             closed_with: OnceLock::new(),
             retry_keys: RetryKeys::new(),
+            unreported: Arc::default(),
             workers: Unpoisoned::default(),
             has_lost_its_runtime: AtomicBool::new(false),
         }

@@ -345,6 +345,7 @@ mod tests {
 
     use super::*;
     use crate::publish::message::PublishOptions;
+    use crate::publish::retry_key::Resend;
 
     fn message() -> impl Strategy<Value = Message> {
         let text = || prop::option::of("[a-z]{0,9}");
@@ -433,7 +434,7 @@ mod tests {
                 atomic: true,
                 contract: contract.map_or_else(Bytes::new, |contract| Bytes::copy_from_slice(&contract)),
             };
-            let batch = Batch::atomic(messages.into_iter(), None);
+            let batch = Batch::atomic(messages.into_iter(), None, Resend::ToCluster);
             let mut out = BytesMut::new();
             encode(&mut out, 7, &publish_queue, &batch, payload_len(&publish_queue, &batch));
             let frame = FrameDecoder::new(u32::MAX).decode(&mut out).unwrap().unwrap();

@@ -10,9 +10,14 @@ const GOOD_CONNECTION: Duration = Duration::from_secs(5);
 /// The maximum number of immediate reconnects without a stable connection in between.
 const SKIPPED_MAX: u32 = 8;
 
+/// The maximum delay while no broker is ready, unless the program has set a policy.
+const OUTAGE_PAUSE_MAX: Duration = Duration::from_secs(1);
+
 #[derive(Debug)]
 pub(crate) struct Backoff {
     policy: Reconnect,
+    /// Whether the program has left the delays to the client.
+    is_default: bool,
     /// The delay is between zero and `first * 2^doublings`.
     doublings: u32,
     failures: u32,
@@ -23,8 +28,28 @@ pub(crate) struct Backoff {
 }
 
 impl Backoff {
-    pub(crate) fn new(policy: Reconnect) -> Backoff {
-        Backoff { policy, doublings: 0, failures: 0, is_immediate: false, skipped: 0 }
+    pub(crate) fn new(policy: Option<Reconnect>) -> Backoff {
+        Backoff {
+            policy: policy.unwrap_or_default(),
+            is_default: policy.is_none(),
+            doublings: 0,
+            failures: 0,
+            is_immediate: false,
+            skipped: 0,
+        }
+    }
+
+    /// Whether the client closes after a number of failed attempts.
+    pub(crate) fn is_limited(&self) -> bool {
+        self.policy.attempts.is_some()
+    }
+
+    /// Like [`Backoff::next`], after an attempt that found no broker that was ready.
+    pub(crate) fn next_in_outage(&mut self) -> Option<Duration> {
+        if self.is_default && self.longest() > OUTAGE_PAUSE_MAX {
+            return Some(jitter(OUTAGE_PAUSE_MAX));
+        }
+        self.next()
     }
 
     /// Returns the next delay, or `None` when the attempts are exhausted.
@@ -38,8 +63,7 @@ impl Backoff {
         self.failures += 1;
         let longest = self.longest();
         self.doublings += 1;
-        let micros = u64::try_from(longest.as_micros()).unwrap_or(u64::MAX);
-        Some(Duration::from_micros(rand::random_range(0..=micros)))
+        Some(jitter(longest))
     }
 
     /// Adds an attempt without delay, unless connections keep breaking.
@@ -73,6 +97,12 @@ impl Backoff {
     }
 }
 
+/// Returns a random duration up to `most`.
+pub(crate) fn jitter(most: Duration) -> Duration {
+    let micros = u64::try_from(most.as_micros()).unwrap_or(u64::MAX);
+    Duration::from_micros(rand::random_range(0..=micros))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -83,7 +113,7 @@ mod tests {
 
     #[test]
     fn waits_double_up_to_the_limit_and_start_again_after_a_good_connection() {
-        let mut backoff = Backoff::new(policy(None));
+        let mut backoff = Backoff::new(Some(policy(None)));
         for longest_ms in [100, 200, 400, 800, 1600, 3200, 6400, 10_000, 10_000] {
             assert_eq!(backoff.longest(), Duration::from_millis(longest_ms));
             assert!(backoff.next().expect("no limit") <= Duration::from_millis(longest_ms));
@@ -97,11 +127,11 @@ mod tests {
 
     #[test]
     fn attempts_are_counted_between_connections() {
-        let mut backoff = Backoff::new(policy(Some(2)));
+        let mut backoff = Backoff::new(Some(policy(Some(2))));
         assert!(backoff.next().is_some() && backoff.next().is_some());
         assert!(backoff.next().is_none());
         backoff.connected();
         assert!(backoff.next().is_some());
-        assert!(Backoff::new(policy(Some(0))).next().is_none());
+        assert!(Backoff::new(Some(policy(Some(0)))).next().is_none());
     }
 }

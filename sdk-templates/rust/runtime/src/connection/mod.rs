@@ -5,6 +5,7 @@ pub(crate) mod addresses;
 pub(crate) mod backoff;
 pub(crate) mod dial;
 pub(crate) mod feature;
+mod probes;
 pub(crate) mod reconnect;
 pub(crate) mod request;
 pub(crate) mod socket;
@@ -33,7 +34,7 @@ use tracing::debug;
 use crate::client::shared::Shared;
 use crate::client::shutdown::CONFIRM_LIMIT;
 use crate::connection::addresses::Route;
-use crate::connection::backoff::Backoff;
+use crate::connection::backoff::{Backoff, jitter};
 use crate::connection::dial::Stream;
 use crate::connection::feature::{Feature, Features};
 use crate::connection::reconnect::Resumable;
@@ -76,6 +77,9 @@ const OFFLINE_WAIT: Duration = Duration::from_secs(10);
 /// For this long after it has lost its leader, the client waits at most [`FAILOVER_PAUSE_MAX`].
 const FAILOVER: Duration = Duration::from_secs(3);
 const FAILOVER_PAUSE_MAX: Duration = Duration::from_millis(100);
+
+/// How often an outage is logged.
+const OUTAGE_LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The maximum retry delay during a leader election.
 const ELECTION_PAUSE_MAX: Duration = Duration::from_millis(500);
@@ -324,8 +328,11 @@ async fn reconnect(
         error: Error::Disconnected { maybe_stored: false },
         electing: None,
         is_slow: false,
+        is_outage: false,
     };
     let lost_at = Instant::now();
+    // Many attempts fail during an ordinary failover.
+    let mut log_at = failover_until;
     loop {
         if lost_at.elapsed() >= OFFLINE_WAIT
             && let Some(carried) = &resumable.carried
@@ -333,7 +340,8 @@ async fn reconnect(
             carried.leases.fail_waiters();
         }
         resumable.fail_late_publishes(shared, Instant::now());
-        let Some(mut pause) = backoff.next() else {
+        let next = if last.is_outage { backoff.next_in_outage() } else { backoff.next() };
+        let Some(mut pause) = next else {
             return Err(last.error);
         };
 
@@ -344,7 +352,7 @@ async fn reconnect(
         if Instant::now() < failover_until && !pause.is_zero() {
             pause = pause.min(FAILOVER_PAUSE_MAX);
             backoff.refund();
-        } else if resumable.has_claims() && shared.settings.reconnect.attempts.is_none() {
+        } else if resumable.has_claims() && !backoff.is_limited() {
             // With limited attempts, shorter delays would make the client give up sooner.
             pause = pause.min(CLAIM_PAUSE_MAX);
         }
@@ -355,7 +363,10 @@ async fn reconnect(
         }
         let attempt = async {
             tokio::time::sleep(pause).await;
-            connect(shared, Some(leader)).await
+            match shared.settings.reconnect {
+                Some(_) => connect(shared, Some(leader)).await,
+                None => probes::connect_with_probes(shared, leader).await,
+            }
         };
         tokio::select! {
             biased;
@@ -373,9 +384,10 @@ async fn reconnect(
                 Err(Unconnected { error: error @ Error::Refused(_), .. }) => return Err(error),
                 Err(unconnected) => {
                     last = unconnected;
-                    // Many attempts fail during an ordinary failover.
-                    if Instant::now() >= failover_until {
+                    // The addresses are in random order, so the log would not fold these lines.
+                    if Instant::now() >= log_at {
                         shared.log.warn(format_args!("waiting for the broker: {}", last.error));
+                        log_at = Instant::now() + OUTAGE_LOG_INTERVAL;
                     }
                 }
             },
@@ -416,13 +428,6 @@ async fn closing(shared: &Shared, resumable: &mut Resumable) -> Closing {
     }
 }
 
-/// Returns a random duration up to `most`.
-fn jitter(most: Duration) -> Duration {
-    Duration::from_micros(rand::random_range(
-        0..=u64::try_from(most.as_micros()).unwrap_or(u64::MAX),
-    ))
-}
-
 /// The failure of one round of connection attempts.
 struct Unconnected {
     error: Error,
@@ -430,6 +435,8 @@ struct Unconnected {
     electing: Option<Duration>,
     /// Whether any node timed out.
     is_slow: bool,
+    /// Whether no broker was ready. Otherwise one has turned the client away.
+    is_outage: bool,
 }
 
 /// Tries all addresses. With several nodes, it starts with a short timeout, so that a suspended
@@ -460,12 +467,15 @@ async fn connect_any(
     let mut tried = Vec::new();
     let mut electing = None;
     let mut is_slow = false;
+    let mut is_outage = true;
     let mut last = io::Error::from(io::ErrorKind::AddrNotAvailable);
     while let Some(address) = route.next() {
-        match connect_to(shared, &address, limit).await {
+        let outcome = connect_to(shared, &address, limit).await;
+        is_outage &= !outcome.as_ref().is_err_and(HelloError::is_refusal);
+        match outcome {
             Ok(link) => return Ok(link),
             Err(HelloError::Said(error)) => {
-                return Err(Unconnected { error, electing: None, is_slow: false });
+                return Err(Unconnected { error, electing: None, is_slow: false, is_outage });
             }
             Err(HelloError::NotLeader(refusal)) => {
                 electing = electing.max(Some(refusal.retry_after.unwrap_or(ELECTION_PAUSE)));
@@ -486,7 +496,7 @@ async fn connect_any(
 
     let error =
         Error::Connect(Arc::new(ConnectError { addr: addresses.shown(), tried, source: last }));
-    Err(Unconnected { error, electing, is_slow })
+    Err(Unconnected { error, electing, is_slow, is_outage })
 }
 
 async fn connect_to(shared: &Shared, address: &str, limit: Duration) -> Result<Link, HelloError> {
@@ -509,6 +519,27 @@ enum HelloError {
     Said(Error),
     /// The node is not the leader.
     NotLeader(Box<Refusal>),
+}
+
+impl HelloError {
+    /// Whether the attempt reached a broker that is ready, but failed in TLS or in the handshake.
+    ///
+    /// A connection that is just closed does not count, because proxies do that while a broker is
+    /// down.
+    fn is_refusal(&self) -> bool {
+        match self {
+            HelloError::Said(_) => true,
+            HelloError::Silent | HelloError::NotLeader(_) => false,
+            HelloError::Io(error) => {
+                match error.get_ref().and_then(|cause| cause.downcast_ref::<Error>()) {
+                    Some(said) => {
+                        !matches!(said.code(), Some(ErrorCode::Starting | ErrorCode::Draining))
+                    }
+                    None => error.kind() == io::ErrorKind::InvalidData,
+                }
+            }
+        }
+    }
 }
 
 impl From<io::Error> for HelloError {

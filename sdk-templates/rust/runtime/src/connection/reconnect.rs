@@ -19,7 +19,7 @@ use crate::lease::Leases;
 use crate::lease::carry::Carried;
 use crate::publish::batch::{Batch, Entry, Key, PublishQueue};
 use crate::publish::message::Published;
-use crate::publish::retry_key::RETRY_BUDGET;
+use crate::publish::retry_key::{RETRY_BUDGET, Resend};
 
 /// A publish that has waited this long for a broker is logged.
 const PUBLISH_SLOW: Duration = Duration::from_secs(5);
@@ -271,13 +271,14 @@ pub(crate) fn resolve(
         bytes += entry.window_bytes as usize;
     }
 
-    batch.outcome.resolve(
-        batch
-            .entries
-            .iter()
-            .zip(results)
-            .map(|(entry, result)| (entry.index, as_asked(batch, entry, result))),
-    );
+    batch.outcome.resolve(batch.entries.iter().zip(results).map(|(entry, result)| {
+        if let Err(error) = &result
+            && entry.resend == Resend::ToAnyBroker
+        {
+            shared.unreported.add(error);
+        }
+        (entry.index, as_asked(batch, entry, result))
+    }));
     if batch.retry_numbers().next().is_some() {
         shared.retry_keys.settle(batch.retry_numbers());
     }

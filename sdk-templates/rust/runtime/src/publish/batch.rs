@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use crate::codec::publish_frame::Item;
 use crate::connection::feature::Needed;
 use crate::publish::message::{Message, Published};
-use crate::publish::retry_key::RetryKeys;
+use crate::publish::retry_key::{Resend, RetryKeys};
 use crate::sync::outcome::Outcome;
 use crate::sync::unpoisoned::Unpoisoned;
 
@@ -75,6 +75,8 @@ pub(crate) struct Entry {
     pub(crate) needed: Option<&'static Needed>,
     /// Whether a unique key or a set of parts may make it a duplicate.
     pub(crate) deduplicates: bool,
+    /// How its publisher wants it to be resent.
+    pub(crate) resend: Resend,
 }
 
 /// The source of the idempotency key that makes a resend safe.
@@ -112,6 +114,7 @@ impl PublishQueue {
         messages: impl Iterator<Item = (Message, u32)>,
         frame_room: usize,
         keys: Option<&RetryKeys>,
+        resend: Resend,
         mut placed: impl FnMut(&Arc<Outcome<Published>>, u32),
     ) -> bool {
         let mut state = self.state.lock();
@@ -129,7 +132,7 @@ impl PublishQueue {
                 let coming = count.saturating_sub(before).saturating_mul(bytes);
                 batch.items.reserve(coming.min(BATCH_BYTES_MAX.saturating_sub(batch.items.len())));
             }
-            let index = batch.append(&item, window_bytes);
+            let index = batch.append(&item, window_bytes, resend);
             placed(&batch.outcome, index);
         }
         debug_assert!(!state.batches.is_empty());
@@ -237,10 +240,11 @@ impl Batch {
     pub(crate) fn atomic(
         messages: impl Iterator<Item = Message>,
         keys: Option<&RetryKeys>,
+        resend: Resend,
     ) -> Batch {
         let mut batch = Batch::new(true);
         for message in messages {
-            batch.append(&Item::new(&message, keys), 0);
+            batch.append(&Item::new(&message, keys), 0, resend);
         }
         batch
     }
@@ -267,7 +271,7 @@ impl Batch {
             && self.items.len() + bytes <= BATCH_BYTES_MAX.min(frame_room)
     }
 
-    fn append(&mut self, item: &Item<'_>, window_bytes: u32) -> u32 {
+    fn append(&mut self, item: &Item<'_>, window_bytes: u32, resend: Resend) -> u32 {
         let index =
             u32::try_from(self.entries.len()).expect("a batch holds far fewer than 4 G messages");
         item.encode(&mut self.items);
@@ -280,6 +284,7 @@ impl Batch {
             key: item.key(),
             needed: item.needed(&self.items),
             deduplicates: item.deduplicates(),
+            resend,
         });
         index
     }

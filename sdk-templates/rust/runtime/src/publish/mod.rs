@@ -10,4 +10,5 @@ pub(crate) mod outbox_row;
 pub(crate) mod parts;
 pub(crate) mod publisher;
 pub(crate) mod retry_key;
+pub(crate) mod unreported;
 pub(crate) mod window;
