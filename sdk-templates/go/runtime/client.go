@@ -47,6 +47,7 @@ type Client struct {
 	out              []*request
 	cancelled        int // upper bound on cancelled requests in out
 	publishQueues    map[destination]*publishQueue
+	busyQueues       int // the size of publishQueues after the idle ones were last dropped
 	listed           []*publishQueue
 	subscriptions    map[uint32]*Subscription
 	lastRequest      uint32
@@ -215,6 +216,16 @@ func (c *Client) fail(err error) {
 	if c.publishWatch != nil {
 		c.publishWatch.Stop()
 	}
+	// A subscription keeps the first reason for its end, and beginClosing would end it without one.
+	for _, s := range c.subscriptions {
+		s.disconnected()
+		if err == ErrClosed || s.ending {
+			s.end(nil)
+		} else {
+			s.end(err)
+		}
+	}
+	clear(c.subscriptions)
 	asked := c.closing
 	c.beginClosing()
 	unsent, submitted, maybeStored := false, false, false
@@ -237,15 +248,6 @@ func (c *Client) fail(err error) {
 		l.batches = nil
 	}
 	c.listed = nil
-	for _, s := range c.subscriptions {
-		s.disconnected()
-		if err == ErrClosed {
-			s.end(nil)
-		} else {
-			s.end(err)
-		}
-	}
-	clear(c.subscriptions)
 	for _, r := range c.out {
 		if r.kind == kindRequest && r.done != nil {
 			unsent = true

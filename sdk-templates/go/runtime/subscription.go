@@ -111,8 +111,8 @@ func (c *Client) subscribe(ctx context.Context, queue string, options *consumeOp
 }
 
 // Consume returns an iterator over a queue's messages, each of which the caller must settle. If ctx
-// is done or the subscription fails, the iterator yields the error once and stops. If the client
-// closes, it stops without an error.
+// is done, the subscription fails or the client gives up reconnecting, the iterator yields the error
+// once and stops. After [Client.Close], it stops without an error.
 //
 // Leaving the loop closes the subscription. Messages already yielded can still be settled, and
 // prefetched ones are released without using up an attempt.

@@ -49,7 +49,8 @@ type Handler struct {
 // running 5 seconds later, its attempt fails and Run returns an error.
 //
 // If a subscription fails, for example because its queue was deleted, Run stops the others in the
-// same way and returns that error.
+// same way and returns that error. If the client gives up reconnecting, for example because its
+// token was revoked, Run returns [Client.Err]. If the client is closed, Run returns nil.
 //
 // Run does not close the client, which other workers and publishers may share. Call [Client.Close]
 // afterwards to confirm the final acknowledgements.
@@ -154,7 +155,7 @@ func (c *Client) handler(queue string, h *handling, function any, options []Cons
 	return Handler{queue, func(ctx context.Context, defaults ConsumeOption) (*Subscription, func(context.Context) error, error) {
 		o := newHandlerOptions(function, append([]ConsumeOption{defaults}, options...))
 		s, err := c.subscribe(ctx, queue, o, false)
-		return s, func(ctx context.Context) error { return h.run(ctx, s) }, err
+		return s, func(ctx context.Context) error { return h.run(ctx, s) }, c.explainClosed(err)
 	}, newConsumeOptions(options)}
 }
 
@@ -167,6 +168,17 @@ func (c *Client) CallHandler(queue string, handler func(context.Context, *Reques
 	}
 	return Handler{queue, func(ctx context.Context, _ ConsumeOption) (*Subscription, func(context.Context) error, error) {
 		s, err := c.subscribeCalls(ctx, queue, options)
-		return s, func(ctx context.Context) error { return s.serveCalls(ctx, recovering) }, err
+		return s, func(ctx context.Context) error { return s.serveCalls(ctx, recovering) }, c.explainClosed(err)
 	}, nil}
+}
+
+// explainClosed adds the reason to ErrClosed if the client gave up before the worker started. It
+// does not wrap the reason, because [IsRetryable] must be false for a closed client.
+func (c *Client) explainClosed(err error) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if err != ErrClosed || c.err == nil || c.err == ErrClosed {
+		return err
+	}
+	return fmt.Errorf("%w (it gave up reconnecting: %v)", err, c.err)
 }

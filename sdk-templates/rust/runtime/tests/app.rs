@@ -533,3 +533,28 @@ async fn a_loop_ends_with_the_app_that_was_given_its_client() {
     app.ended().await.unwrap();
     assert!(audit.unwrap().next().await.is_none());
 }
+
+#[qwerq::consumer("receipts")]
+async fn file_receipt(_receipt: qwerq::Raw) -> Result<(), Failure> {
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_app_and_a_responder_end_with_the_refusal_of_their_token() {
+    let (client, mut peer, mut broker) = connected().await;
+    let app = App::new(client.clone()).worker(file_receipt);
+    let running = tokio::spawn(app.run_until(std::future::pending()));
+    peer.consume_ack().await;
+    let (responder, _) =
+        tokio::join!(client.serve("prices", qwerq::ServeOptions::default()), peer.consume_ack());
+
+    drop(peer);
+    let (_, mut peer) = broker.arrival().await;
+    peer.expect::<wire::Hello>(Opcode::Hello).await;
+    peer.error(None, ErrorCode::Unauthorized.with("the token has expired")).await;
+
+    let error = running.await.unwrap().unwrap_err().to_string();
+    assert!(error.contains("the token has expired"), "{error}");
+    let error = responder.unwrap().next().await.unwrap().unwrap_err();
+    assert_eq!(error.code(), Some(ErrorCode::Unauthorized));
+}
