@@ -156,7 +156,7 @@ fn code_and_lock_state_their_runtime_version_range() {
     let version = env!("CARGO_PKG_VERSION");
     // The oldest runtime that fits the code, which need not be that of this version.
     contains_all(&project.read("qwerq.lock"), &["runtime = \">=0.1.0, <0.2"]);
-    contains_all(&project.read("src/queues/mod.rs"), &[">=0.1.2, <0.2"]);
+    contains_all(&project.read("src/queues/mod.rs"), &[">=0.1.5, <0.2"]);
 
     // The other two outputs include their runtime. Go also checks the version of its protobuf
     // library.

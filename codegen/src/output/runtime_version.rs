@@ -4,11 +4,13 @@
 /// feature.
 pub(crate) const RUNTIME_SINCE: &str = "0.1.1";
 
-/// Like [`RUNTIME_SINCE`], for generated Rust.
+/// Like [`RUNTIME_SINCE`], for generated Rust. `tests/toolchains/oldest_crate.rs` compiles outputs
+/// with the crate of this version and of the next constant.
 pub(crate) const RUST_RUNTIME_SINCE: &str = "0.1.2";
 
-/// Like [`RUNTIME_SINCE`], for generated Rust with the setting `router_error_type`.
-pub(crate) const ROUTER_ERROR_SINCE: &str = "0.1.3";
+/// Like [`RUNTIME_SINCE`], for generated Rust that sets `Contract::DESCRIPTORS`. `qwer-q gen` sets
+/// it for every contract, and a build script for none.
+pub(crate) const DESCRIPTORS_SINCE: &str = "0.1.5";
 
 /// The oldest runtime whose macros can read the lock file. It is independent of [`RUNTIME_SINCE`],
 /// because `gen --locked` fails if the lock file would change.

@@ -1,11 +1,10 @@
 //! The golden trees compile as modules of somebody's crate that denies every lint, against the real
 //! runtime.
 
-use qwerq_test_support::cargo;
-
-use std::{collections::BTreeMap, fmt::Write as _, fs, path::Path, process::Output};
+use std::{collections::BTreeMap, fmt::Write as _, fs, path::Path};
 
 use crate::support::cases;
+use crate::user_crate::{assert_passes, cargo, new_crate};
 use qwerq_codegen::{
     contract::{Language, Request},
     generate, generate_with, generate_with_groups,
@@ -141,38 +140,4 @@ fn a_strict_output_works_with_existing_types_and_serde() {
     fs::write(dir.path().join("src/main.rs"), include_str!("existing_types.rs.txt"))
         .expect("write");
     assert_passes(&cargo(dir.path(), &["run"]));
-}
-
-/// Creates a crate without sources that depends on the runtime and on `dependencies`.
-fn new_crate(dependencies: &str) -> tempfile::TempDir {
-    let manifest_dir = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let workspace = manifest_dir.parent().expect("the crate is in the workspace");
-    let dir = tempfile::tempdir().expect("a temporary directory");
-    fs::create_dir(dir.path().join("src")).expect("mkdir");
-    // The workspace's own lockfile and profile, so that its artifacts are used again.
-    fs::copy(workspace.join("Cargo.lock"), dir.path().join("Cargo.lock"))
-        .expect("the lockfile is committed");
-    let runtime = workspace.join("sdk-templates/rust/runtime");
-    let manifest = format!(
-        "[package]\nname = \"user\"\nversion = \"0.1.0\"\nedition = \"2024\"\n\n[dependencies]\n\
-         qwerq = {{ path = {runtime:?} }}\n{dependencies}\n[workspace]\n\n\
-         [profile.dev]\ndebug = false\n"
-    );
-    fs::write(dir.path().join("Cargo.toml"), manifest).expect("write");
-    dir
-}
-
-fn cargo(dir: &Path, arguments: &[&str]) -> Output {
-    let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent().expect("target/tmp is in target");
-    cargo::command()
-        .args(arguments)
-        .current_dir(dir)
-        .env("CARGO_TARGET_DIR", target)
-        .env_remove("RUSTFLAGS")
-        .output()
-        .expect("cargo runs")
-}
-
-fn assert_passes(output: &Output) {
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }

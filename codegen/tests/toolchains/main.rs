@@ -8,8 +8,10 @@ mod build_script;
 mod compile;
 mod corpus;
 mod go;
+mod oldest_crate;
 mod python;
 mod typescript;
+mod user_crate;
 mod verdicts;
 
 #[path = "../support/mod.rs"]

@@ -106,6 +106,7 @@ const SLOW: &[(Slow, &[&str])] = &[
             "client_cargo::ui::the_examples_",
             "codegen_toolchains::build_script::",
             "codegen_toolchains::compile::",
+            "codegen_toolchains::oldest_crate::",
             "docs::examples::the_pipeline_",
             "docs::pages::a_stream_is_read_again",
             "gen::init::an_existing_project_delivers_",

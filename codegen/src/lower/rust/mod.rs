@@ -167,8 +167,10 @@ impl Tree {
     }
 
     fn render(mut self, schema: &Model, root: &Root) -> Vec<OutputFile> {
-        let runtime_since = if schema.settings.router_error_type {
-            runtime_version::ROUTER_ERROR_SINCE
+        let has_descriptors = schema.contracts.iter().any(|it| !it.descriptors.is_empty());
+        // Job routers come from `qwer-q gen`, so they are only tested together with descriptors.
+        let runtime_since = if has_descriptors || !schema.settings.routers.is_empty() {
+            runtime_version::DESCRIPTORS_SINCE
         } else {
             runtime_version::RUST_RUNTIME_SINCE
         };
