@@ -23,6 +23,9 @@ import (
 
 const scope = "qwerq"
 
+// codeApplication is the number that all application errors share.
+const codeApplication qwerq.Code = 1200
+
 // Option configures [Hooks].
 type Option func(*providers)
 
@@ -45,7 +48,8 @@ func WithMeterProvider(provider metric.MeterProvider) Option {
 // QUEUE" span for each handler call. The traceparent header makes the process span a child of the
 // send span, even across programs. The span of a batch links to its messages' send spans instead. A
 // handler's context carries its span, so messages published with it join the trace. A
-// request/reply call has the spans "call QUEUE" and "serve QUEUE".
+// request/reply call has the spans "call QUEUE" and "serve QUEUE". An application error, such as
+// [qwerq.ErrNotFound], does not mark the latter as failed.
 //
 // The hooks also record the metrics messaging.client.sent.messages,
 // messaging.client.consumed.messages, messaging.client.operation.duration and
@@ -116,25 +120,51 @@ func Hooks(options ...Option) qwerq.Hooks {
 			facts := trace.WithAttributes(about("send", request.Queue)...)
 			ctx, span := tracer.Start(ctx, "call "+request.Queue, trace.WithSpanKind(trace.SpanKindClient), facts)
 			propagator().Inject(ctx, outgoing{request})
-			return inSpan(ctx, span, next)
+			return observe(ctx, next, func(err error) { end(span, err) })
 		},
 		AroundServe: func(ctx context.Context, request *qwerq.Request, next func(context.Context) (qwerq.Reply, error)) (qwerq.Reply, error) {
 			// A call without a trace must not join the one in which the responder was started.
 			ctx = Context(trace.ContextWithSpanContext(ctx, trace.SpanContext{}), request.Headers)
 			facts := trace.WithAttributes(about("process", request.Queue)...)
 			ctx, span := tracer.Start(ctx, "serve "+request.Queue, trace.WithSpanKind(trace.SpanKindServer), facts)
-			return inSpan(ctx, span, next)
+			return observe(ctx, next, func(err error) {
+				if code := answerCode(err); code != "" {
+					span.SetAttributes(attribute.String("qwerq.error.code", code))
+					err = nil
+				}
+				end(span, err)
+			})
 		},
 	}
 }
 
-// inSpan runs one side of a call, and ends its span even if it panics.
-func inSpan(ctx context.Context, span trace.Span, next func(context.Context) (qwerq.Reply, error)) (qwerq.Reply, error) {
+// observe runs one side of a call, and passes its outcome to finish even if it panics.
+func observe(ctx context.Context, next func(context.Context) (qwerq.Reply, error), finish func(error)) (qwerq.Reply, error) {
 	outcome := errPanic
-	defer func() { end(span, outcome) }()
+	defer func() { finish(outcome) }()
 	reply, err := next(ctx)
 	outcome = err
 	return reply, err
+}
+
+// answerCode returns the code of a handler's error that rejects the request, which the broker's
+// metrics count as an application-error. For a fault it returns "".
+func answerCode(err error) string {
+	var code qwerq.AppCode
+	if errors.As(err, &code) {
+		err = qwerq.FailWith(code, "", nil)
+	}
+	var failed *qwerq.Error
+	if !errors.As(err, &failed) {
+		return ""
+	}
+
+	// A rejection that names a queue is the failure of the handler's own request.
+	isRejection := failed.Code/1000 == 1 && failed.Details["queue"] == "" && failed.Code != qwerq.ErrMessageTooLarge
+	if failed.Code == codeApplication || isRejection {
+		return failed.Name
+	}
+	return ""
 }
 
 var errPanic = errors.New("the handler panicked")

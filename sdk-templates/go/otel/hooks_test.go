@@ -3,6 +3,7 @@ package qwerqotel_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strconv"
 	"strings"
 	"testing"
@@ -170,6 +171,33 @@ func TestFailuresAreOnTheSpans(t *testing.T) {
 	}
 	if send := s.span("send orders"); send.Status.Code != codes.Error || attributes(send)["error.type"] != "message-too-large" {
 		t.Errorf("%+v", send)
+	}
+}
+
+func TestOnlyAFaultFailsTheSpanOfAResponder(t *testing.T) {
+	relayed := &qwerq.Error{Code: qwerq.ErrInvalidArgument, Name: "invalid-argument", Details: map[string]string{"queue": "other"}}
+	for returned, answer := range map[error]string{
+		fmt.Errorf("wallet 7: %w", qwerq.ErrNotFound):     "not-found",
+		qwerq.FailWith("frozen", "call us", nil):          "frozen",
+		qwerq.Fail(qwerq.ErrInvalidArgument, "no wallet"): "invalid-argument",
+		qwerq.AppCode("overloaded"):                       "",
+		errors.New("the database is down"):                "",
+		relayed:                                           "",
+	} {
+		s := begin(t)
+		go s.client.Serve(t.Context(), "wallets", func(context.Context, *qwerq.Request) (qwerq.Reply, error) {
+			return qwerq.Reply{}, returned
+		})
+		var err error = qwerq.ErrNoResponders
+		for errors.Is(err, qwerq.ErrNoResponders) {
+			_, err = s.client.Call(t.Context(), "wallets", nil)
+		}
+
+		span := s.span("serve wallets")
+		about, isFault := attributes(span), answer == ""
+		if (span.Status.Code == codes.Error) != isFault || (about["error.type"] != "") != isFault || about["qwerq.error.code"] != answer {
+			t.Errorf("%v: %v, %v", returned, span.Status, about)
+		}
 	}
 }
 

@@ -12,8 +12,8 @@ from importlib import import_module
 from time import monotonic
 from typing import Any, TypeVar
 
-from .errors import QwerqError
-from .failure import Snooze, verdict_of
+from .errors import APPLICATION_ERROR, DecodeError, QwerqError
+from .failure import Snooze, verdict_of, wire_error
 from .hooks import Attempt, Done, Hooks, Publishing
 from .publish import Published
 from .trace_context import extract, inject, propagators
@@ -32,7 +32,8 @@ BUCKETS = (0.005, 0.01, 0.025, 0.05, 0.075, 0.1, 0.25, 0.5, 0.75, 1.0, 2.5, 5.0,
 class OpenTelemetry(Hooks):
     """Hooks that record a span and metrics for each publish and handler call.
 
-    A handler's span joins the publisher's trace, and a responder's span joins the caller's.
+    A handler's span joins the publisher's trace, and a responder's span joins the caller's. An
+    application error, such as `not-found`, does not mark the responder's span as failed.
 
     Example::
 
@@ -106,7 +107,7 @@ class OpenTelemetry(Hooks):
             ]
             links = [self._trace.Link(span) for span in spans if span.is_valid]
         began = monotonic()
-        error: BaseException | None = None
+        measured = attributes
         with (
             self._attached(parent),
             self._tracer.start_as_current_span(
@@ -120,13 +121,12 @@ class OpenTelemetry(Hooks):
         ):
             try:
                 await next()
-            except BaseException as raised:
-                if not isinstance(verdict_of(raised), Snooze):
-                    error = raised
-                    span.record_exception(raised)
+            except BaseException as error:
+                if not isinstance(verdict_of(error), Snooze):
+                    span.record_exception(error)
+                    measured = {**attributes, **self._failed(span, error)}
                 raise
             finally:
-                measured = {**attributes, **self._failed(span, error)}
                 self._handle_seconds.record(monotonic() - began, measured)
                 self._consumed.add(len(attempt.messages), measured)
 
@@ -152,11 +152,20 @@ class OpenTelemetry(Hooks):
     @contextmanager
     def _span(self, name: str, kind: Any, attributes: dict[str, str]) -> Generator[None]:
         with self._tracer.start_as_current_span(
-            name, kind=kind, attributes=attributes, set_status_on_exception=False
+            name,
+            kind=kind,
+            attributes=attributes,
+            record_exception=False,
+            set_status_on_exception=False,
         ) as span:
             try:
                 yield
             except BaseException as error:
+                if kind == self._trace.SpanKind.SERVER and (code := _answer_code(error)):
+                    span.set_attribute("qwerq.error.code", code)
+                    raise
+                if isinstance(error, Exception):
+                    span.record_exception(error)
                 self._failed(span, error)
                 raise
 
@@ -176,6 +185,23 @@ class OpenTelemetry(Hooks):
         span.set_attribute("error.type", kind)
         span.set_status(self._trace.Status(self._trace.StatusCode.ERROR, str(error)))
         return {"error.type": kind}
+
+
+def _answer_code(error: BaseException) -> str | None:
+    """Returns the code of a handler's error that rejects the request, or None for a fault.
+
+    The broker's metrics count such an answer as an `application-error`.
+    """
+    answer = wire_error(error)
+    # A rejection that names a queue is the failure of the handler's own request, and so is a reply
+    # that it cannot decode.
+    is_rejection = (
+        answer.code // 1000 == 1
+        and "queue" not in answer.details
+        and answer.name != "message-too-large"
+        and not isinstance(error, DecodeError)
+    )
+    return answer.name if answer.code == APPLICATION_ERROR or is_rejection else None
 
 
 def _histogram(meter: Any, name: str, description: str) -> Any:

@@ -212,6 +212,39 @@ def test_a_handler_joins_the_publishers_trace(run: Run) -> None:
     assert process.attributes["error.type"] == "Reject"
 
 
+@pytest.mark.parametrize(
+    ("error", "answer"),
+    [
+        (qwerq.CallError(qwerq.CallError.NOT_FOUND, "no such article"), "not-found"),
+        (qwerq.CallError("invalid-argument", "which article?"), "invalid-argument"),
+        (qwerq.CallError("overloaded", "later"), None),
+        (qwerq.RefusedError("invalid-argument", "relayed", details={"queue": "other"}), None),
+        (RuntimeError("the database is down"), None),
+    ],
+)
+def test_only_a_fault_fails_the_span_of_a_responder(
+    run: Run, error: Exception, answer: str | None
+) -> None:
+    sdk = pytest.importorskip("opentelemetry.sdk.trace")
+    export = pytest.importorskip("opentelemetry.sdk.trace.export")
+    memory = pytest.importorskip("opentelemetry.sdk.trace.export.in_memory_span_exporter")
+    from qwerq.otel import OpenTelemetry
+
+    exporter = memory.InMemorySpanExporter()
+    provider = sdk.TracerProvider()
+    provider.add_span_processor(export.SimpleSpanProcessor(exporter))
+
+    async def handler() -> None:
+        raise error
+
+    with pytest.raises(type(error)):
+        run(OpenTelemetry(tracer_provider=provider).around_serve("prices", {}, handler))
+    [span] = exporter.get_finished_spans()
+    assert span.attributes.get("qwerq.error.code") == answer
+    marks = [not span.status.is_ok, "error.type" in span.attributes, bool(span.events)]
+    assert marks == [answer is None] * 3
+
+
 @pytest.mark.parametrize("is_blocking", [False, True])
 def test_a_call_continues_the_trace_and_runs_no_message_hooks(
     run: Run, tmp_path: Path, is_blocking: bool

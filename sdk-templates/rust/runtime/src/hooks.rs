@@ -1,6 +1,7 @@
 //! Hooks (middleware) around publishes and handlers, for example for tracing. `publisher` and
 //! `worker::attempt` call them.
 
+use std::cell::RefCell;
 use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
@@ -208,22 +209,14 @@ impl HookList {
             return handler.await;
         }
 
-        // A status has no room for an application's code or details, so the error is kept here.
-        let mut original: Option<CallError> = None;
-        let answered = {
-            let mut next: ReplyFuture<'_> = Box::pin(async {
-                let answered = self.check_and_answer(queue, call, handler).await;
-                answered.map_err(|error| original.insert(error).to_status())
-            });
-            for hooks in self.0.iter().rev() {
-                next = Box::pin(async move { hooks.around_serve(queue, call, next).await });
-            }
-            next.await
-        };
-        answered.map_err(|status| match original {
-            Some(error) if error.to_status() == status => error,
-            _ => status.into(),
-        })
+        let mut next: ReplyFuture<'_> = Box::pin(async {
+            self.check_and_answer(queue, call, handler).await.map_err(error_to_status)
+        });
+        for hooks in self.0.iter().rev() {
+            next = Box::pin(async move { hooks.around_serve(queue, call, next).await });
+        }
+        let answering = async { next.await.map_err(|status| status_to_error(&status)) };
+        HANDLER_ERROR.scope(RefCell::new(None), answering).await
     }
 
     async fn check_and_answer(
@@ -252,6 +245,28 @@ impl HookList {
             0 | 1 => ends.pop(),
             _ => Some(Box::new(move |result| ends.into_iter().rev().for_each(|end| end(result)))),
         }
+    }
+}
+
+tokio::task_local! {
+    /// The error of the handler that the running `around_serve` hooks wrap. They receive a
+    /// [`Status`], which has no room for an application's code or details.
+    static HANDLER_ERROR: RefCell<Option<CallError>>;
+}
+
+/// Converts a handler's error for the hooks, and keeps it for [`status_to_error`].
+fn error_to_status(error: CallError) -> Status {
+    let status = error.to_status();
+    // This fails only if a hook polls the handler outside its own task.
+    let _ = HANDLER_ERROR.try_with(|kept| kept.replace(Some(error)));
+    status
+}
+
+/// Returns the handler's original error, unless a hook has replaced its status.
+pub(crate) fn status_to_error(status: &Status) -> CallError {
+    match HANDLER_ERROR.try_with(|kept| kept.borrow().clone()) {
+        Ok(Some(error)) if error.to_status() == *status => error,
+        _ => status.clone().into(),
     }
 }
 

@@ -10,9 +10,12 @@ use opentelemetry::propagation::{Extractor, Injector, TextMapPropagator};
 use opentelemetry::trace::{SpanKind, Status, TraceContextExt, Tracer};
 use opentelemetry::{Context, KeyValue};
 use opentelemetry_sdk::propagation::TraceContextPropagator;
+use qwerq_proto::{APPLICATION_ERROR, Class, ErrorCode, wire};
 
 use crate::call::CallInfo;
-use crate::hooks::{CallEnd, HandlerFuture, Hooks, Next, PublishEnd, Publishing, ReplyFuture};
+use crate::hooks::{
+    CallEnd, HandlerFuture, Hooks, Next, PublishEnd, Publishing, ReplyFuture, status_to_error,
+};
 use crate::id::MessageId;
 use crate::publish::message::Headers;
 use crate::worker::ctx::Ctx;
@@ -33,7 +36,8 @@ use crate::worker::ctx::Ctx;
 /// Creates a `send QUEUE` span for each publish and a `process QUEUE` span for each handler
 /// attempt. The `traceparent` header makes the latter a child of the former, even across processes.
 /// Messages that a handler publishes join the same trace. A request/reply call has the spans
-/// `call QUEUE` and `serve QUEUE`.
+/// `call QUEUE` and `serve QUEUE`. An application error, such as `not-found`, does not mark the
+/// latter as failed.
 #[derive(Debug)]
 pub struct OpenTelemetry {
     tracer: BoxedTracer,
@@ -170,12 +174,28 @@ impl Hooks for OpenTelemetry {
         Box::pin(async move {
             let result = next.with_context(context.clone()).await;
             if let Err(status) = &result {
-                fail(&context, status.code.name(), status.message.clone());
+                let error = status_to_error(status).into_wire();
+                if is_answer(&error) {
+                    context.span().set_attribute(KeyValue::new("qwerq.error.code", error.name));
+                } else {
+                    fail(&context, status.code.name(), status.message.clone());
+                }
             }
             context.span().end();
             result
         })
     }
+}
+
+/// Returns whether a handler's error rejects the request, which the broker's metrics count as an
+/// `application-error`. A rejection that names a queue is the failure of the handler's own request.
+fn is_answer(error: &wire::Error) -> bool {
+    if error.code == APPLICATION_ERROR {
+        return true;
+    }
+    Class::of(error.code) == Some(Class::Rejection)
+        && !error.details.contains_key("queue")
+        && error.known_code() != Some(ErrorCode::MessageTooLarge)
 }
 
 /// Marks the context's span as failed, and returns the error's attribute for metrics.

@@ -6,16 +6,17 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use crate::support::{Peer, broker, connect, delivered, message};
+use crate::support::{Peer, broker, bytes_of, connect, delivered, message};
 use opentelemetry::Context;
 use opentelemetry::context::FutureExt;
 use opentelemetry::global;
 use opentelemetry::trace::{Status, TraceContextExt, Tracer};
 use opentelemetry_sdk::error::OTelSdkResult;
 use opentelemetry_sdk::trace::{SdkTracerProvider, SpanData, SpanExporter};
+use qwerq::call_errors::CallError;
 use qwerq::otel::OpenTelemetry;
 use qwerq::proto::{Opcode, wire};
-use qwerq::{App, Client, ContractInfo, Ctx, Failure, Message, Raw, Service};
+use qwerq::{App, Client, ContractInfo, Ctx, Failure, Message, Raw, ServeOptions, Service};
 
 #[derive(Debug, Clone, Default)]
 struct Spans(Arc<Mutex<Vec<SpanData>>>);
@@ -116,6 +117,7 @@ async fn handlers_and_responders_continue_the_trace_of_the_sender() {
 
     // The tracer provider is global, so this cannot be a test of its own.
     a_call_continues_the_trace(&client, &mut peer, &spans).await;
+    only_a_fault_fails_the_span_of_a_responder(&client, &mut peer, &spans).await;
     a_call_gets_a_trace_header_only_if_it_fits(&client, &mut peer).await;
     app.abort();
 }
@@ -146,6 +148,44 @@ async fn a_call_continues_the_trace(client: &Client, peer: &mut Peer, spans: &Sp
         assert_eq!(pair[1].parent_span_id, pair[0].span_context.span_id(), "{}", pair[1].name);
     }
     assert_eq!(spans.0.lock().unwrap().len(), chain.len(), "the hooks for messages do not run");
+}
+
+async fn only_a_fault_fails_the_span_of_a_responder(
+    client: &Client,
+    peer: &mut Peer,
+    spans: &Spans,
+) {
+    let contract = ContractInfo::new("stock", "Code", [0; 32], 0);
+    let stock = Service::<String, u64>::of(client, contract, "Count");
+    let fail = |code: String, _| async move {
+        Err(match code.strip_prefix("relayed ") {
+            Some(code) => CallError::new(code, "as scripted").with_detail("queue", "other"),
+            None => CallError::new(code, "as scripted"),
+        })
+    };
+    tokio::spawn(async move {
+        stock.serve_with_codes(std::future::pending(), ServeOptions::default(), fail).await
+    });
+    let subscription = peer.consume_ack().await.subscription;
+
+    for (code, is_answer) in [
+        ("not-found", true),
+        ("invalid-argument", true),
+        ("internal", false),
+        ("overloaded", false),
+        ("relayed invalid-argument", false),
+    ] {
+        spans.0.lock().unwrap().clear();
+        let payload = bytes_of(&code.to_owned());
+        let call = wire::Call { subscription, payload, timeout_ms: 60_000, ..Default::default() };
+        peer.send(Opcode::Call, None, &call).await;
+        peer.expect::<wire::CallResponse>(Opcode::CallResponse).await;
+
+        let span = spans.named("serve stock");
+        assert_eq!(span.status == Status::Unset, is_answer, "{code}");
+        assert_eq!(fact(&span, "error.type").is_empty(), is_answer, "{code}");
+        assert_eq!(fact(&span, "qwerq.error.code"), if is_answer { code } else { "" });
+    }
 }
 
 async fn a_call_gets_a_trace_header_only_if_it_fits(client: &Client, peer: &mut Peer) {

@@ -5,10 +5,11 @@
 //
 // The program brings the package, so that nobody else needs it. Names are those of OpenTelemetry's conventions for messaging.
 
-import { QwerqError } from "./errors.js";
+import { APPLICATION_ERROR, QwerqError } from "./errors.js";
 import { reasonOf } from "./failure.js";
 import { type Attempt, Hooks } from "./hooks.js";
 import { parseId } from "./message_id.js";
+import { INVALID_REPLIES } from "./responder.js";
 import { isSnooze } from "./verdicts.js";
 
 /** What the header `traceparent` holds: version, trace, span, flags. */
@@ -93,11 +94,19 @@ export function otel(api: OpenTelemetry): Hooks {
     return { "error.type": type };
   }
 
-  async function inSpan<T>(span: Span, parent: Context, next: () => Promise<T>): Promise<T> {
+  function failUnlessAnswer(span: Span, error: unknown): void {
+    if (isAnswer(error)) {
+      span.setAttribute("qwerq.error.code", error.code);
+    } else {
+      fail(span, error);
+    }
+  }
+
+  async function inSpan<T>(span: Span, parent: Context, next: () => Promise<T>, failed: (span: Span, error: unknown) => unknown): Promise<T> {
     try {
       return await api.context.with(api.trace.setSpan(parent, span), next);
     } catch (error) {
-      fail(span, error);
+      failed(span, error);
       throw error;
     } finally {
       span.end();
@@ -110,11 +119,12 @@ export function otel(api: OpenTelemetry): Hooks {
       const span = tracer.startSpan(`call ${queue}`, { kind: CLIENT, attributes: about("send", queue) }, parent);
       api.propagation.inject(api.trace.setSpan(parent, span), headers);
       addTraceparent(headers, span.spanContext());
-      return inSpan(span, parent, next);
+      return inSpan(span, parent, next, fail);
     },
     aroundServe({ queue, headers }, next) {
       const caller = publisherOf(api, headers);
-      return inSpan(tracer.startSpan(`serve ${queue}`, { kind: SERVER, attributes: about("process", queue) }, caller), caller, next);
+      const span = tracer.startSpan(`serve ${queue}`, { kind: SERVER, attributes: about("process", queue) }, caller);
+      return inSpan(span, caller, next, failUnlessAnswer);
     },
     publish({ queue, headers }) {
       const attributes = about("send", queue);
@@ -158,6 +168,16 @@ export function otel(api: OpenTelemetry): Hooks {
       }
     },
   });
+}
+
+/** Returns whether a handler's error rejects the request, which the broker's metrics count as an `application-error`. */
+function isAnswer(error: unknown): error is QwerqError {
+  if (!(error instanceof QwerqError) || INVALID_REPLIES.has(error)) {
+    return false;
+  }
+  // A rejection that names a queue is the failure of the handler's own request.
+  const isRejection = Math.floor(error.number / 1000) === 1 && error.details["queue"] === undefined && error.code !== "message-too-large";
+  return error.number === APPLICATION_ERROR || isRejection;
 }
 
 /** Counts and durations. The instruments are made when they are needed: before a program has set up OpenTelemetry they would lead nowhere. */

@@ -7,7 +7,7 @@ import { AsyncLocalStorageContextManager } from "@opentelemetry/context-async-ho
 import { W3CTraceContextPropagator } from "@opentelemetry/core";
 import { BasicTracerProvider, InMemorySpanExporter, type ReadableSpan, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-base";
 
-import { Hooks, connectClient } from "../src/index.js";
+import { CallError, Hooks, connectClient } from "../src/index.js";
 import { otel } from "../src/otel.js";
 import { TestBroker } from "../src/testing.js";
 import { Worker } from "../src/worker.js";
@@ -85,6 +85,30 @@ test("a_call_continues_the_trace_and_runs_no_message_hooks", async (t) => {
     ["request", INTERNAL, undefined],
   ]);
   all.forEach((span, at) => assert.equal(span.parentSpanContext?.spanId, all[at + 1]?.spanContext().spanId));
+});
+
+test("only_a_fault_fails_the_span_of_a_responder", async (t) => {
+  t.after(() => spans.reset());
+  await using client = await connectClient("test", { dial: new TestBroker().dial, hooks: [otel(api)], logger: { warn() {} } });
+  const errors = [
+    new CallError(CallError.NOT_FOUND, "no such article"),
+    CallError.invalidArgument("which article?"),
+    new CallError("overloaded", "later"),
+    new CallError("invalid-argument", "relayed from the broker", { queue: "other" }),
+  ];
+  await client.serve("prices", ([at = 0]) => Promise.reject(errors[at])).ready;
+  for (const at of errors.keys()) {
+    await assert.rejects(client.call("prices", Uint8Array.of(at)));
+  }
+
+  const served = spans.getFinishedSpans().filter(({ name }) => name === "serve prices");
+  const { UNSET, ERROR } = api.SpanStatusCode;
+  assert.deepEqual(served.map(({ status, attributes }) => [status.code, attributes["error.type"], attributes["qwerq.error.code"]]), [
+    [UNSET, undefined, "not-found"],
+    [UNSET, undefined, "invalid-argument"],
+    [ERROR, "overloaded", undefined],
+    [ERROR, "invalid-argument", undefined],
+  ]);
 });
 
 test("a_call_with_full_headers_gets_no_trace_header", async (t) => {
