@@ -5,6 +5,8 @@ package qwerq
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -166,10 +168,21 @@ func (l *publishQueue) payload(b *batch) []byte {
 func (c *Client) publishQueueOf(to destination) *publishQueue {
 	l, ok := c.publishQueues[to]
 	if !ok {
+		// A program may publish to ever new queues, so drop the idle ones whenever the map has doubled.
+		if len(c.publishQueues) >= 2*c.busyQueues {
+			maps.DeleteFunc(c.publishQueues, func(_ destination, l *publishQueue) bool { return l.isIdle() })
+			c.busyQueues = len(c.publishQueues)
+		}
 		l = &publishQueue{destination: to}
 		c.publishQueues[to] = l
 	}
 	return l
+}
+
+// isIdle reports whether all publishes to the destination have completed.
+func (l *publishQueue) isIdle() bool {
+	isPending := func(g *generation) bool { return g != nil && g.count > 0 }
+	return !l.listed && !isPending(l.generation) && !slices.ContainsFunc(l.earlier, isPending)
 }
 
 func (c *Client) list(l *publishQueue) {

@@ -438,6 +438,7 @@ func (s *session) sendPublishes() {
 			continue
 		}
 		b := l.batches[0]
+		l.batches[0] = nil // The array would keep the batch until the queue's next publish.
 		l.batches = l.batches[1:]
 		b.open = false
 		c.listed = append(c.listed, l)

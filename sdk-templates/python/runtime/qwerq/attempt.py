@@ -211,7 +211,10 @@ def raise_if_fatal(error: BaseException) -> None:
     if isinstance(error, SystemExit) and exit_code(error) == 0:
         raise SystemExit(1) from error
     if isinstance(error, (SystemExit, KeyboardInterrupt)) or ends_task(error):
-        raise error
+        try:
+            raise error
+        finally:
+            del error  # its trace refers to this call
 
 
 def describe(messages: Sequence[Message[Any]]) -> str:

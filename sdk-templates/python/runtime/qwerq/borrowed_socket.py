@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from . import opcode
 from .durations import Duration, seconds
-from .errors import ClosedError
+from .errors import ClosedError, copy_to_raise
 from .event_loop import call_soon, result_of
 from .frame import HEADER_BYTES, encode_frame
 from .gevent_support import is_patched
@@ -238,7 +238,7 @@ class BorrowedSocket:
                 raise
         if isinstance(result, Published):
             return result
-        raise result
+        raise copy_to_raise(result)
 
     # All further methods run in the event loop.
 

@@ -26,7 +26,7 @@ from .contract import (
 )
 from .deadlock import waiting_for
 from .durations import Duration, seconds
-from .errors import ClosedError, QwerqError
+from .errors import ClosedError, QwerqError, copy_to_raise
 from .event_loop import call_soon
 from .failure import limited
 from .hooks import Hooks
@@ -250,7 +250,7 @@ class Client:
         self, action: LeaseAction, ids: Sequence[bytes]
     ) -> list[QwerqError | None]:
         if self._connection.closed is not None:
-            raise self._connection.closed
+            raise copy_to_raise(self._connection.closed)
         self._connection.check_loop()
         session = self._connection.session
         if session is None:

@@ -14,7 +14,14 @@ from . import opcode
 from .backoff import Backoff, Reconnect
 from .codec import encode
 from .connect import Greeting, Link, connect_any, connect_one
-from .errors import ClosedError, ConnectError, DisconnectedError, FaultError, QwerqError
+from .errors import (
+    ClosedError,
+    ConnectError,
+    DisconnectedError,
+    FaultError,
+    QwerqError,
+    copy_to_raise,
+)
 from .frame import FRAME_BYTES_DEFAULT
 from .option_features import V0_1_5
 from .probes import connect_with_probes
@@ -200,27 +207,30 @@ class Connection:
     async def request(self, request: Request) -> tuple[bytes, Session]:
         """Sends a request once connected, and returns the reply and the session it used."""
         if self.closed is not None:
-            raise self.closed
+            raise copy_to_raise(self.closed)
         self.check_loop()
         if request.opcode == opcode.FETCH and self.work.running.is_stopping:
             raise ClosedError()
         self.work.requests[request] = None
         self.wake()
         try:
-            return await request.reply
+            reply = await request.reply
         except asyncio.CancelledError:
             if (
                 request.reply.done()
                 and not request.reply.cancelled()
-                and request.reply.exception() is None
+                and not isinstance(reply := request.reply.result(), QwerqError)
             ):
                 # The reply and the cancellation have come in the same turn of the event loop.
-                payload, session = request.reply.result()
+                payload, session = reply
                 session.orphaned(request.expect, payload)
             raise
         finally:
             if not request.reply.done() or request.reply.cancelled():
                 self._cancel(request)
+        if isinstance(reply, QwerqError):
+            raise copy_to_raise(reply)
+        return reply
 
     def _cancel(self, request: Request) -> None:
         """Cancels a request whose caller has stopped waiting."""

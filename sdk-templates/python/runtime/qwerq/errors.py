@@ -33,6 +33,7 @@ __all__ = [
     "UnconfirmedError",
     "call_lost",
     "checked_count",
+    "copy_to_raise",
     "from_wire",
     "invalid",
     "stale_lease",
@@ -125,6 +126,18 @@ def _restore(kind: type[QwerqError], args: tuple[Any, ...], state: dict[str, Any
     error.args = args
     error.__dict__.update(state)
     return error
+
+
+def copy_to_raise(error: QwerqError) -> QwerqError:
+    """Returns a copy of an error that the client keeps, such as the result of a publish.
+
+    A raised exception refers to the frames that it passes, and so to their local variables. The
+    original would keep them alive, and would collect more each time it is raised.
+    """
+    copy = _restore(type(error), error.args, vars(error))
+    copy.__cause__, copy.__context__ = error.__cause__, error.__context__
+    copy.__suppress_context__ = error.__suppress_context__
+    return copy.with_traceback(error.__traceback__)
 
 
 class RefusedError(QwerqError):

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import sys
+import traceback
 from collections.abc import Awaitable, Callable, Generator
-from typing import TypeVar
+from typing import Any, TypeVar
 from weakref import WeakSet
 
 from .errors import ClosedError
@@ -18,6 +20,7 @@ __all__ = [
     "release_callers",
     "result_of",
     "running_loop",
+    "take_error",
 ]
 
 T = TypeVar("T")
@@ -124,4 +127,19 @@ def running_loop() -> asyncio.AbstractEventLoop | None:
     try:
         return asyncio.get_running_loop()
     except RuntimeError:
+        return None
+
+
+def take_error(task: asyncio.Task[Any]) -> BaseException | None:
+    """Returns the exception of a finished task, or None if it has returned or was cancelled.
+
+    A cancelled task keeps its `CancelledError` until somebody asks for it. That error refers to the
+    task's frames, which form a cycle if one of them refers to the task.
+    """
+    try:
+        return task.exception()
+    except asyncio.CancelledError as cancelled:
+        # Python 3.10 goes on keeping the error, which is the context of this one.
+        if sys.version_info < (3, 11) and cancelled.__context__ is not None:
+            traceback.clear_frames(cancelled.__context__.__traceback__)
         return None

@@ -25,6 +25,7 @@ from .batches import Batching, still_in_order
 from .deadlock import SlotWaits, current_slots
 from .delivery import Message
 from .errors import ClosedError
+from .event_loop import take_error
 from .failure import CANCELLED, limited
 from .hooks import Hooks
 from .key_overlap import RunningKeys
@@ -246,7 +247,7 @@ class Handling:
 
     def _failed(self, task: Task[None]) -> None:
         """The task was cancelled, or the subscription has ended with an error."""
-        error = None if task.cancelled() else task.exception()
+        error = take_error(task)
         if isinstance(error, Exception) and not isinstance(error, ClosedError):
             self._error = self._error or error
             self._subscription.leave()

@@ -59,15 +59,14 @@ class Metrics(Hooks):
         """Records the outcome and duration of a handler call."""
         labels = (("queue", attempt.queue), ("group", attempt.group))
         began = monotonic()
-        error: BaseException | None = None
+        action = action_of(None)
         try:
             await next()
-        except BaseException as raised:
-            error = raised
+        except BaseException as error:
+            action = action_of(error)
             raise
         finally:
             self._handle_seconds[labels].observe(monotonic() - began)
-            action = action_of(error)
             outcome = "snoozed" if action.snooze else OUTCOMES.get(action.opcode, "retried")
             what_became = (*labels, ("outcome", outcome))
             self._handled[what_became] += len(attempt.messages)

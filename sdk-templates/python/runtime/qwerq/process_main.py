@@ -162,8 +162,19 @@ def _load(code: Code) -> Any:
 def _completed(result: Any) -> Any:
     """Runs a coroutine to completion, refuses a generator, and returns other values unchanged."""
     if inspect.isawaitable(result) or inspect.isgenerator(result) or inspect.isasyncgen(result):
-        return _event_loop().run_until_complete(unwrapped(result))
+        errors: list[BaseException] = []
+        result = _event_loop().run_until_complete(_collecting_error(result, errors))
+        if errors:
+            raise errors.pop()
     return result
+
+
+async def _collecting_error(result: Any, errors: list[BaseException]) -> Any:
+    """Keeps an exception out of the task, where it would form a cycle with the handler's frames."""
+    try:
+        return await unwrapped(result)
+    except Exception as error:
+        errors.append(error)
 
 
 @cache

@@ -11,7 +11,7 @@ from collections.abc import Callable, Generator, Sequence
 from typing import Any
 
 from .codec import utf8
-from .errors import QwerqError
+from .errors import QwerqError, copy_to_raise
 from .option_features import Need
 from .publish import Published
 from .report import warn
@@ -132,6 +132,7 @@ class Receipt:
         """Sets the result and wakes the waiter. Only the first call has an effect."""
         if self._result is None:
             self._result = result
+            self.group = None  # it contains this receipt
             if self.unreported is not None and isinstance(result, QwerqError):
                 self.unreported.add(result)
             generation = self._generation
@@ -157,20 +158,23 @@ class Receipt:
         if self.on_check is not None:
             self.on_check(self)
         while self._result is None:
-            if self._waiter is None or self._waiter.done():
-                self._waiter = get_running_loop().create_future()
-            yield from self._waiter
+            yield from self._resolved()
         if isinstance(self._result, QwerqError):
             self._mark_reported()
-            raise self._result
+            raise copy_to_raise(self._result)
         return self._result
 
     async def outcome(self) -> Published | QwerqError:
         """Waits for the result, and returns an error instead of raising it."""
-        try:
-            return await self
-        except QwerqError as error:
-            return error
+        while (result := self.result) is None:
+            await self._resolved()
+        return result
+
+    def _resolved(self) -> Future[None]:
+        """Returns the future that `resolve` completes."""
+        if self._waiter is None or self._waiter.done():
+            self._waiter = get_running_loop().create_future()
+        return self._waiter
 
 
 class Batch:

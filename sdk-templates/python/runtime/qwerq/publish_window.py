@@ -5,7 +5,7 @@ from __future__ import annotations
 from asyncio import Future, get_running_loop
 from collections import deque
 
-from .errors import ClosedError, QwerqError, checked_count
+from .errors import ClosedError, QwerqError, checked_count, copy_to_raise
 
 __all__ = ["Window"]
 
@@ -33,7 +33,7 @@ class Window:
     def try_take(self, messages: int, size: int) -> bool:
         """Acquires capacity if it is available and no other publisher is waiting."""
         if self._closed is not None:
-            raise self._closed
+            raise copy_to_raise(self._closed)
         if (
             self._line
             or self._messages + messages > self.messages_max
@@ -79,7 +79,7 @@ class Window:
         self._closed = error or ClosedError()
         for _, _, ready in self._line:
             if not ready.done():
-                ready.set_exception(self._closed)
+                ready.set_exception(copy_to_raise(self._closed))
         self._line.clear()
 
     def _admit(self) -> None:

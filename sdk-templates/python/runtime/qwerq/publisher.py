@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar, cast
+from weakref import WeakValueDictionary
 
 from .codec import utf8
 from .durations import Duration, seconds
@@ -17,6 +18,7 @@ from .errors import (
     DisconnectedError,
     QwerqError,
     UnconfirmedError,
+    copy_to_raise,
     invalid,
     too_large,
 )
@@ -35,6 +37,9 @@ __all__ = ["Outgoing", "Publisher", "Result", "all_of", "with_places"]
 KEY_BYTES_MAX = 1024
 """The longest idempotency key."""
 
+IDLE_QUEUES_MAX = 1024
+"""The maximum number of buffers that are kept for queues without a pending publish."""
+
 Outgoing = tuple[bytes, PublishOptions]
 """A payload and its publish options."""
 
@@ -52,7 +57,10 @@ class Publisher:
         self._window = connection.work.window
         # Skip hooks that do not override `publish`.
         self._hooks = [hook for hook in hooks if type(hook).publish is not Hooks.publish]
-        self._queues: dict[tuple[str, bytes], PublishQueue] = {}
+        # The buffers by queue and contract. A program may publish to ever new queues, so only the
+        # latest ones outlive their publishes.
+        self._queues: WeakValueDictionary[tuple[str, bytes], PublishQueue] = WeakValueDictionary()
+        self._latest: dict[tuple[str, bytes], PublishQueue] = {}
 
     async def publish(
         self,
@@ -70,7 +78,7 @@ class Publisher:
         if timeout is not None:
             [result] = await self.publish_batch(queue, contract, [(payload, options)], timeout)
             if isinstance(result, QwerqError):
-                raise result
+                raise copy_to_raise(result)
             return result
         receipt = await self._submit(
             self._queue(queue, contract), payload, options, False, retry_keys
@@ -109,7 +117,7 @@ class Publisher:
 
     def known_queue(self, queue: str, contract: bytes) -> PublishQueue | None:
         """Returns the queue's outgoing buffer if it exists. Thread-safe."""
-        return self._queues.get((queue, contract))
+        return self._latest.get((queue, contract))
 
     def needs_retry_key(self, options: PublishOptions) -> bool:
         """Whether an awaited publish gets a retry key.
@@ -130,9 +138,12 @@ class Publisher:
 
     def _queue(self, queue: str, contract: bytes) -> PublishQueue:
         self._connection.check_loop()
-        found = self._queues.get((queue, contract))
+        found = self._latest.get((queue, contract))
         if found is None:
-            found = self._queues[queue, contract] = PublishQueue(queue, contract)
+            found = self._queues.setdefault((queue, contract), PublishQueue(queue, contract))
+            self._latest[queue, contract] = found
+            if len(self._latest) > IDLE_QUEUES_MAX:
+                del self._latest[next(iter(self._latest))]
         return found
 
     async def _submit(
@@ -227,10 +238,10 @@ class Publisher:
             except ClosedError as error:
                 if not receipts:
                     raise
-                receipts.append(error)
+                receipts.append(_known(error))
             except (QwerqError, TypeError) as error:
                 # Others may be under way, and the caller needs to know what became of them.
-                receipts.append(error if isinstance(error, QwerqError) else invalid(str(error)))
+                receipts.append(_known(error))
         for receipt in receipts:
             if isinstance(receipt, Receipt) and receipt.result is None:
                 await receipt.outcome()
@@ -245,7 +256,7 @@ class Publisher:
         try:
             for one in messages:
                 if isinstance(one, QwerqError):
-                    raise one
+                    raise copy_to_raise(one)
                 receipts.append(self._receipt(line, *one))
                 size += len(receipts[-1].item)
             if not receipts:
@@ -273,7 +284,8 @@ class Publisher:
             raise
         errors = [result for result in results if isinstance(result, QwerqError)]
         if errors:
-            raise next((error for error in errors if error.code != "atomic-refused"), errors[0])
+            cause = next((error for error in errors if error.code != "atomic-refused"), errors[0])
+            raise copy_to_raise(cause)
         return [result for result in results if isinstance(result, Published)]
 
     def _receipt(
@@ -303,7 +315,7 @@ class Publisher:
     ) -> Receipt:
         connection = self._connection
         if connection.closed is not None:
-            raise connection.closed
+            raise copy_to_raise(connection.closed)
         needs_key = connection.knows_retry_keys if is_resent else connection.is_cluster
         if needs_key and not (options and options.get("idempotency_key")):
             # In a cluster, a borrow has keys that are not counted yet.
@@ -410,8 +422,9 @@ class _Around:
 
 
 def _known(error: BaseException) -> QwerqError:
+    """Returns the result of a publish that raised `error`, without a reference to its frames."""
     if isinstance(error, QwerqError):
-        return error
+        return copy_to_raise(error).with_traceback(None)
     if isinstance(error, asyncio.CancelledError):
         return UnconfirmedError(False)
     return invalid(str(error) or type(error).__name__)

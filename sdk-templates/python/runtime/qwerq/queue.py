@@ -25,7 +25,7 @@ from .dead_letters import DeadLetter, DeadLetterFilter, Redriven, dead_letters, 
 from .delivery import Message, Source, raw
 from .delivery_decoder import decode_fetched, read_message
 from .durations import Duration, milliseconds, seconds
-from .errors import DecodeError, QwerqError, checked_count, invalid
+from .errors import DecodeError, QwerqError, checked_count, copy_to_raise, invalid
 from .flow_control import DELAY_KEY_BYTES_MAX, checked_text
 from .handling import HandlerOptions, Handling
 from .message_id import MessageId
@@ -295,7 +295,7 @@ class BaseQueue(Generic[T, Group, Body, Records]):
         # A part that cannot be written ends the call before a message waits for it.
         for one in self._outgoing(messages, NO_OPTIONS):
             if isinstance(one, QwerqError):
-                raise one
+                raise copy_to_raise(one)
             outgoing.append(one)
         options["delay"], options["parts"] = (
             deadline,
@@ -306,7 +306,7 @@ class BaseQueue(Generic[T, Group, Body, Records]):
             queue.name, queue._fingerprint, queue._encode(message), options, timeout
         )
         if waiting.dead_lettered is not None:
-            raise waiting.dead_lettered
+            raise copy_to_raise(waiting.dead_lettered)
         named: list[Outgoing] = [
             (
                 payload,

@@ -189,12 +189,13 @@ class Request:
         self.is_cancelled = False
         # The id under which the present connection has it.
         self.id: int | None = None
-        self.reply: Future[tuple[bytes, Session]] = get_running_loop().create_future()
+        # An error is a result, so that the future never refers to the frames of its caller.
+        self.reply: Future[tuple[bytes, Session] | QwerqError] = get_running_loop().create_future()
 
     def fail(self, error: QwerqError) -> None:
         """Fails the request with `error`."""
         if not self.reply.done():
-            self.reply.set_exception(error)
+            self.reply.set_result(error)
 
     def answered(self, session: Session, frame: Frame) -> None:
         """See `Sent`."""

@@ -16,6 +16,7 @@ from .codec import utf8
 from .delivery import Decode
 from .delivery_decoder import Deliver
 from .errors import ClosedError, DecodeError, QwerqError
+from .event_loop import take_error
 from .failure import INTERNAL, handler_error, is_relayed_fault
 from .hooks import Hooks, run_around
 from .option_features import Need
@@ -244,6 +245,8 @@ class Responder:
         task.add_done_callback(self._finished)
 
     def _finished(self, task: asyncio.Task[None]) -> None:
+        if task.cancelled():
+            take_error(task)
         self._running.discard(task)
         self._connection.handlers.discard(task)
         while self._line and len(self._running) < self._concurrency:

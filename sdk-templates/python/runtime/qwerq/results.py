@@ -41,7 +41,10 @@ def returning(
         if value is None:
             return
         if isinstance(value, (Reject, Retry, Snooze)):
-            raise value
+            try:
+                raise value
+            finally:
+                del value  # its trace refers to this call
         try:
             result = writer.encode(value)
             if len(result) > RESULT_BYTES_MAX:

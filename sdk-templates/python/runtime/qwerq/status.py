@@ -129,3 +129,4 @@ async def _within(work: Coroutine[Any, Any, R], limit: float) -> R | None:
         return task.result() if task.done() else None
     finally:
         task.cancel()
+        del task  # the trace of its exception refers to this call

@@ -94,39 +94,43 @@ async def in_thread(threads: Threads | None, function: Callable[[Any], Any], arg
     the event loop.
     """
     loop, context = asyncio.get_running_loop(), copy_context()
+    # An exception refers to the frames that it has passed, and they refer to this list. It is
+    # always emptied, so that the handler's local variables need not wait for the cycle collector.
+    outcome: list[Result] = []
+    awaited: Future[None] = loop.create_future()
+    has_returned = False
+    # For a caller that is cancelled before that.
+    returned: Future[None] | None = None
+
+    def tell() -> None:
+        nonlocal has_returned
+        has_returned = True
+        if not awaited.done():
+            awaited.set_result(None)
+            return
+        outcome.clear()
+        if returned is not None:
+            returned.set_result(None)
+
+    def job() -> None:
+        if not awaited.cancelled():
+            outcome.append(context.run(_result, function, argument))
+        call_soon(loop, tell)
+
     if threads is None:
-        result, error = await loop.run_in_executor(
-            None, lambda: context.run(_result, function, argument)
-        )
+        loop.run_in_executor(None, job)
     else:
-        awaited: Future[Result] = loop.create_future()
-        has_returned = False
-        # For a caller that is cancelled before that.
-        returned: Future[None] | None = None
-
-        def tell(outcome: Result) -> None:
-            nonlocal has_returned
-            has_returned = True
-            if not awaited.done():
-                awaited.set_result(outcome)
-            elif returned is not None:
-                returned.set_result(None)
-
-        def job() -> None:
-            call_soon(
-                loop,
-                tell,
-                (None, None) if awaited.cancelled() else context.run(_result, function, argument),
-            )
-
         threads.pool.submit(job)
-        try:
-            result, error = await awaited
-        except asyncio.CancelledError:
-            if not has_returned:
-                returned = loop.create_future()
-                threads.abandon(returned, argument)
-            raise
+    try:
+        await awaited
+    except asyncio.CancelledError:
+        outcome.clear()
+        if threads is not None and not has_returned:
+            returned = loop.create_future()
+            threads.abandon(returned, argument)
+        raise
+
+    result, error = outcome.pop()
     if error is None:
         return result
     try:
@@ -141,7 +145,9 @@ def frames_in_thread(waiting: FrameType) -> list[FrameType]:
     """
     if waiting.f_code is in_thread.__code__:
         argument = waiting.f_locals["argument"]
-        for innermost in sys._current_frames().values():
+        by_thread = sys._current_frames()
+        by_thread.pop(threading.get_ident(), None)  # this frame must not refer to itself
+        for innermost in by_thread.values():
             frames: list[FrameType] = []
             frame: FrameType | None = innermost
             while frame is not None:

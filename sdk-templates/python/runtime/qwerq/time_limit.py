@@ -27,7 +27,10 @@ async def limited(work: Awaitable[T], limit: float) -> T:
             await asyncio.wait([task])
     if not done and task.cancelled():
         raise asyncio.TimeoutError()
-    return task.result()
+    try:
+        return task.result()
+    finally:
+        del task, done, work  # the trace of the task's exception refers to this call
 
 
 async def within(event: asyncio.Event, limit: float) -> bool:

@@ -3,8 +3,6 @@
 
 #![expect(clippy::unwrap_used, reason = "tests panic when something is not as scripted")]
 
-use std::alloc::{GlobalAlloc, Layout, System};
-use std::cell::Cell;
 use std::future::pending;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -281,54 +279,6 @@ async fn each_message_has_a_task_of_its_own_without_the_context_of_others() {
     peer.deliver(number, [1, 2]).await;
     assert_eq!(settled(&mut peer, Opcode::Nack).await.reason, "the handler panicked: as scripted");
     assert_eq!(seqs(&settled(&mut peer, Opcode::Ack).await), [2]);
-}
-
-thread_local!(static ALLOCATED: Cell<isize> = const { Cell::new(0) });
-
-/// Counts the bytes that each thread has allocated and not freed.
-struct Counting;
-
-#[global_allocator]
-static COUNTING: Counting = Counting;
-
-#[expect(
-    unsafe_code,
-    reason = "the trait is unsafe to implement; every call goes to the system's allocator \
-        unchanged"
-)]
-unsafe impl GlobalAlloc for Counting {
-    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        ALLOCATED.set(ALLOCATED.get().wrapping_add_unsigned(layout.size()));
-        unsafe { System.alloc(layout) }
-    }
-
-    unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
-        ALLOCATED.set(ALLOCATED.get().wrapping_sub_unsigned(layout.size()));
-        unsafe { System.dealloc(pointer, layout) }
-    }
-}
-
-#[qwerq::consumer("orders", timeout = "1h")]
-async fn archive(_order: Raw) -> Result<(), Failure> {
-    Ok(())
-}
-
-#[tokio::test(start_paused = true)]
-async fn memory_stays_flat_over_a_backlog_and_over_waits_that_time_out() {
-    const ROUNDS: u64 = 4_000;
-    let (client, mut peer, _broker) = connected().await;
-    let (idle, _) = tokio::join!(client.consume("idle", ConsumeOptions::new()), peer.consume_ack());
-    let mut idle = idle.unwrap();
-    let number = start(App::new(client).worker(archive), &mut peer).await;
-    let mut least = [isize::MAX; 4];
-    for seq in 0..ROUNDS {
-        peer.deliver(number, [seq]).await;
-        assert!(tokio::time::timeout(Duration::from_millis(1), idle.next()).await.is_err());
-        settled(&mut peer, Opcode::Ack).await;
-        let quarter = &mut least[usize::try_from(seq * 4 / ROUNDS).unwrap()];
-        *quarter = ALLOCATED.get().min(*quarter);
-    }
-    assert!(least[3] - least[1] < 16 * 1024, "{least:?}");
 }
 
 mod groups {

@@ -20,6 +20,7 @@ mod flow_control;
 mod handlers;
 mod hooks;
 mod hygiene;
+mod leaks;
 mod log;
 mod macros;
 #[cfg(feature = "otel")]

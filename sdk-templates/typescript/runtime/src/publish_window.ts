@@ -77,7 +77,10 @@ export class Window {
           forget();
           resolve();
         },
-        fail: reject,
+        fail: (error) => {
+          forget();
+          reject(error);
+        },
       };
       const forget = onAbort(signal, abort);
       this.#waiting.add(waiter);

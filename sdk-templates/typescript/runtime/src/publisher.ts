@@ -47,11 +47,11 @@ export interface OutMessage {
 /** Publishes for one client. */
 export class Publisher {
   /** What a cancel waits for. */
-  readonly unanswered: Unanswered = new Unanswered();
+  readonly unanswered: Unanswered = new Unanswered((queue) => this.#batchers.delete(queue));
   readonly #connection: Connection;
   readonly #window: Window;
   /** By queue, then by contract: those of generated code are one object each. */
-  readonly #batchers = new Map<string, Map<Uint8Array, Batcher>>();
+  readonly #batchers = new Map<string, WeakMap<Uint8Array, Batcher>>();
   /** One timer for all publishes. */
   #watch: ReturnType<typeof setTimeout> | undefined;
 
@@ -186,7 +186,7 @@ export class Publisher {
   #batcher(queue: string, contract: Uint8Array): Batcher {
     let batchers = this.#batchers.get(queue);
     if (batchers === undefined) {
-      batchers = new Map();
+      batchers = new WeakMap();
       this.#batchers.set(queue, batchers);
     }
     let batcher = batchers.get(contract);

@@ -272,14 +272,20 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
       running.end();
       handlers.changed();
     };
+    // The loop has no variable for the message, because that would keep it until the next one arrives.
+    const start = (message: Delivery<T> | undefined): boolean => {
+      if (message !== undefined) {
+        busy += 1;
+        work(message, done);
+      }
+      return message !== undefined;
+    };
+    const startNow = (): boolean => start(this.#takeNow(handlers));
     for (;;) {
-      const message = this.#takeNow(handlers) ?? (await this.#pull(handlers)).value;
-      if (message === undefined) {
+      if (!startNow() && !(await this.#pull(handlers).then(({ value }) => start(value)))) {
         this.#options.gate?.cancel();
         break;
       }
-      busy += 1;
-      work(message, done);
       while (busy >= most || (handlers.isPaused && !this.#over)) {
         if (handlers.isPaused) {
           this.#options.gate?.cancel();

@@ -246,6 +246,14 @@ impl Shared {
         contract: Option<[u8; 32]>,
     ) -> Arc<PublishQueue> {
         let mut publish_queues = self.publish_queues.lock();
+        // A program may publish to ever new queues. Before the map grows, drop those that have
+        // neither a publisher nor a pending publish.
+        if publish_queues.len() == publish_queues.capacity() {
+            publish_queues.retain(|_, publish_queue| Arc::strong_count(publish_queue) > 1);
+            let in_use = publish_queues.len();
+            publish_queues.reserve(in_use);
+        }
+
         let destination = (queue.to_owned(), contract);
         Arc::clone(
             publish_queues
