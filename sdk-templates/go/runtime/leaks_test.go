@@ -27,6 +27,20 @@ func count[T any](c *census, object *T) *T {
 	return object
 }
 
+// collectGarbage also frees the functions of stopped timers. The runtime keeps those until they make
+// up a quarter of a processor's timers, so the caller must run with one processor.
+func collectGarbage() {
+	timers := make([]*time.Timer, 100)
+	for i := range timers {
+		timers[i] = time.AfterFunc(time.Hour, func() {})
+	}
+	for _, timer := range timers {
+		timer.Stop()
+	}
+	runtime.Gosched()
+	runtime.GC()
+}
+
 // heavyError stands for the data of a failed job.
 type heavyError struct{ _ [1024]byte }
 
@@ -151,6 +165,7 @@ func (s *leakScene) reconnect() {
 
 func TestNoOutcomeOfAJobACallOrAPublishLeavesAnythingBehind(t *testing.T) {
 	const rounds = 5
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	s := &leakScene{broker: newScripted(t), waiting: make(chan struct{})}
 	s.client, s.peer = s.broker.dial(WithLogger(slog.New(slog.DiscardHandler)))
 	runs(t, s.worker())
@@ -166,7 +181,7 @@ func TestNoOutcomeOfAJobACallOrAPublishLeavesAnythingBehind(t *testing.T) {
 	}
 
 	// Handlers return, and cleanups run, some time after their results are sent.
-	for deadline := time.Now().Add(waitTimeout); s.alive.Load() > 0 || runtime.NumGoroutine() > goroutines; runtime.GC() {
+	for deadline := time.Now().Add(waitTimeout); s.alive.Load() > 0 || runtime.NumGoroutine() > goroutines; collectGarbage() {
 		if time.Now().After(deadline) {
 			t.Fatalf("%d objects and %d more goroutines are alive", s.alive.Load(), runtime.NumGoroutine()-goroutines)
 		}
