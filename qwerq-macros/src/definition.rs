@@ -8,7 +8,7 @@ use crate::casing;
 use crate::lock::schema::{Enum, Field, Message};
 use crate::lock::{Lock, LockedContract};
 use crate::outline::Scope;
-use crate::suggestion::{self, INFER};
+use crate::suggestion::{self, remedy};
 
 /// A message or an enum of a contract.
 #[derive(Debug)]
@@ -179,7 +179,7 @@ impl<'l, T: Named> Definition<'l, T> {
                 let hint = suggestion::hint(&full, names.iter().copied());
                 Err(syn::Error::new(
                     name.span(),
-                    format!("no {} `{full}` in {}; {hint}\n{INFER}", T::WHAT, lock.shown()),
+                    format!("no {} `{full}` in {}; {hint}\n{}", T::WHAT, lock.shown(), remedy()),
                 ))
             }
             [(one, _), (other, _), ..] => {

@@ -20,7 +20,7 @@ use crate::lock::Lock;
 use crate::lock::schema::Enum;
 use crate::member::{cfgs, is_qwerq, qwerq_arguments};
 use crate::renumbering;
-use crate::suggestion::{self, INFER};
+use crate::suggestion::{self, remedy};
 
 /// `#[qwerq::enumeration("shop.v1.Status")]`
 pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
@@ -270,6 +270,6 @@ fn unknown(
     let hint = suggestion::hint(own, names.iter().map(String::as_str));
     errors.on(
         &variant.ident,
-        format!("there is no value for `{own}` in {}; {hint}\n{INFER}", definition.shown),
+        format!("there is no value for `{own}` in {}; {hint}\n{}", definition.shown, remedy()),
     );
 }

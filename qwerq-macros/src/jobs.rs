@@ -80,7 +80,11 @@ fn bind<'j>(
     let routers = lock.routers();
     let Some(contracts) = routers.get(name.as_str()) else {
         let hint = suggestion::hint(&name, routers.keys().copied());
-        let advice = "if it is new, declare it with `jobs` in qwerq.toml and run `qwer-q gen`";
+        let advice = if suggestion::gen_infers() {
+            suggestion::GEN
+        } else {
+            "if it is new, declare it with `jobs` in qwerq.toml and run `qwer-q gen`"
+        };
         errors.on(router, format!("no router `{name}` in {}; {hint}\n{advice}", lock.shown()));
         return Vec::new();
     };
@@ -93,7 +97,10 @@ fn bind<'j>(
         let own = method.name.unraw().to_string();
         if !expected.contains(&own) {
             let hint = suggestion::hint(&own, expected.iter().map(String::as_str));
-            errors.on(&method.name, format!("router `{name}` has no job `{own}`; {hint}"));
+            errors.on(
+                &method.name,
+                format!("router `{name}` has no job `{own}`; {hint}{}", gen_hint()),
+            );
         }
     }
 
@@ -109,12 +116,18 @@ fn bind<'j>(
                 router,
                 format!(
                     "missing handler for job `{queue}`: add a method `{expected}` that takes \
-                     {message_type} and returns {result}"
+                     {message_type} and returns {result}{}",
+                    gen_hint()
                 ),
             );
         }
     }
     jobs
+}
+
+/// Returns a line that ends an error about a job, if `gen` updates the router from its trait.
+fn gen_hint() -> String {
+    if suggestion::gen_infers() { format!("\n{}", suggestion::GEN) } else { String::new() }
 }
 
 fn method_name(contract: &LockedContract) -> String {

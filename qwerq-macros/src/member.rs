@@ -14,7 +14,7 @@ use crate::diagnostics::{Diagnostics, code};
 use crate::lock::schema::{Field, Message};
 use crate::prost_attribute::ProstAttribute;
 use crate::serde_default;
-use crate::suggestion::{self, INFER};
+use crate::suggestion::{self, remedy};
 
 /// One field or variant.
 pub(crate) struct Member<'i> {
@@ -242,7 +242,7 @@ impl<'i> Member<'i> {
         let hint = suggestion::hint(&own, names.iter().map(String::as_str));
         self.on_name(
             errors,
-            format!("there is no field {number}`{own}` in {shown}; {hint}\n{INFER}"),
+            format!("there is no field {number}`{own}` in {shown}; {hint}\n{}", remedy()),
         );
     }
 

@@ -20,7 +20,7 @@ use crate::own_types::Layout;
 use crate::prost_attribute::ProstType;
 use crate::rust_type::name_self;
 use crate::slot::{Content, Slot};
-use crate::suggestion::INFER;
+use crate::suggestion::remedy;
 use crate::untagged::{self, Untagged};
 use crate::{data_enum, defaults, field_check, subset};
 
@@ -464,7 +464,10 @@ pub(crate) fn missing(
         let what = format!("the {owner} lacks {} of {}", lacks.join(", "), definition.shown);
         errors.on(
             ident,
-            format!("{what}\nadd the missing fields, or use `subset` if the {owner} is only read\n{INFER}"),
+            format!(
+                "{what}\nadd the missing fields, or use `subset` if the {owner} is only read\n{}",
+                remedy()
+            ),
         );
     }
 }

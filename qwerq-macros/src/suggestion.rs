@@ -1,8 +1,35 @@
 //! Hints for compile errors about an unknown name: "did you mean", and how to write its contract.
 
-/// The remedy for a queue, type or field that exists only in Rust.
-pub(crate) const INFER: &str = "to write the contract from your Rust types, run `qwer-q contract \
-    infer --rust src --out proto/jobs.proto`, then `qwer-q gen`";
+use std::path::{Path, PathBuf};
+use std::{env, fs};
+
+use toml::de::{DeTable, DeValue};
+
+/// The remedy for anything that exists only in Rust, if `gen` infers the contracts.
+pub(crate) const GEN: &str = "to update the contracts from your Rust code, run `qwer-q gen`";
+
+/// The same remedy in a project without an `[[infer]]` table.
+const INFER: &str = "to write the contract from your Rust types, run `qwer-q contract infer --rust \
+    src --out proto/jobs.proto`, then `qwer-q gen`";
+
+/// Returns the remedy for a queue, type or field that exists only in Rust.
+pub(crate) fn remedy() -> &'static str {
+    if gen_infers() { GEN } else { INFER }
+}
+
+/// Returns whether the nearest `qwerq.toml` has an `[[infer]]` table for Rust sources.
+pub(crate) fn gen_infers() -> bool {
+    let root = env::var_os("CARGO_MANIFEST_DIR").map_or_else(PathBuf::new, PathBuf::from);
+    let read = |folder: &Path| fs::read_to_string(folder.join("qwerq.toml")).ok();
+    root.ancestors().find_map(read).is_some_and(|config| has_rust_table(&config))
+}
+
+fn has_rust_table(config: &str) -> bool {
+    let Ok(config) = DeTable::parse(config) else { return false };
+    let tables = config.get_ref().get("infer").map(toml::Spanned::get_ref);
+    let Some(DeValue::Array(tables)) = tables else { return false };
+    tables.iter().any(|table| table.get_ref().get("rust").is_some())
+}
 
 /// Returns the closest candidate, if at most a third of its characters differ.
 pub(crate) fn nearest<'c>(
@@ -59,6 +86,14 @@ fn distance(from: &str, to: &str) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_an_infer_table_for_rust_makes_gen_enough() {
+        assert!(has_rust_table("[[infer]]\njson_schema = 'a.json'\n[[infer]]\nrust = 'src'\n"));
+        assert!(has_rust_table("\u{feff}infer = [{ rust = ['src'] }]\r\n"));
+        assert!(!has_rust_table("[[infer]]\njson_schema = 'a.json'\n"));
+        assert!(!has_rust_table("# [[infer]]\nfrom = 'proto'\n"));
+    }
 
     #[test]
     fn only_a_similar_name_is_suggested() {

@@ -21,6 +21,8 @@ mod dev;
 mod import_paths;
 // `[[infer]]`: contracts that follow Rust types and JSON Schemas.
 mod inference;
+// `[[infer]]`: services and routers that follow Rust traits.
+mod inferred_services;
 // `qwer-q init`.
 mod init;
 // Which files `gen` reads: buf workspaces, images, installed packages and bundled types.

@@ -23,7 +23,7 @@ use sha2::{Digest, Sha256};
 use syn::LitStr;
 
 use self::schema::{Enum, File, Message};
-use crate::suggestion::{self, INFER};
+use crate::suggestion::{self, GEN, gen_infers, remedy};
 
 /// The name of the lock file.
 const LOCK: &str = "qwerq.lock";
@@ -103,13 +103,10 @@ impl Lock {
             let hint =
                 suggestion::hint(&name, self.contracts.iter().map(|contract| &*contract.queue));
             let what = format!("no contract of queue `{name}` in {}; {hint}", self.shown());
-            syn::Error::new(
-                queue.span(),
-                format!(
-                    "{what}\nif the queue is new, run `qwer-q gen` to add its contract to the \
-                     lock file\n{INFER}"
-                ),
-            )
+            let advice = advice(
+                "if the queue is new, run `qwer-q gen` to add its contract to the lock file",
+            );
+            syn::Error::new(queue.span(), format!("{what}\n{advice}"))
         })
     }
 
@@ -284,8 +281,8 @@ impl Location {
             let nowhere =
                 format!("there is no {LOCK} in {} or a folder above it", folder.display());
             format!(
-                "{nowhere}\n{CREATE_HINT}\n{INFER}\nif it is elsewhere, set `schema = \
-                \"path/to/{LOCK}\"`"
+                "{nowhere}\n{}\nif it is elsewhere, set `schema = \"path/to/{LOCK}\"`",
+                advice(CREATE_HINT)
             )
         })
     }
@@ -299,13 +296,19 @@ impl Location {
         }
         Err(format!(
             "there is no lock at {shown}; the path is relative to the folder of \
-             Cargo.toml\n{CREATE_HINT}\n{INFER}"
+             Cargo.toml\n{}",
+            advice(CREATE_HINT)
         ))
     }
 
     fn descriptors(&self) -> PathBuf {
         self.path.with_file_name(DESCRIPTORS)
     }
+}
+
+/// Returns `hint`, and how to infer a contract. If `gen` infers it, that one command is enough.
+fn advice(hint: &str) -> String {
+    if gen_infers() { GEN.to_owned() } else { format!("{hint}\n{}", remedy()) }
 }
 
 fn sha256_hex(bytes: &[u8]) -> String {

@@ -29,7 +29,7 @@ pub(crate) struct Inferred {
     pub(crate) failure: Option<Failure>,
 }
 
-/// Whether [`Inferred::update`] may remove a field or an enum value.
+/// Whether [`Inferred::update`] may remove a field, an enum value or an rpc.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Removals {
     Write,

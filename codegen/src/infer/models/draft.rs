@@ -1,4 +1,4 @@
-//! The messages and enums that a model needs, before their members have numbers.
+//! The messages, enums and services that a model needs, before their members have numbers.
 
 use crate::diagnostic::Diagnostic;
 
@@ -9,6 +9,7 @@ pub(super) struct Draft {
     pub(super) is_rust: bool,
     pub(super) types: Vec<DraftType>,
     pub(super) queues: Vec<DraftQueue>,
+    pub(super) services: Vec<DraftService>,
     /// The name of each skipped queue, and the reason.
     pub(super) skipped: Vec<(String, &'static str)>,
     /// The names of the annotated Rust types that were skipped.
@@ -30,6 +31,27 @@ pub(super) struct DraftQueue {
     pub(super) name: String,
     /// The keys `message`, `reply` and `result` of its `[[queue]]` table.
     pub(super) types: Vec<(&'static str, String)>,
+}
+
+/// A service or router.
+#[derive(Debug)]
+pub(super) struct DraftService {
+    /// The name without the package.
+    pub(super) name: String,
+    pub(super) full_name: String,
+    pub(super) doc: String,
+    /// The start of its queues' names.
+    pub(super) prefix: String,
+    pub(super) is_router: bool,
+    pub(super) rpcs: Vec<DraftRpc>,
+}
+
+#[derive(Debug)]
+pub(super) struct DraftRpc {
+    pub(super) name: String,
+    pub(super) doc: String,
+    /// The request and the reply, or `None` if only the .proto file knows them.
+    pub(super) types: Option<[Element; 2]>,
 }
 
 /// A message or enum.

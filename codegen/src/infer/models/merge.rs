@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::draft::{Draft, DraftType, Element, FieldType, Label, Member, plain_scalar, split_name};
 use super::editor::{Editor, block, comment};
+use super::merge_services::ServiceMerge;
 use super::numbers::Numbers;
 use super::outline::{Declared, DeclaredMember, Outline};
 use super::project::Project;
@@ -55,7 +56,16 @@ pub(super) fn merge(
         let body = merge.body(path, declared);
         merge.editor.append(&declared.span, &body);
     }
-    let new_types = merge.new_types_in("");
+    let mut new_types = merge.new_types_in("");
+    let mut services = ServiceMerge {
+        outline,
+        project,
+        editor: &mut merge.editor,
+        imports: &mut merge.imports,
+        changes: merge.changes,
+        removed: &mut merge.removed,
+    };
+    new_types += &services.merge(&draft.services);
     merge.add_imports();
 
     let mut text = merge.editor.finish();

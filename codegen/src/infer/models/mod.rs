@@ -2,7 +2,7 @@
 //!
 //! `rust` and `json_schema` turn a model into a `draft`, and learn from `history` which fields are
 //! new. `merge` applies the draft to the existing file, which `outline` reads and `editor` changes,
-//! and `numbers` numbers the new members.
+//! and `numbers` numbers the new members. `merge_services` does the same for services.
 //! `project` declares the queues. The result is compiled, and the caller writes the files.
 
 mod draft;
@@ -11,6 +11,7 @@ mod history;
 mod json_schema;
 mod locked_types;
 mod merge;
+mod merge_services;
 mod numbers;
 mod outline;
 mod project;
@@ -65,13 +66,13 @@ pub struct Plan {
     pub findings: Diagnostics,
     /// Those of the findings that name a field whose type cannot hold the model's values.
     pub mismatches: Diagnostics,
-    /// The fields and enum values that the plan removes, such as `Order.note`.
+    /// The fields, enum values and rpcs that the plan removes, such as `Order.note`.
     pub removed: Vec<String>,
     /// Those of the findings that name a part of the model that the contract lacks.
     pub omissions: Diagnostics,
     /// The finding about objects that a schema leaves open, as most generators do by default.
     pub open_objects: Option<Diagnostic>,
-    /// The top-level messages and enums that the model defines.
+    /// The top-level messages, enums and services that the model defines.
     pub types: Vec<String>,
     /// Whether the .proto file is missing, although the lock was made from it.
     pub is_rebuilt: bool,
@@ -87,7 +88,7 @@ pub struct FileUpdate {
     pub contents: String,
 }
 
-/// Infers the contracts of the `#[qwerq::queue]` items in these files and folders.
+/// Infers the contracts of the queues, services and routers in these files and folders.
 ///
 /// # Errors
 /// Fails if a field's type is unknown, a change may be a rename, or a file is invalid.
@@ -212,7 +213,7 @@ impl<'a> Target<'a> {
             if proto != outline.text {
                 updates.extend(self.file.update(&proto));
             }
-            updates.extend(self.project.declare(&draft.queues, &mut changes, &mut findings));
+            updates.extend(self.project.declare(&draft, &mut changes, &mut findings));
         }
         if findings.has_errors() {
             return Err(findings);
@@ -220,7 +221,12 @@ impl<'a> Target<'a> {
 
         self.compile(&proto)?;
         let paths = draft.types.into_iter().map(|drafted| drafted.path);
-        let types = paths.filter(|path| !path.contains('.')).collect();
+        let mut types: Vec<String> = paths.filter(|path| !path.contains('.')).collect();
+        for service in draft.services {
+            if outline.services.get(&service.name).is_none_or(|declared| declared.is_inferred) {
+                types.push(service.name);
+            }
+        }
         let is_rebuilt = !self.path().exists() && self.project.has_locked(self.path());
         Ok(Plan {
             proto,

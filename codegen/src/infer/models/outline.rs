@@ -13,6 +13,9 @@ use crate::descriptor::qualified;
 /// Declarations that are nested more deeply are ignored. The compiler refuses them.
 const DEPTH_MAX: usize = 64;
 
+/// The comment inside a service that was inferred, and therefore follows its trait.
+pub(super) const INFERRED_MARKER: &str = "qwer-q updates this service from its Rust trait";
+
 /// The declarations of a file. Positions are byte offsets in `text`.
 #[derive(Debug, Default)]
 pub(super) struct Outline {
@@ -24,6 +27,27 @@ pub(super) struct Outline {
     pub(super) header_end: usize,
     /// The messages and enums, by their name without the package.
     pub(super) types: BTreeMap<String, Declared>,
+    /// The services, by their name without the package.
+    pub(super) services: BTreeMap<String, DeclaredService>,
+}
+
+#[derive(Debug)]
+pub(super) struct DeclaredService {
+    pub(super) span: Range<usize>,
+    pub(super) rpcs: Vec<DeclaredRpc>,
+    /// Whether it has the [`INFERRED_MARKER`].
+    pub(super) is_inferred: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct DeclaredRpc {
+    pub(super) name: String,
+    /// The request and the reply, as they are written.
+    pub(super) types: [String; 2],
+    pub(super) is_streaming: bool,
+    pub(super) span: Range<usize>,
+    /// The statement without its options and its `;`.
+    pub(super) signature: Range<usize>,
 }
 
 /// A message or enum.
@@ -54,6 +78,8 @@ pub(super) struct DeclaredMember {
 /// The words of a statement up to its `;` or `{`, and the tokens inside its braces.
 struct Statement<'a> {
     words: Vec<&'a str>,
+    /// The end of the last word.
+    words_end: usize,
     body: Option<&'a [Token]>,
     span: Range<usize>,
 }
@@ -66,6 +92,10 @@ impl Outline {
                 ["syntax", "=", syntax] => outline.is_proto3 = unquote(syntax) == "proto3",
                 ["package", name @ ..] => outline.package = name.concat(),
                 ["import", .., file] => outline.imports.push(unquote(file)),
+                ["service", name] => {
+                    outline.services.insert((*name).to_owned(), service(&text, &statement));
+                    continue;
+                }
                 _ => {
                     outline.declare(&text, "", &statement);
                     continue;
@@ -98,6 +128,14 @@ impl Outline {
             ty.element = Element::Local(path);
         }
         Some(ty)
+    }
+
+    /// Returns the type that a name refers to at the top level of the file.
+    pub(super) fn element(&self, name: &str) -> Element {
+        match self.resolve("", name) {
+            Some(path) => Element::Local(path),
+            None => Element::Named(name.trim_start_matches('.').to_owned()),
+        }
     }
 
     fn resolve(&self, mut scope: &str, name: &str) -> Option<String> {
@@ -183,6 +221,7 @@ fn statements<'a>(text: &'a str, tokens: &'a [Token]) -> Vec<Statement<'a>> {
             let head = &tokens[first..open.unwrap_or(at)];
             statements.push(Statement {
                 words: head.iter().map(|word| &text[word.start..word.end]).collect(),
+                words_end: head.last().unwrap_or(token).end,
                 body: open.take().map(|open| &tokens[open + 1..at]),
                 span: tokens[first].start..token.end,
             });
@@ -190,6 +229,28 @@ fn statements<'a>(text: &'a str, tokens: &'a [Token]) -> Vec<Statement<'a>> {
         }
     }
     statements
+}
+
+fn service(text: &str, statement: &Statement<'_>) -> DeclaredService {
+    let inner = statements(text, statement.body.unwrap_or_default());
+    DeclaredService {
+        span: statement.span.clone(),
+        rpcs: inner.iter().filter_map(rpc).collect(),
+        is_inferred: text[statement.span.clone()].contains(INFERRED_MARKER),
+    }
+}
+
+fn rpc(statement: &Statement<'_>) -> Option<DeclaredRpc> {
+    let ["rpc", name, "(", rest @ .., ")"] = statement.words.as_slice() else { return None };
+    let between = rest.windows(3).position(|words| words == [")", "returns", "("])?;
+    let types = [&rest[..between], &rest[between + 3..]];
+    Some(DeclaredRpc {
+        name: (*name).to_owned(),
+        types: types.map(<[&str]>::concat),
+        is_streaming: types.iter().any(|words| matches!(words, ["stream", _, ..])),
+        span: statement.span.clone(),
+        signature: statement.span.start..statement.words_end,
+    })
 }
 
 fn member(statement: &Statement<'_>, oneof: Option<&str>) -> Option<DeclaredMember> {

@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use heck::ToSnakeCase;
 use prost_reflect::DescriptorPool;
 
 use super::FileUpdate;
-use super::draft::DraftQueue;
+use super::draft::{Draft, DraftQueue, DraftService};
 use super::locked_types;
 use super::outline::Outline;
 use super::text_file::TextFile;
@@ -39,6 +40,25 @@ pub(super) struct Project {
     downloaded: BTreeSet<String>,
     /// The import path for each type of the other .proto files, by full name.
     other_types: BTreeMap<String, String>,
+    /// The services of the other .proto files, by full name.
+    pub(super) other_services: BTreeMap<String, ServiceFile>,
+    /// The services of the inferred file, by full name.
+    own_services: BTreeMap<String, ServiceFile>,
+}
+
+/// A service, and the file that defines it.
+pub(super) struct ServiceFile {
+    /// The file's import path.
+    pub(super) file: String,
+    pub(super) rpcs: Vec<String>,
+}
+
+/// A `[[queue]]` table with the key `service` or `jobs`.
+#[derive(Clone, Copy)]
+pub(super) struct ServiceTable<'a> {
+    /// The full name of the service.
+    pub(super) service: &'a str,
+    pub(super) is_router: bool,
 }
 
 impl Project {
@@ -65,8 +85,14 @@ impl Project {
 
         project.import_dirs = folder::import_dirs(&dir, &includes, &project.config);
         for (import, file) in folder::inputs(&dir, &includes, &project.config) {
-            if real_path(&file) != out {
-                project.read_types(&import, &file);
+            let Some(outline) = read_outline(&file) else { continue };
+            if real_path(&file) == out {
+                project.own_services.extend(services(&outline, &import));
+                continue;
+            }
+            project.other_services.extend(services(&outline, &import));
+            for name in outline.types.keys() {
+                project.other_types.insert(qualified(&outline.package, name), import.clone());
             }
         }
 
@@ -84,21 +110,6 @@ impl Project {
         self.file = TextFile::read_or_empty(path)?;
         self.config = Config::of(path, Ok(self.file.text.clone()))?.unwrap_or_default();
         Ok(())
-    }
-
-    fn read_types(&mut self, import: &str, path: &Path) {
-        if path.extension().is_none_or(|extension| extension != "proto") {
-            return;
-        }
-        // `gen` reports a file that is unreadable or invalid.
-        let mut text = saved_text::plain(&fs::read(path).unwrap_or_default());
-        if has_cr_line_ends(&text) {
-            text = text.replace('\r', "\n");
-        }
-        let outline = Outline::read(text);
-        for name in outline.types.keys() {
-            self.other_types.insert(qualified(&outline.package, name), import.to_owned());
-        }
     }
 
     fn read_lock(&mut self) {
@@ -154,8 +165,69 @@ impl Project {
         }
         // A table without a contract or options refers to another project's queue.
         let is_reference = self.table(queue).is_some_and(|table| table.options.is_empty());
-        let is_rpc = self.config.queues().iter().any(|table| is_rpc_queue(table, queue));
-        is_reference || is_rpc || self.downloaded.contains(queue)
+        is_reference || self.is_rpc_queue(queue) || self.downloaded.contains(queue)
+    }
+
+    fn is_rpc_queue(&self, queue: &str) -> bool {
+        let Some((prefix, method)) = queue.rsplit_once('.') else { return false };
+        let Some(ServiceTable { service, is_router }) = self.service_table(prefix) else {
+            return false;
+        };
+        // Events may share the prefix of a service, as in `teams.created`.
+        match self.own_services.get(service).or(self.other_services.get(service)) {
+            Some(found) if !is_router => found.rpcs.iter().any(|rpc| rpc.to_snake_case() == method),
+            _ => true,
+        }
+    }
+
+    /// Whether an output asks for this queue by name, which `gen` then downloads.
+    pub(super) fn is_named_by_an_output(&self, queue: &str) -> bool {
+        let mut patterns = self.config.outputs().iter().flat_map(|output| &output.queues);
+        patterns.any(|pattern| pattern != "*" && crate::config::matches(pattern, queue))
+    }
+
+    /// Returns the table of the service whose queues begin with `prefix`.
+    pub(super) fn service_table(&self, prefix: &str) -> Option<ServiceTable<'_>> {
+        for (index, table) in self.config.queues().iter().enumerate() {
+            let Some(Carried::Service(service)) = &table.carried else { continue };
+            let service = service.get_ref();
+            let declared = match &table.name {
+                Some(name) => name.get_ref().clone(),
+                None => service::default_prefix(service),
+            };
+            if declared == prefix {
+                let is_router = self.config.router_name(index).is_some();
+                return Some(ServiceTable { service, is_router });
+            }
+        }
+        None
+    }
+
+    /// Returns a service of another file that has no table, and would have this prefix by default.
+    pub(super) fn undeclared_service(&self, prefix: &str) -> Option<(&String, &ServiceFile)> {
+        let mut services = self.other_services.iter();
+        services.find(|(name, _)| service::default_prefix(name) == prefix && !self.declares(name))
+    }
+
+    fn declares(&self, service: &str) -> bool {
+        self.config.queues().iter().any(
+            |table| matches!(&table.carried, Some(Carried::Service(name)) if name.get_ref() == service),
+        )
+    }
+
+    /// Whether another file defines this full name, or a table declares a service with it.
+    pub(super) fn uses_name(&self, full_name: &str) -> bool {
+        self.other_types.contains_key(full_name)
+            || self.other_services.contains_key(full_name)
+            || self.declares(full_name)
+    }
+
+    /// Whether the project declares or downloads a queue whose name begins with `prefix` and a dot.
+    pub(super) fn has_queues_of(&self, prefix: &str) -> bool {
+        let tables = self.config.queues().iter().filter_map(|table| table.name.as_ref());
+        let mut queues = tables.map(|name| name.get_ref()).chain(&self.downloaded);
+        let start = format!("{prefix}.");
+        self.service_table(prefix).is_some() || queues.any(|queue| queue.starts_with(&start))
     }
 
     fn table(&self, queue: &str) -> Option<&QueueConfig> {
@@ -165,10 +237,10 @@ impl Project {
         })
     }
 
-    /// Adds the tables and keys that `queues` lack. Returns `None` if nothing is missing.
+    /// Adds the tables and keys that the draft's queues and services lack. Returns `None` if nothing is missing.
     pub(super) fn declare(
         &self,
-        queues: &[DraftQueue],
+        draft: &Draft,
         changes: &mut Vec<String>,
         found: &mut Diagnostics,
     ) -> Option<FileUpdate> {
@@ -182,7 +254,7 @@ impl Project {
 
         let mut insertions: BTreeMap<usize, String> = BTreeMap::new();
         let mut tables = String::new();
-        for queue in queues {
+        for queue in &draft.queues {
             let keys = self.missing_keys(queue);
             if keys.is_empty() {
                 continue;
@@ -193,6 +265,12 @@ impl Project {
                 insertions.insert(end + text[end..].find('\n').map_or(0, |at| at + 1), keys);
             } else {
                 tables += &format!("\n[[queue]]\nname = {}\n{keys}", quoted(&queue.name));
+            }
+        }
+        for service in &draft.services {
+            if self.service_table(&service.prefix).is_none() {
+                changes.push(format!("+ queues {}.*", service.prefix));
+                tables += &service_table_source(service);
             }
         }
         if insertions.is_empty() && tables.is_empty() {
@@ -237,13 +315,36 @@ impl Project {
     }
 }
 
-fn is_rpc_queue(table: &QueueConfig, queue: &str) -> bool {
-    let Some(Carried::Service(service)) = &table.carried else { return false };
-    let prefix = match &table.name {
-        Some(name) => name.get_ref().clone(),
-        None => service::default_prefix(service.get_ref()),
-    };
-    queue.rsplit_once('.').is_some_and(|(start, _)| start == prefix)
+/// Reads a .proto file of the project. `gen` reports one that is unreadable or invalid.
+fn read_outline(path: &Path) -> Option<Outline> {
+    if path.extension()? != "proto" {
+        return None;
+    }
+    let mut text = saved_text::plain(&fs::read(path).unwrap_or_default());
+    if has_cr_line_ends(&text) {
+        text = text.replace('\r', "\n");
+    }
+    Some(Outline::read(text))
+}
+
+/// Returns the services of the file with the import path `file`, each with its full name.
+fn services(outline: &Outline, file: &str) -> Vec<(String, ServiceFile)> {
+    let mut services = Vec::new();
+    for (name, service) in &outline.services {
+        let rpcs = service.rpcs.iter().map(|rpc| rpc.name.clone()).collect();
+        let full_name = qualified(&outline.package, name);
+        services.push((full_name, ServiceFile { file: file.to_owned(), rpcs }));
+    }
+    services
+}
+
+fn service_table_source(service: &DraftService) -> String {
+    let key = if service.is_router { "jobs" } else { "service" };
+    let mut table = format!("\n[[queue]]\n{key} = {}\n", quoted(&service.full_name));
+    if service::default_prefix(&service.full_name) != service.prefix {
+        table += &format!("name = {}\n", quoted(&service.prefix));
+    }
+    table
 }
 
 /// Returns the outermost folder on the way from `folder` to `out`, such as `proto` or `../proto`.

@@ -6,7 +6,7 @@ use syn::parse::Parser;
 
 use super::item::{Attributes, Body, Item};
 
-/// Adds each attributed struct or enum in `tokens` to `found`, without its fields. A name that a
+/// Adds each attributed struct, enum or trait in `tokens` to `found`, without its fields. A name that a
 /// macro fills in keeps its `$`.
 pub(super) fn find(tokens: TokenStream, module: usize, found: &mut Vec<Item>) {
     let mut attributes = Attributes::default();
@@ -21,7 +21,9 @@ pub(super) fn find(tokens: TokenStream, module: usize, found: &mut Vec<Item>) {
                 }
             }
             TokenTree::Punct(sign) if sign.as_char() == ';' => attributes = Attributes::default(),
-            TokenTree::Ident(keyword) if keyword == "struct" || keyword == "enum" => {
+            TokenTree::Ident(keyword)
+                if ["struct", "enum", "trait"].iter().any(|it| keyword == it) =>
+            {
                 let mut name = tokens.next().map(|name| name.to_string()).unwrap_or_default();
                 if name == "$" {
                     name.extend(tokens.next().map(|variable| variable.to_string()));

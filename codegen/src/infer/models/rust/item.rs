@@ -4,7 +4,10 @@ use quote::ToTokens;
 use syn::ext::IdentExt;
 use syn::parse::ParseStream;
 use syn::punctuated::Punctuated;
-use syn::{Attribute, Expr, GenericArgument, Lit, Meta, PathArguments, Token, Type};
+use syn::{
+    Attribute, Expr, FnArg, GenericArgument, Lit, Meta, PathArguments, ReturnType, Token,
+    TraitItem, Type,
+};
 
 /// A named item.
 pub(super) struct Item {
@@ -19,6 +22,15 @@ pub(super) enum Body {
     Struct(Vec<Field>),
     Enum(Vec<Variant>),
     Alias(RustType),
+    Trait(Vec<Method>),
+}
+
+/// A trait's method that takes a request, and returns a reply in a `Result`.
+pub(super) struct Method {
+    pub(super) name: String,
+    pub(super) doc: String,
+    pub(super) request: RustType,
+    pub(super) reply: RustType,
 }
 
 pub(super) struct Field {
@@ -77,6 +89,21 @@ impl Field {
             });
         }
         all
+    }
+}
+
+impl Method {
+    /// Returns `None` for an item of another form, which the macros report.
+    pub(super) fn read(item: &TraitItem) -> Option<Method> {
+        let TraitItem::Fn(function) = item else { return None };
+        let FnArg::Typed(request) = function.sig.inputs.iter().nth(1)? else { return None };
+        let ReturnType::Type(_, output) = &function.sig.output else { return None };
+        Some(Method {
+            name: plain_name(&function.sig.ident),
+            doc: Attributes::read(&function.attrs).doc,
+            request: RustType::read(&request.ty),
+            reply: RustType::read(output).arguments.into_iter().next()?,
+        })
     }
 }
 

@@ -1,9 +1,9 @@
 //! Drafts the contracts of the Rust items that have qwerq attributes.
 //!
 //! This module selects and names the items. `sources` finds them, and `paths` resolves their names.
-//! `members` and `enum_values` draft their contents. `field_types` maps their types, to which
-//! `defaults` and `wrappers` add presence. The mapping must stay within what qwerq-macros
-//! accepts, which `tests/clients/existing_types.rs` checks.
+//! `members` and `enum_values` draft their contents, and `services` drafts the traits.
+//! `field_types` maps their types, to which `defaults` and `wrappers` add presence. The mapping must
+//! stay within what qwerq-macros accepts, which `tests/clients/existing_types.rs` checks.
 
 mod defaults;
 mod enum_values;
@@ -15,6 +15,7 @@ mod known_types;
 mod members;
 mod nesting;
 mod paths;
+mod services;
 mod sources;
 mod wrappers;
 
@@ -39,6 +40,11 @@ const QUEUE: &str = "qwerq::queue";
 const MESSAGE: &str = "qwerq::message";
 const ENUMERATION: &str = "qwerq::enumeration";
 const ONEOF: &str = "qwerq::oneof";
+const SERVICE: &str = "qwerq::service";
+const JOBS: &str = "qwerq::jobs";
+
+/// The attributes that define a part of a contract.
+const ATTRIBUTES: [&str; 6] = [QUEUE, MESSAGE, ENUMERATION, ONEOF, SERVICE, JOBS];
 
 /// Returns a full name that the project uses but does not define, to imply a new file's package.
 pub(super) fn named_message(sources: &Sources, project: &Project) -> Option<String> {
@@ -74,7 +80,7 @@ pub(super) fn draft(
         draft: Draft { is_rust: true, ..Draft::default() },
         errors: Diagnostics::default(),
     };
-    if sources.items.iter().all(|item| macro_name(item).is_none()) {
+    if sources.items.iter().all(|item| macro_name(item).or(services::trait_macro(item)).is_none()) {
         let error = Diagnostic::error("the sources have no item with a qwerq attribute");
         drafter.errors.push(error.help("add `#[qwerq::queue(\"name\")]` to a struct or enum"));
     }
@@ -94,6 +100,7 @@ pub(super) fn draft(
     let Draft { queues, skipped, .. } = &mut drafter.draft;
     skipped.retain(|(name, _)| queues.iter().all(|queue| queue.name != *name));
 
+    drafter.add_services();
     let reached = drafter.draft_scheduled(0);
     drafter.schedule_unreferenced();
     drafter.draft_scheduled(reached);
@@ -168,7 +175,8 @@ impl<'a> Drafter<'a> {
         }
     }
 
-    /// Schedules the types that no queue has led to, such as the requests of a service. If a queue
+    /// Schedules the types that no queue has led to, such as the requests of a handwritten
+    /// service. If a queue
     /// was skipped, they may be part of its contract, so only those in the file are updated.
     fn schedule_unreferenced(&mut self) {
         for item in &self.sources.items {
@@ -303,7 +311,7 @@ impl<'a> Drafter<'a> {
                     let oneof = self.oneof_name(&path, variants);
                     self.variants(item, &path, &oneof, variants)
                 }
-                Body::Alias(_) => continue,
+                Body::Alias(_) | Body::Trait(_) => continue,
             };
             let doc = item.attributes.doc.clone();
             self.add_type(item, DraftType { path, is_enum, doc, members });
@@ -389,10 +397,16 @@ fn skip_reason(item: &Item, sources: &Sources, project: &Project) -> Option<&'st
         return Some("its type is a subset");
     }
 
-    let has_other_lock = attributes.get(attribute, "schema").is_some_and(|schema| {
+    let queue = attributes.get(QUEUE, NAME).or(attributes.get(attribute, "queue"));
+    let is_foreign = has_other_lock(item, attribute, sources, project)
+        || queue.is_some_and(|queue| project.is_foreign(queue));
+    is_foreign.then_some(ELSEWHERE)
+}
+
+/// Returns whether the item's attribute names another project's lock with `schema`.
+fn has_other_lock(item: &Item, attribute: &str, sources: &Sources, project: &Project) -> bool {
+    item.attributes.get(attribute, "schema").is_some_and(|schema| {
         let folder = sources.modules[item.module].crate_folder();
         real_path(&folder.join(schema.trim_end_matches(LOCK))) != project.folder
-    });
-    let queue = attributes.get(QUEUE, NAME).or(attributes.get(attribute, "queue"));
-    (has_other_lock || queue.is_some_and(|queue| project.is_foreign(queue))).then_some(ELSEWHERE)
+    })
 }

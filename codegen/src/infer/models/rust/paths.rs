@@ -5,9 +5,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
+use super::ATTRIBUTES;
 use super::item::{Item, last_segment};
 use super::sources::{Module, Sources};
-use super::{ENUMERATION, MESSAGE, ONEOF, QUEUE};
 
 /// The maximum number of imports and re-exports to follow for one path.
 const HOPS_MAX: usize = 32;
@@ -53,8 +53,8 @@ impl Sources {
 
     fn attribute_path(&self, module: usize, written: &str) -> String {
         let expanded = self.modules[module].expand(written);
-        let ours = [QUEUE, MESSAGE, ENUMERATION, ONEOF];
-        let Some(own) = ours.into_iter().find(|own| last_segment(own) == last_segment(&expanded))
+        let Some(own) =
+            ATTRIBUTES.into_iter().find(|own| last_segment(own) == last_segment(&expanded))
         else {
             return expanded;
         };
@@ -174,5 +174,5 @@ impl Module {
 
 /// Whether `name` is an attribute that `use module::*` imports. Other crates' names are unknown.
 fn is_our_attribute(module: &str, name: &str) -> bool {
-    [QUEUE, MESSAGE, ENUMERATION, ONEOF].contains(&format!("{module}::{name}").as_str())
+    ATTRIBUTES.contains(&format!("{module}::{name}").as_str())
 }

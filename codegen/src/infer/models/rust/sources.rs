@@ -9,7 +9,7 @@ use syn::{Expr, ImplItem, ReturnType, Stmt, UseTree};
 use super::files::SourceFiles;
 use super::hidden;
 use super::item::{
-    Attributes, Body, Field, Item, NAME, RustType, Variant, last_segment, plain_name,
+    Attributes, Body, Field, Item, Method, NAME, RustType, Variant, last_segment, plain_name,
 };
 use super::nesting::{DEPTH_MAX, is_too_deep};
 use crate::diagnostic::Diagnostic;
@@ -118,6 +118,15 @@ impl Sources {
                 }
                 syn::Item::Type(item) => {
                     self.add(at, &item.ident, &item.attrs, Body::Alias(RustType::read(&item.ty)));
+                }
+                syn::Item::Trait(item) => {
+                    let methods = item.items.iter().filter_map(Method::read).collect();
+                    self.add(at, &item.ident, &item.attrs, Body::Trait(methods));
+                    if !Attributes::read(&item.attrs).is_test_only() {
+                        for inner in item.items {
+                            hidden::find(inner.into_token_stream(), at, &mut self.hidden);
+                        }
+                    }
                 }
                 syn::Item::Use(item) => self.modules[at].read_use("", &item.tree),
                 syn::Item::ExternCrate(item) if item.ident == "qwerq" => {
