@@ -324,8 +324,8 @@ pub fn consumer(arguments: TokenStream, item: TokenStream) -> TokenStream {
 ///
 /// For a trait `Pricing`, the macro generates `PricingClient`, whose calls time out after 30
 /// seconds by default, and `PricingServer`, which wraps an implementation for `App::service`. Each
-/// method uses the queue `<service>.<method>`, as registered by
-/// `qwer-q contract register --service`.
+/// method uses the queue `<service>.<method>`. With an `[[infer]]` table in `qwerq.toml`,
+/// `qwer-q gen` writes their contracts from the trait.
 ///
 /// ```
 /// # #[qwerq::message("shop.v1.QuoteRequest")]
@@ -346,8 +346,9 @@ pub fn consumer(arguments: TokenStream, item: TokenStream) -> TokenStream {
 /// ```
 ///
 /// A method takes `&self`, the request, and optionally a `CallInfo` with the call's headers and
-/// deadline. It returns `Result<Reply, Status>`. The macro accepts the `schema` option of
-/// [`macro@queue`].
+/// deadline. It returns `Result<Reply, E>`, where `E` is `CallError`, `Status`, a type that
+/// implements `IntoCallError`, or any other error that can be displayed, such as `anyhow::Error`.
+/// The macro accepts the `schema` option of [`macro@queue`].
 ///
 /// # Errors
 /// Compilation fails if a method has a different signature, has no contract in `qwerq.lock`, or

@@ -8,7 +8,7 @@ pub(crate) mod method;
 use proc_macro2::{Span, TokenStream};
 use quote::{format_ident, quote, quote_spanned};
 use syn::spanned::Spanned;
-use syn::{Attribute, ItemTrait, LitStr, TraitItem};
+use syn::{Attribute, ItemTrait, LitStr, TraitItem, Type};
 
 use crate::arguments::Arguments;
 use crate::binding;
@@ -170,7 +170,19 @@ fn client(service: &ItemTrait, name: &str, rpcs: &[Rpc]) -> TokenStream {
             pub async fn #name(&self, __request: #request) -> ::core::result::Result<#reply, ::qwerq::Error> {
                 const CONTRACT: ::qwerq::ContractInfo = #info;
                 ::qwerq::__private::require_whole(<#request as ::qwerq::MessageType>::omitted_field(&__request))?;
-                ::qwerq::Service::<#request, #reply>::of(&self.client, CONTRACT, #reply_type).call_within(self.timeout, &__request).await
+                ::qwerq::Service::<#request, #reply>::of(&self.client, CONTRACT, #reply_type).with_headers(&self.headers).call_within(self.timeout, &__request).await
+            }
+        }
+    });
+    // The trait may have a method of this name, which the client must keep.
+    let with_header = rpcs.iter().all(|rpc| rpc.method.name != "with_header").then(|| {
+        quote! {
+            /// Returns a copy of this client that adds a header to each call.
+            #[must_use]
+            pub fn with_header(&self, __name: &str, __value: &str) -> Self {
+                let mut __copy = ::core::clone::Clone::clone(self);
+                __copy.headers.push(__name, __value);
+                __copy
             }
         }
     });
@@ -183,6 +195,7 @@ fn client(service: &ItemTrait, name: &str, rpcs: &[Rpc]) -> TokenStream {
         #vis struct #client {
             client: ::qwerq::Client,
             timeout: ::core::time::Duration,
+            headers: ::qwerq::Headers,
         }
 
         #(#cfgs)*
@@ -191,14 +204,16 @@ fn client(service: &ItemTrait, name: &str, rpcs: &[Rpc]) -> TokenStream {
             /// Creates a service client that uses `client`. Calls time out after 30 seconds.
             #[must_use]
             pub fn new(__client: &::qwerq::Client) -> Self {
-                Self { client: ::core::clone::Clone::clone(__client), timeout: ::core::time::Duration::from_secs(30) }
+                Self { client: ::core::clone::Clone::clone(__client), timeout: ::core::time::Duration::from_secs(30), headers: ::qwerq::Headers::new() }
             }
 
             /// Returns a copy of this client whose calls time out after `timeout`.
             #[must_use]
             pub fn within(&self, __timeout: ::core::time::Duration) -> Self {
-                Self { client: ::core::clone::Clone::clone(&self.client), timeout: __timeout }
+                Self { timeout: __timeout, ..::core::clone::Clone::clone(self) }
             }
+
+            #with_header
 
             #(#methods)*
         }
@@ -214,12 +229,13 @@ fn server(service: &ItemTrait, name: &str, rpcs: &[Rpc]) -> TokenStream {
         let Method { name: method_name, request: (_, request), info: wants_info, output, reply, .. } = method;
         let info_argument = wants_info.iter().map(|_| quote!(__info));
         let call = quote_spanned!(output.span()=> #ident::#method_name(&*__service, __request, #(#info_argument)*).await);
+        let call_error = into_call_error(output);
         quote! {{
             let __service = ::std::sync::Arc::clone(&__service);
             ::qwerq::Method::new::<#request, #reply, _, _>(#name, #info, move |__request: #request, __info: ::qwerq::CallInfo| {
                 let _ = &__info;
                 let __service = ::std::sync::Arc::clone(&__service);
-                async move { ::qwerq::__private::whole_reply(#call, <#reply as ::qwerq::MessageType>::omitted_field) }
+                async move { ::qwerq::__private::whole_reply(#call.map_err(|__error| #call_error), <#reply as ::qwerq::MessageType>::omitted_field) }
             })
         }}
     });
@@ -253,6 +269,16 @@ fn server(service: &ItemTrait, name: &str, rpcs: &[Rpc]) -> TokenStream {
             }
         }
     }
+}
+
+/// Generates an expression that converts the variable `__error` to a `CallError`. If that is not
+/// possible, the compiler points at the method's return type `output`.
+fn into_call_error(output: &Type) -> TokenStream {
+    let kind = quote_spanned!(output.span()=> (&__error).call_error_kind());
+    quote! {{
+        use ::qwerq::__private::call_errors::{ByInto as _, ByIntoCallError as _, ByText as _};
+        #kind.call_error(__error)
+    }}
 }
 
 fn cfgs(service: &ItemTrait) -> Vec<&Attribute> {

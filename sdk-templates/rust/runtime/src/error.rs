@@ -28,7 +28,7 @@ pub enum Error {
     #[error("{0}")]
     Unavailable(Box<Refusal>),
     /// The broker or a call's handler had an internal error. See its log for the cause.
-    #[error("the broker failed: {0}")]
+    #[error("{} failed: {}", .0.origin(), .0)]
     Fault(Box<Refusal>),
     /// The connection was lost before the reply came. The client reconnects by itself; only this
     /// request is lost.
@@ -77,6 +77,8 @@ pub struct Refusal {
     pub details: BTreeMap<String, String>,
     /// How long to wait before retrying, if the broker suggested a delay.
     pub retry_after: Option<Duration>,
+    /// The called queue, if its responder has sent this fault.
+    pub(crate) responder: Option<String>,
 }
 
 /// A value rule of the contract that a message breaks.
@@ -133,6 +135,14 @@ impl Refusal {
     #[must_use]
     pub fn offset(&self) -> Option<u64> {
         self.detail("offset")?.parse().ok()
+    }
+
+    /// Names the party that has failed.
+    fn origin(&self) -> String {
+        match &self.responder {
+            Some(queue) => format!("the handler of {queue}"),
+            None => "the broker".to_owned(),
+        }
     }
 }
 
@@ -257,6 +267,16 @@ impl Error {
         Error::from(wire::Error { message: message.into(), ..code.with("") })
     }
 
+    /// Converts the error in the response to a call of `queue`. A fault there is the responder's,
+    /// because the broker reports its own with an ERROR frame.
+    pub(crate) fn from_responder(error: wire::Error, queue: &str) -> Error {
+        let mut error = Error::from(error);
+        if let Error::Fault(refusal) = &mut error {
+            refusal.responder = Some(queue.to_owned());
+        }
+        error
+    }
+
     /// Creates the error for a publish that timed out.
     pub(crate) fn publish_timeout(limit: Duration, maybe_sent: bool) -> Error {
         let (sent, text) = match maybe_sent {
@@ -300,6 +320,7 @@ impl From<wire::Error> for Refusal {
             details: error.details.into_iter().collect(),
             retry_after: (error.retry_after_ms > 0)
                 .then(|| Duration::from_millis(error.retry_after_ms)),
+            responder: None,
         }
     }
 }

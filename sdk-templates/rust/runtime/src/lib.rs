@@ -1,21 +1,49 @@
-//! The Rust client of the QWER-Q message queue.
+//! The Rust client of QWER-Q, a message queue that knows the types of its messages.
+//!
+//! Each queue has a protobuf contract, which `qwer-q gen` saves in `qwerq.lock`. The attributes
+//! check your own types against it, so a service that drifts from its contract does not compile.
 //!
 //! ```no_run
-//! # async fn example() -> Result<(), qwerq::Error> {
-//! use qwerq::{Client, ConsumeOptions, Message};
+//! use qwerq::{App, Failure};
 //!
-//! let client = Client::connect("localhost:9876").await?;
-//! client.publish("orders.created", Message::new("hello")).await?;
-//!
-//! let mut orders = client.consume("orders.created", ConsumeOptions::new().group("billing")).await?;
-//! while let Some(delivery) = orders.next().await {
-//!     let delivery = delivery?;
-//!     println!("{}: {:?}", delivery.seq, delivery.payload);
-//!     delivery.ack()?;
+//! /// The fields of an order that this service reads.
+//! # /*
+//! #[qwerq::queue("orders.created", subset)]
+//! # */
+//! # #[qwerq::queue("orders.created", subset, schema = "tests/contracts")]
+//! #[derive(Clone, Debug)]
+//! struct Order {
+//!     id: String,
+//!     customer_id: String,
 //! }
-//! # Ok(())
-//! # }
+//!
+//! /// `Ok` acknowledges the order, and an error retries or rejects it.
+//! # /*
+//! #[qwerq::consumer("orders.created", group = "billing", concurrency = 8)]
+//! # */
+//! # #[qwerq::consumer("orders.created", group = "billing", schema = "tests/contracts")]
+//! async fn bill(order: Order) -> Result<(), Failure> {
+//!     if order.customer_id.is_empty() {
+//!         return Err(Failure::reject("the order has no customer"));
+//!     }
+//!     println!("billed {}", order.id);
+//!     Ok(())
+//! }
+//!
+//! #[tokio::main]
+//! async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//!     App::connect("localhost:9876").await?.worker(bill).run().await?;
+//!     Ok(())
+//! }
 //! ```
+//!
+//! # Cargo features
+//! | feature | adds |
+//! |---|---|
+//! | `tls` (default) | connections to `qwerqs://` addresses |
+//! | `otel` | the module `otel`, with hooks for OpenTelemetry traces and metrics |
+//! | `serde` | `Serialize` and `Deserialize` for [`MessageId`] |
+//! | `chrono`, `jiff`, `time`, `uuid`, `serde_json` | the types of that crate as [fields](trait@Field) of a message |
 //!
 //! # Overview
 //! - **Publishing.** A confirmed publish is durable to the level in [`Published::durability`].
@@ -71,9 +99,11 @@ mod connection;
 mod consume;
 mod contract;
 mod error;
+mod error_chain;
 mod field;
 mod hooks;
 mod id;
+mod into_stream;
 mod lease;
 mod log;
 mod macro_support;
@@ -167,7 +197,7 @@ pub mod call_hooks {
 
 /// Errors of service handlers with an application's own code, such as `not-found`.
 pub mod call_errors {
-    pub use crate::call::error::{AppCode, CallError};
+    pub use crate::call::error::{AppCode, CallError, IntoCallError};
 }
 
 /// Support code for macro expansions. Not part of the public API.
@@ -178,6 +208,7 @@ pub mod __private {
     pub use crate::contract::schema_type::is_same;
     pub use crate::contract::subset::{OmittedField, omitted_below, require_whole, whole_reply};
     pub use crate::field::{ImpliedField, features};
+    pub use crate::macro_support::call_errors;
     pub use crate::macro_support::enum_numbers::{debug_variants, variant_or_default};
     pub use crate::macro_support::outline::{Comparison, Outline, UnknownFields, compare};
     pub use crate::macro_support::{

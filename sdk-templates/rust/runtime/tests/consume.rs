@@ -22,6 +22,20 @@ async fn next(subscription: &mut Subscription) -> Delivery {
 }
 
 #[tokio::test]
+async fn a_stream_yields_deliveries_that_outlive_it() {
+    use futures_util::StreamExt;
+
+    let (client, mut peer, _broker) = connected().await;
+    let (subscription, number) = consume(&client, &mut peer).await;
+    peer.deliver(number, [1, 2]).await;
+
+    let stream = subscription.into_stream().take(2).map(Result::unwrap);
+    let deliveries: Vec<Delivery> = tokio::spawn(stream.collect()).await.unwrap();
+    assert_eq!(deliveries.iter().map(|delivery| delivery.seq).collect::<Vec<_>>(), [1, 2]);
+    assert!(peer.unsubscribe().await.keep_leases);
+}
+
+#[tokio::test]
 async fn options_reach_the_wire_and_the_answer_reaches_the_caller() {
     let (client, mut peer, _broker) = connected().await;
     let options = ConsumeOptions::new()

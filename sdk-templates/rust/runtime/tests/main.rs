@@ -7,6 +7,7 @@ mod app;
 mod batches;
 mod call;
 mod call_errors;
+mod call_failures;
 mod cluster;
 mod connection;
 mod consume;

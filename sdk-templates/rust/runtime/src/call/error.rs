@@ -1,13 +1,20 @@
 //! Errors with an application's own code, which a handler returns to its caller.
 
 use std::any::Any;
+use std::cell::RefCell;
 use std::fmt;
 
 use qwerq_proto::{APPLICATION_ERROR, ErrorCode, HANDLER_DETAIL, wire};
 
-use crate::call::status::Status;
+use crate::call::status::{self, Status};
 use crate::codec::wire_time::millis;
 use crate::error::Error;
+use crate::error_chain::with_causes;
+
+thread_local! {
+    /// The errors that have been displayed during [`CallError::displayed_by`], outermost first.
+    static DISPLAYED: RefCell<Option<Vec<CallError>>> = const { RefCell::new(None) };
+}
 
 /// The name of an application error, such as `not-found`. Declare your own in kebab case, as in
 /// `const DECLINED: AppCode = AppCode("card-declined");`.
@@ -37,7 +44,8 @@ impl AsRef<str> for AppCode {
 /// with [`Error::has_code`].
 ///
 /// The `?` operator keeps the code and details of a [`Status`] or of the handler's own failed
-/// request. It converts any other error to `internal`, with that error's text.
+/// request. It converts any other error to `internal`, with that error's text. The responder logs
+/// the error's sources too, but the caller does not receive them.
 ///
 /// ```
 /// use qwerq::call_errors::{AppCode, CallError};
@@ -46,10 +54,12 @@ impl AsRef<str> for AppCode {
 /// assert!(error.has_code(AppCode::NOT_FOUND));
 /// assert_eq!(error.to_string(), "not-found: no such wallet");
 /// ```
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Clone)]
 pub struct CallError {
     error: Box<wire::Error>,
     is_relayed: bool,
+    /// The text of the original error with its sources. It is only for the responder's log.
+    causes: Option<String>,
 }
 
 impl CallError {
@@ -67,7 +77,20 @@ impl CallError {
             message: message.into(),
             ..wire::Error::default()
         };
-        CallError { error: Box::new(error), is_relayed: false }
+        CallError { error: Box::new(error), is_relayed: false, causes: None }
+    }
+
+    /// Creates an `internal` error, for which the responder logs `causes` instead of `message`.
+    pub(crate) fn internal(message: String, causes: String) -> CallError {
+        CallError { causes: Some(causes), ..CallError::new(ErrorCode::Internal.name(), message) }
+    }
+
+    /// Returns the text that `write` makes, and the first error that it has displayed. Downcasting
+    /// would not find that error, because `anyhow` hides the type of what it wraps.
+    pub(crate) fn displayed_by(write: impl FnOnce() -> String) -> (String, Option<CallError>) {
+        DISPLAYED.set(Some(Vec::new()));
+        let text = write();
+        (text, DISPLAYED.take().into_iter().flatten().next())
     }
 
     /// Adds a machine-readable detail. The name `handler` is reserved.
@@ -92,6 +115,11 @@ impl CallError {
     #[must_use]
     pub fn detail(&self, name: &str) -> Option<&str> {
         self.error.details.get(name).map(String::as_str)
+    }
+
+    /// Returns the explanation for the responder's log, which includes the error's sources.
+    pub(crate) fn message_with_causes(&self) -> &str {
+        self.causes.as_deref().unwrap_or(self.message())
     }
 
     /// Whether this is the failure of a request that the handler made. Passing on an application
@@ -124,15 +152,39 @@ impl CallError {
     }
 }
 
+impl PartialEq for CallError {
+    /// The sources do not count, so that a test can name the error that it expects.
+    fn eq(&self, other: &CallError) -> bool {
+        (&self.error, self.is_relayed) == (&other.error, other.is_relayed)
+    }
+}
+
+impl fmt::Debug for CallError {
+    /// Omits the sources, because a handler may put this text into its answer.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("CallError")
+            .field("error", &self.error)
+            .field("is_relayed", &self.is_relayed)
+            .finish()
+    }
+}
+
 impl fmt::Display for CallError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // Thread-locals are unavailable while a thread exits.
+        let _ = DISPLAYED.try_with(|displayed| {
+            if let Some(errors) = displayed.borrow_mut().as_mut() {
+                errors.push(self.clone());
+            }
+        });
         write!(f, "{}: {}", self.error.name, self.error.message)
     }
 }
 
 impl From<Status> for CallError {
     fn from(status: Status) -> CallError {
-        CallError::new(status.code.name(), status.message)
+        let causes = status::causes_of(&status);
+        CallError { causes, ..CallError::new(status.code.name(), status.message) }
     }
 }
 
@@ -141,7 +193,7 @@ impl<E: std::error::Error + 'static> From<E> for CallError {
     fn from(error: E) -> CallError {
         let any: &dyn Any = &error;
         let Some(refusal) = any.downcast_ref::<Error>().and_then(Error::refusal) else {
-            return CallError::new(ErrorCode::Internal.name(), error.to_string());
+            return CallError::internal(error.to_string(), with_causes(&error));
         };
 
         let mut relayed = CallError::new(&refusal.name, refusal.message.as_str());
@@ -151,4 +203,31 @@ impl<E: std::error::Error + 'static> From<E> for CallError {
         relayed.is_relayed = true;
         relayed
     }
+}
+
+/// Maps an application's error to the code that its caller receives.
+///
+/// A method of a `#[qwerq::service]` may return any error that can be displayed; without this trait
+/// it means `internal`. The `?` operator does not call it, so return the type itself.
+///
+/// ```
+/// use qwerq::call_errors::{AppCode, CallError, IntoCallError};
+///
+/// enum TeamError {
+///     Unknown(String),
+///     Database(std::io::Error),
+/// }
+///
+/// impl IntoCallError for TeamError {
+///     fn into_call_error(self) -> CallError {
+///         match self {
+///             TeamError::Unknown(id) => CallError::new(AppCode::NOT_FOUND, format!("no team {id}")),
+///             TeamError::Database(error) => error.into(),
+///         }
+///     }
+/// }
+/// ```
+pub trait IntoCallError {
+    /// Converts this error to the answer of the call.
+    fn into_call_error(self) -> CallError;
 }

@@ -141,7 +141,7 @@ impl Client {
             })?;
         self.shared().log.broker_warning(queue, &response.warning);
         match response.error {
-            Some(error) => Err(error.into()),
+            Some(error) => Err(Error::from_responder(error, queue)),
             None => Ok(Replied {
                 payload: response.payload,
                 headers: Headers::from_wire(response.headers),

@@ -16,7 +16,7 @@ use crate::contract::subset::{OmittedField, encode_whole, whole_reply};
 use crate::contract::value_rules::PayloadCheck;
 use crate::error::{DecodeError, Error};
 use crate::payload::{Encode, Payload};
-use crate::publish::message::Message;
+use crate::publish::message::{Headers, Message};
 use qwerq_proto::ErrorCode;
 
 /// A handle to a queue that is called with `Req` and replies with `Rep`. Cheap to clone.
@@ -35,6 +35,7 @@ pub struct Service<Req, Rep> {
     value_rules: Option<PayloadCheck>,
     omitted_from_request: OmittedField<Req>,
     omitted_from_reply: OmittedField<Rep>,
+    headers: Headers,
 }
 
 impl<Req, Rep> Service<Req, Rep>
@@ -68,6 +69,7 @@ where
             value_rules: None,
             omitted_from_request: |_| None,
             omitted_from_reply: |_| None,
+            headers: Headers::new(),
         }
     }
 
@@ -75,6 +77,22 @@ where
     #[must_use]
     pub fn contract(&self) -> &ContractInfo {
         &self.contract
+    }
+
+    /// Returns a copy of this handle that adds a header to each call, such as the caller's
+    /// credentials. The handler finds it in [`CallInfo::headers`].
+    #[must_use]
+    pub fn with_header(&self, name: &str, value: &str) -> Service<Req, Rep> {
+        let mut copy = self.clone();
+        copy.headers.push(name, value);
+        copy
+    }
+
+    /// Replaces the headers of each call; for generated code.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_headers(self, headers: &Headers) -> Service<Req, Rep> {
+        Service { headers: headers.clone(), ..self }
     }
 
     /// Sends a request and waits up to 30 s for the reply.
@@ -90,7 +108,8 @@ where
     /// # Errors
     /// See [`Service::call`].
     pub async fn call_within(&self, timeout: Duration, request: &Req) -> Result<Rep, Error> {
-        let message = Message::new(encode_whole(request, self.omitted_from_request)?);
+        let mut message = Message::new(encode_whole(request, self.omitted_from_request)?);
+        message.options.headers = self.headers.clone();
         self.value_rules.map_or(Ok(()), |check| check(&message.payload))?;
         let fingerprint = self.contract.known_fingerprint();
         let replied =
@@ -205,6 +224,7 @@ impl<Req, Rep> Clone for Service<Req, Rep> {
             value_rules: self.value_rules,
             omitted_from_request: self.omitted_from_request,
             omitted_from_reply: self.omitted_from_reply,
+            headers: self.headers.clone(),
         }
     }
 }

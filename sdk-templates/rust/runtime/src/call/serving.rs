@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use crate::app::stop::Stop;
 use crate::call::error::CallError;
-use crate::call::status::Status;
+use crate::call::status::{Status, keeping_causes};
 use crate::call::{Call, CallInfo, Responder, ServeOptions};
 use crate::client::Client;
 use crate::client::shared::Shared;
@@ -112,7 +112,8 @@ impl Method {
         hooks: &HookList,
         log: &Log,
     ) -> Result<Bytes, CallError> {
-        let handler = Box::pin(async { (self.handler)(payload, info.clone()).await });
+        let handler =
+            Box::pin(keeping_causes(async { (self.handler)(payload, info.clone()).await }));
         match caught(hooks.around_serve(self.queue(), &info, handler)).await {
             Ok(Err(error)) if error.is_relayed_fault() => {
                 let reason = format!(
@@ -123,7 +124,7 @@ impl Method {
                 Err(error)
             }
             Ok(Err(error)) if error.has_code(ErrorCode::Internal.name()) => {
-                log.call_failed(self.queue(), error.message());
+                log.call_failed(self.queue(), error.message_with_causes());
                 Err(error)
             }
             Ok(answered) => answered,

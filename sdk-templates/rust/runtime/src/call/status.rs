@@ -1,8 +1,17 @@
 //! The error type of service handlers.
 
+use std::cell::RefCell;
 use std::fmt;
 
 use qwerq_proto::ErrorCode;
+
+use crate::error_chain::with_causes;
+
+tokio::task_local! {
+    /// The last status that the running handler has made from an error, and that error's text with
+    /// its sources. The fields of a [`Status`] are public, so it cannot gain one for them.
+    static CONVERTED: RefCell<Option<(Status, String)>>;
+}
 
 /// The error that a service handler returns to its caller. The `?` operator converts any error to a
 /// status with the code `internal`, so the error's text reaches the caller. For a code such as
@@ -46,6 +55,21 @@ impl fmt::Display for Status {
 // Not an `Error` itself, so that all errors can be turned into it.
 impl<E: std::error::Error> From<E> for Status {
     fn from(error: E) -> Status {
-        Status::new(ErrorCode::Internal, error.to_string())
+        let status = Status::new(ErrorCode::Internal, error.to_string());
+        // Outside a handler, nothing logs the sources.
+        let _ =
+            CONVERTED.try_with(|last| last.replace(Some((status.clone(), with_causes(&error)))));
+        status
     }
+}
+
+/// Runs a handler, during which [`causes_of`] knows the sources of its status.
+pub(crate) fn keeping_causes<F: Future>(handler: F) -> impl Future<Output = F::Output> {
+    CONVERTED.scope(RefCell::new(None), handler)
+}
+
+/// Returns the text and the sources of the error from which the running handler has made `status`.
+pub(crate) fn causes_of(status: &Status) -> Option<String> {
+    let (converted, causes) = CONVERTED.try_with(|last| last.borrow().clone()).ok()??;
+    (converted == *status).then_some(causes)
 }

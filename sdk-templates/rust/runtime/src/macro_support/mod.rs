@@ -1,6 +1,7 @@
 //! Support code for the attribute macros, which may change without notice. docs/clients/rust.md
 //! describes their checks.
 
+pub mod call_errors;
 pub(crate) mod enum_numbers;
 pub(crate) mod outline;
 
@@ -11,12 +12,13 @@ use std::marker::PhantomData;
 
 use crate::contract::any::AnyContract;
 use crate::contract::schema_type::MessageType;
+use crate::error_chain::with_causes;
 use crate::macro_support::outline::Outline;
 use crate::payload::Encode;
 use crate::queue::result::AckResult;
 use crate::worker::body::Raw;
 use crate::worker::ctx::Ctx;
-use crate::worker::failure::{Failure, IntoFailure, with_causes};
+use crate::worker::failure::{Failure, IntoFailure};
 
 /// Selects how an error becomes a failure, by autoref specialization: through [`IntoFailure`] if
 /// implemented, then `Error`, then `Display`. Method lookup for `failure_kind` tries `&E`, `&&E`

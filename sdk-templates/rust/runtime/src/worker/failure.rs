@@ -8,6 +8,7 @@ use std::panic::Location;
 use std::time::Duration;
 
 use crate::consume::settlement::{LeaseAction, SNOOZED, Settlement};
+use crate::error_chain::with_causes;
 use crate::worker::{Worker, stack};
 
 /// The maximum length of a reason that is sent, in bytes, which is as much as the broker keeps of
@@ -225,23 +226,6 @@ fn short_name(path: &str) -> String {
         ("Error", Some(module)) => format!("{module}::Error"),
         (name, _) => name.to_owned(),
     }
-}
-
-/// The texts of an error and of its causes, `outer: inner`. Many errors end with their cause's text
-/// already.
-pub(crate) fn with_causes(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut cause = error.source();
-    while let Some(error) = cause {
-        let said = error.to_string();
-        let is_said =
-            text.strip_suffix(&said).is_some_and(|before| !before.ends_with(char::is_alphanumeric));
-        if !is_said {
-            text = format!("{text}: {said}");
-        }
-        cause = error.source();
-    }
-    text
 }
 
 /// Maps an application error to a retry, snooze or rejection.
