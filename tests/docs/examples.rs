@@ -193,6 +193,26 @@ fn the_macros_example_prices_bills_and_audits_orders() {
     }
 }
 
+#[test]
+fn the_teams_example_answers_a_call_and_handles_a_job_and_a_batch() {
+    let services = services("example-teams");
+    let config = folder("rust-service").join("qwerq.toml");
+    let broker = Broker::start(&["--apply", config.to_str().expect("a path in UTF-8")]);
+    let start = |program: &str, args: &[&str]| {
+        Program::start(broker.service(services.join(program), &[]).args(args), &broker)
+    };
+    let mut server = start("teams-server", &[]);
+    assert_eq!(server.line(), "the directory is open");
+
+    assert_eq!(start("teams-visit", &["sales"]).rest(), ["there is no team sales"]);
+    assert_eq!(start("teams-visit", &["platform"]).rest(), ["visited team 7"]);
+    let mut handled = [server.line(), server.line()];
+    handled.sort();
+    assert_eq!(handled, ["sent a welcome to platform", "stored 3 page views"]);
+    server.terminate();
+    assert_eq!(server.rest(), [""; 0]);
+}
+
 /// Returns the UUID at the end of a line of the shop's publisher.
 #[track_caller]
 fn order_id<'l>(line: &'l str, prefix: &str) -> &'l str {

@@ -86,6 +86,16 @@ fn the_code_and_locks_of_the_examples_are_current() {
 }
 
 #[test]
+fn the_inferred_contracts_of_the_rust_service_are_current() {
+    let example = folder("rust-service");
+    let broker = Broker::start(&[]);
+    if bless() {
+        gen_in(&broker, &example, &[]);
+    }
+    gen_in(&broker, &example, &["--check"]);
+}
+
+#[test]
 fn an_examples_code_matches_the_code_generated_from_its_broker() {
     for (broker, example) in [
         (broker_with_contract(), orders_fixture("rust")),

@@ -181,6 +181,7 @@ pub(crate) const AREAS: &[Area] = &[
             "example-replay",
             "example-shop-consumer",
             "example-shop-publisher",
+            "example-teams",
             "qwerq-test-features",
             "qwerq-test-support",
             "xtask",
