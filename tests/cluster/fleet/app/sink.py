@@ -43,7 +43,8 @@ class Database:
         if self.is_throttled():
             return "Throttled"
 
-        is_transient = self.inserts in OPTIONS["failing_inserts"] and self.starts == 1
+        # After a crash, each earlier start has made one insert.
+        is_transient = self.inserts + self.starts - 1 <= OPTIONS["failing_inserts"]
         if is_transient or any(row.body.id in OPTIONS["bad_rows"] for row in rows):
             return "Crashed" if OPTIONS["crashes"] else "Refused"
         return "Stored"
@@ -119,6 +120,8 @@ def supervise() -> None:
 
 # Formatting a stack trace for each failed row would take most of the time.
 logging.disable(logging.ERROR)
-asyncio.run(publish_rows())
+# The last replica to start publishes the rows.
+if int(sys.argv[1]) == OPTIONS["replicas"]:
+    asyncio.run(publish_rows())
 print("ready", flush=True)
 supervise()

@@ -18,6 +18,7 @@ struct Sink {
     key_runs: bool,
     size: u32,
     concurrency: u32,
+    replicas: u32,
     max_deliveries: u32,
     /// How long an insert takes.
     insert_ms: u32,
@@ -25,8 +26,8 @@ struct Sink {
     inserts_per_minute: Option<u32>,
     /// The database is down until the handler sees this attempt.
     outage_until_attempt: u32,
-    /// The inserts that fail although their rows are good, counted from 1.
-    failing_inserts: &'static [u32],
+    /// The number of inserts at the start that fail although their rows are good.
+    failing_inserts: u32,
     /// The rows that fail every insert that has them.
     bad_rows: &'static [u32],
     /// Whether those two kinds of failure kill the process.
@@ -34,6 +35,8 @@ struct Sink {
     /// Whether the broker restarts once the first insert has failed.
     restarts_broker: bool,
     calls_target: Option<usize>,
+    /// Whether the faults leave a way to store every good row.
+    is_survivable: bool,
 }
 
 const PLAIN: Sink = Sink {
@@ -42,56 +45,73 @@ const PLAIN: Sink = Sink {
     key_runs: false,
     size: 100,
     concurrency: 1,
+    replicas: 1,
     max_deliveries: 5,
     insert_ms: 0,
     inserts_per_minute: None,
     outage_until_attempt: 0,
-    failing_inserts: &[],
+    failing_inserts: 0,
     bad_rows: &[],
     crashes: false,
     restarts_broker: false,
     calls_target: None,
+    is_survivable: true,
 };
-const KEYED: Sink = Sink { keys: 50, ..PLAIN };
+const KEYED: Sink = Sink { keys: 30, ..PLAIN };
 const RUNS: Sink = Sink { keys: 3, key_runs: true, ..PLAIN };
 
 /// One in a thousand of 3,000 rows.
 const RARE_ROWS: &[u32] = &[142, 1_377, 2_905];
 
+/// By how much the number of handler calls varies without a bad row.
+const CALLS_NOISE: usize = 10;
+
+/// The search for a fatal row takes up to this many crashes, depending on its position. Delivering
+/// rows singly takes one, but costs a call for each row.
+const SEARCH_CRASHES: usize = 5;
+
 /// The most crashes that one bad row may cause.
 const CRASHES_TARGET: usize = 15;
 
 pub(super) fn rows() -> Vec<Row> {
-    let transient = |sink| Sink { failing_inserts: &[1], ..sink };
+    let transient = |sink| Sink { failing_inserts: 1, ..sink };
     let outage = |sink| Sink { outage_until_attempt: 5, ..sink };
-    let limited = |sink| Sink { inserts_per_minute: Some(20), ..outage(sink) };
+    let limited = |sink| Sink { inserts_per_minute: Some(20), ..sink };
     let bad_row = |sink| Sink { bad_rows: &[50], ..sink };
     let rare = |sink| Sink { rows: 3_000, bad_rows: RARE_ROWS, ..sink };
     let crashing = |sink| Sink { crashes: true, ..sink };
+    let lossy = |sink| Sink { is_survivable: false, ..sink };
+    let attempts = |max_deliveries, sink| lossy(Sink { max_deliveries, ..sink });
     let one_key = Sink { rows: 2_000, keys: 1, size: 500, calls_target: Some(50), ..RUNS };
+    let crash_loop = lossy(crashing(Sink { failing_inserts: 12, ..PLAIN }));
 
     vec![
         row("batches/transient error", transient(PLAIN)),
-        row("batches/outage, rate limit", limited(PLAIN)).with_mixed_versions(),
+        row("batches/outage, rate limit", outage(limited(PLAIN))).with_mixed_versions(),
         row("batches/outage, slow sink", outage(Sink { insert_ms: 20, ..PLAIN })),
-        row("batches/outage, restart", Sink { restarts_broker: true, ..limited(PLAIN) }),
+        row("batches/outage, restart", outage(limited(Sink { restarts_broker: true, ..PLAIN }))),
         row("batches/bad row", bad_row(PLAIN)).with_mixed_versions(),
         row("batches/bad row, outage", bad_row(outage(PLAIN))),
-        row("batches/bad row, 2 attempts", bad_row(Sink { max_deliveries: 2, ..PLAIN })),
+        row("batches/bad row, outage, rate limit", lossy(bad_row(outage(limited(PLAIN))))),
+        row("batches/bad row, 2 attempts", attempts(2, bad_row(PLAIN))),
         row("batches/1 in 1,000", rare(PLAIN)),
         row("batches/one crash", crashing(transient(PLAIN))).with_mixed_versions(),
+        row("batches/crash loop, rate limit", limited(crash_loop)).with_mixed_versions(),
         row("batches/fatal row", crashing(bad_row(PLAIN))).with_mixed_versions(),
         row("batches/fatal row, 4 at once", crashing(bad_row(Sink { concurrency: 4, ..PLAIN }))),
+        row("batches/fatal row, 3 replicas", crashing(bad_row(Sink { replicas: 3, ..PLAIN }))),
         row("keys/transient error", transient(KEYED)),
-        row("keys/outage, rate limit", limited(KEYED)),
+        row("keys/outage, rate limit", outage(limited(KEYED))),
         row("keys/bad row", bad_row(KEYED)),
         row("keys/fatal row", crashing(bad_row(KEYED))),
         row("runs/transient error", transient(one_key)).with_mixed_versions(),
-        row("runs/outage, rate limit", limited(RUNS)),
+        row("runs/outage, rate limit", outage(limited(RUNS))),
         row("runs/bad row", bad_row(RUNS)).with_mixed_versions(),
         row("runs/bad row, outage", bad_row(outage(RUNS))),
+        row("runs/bad row, 1 attempt", attempts(1, bad_row(Sink { keys: 1, ..RUNS }))),
         row("runs/1 in 1,000", rare(RUNS)),
         row("runs/fatal row", crashing(bad_row(RUNS))),
+        row("runs/fatal row, one key", crashing(Sink { bad_rows: &[498], ..one_key })),
     ]
 }
 
@@ -127,7 +147,8 @@ fn measure(versions: &Versions<'_>, sink: Sink) -> Vec<Figure> {
     programs.run(&[&["queue", "update", "rows"], &options[..]].concat());
 
     let options = serde_json::to_string(&sink).expect("the options are plain data");
-    let _sink = programs.spawn("sink.py", &[&options]);
+    let _replicas: Vec<_> =
+        (0..sink.replicas).map(|_| programs.spawn("sink.py", &[&options])).collect();
     if sink.restarts_broker {
         until("an insert fails", || !programs.records().reports::<Insert>().is_empty());
         broker.restart();
@@ -166,25 +187,27 @@ fn figures(records: &Records, sink: Sink) -> Vec<Figure> {
     let last_attempts: Vec<u32> =
         inserts.iter().flat_map(|insert| insert.last_attempts.iter().copied()).collect();
     let repeated = last_attempts.len() - BTreeSet::from_iter(&last_attempts).len();
-    assert_eq!(repeated, 0, "`is_last_attempt` is true at most once for a row");
+    // With a single attempt, the rows behind a failure in their run are marked, but still return.
+    let may_repeat = sink.key_runs && sink.max_deliveries == 1;
+    assert!(repeated == 0 || may_repeat, "`is_last_attempt` is true at most once for a row");
 
-    // With fewer attempts, a bad row takes its batch with it. Jitter decides who is in that batch,
-    // and how many batches the retries form.
-    let isolates = sink.max_deliveries >= 3;
+    // Jitter decides which rows share a batch with a bad one, and how many batches retries form.
     let batch = sink.size as usize;
+    let neighbours = if sink.crashes { 0 } else { sink.bad_rows.len() * batch };
+    let dead_noise = if sink.is_survivable || sink.key_runs { 0 } else { neighbours / 2 };
     let mut figures = vec![
-        Figure::new("dead good rows", dead_good_rows, if isolates { 0 } else { batch })
-            .with_target(isolates.then_some(0)),
-        Figure::new("handler calls", inserts.len(), 10 + inserts.len() / 4)
+        Figure::new("dead good rows", dead_good_rows, dead_noise)
+            .with_target(sink.is_survivable.then_some(0)),
+        Figure::new("handler calls", inserts.len(), CALLS_NOISE + neighbours)
             .with_target(sink.calls_target),
     ];
 
     if sink.crashes {
         let crashes = inserts.iter().filter(|insert| insert.outcome == Outcome::Crashed).count();
-        figures.push(Figure::new("crashes", crashes, 2).with_target(CRASHES_TARGET));
+        figures.push(Figure::new("crashes", crashes, SEARCH_CRASHES).with_target(CRASHES_TARGET));
     }
-    // Without keys, a retry loses its place. A sole consumer keeps its order through one crash.
-    if sink.keys > 0 || (sink.crashes && sink.bad_rows.is_empty()) {
+    // Without keys, a retry loses its place. A sole consumer keeps its order through crashes.
+    if sink.keys > 0 || (sink.crashes && sink.concurrency == 1 && sink.replicas == 1) {
         let late = overtaken_rows(&stored_rows(&inserts), sink.keys.max(1));
         figures.push(Figure::new("rows out of order", late, 0).with_target(0));
     }
