@@ -17,6 +17,7 @@ use crate::dispatch::consumers::throughput::GroupThroughput;
 use crate::dispatch::lease::seq_map::SeqMap;
 use crate::dispatch::select::budget::StepBudget;
 use crate::dispatch::select::copies::Copies;
+use crate::dispatch::select::failed_batches::FailedBatches;
 use crate::dispatch::select::filtering::Filtering;
 use crate::dispatch::select::keys::{KeyBatches, Keys};
 use crate::dispatch::select::lanes::{Lanes, Slot};
@@ -44,6 +45,7 @@ pub(crate) struct GroupDispatch {
     pub(crate) keys: Keys,
     pub(crate) batches: KeyBatches,
     pub(crate) runs: Runs,
+    pub(crate) failed: FailedBatches,
     pub(crate) copies: Copies,
     /// For each lane, the last retry delivered to a pull with receipts, and the final retry of that
     /// round.
@@ -65,7 +67,7 @@ pub(crate) struct GroupDispatch {
     /// The subset of `ready` that is not sorted into lanes yet.
     pub(crate) returned: Vec<Seq>,
     pub(crate) returns: Returns,
-    /// Messages that wait to be delivered alone.
+    /// Messages that wait to be delivered alone, or in a part of a crashed batch.
     pub(crate) suspects: BTreeMap<Seq, Suspect>,
     pub(crate) isolation: Option<Isolation>,
     /// Leased messages and their lease's counter.
@@ -208,6 +210,7 @@ impl GroupDispatch {
         self.forget_copy(seq);
         self.returns.forget(seq);
         self.returns.forget_releases(seq);
+        self.failed.forget(seq);
         if !self.reported_gaps.is_empty() {
             self.reported_gaps.remove(&seq);
         }
@@ -291,6 +294,7 @@ impl GroupDispatch {
     pub(crate) fn forget_below(&mut self, to: Seq, group: &Group) -> Vec<(Seq, Millis)> {
         self.forget_copies_below(to);
         self.returns.forget_below(to);
+        self.failed.forget_below(to);
         self.reported_gaps = self.reported_gaps.split_off(&to);
         self.avoided = self.avoided.split_off(&to);
         self.bounces = self.bounces.split_off(&to);

@@ -418,6 +418,13 @@ impl Dispatch {
         is_ready: IsReady<'_>,
     ) -> Option<Delivery> {
         let mut live = self.prepare(key, context)?;
+        if live.isolation.is_some() {
+            if let Some(delivery) = self.continue_part(context, key) {
+                return Some(delivery);
+            }
+            live = self.groups.get(&key)?;
+        }
+
         loop {
             if live.may_isolate() {
                 self.skip_full_pools(context.now, key);
@@ -480,8 +487,10 @@ impl Dispatch {
             return None;
         }
 
-        if subscription.pull.is_none() && live.returns.cut_off.contains(&picked.seq) {
-            return Some(self.grant_to_newest(context, key, to, &picked));
+        if subscription.pull.is_none()
+            && let Some(&stopped) = live.returns.cut_off.get(&picked.seq)
+        {
+            return Some(self.grant_to_successor(context, key, stopped, to, &picked));
         }
         if subscription.pull.is_none() && live.avoided.get(&picked.seq) == Some(&to.session) {
             return Some(self.grant_avoiding(context, key, to, &picked));

@@ -43,6 +43,7 @@ impl GroupDispatch {
             .leased
             .keys()
             .chain(&self.ready)
+            .chain(self.suspects.keys())
             .chain(&self.leaving)
             .chain(self.copies.parked())
             .chain(self.batches.members());

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use qwerq_core::dispatch::{Bounds, GroupKey, SharedLimit, Subscribe};
-use qwerq_core::entry::{AttemptEnded, ItemHead, ItemWriter, PUBLISH_KIND, Settle};
+use qwerq_core::dispatch::{Batching, Bounds, GroupKey, SharedLimit, Subscribe};
+use qwerq_core::entry::{AttemptEnded, Cause, Ended, ItemHead, ItemWriter, PUBLISH_KIND, Settle};
 use qwerq_core::{
     Body, Delivery, Dispatch, Entry, Format, Millis, Properties, Proposal, QueueId, QueueOptions,
     SessionId, State, SubscriptionKey,
@@ -391,6 +391,46 @@ fn a_job_that_a_deploy_cuts_off_goes_to_the_newest_worker() {
         let again = leader.deliver()[0];
         assert_eq!((again.subscription, again.attempt), (newest, 2));
     }
+}
+
+#[test]
+fn a_job_that_a_scale_down_cuts_off_goes_to_the_oldest_worker() {
+    for slots in [None, Some(4)] {
+        let mut leader = Leader::new(&[0], 0);
+        let job = leader.start_worker(slots)[0];
+        let [oldest, middle, newest] = [leader.connect(), leader.connect(), leader.connect()];
+        for key in [oldest, middle, newest] {
+            leader.subscribe(key, slots);
+        }
+
+        for (stopped, successor) in [(job.subscription, newest), (newest, oldest)] {
+            leader.disconnect(stopped);
+            leader.pass(0);
+            assert_eq!(leader.deliver()[0].subscription, successor);
+        }
+    }
+}
+
+#[test]
+fn a_shared_try_is_not_stored_because_a_restart_would_make_it_the_last_attempt() {
+    let mut leader = Leader::new(&[0], 0);
+    let GroupKey { queue, group } = leader.group;
+    let ended = Ended { seq: 0, attempts: 999, cause: Cause::Nack, not_before: 0, began_at: 0 };
+    leader.uncommitted.push(Body::AttemptEnded(AttemptEnded { queue, group, ended: vec![ended] }));
+    leader.pass(0);
+    leader.restart();
+    leader.pass(0);
+
+    let key = leader.connect();
+    leader.subscribe(key, None);
+    leader.dispatch.collect_batches(key, Batching { size: 8, key_runs: false });
+    let shared = leader.deliver()[0];
+    assert_eq!((shared.attempt, shared.is_last_attempt), (1_000, false));
+
+    leader.pass(5_000);
+    leader.restart();
+    let again = leader.connect();
+    assert!(!leader.claim(again, &shared));
 }
 
 #[test]

@@ -29,6 +29,7 @@
 //! | `crash` | all connections are gone, and the state is rebuilt from a checkpoint halfway and the entries behind it |
 //! | `depth`, `depth r`, `letters`, `groups` | shows how many messages are stored, the dead letters, the groups |
 
+mod batches;
 mod claims;
 mod filters;
 mod fleet;

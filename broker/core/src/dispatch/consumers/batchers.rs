@@ -10,6 +10,7 @@ use crate::dispatch::group_dispatch::GroupDispatch;
 use crate::dispatch::lease::record::Lease;
 use crate::dispatch::select::lanes::Slot;
 use crate::dispatch::select::limits;
+use crate::dispatch::select::runs::part_count;
 use crate::dispatch::{Delivery, Dispatch, GroupKey, IsReady};
 use crate::ids::{Millis, SessionId, SubscriptionKey};
 use crate::state::State;
@@ -43,7 +44,11 @@ pub(crate) struct Batcher {
 impl Dispatch {
     /// Makes a new subscription a batcher. Call it before any delivery.
     pub fn collect_batches(&mut self, key: SubscriptionKey, batching: Batching) {
-        let Some(subscription) = self.subscriptions.get(&key) else { return };
+        let Some(subscription) = self.subscriptions.get_mut(&key) else { return };
+        subscription.is_batcher = batching.size > 1;
+        // Before 0.1.6, most clients send a concurrency of 1 for one batch.
+        subscription.has_one_handler |= subscription.concurrency == batching.size;
+
         let batcher = Batcher { batching, deliveries: 0, reported: 0, is_behind: false };
         self.batchers.insert((subscription.group, key), batcher);
         self.has_runs |= batching.key_runs;
@@ -56,19 +61,12 @@ impl Dispatch {
 
     /// Whether a subscription is its group's only one, and may handle one batch at a time.
     ///
-    /// TypeScript counts each message of a batch in its concurrency, and declares no batch size
-    /// before 0.1.5. Such a batcher has a fixed prefetch with room for the next batch.
-    pub(crate) fn may_be_sole_batcher(
-        &self,
-        key: SubscriptionKey,
-        subscription: &Subscription,
-    ) -> bool {
+    /// Before 0.1.5, clients declare no batch size. A batcher has a fixed prefetch with room for
+    /// the next batch.
+    pub(crate) fn may_be_sole_batcher(&self, subscription: &Subscription) -> bool {
         let Subscription { group, concurrency, bounds, .. } = *subscription;
-        let runs_one_batch = match self.batchers.get(&(group, key)) {
-            Some(batcher) => concurrency <= batcher.batching.size,
-            None => subscription.window.is_none() && bounds.messages > concurrency,
-        };
-        runs_one_batch && self.groups[&group].consumers == 1
+        let has_room_for_batch = subscription.window.is_none() && bounds.messages > concurrency;
+        has_room_for_batch && self.groups[&group].consumers == 1
     }
 
     /// Finds the blocked batchers of a group that cannot deliver anything more.
@@ -132,6 +130,11 @@ impl Dispatch {
         };
         if collected().all(|lease| lease.attempt > 1) {
             return false;
+        }
+
+        // Nothing joins an isolated part of a crashed batch.
+        if subscription.reserved {
+            return true;
         }
 
         let live = &self.groups[&subscription.group];
@@ -201,11 +204,9 @@ impl Dispatch {
 
         let live = self.live_mut(group);
         let key = context.queue.messages().get(seq).map_or(0, |meta| meta.properties.key);
-        if live.keys.holder(key) == Some(seq)
-            && live.runs.get(key).is_none()
-            && live.may_share_run(seq, attempt)
-        {
-            live.runs.begin(key, seq, lease_id.counter, to, grows_until);
+        // A retry is in no run, so that its next failure is its own.
+        if live.keys.holder(key) == Some(seq) && live.runs.get(key).is_none() && attempt == 1 {
+            live.runs.begin(key, seq, lease_id.counter, to, grows_until, part_count(context));
             live.search_for_key(context, key, size, (size * SEARCHED_KEYS).min(SEARCHED_MAX));
         }
     }

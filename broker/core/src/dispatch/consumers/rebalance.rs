@@ -1,13 +1,13 @@
 //! Moves work to other consumers: retries, and messages that wait in a busy worker.
 //!
-//! A job that a stopping consumer has cut off goes to the newest consumer. In a rolling deploy, an
-//! older one would stop next and cost the job another attempt.
+//! A job that a stopping consumer has cut off goes to the consumer that is likely to stop last,
+//! because each stop costs it an attempt. A rolling deploy starts consumers and stops older ones,
+//! so that is the newest. A scale-down starts none and often stops the newest first, so if no
+//! consumer is newer than the stopped one, it is the oldest.
 //!
 //! A message avoids the connection that last failed it, snoozed it or kept it waiting. That is only
 //! a preference, so a message never waits for another consumer. Unlike the recalls of `recall.rs`,
 //! these need no lease renewal, but reach only subscriptions that follow controls.
-
-use std::cmp::Reverse;
 
 use crate::dispatch::consumers::recall::SEARCHED_MAX;
 use crate::dispatch::consumers::subscription::Subscription;
@@ -48,24 +48,30 @@ impl Dispatch {
         self.grant_to_first_free(context, group, peers, avoided, picked)
     }
 
-    /// Leases a message to the newest consumer that can start it soon, or else to `fallback`.
-    pub(crate) fn grant_to_newest(
+    /// Leases a message to the first [successor](Dispatch::successors) that can start it soon, or
+    /// else to `fallback`.
+    pub(crate) fn grant_to_successor(
         &mut self,
         context: Context<'_>,
         group: GroupKey,
+        stopped: u64,
         fallback: SubscriptionKey,
         picked: &Picked,
     ) -> Delivery {
-        let peers = self.newest_first(group);
+        let peers = self.successors(group, stopped);
         self.grant_to_first_free(context, group, peers, fallback, picked)
     }
 
-    /// Returns a group's consumers with credit, newest first. Pulls are left out, because each
-    /// request opens a new one.
-    pub(crate) fn newest_first(&self, group: GroupKey) -> Vec<SubscriptionKey> {
+    /// Returns a group's consumers with credit: those that are newer than the subscription with the
+    /// serial `stopped`, newest first, and then the others, oldest first. Pulls are left out,
+    /// because each request opens a new one.
+    pub(crate) fn successors(&self, group: GroupKey, stopped: u64) -> Vec<SubscriptionKey> {
         let mut consumers: Vec<_> =
             self.groups[&group].offered().filter(|key| !key.is_pull()).collect();
-        consumers.sort_by_cached_key(|key| Reverse(self.subscriptions[key].serial));
+        consumers.sort_by_cached_key(|key| self.subscriptions[key].serial);
+        let older = consumers.partition_point(|key| self.subscriptions[key].serial < stopped);
+        consumers[older..].reverse();
+        consumers.rotate_left(older);
         consumers
     }
 

@@ -7,10 +7,12 @@ use crate::admit::rejection::Rejection;
 use crate::dispatch::consumers::slots::SharedLimit;
 use crate::dispatch::consumers::throughput::Throughput;
 use crate::dispatch::consumers::window::Window;
+use crate::dispatch::context::Context;
 use crate::dispatch::lease::failure::Failure;
 use crate::dispatch::lease::progress::Starts;
 use crate::dispatch::lease::record::{Holder, Lease};
 use crate::dispatch::lease::table::List;
+use crate::dispatch::select::failed_batches::has_free_tries;
 use crate::dispatch::{Dispatch, GroupKey, Proposal};
 use crate::entry::Cause;
 use crate::ids::{Millis, SessionId, SubscriptionKey};
@@ -36,7 +38,7 @@ pub struct Subscribe {
     pub group: GroupKey,
     /// Its prefetch limits.
     pub bounds: Bounds,
-    /// The number of messages that it handles concurrently.
+    /// The number of messages that it handles concurrently, counting each message of a batch.
     pub concurrency: u32,
     /// How long its leases last.
     pub visibility_timeout_ms: u64,
@@ -58,6 +60,10 @@ pub(crate) struct Subscription {
     pub(crate) group: GroupKey,
     pub(crate) bounds: Bounds,
     pub(crate) concurrency: u32,
+    /// It runs one handler at a time, for one message or one batch.
+    pub(crate) has_one_handler: bool,
+    /// Its handler takes several messages at once.
+    pub(crate) is_batcher: bool,
     pub(crate) visibility_timeout_ms: u64,
     pub(crate) in_flight: u32,
     bytes: u64,
@@ -108,6 +114,8 @@ impl Subscription {
             group: subscribe.group,
             bounds: subscribe.bounds,
             concurrency: subscribe.concurrency,
+            has_one_handler: subscribe.concurrency == 1,
+            is_batcher: false,
             visibility_timeout_ms: subscribe.visibility_timeout_ms,
             in_flight: 0,
             bytes: 0,
@@ -185,10 +193,10 @@ impl Subscription {
         self.pull.is_none() || self.in_flight == 0 || frame() <= self.bounds.bytes
     }
 
-    /// Whether it handles one message at a time. That is unknown for a pull.
+    /// Whether it handles one message or one batch at a time. That is unknown for a pull.
     #[inline]
     pub(crate) fn is_sequential(&self) -> bool {
-        self.concurrency == 1 && self.pull.is_none()
+        self.has_one_handler && self.pull.is_none()
     }
 
     /// Whether its leases belong to no connection.
@@ -317,10 +325,10 @@ impl Dispatch {
     /// Ends all subscriptions of a connection, and returns the failed attempts to write.
     ///
     /// The oldest `concurrency` leases of each subscription, open or closed, count as attempts,
-    /// unless the close was `graceful` or they may have waited for a shared slot. The other leases
-    /// are released without counting. Detached leases are kept. Claimable leases are kept during a
-    /// drain, and after a long pause of the broker. After such a pause no lease counts as an
-    /// attempt.
+    /// unless the close was `graceful` or they may have waited for a shared slot. For a batcher
+    /// with three or more attempts, only the oldest counts. The other leases are released without
+    /// counting. Detached leases are kept. Claimable leases are kept during a drain, and after a
+    /// long pause of the broker. After such a pause no lease counts as an attempt.
     pub fn disconnect(
         &mut self,
         state: &State,
@@ -346,11 +354,21 @@ impl Dispatch {
         let mut proposals = Vec::new();
         for subscription in gone.into_iter().filter(|subscription| !subscription.is_detached()) {
             let mut counted = if graceful || follows_pause { 0 } else { subscription.concurrency };
+            let awaits_claims = (self.is_draining || follows_pause) && subscription.claims;
+            if counted > 0
+                && !awaits_claims
+                && subscription.is_batcher
+                && Context::of(state, subscription.group, now).is_some_and(has_free_tries)
+            {
+                counted = 1;
+                self.split_crashed_batch(&subscription);
+            }
+
             for counter in self.leases.of(subscription.leases).collect::<Vec<_>>() {
                 if self.leases.get(counter).is_none_or(|lease| lease.settling) {
                     continue;
                 }
-                if (self.is_draining || follows_pause) && subscription.claims {
+                if awaits_claims {
                     let keeps_order = self.keeps_order(state, &subscription, counter);
                     self.await_claim(now, counter, keeps_order);
                     continue;
@@ -365,8 +383,8 @@ impl Dispatch {
                     let failure =
                         Failure { cause: Cause::Disconnected, now, not_before: now, error: "" };
                     let proposal = self.end_attempt(state, counter, &failure);
-                    if let Proposal::AttemptEnded { group, ended } = &proposal {
-                        self.interrupt_attempt(*group, ended.seq);
+                    if matches!(proposal, Proposal::AttemptEnded { .. }) {
+                        self.interrupt_attempt(counter);
                     }
                     proposals.push(proposal);
                 } else {

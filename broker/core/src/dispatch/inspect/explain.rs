@@ -5,7 +5,7 @@
 use crate::dispatch::context::Context;
 use crate::dispatch::inspect::obstacle::{Consumers, Obstacle};
 use crate::dispatch::select::eligibility::horizon;
-use crate::dispatch::select::suspects::{Isolation, is_suspect};
+use crate::dispatch::select::suspects::Isolation;
 use crate::dispatch::{Dispatch, GroupKey};
 use crate::ids::{Millis, Seq};
 use crate::state::State;
@@ -68,7 +68,7 @@ impl Dispatch {
             return obstacle;
         }
         let waits_alone = live.suspects.contains_key(&seq)
-            || (live.ready.contains(&seq) && is_suspect(queue, group, seq));
+            || (live.ready.contains(&seq) && live.needs_isolation(context, seq));
         match live.isolation.filter(|_| waits_alone) {
             Some(Isolation::Running { counter }) => Obstacle::IsolatedSuspect {
                 after: self.leases.get(counter).map(|lease| lease.seq),

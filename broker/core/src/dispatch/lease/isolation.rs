@@ -7,13 +7,16 @@
 //! timeout at the latest. While a suspect is leased, its consumer receives nothing else. A group
 //! isolates one suspect at a time. `select/suspects.rs` decides which messages are suspects.
 //!
+//! A part of a crashed batch (`select/failed_batches.rs`) is isolated like one suspect: once its
+//! first message is leased to a batcher, the others follow.
+//!
 //! A suspect bypasses the order of lanes and priorities, but obeys limits and pauses. No consumer
 //! is reserved for a suspect that cannot be delivered. A pull with receipts takes suspects first,
 //! but not alone (`receipts.rs`).
 
 use crate::dispatch::context::Context;
 use crate::dispatch::select::choice::Picked;
-use crate::dispatch::select::suspects::Isolation;
+use crate::dispatch::select::suspects::{Isolation, is_suspect};
 use crate::dispatch::{Delivery, Dispatch, GroupKey};
 use crate::ids::{Millis, Seq, SubscriptionKey};
 use crate::state::State;
@@ -33,7 +36,36 @@ impl Dispatch {
             return None;
         }
         let to = self.consumer_for_suspect(context.now, key, suspect.seq)?;
+        let live = &self.groups[&key];
+        // The oldest message of a crashed batch returns only after a commit.
+        if live.failed.part_ends.contains_key(&suspect.seq)
+            && live.awaits_returns(&self.subscriptions[&to])
+        {
+            return None;
+        }
         Some(self.isolate(context, key, to, &suspect))
+    }
+
+    /// Delivers the next message of the isolated part, unless its batch has ended.
+    pub(crate) fn continue_part(
+        &mut self,
+        context: Context<'_>,
+        key: GroupKey,
+    ) -> Option<Delivery> {
+        let live = &self.groups[&key];
+        let Some(Isolation::Running { counter }) = live.isolation else { return None };
+        let end = live.failed.current_end?;
+        let newest = self.leases.get(counter).filter(|lease| !lease.settling)?;
+        let to = newest.subscription;
+        let batcher = self.subscriptions.get(&to).filter(|open| open.serial == newest.serial)?;
+        if !batcher.is_batcher || !batcher.can_receive() {
+            return None;
+        }
+
+        let next = live.pick_suspect(context)?;
+        let belongs = live.failed.part_ends.get(&next.seq) == Some(&end)
+            && !is_suspect(context.queue, context.group, next.seq);
+        belongs.then(|| self.isolate(context, key, to, &next))
     }
 
     /// Delivers a suspect to a consumer without leases, whether or not another one is reserved.
@@ -66,14 +98,12 @@ impl Dispatch {
     ) -> Option<SubscriptionKey> {
         let live = &self.groups[&key];
         if let Some(idle) = live.idle() {
-            if !live.returns.cut_off.contains(&suspect) {
-                return Some(idle);
-            }
+            let Some(&stopped) = live.returns.cut_off.get(&suspect) else { return Some(idle) };
             let is_idle = |consumer: &SubscriptionKey| {
                 let subscription = &self.subscriptions[consumer];
                 subscription.in_flight == 0 && self.leases.pools.has_free_slot(subscription.serial)
             };
-            return self.newest_first(key).into_iter().find(is_idle).or(Some(idle));
+            return self.successors(key, stopped).into_iter().find(is_idle).or(Some(idle));
         }
         match live.isolation {
             Some(Isolation::Running { .. }) => None,
@@ -160,6 +190,10 @@ impl Dispatch {
         live.withdraw(to, subscription);
         subscription.reserved = true;
         live.isolation = Some(Isolation::Running { counter: delivery.lease_id.counter });
+
+        let end = live.failed.part_ends.remove(&suspect.seq);
+        live.failed.current_end =
+            end.filter(|_| !is_suspect(context.queue, context.group, suspect.seq));
         delivery
     }
 
@@ -183,9 +217,11 @@ impl Dispatch {
             for seq in live.suspects.keys() {
                 let is_elsewhere = live.ready.contains(seq) || live.leased.contains_key(seq);
                 assert!(!is_elsewhere, "{seq} waits to be isolated and is leased or ready at once");
+                let has_failed =
+                    group.attempts().contains_key(seq) || live.failed.part_ends.contains_key(seq);
                 assert!(
-                    group.is_settled(*seq) || group.attempts().contains_key(seq),
-                    "the suspect {seq} has attempts"
+                    group.is_settled(*seq) || has_failed,
+                    "the suspect {seq} has attempts, or is in a part"
                 );
             }
 

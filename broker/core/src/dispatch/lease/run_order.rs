@@ -9,6 +9,7 @@
 use crate::dispatch::Dispatch;
 use crate::dispatch::lease::record::{Lease, LeaseId};
 use crate::dispatch::lease::table::Leases;
+use crate::dispatch::select::failed_batches::parts;
 use crate::dispatch::select::runs::Run;
 use crate::ids::SessionId;
 
@@ -121,7 +122,7 @@ impl Dispatch {
         let is_failure = outcome == Outcome::Nack;
         if run.first_returned < seq || (is_failure && run.first_exhausted < seq) {
             if is_failure {
-                live.batches.singles.insert(seq);
+                self.split_run(counter);
             }
             self.release_lease(counter);
             return RunTurn::Released;
@@ -144,11 +145,29 @@ impl Dispatch {
         }
         let turn = self.turn_of(counter, Outcome::Nack);
         if turn == RunTurn::Early {
-            let Lease { group, seq, .. } = *self.leases.get(counter).expect("it was not released");
-            self.live_mut(group).batches.singles.insert(seq);
+            self.split_run(counter);
             self.release_lease(counter);
         }
         turn != RunTurn::Now
+    }
+
+    /// Cuts the run of a lease into parts, because any of its messages may have caused its failure.
+    /// The first message is a part of its own.
+    fn split_run(&mut self, counter: u64) {
+        let Lease { group, seq, .. } = *self.leases.get(counter).expect("the caller has found it");
+        let live = self.groups.get_mut(&group).expect("a lease's group exists");
+        let Some((key, run)) = live.runs.containing(seq) else { return };
+        let Some(part_count) = run.part_count.take() else { return };
+
+        let first = live.keys.holder(key);
+        let mut others = Vec::new();
+        for lease in run.undecided.iter().filter_map(|counter| self.leases.get(*counter)) {
+            if !lease.settling && Some(lease.seq) != first {
+                others.push(lease.seq);
+            }
+        }
+        live.batches.run_ends.extend(first);
+        live.batches.run_ends.extend(parts(&others, part_count).filter_map(<[_]>::last));
     }
 
     /// Whether the settlement of a lease is held. Its client no longer renews it.

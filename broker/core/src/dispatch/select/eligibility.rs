@@ -11,7 +11,7 @@ use crate::dispatch::select::budget::Interrupted;
 use crate::dispatch::select::lanes::Slot;
 use crate::dispatch::select::limits::{self, NEVER};
 use crate::dispatch::select::line::PlaceInLine;
-use crate::dispatch::select::suspects::{Suspect, is_suspect};
+use crate::dispatch::select::suspects::Suspect;
 use crate::ids::{Millis, Seq};
 use crate::messages::MessageMeta;
 use crate::messages::properties::Priority;
@@ -80,7 +80,7 @@ impl GroupDispatch {
             self.pin_lane(seq, slot);
             self.lanes.take(slot, place, true);
             self.lanes.arrange(slot);
-        } else if is_suspect(context.queue, context.group, seq) {
+        } else if self.needs_isolation(context, seq) {
             self.ready.remove(&seq);
             self.pin_lane(seq, slot);
             self.suspects.insert(seq, Suspect { lane: slot, reserved_since: None });

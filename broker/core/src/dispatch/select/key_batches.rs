@@ -137,7 +137,7 @@ impl GroupDispatch {
     pub(crate) fn leave_batch(&mut self, seq: Seq) {
         self.batches.unpark(seq);
         self.batches.members.remove(&seq);
-        self.batches.singles.remove(&seq);
+        self.batches.run_ends.remove(&seq);
     }
 
     /// Whether a message is leased or backing off.

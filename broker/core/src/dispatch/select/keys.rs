@@ -183,15 +183,15 @@ pub(crate) struct KeyBatches {
     /// The key of each message that was leased without holding it, until the message is settled.
     pub(super) members: FxHashMap<Seq, u64>,
     pub(super) parked: FxHashSet<Seq>,
-    /// The members of runs that have failed as a whole. They join no further run.
-    pub(crate) singles: FxHashSet<Seq>,
+    /// The last message of each part of a failed run. No later message joins its run.
+    pub(crate) run_ends: FxHashSet<Seq>,
 }
 
 impl KeyBatches {
     /// Whether no message belongs to a batch.
     #[inline]
     pub(crate) fn is_empty(&self) -> bool {
-        self.members.is_empty() && self.parked.is_empty()
+        self.members.is_empty() && self.parked.is_empty() && self.run_ends.is_empty()
     }
 
     /// Whether a message has joined a batch. It then never counts as new again.
@@ -220,6 +220,6 @@ impl KeyBatches {
     pub(crate) fn forget_below(&mut self, to: Seq) {
         self.members.retain(|seq, _| *seq >= to);
         self.parked.retain(|seq| *seq >= to);
-        self.singles.retain(|seq| *seq >= to);
+        self.run_ends.retain(|seq| *seq >= to);
     }
 }

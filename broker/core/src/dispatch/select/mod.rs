@@ -5,6 +5,7 @@ pub(super) mod budget;
 pub(super) mod choice;
 pub(super) mod copies;
 pub(super) mod eligibility;
+pub(super) mod failed_batches;
 pub(super) mod filtering;
 mod held_keys;
 pub(super) mod key_batches;

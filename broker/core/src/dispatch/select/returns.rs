@@ -38,8 +38,9 @@ pub(crate) struct Returns {
     /// Messages of a consumer that crashed while it could handle several at once. They do not keep
     /// their place, because together they might crash the next consumer too.
     displaced: BTreeSet<Seq>,
-    /// Messages that lost an attempt when their consumer stopped. They go to the newest consumer.
-    pub(crate) cut_off: BTreeSet<Seq>,
+    /// Messages that lost an attempt when their consumer stopped, each with that consumer's
+    /// serial. `consumers/rebalance.rs` chooses their next one.
+    pub(crate) cut_off: BTreeMap<Seq, u64>,
     /// Leased messages that a sole consumer waits for. They return after a commit or a claim
     /// window.
     pub(crate) pending: BTreeSet<Seq>,
@@ -67,6 +68,9 @@ impl Returns {
                 set.remove(&seq);
             }
         }
+        if !self.cut_off.is_empty() {
+            self.cut_off.remove(&seq);
+        }
     }
 
     /// Drops the state of the messages below `to`, which are settled.
@@ -74,6 +78,7 @@ impl Returns {
         for set in self.sets() {
             *set = set.split_off(&to);
         }
+        self.cut_off = self.cut_off.split_off(&to);
         self.oldest_released.take_if(|(oldest, _)| *oldest < to);
     }
 
@@ -85,8 +90,8 @@ impl Returns {
 
     /// Returns the sets that a message leaves with its next delivery.
     #[inline]
-    fn sets(&mut self) -> [&mut BTreeSet<Seq>; 4] {
-        [&mut self.interrupted, &mut self.released, &mut self.displaced, &mut self.cut_off]
+    fn sets(&mut self) -> [&mut BTreeSet<Seq>; 3] {
+        [&mut self.interrupted, &mut self.released, &mut self.displaced]
     }
 
     fn count_release(&mut self, seq: Seq) {
@@ -138,8 +143,8 @@ impl GroupDispatch {
     }
 
     /// Whether `consumer` must wait for messages that are about to return. Only a group's sole
-    /// consumer waits, and only if it handles one message at a time: the others have no order to
-    /// keep.
+    /// consumer waits, and only if it handles one message or batch at a time: the others have no
+    /// order to keep.
     #[inline]
     pub(crate) fn awaits_returns(&self, consumer: &Subscription) -> bool {
         !self.returns.pending.is_empty() && self.consumers == 1 && consumer.is_sequential()
@@ -156,13 +161,14 @@ impl Dispatch {
     }
 
     /// Records that the attempt of a settling lease has ended because its consumer is gone.
-    pub(crate) fn interrupt_attempt(&mut self, group: GroupKey, seq: Seq) {
+    pub(crate) fn interrupt_attempt(&mut self, counter: u64) {
+        let Lease { group, seq, serial, .. } = *self.leases.get(counter).expect("it is settling");
         let live = self.live_mut(group);
         live.interrupt(seq);
         live.returns.pending.insert(seq);
         // Jobs that crashed one consumer together must not all go to the same next one.
         if !live.returns.displaced.contains(&seq) {
-            live.returns.cut_off.insert(seq);
+            live.returns.cut_off.insert(seq, serial);
         }
     }
 
@@ -174,10 +180,10 @@ impl Dispatch {
         let first = SubscriptionKey { session, number: 0 };
         let last = SubscriptionKey { session, number: u64::MAX };
 
-        for (key, subscription) in self.subscriptions.range(first..=last) {
+        for (_, subscription) in self.subscriptions.range(first..=last) {
             if subscription.pull.is_some()
                 || subscription.is_sequential()
-                || self.may_be_sole_batcher(*key, subscription)
+                || self.may_be_sole_batcher(subscription)
             {
                 continue;
             }
@@ -195,7 +201,7 @@ impl Dispatch {
             }
             // Deploying a worker that does not handle SIGTERM looks like a crash. Its longest job
             // is the most likely to be cut off again.
-            returns.cut_off.extend(oldest);
+            returns.cut_off.extend(oldest.map(|seq| (seq, subscription.serial)));
         }
     }
 

@@ -12,10 +12,20 @@ use crate::dispatch::context::Context;
 use crate::dispatch::group_dispatch::GroupDispatch;
 use crate::dispatch::lease::run_order::HeldSettlement;
 use crate::dispatch::select::choice::Picked;
+use crate::dispatch::select::failed_batches::{ATTEMPTS_MIN, PARTS};
 use crate::ids::{Seq, SubscriptionKey};
+use crate::options::OnFailure;
 
 /// The maximum number of settled messages that a run skips to find its next one.
 const SKIPPED_MAX: usize = 256;
+
+/// Returns the number of parts into which a failed run is cut. Each failure of a part costs its
+/// first message an attempt, so with few attempts every message is a part.
+pub(crate) fn part_count(context: Context<'_>) -> usize {
+    let has_spare_attempts = context.rules().max_deliveries() >= ATTEMPTS_MIN
+        || context.queue.on_failure() == OnFailure::RetryForever;
+    if has_spare_attempts { PARTS } else { usize::MAX }
+}
 
 /// The leases that one subscription holds on one ordering key.
 #[derive(Debug)]
@@ -41,6 +51,8 @@ pub(crate) struct Run {
     pub(crate) first_returned: Seq,
     /// Its first message whose last attempt has failed, or [`Seq::MAX`].
     pub(crate) first_exhausted: Seq,
+    /// The number of parts into which a failure cuts it, or `None` once it is cut.
+    pub(crate) part_count: Option<usize>,
 }
 
 /// The runs of a group.
@@ -92,6 +104,7 @@ impl Runs {
         counter: u64,
         consumer: SubscriptionKey,
         grows_until: u64,
+        part_count: usize,
     ) {
         let run = Run {
             consumer,
@@ -105,6 +118,7 @@ impl Runs {
             held: BTreeMap::new(),
             first_returned: Seq::MAX,
             first_exhausted: Seq::MAX,
+            part_count: Some(part_count),
         };
         self.by_key.insert(key, run);
         self.growing.push_front(key);
@@ -149,17 +163,13 @@ impl Runs {
 impl GroupDispatch {
     /// Picks the message that follows `last` in the run of its key.
     pub(crate) fn pick_for_run(&self, context: Context<'_>, key: u64, last: Seq) -> Option<Picked> {
+        if self.batches.run_ends.contains(&last) {
+            return None;
+        }
         let mut waiters = self.keys.after(key, last).take(SKIPPED_MAX);
         let (seq, lane) = waiters.find(|(seq, _)| !context.group.is_settled(*seq))?;
         let picked = self.pick_waiter(context, seq, lane)?;
-        (self.may_share_run(seq, picked.attempt) && self.copies.blocker(seq).is_none())
-            .then_some(picked)
-    }
-
-    /// Whether a message may be in a run. After a failure it goes without other messages of its
-    /// key, so that the next failure identifies the bad one.
-    pub(crate) fn may_share_run(&self, seq: Seq, attempt: u32) -> bool {
-        attempt == 1 && !self.batches.singles.contains(&seq)
+        (picked.attempt == 1 && self.copies.blocker(seq).is_none()).then_some(picked)
     }
 
     /// Whether a message is leased in a run, behind the holder of its key.

@@ -1,5 +1,7 @@
 //! Suspects: messages that may crash their consumers. `lease/isolation.rs` delivers them alone.
 
+use crate::dispatch::context::Context;
+use crate::dispatch::group_dispatch::GroupDispatch;
 use crate::dispatch::select::lanes::Slot;
 use crate::group::Group;
 use crate::ids::{Millis, Seq, SubscriptionKey};
@@ -29,9 +31,16 @@ pub(crate) enum Isolation {
     },
     /// The suspect is leased.
     Running {
-        /// The lease's counter.
+        /// The lease's counter. For a part of a crashed batch, that of its newest lease.
         counter: u64,
     },
+}
+
+impl GroupDispatch {
+    /// Whether a returned message joins the suspects, to go alone or in a part of a crashed batch.
+    pub(crate) fn needs_isolation(&self, context: Context<'_>, seq: Seq) -> bool {
+        is_suspect(context.queue, context.group, seq) || self.failed.part_ends.contains_key(&seq)
+    }
 }
 
 /// Whether the next delivery must be isolated: it is the last attempt, and an earlier one ended by

@@ -8,8 +8,8 @@ mod receipts;
 use std::collections::BTreeMap;
 
 use qwerq_core::dispatch::{
-    Batching, Bounds, DeadLetter, GroupKey, Head, Intervention, Obstacle, Receipt, Subscribe,
-    Symptom, SymptomKind,
+    Batching, Bounds, DeadLetter, GroupKey, Head, Intervention, Obstacle, Outcome, Receipt,
+    RunTurn, Subscribe, Symptom, SymptomKind,
 };
 use qwerq_core::entry::{
     Applied, AttemptEnded, ItemHead, ItemWriter, MOVED_KIND, Origin, PUBLISH_KIND, Settle,
@@ -59,6 +59,7 @@ pub(crate) struct Scenario {
 pub(crate) struct Lease {
     pub(crate) name: String,
     pub(crate) attempt: u32,
+    pub(crate) is_last_attempt: bool,
     pub(crate) session: SessionId,
     id: LeaseId,
     /// Its receipt, assuming that the group is `g`.
@@ -514,6 +515,7 @@ impl Scenario {
     fn consume(&mut self, visibility_timeout_ms: u64, more: &[&str]) {
         let mut messages = 100;
         let mut concurrency = 1;
+        let mut batching = None;
         let mut group = "g";
         let mut queue = QUEUE;
         for word in more {
@@ -521,6 +523,9 @@ impl Scenario {
                 queue = self.queue(name).expect("a queue of the scenario").id;
             } else if *word == "concurrent" {
                 concurrency = messages;
+            } else if ["batches", "runs"].contains(word) {
+                concurrency = messages;
+                batching = Some(Batching { size: messages, key_runs: *word == "runs" });
             } else {
                 match word.strip_prefix('x').map(str::parse) {
                     Some(Ok(most)) => messages = most,
@@ -542,6 +547,9 @@ impl Scenario {
             visibility_timeout_ms,
         };
         self.dispatch.subscribe(key, &subscribe).expect("the first of its connection");
+        if let Some(batching) = batching {
+            self.dispatch.collect_batches(key, batching);
+        }
     }
 
     fn new_session(&mut self) -> SessionId {
@@ -631,11 +639,11 @@ impl Scenario {
             format!(" skipped {}", delivery.skipped)
         };
         self.seen.push(format!("deliver {name} #{}{from}{skipped}", delivery.attempt));
-        let attempt = delivery.attempt;
+        let Delivery { attempt, is_last_attempt, .. } = *delivery;
         let session = delivery.subscription.session;
         let id = delivery.lease_id;
         let receipt = Receipt::of(GroupKey { queue: delivery.queue, group: GroupId(0) }, delivery);
-        self.leases.push(Lease { name, attempt, session, id, receipt });
+        self.leases.push(Lease { name, attempt, is_last_attempt, session, id, receipt });
     }
 
     /// Looks up a lease: `a` is the newest lease of a, and `a@1` is its first.
@@ -685,6 +693,18 @@ impl Scenario {
     pub(crate) fn ack(&mut self, lease: &Lease) {
         let proposal = self.dispatch.ack(lease.session, lease.id).expect("the lease runs");
         self.propose(proposal);
+    }
+
+    /// Acknowledges or nacks all leases of a batch, in order, as the shard does with key runs.
+    pub(crate) fn settle_batch(&mut self, batch: &[Lease], outcome: Outcome) {
+        for lease in batch {
+            match self.dispatch.turn_in_run(lease.session, lease.id, outcome) {
+                RunTurn::Now if outcome == Outcome::Ack => self.ack(lease),
+                RunTurn::Now => self.nack(lease),
+                RunTurn::Released => {}
+                RunTurn::Early => panic!("{} is out of order", lease.name),
+            }
+        }
     }
 
     /// Nacks a lease that was granted; the message may come back at once.

@@ -3,7 +3,8 @@
 //! crashes and messages are purged.
 //!
 //! Only one consumer holds a key, and it receives the key's messages in order and without gaps. No
-//! message is settled or spends an attempt while an earlier one of its key may still come again.
+//! message is settled or spends an attempt while an earlier one of its key may still come again. A nack
+//! drops a message only if its delivery was marked as the last attempt.
 
 use std::collections::BTreeSet;
 
@@ -239,6 +240,9 @@ impl World {
         }
 
         self.note("a run is as long as a batch", earlier.len() + 1 == self.batch_size as usize);
+        let options = &self.queue().options;
+        let is_final = attempt >= options.max_deliveries && options.on_failure == OnFailure::Drop;
+        self.note("a shared try precedes the last attempt", is_final && !delivery.is_last_attempt);
         self.consumers[index].held.push(delivery);
     }
 
@@ -276,6 +280,9 @@ impl World {
             delay_ms: None,
             reason: String::new(),
         });
+        if is_applied && outcome == Outcome::Nack && self.settling.contains(&delivery.seq) {
+            assert!(delivery.is_last_attempt, "{} is dropped without a last attempt", delivery.seq);
+        }
         self.settle_held();
         is_applied
     }
@@ -432,5 +439,5 @@ impl Scenario for World {
 
 #[test]
 fn a_run_keeps_its_key_in_order_through_failures_and_crashes() {
-    seeds::run("key runs", SEEDS, 5, World::run);
+    seeds::run("key runs", SEEDS, 6, World::run);
 }

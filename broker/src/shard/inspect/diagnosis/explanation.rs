@@ -323,9 +323,7 @@ impl<'a> Explainer<'a> {
                     }
                     (None, None) => "for a consumer".to_owned(),
                 };
-                format!(
-                    "message {seq} is an isolated suspect on its last attempt and waits {until}"
-                )
+                format!("message {seq} is an isolated suspect and waits {until}")
             }
             Obstacle::AwaitsReturn { earlier } => format!(
                 "message {seq} waits up to 10s for message {earlier} to return from a former \

@@ -143,7 +143,8 @@ impl Model {
 
     /// Checks that a delivery goes to the consumer with credit that holds the fewest messages. One
     /// consumer may be reserved for a suspect. Equals take turns, and a retry skips the connection
-    /// that failed. A job that was cut off goes to the newest free consumer instead.
+    /// that failed. A job that was cut off goes to the newest free consumer instead, or to the
+    /// oldest if none is newer than the one that stopped.
     fn check_consumer(
         &self,
         now: Millis,
@@ -178,13 +179,22 @@ impl Model {
             );
 
             let kept = usize::from(!thorough || self.may_keep_one(to.group, now));
-            if to.pull.is_none() && self.group(to.group).unwrap().cut_off.contains(&delivery.seq) {
-                let newer = self
+            if to.pull.is_none()
+                && let Some(&stopped) = self.group(to.group).unwrap().cut_off.get(&delivery.seq)
+            {
+                let is_better = |other: &Subscription| {
+                    if other.serial > stopped {
+                        other.serial > to.serial
+                    } else {
+                        other.serial < to.serial && to.serial < stopped
+                    }
+                };
+                let better = self
                     .willing(to.group, now)
-                    .filter(|other| other.pull.is_none() && other.serial > to.serial)
+                    .filter(|other| other.pull.is_none() && is_better(other))
                     .filter(|other| !other.stalled && self.held(other).0 < other.concurrency)
                     .count();
-                assert!(newer <= kept, "{:?} is not the newest free consumer", to.key);
+                assert!(better <= kept, "{:?} is not the free consumer that stops last", to.key);
                 return;
             }
 

@@ -27,8 +27,8 @@ pub(crate) struct Group {
     pub(crate) released: BTreeSet<Seq>,
     /// The messages of a crashed consumer that could handle several at once.
     pub(crate) displaced: BTreeSet<Seq>,
-    /// The messages that go to the newest consumer, because theirs has stopped.
-    pub(crate) cut_off: BTreeSet<Seq>,
+    /// The messages whose consumer has stopped, each with the serial of that consumer.
+    pub(crate) cut_off: BTreeMap<Seq, u64>,
     /// The oldest message that subscriptions have released, and how often, until it is handled.
     pub(crate) oldest_released: Option<(Seq, u32)>,
     /// The gaps that deliveries have reported, until a handler has seen them.

@@ -56,13 +56,13 @@ impl Model {
             let group = self.group_mut(lease.group);
             group.interrupt(lease.seq);
             if !group.displaced.contains(&lease.seq) {
-                group.cut_off.insert(lease.seq);
+                group.cut_off.insert(lease.seq, lease.serial);
             }
         }
     }
 
     /// After a crash, the messages of a concurrent consumer lose their place, unless it may be a
-    /// sole batch handler. Only its oldest lease goes to the newest consumer.
+    /// sole batch handler. Only its oldest lease counts as cut off.
     pub(super) fn displace_messages_of(&mut self, session: SessionId) {
         let mut displaced = Vec::new();
         let mut oldest = Vec::new();
@@ -79,15 +79,15 @@ impl Model {
                 let held =
                     self.leases.iter().filter(|it| it.serial == holder.serial && !it.settling);
                 let held: Vec<_> = held.map(|lease| (lease.group, lease.seq)).collect();
-                oldest.extend(held.first().copied());
+                oldest.extend(held.first().map(|(key, seq)| (*key, *seq, holder.serial)));
                 displaced.extend(held);
             }
         }
         for (key, seq) in displaced {
             self.group_mut(key).displaced.insert(seq);
         }
-        for (key, seq) in oldest {
-            self.group_mut(key).cut_off.insert(seq);
+        for (key, seq, serial) in oldest {
+            self.group_mut(key).cut_off.insert(seq, serial);
         }
     }
 
