@@ -1,0 +1,119 @@
+//! Shuts a running broker down gracefully: finishes calls and jobs, hands the leadership over,
+//! closes the connections, and stops the threads. `limits.rs` has the time of each step.
+
+use std::sync::Arc;
+
+use tokio::sync::{oneshot, watch};
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, timeout, timeout_at};
+
+use crate::files::Reserve;
+use crate::front_end::Threads;
+use crate::limits::{
+    DRAIN, DRAIN_MIN, FINISH_JOBS, FINISH_JOBS_IN_CLUSTER, FRONT_END_DRAIN, HAND_OVER,
+    LAST_ANSWERS, LAST_FRAMES, LEAVE_CLUSTER,
+};
+use crate::net::{Phase, Shared};
+use crate::shard::{Command, Fault, Unsaved};
+
+use super::ServeError;
+use super::error::failed;
+
+/// The tasks and threads of a running broker.
+pub(super) struct Running {
+    pub(super) shared: Arc<Shared>,
+    pub(super) reserve: Arc<Reserve>,
+    /// Announces the shutdown to connections and front ends, with the deadline for connections.
+    pub(super) stop: watch::Sender<Option<Instant>>,
+    /// The task that serves the binary protocol, once its port is open.
+    pub(super) connections: Option<JoinHandle<()>>,
+    pub(super) call_timers: JoinHandle<()>,
+    pub(super) shard_thread: std::thread::JoinHandle<()>,
+    pub(super) shard_ended: oneshot::Receiver<Result<Option<Unsaved>, Fault>>,
+    pub(super) front_ends: Vec<JoinHandle<()>>,
+    pub(super) front_end_threads: Vec<Threads>,
+}
+
+impl Running {
+    /// Shuts the broker down. A fault of the shard ends the shutdown at once.
+    pub(super) async fn shut_down(mut self) -> Result<(), ServeError> {
+        self.reserve.stop_waiting();
+        let goaway = tokio::select! {
+            outcome = &mut self.shard_ended => return Err(failed(&self.shared.config, outcome)),
+            goaway = send_clients_away(&self.shared, &self.stop, self.connections.take()) => goaway,
+        };
+
+        self.call_timers.abort();
+        self.shared.send(Command::Stop);
+        let mut outcome = self.shard_ended.await;
+        let _ = self.shard_thread.join();
+
+        let flushed = async {
+            if let Some(tracer) = &self.shared.tracer {
+                tracer.flush().await;
+            }
+        };
+        let served = async {
+            for task in self.front_ends {
+                // A front end that panicked has logged that.
+                let _ = task.await;
+            }
+        };
+        let answered =
+            timeout_at((goaway + FRONT_END_DRAIN).max(Instant::now() + LAST_ANSWERS), served);
+        let history = outcome.as_mut().ok().and_then(|ended| ended.as_mut().ok()?.take());
+        let ((), _, ()) = tokio::join!(flushed, answered, save(history));
+        drop(self.front_end_threads);
+
+        match outcome {
+            Ok(Ok(_)) => Ok(()),
+            other => Err(failed(&self.shared.config, other)),
+        }
+    }
+}
+
+/// Lets clients finish their work, and closes their connections. Returns the time of the GOAWAY.
+async fn send_clients_away(
+    shared: &Shared,
+    stop: &watch::Sender<Option<Instant>>,
+    connections: Option<JoinHandle<()>>,
+) -> Instant {
+    let signalled_at = Instant::now();
+    if shared.cluster.is_some() {
+        // A handover closes all connections. The drain comes later, because it stops deliveries,
+        // and a call's handler may be waiting for a job.
+        shared.calls.finish_open().await;
+    }
+    shared.lifecycle.advance_to(Phase::Draining);
+    let finish_jobs = if shared.cluster.is_some() { FINISH_JOBS_IN_CLUSTER } else { FINISH_JOBS };
+    let _ = timeout(finish_jobs, shared.drain()).await;
+    if let Some(cluster) = &shared.cluster {
+        let until = (Instant::now() + HAND_OVER).min(signalled_at + LEAVE_CLUSTER);
+        let _ = timeout_at(until, cluster.hand_over()).await;
+    }
+
+    tracing::info!("stopping: no longer accepting connections; finishing requests in progress");
+    shared.calls.drain();
+    let goaway = Instant::now();
+    let until = (signalled_at + DRAIN).max(goaway + DRAIN_MIN);
+    stop.send_replace(Some(until));
+    if let Some(connections) = connections {
+        let _ = timeout_at(until + LAST_FRAMES, connections).await;
+    }
+    goaway
+}
+
+/// Saves the metrics history on its own thread, so that a slow disk cannot delay the shutdown.
+async fn save(history: Option<Unsaved>) {
+    let Some(history) = history else { return };
+    let (saving, saved) = oneshot::channel::<()>();
+    let thread = std::thread::Builder::new().name("history".to_owned()).spawn(move || {
+        history.save();
+        drop(saving);
+    });
+    if thread.is_err() || timeout(LAST_ANSWERS, saved).await.is_err() {
+        tracing::warn!(
+            "shutting down before the metrics history was saved; no messages are affected"
+        );
+    }
+}
