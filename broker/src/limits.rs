@@ -420,19 +420,36 @@ pub(crate) const FINISH_JOBS: Duration = Duration::from_secs(4);
 /// Like [`FINISH_JOBS`], for a leader before it hands over.
 pub(crate) const FINISH_JOBS_IN_CLUSTER: Duration = Duration::from_secs(2);
 
-/// How long a leader waits for its open calls before it begins to hand over. In a shutdown, the
-/// wait counts toward [`LEAVE_CLUSTER`].
+/// How long a broker serves as usual while the calls finish that were open when it was asked to stop
+/// or to hand over.
 pub(crate) const FINISH_CALLS: Duration = Duration::from_secs(2);
+
+/// How long a running call may delay a stop or a handover while new calls are paused. The manual
+/// promises a reply to a handler that takes 1 s.
+pub(crate) const CALL_GRACE: Duration = Duration::from_millis(1_200);
+
+/// How long calls stay paused for running jobs. Jobs whose leases can be claimed need less.
+pub(crate) const PAUSE_FOR_JOBS: Duration = Duration::from_millis(500);
+
+/// The time from the stop signal until a leader begins its handover, whatever is still running.
+pub(crate) const FINISH_WORK_IN_CLUSTER: Duration = Duration::from_millis(4_500);
+
+/// Like [`FINISH_WORK_IN_CLUSTER`], until a single broker sends GOAWAY.
+pub(crate) const FINISH_WORK: Duration = Duration::from_secs(7);
 
 /// The time from the stop signal until a leader gives up its handover.
 pub(crate) const LEAVE_CLUSTER: Duration = FINISH_JOBS_IN_CLUSTER.saturating_add(HAND_OVER);
 
-const _: () = assert!(FINISH_CALLS.as_millis() < HAND_OVER.as_millis());
+const _: () = assert!(
+    FINISH_CALLS.as_millis() + 2 * CALL_GRACE.as_millis() < FINISH_WORK_IN_CLUSTER.as_millis()
+);
+const _: () = assert!(FINISH_WORK_IN_CLUSTER.as_millis() < LEAVE_CLUSTER.as_millis());
 
-/// The time from the stop signal until the remaining connections are closed.
+/// The time until the remaining connections are closed. It counts from the stop signal in a cluster,
+/// and from the end of the wait for calls on a single broker.
 pub(crate) const DRAIN: Duration = Duration::from_secs(5);
 
-/// The minimum time between GOAWAY and closing the connections.
+/// The minimum time between GOAWAY or a handover and closing the connections.
 pub(crate) const DRAIN_MIN: Duration = Duration::from_millis(750);
 
 const _: () = assert!(FINISH_JOBS.as_millis() + DRAIN_MIN.as_millis() <= DRAIN.as_millis());
@@ -447,14 +464,17 @@ pub(crate) const FRONT_END_DRAIN: Duration = Duration::from_secs(2);
 /// spans, and the history file.
 pub(crate) const LAST_ANSWERS: Duration = Duration::from_secs(1);
 
-/// The longest shutdown, excluding the disk time of the last commit. In a cluster, that commit
-/// waits for a quorum.
-const STOP_MAX: Duration = longer(DRAIN, LEAVE_CLUSTER.saturating_add(DRAIN_MIN))
+/// The longest shutdown of a single broker, excluding the disk time of the last commit.
+const STOP_MAX: Duration =
+    FINISH_WORK.saturating_add(DRAIN_MIN).saturating_add(LAST_FRAMES).saturating_add(LAST_ANSWERS);
+
+/// Like [`STOP_MAX`], in a cluster, where that commit waits for a quorum.
+const STOP_MAX_IN_CLUSTER: Duration = longer(DRAIN, LEAVE_CLUSTER.saturating_add(DRAIN_MIN))
     .saturating_add(LAST_FRAMES)
     .saturating_add(QUORUM_TIMEOUT)
     .saturating_add(LAST_ANSWERS);
 
-const _: () = assert!(STOP_MAX.as_millis() < ENGINES_WAIT.as_millis());
+const _: () = assert!(longer(STOP_MAX, STOP_MAX_IN_CLUSTER).as_millis() < ENGINES_WAIT.as_millis());
 const _: () = assert!(FRONT_END_DRAIN.as_millis() <= DRAIN.as_millis());
 // The followers' part of the lease ends before another node can be elected.
 const _: () =

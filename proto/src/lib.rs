@@ -200,3 +200,7 @@ pub const APPLICATION_ERROR: u32 = 1200;
 /// The detail that marks an error as the result of a call's handler. Its value is the queue that
 /// was called.
 pub const HANDLER_DETAIL: &str = "handler";
+
+/// The detail of `not-leader` with which a node announces that it still answers the calls of this
+/// connection. A client waits for those answers before it leaves.
+pub const ANSWERS_CALLS_DETAIL: &str = "answers_calls";

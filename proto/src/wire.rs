@@ -293,6 +293,10 @@ pub struct Error {
     /// The subscription that the refused request named.
     #[prost(uint32, optional, tag = "6")]
     pub subscription: ::core::option::Option<u32>,
+    /// Set only in an ERROR frame that answers a CALL: no responder has received this call, and none
+    /// will. The caller may send it again after `retry_after_ms`, or on its next connection.
+    #[prost(bool, tag = "7")]
+    pub call_not_started: bool,
 }
 /// Where a new group, or a reader without a group, begins. At most one field is set.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -823,6 +827,14 @@ pub struct Call {
     /// Set only in frames to a responder: see the field of the same name in `Delivered`.
     #[prost(string, tag = "9")]
     pub warning: ::prost::alloc::string::String,
+    /// Set only by a caller: it sends the call again after an ERROR with `call_not_started`. A broker
+    /// that prepares to stop or to hand over may then turn the call away.
+    #[prost(bool, tag = "10")]
+    pub can_resend: bool,
+    /// Set only by a caller: the `call_id` of the call whose handler makes this one, if any. A broker
+    /// does not turn a call away while its parent runs.
+    #[prost(bytes = "bytes", tag = "11")]
+    pub parent_call_id: ::prost::bytes::Bytes,
 }
 /// CALL_RESPONSE: the reply to a call, from the responder to the broker and from the broker to the caller.
 #[derive(Clone, PartialEq, ::prost::Message)]

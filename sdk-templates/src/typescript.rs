@@ -309,6 +309,7 @@ const RUNTIME: &[(&str, &str)] = &[
     ("features.ts", include_str!("../typescript/runtime/src/features.ts")),
     ("flow_control.ts", include_str!("../typescript/runtime/src/flow_control.ts")),
     ("frame.ts", include_str!("../typescript/runtime/src/frame.ts")),
+    ("handled_call.ts", include_str!("../typescript/runtime/src/handled_call.ts")),
     ("handlers.ts", include_str!("../typescript/runtime/src/handlers.ts")),
     ("heartbeat.ts", include_str!("../typescript/runtime/src/heartbeat.ts")),
     ("hooks.ts", include_str!("../typescript/runtime/src/hooks.ts")),

@@ -4,11 +4,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use prost::Message as _;
 use qwerq::{Client, ErrorCode, Message, ServeOptions};
-use qwerq_proto::{Opcode, wire};
+use qwerq_proto::{ANSWERS_CALLS_DETAIL, Opcode, wire};
 use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
 
+use crate::support::child::Finish;
 use crate::support::nodes::Nodes;
 use crate::support::patience::{awaited, until};
 use crate::support::raw::Raw;
@@ -133,4 +135,54 @@ fn a_stopping_leader_serves_all_traffic_while_it_waits_for_open_calls() {
     responder.send(Opcode::CallResponse, None, &reply);
     assert_eq!(caller.expect::<wire::CallResponse>(Opcode::CallResponse).payload, "pong");
     nodes.until_stopped(leader);
+}
+
+fn resendable(queue: &str) -> wire::Call {
+    wire::Call { queue: queue.to_owned(), can_resend: true, ..wire::Call::default() }
+}
+
+#[test]
+fn a_transfer_cuts_a_hung_call_and_marks_only_the_call_that_crosses_it() {
+    let nodes = Nodes::formed(3);
+    // A busy machine may miss the moment for which the former leader still answers.
+    until("a call crosses the handover", || {
+        let leader = nodes.leader();
+        let [mut caller, mut responder] = [nodes.client(leader); 2].map(Raw::hello);
+        responder.consume_as(&wire::Consume {
+            queue: "echo".to_owned(),
+            role: wire::Role::Serve as i32,
+            ..wire::Consume::default()
+        });
+        caller.send(Opcode::Call, Some(1), &resendable("echo"));
+        let _: wire::Call = responder.expect(Opcode::Call);
+
+        let successor = nodes.followers(leader)[0].to_string();
+        let mut transfer = nodes.client_command(leader, &["cluster", "transfer", &successor]);
+        let transfer = std::thread::spawn(move || transfer.finish());
+        let mut errors = [(); 2].map(|()| caller.expect::<wire::Error>(Opcode::Error));
+        errors.sort_by_key(|error| error.name.clone());
+        let [not_leader, cut] = errors;
+        assert!(not_leader.details.contains_key(ANSWERS_CALLS_DETAIL), "{not_leader:?}");
+        assert_eq!((cut.name.as_str(), cut.call_not_started), ("responder-lost", false));
+
+        caller.try_send(Opcode::Call, Some(2), &resendable("echo"));
+        let answer = caller.next();
+        assert!(transfer.join().expect("no panic").status.success());
+        let Some(answer) = answer else { return false };
+        let error = wire::Error::decode(answer.payload).expect("an ERROR");
+        assert_eq!((answer.request_id, error.call_not_started), (Some(2), true));
+        assert!(caller.next().is_none(), "the node closes the connection");
+        true
+    });
+}
+
+#[test]
+fn calls_resume_after_a_refused_transfer() {
+    let nodes = Nodes::formed(3);
+    let leader = nodes.leader();
+    assert!(!nodes.run(leader, &["cluster", "transfer", "9"]).status.success());
+
+    let mut caller = Raw::hello(nodes.client(leader));
+    caller.send(Opcode::Call, Some(1), &resendable("echo"));
+    caller.expect_error("no-responders");
 }

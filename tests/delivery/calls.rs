@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use crate::support::broker::Broker;
-use crate::support::patience::awaited;
+use crate::support::patience::{awaited, until};
 use crate::support::raw::Raw;
 use bytes::Bytes;
 use prost::Message as _;
@@ -615,14 +615,34 @@ fn a_call_in_flight_is_finished_while_the_broker_drains() {
     let _: wire::GoAway = responder.expect(Opcode::GoAway);
     let _: wire::GoAway = caller.expect(Opcode::GoAway);
     ask(&mut caller, 3, "q", b"too late", 60_000);
-    refused(&mut caller, 3, "draining");
+    assert!(refused(&mut caller, 3, "draining").call_not_started);
     answer(&mut responder, &call, b"y");
     assert_eq!(outcome(&mut caller, 1).expect("a reply"), "y");
 
-    let name = outcome(&mut caller, 2).expect_err("nobody replies").name;
+    let wire::Error { name, call_not_started, .. } =
+        outcome(&mut caller, 2).expect_err("nobody replies");
     assert!(name == "draining" || name == "responder-lost", "{name}");
+    assert!(!call_not_started);
     assert!(caller.next().is_none());
     assert!(stopping.join().expect("joined").success());
+}
+
+#[test]
+fn a_responder_cannot_mark_a_call_as_not_started() {
+    let broker = Broker::start(&[]);
+    let mut caller = Raw::hello(broker.address);
+    let mut responder = Raw::hello(broker.address);
+    serve(&mut responder, 1, "q", 1);
+    ask(&mut caller, 1, "q", b"x", 60_000);
+    let wire::Call { call_id, .. } = responder.expect(Opcode::Call);
+
+    let relayed = qwerq_proto::ErrorCode::Draining.with("the nested call was turned away");
+    let error = Some(wire::Error { call_not_started: true, ..relayed });
+    let response = wire::CallResponse { call_id, error, ..wire::CallResponse::default() };
+    responder.send(Opcode::CallResponse, None, &response);
+
+    let response: wire::CallResponse = caller.expect(Opcode::CallResponse);
+    assert!(!response.error.expect("the handler has failed").call_not_started);
 }
 
 #[test]
@@ -767,6 +787,21 @@ fn after_a_crash_calls_wait_for_a_known_responder() {
     let call = responder.expect(Opcode::Call);
     answer(&mut responder, &call, QUOTE);
     assert_eq!(outcome(&mut caller, 1).expect("a reply"), QUOTE);
+}
+
+#[test]
+fn after_a_restart_calls_wait_for_the_responder_of_an_undeclared_queue() {
+    let mut broker = Broker::start(&[]);
+    // A busy machine may miss the seconds for which calls wait.
+    until("a call has waited", || {
+        broker.kill();
+        broker.restart();
+        let mut client = Raw::hello(broker.address);
+        ask(&mut client, 1, "undeclared", b"x", 60_000);
+        client.send(Opcode::Consume, Some(2), &consume_serve(1, "undeclared", 1));
+        let opcodes = [(); 2].map(|()| client.next().expect("the connection is open").opcode);
+        opcodes.contains(&(Opcode::Call as u8))
+    });
 }
 
 /// Runs `qwer-q call` against a handler that fails with `error`, and returns its stderr.

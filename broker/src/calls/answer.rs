@@ -9,6 +9,28 @@ use crate::metrics::CallOutcome;
 /// The `retry_after_ms` of a call that finds its queue full.
 const FULL_LINE_RETRY_MS: u64 = 100;
 
+/// The `retry_after_ms` of a call that is turned away. Callers resend at once on their next
+/// connection, so this only matters if a transfer fails.
+const TURNED_AWAY_RETRY_MS: u64 = 250;
+
+/// Builds the error for a call that no responder will receive, and that its caller may resend.
+pub(super) fn turned_away(queue: &str) -> wire::Error {
+    let error = ErrorCode::Draining
+        .with("the broker is shutting down; reconnect and retry the call")
+        .retry_after_ms(TURNED_AWAY_RETRY_MS)
+        .detail("queue", queue);
+    wire::Error { call_not_started: true, ..error }
+}
+
+/// Builds the error for a call that was still open at a handover.
+pub(super) fn cut_by_handover(queue: &str) -> wire::Error {
+    ErrorCode::ResponderLost
+        .with(format!(
+            "the leader changed before queue `{queue}` replied; the work may have been done anyway"
+        ))
+        .detail("queue", queue)
+}
+
 /// Builds the error for a refused call.
 pub(super) fn not_taken(queue: &str, not_taken: NotTaken) -> wire::Error {
     let error = match not_taken {
@@ -22,6 +44,7 @@ pub(super) fn not_taken(queue: &str, not_taken: NotTaken) -> wire::Error {
             .detail("waiting_bytes", bytes),
         NotTaken::RequestIdInUse => ErrorCode::InvalidArgument
             .with(format!("queue `{queue}`: {not_taken}; reuse a request id only after its reply")),
+        NotTaken::Paused => return turned_away(queue),
     };
     error.detail("queue", queue)
 }
@@ -60,6 +83,7 @@ pub(super) fn ended(queue: &str, end: End) -> wire::Error {
             "the broker began shutting down before queue `{queue}` replied; the work may have \
              been done anyway. Reconnect to the broker."
         )),
+        End::TurnedAway => return turned_away(queue),
     };
     error.detail("queue", queue)
 }
@@ -73,14 +97,16 @@ pub(super) fn invalid_reply(queue: &str, error: wire::Error) -> wire::Error {
     wire::Error { message, ..error }.detail("side", "reply").detail("queue", queue)
 }
 
-/// Returns the metrics outcome of a call that ended without a reply.
-pub(super) fn outcome(end: End) -> CallOutcome {
+/// Returns the metrics outcome of a call that ended without a reply. A call that is turned away has
+/// none, because its caller sends it again.
+pub(super) fn outcome(end: End) -> Option<CallOutcome> {
     match end {
-        End::TimedOut { .. } => CallOutcome::TimedOut,
-        End::ResponderLost => CallOutcome::ResponderLost,
-        End::NoResponders | End::NotReconnected => CallOutcome::NoResponders,
-        End::Cancelled => CallOutcome::Cancelled,
-        End::CallerLost => CallOutcome::CallerLost,
+        End::TimedOut { .. } => Some(CallOutcome::TimedOut),
+        End::ResponderLost => Some(CallOutcome::ResponderLost),
+        End::NoResponders | End::NotReconnected => Some(CallOutcome::NoResponders),
+        End::Cancelled => Some(CallOutcome::Cancelled),
+        End::CallerLost => Some(CallOutcome::CallerLost),
+        End::TurnedAway => None,
     }
 }
 

@@ -4,10 +4,11 @@
 //! Calls need no commit, so they do not pass through the shard: connection tasks run the state
 //! machine themselves, one at a time behind a lock that is never held during I/O. Only subscription
 //! changes go through the shard, which owns their numbers. This module does not use sockets,
-//! journal or store. See `check.rs`, `misreads.rs` and `answer.rs`.
+//! journal or store. See `check.rs`, `misreads.rs`, `answer.rs` and `handover.rs`.
 
 mod answer;
 mod check;
+mod handover;
 mod misreads;
 mod uses;
 
@@ -16,25 +17,27 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message;
-use qwerq_core::calls::{End, Event, NewCall, Serve, Serving, Timing};
+use qwerq_core::calls::{End, Event, NewCall, Origin, Serve, Serving, Timing};
 use qwerq_core::dispatch::Bounds;
 use qwerq_core::{CallId, Caller, Calls as Machine, Millis, SessionId, SubscriptionKey};
 use qwerq_proto::{ErrorCode, HANDLER_DETAIL, Opcode, encode_frame, encode_header, wire};
 use rustc_hash::FxHashMap;
 use tokio::sync::Notify;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 use crate::dead_letter::is_redrive_mark;
-use crate::limits::FINISH_CALLS;
 use crate::metrics::{CallOutcome, EndedCall, Metrics, MisreadStats, Sender, now_ms};
 use crate::policies::Policies;
 use crate::session::{Outbox, wire_number};
 use qwerq_contracts::registry::Registry;
 
 use check::Checker;
+use handover::Handover;
 use misreads::Misreads;
 use uses::Uses;
 
+pub(crate) use handover::Paused;
 pub(crate) use uses::CallUse;
 
 /// The timeout of a call that sets none.
@@ -46,12 +49,6 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 /// The clock rounds down, so the caller's deadline is extended by this millisecond. The responder's
 /// is not.
 const BEGUN_MS: u64 = 1;
-
-/// How long after a start or an election calls wait for a known responder to reconnect.
-const RECONNECT_MS: u64 = 10_000;
-
-/// How often a leader that is about to hand over checks its open calls.
-const FINISH_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The calls in flight and their responders, shared by connections and the shard.
 #[derive(Debug)]
@@ -73,7 +70,7 @@ struct State {
     outboxes: FxHashMap<SessionId, Arc<Outbox>>,
     /// The time at which the timer task wakes next, if there is a deadline.
     alarm: Option<Millis>,
-    draining: bool,
+    handover: Handover,
     /// Outboxes with new frames. They are woken after the lock is released.
     filled: Vec<Arc<Outbox>>,
     uses: Uses,
@@ -95,7 +92,7 @@ impl Calls {
                 outboxes: FxHashMap::default(),
                 now: 0,
                 alarm: None,
-                draining: false,
+                handover: Handover::default(),
                 filled: Vec::new(),
                 uses: Uses::default(),
                 misreads: Misreads::default(),
@@ -107,9 +104,12 @@ impl Calls {
         }
     }
 
-    /// Registers a connection after its HELLO.
-    pub fn opened(&self, session: SessionId, outbox: Arc<Outbox>) {
-        self.lock().outboxes.insert(session, outbox);
+    /// Registers a connection after its HELLO. The returned token is cancelled when a handover
+    /// dismisses the connection, which must then close its own outbox.
+    pub fn opened(&self, session: SessionId, outbox: Arc<Outbox>) -> CancellationToken {
+        let mut state = self.lock();
+        state.outboxes.insert(session, outbox);
+        state.handover.opened(session)
     }
 
     /// Like [`Calls::opened`], for the session of a front end.
@@ -126,34 +126,9 @@ impl Calls {
             state.machine.disconnect(now, session);
             self.send_events(state, graceful.then_some(session));
             state.outboxes.remove(&session);
+            state.handover.closed(session);
             state.misreads.closed(session);
         });
-    }
-
-    /// Starts a graceful shutdown: calls in flight continue, and new calls are refused.
-    pub fn drain(&self) {
-        self.lock().draining = true;
-    }
-
-    /// Waits up to [`FINISH_CALLS`] for the calls that are open now. Later calls are served as
-    /// usual, and do not extend the wait.
-    pub(crate) async fn finish_open(&self) {
-        let accepted = self.lock().machine.accepted();
-        let have_ended = || self.lock().machine.have_ended(accepted);
-        if have_ended() {
-            return;
-        }
-
-        tracing::info!("waiting for open calls before the handover");
-        let until = Instant::now() + FINISH_CALLS;
-        while !have_ended() && Instant::now() < until {
-            tokio::time::sleep(FINISH_POLL_INTERVAL).await;
-        }
-    }
-
-    /// Lets the calls of `queues` wait for responders that are about to reconnect.
-    pub(crate) fn await_responders(&self, queues: Vec<Arc<str>>) {
-        self.with_state(|state, now| state.machine.await_responders(queues, now + RECONNECT_MS));
     }
 
     /// Returns the statistics of a queue that has a responder or has been called.
@@ -203,6 +178,8 @@ impl Calls {
             .check
             .request(sender, &call)
             .inspect_err(|error| self.metrics.checked(&call.queue, error));
+        let parent = CallId::from_bytes(&call.parent_call_id);
+        let origin = Origin { can_resend: call.can_resend, parent };
         let wire::Call { queue, payload, headers, timeout_ms, contract, .. } = call;
         let taken = checked.and_then(|schema_version| {
             let request = wire::Call {
@@ -212,9 +189,11 @@ impl Calls {
                 schema_version,
                 ..wire::Call::default()
             };
-            self.start_call(caller, &contract, timeout_ms, &request)
+            self.start_call(caller, origin, &contract, timeout_ms, &request)
         });
-        if let Err(error) = taken {
+        let Err(error) = taken else { return };
+        // A call that its caller sends again has not failed.
+        if !(origin.can_resend && error.call_not_started) {
             let outcome = answer::outcome_of_refusal(&error);
             self.metrics.called(outcome);
             self.count_by_queue(EndedCall {
@@ -224,14 +203,16 @@ impl Calls {
                 error: Some(&error),
             });
             self.check.note_refusal(sender, &queue, &error, &payload);
-            self.with_state(|state, _| self.refuse(state, session, Some(request_id), &error));
+            self.metrics.refused(&error);
         }
+        self.with_state(|state, _| state.put_error(session, Some(request_id), &error));
     }
 
     /// Passes a validated call to the state machine, and schedules its deadline.
     fn start_call(
         &self,
         caller: Caller,
+        origin: Origin,
         declared: &[u8],
         timeout_ms: u64,
         request: &wire::Call,
@@ -251,15 +232,15 @@ impl Calls {
         };
         let wait_ms = u64::try_from(timeout.as_millis()).expect("a day at most");
         self.with_state(|state, now| {
-            if state.draining {
-                return Err(ErrorCode::Draining
-                    .with("the broker is shutting down; reconnect and retry the call"));
+            if state.handover.refuses(caller.session) {
+                return Err(answer::turned_away(queue));
             }
+            self.await_unknown_responder(state, queue);
             state.uses.used(caller.session, queue, false, declared);
             let deadline = now + wait_ms + BEGUN_MS;
             state
                 .machine
-                .call(now, NewCall { caller, queue, deadline, request, contract })
+                .call(now, NewCall { caller, queue, deadline, request, contract, origin })
                 .map_err(|not_taken| answer::not_taken(queue, not_taken))?;
             self.metrics.calls_in_flight.inc();
             self.send_events(state, None);
@@ -289,6 +270,11 @@ impl Calls {
                 .detail("call", answer::shown_id(&response.call_id));
             return self.with_state(|state, _| self.refuse(state, session, request_id, &error));
         };
+
+        // Only the broker may state that a call has reached no handler.
+        if let Some(error) = &mut response.error {
+            error.call_not_started = false;
+        }
 
         let was_started = !is_not_started(&response);
         if !was_started {
@@ -388,7 +374,7 @@ impl Calls {
         error: &wire::Error,
     ) {
         self.metrics.refused(error);
-        state.put(session, |out| encode_frame(out, Opcode::Error, request_id, error));
+        state.put_error(session, request_id, error);
     }
 
     /// Counts the end of an accepted call. The broker-wide count takes `outcome` as it is. The
@@ -523,7 +509,7 @@ impl Calls {
     }
 
     /// Sends the frames for the state machine's pending events. Calls made by the session `drained`
-    /// fail with `draining`.
+    /// receive an error, although their caller counts as lost.
     fn send_events(&self, state: &mut State, drained: Option<SessionId>) {
         while let Some(event) = state.machine.next_event() {
             match event {
@@ -540,11 +526,21 @@ impl Calls {
                     })
                 }
                 Event::Ended { caller, queue, end, timing } => {
-                    self.count_end(state.now, &queue, timing, answer::outcome(end), None);
-                    if end != End::CallerLost || drained == Some(caller.session) {
+                    let Some(outcome) = answer::outcome(end) else {
+                        self.metrics.calls_in_flight.dec();
                         let error = answer::ended(&queue, end);
-                        self.refuse(state, caller.session, Some(caller.request_id), &error);
-                    }
+                        state.put_error(caller.session, Some(caller.request_id), &error);
+                        continue;
+                    };
+                    self.count_end(state.now, &queue, timing, outcome, None);
+                    let error = match end {
+                        End::CallerLost if drained != Some(caller.session) => continue,
+                        End::CallerLost if state.handover.is_dismissed(caller.session) => {
+                            answer::cut_by_handover(&queue)
+                        }
+                        _ => answer::ended(&queue, end),
+                    };
+                    self.refuse(state, caller.session, Some(caller.request_id), &error);
                 }
             }
         }
@@ -578,6 +574,10 @@ impl State {
         self.put(caller.session, |out| {
             encode_frame(out, Opcode::CallResponse, Some(caller.request_id), &response)
         });
+    }
+
+    fn put_error(&mut self, session: SessionId, request_id: Option<u32>, error: &wire::Error) {
+        self.put(session, |out| encode_frame(out, Opcode::Error, request_id, error));
     }
 
     /// Appends frames to a connection's outbox, if it is still there.

@@ -58,9 +58,12 @@ pub(crate) async fn apply_change(
             cluster::Change::Remove { id } => id == cluster.status().node_id,
             cluster::Change::Transfer { id } => id != cluster.status().node_id,
         };
-        if ends_leadership {
+        let _paused = if ends_leadership {
             shared.calls.finish_open().await;
-        }
+            Some(shared.calls.pause().await)
+        } else {
+            None
+        };
         cluster.apply(&caller, change).await.map(|()| member)
     };
     match outcome.await {

@@ -21,9 +21,10 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio_util::sync::CancellationToken;
 
 use crate::accept::Accepted;
-use crate::limits::{HEARTBEAT, HELLO_TIMEOUT, PROGRESS_BYTES, SILENCE, STALL_TIMEOUT};
+use crate::limits::{DRAIN_MIN, HEARTBEAT, HELLO_TIMEOUT, PROGRESS_BYTES, SILENCE, STALL_TIMEOUT};
 use crate::metrics::Transport;
 use crate::session::{Budget, Caller, Interface, MemoryPermit, Outbox};
 use crate::shard::Command;
@@ -206,7 +207,7 @@ async fn run_session(
             outbox.wake();
             let _entered = shared.connections.enter(session, peer, &client);
             let caller = Arc::new(Caller { principal, peer: peer.into(), interface });
-            shared.calls.opened(session, Arc::clone(&outbox));
+            let dismissal = shared.calls.opened(session, Arc::clone(&outbox));
             let schema_events = ack.features.iter().any(|feature| feature == hello::SCHEMA_EVENTS);
             let any_node = hello::is_any_node(&ack);
             shared.send(Command::Opened {
@@ -234,6 +235,7 @@ async fn run_session(
                 error = token_expiry => Err(Disconnect::protocol(error)),
                 // The peer is gone, or was disconnected because it does not read.
                 _ = &mut writer => Err(Disconnect::Gone),
+                () = last_calls_answered(&dismissal) => Err(Disconnect::Gone),
             };
             if let Err(Disconnect::Protocol(error)) = &end {
                 tracing::debug!(%peer, code = error.name, message = error.message, "protocol error");
@@ -250,6 +252,10 @@ async fn run_session(
 
             // The shard closes the outbox after it has replied to all earlier requests.
             shared.send(Command::Closed { session, graceful: end.is_ok() });
+            if dismissal.is_cancelled() {
+                // The shard has forgotten this connection.
+                outbox.close();
+            }
             refused = matches!(end, Err(Disconnect::Protocol(_)));
         }
         Err(ending) => {
@@ -273,6 +279,13 @@ async fn run_session(
     if refused {
         linger(&mut source).await;
     }
+}
+
+/// Completes when a connection that a handover has dismissed has had time to send its last calls.
+/// Clients leave sooner, once their calls are answered.
+async fn last_calls_answered(dismissal: &CancellationToken) {
+    dismissal.cancelled().await;
+    sleep(DRAIN_MIN).await;
 }
 
 /// Drains the socket for a moment. Closing it with unread bytes sends a TCP reset, and the peer

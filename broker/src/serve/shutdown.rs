@@ -1,17 +1,20 @@
 //! Shuts a running broker down gracefully: finishes calls and jobs, hands the leadership over,
 //! closes the connections, and stops the threads. `limits.rs` has the time of each step.
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout, timeout_at};
 
+use crate::calls::Paused;
 use crate::files::Reserve;
 use crate::front_end::Threads;
 use crate::limits::{
-    DRAIN, DRAIN_MIN, FINISH_JOBS, FINISH_JOBS_IN_CLUSTER, FRONT_END_DRAIN, HAND_OVER,
-    LAST_ANSWERS, LAST_FRAMES, LEAVE_CLUSTER,
+    CALL_GRACE, DRAIN, DRAIN_MIN, FINISH_JOBS, FINISH_JOBS_IN_CLUSTER, FINISH_WORK,
+    FINISH_WORK_IN_CLUSTER, FRONT_END_DRAIN, HAND_OVER, LAST_ANSWERS, LAST_FRAMES, LEAVE_CLUSTER,
+    PAUSE_FOR_JOBS,
 };
 use crate::net::{Phase, Shared};
 use crate::shard::{Command, Fault, Unsaved};
@@ -79,28 +82,65 @@ async fn send_clients_away(
     connections: Option<JoinHandle<()>>,
 ) -> Instant {
     let signalled_at = Instant::now();
-    if shared.cluster.is_some() {
-        // A handover closes all connections. The drain comes later, because it stops deliveries,
-        // and a call's handler may be waiting for a job.
-        shared.calls.finish_open().await;
-    }
+    shared.calls.finish_open().await;
+    // Jobs come later, because their drain stops deliveries, and a handler may be waiting for a job.
+    let paused = shared.calls.pause().await;
     shared.lifecycle.advance_to(Phase::Draining);
-    let finish_jobs = if shared.cluster.is_some() { FINISH_JOBS_IN_CLUSTER } else { FINISH_JOBS };
-    let _ = timeout(finish_jobs, shared.drain()).await;
-    if let Some(cluster) = &shared.cluster {
-        let until = (Instant::now() + HAND_OVER).min(signalled_at + LEAVE_CLUSTER);
-        let _ = timeout_at(until, cluster.hand_over()).await;
-    }
+
+    let now = Instant::now();
+    let (_paused, close_at) = match &shared.cluster {
+        Some(cluster) => {
+            let leave_at = signalled_at + FINISH_WORK_IN_CLUSTER;
+            let paused = finish_jobs(shared, paused, now + FINISH_JOBS_IN_CLUSTER, leave_at).await;
+            let until = (Instant::now() + HAND_OVER).min(signalled_at + LEAVE_CLUSTER);
+            let _ = timeout_at(until, cluster.hand_over()).await;
+            (paused, signalled_at + DRAIN)
+        }
+        None => {
+            let leave_at = signalled_at + FINISH_WORK;
+            let paused = finish_jobs(shared, paused, now + FINISH_JOBS, leave_at).await;
+            (paused, (now + DRAIN).min(leave_at + DRAIN_MIN))
+        }
+    };
 
     tracing::info!("stopping: no longer accepting connections; finishing requests in progress");
     shared.calls.drain();
     let goaway = Instant::now();
-    let until = (signalled_at + DRAIN).max(goaway + DRAIN_MIN);
+    let until = close_at.max(goaway + DRAIN_MIN);
     stop.send_replace(Some(until));
     if let Some(connections) = connections {
         let _ = timeout_at(until + LAST_FRAMES, connections).await;
     }
     goaway
+}
+
+/// Stops deliveries, and waits for running jobs until `until`. Returns by `leave_at`, with calls
+/// paused. If jobs take long, calls are served meanwhile, since those jobs may make calls too.
+async fn finish_jobs<'a>(
+    shared: &'a Shared,
+    paused: Paused<'a>,
+    until: Instant,
+    leave_at: Instant,
+) -> Paused<'a> {
+    let mut drained = pin!(timeout_at(until.min(leave_at), shared.drain()));
+    if timeout(PAUSE_FOR_JOBS, &mut drained).await.is_ok() {
+        return paused;
+    }
+
+    // A new pause must still have all of its time.
+    let pause_at = leave_at - 2 * CALL_GRACE;
+    if Instant::now() >= pause_at {
+        let _ = drained.await;
+        return paused;
+    }
+
+    drop(paused);
+    let has_drained = timeout_at(pause_at, &mut drained).await.is_ok();
+    let paused = shared.calls.pause().await;
+    if !has_drained {
+        let _ = drained.await;
+    }
+    paused
 }
 
 /// Saves the metrics history on its own thread, so that a slow disk cannot delay the shutdown.

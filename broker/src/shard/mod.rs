@@ -171,7 +171,7 @@ impl Shard {
         }
 
         self.sessions.flush();
-        for session in self.sessions.take_all() {
+        for (_, session) in self.sessions.take_all() {
             session.outbox.close();
         }
         self.close_observers();

@@ -13,6 +13,7 @@ import (
 type callContext struct {
 	parent   context.Context
 	deadline time.Time
+	callID   []byte
 
 	mu    sync.Mutex
 	own   context.Context
@@ -51,7 +52,24 @@ func (c *callContext) end() {
 func (c *callContext) Deadline() (time.Time, bool) { return c.deadline, true }
 func (c *callContext) Done() <-chan struct{}       { return c.current(true).Done() }
 func (c *callContext) Err() error                  { return c.current(false).Err() }
-func (c *callContext) Value(key any) any           { return c.current(false).Value(key) }
+
+func (c *callContext) Value(key any) any {
+	if key == (handledCallKey{}) {
+		return c
+	}
+	return c.current(false).Value(key)
+}
+
+type handledCallKey struct{}
+
+// handledCall returns the ID of the call whose handler's context ctx derives from, or nil. A broker
+// that is about to stop still accepts the calls of a running handler.
+func handledCall(ctx context.Context) []byte {
+	if handled, ok := ctx.Value(handledCallKey{}).(*callContext); ok {
+		return handled.callID
+	}
+	return nil
+}
 
 // String keeps package fmt from reading the fields without the lock.
 func (c *callContext) String() string { return "qwerq call with deadline " + c.deadline.String() }

@@ -10,8 +10,8 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// Room for the tags, lengths and numbers of a frame without headers.
-const callOverheadBytes = 24
+// Room for the tags, lengths, numbers and parent of a frame without headers.
+const callOverheadBytes = 44
 
 // encodeCall returns the encoding of a caller's wireCall.
 func encodeCall(to destination, payload []byte, headers Headers, timeout time.Duration) []byte {
@@ -27,7 +27,14 @@ func encodeCall(to destination, payload []byte, headers Headers, timeout time.Du
 	return appendBytesField(buf, 5, to.contract)
 }
 
-// renewTimeout sets the timeout of a call that has waited for a connection to the time left.
+// appendOrigin adds to an encoded call that it can be resent, and the ID of its parent call.
+func appendOrigin(buf, parent []byte) []byte {
+	buf = protowire.AppendTag(buf, 10, protowire.VarintType)
+	buf = protowire.AppendVarint(buf, 1)
+	return appendBytesField(buf, 11, parent)
+}
+
+// renewTimeout sets the timeout of a call that has waited for a broker to the time left.
 func (r *request) renewTimeout() {
 	var call wireCall
 	if r.op == opCall && r.done != nil && unmarshal(r.payload, &call) == nil {

@@ -35,7 +35,11 @@ func (s *session) receive(f frame, now time.Time) error {
 			return err
 		}
 		if err := said.fromWire(); notLeader(err) != nil && said.Subscription == nil {
-			return s.depose(err)
+			return s.deposeAfterCalls(err, now)
+		}
+		if f.correlated && said.CallNotStarted && !s.client.closing {
+			s.resendCall(f.id, retryAfter(said.fromWire()), now)
+			return nil
 		}
 		if f.correlated {
 			return s.onError(f.id, said.fromWire(), now)
@@ -57,6 +61,41 @@ func (s *session) receive(f frame, now time.Time) error {
 func (s *session) depose(said error) error {
 	s.leader, s.deposed = notLeader(said).Details["leader"], true
 	return said
+}
+
+// deposeAfterCalls is like depose, but first waits for the answers to open calls if the node has
+// announced them, as it does in a planned handover.
+func (s *session) deposeAfterCalls(said error, now time.Time) error {
+	err := s.depose(said)
+	if notLeader(said).Details["answers_calls"] == "" || !s.awaitsCall() {
+		return err
+	}
+	s.draining, s.drainUntil = true, now.Add(lastCallsLimit)
+	s.client.ring()
+	return nil
+}
+
+// awaitsCall reports whether a call has been sent and not answered.
+func (s *session) awaitsCall() bool {
+	for _, r := range s.sent {
+		if r.op == opCall {
+			return true
+		}
+	}
+	return false
+}
+
+// resendCall sends a call that no handler has seen again: after the pause, or on the next connection.
+func (s *session) resendCall(id uint32, pause time.Duration, now time.Time) {
+	r := s.forget(id)
+	if r == nil {
+		return
+	}
+	s.later = append(s.later, later{now.Add(cmp.Or(pause, overloadedPause)), func() {
+		r.renewTimeout()
+		s.client.out = append(s.client.out, r)
+	}})
+	s.client.ring()
 }
 
 func (s *session) forget(id uint32) *request {
@@ -376,6 +415,7 @@ func (s *session) onCall(f frame, now time.Time) error {
 		return err
 	}
 	incoming.context.deadline = now.Add(duration(call.TimeoutMS))
+	incoming.context.callID = call.CallID
 	s.calls++
 	sub := s.client.subscriptions[call.Subscription]
 	if sub != nil {

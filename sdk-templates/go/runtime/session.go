@@ -28,6 +28,8 @@ const (
 	resubscribePause = time.Second
 	// Time allowed for in-flight work after GOAWAY.
 	drainLimit = 4 * time.Second
+	// How long a former leader may take to answer the calls that were sent to it.
+	lastCallsLimit = time.Second
 	// How long after a write messages may be taken without waiting for the next write.
 	turnEvery = time.Millisecond
 )
@@ -273,6 +275,8 @@ func (s *session) done(now time.Time) bool {
 	switch {
 	case s.finished:
 		return true
+	case s.draining && s.deposed:
+		return !s.awaitsCall() || !now.Before(s.drainUntil)
 	case s.draining:
 		settled := s.client.closing || !s.hasUnclaimableLeases() && s.calls == 0
 		return len(s.sent) == 0 && settled || !now.Before(s.drainUntil)
@@ -322,7 +326,7 @@ func (s *session) tick(now time.Time) error {
 	}
 	s.sweep(now)
 	s.sendReports(now)
-	if s.draining && !now.Before(s.drainUntil) {
+	if s.draining && !s.deposed && !now.Before(s.drainUntil) {
 		// A broker shutdown must not use up attempts.
 		s.giveBack(false)
 	}

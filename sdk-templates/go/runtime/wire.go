@@ -95,12 +95,13 @@ type wirePublishResult struct {
 }
 
 type wireError struct {
-	Code         uint32            `wire:"1,code"`
-	Name         string            `wire:"2,name"`
-	Message      string            `wire:"3,message"`
-	Details      map[string]string `wire:"4,details"`
-	RetryAfterMS uint64            `wire:"5,retry_after_ms"`
-	Subscription *uint32           `wire:"6,subscription"`
+	Code           uint32            `wire:"1,code"`
+	Name           string            `wire:"2,name"`
+	Message        string            `wire:"3,message"`
+	Details        map[string]string `wire:"4,details"`
+	RetryAfterMS   uint64            `wire:"5,retry_after_ms"`
+	Subscription   *uint32           `wire:"6,subscription"`
+	CallNotStarted bool              `wire:"7,call_not_started"`
 }
 
 type wireStartAt struct {
@@ -298,6 +299,8 @@ type wireCall struct {
 	Subscription  uint32        `wire:"7,subscription"`
 	SchemaVersion uint32        `wire:"8,schema_version"`
 	Warning       string        `wire:"9,warning"`
+	CanResend     bool          `wire:"10,can_resend"`
+	ParentCallID  []byte        `wire:"11,parent_call_id"`
 }
 
 type wireCallResponse struct {

@@ -4,10 +4,11 @@
 //! A call goes to one responder of its queue, or waits in a bounded line while all are busy. It
 //! ends exactly once: by its reply, its deadline, a cancellation, or the loss of either side.
 //! Messages for clients leave as [`Event`]s, in order. This module never reads a contract or a
-//! payload, and knows queues only by name. See `line.rs` and `responder.rs`.
+//! payload, and knows queues only by name. See `line.rs`, `responder.rs` and `pause.rs`.
 
 mod call_id;
 mod line;
+mod pause;
 mod responder;
 mod timing;
 
@@ -23,6 +24,7 @@ use crate::ids::{Millis, SessionId, SubscriptionKey};
 pub use call_id::CallId;
 use line::Line;
 pub use line::{LINE_BYTES_MAX, LINE_CALLS_MAX};
+pub use pause::{Origin, Pause};
 pub use responder::{CallerContract, FRAME_BYTES, Serve, Serving};
 use responder::{Responder, ResponderNumber};
 pub use timing::Timing;
@@ -53,6 +55,8 @@ pub struct NewCall<'a> {
     pub request: Vec<u8>,
     /// The caller's contract, which [`Serving`] reports.
     pub contract: CallerContract,
+    /// What the caller has declared about the call.
+    pub origin: Origin,
 }
 
 /// A message that the broker must send to a client.
@@ -100,6 +104,8 @@ pub enum End {
     Cancelled,
     /// The caller disconnected.
     CallerLost,
+    /// A [`Pause`] began while the call was waiting. No handler has seen it.
+    TurnedAway,
 }
 
 /// Why a call is refused. Nothing has changed.
@@ -119,6 +125,9 @@ pub enum NotTaken {
     /// The connection has another call in flight with the same request id.
     #[error("a call with the same request id is still waiting for its reply")]
     RequestIdInUse,
+    /// A [`Pause`] does not admit the call.
+    #[error("the broker is about to stop or to hand over")]
+    Paused,
 }
 
 /// The current counts, for operators.
@@ -136,6 +145,7 @@ pub struct CallStats {
 struct Call {
     caller: Caller,
     contract: CallerContract,
+    origin: Origin,
     queue: Arc<str>,
     timing: Timing,
     /// When it expires: at its deadline, or earlier while its queue has no responder.
@@ -188,6 +198,7 @@ pub struct Calls {
     events: VecDeque<Event>,
     /// The bytes of the requests that are retained while responders handle them.
     kept_bytes: u64,
+    pause: Option<Pause>,
 }
 
 impl Calls {
@@ -207,6 +218,7 @@ impl Calls {
             by_session: BTreeSet::new(),
             events: VecDeque::new(),
             kept_bytes: 0,
+            pause: None,
         }
     }
 
@@ -254,18 +266,6 @@ impl Calls {
         self.lines.get(queue).map_or(0, |line| line.responders)
     }
 
-    /// Returns the number of calls that were accepted so far.
-    #[must_use]
-    pub fn accepted(&self) -> u64 {
-        self.next_call - 1
-    }
-
-    /// Whether the first `accepted` calls have all ended.
-    #[must_use]
-    pub fn have_ended(&self, accepted: u64) -> bool {
-        self.callers.values().all(|counter| *counter > accepted)
-    }
-
     /// Returns the arrival and deadline of a call in flight.
     #[must_use]
     pub fn timing(&self, id: CallId) -> Option<Timing> {
@@ -279,6 +279,16 @@ impl Calls {
         for queue in queues {
             self.lines.entry(queue).or_default().awaited_until = until;
         }
+    }
+
+    /// Like [`Calls::await_responders`], for one more queue. Returns whether the queue was neither
+    /// served nor awaited.
+    pub fn await_responder(&mut self, queue: &str, until: Millis) -> bool {
+        if self.lines.contains_key(queue) {
+            return false;
+        }
+        self.lines.entry(queue.into()).or_default().awaited_until = until;
+        true
     }
 
     /// Opens a responder.
@@ -349,13 +359,16 @@ impl Calls {
     /// # Errors
     /// Returns [`NotTaken`] with the reason for the refusal.
     pub fn call(&mut self, now: Millis, call: NewCall<'_>) -> Result<(), NotTaken> {
+        if self.callers.contains_key(&call.caller) {
+            return Err(NotTaken::RequestIdInUse);
+        }
+        if !self.admits(call.caller.session, call.origin) {
+            return Err(NotTaken::Paused);
+        }
         let (queue, line) = match self.lines.get_key_value(call.queue) {
             Some((queue, line)) => (Arc::clone(queue), line),
             None => return Err(NotTaken::NoResponders),
         };
-        if self.callers.contains_key(&call.caller) {
-            return Err(NotTaken::RequestIdInUse);
-        }
 
         let bytes = call.request.len() as u64;
         let timing = Timing { arrived_at: now, deadline: call.deadline };
@@ -383,6 +396,7 @@ impl Calls {
             Call {
                 caller: call.caller,
                 contract: call.contract,
+                origin: call.origin,
                 queue: Arc::clone(&queue),
                 timing,
                 expires_at,

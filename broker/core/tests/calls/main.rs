@@ -3,6 +3,7 @@
 
 mod model;
 mod overload;
+mod pause;
 #[path = "../support/random.rs"]
 mod random;
 mod rules;

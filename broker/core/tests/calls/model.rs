@@ -225,11 +225,11 @@ impl Model {
         deadline: u64,
         bytes: u64,
     ) -> Result<u64, NotTaken> {
-        if !self.served(queue) {
-            return Err(NotTaken::NoResponders);
-        }
         if self.calls.iter().any(|call| call.caller == caller) {
             return Err(NotTaken::RequestIdInUse);
+        }
+        if !self.served(queue) {
+            return Err(NotTaken::NoResponders);
         }
 
         let line = self.waiting(queue).count();

@@ -1,6 +1,6 @@
 //! A responder that receives more calls than it can answer, in simulated time.
 
-use qwerq_core::calls::{CallerContract, Event, NewCall, Serve};
+use qwerq_core::calls::{CallerContract, Event, NewCall, Origin, Serve};
 use qwerq_core::dispatch::Bounds;
 use qwerq_core::{Caller, Calls, SessionId, SubscriptionKey};
 
@@ -45,6 +45,7 @@ fn replies(timer: Timer, spread_ms: u64) -> u64 {
                     NewCall {
                         caller: caller_at(now),
                         contract: CallerContract::default(),
+                        origin: Origin::default(),
                         queue: "q",
                         deadline,
                         request: Vec::new(),

@@ -2,7 +2,7 @@
 
 use qwerq_core::calls::{
     CallId, CallerContract, End, Event, FRAME_BYTES, KEPT_BYTES_MAX, LINE_BYTES_MAX,
-    LINE_CALLS_MAX, NewCall, NotTaken, Serve,
+    LINE_CALLS_MAX, NewCall, NotTaken, Origin, Serve,
 };
 use qwerq_core::dispatch::Bounds;
 use qwerq_core::{Caller, Calls, SessionId, SubscriptionKey};
@@ -32,6 +32,7 @@ fn call(calls: &mut Calls, now: u64, request_id: u32, deadline: u64) -> Result<(
         NewCall {
             caller,
             contract: CallerContract::default(),
+            origin: Origin::default(),
             queue: "q",
             deadline,
             request: vec![0; 10],
@@ -174,6 +175,7 @@ fn waiting_calls_are_limited_in_bytes() {
             NewCall {
                 caller,
                 contract: CallerContract::default(),
+                origin: Origin::default(),
                 queue: "q",
                 deadline: 100,
                 request: vec![0; usize::try_from(bytes).unwrap()],
@@ -271,6 +273,7 @@ fn call_beyond_the_kept_bytes_limit_cannot_be_given_back() {
                 NewCall {
                     caller,
                     contract: CallerContract::default(),
+                    origin: Origin::default(),
                     queue: "q",
                     deadline: 100,
                     request: vec![0; usize::try_from(bytes).unwrap()],

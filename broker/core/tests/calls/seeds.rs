@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use qwerq_core::calls::{CallId, CallerContract, Event, NewCall, Serve};
+use qwerq_core::calls::{CallId, CallerContract, Event, NewCall, Origin, Serve};
 use qwerq_core::dispatch::Bounds;
 use qwerq_core::{Caller, Calls, SessionId, SubscriptionKey};
 
@@ -102,7 +102,14 @@ impl World {
         let request = vec![0; usize::try_from(bytes).expect("small")];
         let taken = self.calls.call(
             self.now,
-            NewCall { caller, contract: CallerContract::default(), queue, deadline, request },
+            NewCall {
+                caller,
+                contract: CallerContract::default(),
+                origin: Origin::default(),
+                queue,
+                deadline,
+                request,
+            },
         );
         let expected = self.model.call(self.now, caller, queue, deadline, bytes);
         assert_eq!(taken, expected.map(|_| ()));

@@ -277,6 +277,9 @@ impl Shard {
 impl View<'_> {
     /// Lets calls wait for the responders that the previous run or leader knew.
     pub(in crate::shard) fn await_responders(&self) {
+        if self.state.epoch() <= 1 {
+            return;
+        }
         let served =
             self.state.queues().filter(|queue| self.clients.last_responder(queue.id).is_some());
         self.deps.calls.await_responders(served.map(|queue| Arc::clone(&queue.name)).collect());

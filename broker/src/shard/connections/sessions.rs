@@ -172,8 +172,8 @@ impl Sessions {
     }
 
     /// Removes all sessions without sending anything.
-    pub(in crate::shard) fn take_all(&mut self) -> impl Iterator<Item = Session> {
+    pub(in crate::shard) fn take_all(&mut self) -> impl Iterator<Item = (SessionId, Session)> {
         self.touched.clear();
-        self.all.drain().map(|(_, session)| session)
+        self.all.drain()
     }
 }

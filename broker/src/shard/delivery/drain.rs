@@ -59,7 +59,10 @@ impl Shard {
     /// [`Fault::Deposed`] when the node is ready to hand over.
     pub(in crate::shard) fn continue_drain(&mut self) -> Result<(), Fault> {
         if self.is_handing_over() {
-            let is_overdue = self.begin_drain().transfer_at <= self.clock.now();
+            let now = self.clock.now();
+            let drain = self.begin_drain();
+            // A shutdown has already waited for jobs.
+            let is_overdue = drain.is_for_shutdown || drain.transfer_at <= now;
             if is_overdue || self.leader.dispatch.is_drained() {
                 self.commit_and_flush()?;
                 return Err(Fault::Deposed);

@@ -52,8 +52,8 @@ impl Bootstrap {
                 Command::Opened { session, outbox, any_node: true, .. } => {
                     observers.add(*session, outbox)
                 }
-                Command::Opened { outbox, .. } => {
-                    redirect(outbox, &not_leader(deps.cluster.as_ref()))
+                Command::Opened { session, outbox, .. } => {
+                    redirect(&deps.calls, *session, outbox, &not_leader(deps.cluster.as_ref()))
                 }
                 other => {
                     if let Some(session) = other.session() {

@@ -213,7 +213,7 @@ impl Shard {
             } else if let Some(term) = leadership.serving() {
                 outbox.set_fence(link.fence(term));
             } else {
-                redirect(outbox, &not_leader(cluster));
+                redirect(&self.deps.calls, session, outbox, &not_leader(cluster));
             }
             return !follows && !*any_node;
         }
@@ -338,14 +338,14 @@ impl Shard {
         in_cluster.leadership.end();
         let connections = self.sessions.count();
         let sessions: Vec<_> = self.sessions.take_all().collect();
-        in_cluster.link.set_closing(sessions.iter().map(|session| &session.outbox));
+        in_cluster.link.set_closing(sessions.iter().map(|(_, session)| &session.outbox));
         in_cluster.link.set_serving(None);
         tracing::warn!(connections, "this node does not lead any more; its connections are closed");
         let error = not_leader(self.deps.cluster.as_ref());
-        for session in sessions {
+        for (id, session) in sessions {
             // The frames of this turn may reflect a state that another leader has changed since.
             session.outbox.forget_held();
-            redirect(&session.outbox, &error);
+            redirect(&self.deps.calls, id, &session.outbox, &error);
         }
 
         self.leader = Leader::empty(self.deps.config.commits);

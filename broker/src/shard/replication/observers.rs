@@ -7,6 +7,7 @@ use qwerq_core::SessionId;
 use qwerq_proto::{Opcode, encode_frame, wire};
 use rustc_hash::FxHashMap;
 
+use crate::calls::Calls;
 use crate::session::Outbox;
 
 use crate::shard::command::Command;
@@ -60,8 +61,17 @@ impl Observers {
     }
 }
 
-/// Sends `not-leader` to a connection and closes it.
-pub(super) fn redirect(outbox: &Outbox, not_leader: &wire::Error) {
+/// Sends `not-leader` to a connection and closes it. In a planned handover, the connection first
+/// answers the calls that are on their way, and then closes itself.
+pub(super) fn redirect(
+    calls: &Calls,
+    session: SessionId,
+    outbox: &Outbox,
+    not_leader: &wire::Error,
+) {
+    if calls.dismiss(session, not_leader) {
+        return;
+    }
     outbox.append(|out| encode_frame(out, Opcode::Error, None, not_leader));
     outbox.close();
 }

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from asyncio import Future, get_running_loop
 from collections.abc import Callable
+from time import monotonic
 from typing import TYPE_CHECKING, Protocol
 
 from . import opcode
+from .codec import encode
 from .delivery_decoder import Deliver
+from .durations import milliseconds
 from .errors import DisconnectedError, ProtocolError, QwerqError, call_lost
 from .frame import Frame
 from .lease import Leases
@@ -28,6 +31,7 @@ if TYPE_CHECKING:
 __all__ = [
     "OVERLOADED_PAUSE",
     "OVERLOADED_RETRIES_MAX",
+    "CallRequest",
     "Receiver",
     "Request",
     "Sent",
@@ -158,7 +162,6 @@ class Request:
         "need",
         "opcode",
         "payload",
-        "refresh",
         "refusals",
         "repeats",
         "reply",
@@ -176,8 +179,6 @@ class Request:
     ) -> None:
         self.opcode = opcode
         self.payload = payload
-        # If set, it encodes the payload again just before it is sent.
-        self.refresh: Callable[[], bytes] | None = None
         self.expect = expect
         # Whether the request is idempotent, and so can be resent after a reconnect.
         self.repeats = repeats
@@ -191,6 +192,9 @@ class Request:
         self.id: int | None = None
         # An error is a result, so that the future never refers to the frames of its caller.
         self.reply: Future[tuple[bytes, Session] | QwerqError] = get_running_loop().create_future()
+
+    def refresh(self, connected_at: float) -> None:
+        """Updates the payload just before it is sent on a connection that began at that time."""
 
     def fail(self, error: QwerqError) -> None:
         """Fails the request with `error`."""
@@ -241,6 +245,36 @@ class Request:
                 if session.agreed.is_cluster and self.opcode == opcode.CALL
                 else DisconnectedError(True)
             )
+
+
+class CallRequest(Request):
+    """A call, whose timeout keeps running while it waits to be sent or resent."""
+
+    __slots__ = ("_call", "_made_at", "_timeout")
+
+    def __init__(self, call: Call, timeout: float) -> None:
+        super().__init__(opcode.CALL, encode(call), opcode.CALL_RESPONSE, may_wait=True)
+        self._call = call
+        self._made_at = monotonic()
+        self._timeout = timeout
+
+    def refresh(self, connected_at: float) -> None:
+        """Sets the timeout to the time left, if the call has waited for a broker."""
+        if self.id is not None or self._made_at < connected_at:
+            left = max(0.0, self._made_at + self._timeout - monotonic())
+            self._call.timeout_ms = max(1, milliseconds(left))
+            self.payload = encode(self._call)
+
+    def turned_away(self, session: Session, error: QwerqError) -> None:
+        """Handles the broker's statement that no handler has seen the call: sends it again."""
+        if session.work.is_closing:
+            self.fail(error)
+        else:
+            session.after(error.retry_after or OVERLOADED_PAUSE, lambda: self._resend(session.work))
+
+    def _resend(self, work: Work) -> None:
+        if not self.is_cancelled:
+            work.requests.setdefault(self)
 
 
 def expect(frame: Frame, wanted: int) -> None:

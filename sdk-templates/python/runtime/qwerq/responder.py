@@ -6,7 +6,7 @@ import asyncio
 from asyncio import Future
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
-from contextvars import copy_context
+from contextvars import ContextVar, copy_context
 from time import monotonic
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
 
@@ -30,13 +30,16 @@ if TYPE_CHECKING:
     from .connection import Connection
     from .session import Session
 
-__all__ = ["Request", "Responder", "give_back", "headers_of"]
+__all__ = ["HANDLED_CALL", "Request", "Responder", "give_back", "headers_of"]
 
 T = TypeVar("T")
 
 CONCURRENCY_DEFAULT = 32
 
 TOO_LATE = Error(2003, "timeout", "the caller has stopped waiting")
+
+HANDLED_CALL: ContextVar[bytes] = ContextVar("qwerq handled call", default=b"")
+"""The id of the call whose handler is running. A stopping broker still accepts its calls."""
 
 
 class _UndecodableRequest(DecodeError):
@@ -262,6 +265,7 @@ class Responder:
             # The handlers before this one may have blocked the event loop.
             session.catch_up()
         task = cast("asyncio.Task[None]", asyncio.current_task())
+        HANDLED_CALL.set(call.call_id)
         is_late = False
 
         def give_up() -> None:

@@ -4,12 +4,9 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
-from functools import partial
-from time import monotonic
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast, overload
 
-from . import opcode
-from .codec import decode, encode
+from .codec import decode
 from .contract import CallContract, decoder, encode_message, type_name
 from .delivery import raw
 from .durations import Duration, milliseconds, seconds
@@ -18,8 +15,8 @@ from .hooks import run_around
 from .outbox_row import headers_fit
 from .queue import payload_of
 from .report import warn_once
-from .request import Request as Asked
-from .responder import Request, Responder, headers_of
+from .request import CallRequest
+from .responder import HANDLED_CALL, Request, Responder, headers_of
 from .time_limit import limited
 from .unawaited import watched
 from .wire import Call, CallResponse
@@ -103,11 +100,11 @@ class Service(Generic[I, O]):
             headers_of(headers),
             max(1, milliseconds(limit)),
             self._fingerprint,
+            can_resend=True,
+            parent_call_id=HANDLED_CALL.get(),
         )
-        asked = Asked(opcode.CALL, encode(call), opcode.CALL_RESPONSE, may_wait=True)
+        asked = CallRequest(call, limit)
         connection = self._client._connection
-        if connection.state == "reconnecting":
-            asked.refresh = partial(_with_time_left, call, monotonic() + limit)
         try:
             payload, _ = await limited(connection.request(asked), limit)
         except asyncio.TimeoutError:
@@ -161,12 +158,6 @@ class Service(Generic[I, O]):
 
     def __repr__(self) -> str:
         return f"<Service {self.name!r} from {self._types[0]} to {self._types[1]}>"
-
-
-def _with_time_left(call: Call, until: float) -> bytes:
-    """Encodes a call that has spent a part of its timeout waiting for a connection."""
-    call.timeout_ms = max(1, milliseconds(max(0.0, until - monotonic())))
-    return encode(call)
 
 
 def _encode_reply(kind: type[Any], reply: Any) -> bytes:

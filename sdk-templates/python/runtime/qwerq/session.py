@@ -24,7 +24,7 @@ from .option_features import PUBLISH, V0_1_1, Need
 from .publish_batch import BATCH_BYTES_MAX, Batch, PublishQueue
 from .publish_sent import SentPublish, in_time, put_back, resolve_all, supported
 from .report import BLOCKED_ADVICE, warn, warn_of_contract
-from .request import Receiver, Request, Sent, Work, expect
+from .request import CallRequest, Receiver, Request, Sent, Work, expect
 from .responder import give_back
 from .subscription import batch_concurrency
 from .time_limit import within
@@ -58,6 +58,9 @@ RESUBSCRIBE_PAUSE = 1.0
 
 DRAIN_LIMIT = 4.0
 """Seconds that in-flight work may take after GOAWAY."""
+
+LAST_CALLS_LIMIT = 1.0
+"""Seconds that a former leader may take to answer the calls that were sent to it."""
 
 ASK_AFTER = 1.0
 """Seconds of unexpected silence after which a cluster node is probed."""
@@ -153,6 +156,7 @@ class Session(asyncio.Protocol):
         self._question: int | None = None
         self._drain_until: float | None = None
         self._leader = ""
+        self._is_deposed = False
         self._is_done = False
         self._decoder.limit = self.agreed.max_frame_bytes
 
@@ -442,8 +446,7 @@ class Session(asyncio.Protocol):
             if not self._may_send():
                 return
             del self.work.requests[request]
-            if request.refresh is not None:
-                request.payload = request.refresh()
+            request.refresh(self.began)
             if (refusal := self.agreed.refusal(request.need)) is not None:
                 request.fail(refusal)
             elif len(request.payload) + 4 > self.agreed.max_frame_bytes:
@@ -496,7 +499,9 @@ class Session(asyncio.Protocol):
     def _leave_when_done(self) -> None:
         if self._out_bytes:
             return
-        if self._is_done:
+        if self._is_deposed:
+            self._leave_former_leader()
+        elif self._is_done:
             self._finish(Exit("closed"), self._transport.close)
         elif self._drain_until is not None:
             is_quiet = not self._sent and (
@@ -611,7 +616,9 @@ class Session(asyncio.Protocol):
             self.depose(error.details)
         elif id is not None:
             sent = self._forget(id)
-            if sent is not None:
+            if wire.call_not_started and isinstance(sent, CallRequest):
+                sent.turned_away(self, error)
+            elif sent is not None:
                 sent.refused(self, error)
         elif wire.subscription is not None:
             self._end_subscription(wire.subscription, wire)
@@ -620,11 +627,23 @@ class Session(asyncio.Protocol):
         # Others are about frames that have no answer.
 
     def depose(self, details: Mapping[str, str]) -> None:
-        """Ends the session after a leader change. Pending requests have unknown outcomes."""
-        self._finish(
-            Exit("goaway", "the broker is no longer the leader", details.get("leader", "")),
-            self._transport.abort,
-        )
+        """Ends the session after a leader change. Pending requests have unknown outcomes.
+
+        In a planned handover the node still answers calls, so the session waits for that.
+        """
+        self._is_deposed = True
+        self._leader = details.get("leader", "")
+        self._drain_until = monotonic() + (LAST_CALLS_LIMIT if "answers_calls" in details else 0.0)
+        self._leave_former_leader()
+        self._arm()
+
+    def _leave_former_leader(self) -> None:
+        awaits_call = any(isinstance(request, CallRequest) for request in self.waiting())
+        if not awaits_call or monotonic() >= (self._drain_until or 0.0):
+            self._finish(
+                Exit("goaway", "the broker is no longer the leader", self._leader),
+                self._transport.abort,
+            )
 
     def _on_call(self, call: Call) -> None:
         # One that crossed an UNSUBSCRIBE is answered like any other: the broker would not give it

@@ -129,6 +129,7 @@ class Error:
     details: dict[str, str] = field(default_factory=dict[str, str])
     retry_after_ms: int = 0
     subscription: int | None = None
+    call_not_started: bool = False
 
 
 @dataclass
@@ -340,6 +341,8 @@ class Call:
     subscription: int = 0
     schema_version: int = 0
     warning: str = ""
+    can_resend: bool = False
+    parent_call_id: bytes = b""
 
 
 @dataclass

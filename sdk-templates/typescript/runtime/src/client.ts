@@ -13,6 +13,7 @@ import { type Fields, checkMillis, encode, encodeExactly, millis } from "./encod
 import { type QwerqError, UnavailableError, fromWire } from "./errors.js";
 import { reasonOf } from "./failure.js";
 import { type Need, V0_1_1 } from "./features.js";
+import { handledCall } from "./handled_call.js";
 import { FLOW_CONTROL, checkKeyToCancel } from "./flow_control.js";
 import type { Cancellation } from "./handlers.js";
 import { type Say, oldSnooze } from "./lease.js";
@@ -494,12 +495,20 @@ export class Client implements AsyncDisposable {
 
   async #call(queue: string, payload: Uint8Array, options: CallOptions, contract: Uint8Array): Promise<Replied> {
     const timeoutMs = Math.max(1, Number(millis("timeoutMs", options.timeoutMs ?? CALL_TIMEOUT_MS)));
-    const call = encodeExactly(CallSchema, { queue, payload, headers: wireHeaders(options.headers), timeoutMs: BigInt(timeoutMs), contract });
+    const call = encodeExactly(CallSchema, {
+      queue,
+      payload,
+      headers: wireHeaders(options.headers),
+      timeoutMs: BigInt(timeoutMs),
+      contract,
+      canResend: true,
+      parentCallId: handledCall(),
+    });
     const until = performance.now() + timeoutMs;
     const withTimeLeft = (): Uint8Array =>
       encode(CallSchema, { ...fromWireBytes(CallSchema, call), timeoutMs: millis("timeoutMs", Math.max(1, until - performance.now())) });
     const reply = await this.#ask(Opcode.Call, call, Opcode.CallResponse, {
-      refresh: this.isConnected ? undefined : withTimeLeft,
+      refresh: withTimeLeft,
       mayWait: true,
       signal: options.signal,
       timeout: {

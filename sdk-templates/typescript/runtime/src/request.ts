@@ -23,6 +23,8 @@ export interface Request {
   readonly payload: Uint8Array;
   /** Encodes the payload again when it is sent, for a call whose timeout runs while it waits for a connection. */
   readonly refresh?: (() => Uint8Array) | undefined;
+  /** Whether it has waited for a connection, or was turned away, so that it needs `refresh`. */
+  hasWaited?: boolean;
   /** The opcode that answers it. */
   readonly expect: number;
   /** Twice is like once, so that it may be sent again after a lost connection. */

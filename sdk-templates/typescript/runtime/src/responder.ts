@@ -6,6 +6,7 @@ import type { Connection } from "./connection.js";
 import { atOnce, checkWellFormed, encode } from "./encode.js";
 import { APPLICATION_ERROR, ClosedError, DecodeError, QwerqError } from "./errors.js";
 import { reasonOf } from "./failure.js";
+import { handleCall } from "./handled_call.js";
 import { STUCK_MS } from "./handlers.js";
 import { type HeadersInit, wireHeaders } from "./publish.js";
 import type { Answer, Fingerprint, Receiver } from "./request.js";
@@ -209,7 +210,7 @@ export class Responder<I> implements AsyncDisposable {
       timer = setTimeout(expire, Math.max(0, Math.min(until - performance.now(), TIMER_MS_MAX)));
       const request = this.#decode(call.payload, `the request (queue ${this.queue})`);
       isDecoded = true;
-      response.payload = await this.#scope(() => this.#handler(request, context));
+      response.payload = await this.#scope(() => handleCall(call.callId, () => this.#handler(request, context)));
       const headers = wireHeaders(context.replyHeaders);
       checkWellFormed(headers, "replyHeaders");
       response.headers = headers;

@@ -26,6 +26,9 @@ import { CancelSchema, ErrorSchema, GoAwaySchema, RecallSchema, SettledSchema, S
 /** How long after GOAWAY what is in flight may take. */
 const DRAIN_LIMIT_MS = 5_000;
 
+/** How long a former leader may take to answer the calls that were sent to it. */
+const LAST_CALLS_LIMIT_MS = 1_000;
+
 /** How long a node of a cluster may be silent, while something is expected of it, before it is asked whether it is there. */
 const ASK_AFTER_MS = 1_000;
 
@@ -51,6 +54,8 @@ export class Session {
   #others: readonly Successor[] = [];
   #asked = false;
   #draining: { until: number; leader: string } | undefined;
+  /** The details of `not-leader`, while the session waits for the answers to its calls. */
+  #deposed: Readonly<Record<string, string>> | undefined;
   #answeredAt: number;
   #gaveBack = false;
   #done = false;
@@ -112,6 +117,9 @@ export class Session {
       this.#work.settlements.frames().forEach((frame) => this.#exchange.put(frame));
     }
     this.leases.connected(this.agreed);
+    for (const request of this.#work.requests) {
+      request.hasWaited = true;
+    }
     this.#sayNotes();
     for (const receiver of this.#work.receivers.values()) {
       this.receivers.sendConsume(receiver);
@@ -298,7 +306,8 @@ export class Session {
       request.reject(tooLarge(request.payload.length));
       return;
     }
-    request.id = this.#exchange.send(request.opcode, request.refresh?.() ?? request.payload, { kind: "request", request });
+    const refreshed = request.hasWaited ? request.refresh?.() : undefined;
+    request.id = this.#exchange.send(request.opcode, refreshed ?? request.payload, { kind: "request", request });
   }
 
   /** A closing client gives back what it holds when all else is answered, and has that confirmed. */
@@ -331,7 +340,9 @@ export class Session {
 
   #leaveWhenDone(): void {
     const quiet = this.#exchange.sent.size === 0 && !this.#exchange.hasFrames;
-    if (this.#draining !== undefined) {
+    if (this.#deposed !== undefined) {
+      this.#leaveFormerLeader(this.#deposed);
+    } else if (this.#draining !== undefined) {
       if ((quiet && this.leases.areClaimable && this.#work.calls.size === 0) || performance.now() >= this.#draining.until) {
         const { leader } = this.#draining;
         // A broker that leaves is no failure of whoever works on a message.
@@ -393,7 +404,18 @@ export class Session {
 
   /** The broker does not lead any more: whatever it had been asked may be done or not, and another one is to be asked. */
   #depose({ details }: QwerqError): void {
-    this.#finish({ how: "goaway", details }, () => this.#transport.destroy());
+    // In a planned handover the node still answers calls.
+    const waitMs = "answers_calls" in details ? LAST_CALLS_LIMIT_MS : 0;
+    this.#deposed = details;
+    this.#draining = { until: performance.now() + waitMs, leader: "" };
+    this.#leaveFormerLeader(details);
+  }
+
+  #leaveFormerLeader(details: Readonly<Record<string, string>>): void {
+    const awaitsCall = [...this.#exchange.sent.values()].some(({ what }) => what.kind === "request" && what.request.opcode === Opcode.Call);
+    if (!awaitsCall || performance.now() >= (this.#draining?.until ?? 0)) {
+      this.#finish({ how: "goaway", details }, () => this.#transport.destroy());
+    }
   }
 
   #onReply(id: number, frame: Frame): void {
@@ -452,6 +474,10 @@ export class Session {
       case "publish":
         return this.#publishes.refused(what.batcher, what.batch, error);
       case "request":
+        if (wire.callNotStarted && !this.#work.closing) {
+          what.request.hasWaited = true;
+          return this.#exchange.after(error.retryAfterMs ?? OVERLOADED_PAUSE_MS, () => this.#work.requests.add(what.request));
+        }
         if (error.code === "overloaded" && !what.request.mayWait && what.request.refused < OVERLOADED_RETRIES_MAX) {
           what.request.refused += 1;
           return this.#exchange.after(error.retryAfterMs ?? OVERLOADED_PAUSE_MS, () => this.#work.requests.add(what.request));

@@ -19,7 +19,7 @@ export const file_qwerq_v1_wire: GenFile = /*@__PURE__*/
   wireFile(`Header nameI valueI
 PublishAck resultsK*.PublishResult durabilityM contractUnknownH
 PublishResult idL seqD? schemaVersionM duplicateH errorK.Error deadLetteredH replacedH lateH
-Error codeM nameI messageI detailsK% retryAfterMsD subscriptionM?
+Error codeM nameI messageI detailsK% retryAfterMsD subscriptionM? callNotStartedH
 Deliver subscriptionM messagesK*.Delivered searchedK.Searched reportBegunH
 Delivered leaseIdL seqD attemptM skippedD leaseMsD idL publishedAtMsD schemaVersionM headersK*.Header orderingKeyI laneI priorityM? delayKeyI payloadL15 lastAttemptH warningI
 Searched readD unevaluatedD reasonI leftD
@@ -159,6 +159,11 @@ export type Error = Message<"qwerq.v1.Error"> & {
    * @generated from field: optional uint32 subscription = 6;
    */
   subscription?: number | undefined;
+
+  /**
+   * @generated from field: bool call_not_started = 7;
+   */
+  callNotStarted: boolean;
 };
 
 /**

@@ -66,6 +66,12 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 /// Extra time after the deadline to wait for the broker's more informative timeout error.
 const LAST_WORD: Duration = Duration::from_millis(250);
 
+tokio::task_local! {
+    /// The id of the call whose handler runs in this task. A broker that is about to stop still
+    /// accepts the calls of a running handler.
+    static HANDLED_CALL: Bytes;
+}
+
 impl Client {
     /// Sends a request to a responder on `queue` and waits for the reply.
     ///
@@ -128,6 +134,8 @@ impl Client {
             timeout_ms: millis(patience),
             contract: contract
                 .map_or_else(Bytes::new, |contract| Bytes::copy_from_slice(&contract)),
+            can_resend: true,
+            parent_call_id: HANDLED_CALL.try_with(Bytes::clone).unwrap_or_default(),
             ..wire::Call::default()
         };
         let asking = self.ask(op::Call, &call);

@@ -57,17 +57,17 @@ pub(crate) struct Request {
 }
 
 impl Request {
-    /// Shortens the timeout of a call by the time that it waited for its connection.
-    pub(crate) fn deduct_wait(&mut self, connected_at: Instant) {
-        if self.opcode != Opcode::Call || connected_at <= self.encoded_at {
+    /// Shortens the timeout of a call by the time that it has waited until `sent_at`.
+    pub(crate) fn deduct_wait(&mut self, sent_at: Instant) {
+        if self.opcode != Opcode::Call || sent_at <= self.encoded_at {
             return;
         }
         let mut call = wire::Call::decode(self.payload.as_slice()).expect("this client encoded it");
-        let waited_ms = millis(connected_at - self.encoded_at);
+        let waited_ms = millis(sent_at - self.encoded_at);
         // Zero would select the broker's default timeout.
         call.timeout_ms = call.timeout_ms.saturating_sub(waited_ms).max(1);
         self.payload = call.encode_to_vec();
-        self.encoded_at = connected_at;
+        self.encoded_at = sent_at;
     }
 
     /// Returns whether the reply depends on another client and may take long.

@@ -34,8 +34,10 @@ pub(crate) enum Exit {
 impl Session {
     /// Whether the session has come to its end, and how.
     pub(crate) fn exit(&mut self, now: Instant) -> Option<Exit> {
-        if let Some(leader) = self.deposed.take() {
-            return Some(Exit::GoAway { leader });
+        if let Phase::Deposed { until, leader } = &self.phase
+            && (now >= *until || !self.awaits_call())
+        {
+            return Some(Exit::GoAway { leader: leader.clone() });
         }
         if self.confirmed && self.out.is_empty() {
             return Some(Exit::Closed);
@@ -45,7 +47,7 @@ impl Session {
         }
 
         match &mut self.phase {
-            Phase::Running => None,
+            Phase::Running | Phase::Deposed { .. } => None,
             Phase::Draining { until, leader, given_back } => {
                 let needs_connection = if self.agreed.claims {
                     self.leases.has_fetched() || self.leases.has_settlements()
@@ -60,6 +62,13 @@ impl Session {
                     .then(|| Exit::GoAway { leader: leader.take() })
             }
         }
+    }
+
+    /// Whether a call has been sent and not answered.
+    fn awaits_call(&self) -> bool {
+        self.sent.values().any(
+            |sent| matches!(&sent.what, InFlight::Request(request) if request.opcode == Opcode::Call),
+        )
     }
 
     /// Handles a disconnect. Fails work that cannot be retried and returns the rest for the next
@@ -211,6 +220,11 @@ impl Session {
         self.resumable.shutdown.is_some()
     }
 
+    /// Whether a closing client has stopped waiting for the program.
+    pub(super) fn has_ended_work(&self) -> bool {
+        self.resumable.shutdown.as_ref().is_some_and(Shutdown::has_ended_work)
+    }
+
     /// Stops receiving messages while the program finishes its current work.
     pub(super) fn start_closing(&mut self, close: Close) {
         if !self.resumable.begin_closing(close, Instant::now()) {
@@ -248,8 +262,7 @@ impl Session {
 
     /// Asks the broker to confirm a closing client's settlements.
     pub(super) fn confirm_all(&mut self) {
-        if self.confirmed || !self.resumable.shutdown.as_ref().is_some_and(Shutdown::has_ended_work)
-        {
+        if self.confirmed || !self.has_ended_work() {
             return;
         }
         let answered = self.sent.is_empty() && self.later.is_empty();

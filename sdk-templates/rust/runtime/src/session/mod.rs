@@ -109,8 +109,6 @@ pub(crate) struct Session {
     connected_at: Instant,
     /// Whether the broker has confirmed everything during shutdown.
     confirmed: bool,
-    /// Set when the node loses leadership. Holds the new leader's address, if known.
-    deposed: Option<Option<String>>,
 }
 
 /// A correlated frame that has not been answered.
@@ -148,6 +146,12 @@ enum Phase {
         leader: Option<String>,
         /// Whether the deadline passed and the remaining leases were released.
         given_back: bool,
+    },
+    /// The node has lost its leadership. The session sends nothing new, and ends when its calls are
+    /// answered or at `until`.
+    Deposed {
+        until: Instant,
+        leader: Option<String>,
     },
 }
 
@@ -193,7 +197,6 @@ impl Session {
             phase: Phase::Running,
             connected_at: Instant::now(),
             confirmed: false,
-            deposed: None,
         };
         session.claim_leases(now);
         let numbers: Vec<u32> = session.resumable.open.keys().copied().collect();
@@ -205,6 +208,11 @@ impl Session {
             session.ask_who_is_there();
         }
         session
+    }
+
+    /// Whether the broker accepts new requests on this connection.
+    fn is_running(&self) -> bool {
+        matches!(self.phase, Phase::Running)
     }
 
     /// Probes the node, since a suspended or partitioned node does not close its connections. Any
@@ -222,7 +230,7 @@ impl Session {
             && !self.shared.settings.any_node
             && expects
             && !self.unanswered
-            && matches!(self.phase, Phase::Running);
+            && self.is_running();
         asks.then(|| self.heard_at + ASK_AFTER)
     }
 
@@ -281,7 +289,7 @@ impl Session {
             (self.said_at + self.agreed.heartbeat).min(self.heard_at + self.agreed.silence);
         let sweep = self.leases.due();
         let drained = match self.phase {
-            Phase::Draining { until, .. } => Some(until),
+            Phase::Draining { until, .. } | Phase::Deposed { until, .. } => Some(until),
             Phase::Running => None,
         };
         let shutdown =
@@ -324,7 +332,8 @@ impl Session {
                         self.resumable.publish_queues.push_back(publish_queue);
                     }
                 }
-                Deferred::Request(request) => {
+                Deferred::Request(mut request) => {
+                    request.deduct_wait(now);
                     self.resumable.requests.insert(request.id, request);
                 }
                 Deferred::Consume(number) => self.send_consume(number),
@@ -405,7 +414,7 @@ impl Session {
                     self.resumable.requests.insert(request.id, request);
                 }
                 Command::Cancel(id) => self.cancel(id),
-                Command::Subscribe(..) if matches!(self.phase, Phase::Draining { .. }) => {
+                Command::Subscribe(..) if !self.is_running() => {
                     self.resumable.commands.push_back(command)
                 }
                 Command::Subscribe(_, reply) if self.is_closing() => {
@@ -439,7 +448,7 @@ impl Session {
 
     /// Encodes pending requests until the buffer is full.
     fn send_requests(&mut self) {
-        while self.out.len() < OUT_BYTES_MAX && !matches!(self.phase, Phase::Draining { .. }) {
+        while self.out.len() < OUT_BYTES_MAX && self.is_running() {
             let Some((_, request)) = self.resumable.requests.pop_first() else {
                 return;
             };

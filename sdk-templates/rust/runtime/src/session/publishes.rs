@@ -7,7 +7,7 @@ use qwerq_proto::ErrorCode;
 use tokio::time::Instant;
 
 use super::{
-    Deferred, InFlight, OUT_BYTES_MAX, OVERLOADED_PAUSE, OVERLOADED_RETRIES_MAX, Phase, Session,
+    Deferred, InFlight, OUT_BYTES_MAX, OVERLOADED_PAUSE, OVERLOADED_RETRIES_MAX, Session,
     is_not_leader, is_overloaded,
 };
 use crate::codec::publish_frame;
@@ -25,7 +25,7 @@ impl Session {
     /// Turns waiting batches into PUBLISH frames, queue after queue, as far as window and buffer
     /// allow.
     pub(super) fn publish_waiting(&mut self) {
-        if matches!(self.phase, Phase::Draining { .. }) {
+        if !self.is_running() {
             return;
         }
         while self.may_publish() {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use qwerq_proto::{ErrorCode, Frame, Opcode, wire};
+use qwerq_proto::{ANSWERS_CALLS_DETAIL, ErrorCode, Frame, Opcode, wire};
 use tokio::time::Instant;
 use tracing::debug;
 
@@ -20,6 +20,9 @@ use crate::error::Error;
 
 /// The time allowed for in-flight work after GOAWAY.
 const DRAIN_LIMIT: Duration = Duration::from_secs(5);
+
+/// How long a former leader may take to answer the calls that were sent to it.
+const LAST_CALLS_LIMIT: Duration = Duration::from_secs(1);
 
 impl Session {
     /// Processes an incoming frame.
@@ -139,6 +142,7 @@ impl Session {
     }
 
     fn on_error(&mut self, id: u32, error: wire::Error, now: Instant) -> Result<(), Error> {
+        let is_turned_away = error.call_not_started;
         let error = Error::from(error);
         if is_not_leader(&error) && !self.shared.settings.any_node {
             // The request stays among those that wait for an answer, as on a lost connection.
@@ -158,6 +162,9 @@ impl Session {
                 } else {
                     resolve_all(&self.shared, &batch, &error);
                 }
+            }
+            InFlight::Request(request) if is_turned_away && !self.has_ended_work() => {
+                self.later.push((now + pause, Deferred::Request(request)));
             }
             InFlight::Request(mut request) => {
                 if is_overloaded(&error)
@@ -211,7 +218,7 @@ impl Session {
     fn on_go_away(&mut self, frame: Frame, now: Instant) -> Result<(), Error> {
         let go_away: wire::GoAway = decode(frame)?;
         debug!(reason = go_away.reason, leader = go_away.leader, "received GOAWAY from the broker");
-        if matches!(self.phase, Phase::Running) {
+        if self.is_running() {
             let leader = (!go_away.leader.is_empty()).then_some(go_away.leader);
             self.phase = Phase::Draining { until: now + DRAIN_LIMIT, leader, given_back: false };
         }
@@ -219,10 +226,14 @@ impl Session {
     }
 
     /// Ends the session because the node lost leadership. Pending requests may or may not have been
-    /// applied.
+    /// applied. In a planned handover the node still answers calls, so the session waits for that.
     pub(super) fn depose(&mut self, said: &Error) {
         debug!(%said, "the broker is no longer the leader");
-        self.deposed =
-            Some(said.refusal().and_then(|refusal| refusal.detail("leader")).map(str::to_owned));
+        let detail = |name| said.refusal().and_then(|refusal| refusal.detail(name));
+        let mut until = self.heard_at;
+        if detail(ANSWERS_CALLS_DETAIL).is_some() {
+            until += LAST_CALLS_LIMIT;
+        }
+        self.phase = Phase::Deposed { until, leader: detail("leader").map(str::to_owned) };
     }
 }

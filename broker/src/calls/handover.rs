@@ -1,0 +1,170 @@
+//! Carries calls through a shutdown or a leadership transfer.
+//!
+//! The old broker serves as usual while slow calls finish, and then pauses new calls until the
+//! running ones have replied. Their callers resend the paused calls to the next broker, where they
+//! wait for their responders to reconnect. See docs/adr/broker/0010-request-reply.md.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use qwerq_core::calls::Pause;
+use qwerq_core::{Calls as Machine, Millis, SessionId};
+use qwerq_proto::{ANSWERS_CALLS_DETAIL, wire};
+use rustc_hash::FxHashMap;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use crate::limits::{CALL_GRACE, FINISH_CALLS};
+
+use super::{Calls, State};
+
+/// How long after a start or an election calls wait for a known responder to reconnect.
+const RECONNECT_MS: u64 = 10_000;
+
+/// Like [`RECONNECT_MS`], for a queue without a contract. The broker may have no record of its
+/// responders, so the wait also delays the refusal of a call that nobody serves.
+const UNKNOWN_RECONNECT_MS: u64 = 3_000;
+
+/// The maximum number of such queues.
+const UNKNOWN_QUEUES_MAX: usize = 1_000;
+
+/// How often a broker that is about to leave checks its open calls.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+
+/// The state of a handover, on the broker that leaves or on the next one.
+#[derive(Debug, Default)]
+pub(super) struct Handover {
+    /// The number of [`Paused`] values. A shutdown may begin during a transfer.
+    pauses: usize,
+    /// Whether the broker has sent GOAWAY.
+    is_draining: bool,
+    /// For each connection, the token that is cancelled when it is dismissed.
+    dismissals: FxHashMap<SessionId, CancellationToken>,
+    /// Until this time, calls to a queue without a contract wait for its first responder.
+    awaits_unknown_until: Millis,
+    /// The number of queues that are awaited for that reason.
+    unknown_queues: usize,
+}
+
+impl Handover {
+    pub(super) fn opened(&mut self, session: SessionId) -> CancellationToken {
+        self.dismissals.entry(session).or_default().clone()
+    }
+
+    pub(super) fn closed(&mut self, session: SessionId) {
+        self.dismissals.remove(&session);
+    }
+
+    pub(super) fn is_dismissed(&self, session: SessionId) -> bool {
+        self.dismissals.get(&session).is_some_and(CancellationToken::is_cancelled)
+    }
+
+    /// Whether every call of this connection is turned away.
+    pub(super) fn refuses(&self, session: SessionId) -> bool {
+        self.is_draining || self.is_dismissed(session)
+    }
+}
+
+/// Keeps new calls paused until it is dropped.
+#[derive(Debug)]
+#[must_use = "calls resume when this is dropped"]
+pub(crate) struct Paused<'a>(&'a Calls);
+
+impl Drop for Paused<'_> {
+    fn drop(&mut self) {
+        let mut state = self.0.lock();
+        state.handover.pauses -= 1;
+        if state.handover.pauses == 0 {
+            state.machine.resume();
+        }
+    }
+}
+
+impl Calls {
+    /// Waits up to [`FINISH_CALLS`] for the calls that are open now. Later calls are served as
+    /// usual, and do not extend the wait.
+    pub(crate) async fn finish_open(&self) {
+        let accepted = self.lock().machine.accepted();
+        if self.lock().machine.have_ended(accepted) {
+            return;
+        }
+
+        tracing::info!("waiting for open calls");
+        self.wait_up_to(FINISH_CALLS, |machine, _| machine.have_ended(accepted)).await;
+    }
+
+    /// Pauses new calls, and waits until every running call has ended or has had [`CALL_GRACE`].
+    /// That takes at most twice as long: calls that may be nested are admitted at first, and those
+    /// need their own time.
+    pub(crate) async fn pause(&self) -> Paused<'_> {
+        self.lock().handover.pauses += 1;
+        let paused = Paused(self);
+
+        let grace_ms = u64::try_from(CALL_GRACE.as_millis()).expect("about a second");
+        for pause in [Pause::Lenient, Pause::Strict] {
+            let accepted = self.with_state(|state, _| {
+                state.machine.pause(pause);
+                self.send_events(state, None);
+                state.machine.accepted()
+            });
+            self.wait_up_to(CALL_GRACE, |machine, now| {
+                !machine.has_recent_call(accepted, now.saturating_sub(grace_ms))
+            })
+            .await;
+        }
+        paused
+    }
+
+    /// Turns all new calls away for good. Calls in flight continue.
+    pub fn drain(&self) {
+        self.lock().handover.is_draining = true;
+    }
+
+    /// Sends `not_leader` to a connection during a planned handover, and fails its open calls. Its
+    /// outbox stays open, so that calls that cross this frame are answered too. Returns `false`, and
+    /// does nothing, if calls are not paused or the session belongs to a front end.
+    pub(crate) fn dismiss(&self, session: SessionId, not_leader: &wire::Error) -> bool {
+        self.with_state(|state, now| {
+            let dismissal = state.handover.dismissals.get(&session);
+            let Some(dismissal) = dismissal.filter(|_| state.handover.pauses > 0) else {
+                return false;
+            };
+            dismissal.cancel();
+            state.put_error(session, None, &not_leader.clone().detail(ANSWERS_CALLS_DETAIL, true));
+            state.machine.disconnect(now, session);
+            self.send_events(state, Some(session));
+            true
+        })
+    }
+
+    /// Lets calls wait for the responders of an earlier run or leader, which are about to
+    /// reconnect. `queues` are known to have had one.
+    pub(crate) fn await_responders(&self, queues: Vec<Arc<str>>) {
+        self.with_state(|state, now| {
+            state.machine.await_responders(queues, now + RECONNECT_MS);
+            state.handover.awaits_unknown_until = now + UNKNOWN_RECONNECT_MS;
+            state.handover.unknown_queues = 0;
+        });
+    }
+
+    /// Lets a call wait for the first responder of a queue without a contract, shortly after a
+    /// restart or failover.
+    pub(super) fn await_unknown_responder(&self, state: &mut State, queue: &str) {
+        let until = state.handover.awaits_unknown_until;
+        if state.now < until
+            && state.handover.unknown_queues < UNKNOWN_QUEUES_MAX
+            && self.check.registry.get(queue).is_none()
+            && state.machine.await_responder(queue, until)
+        {
+            state.handover.unknown_queues += 1;
+        }
+    }
+
+    async fn wait_up_to(&self, limit: Duration, is_done: impl Fn(&Machine, Millis) -> bool) {
+        let until = Instant::now() + limit;
+        while Instant::now() < until && !self.with_state(|state, now| is_done(&state.machine, now))
+        {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+}
