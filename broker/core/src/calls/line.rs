@@ -1,13 +1,16 @@
 //! Tracks a queue's waiting calls and its available responders, and chooses the next call.
 //!
 //! Calls are served in order. Under overload, that would start each call just before its deadline,
-//! and none would succeed. So after a timeout, and until the line is empty, calls with too little
-//! time left are passed over.
+//! and none would succeed. So while the oldest call has used half of its time, the newest goes first.
+//!
+//! That abandons old calls which might still have succeeded, so it needs a sign of overload: a call
+//! has timed out since the line was last empty. A nested call needs no such sign, because its parent
+//! times out when the reply is late, and this line would never notice.
 
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::responder::Rank;
+use super::timing::Timing;
 use crate::ids::Millis;
 
 /// The maximum number of calls that wait for the responders of one queue.
@@ -16,8 +19,13 @@ pub const LINE_CALLS_MAX: usize = 1_000;
 /// The maximum total size of those calls' requests, in bytes.
 pub const LINE_BYTES_MAX: u64 = 16 << 20;
 
-/// The allowance for jitter in the time that a responder needs.
-const JITTER_MS: u64 = 10;
+/// A call in the line.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Waiting {
+    pub(super) timing: Timing,
+    /// Whether the handler of another call has made it.
+    pub(super) is_nested: bool,
+}
 
 #[derive(Debug, Default)]
 pub(super) struct Line {
@@ -25,13 +33,11 @@ pub(super) struct Line {
     pub(super) responders: usize,
     /// The responders that can take a call, least loaded first.
     pub(super) free: BTreeSet<Rank>,
-    /// The numbers and deadlines of the waiting calls, oldest first.
-    pub(super) waiting: BTreeMap<u64, Millis>,
+    /// The waiting calls by their numbers, oldest first.
+    pub(super) waiting: BTreeMap<u64, Waiting>,
     pub(super) waiting_bytes: u64,
     /// Until this time, calls wait for the line's first responder.
     pub(super) awaited_until: Millis,
-    /// How long responders took for the slowest of the recent calls.
-    handling_ms: u64,
     /// Whether a call has run out of time since the line was last empty.
     is_timing_out: bool,
 }
@@ -45,33 +51,29 @@ impl Line {
 
     /// Returns the waiting call that the next free responder receives.
     pub(super) fn next(&self, now: Millis) -> Option<u64> {
-        if !self.is_timing_out {
-            return self.waiting.keys().next().copied();
+        let (&counter, oldest) = self.waiting.first_key_value()?;
+        let is_stale = oldest.timing.has_used_half(now);
+        if !(is_stale && (self.is_timing_out || oldest.is_nested)) {
+            return Some(counter);
         }
 
-        let done_at = now + self.handling_ms + self.handling_ms / 4 + JITTER_MS;
-        let in_time = self.waiting.iter().find(|(_, deadline)| **deadline >= done_at);
-        let most_time_left = || self.waiting.iter().min_by_key(|(_, deadline)| Reverse(**deadline));
-        in_time.or_else(most_time_left).map(|(counter, _)| *counter)
+        // Calls with more time left than the oldest ever had can wait. Otherwise one short call
+        // would let bulk calls overtake all the other short ones.
+        let latest = now + oldest.timing.timeout_ms();
+        let newest = self.waiting.iter().rfind(|(_, call)| call.timing.deadline <= latest);
+        newest.map(|(counter, _)| *counter)
     }
 
-    /// Records that a responder took `handling_ms` to reply in time.
-    pub(super) fn note_reply(&mut self, handling_ms: u64) {
-        self.handling_ms = handling_ms.max(self.handling_ms * 63 / 64);
-    }
-
-    /// Records that a call ran out of time, after `handling_ms` with a responder.
-    pub(super) fn note_timeout(&mut self, handling_ms: u64) {
+    /// Records that a call has run out of time.
+    pub(super) fn note_timeout(&mut self) {
         self.is_timing_out = true;
-        // One hung handler must not make all calls look slow.
-        self.handling_ms = handling_ms.clamp(self.handling_ms, 2 * self.handling_ms + JITTER_MS);
     }
 
-    pub(super) fn wait(&mut self, counter: u64, deadline: Millis, bytes: u64) {
+    pub(super) fn wait(&mut self, counter: u64, call: Waiting, bytes: u64) {
         if self.waiting.is_empty() {
             self.is_timing_out = false;
         }
-        self.waiting.insert(counter, deadline);
+        self.waiting.insert(counter, call);
         self.waiting_bytes += bytes;
     }
 

@@ -22,8 +22,8 @@ use crate::dispatch::Bounds;
 use crate::ids::{Millis, SessionId, SubscriptionKey};
 
 pub use call_id::CallId;
-use line::Line;
 pub use line::{LINE_BYTES_MAX, LINE_CALLS_MAX};
+use line::{Line, Waiting};
 pub use pause::{Origin, Pause};
 pub use responder::{CallerContract, FRAME_BYTES, Serve, Serving};
 use responder::{Responder, ResponderNumber};
@@ -156,12 +156,9 @@ struct Call {
 }
 
 impl Call {
-    /// How long its responder has had it; 0 while it waits.
-    fn handling_ms(&self, now: Millis) -> u64 {
-        match self.stage {
-            Stage::Waiting { .. } => 0,
-            Stage::Handed { at, .. } => now.saturating_sub(at),
-        }
+    /// Returns the call's entry for its queue's line.
+    fn waiting(&self) -> Waiting {
+        Waiting { timing: self.timing, is_nested: self.origin.parent.is_some() }
     }
 }
 
@@ -313,7 +310,8 @@ impl Calls {
         let line = self.lines.entry(Arc::clone(&queue)).or_default();
         if line.responders == 0 {
             // The calls that awaited this responder get their full time back.
-            for (&counter, &deadline) in &line.waiting {
+            for (&counter, waiting) in &line.waiting {
+                let deadline = waiting.timing.deadline;
                 let call = self.calls.get_mut(&counter).expect("a waiting call is in flight");
                 self.deadlines.remove(&(call.expires_at, counter));
                 self.deadlines.insert((deadline, counter));
@@ -404,7 +402,8 @@ impl Calls {
                 stage,
             },
         );
-        self.lines.get_mut(&queue).expect("found above").wait(counter, call.deadline, bytes);
+        let waiting = self.calls[&counter].waiting();
+        self.lines.get_mut(&queue).expect("found above").wait(counter, waiting, bytes);
         self.fill(now, &queue);
         Ok(())
     }
@@ -433,12 +432,10 @@ impl Calls {
         };
         let call = self.end(id.counter, |responder, _| responder.clear_late_calls());
         debug_assert!(matches!(call.stage, Stage::Handed { by, .. } if by == number));
-        if let Some(line) = self.lines.get_mut(&call.queue) {
-            if call.timing.is_out_of_time(now) {
-                line.note_timeout(call.handling_ms(now));
-            } else {
-                line.note_reply(call.handling_ms(now));
-            }
+        if call.timing.is_out_of_time(now)
+            && let Some(line) = self.lines.get_mut(&call.queue)
+        {
+            line.note_timeout();
         }
         self.fill(now, &call.queue);
         Some(call.caller)
@@ -461,7 +458,7 @@ impl Calls {
         };
 
         call.stage = Stage::Waiting { request };
-        line.wait(id.counter, call.timing.deadline, bytes);
+        line.wait(id.counter, call.waiting(), bytes);
         self.kept_bytes -= bytes;
         self.change(number, |responder| {
             responder.release(id.counter, bytes);
@@ -523,7 +520,7 @@ impl Calls {
         {
             let call = self.calls.get_mut(&counter).expect("a waiting call is in flight");
             if call.timing.deadline <= now {
-                line.note_timeout(0);
+                line.note_timeout();
                 self.end_without_reply(counter, |handed| End::TimedOut { handed });
                 continue;
             }
@@ -555,7 +552,7 @@ impl Calls {
         if call.timing.is_out_of_time(now)
             && let Some(line) = self.lines.get_mut(&call.queue)
         {
-            line.note_timeout(call.handling_ms(now));
+            line.note_timeout();
         }
         let queue = self.end_without_reply(counter, why);
         self.fill(now, &queue);

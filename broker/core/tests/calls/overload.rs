@@ -1,13 +1,18 @@
 //! A responder that receives more calls than it can answer, in simulated time.
 
+use std::collections::BTreeMap;
+
 use qwerq_core::calls::{CallerContract, Event, NewCall, Origin, Serve};
 use qwerq_core::dispatch::Bounds;
-use qwerq_core::{Caller, Calls, SessionId, SubscriptionKey};
+use qwerq_core::{CallId, Caller, Calls, SessionId, SubscriptionKey};
 
 use super::random::Random;
 
 const RESPONDER: SubscriptionKey = SubscriptionKey { session: SessionId(1), number: 1 };
-const TIMEOUT_MS: u64 = 2_000;
+
+/// Calls that end in these 30 s are counted.
+const MEASURED_FROM_MS: u64 = 10_000;
+const END_MS: u64 = 40_000;
 
 /// Whose timer ends a late call.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -17,67 +22,207 @@ enum Timer {
     Responder,
 }
 
-fn caller_at(now: u64) -> Caller {
-    Caller { session: SessionId(2), request_id: u32::try_from(now).expect("the test is short") }
+#[derive(Clone, Copy)]
+enum Arrivals {
+    EveryMs(u64),
+    /// The caller keeps this many calls open.
+    Open(usize),
 }
 
-/// Sends 25 calls a second to a responder that can answer 16. Returns the successful calls of 30 s.
-fn replies(timer: Timer, spread_ms: u64) -> u64 {
-    let mut random = Random::new(1);
+/// The calls of one caller.
+#[derive(Clone, Copy)]
+struct Traffic {
+    arrivals: Arrivals,
+    timeout_ms: u64,
+    /// The range of the handling time.
+    work_ms: (u64, u64),
+    /// Whether one call in 40 takes 3 s instead.
+    has_slow_tail: bool,
+    /// For nested calls, the time that the parent needs after the reply.
+    parent_ms: Option<u64>,
+}
+
+impl Traffic {
+    fn new(arrivals: Arrivals, timeout_ms: u64, work_ms: u64) -> Traffic {
+        let work_ms = (work_ms - work_ms / 10, work_ms + work_ms / 10);
+        Traffic { arrivals, timeout_ms, work_ms, has_slow_tail: false, parent_ms: None }
+    }
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+struct Outcomes {
+    successes: u64,
+    failures: u64,
+}
+
+/// One responder and its callers. A caller's session is its index plus 2.
+struct Simulation<'a> {
+    calls: Calls,
+    traffic: &'a [Traffic],
+    timer: Timer,
+    random: Random,
+    /// The deadlines of each caller's open calls, by request id.
+    open: Vec<BTreeMap<u32, u64>>,
+    /// When each running handler returns, and whether it has given up.
+    running: Vec<(u64, CallId, bool)>,
+    outcomes: Vec<Outcomes>,
+}
+
+fn simulate(concurrency: u32, timer: Timer, traffic: &[Traffic]) -> Vec<Outcomes> {
     let mut calls = Calls::new(7);
-    let bounds = Bounds { messages: 8, bytes: u64::MAX };
-    calls
-        .serve(0, RESPONDER, &Serve { queue: "q", bounds, contract: None })
-        .expect("the responder is new");
+    let bounds = Bounds { messages: concurrency, bytes: u64::MAX };
+    calls.serve(0, RESPONDER, &Serve { queue: "q", bounds, contract: None }).expect("it is new");
+    let mut simulation = Simulation {
+        calls,
+        traffic,
+        timer,
+        random: Random::new(1),
+        open: vec![BTreeMap::new(); traffic.len()],
+        running: Vec::new(),
+        outcomes: vec![Outcomes::default(); traffic.len()],
+    };
 
-    let mut running = Vec::new();
-    let mut replies = 0;
-    for now in 10_000..50_000 {
-        calls.expire(now);
-        if timer == Timer::Caller {
-            calls.cancel(now, caller_at(now + 2 - TIMEOUT_MS));
+    for now in 0..END_MS {
+        simulation.calls.expire(now);
+        for index in 0..traffic.len() {
+            simulation.run_caller(now, index);
         }
-        if now % 40 == 0 {
-            let deadline = now + TIMEOUT_MS;
-            calls
-                .call(
-                    now,
-                    NewCall {
-                        caller: caller_at(now),
-                        contract: CallerContract::default(),
-                        origin: Origin::default(),
-                        queue: "q",
-                        deadline,
-                        request: Vec::new(),
-                    },
-                )
-                .expect("the line has room");
+        simulation.run_responder(now);
+    }
+    simulation.calls.check_invariants();
+    simulation.outcomes
+}
+
+impl Simulation<'_> {
+    fn run_caller(&mut self, now: u64, index: usize) {
+        let traffic = self.traffic[index];
+        let session = SessionId(index as u64 + 2);
+        if self.timer == Timer::Caller
+            && let Some((&request_id, &deadline)) = self.open[index].first_key_value()
+            && deadline <= now + 2
+        {
+            self.calls.cancel(now, Caller { session, request_id });
         }
 
-        while let Some(event) = calls.next_event() {
-            if let Event::Handed { call, remaining_ms, .. } = event {
-                let work_ms = random.within(500 - spread_ms, 500 + spread_ms);
-                let gives_up = timer == Timer::Responder && work_ms >= remaining_ms;
-                let took_ms = if gives_up { remaining_ms.saturating_sub(2) } else { work_ms };
-                running.push((now + took_ms, call, gives_up));
+        let is_due = match traffic.arrivals {
+            Arrivals::EveryMs(interval) => now.is_multiple_of(interval),
+            Arrivals::Open(count) => self.open[index].len() < count,
+        };
+        if !is_due {
+            return;
+        }
+
+        let request_id = u32::try_from(now).expect("the test is short");
+        let deadline = now + traffic.timeout_ms;
+        let parent = traffic.parent_ms.map(|_| CallId { counter: 0, proof: 0 });
+        let call = NewCall {
+            caller: Caller { session, request_id },
+            contract: CallerContract::default(),
+            origin: Origin { can_resend: true, parent },
+            queue: "q",
+            deadline,
+            request: vec![u8::try_from(index).expect("a few callers")],
+        };
+        self.calls.call(now, call).expect("the line has room");
+        self.open[index].insert(request_id, deadline);
+    }
+
+    fn run_responder(&mut self, now: u64) {
+        let returned: Vec<_> = self.running.extract_if(.., |(at, ..)| *at <= now).collect();
+        for (_, call, gave_up) in returned {
+            if let Some(caller) = self.calls.reply(now, RESPONDER.session, call) {
+                self.count(now, caller, !gave_up);
             }
         }
-        for (_, call, gave_up) in running.extract_if(.., |(at, ..)| *at <= now) {
-            if calls.reply(now, RESPONDER.session, call).is_some() && !gave_up && now >= 20_000 {
-                replies += 1;
+
+        while let Some(event) = self.calls.next_event() {
+            match event {
+                Event::Handed { call, request, remaining_ms, .. } => {
+                    let work_ms = self.work_ms(self.traffic[usize::from(request[0])], call);
+                    let gives_up = self.timer == Timer::Responder && work_ms >= remaining_ms;
+                    let took_ms = if gives_up { remaining_ms.saturating_sub(2) } else { work_ms };
+                    self.running.push((now + took_ms, call, gives_up));
+                }
+                Event::Ended { caller, .. } => self.count(now, caller, false),
             }
         }
     }
-    calls.check_invariants();
-    replies
+
+    fn work_ms(&mut self, traffic: Traffic, call: CallId) -> u64 {
+        if traffic.has_slow_tail && call.counter.is_multiple_of(40) {
+            return 3_000;
+        }
+        self.random.within(traffic.work_ms.0, traffic.work_ms.1)
+    }
+
+    fn count(&mut self, now: u64, caller: Caller, has_reply: bool) {
+        let index = usize::try_from(caller.session.0 - 2).expect("a few callers");
+        let deadline = self.open[index].remove(&caller.request_id).expect("a call ends once");
+        if now < MEASURED_FROM_MS {
+            return;
+        }
+        if has_reply && now + self.traffic[index].parent_ms.unwrap_or(0) <= deadline {
+            self.outcomes[index].successes += 1;
+        } else {
+            self.outcomes[index].failures += 1;
+        }
+    }
 }
+
+/// The calls that a responder with a capacity of 16 a second answers in the measured time.
+const CAPACITY: u64 = 30 * 16;
+
+/// The intervals between calls at 1.1 and 1.5 times that capacity.
+const OVERLOADS: [Arrivals; 2] = [Arrivals::EveryMs(57), Arrivals::EveryMs(41)];
 
 #[test]
 fn an_overloaded_responder_keeps_nine_tenths_of_its_throughput() {
     for timer in [Timer::Broker, Timer::Caller, Timer::Responder] {
-        for spread_ms in [1, 490] {
-            let replies = replies(timer, spread_ms);
-            assert!(replies >= 30 * 16 * 9 / 10, "{timer:?}, {spread_ms} ms: {replies}");
+        for work_ms in [(499, 501), (10, 990)] {
+            let traffic = Traffic { work_ms, ..Traffic::new(Arrivals::EveryMs(40), 2_000, 500) };
+            let outcomes = simulate(8, timer, &[traffic])[0];
+            assert!(
+                outcomes.successes >= CAPACITY * 9 / 10,
+                "{timer:?}, {work_ms:?}: {outcomes:?}"
+            );
         }
     }
+}
+
+#[test]
+fn nested_calls_under_overload_leave_their_parents_enough_time() {
+    for arrivals in OVERLOADS {
+        for parent_ms in [500, 1_000, 1_400] {
+            let traffic =
+                Traffic { parent_ms: Some(parent_ms), ..Traffic::new(arrivals, 2_000, 250) };
+            let outcomes = simulate(4, Timer::Broker, &[traffic])[0];
+            assert!(outcomes.successes >= CAPACITY * 7 / 10, "{parent_ms} ms: {outcomes:?}");
+        }
+    }
+}
+
+#[test]
+fn timeouts_do_not_starve_short_calls_beside_a_bulk_caller() {
+    for open in [64, 128] {
+        let short = Traffic::new(Arrivals::EveryMs(100), 1_000, 100);
+        let bulk = Traffic::new(Arrivals::Open(open), 30_000, 100);
+        let traffic = [short, bulk].map(|traffic| Traffic { has_slow_tail: true, ..traffic });
+        let outcomes = simulate(32, Timer::Broker, &traffic);
+        assert!(outcomes[0].successes >= 300 * 9 / 10, "{open} open calls: {outcomes:?}");
+        assert_eq!(outcomes[1].failures, 0, "{open} open calls");
+    }
+}
+
+#[test]
+fn an_overload_of_short_calls_does_not_starve_patient_ones() {
+    let short = Traffic::new(Arrivals::EveryMs(41), 2_000, 500);
+    let patient = Traffic::new(Arrivals::EveryMs(500), 8_000, 500);
+    let outcomes = simulate(8, Timer::Broker, &[short, patient]);
+    assert_eq!(outcomes[1].failures, 0, "{outcomes:?}");
+}
+
+#[test]
+fn calls_that_wait_for_most_of_their_time_all_succeed() {
+    let outcomes = simulate(8, Timer::Broker, &[Traffic::new(Arrivals::Open(56), 2_000, 200)]);
+    assert_eq!(outcomes[0].failures, 0, "{outcomes:?}");
 }

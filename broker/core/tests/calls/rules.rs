@@ -328,21 +328,39 @@ fn ten_thousand_calls_that_time_out_leave_nothing_behind() {
     calls.check_invariants();
 }
 
-#[test]
-fn calls_with_enough_time_keep_their_order_after_a_timeout() {
+/// Queues calls with these deadlines at time 0, behind a running one. Returns the order in which the
+/// responder replies to those that are left at time 500.
+fn order_at_500(deadlines: &[u64]) -> Vec<u32> {
     let mut calls = served_by(&[1]);
-    for (request, deadline) in [(0, 9_000), (1, 100), (2, 600), (3, 9_000), (4, 20_000)] {
-        call(&mut calls, 0, request, deadline).unwrap();
+    call(&mut calls, 0, 0, 9_000).unwrap();
+    for (request, deadline) in (1..).zip(deadlines) {
+        call(&mut calls, 0, request, *deadline).unwrap();
     }
-    let (_, mut id) = handed(&mut calls);
-    calls.expire(100);
-    assert_eq!(ended(&mut calls), (1, End::TimedOut { handed: false }));
+    calls.expire(500);
 
-    for request in [0, 3, 4] {
-        assert_eq!(calls.reply(500, SessionId(1), id).unwrap().request_id, request);
-        id = handed(&mut calls).1;
+    let mut order = Vec::new();
+    while let Some(event) = calls.next_event() {
+        if let Event::Handed { call, .. } = event {
+            order.push(calls.reply(500, SessionId(1), call).unwrap().request_id);
+        }
     }
-    assert_eq!(calls.reply(500, SessionId(1), id).unwrap().request_id, 2);
+    order.split_off(1)
+}
+
+#[test]
+fn calls_keep_their_order_until_one_times_out() {
+    assert_eq!(order_at_500(&[600, 600, 600]), [1, 2, 3]);
+}
+
+#[test]
+fn after_a_timeout_the_newest_call_goes_first_while_the_oldest_has_used_half_of_its_time() {
+    assert_eq!(order_at_500(&[100, 1_000, 1_000, 1_000]), [4, 3, 2]);
+    assert_eq!(order_at_500(&[100, 1_002, 1_000, 1_000]), [2, 4, 3]);
+}
+
+#[test]
+fn a_call_with_a_much_later_deadline_does_not_overtake() {
+    assert_eq!(order_at_500(&[100, 600, 9_000, 600, 9_000]), [4, 2, 3, 5]);
 }
 
 #[test]
