@@ -12,6 +12,8 @@
 //! rows can run at once.
 
 mod batches;
+mod call_overload;
+mod call_stops;
 mod jobs;
 mod recorded;
 mod table;
@@ -32,7 +34,10 @@ use table::{Column, Scores};
 const PARALLEL_ROWS: usize = 3;
 
 fn rows() -> Vec<Row> {
-    [batches::rows(), jobs::rows()].into_iter().flatten().collect()
+    [batches::rows(), call_overload::rows(), call_stops::rows(), jobs::rows()]
+        .into_iter()
+        .flatten()
+        .collect()
 }
 
 /// The binaries that one run of a row uses.

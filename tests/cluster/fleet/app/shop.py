@@ -1,0 +1,121 @@
+"""Plays some roles of a shop on one connection, and reports each call and job.
+
+`web` calls `checkout`, which calls `payment` and then publishes a receipt. `pages`
+calls `search` with a short deadline, and `export` makes one call that never gets a reply.
+"""
+
+import asyncio
+import itertools
+import os
+import sys
+import time
+from collections.abc import Awaitable, Callable
+
+from records import report
+
+import queues
+from queues import qwerq
+
+INTERVAL_SECONDS = 0.05
+
+
+class Shop:
+    def __init__(self, client: qwerq.Client) -> None:
+        self.client = client
+
+    async def payment(self) -> None:
+        async def charge(request: qwerq.Request[bytes]) -> bytes:
+            report(started=int(request.body), handler="payment")
+            await asyncio.sleep(0.25)
+            return b""
+
+        await self.client.service("payment").serve(charge).ready()
+
+    async def checkout(self) -> None:
+        async def place(request: qwerq.Request[bytes]) -> bytes:
+            report(started=int(request.body), handler="checkout")
+            await asyncio.sleep(0.25)
+            await self.client.service("payment").call(request.body, timeout=request.remaining)
+            await self.client.queue("receipts").publish(request.body)
+            return b""
+
+        await self.client.service("checkout").serve(place).ready()
+
+    async def search(self) -> None:
+        async def answer(request: qwerq.Request[bytes]) -> bytes:
+            if request.body == b"export":
+                report(is_exporting=True)
+                await asyncio.Event().wait()
+            report(started=int(request.body), handler="search")
+            await asyncio.sleep(0.05)
+            return b""
+
+        await self.client.service("search").serve(answer).ready()
+
+    async def web(self) -> None:
+        await steadily(lambda id: self.call("checkout", id, timeout=20))
+
+    async def pages(self) -> None:
+        await steadily(lambda id: self.call("search", id, timeout=0.5))
+
+    async def export(self) -> None:
+        try:
+            await self.client.service("search").call(b"export", timeout=60)
+        except qwerq.QwerqError:
+            report(is_exporting=False)
+
+    async def shipping(self) -> None:
+        """Reports how long each job takes from its publish to its consumer."""
+        jobs = self.client.queue("shipping")
+
+        async def publish(id: int) -> None:
+            try:
+                await jobs.publish(str(time.monotonic()).encode())
+            except qwerq.QwerqError:
+                report(unpublished=id)
+
+        async def consume() -> None:
+            async for job in jobs.consume():
+                report(job_delay_ms=round((time.monotonic() - float(job.body)) * 1000))
+                job.ack()
+
+        await asyncio.gather(steadily(publish), consume())
+
+    async def call(self, queue: str, id: int, timeout: float) -> None:
+        report(called=id)
+        try:
+            await self.client.service(queue).call(str(id).encode(), timeout=timeout)
+        except qwerq.QwerqError:
+            report(ended=id, has_failed=True)
+        else:
+            report(ended=id, has_failed=False)
+
+
+async def steadily(send: Callable[[int], Awaitable[None]]) -> None:
+    """Starts `send` at a fixed rate, however long it takes."""
+    running: set[asyncio.Future[None]] = set()
+    for id in itertools.count():
+        task = asyncio.ensure_future(send(id))
+        running.add(task)
+        task.add_done_callback(running.discard)
+        await asyncio.sleep(INTERVAL_SECONDS)
+
+
+async def main() -> None:
+    async with queues.connect(os.environ["QWERQ_BROKER"]) as q:
+        shop = Shop(q.client)
+        responders = {"payment": shop.payment, "checkout": shop.checkout, "search": shop.search}
+        others = {
+            "web": shop.web,
+            "pages": shop.pages,
+            "export": shop.export,
+            "shipping": shop.shipping,
+        }
+        roles = sys.argv[2:]
+        await asyncio.gather(*(responders[role]() for role in roles if role in responders))
+        print("ready", flush=True)
+        await asyncio.gather(*(others[role]() for role in roles if role in others))
+        await asyncio.Event().wait()
+
+
+asyncio.run(main())

@@ -1,0 +1,155 @@
+//! The rows for calls through a planned stop. `app/shop.py` makes 20 calls a second, and publishes
+//! as many jobs.
+
+use std::collections::BTreeSet;
+
+use serde::Deserialize;
+
+use super::{Figure, Row, Versions};
+use crate::fleet::brokers::{Cluster, SingleBroker};
+use crate::fleet::programs::Programs;
+use crate::support::patience::until;
+
+/// The roles of each process, with the responders first.
+type Processes = &'static [&'static [&'static str]];
+
+const NESTED: Processes = &[&["payment"], &["checkout"], &["web", "shipping"]];
+const ONE_PROCESS: Processes = &[&["payment", "checkout", "web", "shipping"]];
+const BESIDE_SLOW_CALL: Processes = &[&["search"], &["export"], &["pages", "shipping"]];
+
+/// The calls before and after the stop.
+const STEADY_CALLS: usize = 30;
+
+pub(super) fn rows() -> Vec<Row> {
+    vec![
+        row("calls/stop of a single broker, nested", Stop::SingleBroker, NESTED),
+        row("calls/stop of the leader, nested", Stop::Leader, NESTED),
+        row("calls/transfer, nested", Stop::Transfer, NESTED),
+        row("calls/stop of a single broker, one process", Stop::SingleBroker, ONE_PROCESS),
+        row("calls/stop of the leader, one process", Stop::Leader, ONE_PROCESS),
+        row("calls/stop of the leader, 500 ms beside a slow call", Stop::Leader, BESIDE_SLOW_CALL),
+        row("calls/transfer, 500 ms beside a slow call", Stop::Transfer, BESIDE_SLOW_CALL),
+        // In the column "old client", only the responders are old.
+        Row::new("calls/stop of the leader, caller of the broker's version", |versions| {
+            let callers = Versions { client: versions.broker, ..*versions };
+            measure(versions, &callers, Stop::Leader, NESTED)
+        })
+        .with_mixed_versions(),
+    ]
+}
+
+fn row(name: &'static str, stop: Stop, processes: Processes) -> Row {
+    Row::new(name, move |versions| measure(versions, versions, stop, processes))
+        .with_mixed_versions()
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stop {
+    SingleBroker,
+    Leader,
+    Transfer,
+}
+
+/// Starts the brokers. Returns their addresses, and the function that stops one of them.
+fn start_brokers(binary: &str, stop: Stop) -> (String, Box<dyn FnMut()>) {
+    if stop == Stop::SingleBroker {
+        let mut broker = SingleBroker::start(binary);
+        return (broker.address(), Box::new(move || broker.restart()));
+    }
+
+    let mut cluster = Cluster::start(binary);
+    let addresses = cluster.addresses();
+    let inject = move || {
+        let leader = cluster.nodes.leader();
+        if stop == Stop::Leader {
+            cluster.nodes.stop(leader);
+        } else {
+            let successor = cluster.nodes.followers(leader)[0].to_string();
+            cluster.nodes.succeed(leader, &["cluster", "transfer", &successor]);
+        }
+    };
+    (addresses, Box::new(inject))
+}
+
+/// The last process makes the counted calls, with the client of `callers`.
+fn measure(
+    versions: &Versions<'_>,
+    callers: &Versions<'_>,
+    stop: Stop,
+    processes: Processes,
+) -> Vec<Figure> {
+    let (addresses, mut inject) = start_brokers(versions.broker, stop);
+    let mut services = versions.deploy(addresses.clone());
+    let mut front = callers.deploy(addresses);
+    for queue in ["checkout", "payment", "search", "receipts", "shipping"] {
+        services.run(&["queue", "create", queue]);
+    }
+
+    let (caller, others) = processes.split_last().expect("a row has processes");
+    let mut running: Vec<_> = others.iter().map(|roles| services.spawn("shop.py", roles)).collect();
+    running.push(front.spawn("shop.py", caller));
+    until("calls are steady", || front.records().reports::<Ended>().len() >= STEADY_CALLS);
+    if processes == BESIDE_SLOW_CALL {
+        until("the slow call runs", || {
+            services.records().reports::<Export>().iter().any(|export| export.is_exporting)
+        });
+    }
+
+    inject();
+    let called = front.records().reports::<Called>().last().map_or(0, |last| last.called);
+    let counted = called + STEADY_CALLS;
+    until("the calls have ended", || {
+        let ended = front.records().reports::<Ended>();
+        ended.iter().filter(|call| call.ended < counted).count() == counted
+    });
+    figures(&services, &front, stop)
+}
+
+fn figures(services: &Programs, front: &Programs, stop: Stop) -> Vec<Figure> {
+    let mut starts = services.records().reports::<Started>();
+    starts.extend(front.records().reports());
+    let distinct: BTreeSet<_> = starts.iter().map(|run| (run.started, &run.handler)).collect();
+
+    let ended = front.records().reports::<Ended>();
+    let failed: Vec<usize> =
+        ended.iter().filter(|call| call.has_failed).map(|call| call.ended).collect();
+    let cut = failed.iter().filter(|id| starts.iter().any(|run| run.started == **id)).count();
+
+    let jobs = front.records().reports::<Job>();
+    let job_delay_ms = jobs.iter().map(|job| job.job_delay_ms).max().unwrap_or(0);
+    // A single broker's pause includes its restart and the client's backoff.
+    let delay_noise_ms = if stop == Stop::SingleBroker { 1_500 } else { 400 };
+    vec![
+        Figure::new("failed calls", failed.len(), 3).with_target(0),
+        Figure::new("failed after a handler started", cut, 3).with_target(0),
+        Figure::new("handlers that ran twice", starts.len() - distinct.len(), 0).with_target(0),
+        Figure::new("longest delay of a job (ms)", job_delay_ms, delay_noise_ms),
+    ]
+}
+
+#[derive(Deserialize)]
+struct Called {
+    called: usize,
+}
+
+#[derive(Deserialize)]
+struct Started {
+    started: usize,
+    handler: String,
+}
+
+#[derive(Deserialize)]
+struct Ended {
+    ended: usize,
+    has_failed: bool,
+}
+
+#[derive(Deserialize)]
+struct Export {
+    is_exporting: bool,
+}
+
+#[derive(Deserialize)]
+struct Job {
+    job_delay_ms: usize,
+}
