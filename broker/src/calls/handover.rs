@@ -94,20 +94,24 @@ impl Calls {
     }
 
     /// Pauses new calls, and waits until every running call has ended or has had [`CALL_GRACE`].
-    /// That takes at most twice as long: calls that may be nested are admitted at first, and those
-    /// need their own time.
-    pub(crate) async fn pause(&self) -> Paused<'_> {
+    /// Each step of the [`Pause`] may take that long, since it admits calls that need their own time.
+    /// The earlier steps end in time for the last one to finish by `leave_at`.
+    pub(crate) async fn pause(&self, leave_at: Instant) -> Paused<'_> {
         self.lock().handover.pauses += 1;
         let paused = Paused(self);
 
         let grace_ms = u64::try_from(CALL_GRACE.as_millis()).expect("about a second");
-        for pause in [Pause::Lenient, Pause::Strict] {
+        for pause in [Pause::ExceptShort, Pause::Lenient, Pause::Strict] {
+            let mut limit = CALL_GRACE;
+            if pause != Pause::Strict {
+                limit = limit.min(leave_at.saturating_duration_since(Instant::now() + CALL_GRACE));
+            }
             let accepted = self.with_state(|state, _| {
                 state.machine.pause(pause);
                 self.send_events(state, None);
                 state.machine.accepted()
             });
-            self.wait_up_to(CALL_GRACE, |machine, now| {
+            self.wait_up_to(limit, |machine, now| {
                 !machine.has_recent_call(accepted, now.saturating_sub(grace_ms))
             })
             .await;

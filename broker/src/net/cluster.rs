@@ -3,8 +3,10 @@
 use std::sync::Arc;
 
 use qwerq_proto::{op, wire};
+use tokio::time::Instant;
 
 use crate::cluster;
+use crate::limits::CALL_GRACE;
 use crate::metrics::is_denial;
 use crate::session::{Caller, Requester, action_of_change};
 use crate::shard::Command;
@@ -60,7 +62,7 @@ pub(crate) async fn apply_change(
         };
         let _paused = if ends_leadership {
             shared.calls.finish_open().await;
-            Some(shared.calls.pause().await)
+            Some(shared.calls.pause(Instant::now() + 3 * CALL_GRACE).await)
         } else {
             None
         };

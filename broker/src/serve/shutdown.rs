@@ -82,22 +82,22 @@ async fn send_clients_away(
     connections: Option<JoinHandle<()>>,
 ) -> Instant {
     let signalled_at = Instant::now();
+    let finish_work = if shared.cluster.is_some() { FINISH_WORK_IN_CLUSTER } else { FINISH_WORK };
+    let leave_at = signalled_at + finish_work;
     shared.calls.finish_open().await;
     // Jobs come later, because their drain stops deliveries, and a handler may be waiting for a job.
-    let paused = shared.calls.pause().await;
+    let paused = shared.calls.pause(leave_at).await;
     shared.lifecycle.advance_to(Phase::Draining);
 
     let now = Instant::now();
     let (_paused, close_at) = match &shared.cluster {
         Some(cluster) => {
-            let leave_at = signalled_at + FINISH_WORK_IN_CLUSTER;
             let paused = finish_jobs(shared, paused, now + FINISH_JOBS_IN_CLUSTER, leave_at).await;
             let until = (Instant::now() + HAND_OVER).min(signalled_at + LEAVE_CLUSTER);
             let _ = timeout_at(until, cluster.hand_over()).await;
             (paused, signalled_at + DRAIN)
         }
         None => {
-            let leave_at = signalled_at + FINISH_WORK;
             let paused = finish_jobs(shared, paused, now + FINISH_JOBS, leave_at).await;
             (paused, (now + DRAIN).min(leave_at + DRAIN_MIN))
         }
@@ -127,7 +127,7 @@ async fn finish_jobs<'a>(
         return paused;
     }
 
-    // A new pause must still have all of its time.
+    // A new pause needs time for the calls that it admits at first.
     let pause_at = leave_at - 2 * CALL_GRACE;
     if Instant::now() >= pause_at {
         let _ = drained.await;
@@ -136,7 +136,7 @@ async fn finish_jobs<'a>(
 
     drop(paused);
     let has_drained = timeout_at(pause_at, &mut drained).await.is_ok();
-    let paused = shared.calls.pause().await;
+    let paused = shared.calls.pause(leave_at).await;
     if !has_drained {
         let _ = drained.await;
     }

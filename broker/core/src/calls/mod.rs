@@ -360,7 +360,8 @@ impl Calls {
         if self.callers.contains_key(&call.caller) {
             return Err(NotTaken::RequestIdInUse);
         }
-        if !self.admits(call.caller.session, call.origin) {
+        let timing = Timing { arrived_at: now, deadline: call.deadline };
+        if !self.admits(call.caller.session, call.origin, timing) {
             return Err(NotTaken::Paused);
         }
         let (queue, line) = match self.lines.get_key_value(call.queue) {
@@ -369,7 +370,6 @@ impl Calls {
         };
 
         let bytes = call.request.len() as u64;
-        let timing = Timing { arrived_at: now, deadline: call.deadline };
         let mut expires_at = call.deadline;
         if line.responders == 0 {
             expires_at = line.awaited_until.min(timing.last_refusal());

@@ -4,8 +4,11 @@
 //! admit the calls that running handlers make, or those could not finish. It also admits calls that
 //! their callers cannot resend: turning these away would fail more of them than the handover does.
 
-use super::{Call, CallId, Calls, End, ResponderNumber, Stage};
+use super::{Call, CallId, Calls, End, ResponderNumber, Stage, Timing};
 use crate::ids::{Millis, SessionId};
+
+/// The longest timeout of a short call: one that might expire while a pause waits for a slow call.
+const SHORT_TIMEOUT_MS: u64 = 1_250;
 
 /// What a caller declares about its call.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -16,15 +19,31 @@ pub struct Origin {
     pub parent: Option<CallId>,
 }
 
-/// How a pause recognises the calls that handlers make.
+/// The steps of a pause, in order. Each admits fewer calls than the one before.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Pause {
-    /// A call names a running parent, or comes from a connection that is serving a call. A client
-    /// does not know the parent if the handler has passed its work to another task.
+    /// Waits for calls with long timeouts. It is like [`Pause::Lenient`], but admits short calls too.
+    ExceptShort,
+    /// Waits for short calls. It admits any call from a connection that is serving one, because a
+    /// client does not know the parent if the handler has passed its work to another task.
     Lenient,
-    /// A call names a running parent. This also ends the calls of a process that serves some calls
-    /// and steadily makes others.
+    /// Waits for all calls, and admits a nested call only if it names its parent. This also ends the
+    /// calls of a process that serves some calls and steadily makes others.
     Strict,
+}
+
+impl Pause {
+    fn waits_for(self, timing: Timing) -> bool {
+        match self {
+            Pause::ExceptShort => !is_short(timing),
+            Pause::Lenient => is_short(timing),
+            Pause::Strict => true,
+        }
+    }
+}
+
+fn is_short(timing: Timing) -> bool {
+    timing.timeout_ms() <= SHORT_TIMEOUT_MS
 }
 
 impl Calls {
@@ -35,7 +54,7 @@ impl Calls {
             self.lines.values().flat_map(|line| line.waiting.keys().copied()).collect();
         for counter in waiting {
             let call = &self.calls[&counter];
-            if !self.admits(call.caller.session, call.origin) {
+            if !self.admits(call.caller.session, call.origin, call.timing) {
                 self.end_without_reply(counter, |_| End::TurnedAway);
             }
         }
@@ -58,13 +77,14 @@ impl Calls {
         self.callers.values().all(|counter| *counter > accepted)
     }
 
-    /// Whether a pause should wait for one of the first `accepted` calls, because its responder
+    /// Whether the pause should wait for one of the first `accepted` calls, because its responder
     /// received it at `since` or later. A nested call counts as a part of its running parent. Calls
     /// that cannot be resent do not count, because a pause does not stop their arrival.
     #[must_use]
     pub fn has_recent_call(&self, accepted: u64, since: Millis) -> bool {
         let is_recent = |call: &Call| {
             call.origin.can_resend
+                && self.pause.is_some_and(|pause| pause.waits_for(call.timing))
                 && matches!(call.stage, Stage::Handed { at, .. } if at >= since)
                 && !self.has_running_parent(call.origin)
         };
@@ -72,11 +92,16 @@ impl Calls {
     }
 
     /// Whether a call from `session` may go to a responder.
-    pub(super) fn admits(&self, session: SessionId, origin: Origin) -> bool {
+    pub(super) fn admits(&self, session: SessionId, origin: Origin, timing: Timing) -> bool {
         let Some(pause) = self.pause else { return true };
-        !origin.can_resend
-            || self.has_running_parent(origin)
-            || (pause == Pause::Lenient && self.is_serving(session))
+        if !origin.can_resend || self.has_running_parent(origin) {
+            return true;
+        }
+        match pause {
+            Pause::ExceptShort => is_short(timing) || self.is_serving(session),
+            Pause::Lenient => self.is_serving(session),
+            Pause::Strict => false,
+        }
     }
 
     fn has_running_parent(&self, origin: Origin) -> bool {

@@ -27,11 +27,21 @@ fn with_running_call(concurrency: u32) -> (Calls, CallId) {
 
 /// Makes a call whose request id is its number.
 fn call(calls: &mut Calls, now: u64, session: SessionId, origin: Origin) -> Result<(), NotTaken> {
+    call_until(calls, now, session, origin, 60_000)
+}
+
+fn call_until(
+    calls: &mut Calls,
+    now: u64,
+    session: SessionId,
+    origin: Origin,
+    deadline: u64,
+) -> Result<(), NotTaken> {
     let request_id = u32::try_from(calls.accepted() + 1).expect("a few calls");
     let call = NewCall {
         caller: Caller { session, request_id },
         queue: "q",
-        deadline: 60_000,
+        deadline,
         request: Vec::new(),
         contract: CallerContract::default(),
         origin,
@@ -94,6 +104,7 @@ fn a_pause_turns_waiting_calls_away_and_never_a_running_one() {
 #[test]
 fn a_pause_waits_neither_for_a_slow_call_nor_for_its_nested_calls() {
     let (mut calls, slow) = with_running_call(8);
+    calls.pause(Pause::Strict);
     assert!(calls.has_recent_call(calls.accepted(), 0));
 
     call(&mut calls, 2_000, RESPONDER, child_of(slow)).expect("the responder is free");
@@ -104,4 +115,20 @@ fn a_pause_waits_neither_for_a_slow_call_nor_for_its_nested_calls() {
     calls.reply(2_000, RESPONDER, slow).expect("it is running");
     assert!(calls.has_recent_call(calls.accepted(), 1_000));
     assert!(!calls.has_recent_call(1, 1_000));
+}
+
+#[test]
+fn short_calls_are_served_while_a_pause_waits_for_a_long_one() {
+    let (mut calls, long) = with_running_call(8);
+    calls.pause(Pause::ExceptShort);
+    assert_eq!(call(&mut calls, 0, WEB, RESENDS), Err(NotTaken::Paused));
+    assert_eq!(call_until(&mut calls, 0, WEB, RESENDS, 500), Ok(()));
+    assert!(calls.has_recent_call(calls.accepted(), 0));
+
+    calls.reply(0, RESPONDER, long).expect("it is running");
+    assert!(!calls.has_recent_call(calls.accepted(), 0));
+
+    calls.pause(Pause::Lenient);
+    assert_eq!(call_until(&mut calls, 0, WEB, RESENDS, 500), Err(NotTaken::Paused));
+    assert!(calls.has_recent_call(calls.accepted(), 0));
 }

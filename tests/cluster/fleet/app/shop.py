@@ -1,10 +1,12 @@
 """Plays some roles of a shop on one connection, and reports each call and job.
 
 `web` calls `checkout`, which calls `payment` and then publishes a receipt. `pages`
-calls `search` with a short deadline, and `export` makes one call that never gets a reply.
+calls `search` with a short deadline, `export` makes one call that never gets a reply, and
+`reports` makes one slow call after another.
 """
 
 import asyncio
+import contextlib
 import itertools
 import os
 import sys
@@ -46,6 +48,9 @@ class Shop:
             if request.body == b"export":
                 report(is_exporting=True)
                 await asyncio.Event().wait()
+            if request.body == b"report":
+                await asyncio.sleep(0.9)
+                return b""
             report(started=int(request.body), handler="search")
             await asyncio.sleep(0.05)
             return b""
@@ -63,6 +68,11 @@ class Shop:
             await self.client.service("search").call(b"export", timeout=60)
         except qwerq.QwerqError:
             report(is_exporting=False)
+
+    async def reports(self) -> None:
+        while True:
+            with contextlib.suppress(qwerq.QwerqError):
+                await self.client.service("search").call(b"report")
 
     async def shipping(self) -> None:
         """Reports how long each job takes from its publish to its consumer."""
@@ -109,6 +119,7 @@ async def main() -> None:
             "web": shop.web,
             "pages": shop.pages,
             "export": shop.export,
+            "reports": shop.reports,
             "shipping": shop.shipping,
         }
         roles = sys.argv[2:]

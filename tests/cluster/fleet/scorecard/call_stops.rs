@@ -16,6 +16,7 @@ type Processes = &'static [&'static [&'static str]];
 const NESTED: Processes = &[&["payment"], &["checkout"], &["web", "shipping"]];
 const ONE_PROCESS: Processes = &[&["payment", "checkout", "web", "shipping"]];
 const BESIDE_SLOW_CALL: Processes = &[&["search"], &["export"], &["pages", "shipping"]];
+const BESIDE_SLOW_CALLS: Processes = &[&["search"], &["reports"], &["pages", "shipping"]];
 
 /// The calls before and after the stop.
 const STEADY_CALLS: usize = 30;
@@ -29,6 +30,7 @@ pub(super) fn rows() -> Vec<Row> {
         row("calls/stop of the leader, one process", Stop::Leader, ONE_PROCESS),
         row("calls/stop of the leader, 500 ms beside a slow call", Stop::Leader, BESIDE_SLOW_CALL),
         row("calls/transfer, 500 ms beside a slow call", Stop::Transfer, BESIDE_SLOW_CALL),
+        row("calls/transfer, 500 ms beside steady slow calls", Stop::Transfer, BESIDE_SLOW_CALLS),
         // In the column "old client", only the responders are old.
         Row::new("calls/stop of the leader, caller of the broker's version", |versions| {
             let callers = Versions { client: versions.broker, ..*versions };
