@@ -41,6 +41,7 @@ class Run:
     def __init__(self, client: qwerq.Client, load: float) -> None:
         self.client = client
         self.load = load
+        self.warm_up_seconds = WARM_UP_SECONDS
         self.began = time.monotonic()
         self.successes: Counter[str] = Counter()
         self.failures: Counter[str] = Counter()
@@ -67,6 +68,11 @@ class Run:
         self.offer(capacity * self.load, lambda _: self.call("nested", 0.125, 1, "checkout"))
         await self.measure()
         self.report_share("nested", capacity)
+
+    async def onset(self) -> None:
+        """Like `nested`, measured while the backlog builds up."""
+        self.warm_up_seconds = 2
+        await self.nested()
 
     async def bulk(self) -> None:
         """Bulk calls arrive at a fixed rate, and use what pages leave of the load."""
@@ -133,7 +139,7 @@ class Run:
         self.tasks += [asyncio.ensure_future(repeat(index / callers)) for index in range(callers)]
 
     async def measure(self) -> None:
-        await asyncio.sleep(WARM_UP_SECONDS)
+        await asyncio.sleep(self.warm_up_seconds)
         self.successes.clear()
         self.failures.clear()
         await asyncio.sleep(MEASURED_SECONDS)
