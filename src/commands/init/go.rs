@@ -4,7 +4,7 @@ use std::path::Path;
 
 use qwerq_text::shell_word;
 
-use super::scaffold::Template;
+use super::scaffold::{Template, project_name};
 use super::source::Source;
 use crate::commands::r#gen::go_module::{self, GoModule};
 
@@ -17,11 +17,7 @@ const GO_MINOR_MIN: u32 = 24;
 pub(super) fn template(dir: &Path, package: Option<&Source>) -> Template {
     let module = GoModule::containing(dir);
     let workspace = go_module::workspace_folder(dir);
-    let path = match (&module, workspace) {
-        (Some(module), _) => module.import_path(dir),
-        (None, Some(_)) => "example.com/{{owner}}".to_owned(),
-        (None, None) => "example.com/shop".to_owned(),
-    };
+    let path = module.as_ref().map_or_else(|| new_module(dir), |module| module.import_path(dir));
 
     let (runtime, name) = match package {
         Some(_) => (module_in(env!("CARGO_PKG_REPOSITORY")), "qwerq "),
@@ -45,6 +41,15 @@ pub(super) fn template(dir: &Path, package: Option<&Source>) -> Template {
         values: vec![("runtime", runtime), ("runtime_name", name.to_owned()), ("module", path)],
         ..Template::default()
     }
+}
+
+/// Returns the path of a new module, which ends with the folder's name.
+fn new_module(dir: &Path) -> String {
+    let name = project_name(dir);
+    // Go reserves major versions, `vendor`, and the device names of Windows.
+    let stem = name.trim_end_matches(|it: char| it.is_ascii_digit()).to_lowercase();
+    let is_reserved = ["aux", "com", "con", "lpt", "nul", "prn", "v", "vendor"].contains(&&*stem);
+    format!("example.com/{name}{}", if is_reserved { "-app" } else { "" })
 }
 
 fn install(

@@ -5,7 +5,7 @@ use std::path::Path;
 use qwerq_text::shell_word;
 use serde_json::Value;
 
-use super::scaffold::{Edit, Template, entries, owned, package_manager, read_toml};
+use super::scaffold::{Edit, Template, client_name, entries, owned, package_manager, read_toml};
 use super::source::Source;
 
 /// The package's folder in the repository.
@@ -67,6 +67,9 @@ pub(super) fn template(dir: &Path, is_new: bool, package: Option<&Source>) -> Te
         ("python", python.to_owned()),
         ("requirements", requirements.join("\n")),
     ];
+    if let Some(name) = pyproject["project"]["name"].as_str() {
+        template.values.push(("client", client_name(name)));
+    }
     template
 }
 

@@ -55,19 +55,13 @@ fn add_crate(template: &mut Template, dir: &Path, folder: &str, source: &Source)
     });
 
     template.manifests.push(("{{crate}}Cargo.toml", template!("rust/Cargo.toml")));
-    let name = match &workspace {
-        Some((root, manifest)) => {
-            template.edits.extend(membership(root, manifest, &crate_dir));
-            // Another member may be called `shop`, but not like this folder.
-            let name = project_name(&crate_dir);
-            let is_valid = name.starts_with(|first: char| first.is_ascii_alphabetic());
-            if is_valid { name } else { EXAMPLE_CRATE.to_owned() }
-        }
-        None => {
-            template.manifests.push((".gitignore", "/target/\n"));
-            "shop".to_owned()
-        }
-    };
+    match &workspace {
+        Some((root, manifest)) => template.edits.extend(membership(root, manifest, &crate_dir)),
+        None => template.manifests.push((".gitignore", "/target/\n")),
+    }
+    let name = project_name(&crate_dir);
+    let is_valid = name.starts_with(|first: char| first.is_ascii_alphabetic());
+    let name = if is_valid { name } else { EXAMPLE_CRATE.to_owned() };
 
     let package = if folder.is_empty() { String::new() } else { format!(" -p {name}") };
     let keys = dependency(source).into_iter();

@@ -104,6 +104,8 @@ impl Scaffold {
         }
         let owner = project_name(dir);
         template.values.push(("owner", owner.clone()));
+        let folder = dir.file_name().unwrap_or_default().to_string_lossy();
+        template.values.push(("client", client_name(&folder)));
 
         let schema = config::json_schema();
         let mut files = [template.manifests.as_slice(), &template.programs].concat();
@@ -155,6 +157,23 @@ pub(super) fn project_name(dir: &Path) -> String {
     let words = folder.split(|character: char| !character.is_ascii_alphanumeric());
     let name = words.filter(|word| !word.is_empty()).collect::<Vec<_>>().join("-");
     if qwerq_proto::name::is_valid(&name) { name } else { "my-team".to_owned() }
+}
+
+/// Turns a folder's name into the client name of the project's programs. Letters of all scripts are
+/// kept, so that different folders get different names. The result needs no escaping in a string
+/// literal.
+pub(super) fn client_name(folder: &str) -> String {
+    let is_symbol =
+        |it: char| !it.is_ascii() && !it.is_whitespace() && it.escape_debug().len() == 1;
+    let is_kept = |it: char| it.is_alphanumeric() || "._".contains(it) || is_symbol(it);
+    let words = folder.split(|it| !is_kept(it)).filter(|word| !word.is_empty());
+    let name = words.collect::<Vec<_>>().join("-");
+    match name.as_str() {
+        "" => "my-service".to_owned(),
+        // The broker does not take the command line for a service.
+        qwerq_proto::COMMAND_LINE => format!("{name}-app"),
+        _ => name,
+    }
 }
 
 /// Returns whether a file, or a module of the same name, exists. A Go package is a whole folder.

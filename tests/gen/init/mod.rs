@@ -19,30 +19,57 @@ fn deliver(project: &Project, lang: &str) {
     terminal.deliver(&terminal.init(&["--lang", lang]));
 }
 
+/// Like [`deliver`], in a new folder, whose name both programs must report.
+fn deliver_in_new_folder(lang: &str) {
+    let project = Project::empty();
+    let terminal = Terminal::new(&project, "Caffè Shop");
+    assert_eq!(terminal.deliver(&terminal.init(&["--lang", lang])), ["Caffè-Shop"; 2]);
+}
+
+#[test]
+fn an_odd_folder_name_becomes_a_valid_client_name_and_module() {
+    for (folder, client, module) in [
+        ("订单", "订单", "my-team"),
+        ("a\"b\\c {{owner}}\u{202e}", "a-b-c-owner", "a-b-c-owner"),
+        ("v1", "v1", "v1-app"),
+        ("qwer-q", "qwer-q-app", "qwer-q"),
+        ("+++", "my-service", "my-team"),
+    ] {
+        let project = Project::empty();
+        Terminal::new(&project, folder).init(&["--lang", "go"]);
+        let worker = project.read(&format!("{folder}/cmd/worker/main.go"));
+        contains_all(&worker, &[&format!("WithName(\"{client}\")")]);
+        contains_all(
+            &project.read(&format!("{folder}/go.mod")),
+            &[&format!("example.com/{module}\n")],
+        );
+    }
+}
+
 #[test]
 fn the_printed_commands_deliver_an_order_in_typescript() {
     if tool::are_installed(&["npm"]) {
-        deliver(&Project::empty(), "typescript");
+        deliver_in_new_folder("typescript");
     }
 }
 
 #[test]
 fn the_printed_commands_deliver_an_order_in_python() {
     if tool::are_installed(&["python3"]) {
-        deliver(&Project::empty(), "python");
+        deliver_in_new_folder("python");
     }
 }
 
 #[test]
 fn the_printed_commands_deliver_an_order_in_go() {
     if !go::is_missing() {
-        deliver(&Project::empty(), "go");
+        deliver_in_new_folder("go");
     }
 }
 
 #[test]
 fn the_printed_commands_deliver_an_order_in_rust() {
-    deliver(&Project::empty(), "rust");
+    deliver_in_new_folder("rust");
 }
 
 #[test]

@@ -8,7 +8,7 @@ use rustix::process::{Pid, Signal, kill_process_group};
 
 use crate::support::broker::Broker;
 use crate::support::cargo;
-use crate::support::cli::{stderr, stdout};
+use crate::support::cli::{json_lines, stderr, stdout};
 use crate::support::patience::until;
 use crate::support::project::Project;
 
@@ -47,8 +47,9 @@ impl<'a> Terminal<'a> {
         self.project.run_in(self.folder, 0, &[&["init"], args].concat())
     }
 
-    /// Runs the commands that `init` has printed, until the worker has billed the order.
-    pub(super) fn deliver(&self, printed: &str) {
+    /// Runs the commands that `init` has printed, until the worker has billed the order. Returns
+    /// the client names of the programs.
+    pub(super) fn deliver(&self, printed: &str) -> Vec<String> {
         let steps = printed.split_once("Install the dependencies").expect("it has next steps").1;
         let mut commands: Vec<&str> = steps
             .lines()
@@ -73,6 +74,9 @@ impl<'a> Terminal<'a> {
         let worker = shell(&format!("{worker} > worker.log")).process_group(0).spawn();
         let _worker = ProcessGroup(worker.expect("the shell starts"));
         until("the order is billed", || self.project.read(&log).contains("billed o-1: 990 cents"));
+
+        let clients = json_lines(&broker, &["contract", "clients", "orders", "--json"]);
+        clients.iter().filter_map(|it| it["client"].as_str()).map(str::to_owned).collect()
     }
 }
 
