@@ -19,6 +19,8 @@ mod controls;
 mod demo;
 // How commands report their effect on stored messages.
 mod effects;
+// `consume | publish`, whose lines describe messages.
+mod envelopes;
 // Dead letters by their error, and redrives at a rate.
 mod error_kinds;
 // Data directories and keys that the broker cannot use.

@@ -1,33 +1,112 @@
-//! Warns about `peek | publish` and `queue dump | publish`. Those lines describe messages, but
-//! `publish` treats each as a payload.
+//! Detects `consume | publish`, `peek | publish` and `queue dump | publish`. Their lines are
+//! envelopes, which describe messages, but `publish` treats each as a payload.
 //!
-//! It is only a warning, because a user may really want to store such lines.
-
-use std::sync::Once;
+//! A user may really want to store such lines, so envelopes that the queue accepts cause only a
+//! warning. If it refuses them, the command stops reading, because `consume` acknowledges every
+//! line that is read.
 
 use serde_json::{Map, Value};
 
+use super::Encoder;
+use crate::failure::Failure;
+use crate::input::reading;
 use crate::output;
 
-/// Warns if the first line of the input is such a line.
-pub(super) fn warn_once(line: &str) {
-    static FIRST_LINE: Once = Once::new();
-    FIRST_LINE.call_once(|| {
-        if is_envelope(line) {
-            output::note(
-                "warning: the input looks like the output of `peek`, `consume` or `queue dump`, \
-                 and each whole line becomes a payload. To move messages, use `qwer-q queue dump \
-                 QUEUE | qwer-q queue load QUEUE`",
-            );
-        }
-    });
+/// How many envelopes in a row the queue may refuse if its contract has their fields. One of them
+/// may merely have an invalid value.
+const REFUSED_IN_A_ROW_MAX: u32 = 10;
+
+const REMEDY: &str = "move messages with `qwer-q queue dump QUEUE | qwer-q queue load QUEUE`";
+
+/// What a line of the input is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    Payload,
+    Envelope,
+    /// An envelope that begins the input, and has fields that the contract lacks.
+    UnfitEnvelope,
 }
 
-fn is_envelope(line: &str) -> bool {
-    if !line.contains("\"queue\"") {
-        return false;
+/// Finds the envelopes among the lines of the input.
+#[derive(Debug, Default)]
+pub(super) struct Detector {
+    /// Whether the first line was an envelope. `None` before that line.
+    begins_with_envelope: Option<bool>,
+}
+
+impl Detector {
+    /// Classifies the next line, and warns if the input begins with an envelope. `is_encoded` is
+    /// whether the line could be encoded.
+    pub(super) fn kind(&mut self, line: &str, is_encoded: bool, encoder: &Encoder) -> Kind {
+        // Do not parse ordinary input twice.
+        if is_encoded && self.begins_with_envelope == Some(false) {
+            return Kind::Payload;
+        }
+
+        let is_first = self.begins_with_envelope.is_none();
+        let envelope = parse(line);
+        self.begins_with_envelope.get_or_insert(envelope.is_some());
+        let Some(mut fields) = envelope else { return Kind::Payload };
+        if !is_first {
+            return Kind::Envelope;
+        }
+
+        output::note(format!(
+            "warning: the input looks like the output of `peek`, `consume` or `queue dump`, and \
+             each whole line becomes a payload; {REMEDY}"
+        ));
+        // Null is valid for every field that the contract has.
+        fields.values_mut().for_each(|value| *value = Value::Null);
+        if is_encoded || encoder.payload(&Value::Object(fields).to_string()).is_ok() {
+            Kind::Envelope
+        } else {
+            Kind::UnfitEnvelope
+        }
     }
-    let object: Map<String, Value> = serde_json::from_str(line).unwrap_or_default();
-    object.contains_key("qwerq_dump")
-        || ["id", "queue", "headers", "published_at"].iter().all(|key| object.contains_key(*key))
+}
+
+/// Decides when refused envelopes stop the command.
+#[derive(Debug, Default)]
+pub(super) struct Guard {
+    refused_in_a_row: u32,
+}
+
+impl Guard {
+    pub(super) fn accepted(&mut self) {
+        self.refused_in_a_row = 0;
+    }
+
+    /// Notes a line that the queue will never accept.
+    ///
+    /// # Errors
+    /// Fails if the command must stop. It continues if the input is a file or has ended, because
+    /// reading the rest then acknowledges nothing.
+    pub(super) fn refused(&mut self, line: u64, kind: Kind) -> Result<(), Failure> {
+        if kind == Kind::Payload {
+            return Ok(());
+        }
+        self.refused_in_a_row = self.refused_in_a_row.saturating_add(1);
+        let is_hopeless =
+            kind == Kind::UnfitEnvelope || self.refused_in_a_row >= REFUSED_IN_A_ROW_MAX;
+        if !is_hopeless || reading::is_stdin_finite() {
+            return Ok(());
+        }
+
+        Err(Failure::failed(format!(
+            "stopped at line {line}, because the queue refuses these envelopes, and `consume` \
+             acknowledges each message that it writes"
+        ))
+        .next_step(REMEDY))
+    }
+}
+
+/// Returns the fields of a line if it is an envelope.
+fn parse(line: &str) -> Option<Map<String, Value>> {
+    if !line.contains("\"queue\"") {
+        return None;
+    }
+    let object: Map<String, Value> = serde_json::from_str(line).ok()?;
+    let is_envelope = object.contains_key("qwerq_dump")
+        || ["id", "queue", "headers", "published_at"].iter().all(|key| object.contains_key(*key));
+    is_envelope.then_some(object)
 }

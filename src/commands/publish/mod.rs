@@ -34,6 +34,7 @@ use crate::input::reading::{self, LINES_AHEAD, Line, ReadAheadPermit};
 use crate::input::text;
 use crate::input::time;
 use crate::output::{self, Output, progress};
+use envelopes::{Detector, Guard, Kind};
 use receipt::{Tally, words};
 use refusals::{Ranges, Refusals};
 use relations::RelationArgs;
@@ -246,6 +247,7 @@ async fn publish_lines(client: &Client, args: &PublishArgs) -> Result<(), Failur
 /// An input line and the state of its publish.
 struct Attempt {
     line: u64,
+    kind: Kind,
     submitted: Submitted,
     /// Counts the line against the read-ahead budget until the broker has replied.
     permit: ReadAheadPermit,
@@ -268,8 +270,10 @@ async fn send_lines(
     args: &PublishArgs,
 ) {
     let mut index = 0_u32;
+    let mut detector = Detector::default();
     while let Some(Line { number, text, permit }) = lines.recv().await {
-        let submitted = match encoder.line(text) {
+        let (payload, kind) = encoder.line(text, &mut detector);
+        let submitted = match payload {
             Ok(payload) => publisher
                 .submit(message(args, payload, index))
                 .await
@@ -279,7 +283,7 @@ async fn send_lines(
         // A refused line still uses up its index, so that the part indexes stay the same once that
         // line is corrected.
         index = index.saturating_add(1);
-        if attempts.send(Attempt { line: number, submitted, permit }).await.is_err() {
+        if attempts.send(Attempt { line: number, kind, submitted, permit }).await.is_err() {
             // Reporting stopped early, so stop publishing.
             return;
         }
@@ -323,18 +327,21 @@ async fn report_attempts(
     let mut tally = Tally::default();
     let mut refusals = Refusals::new(repeats_max);
     let mut unknown = Unknown::default();
-    while let Some(Attempt { line, submitted, permit: _permit }) = attempts.recv().await {
+    let mut guard = Guard::default();
+    while let Some(Attempt { line, kind, submitted, permit: _permit }) = attempts.recv().await {
         let outcome = match submitted {
             Submitted::Sent(receipt) => await_receipt(receipt, client, &progress).await,
             Submitted::Refused(error) => Err(error),
             Submitted::Invalid(failure) => {
                 report_refusal(&progress, &mut refusals, line, &failure);
+                guard.refused(line, kind)?;
                 continue;
             }
         };
         match outcome {
             Ok(published) => {
                 tally.count(&published);
+                guard.accepted();
                 if args.json {
                     if attempts.is_empty() || tally.published.is_multiple_of(RECEIPTS_PER_CHECK) {
                         stop_if_unread(line, &progress)?;
@@ -346,12 +353,12 @@ async fn report_attempts(
                 }
             }
             Err(error) if error.refusal().is_some() => {
-                report_refusal(
-                    &progress,
-                    &mut refusals,
-                    line,
-                    &broker::failure(error, Some(&args.target.queue)),
-                );
+                let is_final = !error.is_retryable();
+                let failure = broker::failure(error, Some(&args.target.queue));
+                report_refusal(&progress, &mut refusals, line, &failure);
+                if is_final {
+                    guard.refused(line, kind)?;
+                }
             }
             // The client could not resend the line. The following ones wait while it reconnects.
             Err(Error::Disconnected { maybe_stored: true }) => {
@@ -456,8 +463,11 @@ async fn publish_all_or_none(client: &Client, args: &PublishArgs) -> Result<(), 
     let mut messages = Vec::new();
     let mut refusals = Refusals::new(1);
     let mut bytes = 0;
+    let mut detector = Detector::default();
+    let mut guard = Guard::default();
     while let Some(Line { number, text, .. }) = lines.recv().await {
-        match encoder.line(text) {
+        let (payload, kind) = encoder.line(text, &mut detector);
+        match payload {
             Ok(payload) => {
                 bytes += payload.len();
                 if bytes > text::MESSAGE_BYTES_MAX {
@@ -494,6 +504,7 @@ async fn publish_all_or_none(client: &Client, args: &PublishArgs) -> Result<(), 
                 if let Some(report) = refusals.add(number, &failure) {
                     output::note_lines(report);
                 }
+                guard.refused(number, kind)?;
             }
         }
     }
@@ -587,14 +598,23 @@ impl Encoder {
         if self.0.is_some() { text::JSON_BYTES_MAX } else { text::MESSAGE_BYTES_MAX }
     }
 
-    /// Converts the result of reading a line to a payload.
-    fn line(&self, text: io::Result<String>) -> Result<Vec<u8>, Failure> {
-        let text = text.map_err(|error| match error.kind() {
-            io::ErrorKind::InvalidData => Failure::failed(error.to_string()),
-            _ => Failure::failed(format!("cannot read it: {error}")),
-        })?;
-        envelopes::warn_once(&text);
-        self.payload(&text).map_err(Failure::failed)
+    /// Converts the result of reading a line to a payload, and classifies the line.
+    fn line(
+        &self,
+        text: io::Result<String>,
+        detector: &mut Detector,
+    ) -> (Result<Vec<u8>, Failure>, Kind) {
+        match text {
+            Ok(text) => {
+                let payload = self.payload(&text).map_err(Failure::failed);
+                let kind = detector.kind(&text, payload.is_ok(), self);
+                (payload, kind)
+            }
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                (Err(Failure::failed(error.to_string())), Kind::Payload)
+            }
+            Err(error) => (Err(Failure::failed(format!("cannot read it: {error}"))), Kind::Payload),
+        }
     }
 
     fn payload(&self, text: &str) -> Result<Vec<u8>, String> {
