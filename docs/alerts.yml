@@ -162,6 +162,32 @@ groups:
         annotations:
           summary: "Clients are told to come back later"
           description: "{{ $labels.code }} {{ $value | humanize }} times a second on {{ $labels.instance }}."
+      # Application errors, such as not-found, are answers. Cancelled and refused calls are the caller's doing.
+      - alert: QwerqCallsFailing
+        expr: >-
+          sum by (instance, queue) (rate(qwerq_queue_calls_total{outcome=~"failed|invalid-reply|timeout|responder-lost|no-responders|overloaded"}[5m]))
+          / sum by (instance, queue) (rate(qwerq_queue_calls_total[5m])) > 0.05
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Calls of a method fail"
+          description: "{{ $value | humanizePercentage }} of the calls of {{ $labels.queue }} on {{ $labels.instance }} fail. `qwer-q status` shows the last error."
+      # A short-lived certificate is usually renewed with a third of its lifetime left, so it alerts only in its last quarter.
+      - alert: QwerqCertificateExpiring
+        expr: >-
+          qwerq_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+          unless qwerq_tls_certificate_expiry_timestamp_seconds - time()
+          > (qwerq_tls_certificate_expiry_timestamp_seconds - qwerq_tls_certificate_start_timestamp_seconds) / 4
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A certificate of QWER-Q expires"
+          description: >-
+            The certificate for {{ $labels.peers }} on {{ $labels.instance }}
+            {{ if gt $value 0.0 }}expires in {{ $value | humanizeDuration }}{{ else }}has expired{{ end }}.
+            Replace its files; the broker reloads them automatically.
       - alert: QwerqPublishSlow
         expr: >-
           histogram_quantile(0.99, sum by (instance, le) (rate(qwerq_publish_seconds_bucket[5m]))) > 0.1

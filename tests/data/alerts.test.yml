@@ -274,6 +274,49 @@ tests:
               description: "9 times schema-violation on again in 10 minutes. See `qwer-q contract clients`."
       - { eval_time: 30m, alertname: QwerqContractViolations }
 
+  - name: a failing method; not for application errors, rare faults or one short burst
+    interval: 1m
+    input_series:
+      - { series: 'qwerq_queue_calls_total{instance="b", queue="quote", outcome="replied"}', values: "0+60x30" }
+      - { series: 'qwerq_queue_calls_total{instance="b", queue="quote", outcome="failed"}', values: "0+30x30" }
+      - { series: 'qwerq_queue_calls_total{instance="b", queue="quote", outcome="timeout"}', values: "0+30x30" }
+      - { series: 'qwerq_queue_calls_total{instance="b", queue="lookup", outcome="application-error"}', values: "0+60x30" }
+      - { series: 'qwerq_queue_calls_total{instance="b", queue="lookup", outcome="failed"}', values: "0+1x30" }
+      - { series: 'qwerq_queue_calls_total{instance="b", queue="idle", outcome="failed"}', values: "7x30" }
+      - { series: 'qwerq_queue_calls_total{instance="b", queue="deployed", outcome="replied"}', values: "0+60x30" }
+      - { series: 'qwerq_queue_calls_total{instance="b", queue="deployed", outcome="no-responders"}', values: "0x14 50x15" }
+    alert_rule_test:
+      - { eval_time: 4m, alertname: QwerqCallsFailing }
+      - eval_time: 20m
+        alertname: QwerqCallsFailing
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: b, queue: quote }
+            exp_annotations:
+              summary: "Calls of a method fail"
+              description: "50% of the calls of quote on b fail. `qwer-q status` shows the last error."
+
+  - name: a certificate near its expiry; not a short-lived one before its last quarter
+    interval: 1m
+    input_series:
+      - { series: 'qwerq_tls_certificate_expiry_timestamp_seconds{instance="b", peers="clients"}', values: "865200x30" }
+      - { series: 'qwerq_tls_certificate_start_timestamp_seconds{instance="b", peers="clients"}', values: "-7000000x30" }
+      - { series: 'qwerq_tls_certificate_expiry_timestamp_seconds{instance="b", peers="nodes"}', values: "2000000x30" }
+      - { series: 'qwerq_tls_certificate_expiry_timestamp_seconds{instance="daily", peers="clients"}', values: "43200x30" }
+      - { series: 'qwerq_tls_certificate_start_timestamp_seconds{instance="daily", peers="clients"}', values: "-43200x30" }
+      - { series: 'qwerq_tls_certificate_expiry_timestamp_seconds{instance="old", peers="nodes"}', values: "60x30" }
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: QwerqCertificateExpiring
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: b, peers: clients }
+            exp_annotations:
+              summary: "A certificate of QWER-Q expires"
+              description: "The certificate for clients on b expires in 10d 0h 0m 0s. Replace its files; the broker reloads them automatically."
+          - exp_labels: { severity: warning, instance: old, peers: nodes }
+            exp_annotations:
+              summary: "A certificate of QWER-Q expires"
+              description: "The certificate for nodes on old has expired. Replace its files; the broker reloads them automatically."
+
   - name: clients that are told to come back later
     interval: 1m
     input_series:

@@ -315,6 +315,14 @@ fn tls(page: &mut Page, metrics: &Metrics) {
         }
     }
 
+    const START: &str = "qwerq_tls_certificate_start_timestamp_seconds";
+    page.family(START, "gauge", "Time from which the certificate is valid, by type of peer.");
+    for (peers, valid_from) in ["clients", "nodes"].into_iter().zip(&metrics.tls_valid_from) {
+        if let valid_from @ 1.. = valid_from.get() {
+            page.sample(START, &[("peers", peers)], valid_from);
+        }
+    }
+
     page.counter(
         "qwerq_tls_reload_failures_total",
         "New certificates that could not be used.",
