@@ -203,6 +203,9 @@ impl Dispatch {
             if let Some(counter) = live.leased.remove(&seq) {
                 let lease =
                     self.leases.end(live, &mut self.subscriptions, &mut self.closed, counter);
+                if lease.is_measured() {
+                    live.settled.note_finished();
+                }
                 self.leases.notify(counter, &lease, NoticeKind::Removed);
                 self.retention.lease_ended(key, live);
             } else {

@@ -18,6 +18,9 @@ pub struct Settlements {
     pub since: Millis,
     /// The number of deliveries, including failed attempts.
     pub count: u64,
+    /// How many of them left the backlog, by an ack, as a dead letter or by being dropped. Only a
+    /// group counts these.
+    pub finished: u64,
     /// The sum of their times from delivery to settlement.
     pub held_ms: u64,
     /// Like `held_ms`, without the time spent waiting in the consumer's prefetch.
@@ -76,6 +79,7 @@ impl Throughput {
         Settlements {
             since: if previous.count == 0 { current.since } else { previous.since },
             count: previous.count + current.count,
+            finished: previous.finished + current.finished,
             held_ms: previous.held_ms + current.held_ms,
             worked_ms: previous.worked_ms + current.worked_ms,
         }
@@ -92,6 +96,8 @@ pub(crate) struct GroupThroughput {
     /// The longest time to an ack since `longest_since`, and in the period before.
     longest_ms: [u64; 2],
     longest_since: Millis,
+    /// When a message last finished.
+    finished_at: Millis,
 }
 
 impl GroupThroughput {
@@ -109,6 +115,26 @@ impl GroupThroughput {
             }
             self.longest_ms[0] = self.longest_ms[0].max(held_ms);
         }
+    }
+
+    /// Counts the settlement that was just noted as the end of its message.
+    #[inline]
+    pub(crate) fn note_finished(&mut self) {
+        self.throughput.current.finished += 1;
+        self.finished_at = self.throughput.last_at;
+    }
+
+    /// Returns the recent totals at `now`.
+    ///
+    /// Periods end only with a settlement, which a release is not. So finished messages no longer
+    /// count once the group has finished none for far longer than a delivery takes.
+    pub(crate) fn recent(&self, now: Millis) -> Settlements {
+        let mut recent = self.throughput.recent();
+        let allowed_ms = (2 * PERIOD_MS).max(3 * recent.mean_held_ms().unwrap_or(0));
+        if now.saturating_sub(self.finished_at) > allowed_ms {
+            recent.finished = 0;
+        }
+        recent
     }
 
     /// Returns the longest recent time from a delivery to its ack.

@@ -11,6 +11,7 @@ use rustc_hash::FxHashMap;
 use crate::dispatch::consumers::throughput::Settlements;
 use crate::dispatch::context::Context;
 use crate::dispatch::group_dispatch::GroupDispatch;
+use crate::dispatch::inspect::backlog::unsettled;
 use crate::dispatch::{Dispatch, GroupKey};
 use crate::group::Group;
 use crate::ids::{Millis, Seq, SessionId};
@@ -98,7 +99,8 @@ impl Dispatch {
             let stands_still =
                 hanging.is_some() && live.settled.throughput.last_at + LATE_MS <= now;
             if unattended.is_none() && !stands_still {
-                let since = live.late_since(context, !found.is_empty());
+                let waiting = live.late_since(context, !found.is_empty());
+                let since = waiting.into_iter().chain(late_behind_snooze(context)).min();
                 let kind = || {
                     if self.is_at_limit(queue, group, now) {
                         SymptomKind::AtLimit
@@ -124,8 +126,8 @@ impl Dispatch {
 
     /// Returns the recent settlements of a group.
     #[must_use]
-    pub fn recent_settlements(&self, key: GroupKey) -> Settlements {
-        self.groups.get(&key).map(|live| live.settled.throughput.recent()).unwrap_or_default()
+    pub fn recent_settlements(&self, key: GroupKey, now: Millis) -> Settlements {
+        self.groups.get(&key).map(|live| live.settled.recent(now)).unwrap_or_default()
     }
 
     /// Returns the connection whose subscription or pull on a group closed most recently.
@@ -261,6 +263,28 @@ impl GroupDispatch {
             .min()
             .filter(is_late)
     }
+}
+
+/// Returns the arrival of the oldest late message that follows a snoozed one of its ordering key.
+///
+/// A key run delivers such messages with each attempt and takes them back, so they never seem to wait
+/// for a consumer. The snoozed message itself is not late, because its handler has postponed it.
+fn late_behind_snooze(Context { queue, group, now }: Context<'_>) -> Option<Millis> {
+    let mut first_snoozed: FxHashMap<u64, Seq> = FxHashMap::default();
+    for (seq, _) in group.attempts().iter().take(EXAMINED_MAX).filter(|(_, tried)| tried.snoozed) {
+        if let Some(meta) = queue.messages().get(*seq).filter(|meta| meta.properties.key != 0) {
+            first_snoozed.entry(meta.properties.key).or_insert(*seq);
+        }
+    }
+
+    let from = *first_snoozed.values().min()?;
+    for seq in unsettled(queue, group, from).take(EXAMINED_MAX) {
+        let Some(meta) = queue.messages().get(seq) else { continue };
+        if first_snoozed.get(&meta.properties.key).is_some_and(|first| *first < seq) {
+            return (meta.at.saturating_add(LATE_MS) <= now).then_some(meta.at);
+        }
+    }
+    None
 }
 
 /// Detects a message that has been failing for too long.

@@ -113,7 +113,7 @@ impl Leases {
         {
             self.advanced_runs.insert((lease.group, key));
         }
-        if lease.settling && lease.holder != Holder::Unclaimed {
+        if lease.is_measured() {
             live.settled.note(lease.granted_at, self.applied_at, lease.is_acked);
         }
         lease
@@ -161,7 +161,7 @@ impl Leases {
             if subscription.leases.is_empty() {
                 closed.remove(&(key, serial));
             }
-        } else if lease.settling && lease.holder != Holder::Unclaimed {
+        } else if lease.is_measured() {
             // A detached lease, as from REST or SQS, has no subscription.
             live.settled.worked_ms += self.applied_at.saturating_sub(lease.granted_at);
         }

@@ -126,6 +126,11 @@ pub(crate) struct Lease {
 }
 
 impl Lease {
+    /// Whether its end counts toward its group's throughput.
+    pub(crate) fn is_measured(&self) -> bool {
+        self.settling && self.holder != Holder::Unclaimed
+    }
+
     /// Returns the connection that may settle it, or `None` if any connection may.
     pub(crate) fn owner(&self) -> Option<SessionId> {
         (!self.is_detached()).then_some(self.subscription.session)
