@@ -3,11 +3,14 @@
 
 use std::process::{Child, Stdio};
 
+use qwerq_proto::wire;
 use serde_json::{Value, json};
 
 use crate::support::broker::Broker;
-use crate::support::cli::run_ok;
+use crate::support::cli::{json_lines, run_ok};
 use crate::support::http::ask;
+use crate::support::page::Page;
+use crate::support::raw::Raw;
 use crate::support::{browser, tool};
 
 const TOKEN: &str = "s3cret";
@@ -88,19 +91,45 @@ fn the_alert_for_a_missing_queue_links_only_to_existing_pages() {
 }
 
 #[test]
-fn a_broker_without_queues_shows_the_first_commands() {
+fn the_steps_of_an_empty_dashboard_publish_and_consume_a_message() {
     let broker = Broker::start(&[]);
     let (status, page) = broker.get("/");
     assert_eq!(status, 200);
-    for command in [
-        "qwer-q demo",
-        "qwer-q init --lang",
-        "qwer-q apply",
-        "qwer-q publish -q orders",
-        "qwer-q consume -q orders",
-    ] {
-        assert!(page.contains(command), "{command} in {page}");
+    assert!(page.contains("qwer-q demo"), "{page}");
+
+    let (_, steps) = page.split_once("<ol class=\"steps\">").expect("the page has steps");
+    let (steps, _) = steps.split_once("</ol>").expect("the list ends");
+    let mut commands = Vec::new();
+    for rest in steps.split(">qwer-q ").skip(1) {
+        let (escaped, _) = rest.split_once('<').expect("the element ends");
+        commands.push(format!("qwer-q {}", escaped.replace("&#39;", "'").replace("&#34;", "\"")));
     }
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    Page::of_commands("the empty dashboard", &commands).run(&broker, folder.path(), |_| {});
+    assert_eq!(json_lines(&broker, &["queue", "info", "orders", "--json"])[0]["depth"], 0);
+    assert_eq!(broker.metric("qwerq_messages_acked_total").to_string(), "1");
+}
+
+#[test]
+fn a_queue_that_is_only_called_shows_its_responders_and_offers_no_publish() {
+    let broker = Broker::start(&[]);
+    let mut responder = Raw::hello(broker.address);
+    responder.create("quotes", wire::QueueOptions::default());
+    let offers_publish = || broker.get("/queues/quotes").1.contains("/queues/quotes/publish");
+    assert!(offers_publish());
+
+    responder.consume_as(&wire::Consume {
+        queue: "quotes".to_owned(),
+        subscription: 1,
+        role: wire::Role::Serve.into(),
+        ..wire::Consume::default()
+    });
+    assert!(!offers_publish());
+    let (_, overview) = broker.get("/");
+    assert!(overview.contains("data-live=\"workers\">1<"), "{overview}");
+
+    run_ok(&broker, &["publish", "quotes", "also a message"]);
+    assert!(offers_publish());
 }
 
 #[test]

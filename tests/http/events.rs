@@ -10,6 +10,7 @@ use tungstenite::client::IntoClientRequest;
 use tungstenite::{Message, WebSocket};
 
 use crate::support::broker::Broker;
+use crate::support::cli::{run_ok, words};
 use crate::support::http::ask;
 use crate::support::patience::{TimeoutReader, connect, timed_out};
 use crate::support::raw::Raw;
@@ -103,6 +104,44 @@ fn the_first_snapshot_has_the_rates_of_the_time_before_it() {
         let rate = rates[name].as_f64().expect("a rate");
         assert!(rate > 0.0 && rate <= 10.0, "{rates}");
     }
+}
+
+#[test]
+fn calls_and_reads_have_rates_and_a_snoozed_message_is_not_acked() {
+    let broker = Broker::start(&[]);
+    let mut watcher = Watcher::open(&broker);
+    watcher.next().expect("a snapshot");
+
+    let mut raw = Raw::hello(broker.address);
+    raw.publish_payloads("orders", &[b"1"]);
+    raw.consume("orders", "billing", 1);
+    let message = raw.take_one();
+    let snooze = wire::Settle { snooze: true, delay_ms: Some(3_600_000), ..Default::default() };
+    raw.settle(Opcode::Nack, &message, snooze);
+    run_ok(&broker, &words("queue create log --mode stream"));
+    run_ok(&broker, &words("publish log 1"));
+    run_ok(&broker, &words("consume log --from beginning -n 1"));
+    raw.create("quotes", wire::QueueOptions::default());
+    let mut silent = Raw::hello(broker.address);
+    silent.consume_as(&wire::Consume {
+        queue: "quotes".to_owned(),
+        subscription: 1,
+        role: wire::Role::Serve.into(),
+        ..Default::default()
+    });
+    raw.send(
+        Opcode::Call,
+        Some(7),
+        &wire::Call { queue: "quotes".to_owned(), timeout_ms: 1, ..Default::default() },
+    );
+
+    watcher.until("of each kind of traffic", |event| {
+        let has = |name, rate: &str| {
+            queue(event, name).is_some_and(|it| it["rates"][rate].as_f64() > Some(0.0))
+        };
+        assert!(!has("orders", "acked") && !has("orders", "read") && !has("quotes", "answered"));
+        has("orders", "delivered") && has("log", "read") && has("quotes", "calls")
+    });
 }
 
 #[test]

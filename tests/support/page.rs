@@ -59,6 +59,12 @@ impl Page {
         Page { name, markdown }
     }
 
+    /// Makes a page of commands that are shown outside the manual.
+    pub fn of_commands(name: &'static str, commands: &[String]) -> Page {
+        let blocks: Vec<String> = commands.iter().map(|it| format!("```sh\n{it}\n```\n")).collect();
+        Page { name, markdown: blocks.concat() }
+    }
+
     pub fn blocks(&self) -> Vec<Block> {
         let mut blocks = Vec::new();
         let mut mode = RunMode::Normal;

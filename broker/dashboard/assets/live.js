@@ -12,6 +12,13 @@ const RETRY_MAX_MS = 30_000;
 /** Maximum number of queues that the broker lets a client watch by name. */
 const WATCHED_MAX = 200;
 
+/** The columns of the overview that cover both messages and calls. A message that comes back is not "out". */
+const SUMS = {
+  in: ({ rates }) => rate(rates.published + rates.calls),
+  out: ({ rates }) => rate(rates.acked + rates.read + rates.answered),
+  workers: ({ consumers, responders = 0 }) => count(consumers + responders),
+};
+
 export function startLive() {
   if (document.getElementById("live")) new Live().connect();
 }
@@ -83,6 +90,7 @@ class Live {
     if (element.matches(".marked tr")) showTroubles(element, queue);
     if (element.hasAttribute("data-all-troubles")) return showAllTroubles(element, queue.troubles);
     fill(element, (name) => {
+      if (name in SUMS) return SUMS[name](queue);
       if (name in queue.rates) return rate(queue.rates[name]);
       return name === "bytes" ? bytes(queue.bytes) : count(queue[name]);
     });

@@ -62,7 +62,10 @@ const FIRST_STEPS: [Step; 4] = [
         text: "Publish a message. A body that breaks the contract is refused, with the field.",
         command: "qwer-q publish -q orders --body '{\"id\": \"A-1\"}'",
     },
-    Step { text: "Consume it.", command: "qwer-q consume -q orders" },
+    Step {
+        text: "Consume it for the group that the project declares.",
+        command: "qwer-q consume -q orders -g billing -n 1",
+    },
 ];
 
 #[derive(Template)]

@@ -89,9 +89,15 @@ impl QueueHead {
             link(Tab::Contract, "Contract", "/contract", !is_dlq && may(Right::Look)),
             link(Tab::Options, "Options", "/options", may(Right::Manage)),
         ];
+        // A responder never receives what is published to its queue.
+        let is_only_called = checked.responders.is_some()
+            && stats.first().is_some_and(|stats| {
+                stats.has_no_messages() && stats.group_count == 0 && stats.schedules == 0
+            });
+        let takes_messages = !is_dlq && !is_only_called;
         let buttons = [
-            link(Tab::Schedules, "Schedules", "/schedules", !is_dlq && may(Right::Look)),
-            link(Tab::Publish, "Publish", "/publish", !is_dlq && may(Right::Publish)),
+            link(Tab::Schedules, "Schedules", "/schedules", takes_messages && may(Right::Look)),
+            link(Tab::Publish, "Publish", "/publish", takes_messages && may(Right::Publish)),
         ];
         Ok(QueueHead {
             name: queue.name.clone(),

@@ -69,6 +69,7 @@ pub(super) struct Row {
     /// The sparkline path of the backlog over the last hour.
     pub(super) trend: String,
     pub(super) dead_letters: String,
+    /// The number of consumers and responders.
     pub(super) consumers: String,
 }
 
@@ -163,7 +164,7 @@ fn queue_row(visit: &Visit, queue: &QueueStats, checked: &Checked, backlog: &[u6
         oldest_wait: wait(queue.oldest_wait_ms),
         trend: chart::trend(backlog),
         dead_letters: count(checked.dead_letters),
-        consumers: count(queue.consumers),
+        consumers: count(queue.consumers + checked.responders.unwrap_or(0)),
     }
 }
 

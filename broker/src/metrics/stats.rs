@@ -307,6 +307,8 @@ pub struct Activity {
     pub published: u64,
     /// Delivered, including redeliveries.
     pub delivered: u64,
+    /// Of those, delivered to readers without a group, which acknowledge nothing.
+    pub read: u64,
     /// Settled by an ack.
     pub acked: u64,
     /// Attempts that failed: by a nack, a reject, a timeout or a lost connection.
@@ -334,7 +336,7 @@ pub struct Activity {
 pub struct Baseline {
     /// How long ago the counters had these values.
     pub age_ms: u64,
-    /// Each queue's `published`, `delivered`, `acked` and `dead_lettered`. Newer queues are absent.
+    /// Each queue's counters that have a live rate. Newer queues are absent.
     pub queues: Vec<(Arc<str>, Activity)>,
 }
 

@@ -268,7 +268,7 @@ test("numbers are live, and nothing moves with them", async (t) => {
     await page.waitForFunction(() => document.getElementById("live").dataset.state === "live");
     await page.waitForFunction(() => {
       const number = (name) => Number(document.querySelector(`[data-queue="attended"] [data-live=${name}]`).textContent.replaceAll(",", ""));
-      return number("published") > 1 && number("delivered") > 1 && number("consumers") === 1;
+      return number("in") > 1 && number("out") > 1 && number("workers") === 1;
     });
     await page.locator('[data-queue="attended"] .trend').waitFor();
     assert.deepEqual(await shifted(page), []);

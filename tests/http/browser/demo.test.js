@@ -83,6 +83,16 @@ test("the services show what they use, and which one is on an older contract", a
   assert.match(await page.locator("#publishers").innerText(), /^Published by storefront\./);
 });
 
+test("a call queue shows its traffic and its responder, and offers no Publish", async (t) => {
+  const page = await visit(t, "/?q=pricing");
+  await page.waitForFunction(() => {
+    const number = (name) => Number(document.querySelector(`[data-queue="pricing.get_quote"] [data-live=${name}]`).textContent);
+    return number("in") > 0 && number("out") > 0 && number("workers") === 1;
+  });
+  await page.goto("/queues/pricing.get_quote");
+  assert.equal(await page.getByRole("link", { name: "Publish", exact: true }).count(), 0);
+});
+
 const PAGES = {
   queues: "/",
   consumers: "/queues/mails/consumers",

@@ -146,6 +146,6 @@ export async function screenshot(page, name) {
   if (!folder) return;
   await mkdir(folder, { recursive: true });
   // The rates come with the first events.
-  await page.waitForFunction(() => [...document.querySelectorAll("[data-live=published]")].every((rate) => !rate.checkVisibility() || rate.textContent !== "–"));
+  await page.waitForFunction(() => [...document.querySelectorAll("[data-live=published], [data-live=in]")].every((rate) => !rate.checkVisibility() || rate.textContent !== "–"));
   await page.screenshot({ path: `${folder}/${name}.png`, fullPage: true });
 }

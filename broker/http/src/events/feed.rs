@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::LatestSample;
-use super::rates::{QueueRates, Rates};
+use super::rates::{CallRates, QueueRates, Rates};
 
 /// The time between two samples.
 const PERIOD: Duration = Duration::from_secs(1);
@@ -112,6 +112,7 @@ async fn run(feed: Feed, broker: Broker) {
     let mut ticks = interval(PERIOD);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut sampler = Sampler::default();
+    let mut call_rates = CallRates::default();
     if let Some(baseline) = broker.baseline().await {
         sampler.rates = Rates::since(baseline, Instant::now().into_std());
     }
@@ -120,7 +121,9 @@ async fn run(feed: Feed, broker: Broker) {
         // `Sample::seen_by` filters the queues for each client.
         let stats = broker.whole_stats(GroupsOf::None).await;
         let checked = broker.check(&stats.queues);
-        let sample = sampler.sample(stats, checked, Instant::now().into_std());
+        let now = Instant::now().into_std();
+        let mut sample = sampler.sample(stats, checked, now);
+        call_rates.advance(now, broker.metrics(), &sample.stats.queues, &mut sample.rates);
         if !feed.publish(Arc::new(sample)) {
             return;
         }

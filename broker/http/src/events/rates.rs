@@ -4,7 +4,7 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use qwerq_broker::metrics::{Activity, Baseline};
+use qwerq_broker::metrics::{Activity, Baseline, CallOutcome, Metrics, QueueStats};
 use serde::Serialize;
 
 /// The number of samples in the window: one more than its length in seconds.
@@ -17,6 +17,12 @@ pub(super) struct QueueRates {
     pub(super) delivered: f64,
     pub(super) acked: f64,
     pub(super) dead_lettered: f64,
+    /// Deliveries to readers without a group.
+    pub(super) read: f64,
+    /// Calls that have ended, whatever their outcome.
+    pub(super) calls: f64,
+    /// Calls that got a reply or an application error.
+    pub(super) answered: f64,
 }
 
 impl QueueRates {
@@ -25,6 +31,9 @@ impl QueueRates {
         self.delivered += other.delivered;
         self.acked += other.acked;
         self.dead_lettered += other.dead_lettered;
+        self.read += other.read;
+        self.calls += other.calls;
+        self.answered += other.answered;
     }
 }
 
@@ -101,6 +110,41 @@ impl Rates {
             delivered: rate(|activity| activity.delivered),
             acked: rate(|activity| activity.acked),
             dead_lettered: rate(|activity| activity.dead_lettered),
+            read: rate(|activity| activity.read),
+            ..QueueRates::default()
+        }
+    }
+}
+
+/// The recent call counts of every queue. Calls bypass the shard, so no [`Baseline`] has them.
+#[derive(Default)]
+pub(super) struct CallRates(Rates);
+
+impl CallRates {
+    /// Samples the calls of `queues` at `now`, and adds their rates to `rates`, which has the same
+    /// order.
+    pub(super) fn advance(
+        &mut self,
+        now: Instant,
+        metrics: &Metrics,
+        queues: &[QueueStats],
+        rates: &mut [QueueRates],
+    ) {
+        // A call is counted like a message, which is published and, once answered, acknowledged.
+        let mut called = Vec::new();
+        metrics.queue_calls.each(|name, totals| {
+            if let Ok(index) = queues.binary_search_by(|queue| (*queue.name).cmp(name)) {
+                let published = CallOutcome::ALL.into_iter().map(|it| totals.count(it)).sum();
+                let acked = totals.count(CallOutcome::Replied)
+                    + totals.count(CallOutcome::ApplicationError);
+                called.push((index, Activity { published, acked, ..Activity::default() }));
+            }
+        });
+
+        let counts = called.iter().map(|(index, activity)| (&queues[*index].name, *activity));
+        for ((index, _), of_calls) in called.iter().zip(self.0.advance(now, counts)) {
+            rates[*index].calls = of_calls.published;
+            rates[*index].answered = of_calls.acked;
         }
     }
 }

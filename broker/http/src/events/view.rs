@@ -298,8 +298,8 @@ fn watched_routers<'a>(sample: &'a Sample, watch: &Watch) -> Vec<RouterView<'a>>
 /// Orders queues by activity, then by depth, both descending, and then by name.
 fn by_activity(sample: &Sample, a: usize, b: usize) -> Ordering {
     let busy = |at: usize| {
-        let QueueRates { published, delivered, acked, dead_lettered } = sample.rates[at];
-        published + delivered + acked + dead_lettered
+        let QueueRates { published, delivered, acked, dead_lettered, calls, .. } = sample.rates[at];
+        published + delivered + acked + dead_lettered + calls
     };
     let left = &sample.stats.queues[a];
     let right = &sample.stats.queues[b];

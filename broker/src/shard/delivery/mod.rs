@@ -215,7 +215,9 @@ impl Shard {
             }
 
             sent.messages += 1;
-            self.activities.of(reading.queue).delivered += 1;
+            let activity = self.activities.of(reading.queue);
+            activity.delivered += 1;
+            activity.read += 1;
             let put = |frame: &mut Vec<u8>, stored: &[u8]| put_reading(frame, &reading, stored);
             sent.bytes += self.put_message(now, Outgoing::from(&reading), put)?;
         }

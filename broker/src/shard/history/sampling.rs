@@ -81,19 +81,22 @@ struct QueueSampling {
 struct Traffic {
     published: u64,
     delivered: u64,
+    read: u64,
     acked: u64,
     dead_lettered: u64,
 }
 
 impl From<Activity> for Traffic {
-    fn from(Activity { published, delivered, acked, dead_lettered, .. }: Activity) -> Traffic {
-        Traffic { published, delivered, acked, dead_lettered }
+    fn from(
+        Activity { published, delivered, read, acked, dead_lettered, .. }: Activity,
+    ) -> Traffic {
+        Traffic { published, delivered, read, acked, dead_lettered }
     }
 }
 
 impl From<Traffic> for Activity {
-    fn from(Traffic { published, delivered, acked, dead_lettered }: Traffic) -> Activity {
-        Activity { published, delivered, acked, dead_lettered, ..Activity::default() }
+    fn from(Traffic { published, delivered, read, acked, dead_lettered }: Traffic) -> Activity {
+        Activity { published, delivered, read, acked, dead_lettered, ..Activity::default() }
     }
 }
 
