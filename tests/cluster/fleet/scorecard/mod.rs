@@ -15,6 +15,7 @@ mod batches;
 mod call_overload;
 mod call_stops;
 mod jobs;
+mod outages;
 mod recorded;
 mod table;
 
@@ -34,7 +35,7 @@ use table::{Column, Scores};
 const PARALLEL_ROWS: usize = 3;
 
 fn rows() -> Vec<Row> {
-    [batches::rows(), call_overload::rows(), call_stops::rows(), jobs::rows()]
+    [batches::rows(), call_overload::rows(), call_stops::rows(), jobs::rows(), outages::rows()]
         .into_iter()
         .flatten()
         .collect()
