@@ -3,17 +3,15 @@
 //! guarantees.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
-use std::path::Path;
 use std::process::{Command, Output};
 
+use crate::programs::{go_program, typescript_program};
 use crate::support::broker::Broker;
 use crate::support::cli::{contains_all, fails, stderr, stdout};
 use crate::support::http::ask;
 use crate::support::nodes::Nodes;
 use crate::support::patience::{awaited, until};
 use crate::support::program::Program;
-use crate::support::{go, node};
 use qwerq::{Client, ConsumeOptions, Durability, Message, QueueOptions, StartAt};
 
 const JSON: (&str, &str) = ("content-type", "application/json");
@@ -23,10 +21,6 @@ const COUNT: usize = 300;
 
 /// The messages that each program has published when the leader is killed.
 const BEFORE: usize = 100;
-
-fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-}
 
 /// A program that publishes and consumes, and prints each acknowledged publish.
 struct ClientProgram {
@@ -60,52 +54,6 @@ impl ClientProgram {
         assert_eq!(self.program.rest(), ["done"]);
         self.acked
     }
-}
-
-/// Copies the sources of a runtime.
-fn copy(from: &Path, to: &Path, wanted: impl Fn(&str) -> bool) {
-    fs::create_dir_all(to).expect("the folder can be made");
-    for entry in fs::read_dir(from).expect("the runtime is there") {
-        let entry = entry.expect("the folder can be listed");
-        let name = entry.file_name().into_string().expect("a name in UTF-8");
-        if wanted(&name) {
-            fs::copy(entry.path(), to.join(&name)).expect("copied");
-        }
-    }
-}
-
-fn typescript(seeds: &str) -> Option<(ClientProgram, tempfile::TempDir)> {
-    let modules = node::node_modules()?;
-    let folder = node::project(&modules);
-    let src = folder.path().join("src");
-    copy(&root().join("sdk-templates/typescript/runtime/src"), &src.join("qwerq"), |name| {
-        name.ends_with(".ts")
-    });
-    fs::copy(root().join("tests/data/cluster/failover.ts"), src.join("failover.ts"))
-        .expect("copied");
-    node::compile(&modules, folder.path());
-    let mut command = Command::new("node");
-    command.arg(folder.path().join("build/failover.js"));
-    Some((ClientProgram::start(command, seeds), folder))
-}
-
-fn go(seeds: &str) -> Option<(ClientProgram, tempfile::TempDir)> {
-    if go::is_missing() {
-        return None;
-    }
-    let folder = go::module("example.com/failover");
-    let is_source = |name: &str| name.ends_with(".go") && !name.ends_with("_test.go");
-    copy(&root().join("sdk-templates/go/runtime"), &folder.path().join("qwerq"), is_source);
-    fs::copy(root().join("tests/data/cluster/failover.go"), folder.path().join("main.go"))
-        .expect("copied");
-    let built = Command::new("go")
-        .args(["build", "-o", "failover", "."])
-        .current_dir(folder.path())
-        .env("GOFLAGS", go::FLAGS)
-        .output();
-    let built = built.expect("go starts");
-    assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
-    Some((ClientProgram::start(Command::new(folder.path().join("failover")), seeds), folder))
 }
 
 /// The Rust version of those programs: it publishes, and consumes in its own group.
@@ -177,7 +125,11 @@ async fn clients_in_three_languages_publish_exactly_once_through_a_failover() {
             )
             .await
             .expect("made");
-        let mut programs: Vec<_> = [typescript(&seeds), go(&seeds)].into_iter().flatten().collect();
+        let mut programs: Vec<_> = [typescript_program("failover.ts"), go_program("failover.go")]
+            .into_iter()
+            .flatten()
+            .map(|(command, folder)| (ClientProgram::start(command, &seeds), folder))
+            .collect();
         let (reach, reached) = tokio::sync::oneshot::channel();
         let rust = tokio::spawn(rust(client.clone(), reach));
 

@@ -81,5 +81,7 @@ mod upgrade;
 
 // The load generator and its checks.
 mod checker;
+// Builds client programs in TypeScript and Go.
+mod programs;
 
 use qwerq_test_support as support;

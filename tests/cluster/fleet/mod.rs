@@ -5,7 +5,8 @@
 //! release. The traffic is light, so that timers determine the figures, and a build's speed does
 //! not. The test holds the handlers that a fault interrupts, so that both fleets lose the same work.
 //!
-//! [`scorecard`] uses the same parts to measure single workloads.
+//! [`scorecard`] uses the same parts to measure single workloads, and [`restarts`] takes clients in
+//! all four languages through planned restarts.
 
 mod brokers;
 mod figure;
@@ -13,6 +14,7 @@ mod figures;
 mod processes;
 mod programs;
 mod records;
+mod restarts;
 mod scorecard;
 
 use std::collections::BTreeSet;

@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"sync"
 
-	"example.com/failover/qwerq"
+	"example.com/program/qwerq"
 )
 
 func main() {
