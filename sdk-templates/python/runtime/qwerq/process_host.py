@@ -9,14 +9,17 @@ from contextvars import copy_context
 from inspect import isawaitable
 from typing import Any
 
+from . import opcode
 from .client import Client
+from .codec import decode
 from .deadlock import waiting_for
 from .delivery import Message, Source
 from .errors import QwerqError
 from .process_pickle import dumps
 from .process_protocol import Report
-from .request import Request
+from .request import CallRequest, Request
 from .unawaited import Calls
+from .wire import Call
 
 __all__ = ["Host"]
 
@@ -72,6 +75,10 @@ class Host:
 
     async def request(self, fields: dict[str, Any]) -> bytes:
         """Sends a request to the broker, and returns the payload of its reply."""
+        if fields["opcode"] == opcode.CALL:
+            # Only a `CallRequest` is resent when a stopping broker turns it away.
+            call = decode(Call, fields["payload"])
+            return await self._client.admin.send(CallRequest(call, call.timeout_ms / 1000))
         return await self._client.admin.send(Request(**fields))
 
     async def begin_wait(self, queue: str) -> tuple[int, str]:

@@ -77,6 +77,10 @@ async def fan_out(message: qwerq.Message[bytes]) -> bytes:
     return b""
 
 
+async def ask_price(message: qwerq.Message[bytes]) -> None:
+    await worker.client.service("prices")(message.body)
+
+
 def reject_first(messages: list[qwerq.Message[bytes]]) -> object:
     messages[0].reject(f"one of {len(messages)}")
     return threading.Lock()

@@ -16,6 +16,7 @@ from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from support import WAIT_TIMEOUT, until
+from support import broker as playing_broker
 
 import qwerq
 from qwerq import testing
@@ -115,6 +116,30 @@ def test_a_handler_continues_the_trace_of_its_attempt(run: Run) -> None:
             await handling.stop()
 
     run(main())
+
+
+def test_a_call_of_a_child_that_the_broker_turns_away_is_resent(run: Run, tmp_path: Path) -> None:
+    turned_away = {"code": 2007, "name": "draining", "call_not_started": True, "retry_after_ms": 1}
+    steps: list[dict[str, Any]] = [
+        {"accept": {}},
+        {"expect": "CONSUME"},
+        {"answer": "CONSUME_ACK"},
+        {"deliver": [{"payload": "tea"}]},
+        {"expect": "CALL"},
+        {"answer": "ERROR", "with": turned_away},
+        {"expect": "CALL", "with": {"payload": "tea"}},
+        {"answer": "CALL_RESPONSE"},
+        {"settles": {"tea": "acked"}},
+        {"tell": "acked"},
+    ]
+
+    async def main(address: Any) -> None:
+        async with qwerq.connect(address) as client:
+            client.queue("orders").handle(pool_jobs.ask_price, pool=qwerq.ProcessPool(), prefetch=1)
+            assert await asyncio.to_thread(address.process.stdout.readline) == "acked\n"
+
+    with playing_broker(tmp_path, steps) as address:
+        run(main(address))
 
 
 def test_blocking_async_and_batch_handlers_share_a_pool_and_the_client(run: Run) -> None:
