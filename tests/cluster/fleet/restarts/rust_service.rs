@@ -67,7 +67,7 @@ impl Shop {
         while let Some(call) = responder.next().await {
             let call: Call = call.expect("the responder stays open");
             let order = String::from_utf8_lossy(&call.payload).into_owned();
-            let handling = handler(self.clone(), order.clone());
+            let handling = call.run_as_handler(handler(self.clone(), order.clone()));
             tokio::spawn(async move {
                 // The caller notices if the answer cannot be sent.
                 let _ = match handling.await {

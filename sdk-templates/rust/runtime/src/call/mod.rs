@@ -374,6 +374,12 @@ impl Call {
         }
     }
 
+    /// Runs `work` as this call's handler, so that a broker that is about to stop still accepts the
+    /// calls that `work` makes. A service method does not need this.
+    pub fn run_as_handler<F: Future>(&self, work: F) -> impl Future<Output = F::Output> + use<F> {
+        HANDLED_CALL.scope(self.call_id.clone(), work)
+    }
+
     /// Sends the reply to the caller.
     ///
     /// # Errors

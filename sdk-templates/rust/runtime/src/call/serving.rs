@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use crate::app::stop::Stop;
 use crate::call::error::CallError;
 use crate::call::status::{Status, keeping_causes};
-use crate::call::{Call, CallInfo, HANDLED_CALL, Responder, ServeOptions};
+use crate::call::{Call, CallInfo, Responder, ServeOptions};
 use crate::client::Client;
 use crate::client::shared::Shared;
 use crate::consume::yielding;
@@ -202,7 +202,7 @@ async fn answer(method: Method, call: Call, shared: Arc<Shared>, at_once: usize)
     let answered = {
         let hooks = &shared.settings.hooks;
         let answering = method.answer(call.payload.clone(), call.info(), hooks, &shared.log);
-        let mut answering = pin!(HANDLED_CALL.scope(call.call_id.clone(), answering));
+        let mut answering = pin!(call.run_as_handler(answering));
         match tokio::time::timeout_at(call.deadline + STUCK_AFTER, &mut answering).await {
             Ok(answered) => answered,
             Err(_) => {
