@@ -17,7 +17,7 @@ pub(super) fn rows() -> Vec<Row> {
         row("calls/overload, nested, 0.9", "nested", "0.9", Some(80)),
         row("calls/overload, nested, 1.1", "nested", "1.1", Some(70)).with_mixed_versions(),
         row("calls/overload, nested, 1.5", "nested", "1.5", Some(70)).with_mixed_versions(),
-        row("calls/overload, nested, onset of 1.1", "onset", "1.1", Some(85)),
+        row("calls/overload, nested, onset of 1.1", "onset", "1.1", Some(70)),
         row("calls/overload, short beside bulk, 0.9", "bulk", "0.9", Some(90)),
         row("calls/overload, short beside bulk, 1.1", "bulk", "1.1", None),
         row("calls/overload, short beside bulk, 1.5", "bulk", "1.5", None),

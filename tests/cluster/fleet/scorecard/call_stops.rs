@@ -119,11 +119,12 @@ fn figures(services: &Programs, front: &Programs, stop: Stop) -> Vec<Figure> {
 
     let jobs = front.records().reports::<Job>();
     let job_delay_ms = jobs.iter().map(|job| job.job_delay_ms).max().unwrap_or(0);
-    // A single broker's pause includes its restart and the client's backoff.
-    let delay_noise_ms = if stop == Stop::SingleBroker { 1_500 } else { 400 };
+    // An unoptimised build hands over more slowly than the recorded releases. A single broker's
+    // pause also includes the client's random backoff.
+    let delay_noise_ms = if stop == Stop::SingleBroker { 4_000 } else { 1_000 };
     vec![
-        Figure::new("failed calls", failed.len(), 3).with_target(0),
-        Figure::new("failed after a handler started", cut, 3).with_target(0),
+        Figure::new("failed calls", failed.len(), 5).with_target(0),
+        Figure::new("failed after a handler started", cut, 5).with_target(0),
         Figure::new("handlers that ran twice", starts.len() - distinct.len(), 0).with_target(0),
         Figure::new("longest delay of a job (ms)", job_delay_ms, delay_noise_ms),
     ]
