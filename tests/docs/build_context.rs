@@ -30,7 +30,8 @@ fn the_build_context_has_every_member_of_the_workspace() {
         let member = member.as_str().expect("a path");
         assert!(is_in_context(&format!("{member}/Cargo.toml")), "{member}");
     }
-    for file in ["Cargo.toml", "Cargo.lock", "src/main.rs"] {
+    // The crates have symbolic links to the license.
+    for file in ["Cargo.toml", "Cargo.lock", "LICENSE", "src/main.rs"] {
         assert!(is_in_context(file), "{file}");
     }
 }

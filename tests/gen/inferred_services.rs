@@ -9,6 +9,7 @@ const PROTO: &str = "proto/app.proto";
 const INFER: &str = "from = 'proto'\n[[infer]]\nrust = 'src'\nout = 'proto/app.proto'\n";
 const MESSAGES: &str = "#[qwerq::message] struct FindTeam { token: String }
     #[qwerq::message] struct Team { id: i32 }\n";
+const EVENT: &str = "#[qwerq::queue(\"events\")] struct Event { id: i32 }";
 const FIND: &str = "/// Finds a team.
     async fn find_team(&self, request: FindTeam) -> Result<Team, CallError>;\n";
 const SUSPEND: &str = "async fn suspend(&self, team: Team, _: CallInfo) -> anyhow::Result<()>;\n";
@@ -128,7 +129,7 @@ fn a_handwritten_service_in_the_inferred_file_only_gains_rpcs() {
 fn a_service_in_another_file_is_left_alone_and_a_missing_rpc_is_reported() {
     let project = with_trait("service(\"teams\")", &[FIND]);
     project.write("proto/teams.proto", HANDWRITTEN);
-    project.write("src/event.rs", "#[qwerq::queue(\"events\")] struct Event { id: i32 }");
+    project.write("src/event.rs", EVENT);
     contains_all(&project.exits_with(0, NOBODY, &[]), &["service = \"app.v1.Teams\""]);
 
     project.write("qwerq.toml", &(project.read("qwerq.toml") + TABLE));
@@ -190,4 +191,97 @@ fn a_method_that_cannot_be_an_rpc_is_named() {
     let project = with_trait("service(\"teams\")", &[FIND]);
     project.write("src/hidden.rs", "m! { #[qwerq::jobs(\"mail\")] trait Mail {} }");
     contains_all(&project.exits_with(0, NOBODY, &[]), &["skipped the trait `Mail`"]);
+}
+
+#[test]
+fn a_job_that_gains_the_suffix_job_is_renamed() {
+    let project = with_trait("jobs(\"teams\")", &[SUSPEND]);
+    project.ok(NOBODY, &[]);
+    write_trait(&project, "jobs(\"teams\")", &[&SUSPEND.replace("suspend", "suspend_job")]);
+    contains_all(&project.ok(NOBODY, &[]), &["+ rpc Teams.SuspendJob", "- rpc Teams.Suspend"]);
+}
+
+#[test]
+fn a_crate_with_its_own_lock_keeps_its_service() {
+    let project = Project::new(&INFER.replace("'src'", "['src', 'shared/src']"));
+    project.write("src/lib.rs", EVENT);
+    let shared = format!("{MESSAGES}#[qwerq::service(\"teams\")] trait Teams {{ {FIND} }}");
+    project.write("shared/src/lib.rs", &shared);
+    project.write("shared/qwerq.toml", INFER);
+    project.run_in("shared", 0, &["gen"]);
+
+    project.ok(NOBODY, &[]);
+    contains_all(&project.read("shared/qwerq.lock"), &["teams.find_team"]);
+    assert!(!project.read("qwerq.lock").contains("teams.find_team"));
+}
+
+#[test]
+fn a_method_of_another_service_with_the_same_prefix_is_not_added() {
+    let project = with_trait("service(\"teams\")", &[FIND, SUSPEND]);
+    let table = "[[queue]]\nservice = 'app.v1.Admin'\nname = 'teams'\n";
+    project.write("qwerq.toml", &format!("{INFER}{TABLE}{table}"));
+    let proto = format!("{HANDWRITTEN}service Admin {{ rpc Suspend(Team) returns (Team); }}\n");
+    project.write(PROTO, &proto);
+    project.ok(NOBODY, &[]);
+    assert_eq!(project.read(PROTO), proto);
+}
+
+#[test]
+fn a_method_of_another_project_is_not_added_to_a_service_with_its_prefix() {
+    let project = with_trait("service(\"teams\")", &[FIND, SUSPEND]);
+    project.write("qwerq.toml", &format!("{INFER}{TABLE}[[queue]]\nname = 'teams.suspend'\n"));
+    project.write(PROTO, HANDWRITTEN);
+    project.run_in("", 0, &words("contract infer --rust src --out proto/app.proto"));
+    assert_eq!(project.read(PROTO), HANDWRITTEN);
+}
+
+#[test]
+fn a_service_and_a_router_with_one_prefix_stay_apart() {
+    let project = with_trait("service(\"teams\")", &[FIND]);
+    let jobs = format!("use super::*; #[qwerq::jobs(\"teams\")] trait Work {{ {SUSPEND} }}");
+    project.write("src/work.rs", &jobs);
+    project.ok(NOBODY, &[]);
+    contains_all(&project.read("qwerq.toml"), &["service = ", "jobs = "]);
+    assert!(!project.exits_with(0, NOBODY, &[]).contains("warning"));
+    project.ok(NOBODY, &["--check"]);
+}
+
+#[test]
+fn a_callers_subset_neither_hides_a_new_service_nor_defines_one() {
+    let project = with_trait("service(\"teams\")", &[FIND]);
+    let caller = format!(
+        "use super::FindTeam; #[qwerq::message(\"app.v1.Team\", subset)] struct Team {{}}
+         #[qwerq::service(\"teams\")] trait Caller {{ {FIND} }}"
+    );
+    project.write("src/caller.rs", &caller);
+    project.ok(NOBODY, &[]);
+    contains_all(&project.read("qwerq.lock"), &["teams.find_team"]);
+
+    project.edit("src/caller.rs", "\"teams\"", "\"other\"");
+    contains_all(&project.exits_with(0, NOBODY, &[]), &["skipped the trait `Caller`", "subset"]);
+}
+
+#[test]
+fn a_job_that_is_already_a_queue_is_reported() {
+    let project = with_trait("jobs(\"teams\")", &[SUSPEND]);
+    project.edit("src/lib.rs", "message] struct Team", "queue(\"teams.suspend\")] struct Team");
+    contains_all(&project.exits_with(0, NOBODY, &[]), &["skipped the job `Teams::suspend`"]);
+}
+
+#[test]
+fn a_printed_draft_omits_a_service_with_unknown_types() {
+    let project = with_trait("service(\"teams\")", &[&FIND.replace(": Find", ": pb::Find")]);
+    let printed = project.run_in("", 0, &words("contract infer --rust src"));
+    assert!(printed.contains("message Team") && !printed.contains("service Teams"), "{printed}");
+}
+
+#[test]
+fn a_private_trait_does_not_hide_a_type_of_the_same_name() {
+    let project = Project::new(INFER);
+    let source = "mod ids { trait Team {} } use ids::*; use teams::*;
+        #[qwerq::queue(\"events\")] struct Event { team: Team }";
+    project.write("src/lib.rs", source);
+    project.write("src/teams.rs", MESSAGES);
+    project.ok(NOBODY, &[]);
+    contains_all(&project.read(PROTO), &["Team team = 1;"]);
 }

@@ -190,12 +190,21 @@ fn client(service: &ItemTrait, name: &str, rpcs: &[Rpc]) -> TokenStream {
     quote! {
         #(#cfgs)*
         #[doc = #doc]
-        #[derive(Clone, Debug)]
+        #[derive(Clone)]
         #[allow(dead_code)]
         #vis struct #client {
             client: ::qwerq::Client,
             timeout: ::core::time::Duration,
             headers: ::qwerq::Headers,
+        }
+
+        // The headers are left out, because they may be credentials.
+        #(#cfgs)*
+        #[automatically_derived]
+        impl ::core::fmt::Debug for #client {
+            fn fmt(&self, __formatter: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+                __formatter.debug_struct(::core::stringify!(#client)).field("client", &self.client).field("timeout", &self.timeout).finish()
+            }
         }
 
         #(#cfgs)*

@@ -18,7 +18,7 @@ use crate::descriptor::qualified;
 use crate::diagnostic::{Diagnostic, Diagnostics};
 use crate::folder::{self, real_path};
 use crate::infer::types::quoted;
-use crate::lock::Lock;
+use crate::lock::{LOCK, Lock};
 use crate::{output::saved_text, service};
 
 /// The default is an empty project, for a draft that is only printed.
@@ -125,6 +125,17 @@ impl Project {
         self.locked = locked_types::pools(&own);
     }
 
+    /// Returns whether this is the empty project of a draft that is only printed.
+    pub(super) fn is_empty(&self) -> bool {
+        self.folder.as_os_str().is_empty()
+    }
+
+    /// Returns whether the macros in the crate at `folder` would find another project's lock first.
+    pub(super) fn has_nearer_lock(&self, folder: &Path) -> bool {
+        let mut nearer = folder.ancestors().take_while(|folder| *folder != self.folder);
+        !self.is_empty() && nearer.any(|folder| folder.join(LOCK).is_file())
+    }
+
     /// Returns whether one of the project's locked contracts was compiled from this file.
     pub(super) fn has_locked(&self, path: &Path) -> bool {
         let path = real_path(path);
@@ -163,21 +174,35 @@ impl Project {
         if self.declared_type(queue, "message").is_some() {
             return false;
         }
-        // A table without a contract or options refers to another project's queue.
+        self.refers_to(queue) || self.is_rpc_queue(queue)
+    }
+
+    /// Whether the project uses this queue of another project.
+    pub(super) fn refers_to(&self, queue: &str) -> bool {
+        // A table without a contract or options is a reference.
         let is_reference = self.table(queue).is_some_and(|table| table.options.is_empty());
-        is_reference || self.is_rpc_queue(queue) || self.downloaded.contains(queue)
+        is_reference || self.downloaded.contains(queue)
     }
 
     fn is_rpc_queue(&self, queue: &str) -> bool {
-        let Some((prefix, method)) = queue.rsplit_once('.') else { return false };
-        let Some(ServiceTable { service, is_router }) = self.service_table(prefix) else {
-            return false;
-        };
+        let Some((prefix, _)) = queue.rsplit_once('.') else { return false };
         // Events may share the prefix of a service, as in `teams.created`.
-        match self.own_services.get(service).or(self.other_services.get(service)) {
-            Some(found) if !is_router => found.rpcs.iter().any(|rpc| rpc.to_snake_case() == method),
-            _ => true,
-        }
+        let has_whole_prefix =
+            |table: &ServiceTable<'_>| table.is_router || self.service(table.service).is_none();
+        self.service_tables(prefix).iter().any(has_whole_prefix) || self.service_of(queue).is_some()
+    }
+
+    /// Returns the full name of the declared service that has an rpc for this queue.
+    pub(super) fn service_of(&self, queue: &str) -> Option<&str> {
+        let (prefix, method) = queue.rsplit_once('.')?;
+        let has_rpc =
+            |file: &ServiceFile| file.rpcs.iter().any(|rpc| rpc.to_snake_case() == method);
+        let mut services = self.service_tables(prefix).into_iter().map(|table| table.service);
+        services.find(|service| self.service(service).is_some_and(has_rpc))
+    }
+
+    fn service(&self, full_name: &str) -> Option<&ServiceFile> {
+        self.own_services.get(full_name).or(self.other_services.get(full_name))
     }
 
     /// Whether an output asks for this queue by name, which `gen` then downloads.
@@ -186,8 +211,9 @@ impl Project {
         patterns.any(|pattern| pattern != "*" && crate::config::matches(pattern, queue))
     }
 
-    /// Returns the table of the service whose queues begin with `prefix`.
-    pub(super) fn service_table(&self, prefix: &str) -> Option<ServiceTable<'_>> {
+    /// Returns the tables of the services whose queues begin with `prefix`.
+    pub(super) fn service_tables(&self, prefix: &str) -> Vec<ServiceTable<'_>> {
+        let mut tables = Vec::new();
         for (index, table) in self.config.queues().iter().enumerate() {
             let Some(Carried::Service(service)) = &table.carried else { continue };
             let service = service.get_ref();
@@ -197,10 +223,10 @@ impl Project {
             };
             if declared == prefix {
                 let is_router = self.config.router_name(index).is_some();
-                return Some(ServiceTable { service, is_router });
+                tables.push(ServiceTable { service, is_router });
             }
         }
-        None
+        tables
     }
 
     /// Returns a service of another file that has no table, and would have this prefix by default.
@@ -227,7 +253,7 @@ impl Project {
         let tables = self.config.queues().iter().filter_map(|table| table.name.as_ref());
         let mut queues = tables.map(|name| name.get_ref()).chain(&self.downloaded);
         let start = format!("{prefix}.");
-        self.service_table(prefix).is_some() || queues.any(|queue| queue.starts_with(&start))
+        !self.service_tables(prefix).is_empty() || queues.any(|queue| queue.starts_with(&start))
     }
 
     fn table(&self, queue: &str) -> Option<&QueueConfig> {
@@ -237,7 +263,7 @@ impl Project {
         })
     }
 
-    /// Adds the tables and keys that the draft's queues and services lack. Returns `None` if nothing is missing.
+    /// Adds the tables and keys that the draft lacks. Returns `None` if nothing is missing.
     pub(super) fn declare(
         &self,
         draft: &Draft,
@@ -268,7 +294,7 @@ impl Project {
             }
         }
         for service in &draft.services {
-            if self.service_table(&service.prefix).is_none() {
+            if self.service_tables(&service.prefix).is_empty() {
                 changes.push(format!("+ queues {}.*", service.prefix));
                 tables += &service_table_source(service);
             }

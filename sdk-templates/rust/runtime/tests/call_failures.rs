@@ -123,6 +123,7 @@ async fn a_typed_call_sends_its_headers_and_a_fault_of_the_broker_names_the_brok
     let (client, mut peer, _broker) = connected().await;
     let plain = PricingClient::new(&client).with_header("user", "ada");
     let pricing = plain.with_header("team", "7").within(std::time::Duration::from_secs(9));
+    assert!(!format!("{pricing:?}").contains("\"ada\""), "a header may be a credential");
 
     for (pricing, expected) in [(pricing, &["user", "team"][..]), (plain, &["user"])] {
         let request = QuoteRequest { article: "tea".to_owned(), quantity: 1 };

@@ -6,8 +6,8 @@ use syn::parse::Parser;
 
 use super::item::{Attributes, Body, Item};
 
-/// Adds each attributed struct, enum or trait in `tokens` to `found`, without its fields. A name that a
-/// macro fills in keeps its `$`.
+/// Adds each attributed struct, enum or trait in `tokens` to `found`, without its fields. A name that
+/// a macro fills in keeps its `$`.
 pub(super) fn find(tokens: TokenStream, module: usize, found: &mut Vec<Item>) {
     let mut attributes = Attributes::default();
     let mut tokens = tokens.into_iter().peekable();

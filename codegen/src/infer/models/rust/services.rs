@@ -5,7 +5,6 @@
 
 use heck::{ToSnakeCase, ToUpperCamelCase};
 
-use super::field_types::Unknown;
 use super::item::{Attributes, Body, Item, Method, NAME, RustType};
 use super::paths::Resolved;
 use super::{Drafter, JOBS, SERVICE, has_other_lock, skip_reason};
@@ -15,7 +14,14 @@ use crate::infer::models::outline::DeclaredService;
 use crate::infer::models::project::ServiceTable;
 use crate::infer::names::is_identifier;
 
-/// The methods of all traits with one name. A caller's trait may have only some of them.
+const IF_FOREIGN: &str = "If another project owns the service, name its queues in qwerq.toml";
+
+/// The jobs whose methods end in `_job`, as `#[qwerq::jobs]` requires. A router has its own
+/// `pause`, for example.
+const RESERVED_JOBS: [&str; 9] =
+    ["pause", "resume", "counts", "implement", "queues", "new", "self", "super", "crate"];
+
+/// The methods of all traits with one attribute and name. A caller's trait may have only some.
 struct Methods<'a> {
     /// The name in the attribute, with which the names of the queues begin.
     prefix: &'a str,
@@ -34,11 +40,8 @@ impl Methods<'_> {
     /// Returns the one of `rpcs` that `method` implements.
     fn rpc_of<'r>(&self, method: &Method, rpcs: &[&'r str]) -> Option<&'r str> {
         let find = |name: &str| rpcs.iter().copied().find(|rpc| rpc.to_snake_case() == name);
-        // A router has its own `pause`, for example, so the job of that name is `pause_job`.
-        let job = method
-            .name
-            .strip_suffix("_job")
-            .filter(|job| self.is_router && self.all.iter().all(|(_, other)| other.name != *job));
+        let is_reserved = |job: &&str| self.is_router && RESERVED_JOBS.contains(job);
+        let job = method.name.strip_suffix("_job").filter(is_reserved);
         find(&method.name).or_else(|| find(job?))
     }
 }
@@ -76,32 +79,41 @@ impl<'a> Drafter<'a> {
             };
             // The macro reports a missing name.
             let Some(prefix) = item.attributes.get(attribute, NAME) else { continue };
-            if has_other_lock(item, attribute, self.sources, self.project) {
+            if self.has_other_lock(item, attribute) {
                 continue;
             }
 
             let methods = methods.iter().map(|method| (item, method));
-            match services.iter_mut().find(|service| service.prefix == prefix) {
+            let is_router = attribute == JOBS;
+            match services.iter_mut().find(|it| it.prefix == prefix && it.is_router == is_router) {
                 Some(service) => service.all.extend(methods),
-                None => {
-                    let is_router = attribute == JOBS;
-                    services.push(Methods { prefix, is_router, item, all: methods.collect() });
-                }
+                None => services.push(Methods { prefix, is_router, item, all: methods.collect() }),
             }
         }
         services
     }
 
+    /// Returns whether the macro checks a trait against another project's lock.
+    fn has_other_lock(&self, item: &Item, attribute: &str) -> bool {
+        if item.attributes.has(attribute, "schema") {
+            return has_other_lock(item, attribute, self.sources, self.project);
+        }
+        self.project.has_nearer_lock(&self.sources.modules[item.module].crate_folder())
+    }
+
     fn add_service(&mut self, mut methods: Methods<'a>) {
-        let table = self.project.service_table(methods.prefix);
+        let tables = self.project.service_tables(methods.prefix);
+        let table = tables.iter().find(|table| table.is_router == methods.is_router);
+        let table = table.or(tables.first()).copied();
         if table.is_none() && self.is_foreign_service(&methods) {
             return;
         }
 
-        let mut all = std::mem::take(&mut methods.all);
-        all.retain(|(_, method)| !self.has_own_table(&methods.queue(method)));
-        methods.all = all;
+        self.keep_own_methods(&mut methods, table);
         if methods.all.is_empty() {
+            return;
+        }
+        if table.is_none() && self.skips_borrowed_types(&methods) {
             return;
         }
 
@@ -120,23 +132,78 @@ impl<'a> Drafter<'a> {
             is_router: methods.is_router,
             rpcs: self.rpcs(&methods, declared),
         };
-        self.draft.services.push(service);
+        if declared.is_some() || !service.rpcs.is_empty() {
+            self.draft.services.push(service);
+        }
     }
 
-    /// Returns whether a service without a table belongs to another project. Only its users have
-    /// subsets of its messages.
+    /// Returns whether a service without a table belongs to another project.
     fn is_foreign_service(&self, methods: &Methods<'a>) -> bool {
         if methods.is_router && self.project.is_foreign(methods.prefix) {
             return true;
         }
-        methods.all.iter().any(|(item, method)| {
+        methods.all.iter().any(|(_, method)| {
             let queue = methods.queue(method);
-            let is_foreign = self.project.is_foreign(&queue)
-                || self.project.is_named_by_an_output(&queue)
-                || self.is_defined_elsewhere(item, &method.request)
-                || self.is_defined_elsewhere(item, &method.reply);
+            let is_foreign =
+                self.project.is_foreign(&queue) || self.project.is_named_by_an_output(&queue);
             is_foreign && !self.has_own_table(&queue)
         })
+    }
+
+    /// Drops the methods whose queues get their contracts elsewhere, and a caller's copy of a
+    /// method that another trait has with complete types.
+    fn keep_own_methods(&mut self, methods: &mut Methods<'a>, table: Option<ServiceTable<'a>>) {
+        let all = std::mem::take(&mut methods.all);
+        for &(item, method) in &all {
+            let queue = methods.queue(method);
+            let service = self.project.service_of(&queue);
+            if self.has_own_table(&queue) {
+                if methods.is_router && service.is_none() {
+                    let message = format!(
+                        "skipped the job `{}::{}`, because `{queue}` is a separate queue",
+                        item.name, method.name
+                    );
+                    let help = "use `#[qwerq::message]` on its type, and remove `message` from \
+                        its table";
+                    self.warn_of_omission(item, message, help);
+                }
+                continue;
+            }
+
+            let is_elsewhere = match service {
+                Some(service) => table.is_some_and(|table| table.service != service),
+                // A router's table for one job type can look like a reference.
+                None => !methods.is_router && self.project.refers_to(&queue),
+            };
+            let is_original = |(item, other): &(&Item, &Method)| {
+                other.name == method.name && self.borrowed_type(item, other).is_none()
+            };
+            let is_copy = self.borrowed_type(item, method).is_some() && all.iter().any(is_original);
+            if !is_elsewhere && !is_copy {
+                methods.all.push((item, method));
+            }
+        }
+    }
+
+    /// Warns and returns `true` if the trait of a new service looks like a caller's.
+    fn skips_borrowed_types(&mut self, methods: &Methods<'a>) -> bool {
+        for &(item, method) in &methods.all {
+            if let Some(ty) = self.borrowed_type(item, method) {
+                let message = format!(
+                    "skipped the trait `{}`, because `{}` is a subset, or part of another contract",
+                    item.name, ty.path
+                );
+                let help = format!("use a complete type of this project. {IF_FOREIGN}");
+                self.warn_of_omission(item, message, &help);
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Returns a method's request or reply, if that type does not define its message.
+    fn borrowed_type<'m>(&self, item: &Item, method: &'m Method) -> Option<&'m RustType> {
+        [&method.request, &method.reply].into_iter().find(|ty| self.is_defined_elsewhere(item, ty))
     }
 
     fn is_defined_elsewhere(&self, item: &Item, ty: &RustType) -> bool {
@@ -234,7 +301,7 @@ impl<'a> Drafter<'a> {
             let old_name = methods.rpc_of(method, &existing);
             let Some(name) = old_name.map(str::to_owned).or_else(|| rpc_name(&method.name)) else {
                 let message = format!("`{}::{}` cannot be an rpc", item.name, method.name);
-                self.report(item, message, "give it an ASCII name in snake case".to_owned());
+                self.report_method(item, message, "give it an ASCII name in snake case");
                 continue;
             };
             if rpcs.iter().any(|rpc| rpc.name == name) || (is_handwritten && old_name.is_some()) {
@@ -245,12 +312,13 @@ impl<'a> Drafter<'a> {
                 Ok(types) => Some(types),
                 // The user may have written an rpc whose types are not in the sources.
                 Err(_) if old_name.is_some() => None,
-                Err(Unknown { reason, remedy }) => {
-                    self.report(
-                        item,
-                        format!("`{}::{}`: {reason}", item.name, method.name),
-                        remedy,
+                Err(reason) => {
+                    let message = format!("`{}::{}`: {reason}", item.name, method.name);
+                    let help = format!(
+                        "use a `#[qwerq::message]` struct from the sources, or write the rpc in a \
+                         .proto file. {IF_FOREIGN}"
                     );
+                    self.report_method(item, message, &help);
                     continue;
                 }
             };
@@ -259,19 +327,26 @@ impl<'a> Drafter<'a> {
         rpcs
     }
 
-    fn rpc_types(&mut self, item: &'a Item, method: &Method) -> Result<[Element; 2], Unknown> {
+    /// A draft that is only printed has no project, so it cannot tell whether the rpc exists.
+    fn report_method(&mut self, item: &Item, message: String, help: &str) {
+        if self.project.is_empty() {
+            self.warn_of_omission(item, message, help);
+        } else {
+            self.report(item, message, help.to_owned());
+        }
+    }
+
+    /// Returns the request and the reply, or the reason why one has no protobuf type.
+    fn rpc_types(&mut self, item: &'a Item, method: &Method) -> Result<[Element; 2], String> {
         Ok([self.message_type(item, &method.request)?, self.message_type(item, &method.reply)?])
     }
 
-    fn message_type(&mut self, item: &'a Item, ty: &RustType) -> Result<Element, Unknown> {
-        let mapped = self.field_type(item, ty, &Attributes::default())?;
+    fn message_type(&mut self, item: &'a Item, ty: &RustType) -> Result<Element, String> {
+        let mapped = self.field_type(item, ty, &Attributes::default()).map_err(|it| it.reason)?;
         if mapped.label == Label::Plain && plain_scalar(mapped.element.name()).is_none() {
             return Ok(mapped.element);
         }
-        Err(Unknown {
-            reason: format!("`{}` is not a message, as a request or reply must be", ty.path),
-            remedy: "put it in a `#[qwerq::message]` struct".to_owned(),
-        })
+        Err(format!("`{}` is not a message, as a request or reply must be", ty.path))
     }
 }
 

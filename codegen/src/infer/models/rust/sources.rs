@@ -12,6 +12,7 @@ use super::item::{
     Attributes, Body, Field, Item, Method, NAME, RustType, Variant, last_segment, plain_name,
 };
 use super::nesting::{DEPTH_MAX, is_too_deep};
+use super::services::trait_macro;
 use crate::diagnostic::Diagnostic;
 use crate::folder::real_path;
 use crate::infer::models::text_file::TextFile;
@@ -61,6 +62,10 @@ impl Sources {
             sources.read_file(file)?;
         }
         sources.resolve_attributes();
+        // Any other trait could only hide a type of the same name from a glob import.
+        let is_plain_trait =
+            |item: &Item| matches!(item.body, Body::Trait(_)) && trait_macro(item).is_none();
+        sources.items.retain(|item| !is_plain_trait(item));
         Ok(sources)
     }
 
