@@ -21,7 +21,7 @@ use qwerq_proto::{BROKER_PORT, HTTP_PORT};
 use tokio::sync::oneshot;
 
 use super::apply::in_development;
-use super::r#gen::inference::{Inferred, Removals};
+use super::r#gen::inference::{Inferred, Trigger};
 use super::r#gen::offline::Project;
 use super::r#gen::routers;
 use super::r#gen::watched_files::WatchedFiles;
@@ -149,7 +149,7 @@ fn watch(config: &Path, addresses: &Addresses, stopped: &Receiver<()>) {
     let broker = BrokerArgs::local(bind::reachable(addresses.broker));
     let mut files = WatchedFiles::new(config);
     let first = files.search().clone();
-    let mut inferred = Inferred::update(config, Removals::Refuse);
+    let mut inferred = Inferred::update(config, Trigger::Save);
     let mut seen = files.after_inference(first);
     report(&inferred);
     update(config, &broker);
@@ -157,7 +157,7 @@ fn watch(config: &Path, addresses: &Addresses, stopped: &Receiver<()>) {
 
     while stopped.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
         let current = files.poll();
-        if *current == seen {
+        if *current == seen && !inferred.is_overdue() {
             continue;
         }
         let current = current.clone();
@@ -166,7 +166,7 @@ fn watch(config: &Path, addresses: &Addresses, stopped: &Receiver<()>) {
             continue;
         }
 
-        let before = std::mem::replace(&mut inferred, Inferred::update(config, Removals::Refuse));
+        let before = std::mem::replace(&mut inferred, Inferred::update(config, Trigger::Save));
         let current = files.after_inference(current);
         // Most saves of a Rust file change no contract, and print nothing.
         let has_changed = !current.has_same_contracts(&seen);

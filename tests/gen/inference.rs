@@ -2,6 +2,7 @@
 //! when that is overdue.
 
 use std::fs;
+use std::time::{Duration, SystemTime};
 
 use crate::support::broker::Broker;
 use crate::support::cli::{contains_all, run_ok, words};
@@ -213,4 +214,49 @@ fn watch_follows_a_schema() {
     project.write("job.json", both);
     contains_all(&watch.until("unchanged"), &["+ Job.total = 2"]);
     contains_all(&project.read("src/queues/jobs/v1/mod.rs"), &["pub total"]);
+}
+
+#[test]
+fn dev_and_watch_report_a_schema_only_once_its_export_has_stopped() {
+    for log in ["dev.log", "watch.log"] {
+        let tables = schema_table("job.json", "jobs") + &schema_table("mail.json", "mails");
+        let project = Project::new(&(tables + OUTPUT));
+        let mail = schema("Mail", "to", "string");
+        project.write("job.json", &schema("Job", "id", "string"));
+        project.write("mail.json", &mail);
+        project.ok(NOBODY, &[]);
+        let _dev = (log == "dev.log").then(|| Broker::dev(project.folder.path(), &[]));
+        let _watch = (log == "watch.log").then(|| Watch::start(&project, NOBODY));
+        let until_in = |file: &str, text: &str| {
+            until(&format!("{file} has {text}"), || project.read(file).contains(text));
+        };
+        let set_time = |time: SystemTime| {
+            fs::File::open(project.path("mail.json")).unwrap().set_modified(time).unwrap();
+        };
+
+        // A new field in the first table shows that a run has seen the second table's file.
+        let mut properties = r#""id": {"type": "string"}"#.to_owned();
+        for (field, written) in [("one", ""), ("two", &mail[..30]), ("three", &mail[..40])] {
+            project.write("mail.json", written);
+            properties = format!(r#"{properties}, "{field}": {{"type": "string"}}"#);
+            let job = schema("Job", "id", "string");
+            project.write("job.json", &job.replace(r#""id": {"type": "string"}"#, &properties));
+            until(&format!("the contract has {field}"), || {
+                // The export must not seem to have stopped on a slow machine.
+                let is_inferred = project.read(PROTO).contains(&format!("string {field}"));
+                set_time(SystemTime::now());
+                is_inferred
+            });
+        }
+        project.write("mail.json", &mail.replace(r#""to":"#, r#""cc": {"type": "string"}, "to":"#));
+        until_in("src/queues/jobs/v1/mod.rs", "pub cc");
+        assert!(!project.read(log).contains("not JSON"), "{}", project.read(log));
+
+        // A syntax error is final. An empty file is reported when it has not changed for 10 s.
+        project.write("mail.json", "Traceback");
+        until_in(log, "not JSON: expected value");
+        project.write("mail.json", "");
+        set_time(SystemTime::now() - Duration::from_secs(8));
+        until_in(log, "not JSON: EOF");
+    }
 }

@@ -13,6 +13,7 @@ use qwerq_codegen::diagnostic::{Diagnostic, Diagnostics};
 use qwerq_codegen::folder::real_path;
 use qwerq_codegen::infer::models::{FileUpdate, Plan, from_table};
 
+use super::unfinished::is_being_written;
 use super::warn;
 use crate::failure::Failure;
 use crate::input::text;
@@ -27,26 +28,38 @@ pub(crate) struct Inferred {
     mismatches: Vec<Diagnostic>,
     /// Why a table could not be inferred. The tables before it have been written.
     pub(crate) failure: Option<Failure>,
+    /// The JSON Schema at which inference has stopped because it is still being written.
+    unfinished: Option<PathBuf>,
 }
 
-/// Whether [`Inferred::update`] may remove a field, an enum value or an rpc.
+/// What has caused an [`Inferred::update`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Removals {
-    Write,
-    /// For commands that run on every save. A field that is commented out for a moment would lose
-    /// its number for good.
-    Refuse,
+pub(crate) enum Trigger {
+    /// The user has run a command, so the models are final.
+    Command,
+    /// A file was saved, so a model may be unfinished. Nothing is removed, because a field that is
+    /// commented out for a moment would lose its number for good.
+    Save,
 }
 
 impl Inferred {
     /// Updates the .proto files, and declares their new queues in the configuration at `path`.
-    pub(crate) fn update(path: &Path, removals: Removals) -> Inferred {
+    pub(crate) fn update(path: &Path, trigger: Trigger) -> Inferred {
         let mut inferred = Inferred::default();
         let config = read(path);
         let mut models = Models::new(&config);
         for table in config.infer_tables() {
-            match models.update(table, removals) {
+            let schema = table.json_schema.as_ref().map(|schema| config.relative(schema));
+            let is_unfinished =
+                || trigger == Trigger::Save && schema.as_deref().is_some_and(is_being_written);
+            // An export may begin or end while the table is read.
+            let was_unfinished = is_unfinished();
+            match models.update(table, trigger) {
                 Ok(plan) => inferred.record(plan, &config.relative(table.out.get_ref())),
+                Err(_) if was_unfinished || is_unfinished() => {
+                    inferred.unfinished = schema;
+                    break;
+                }
                 Err(failure) => {
                     inferred.failure = Some(failure);
                     break;
@@ -84,6 +97,17 @@ impl Inferred {
             ));
             self.warnings.push(warning.help("restore the old file if you can, and commit it"));
         }
+    }
+
+    /// Returns whether inference has stopped at a file that was still being written.
+    pub(crate) fn is_waiting(&self) -> bool {
+        self.unfinished.is_some()
+    }
+
+    /// Returns whether that wait has ended. Inference must then run again even if no file has
+    /// changed, to report a file that was left unfinished.
+    pub(crate) fn is_overdue(&self) -> bool {
+        self.unfinished.as_deref().is_some_and(|path| !is_being_written(path))
     }
 
     /// Returns whether an error or a mismatch has appeared or gone since an earlier run.
@@ -217,9 +241,9 @@ impl<'c> Models<'c> {
         Models { config, earlier: BTreeMap::new() }
     }
 
-    fn update(&mut self, table: &InferTable, removals: Removals) -> Result<Plan, Failure> {
+    fn update(&mut self, table: &InferTable, trigger: Trigger) -> Result<Plan, Failure> {
         let plan = self.plan(table)?;
-        if removals == Removals::Refuse && !plan.removed.is_empty() {
+        if trigger == Trigger::Save && !plan.removed.is_empty() {
             let out = self.config.relative(table.out.get_ref());
             let cause = format!(
                 "{} is not updated, because its model no longer has {}",

@@ -38,6 +38,7 @@ mod target;
 pub(crate) mod tsconfig;
 mod typescript_files;
 mod unchecked_outbox;
+mod unfinished;
 mod unnamed;
 mod verify;
 mod watch;
@@ -55,7 +56,7 @@ use crate::output::{self, Output};
 
 use emission::Emission;
 use folder_locks::FolderLocks;
-use inference::{Drift, Inferred, Removals, Tables};
+use inference::{Drift, Inferred, Tables, Trigger};
 use plan::Plan;
 use target::{AdditionName, GoPackagesName, Suffix};
 pub(crate) use target::{Lang, RuntimeName};
@@ -239,7 +240,7 @@ fn infer_and_generate(args: &RunArgs) -> Result<(), Failure> {
     } else if args.emit_proto.is_some() {
         inference::warn_of_drift(config);
     } else {
-        Inferred::update(config, Removals::Write).report(Output::stdout())?;
+        Inferred::update(config, Trigger::Command).report(Output::stdout())?;
     }
     generate(args)
 }

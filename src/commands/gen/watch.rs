@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use qwerq::Client;
 
-use super::inference::{Inferred, Removals};
+use super::inference::{Inferred, Trigger};
 use super::plan;
 use super::watched_files::{FileStamps, WatchedFiles};
 use super::{RunArgs, generate};
@@ -38,12 +38,17 @@ pub(super) fn run(args: &RunArgs) -> Result<(), Failure> {
     let mut files = WatchedFiles::new(&args.config.config);
     let mut client = None;
     let mut last = None;
+    let mut inferred = Inferred::default();
     loop {
         let mut inputs = runtime.block_on(poll(args, &mut files, &mut client));
-        if last.as_ref() != Some(&inputs) {
-            let inferred = Inferred::update(&args.config.config, Removals::Refuse);
+        if last.as_ref() != Some(&inputs) || inferred.is_overdue() {
+            inferred = Inferred::update(&args.config.config, Trigger::Save);
             inputs.files = files.after_inference(inputs.files);
-            match inferred.report(Output::stdout()).and_then(|()| generate(args)) {
+            let mut outcome = inferred.report(Output::stdout());
+            if outcome.is_ok() && !inferred.is_waiting() {
+                outcome = generate(args);
+            }
+            match outcome {
                 Err(failure) => output::note_lines(failure.report()),
                 Ok(()) if output::is_stdout_closed() => return Ok(()),
                 Ok(()) => {}
