@@ -326,6 +326,7 @@ const RUNTIME: &[(&str, &str)] = &[
     ("memory_outbox.ts", include_str!("../typescript/runtime/src/memory_outbox.ts")),
     ("memory_queue.ts", include_str!("../typescript/runtime/src/memory_queue.ts")),
     ("memory_requests.ts", include_str!("../typescript/runtime/src/memory_requests.ts")),
+    ("memory_runs.ts", include_str!("../typescript/runtime/src/memory_runs.ts")),
     ("message_encoder.ts", include_str!("../typescript/runtime/src/message_encoder.ts")),
     ("message_id.ts", include_str!("../typescript/runtime/src/message_id.ts")),
     ("message_input.ts", include_str!("../typescript/runtime/src/message_input.ts")),
@@ -395,6 +396,7 @@ const RUNTIME: &[(&str, &str)] = &[
     ("wire_pb.ts", include_str!("../typescript/runtime/src/wire_pb.ts")),
     ("worker.ts", include_str!("../typescript/runtime/src/worker.ts")),
     ("writer.ts", include_str!("../typescript/runtime/src/writer.ts")),
+    ("zod.ts", include_str!("../typescript/runtime/src/zod.ts")),
 ];
 
 /// The runtime's files as they are put into the output, in no order that matters.

@@ -119,6 +119,42 @@ fn tsc_init_compiles_before_and_after_the_printed_edit() {
 }
 
 #[test]
+fn vitest_measures_the_handler_but_not_the_copied_library() {
+    if !tool::are_installed(&["npm"]) {
+        return;
+    }
+    let project = Project::empty();
+    let app = Terminal::new(&project, "app");
+    project.write("app/src/cart.test.ts", VITEST_TEST);
+    app.run(
+        "npm init -y; npm pkg set type=module; \
+         npm add -D vitest@4 @vitest/coverage-v8@4 vite@6; npm add @bufbuild/protobuf",
+    );
+    app.init(&[]);
+
+    app.run("npx vitest run --coverage --coverage.reporter json-summary");
+    let summary = project.read("app/coverage/coverage-summary.json");
+    assert!(summary.contains("billing.ts") && !summary.contains("queues/qwerq/"), "{summary}");
+}
+
+#[test]
+fn ty_checks_the_project_but_not_the_copied_library() {
+    if !tool::are_installed(&["python3"]) {
+        return;
+    }
+    let project = with_python_tools("ty==1.5.0 protobuf types-protobuf");
+    project.write("app/README.md", "");
+    let app = Terminal::new(&project, "app");
+    app.init(&["--lang", "python"]);
+    let check = "../.tools/bin/ty check --python ../.tools";
+    app.run(check);
+
+    let mistake = "from queues.shop.v1.order_pb2 import Order\n\nprint(Order().custmer)\n";
+    project.write("app/mistake.py", mistake);
+    contains_all(&app.run(&format!("{check} --exit-zero")), &["custmer", "Found 1 diagnostic"]);
+}
+
+#[test]
 fn vitest_passes_with_the_package_from_a_clone_and_from_a_git_url() {
     if !tool::are_installed(&["npm", "git"]) {
         return;
