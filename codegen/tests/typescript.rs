@@ -73,7 +73,6 @@ const UNUSED_FIELDS: &[(&str, &[&str])] = &[
     ("QueueInfo", &["unmatched", "unmatched_dropped", "records", "owner"]),
     ("GroupInfo", &["owner"]),
     ("Consume", &["filter"]),
-    ("Delivered", &["follows"]),
     ("Peek", &["start_at", "filter", "with_copies"]),
     ("Fetched", &["searched"]),
     ("DeadLetters", &["error", "filter"]),
@@ -318,6 +317,9 @@ fn every_file_is_marked_for_linters_and_on_request_for_tsc() {
             let counts =
                 markers.map(|marker| header.iter().filter(|line| **line == marker).count());
             assert_eq!(counts, [1, 1, usize::from(ts_nocheck)], "{}", file.path.display());
+
+            let skips_coverage = header.iter().any(|line| line.contains("istanbul ignore file"));
+            assert_eq!(skips_coverage, file.path.starts_with("qwerq"), "{}", file.path.display());
         }
     }
 }

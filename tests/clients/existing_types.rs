@@ -99,7 +99,7 @@ fn zod_models_publish_and_parse_again() {
 
     fixture.run_typescript("src/round_trip.ts");
     let printed = fixture.run_typescript("src/recipe.ts");
-    assert_eq!(printed, "{ email: 'ada@example.com', seats: 3, tags: [] }\n");
+    assert_eq!(printed, "{ email: 'ada@example.com', seats: 3 }\n");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Adds the comments that make linters, formatters and optionally tsc skip a generated file.
+//! Adds the comments that make linters, formatters, coverage tools and optionally tsc skip a generated file.
 
 const MARKERS: [&str; 5] = [
     // ESLint warns of a directive that suppresses nothing, so this rule matches in every file.
@@ -8,6 +8,14 @@ const MARKERS: [&str; 5] = [
     "// biome-ignore-all assist: generated",
     "// biome-ignore-all format: generated",
 ];
+
+/// The first hint is for Istanbul and Vitest 4 or later. Earlier versions and c8 need the second.
+const SKIP_COVERAGE: &str = "/* istanbul ignore file */ /* v8 ignore start */";
+
+/// Keeps a file of the client library out of a project's test coverage.
+pub(super) fn skip_coverage(text: &str) -> String {
+    text.replacen('\n', &format!("\n{SKIP_COVERAGE}\n"), 1)
+}
 
 /// Inserts the missing markers after the first line, which identifies the file as generated.
 pub(super) fn add(text: &str, ts_nocheck: bool) -> String {

@@ -110,7 +110,7 @@ pub(crate) fn lower(
         if options.runtime == Runtime::Copy {
             files.extend(typescript::runtime().map(|(path, text)| OutputFile {
                 path: PathBuf::from("qwerq").join(path),
-                text: with_suffixes(&text, suffix),
+                text: markers::skip_coverage(&with_suffixes(&text, suffix)),
             }));
         }
     }

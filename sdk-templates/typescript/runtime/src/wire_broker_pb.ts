@@ -21,7 +21,7 @@ PublishAck resultsK*.PublishResult durabilityM contractUnknownH
 PublishResult idL seqD? schemaVersionM duplicateH errorK.Error deadLetteredH replacedH lateH
 Error codeM nameI messageI detailsK% retryAfterMsD subscriptionM? callNotStartedH
 Deliver subscriptionM messagesK*.Delivered searchedK.Searched reportBegunH
-Delivered leaseIdL seqD attemptM skippedD leaseMsD idL publishedAtMsD schemaVersionM headersK*.Header orderingKeyI laneI priorityM? delayKeyI payloadL15 lastAttemptH warningI
+Delivered leaseIdL seqD attemptM skippedD leaseMsD idL publishedAtMsD schemaVersionM headersK*.Header orderingKeyI laneI priorityM? delayKeyI payloadL15 lastAttemptH warningI followsD?
 Searched readD unevaluatedD reasonI leftD
 Progress leaseIdL confirmH percentM textI`);
 
@@ -288,6 +288,11 @@ export type Delivered = Message<"qwerq.v1.Delivered"> & {
    * @generated from field: string warning = 17;
    */
   warning: string;
+
+  /**
+   * @generated from field: optional uint64 follows = 18;
+   */
+  follows?: bigint | undefined;
 };
 
 /**

@@ -29,4 +29,5 @@ test("a_page_loads_less_than_51_kb_for_the_client", async () => {
   });
   const { length } = execFileSync("gzip", ["-9c"], { input: Buffer.concat(bundle.outputFiles.map(({ contents }) => contents)) });
   assert(length < LIMIT_BYTES, `${length} bytes, compressed`);
+  assert(!bundle.outputFiles.some(({ text }) => text.includes("_zod")), "the zod reader is bundled");
 });

@@ -23,7 +23,7 @@ const DEFAULT_AND_EMPTY: &str = "older messages must get its default, so its ite
     if they may read it as empty, write `repeated` or `map` in the .proto file, with an empty \
     nested message for items that are objects";
 const NULL_IS_ABSENT: &str = "null arrives as an absent key; let the model default to null, unless \
-    `qwerq.to_pydantic` reads it";
+    `toZod` or `qwerq.to_pydantic` reads it";
 const NULL_IS_EMPTY: &str = "null arrives as an empty list or map; if they differ, write \
     google.protobuf.Value in the .proto file";
 const NULL_IS_DEFAULT: &str = "null arrives as an absent key; let the model default to null, or \

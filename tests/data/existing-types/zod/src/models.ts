@@ -60,9 +60,67 @@ const trace: z.infer<typeof Trace> = {
   empty: {},
 };
 
+const Member = z.object({ note: z.string().nullable(), roles: z.array(z.string()).optional() });
+
+// Everything that protobuf reads as absent or empty.
+const Update = z.object({
+  roles: z.array(z.string()).optional(),
+  cc: z.array(z.email()).min(1).optional(),
+  owners: z.array(z.string()).nullable(),
+  required: z.array(z.string()),
+  channels: z.array(z.string()).default(["mail"]),
+  labels: z.record(z.string(), z.string()).optional(),
+  note: z.string().nullable(),
+  count: z.int().nullable(),
+  title: z.string().optional(),
+  referrer: z.string().nullish(),
+  cleared: z.string().nullable().default(null),
+  days: z.int().default(30),
+  either: z.union([z.string(), z.null()]),
+  lead: Member.nullable(),
+  deputy: z.lazy(() => Member).optional(),
+  team: z.array(Member).readonly(),
+  byCity: z.record(z.string(), Member),
+  both: Member.and(z.object({ age: z.int().nullable() })),
+  full: Member.required(),
+  choice: z.union([Member, z.array(z.int())]).nullable(),
+});
+
+const nobody = { note: null };
+const sparse: z.infer<typeof Update> = {
+  owners: null,
+  required: [],
+  channels: [],
+  note: null,
+  count: null,
+  cleared: null,
+  days: 0,
+  either: null,
+  lead: null,
+  team: [nobody],
+  byCity: { oslo: nobody },
+  both: { note: null, age: null },
+  full: { note: null, roles: [] },
+  choice: null,
+};
+const filled: z.infer<typeof Update> = {
+  ...sparse,
+  roles: ["admin"],
+  cc: ["ada@example.com"],
+  owners: ["ada"],
+  labels: { a: "" },
+  note: "",
+  count: 0,
+  title: "",
+  lead: nobody,
+  deputy: nobody,
+  choice: { note: null, roles: [] },
+};
+
 export const models: Record<string, [z.ZodType, unknown[]]> = {
   Signup: [Signup, []],
   Folder: [Folder, [{ size: 1, children: [{ size: 0, children: [] }] }]],
+  Update: [Update, [sparse, filled, { ...sparse, choice: [] }]],
   Event: [Event, [{ type: "click", x: 1 }]],
   Trace: [Trace, [trace, { ...trace, level: "in-progress", input: { a: [1] } }]],
 };
