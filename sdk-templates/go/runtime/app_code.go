@@ -67,6 +67,11 @@ func (c *Client) handlerError(queue string, err error) *wireError {
 		err = FailWith(code, err.Error(), nil)
 	}
 	sent := toWireError(err)
+	// Any other bare Code stays internal, because callers might retry it.
+	var failed *Error
+	if Code(sent.Code) == ErrInternal && !errors.As(err, &failed) && errors.Is(err, ErrInvalidArgument) {
+		sent = toWireError(Fail(ErrInvalidArgument, err.Error()))
+	}
 
 	if Code(sent.Code) == ErrInternal {
 		c.log.report(failure(line{queue: queue, why: withType(err)}, err))

@@ -54,6 +54,20 @@ func TestAHandlersErrorReachesItsCallerWithItsCode(t *testing.T) {
 	}
 }
 
+func TestOfTheBrokersCodesOnlyInvalidArgumentMayBeWrapped(t *testing.T) {
+	c, _ := newScripted(t).dial()
+	for returned, want := range map[error]Code{
+		ErrInvalidArgument:                                   ErrInvalidArgument,
+		fmt.Errorf("no id: %w", ErrInvalidArgument):          ErrInvalidArgument,
+		errors.Join(errors.New("no id"), ErrInvalidArgument): ErrInvalidArgument,
+		fmt.Errorf("busy: %w", ErrOverloaded):                ErrInternal,
+	} {
+		if sent := c.handlerError("prices", returned); Code(sent.Code) != want || sent.Message != returned.Error() {
+			t.Errorf("%v arrives as %v", returned, sent.fromWire())
+		}
+	}
+}
+
 func TestAPlainErrorArrivesEqualToTheOneThatTheHandlerReturned(t *testing.T) {
 	c, p := newScripted(t).dial()
 	returned := Fail(ErrInvalidArgument, "no such article")
