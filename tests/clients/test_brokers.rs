@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use qwerq::testing::{self, Outbox, StandIn};
+use qwerq::worker::Batch;
 use qwerq::{
     App, Client, Contract, Ctx, Error, Failure, MessageId, PauseOptions, PublishOptions, Queue,
     QueueOutbox, Raw, ScheduleOptions, State,
@@ -44,6 +45,7 @@ macro_rules! text_queue {
 
 text_queue!(Jobs, "jobs");
 text_queue!(Inbox, "inbox");
+text_queue!(Rows, "rows");
 text_queue!(DeadJobs, "jobs.dlq");
 
 fn suite() -> PathBuf {
@@ -162,11 +164,16 @@ async fn on_stand_in(case: &Value, stand_in: StandIn) -> Result<(), String> {
     if case["audit"] == true {
         stand_in = stand_in.worker(testing::worker(audit).state(log.clone()));
     }
+    match text(case, "batches") {
+        "plain" => stand_in = stand_in.worker(testing::worker(insert).state(log.clone())),
+        "key_runs" => stand_in = stand_in.worker(testing::worker(insert_runs).state(log.clone())),
+        _ => {}
+    }
     let (client, outbox) = stand_in.on_demand().drain_limit(DRAIN_LIMIT).connect().await;
     Player::new(case, client, Target::StandIn(outbox), log).play().await
 }
 
-/// The deliveries to `handle` and to `audit` during a drain.
+/// The deliveries during a drain: to `handle` and the batch handler, and to `audit`.
 #[derive(Clone, Default)]
 struct Log(Arc<Mutex<[Vec<String>; 2]>>);
 
@@ -202,6 +209,12 @@ async fn handle(Raw(payload): Raw, ctx: Ctx, State(log): State<Log>) -> Result<R
         "tomorrow" => {
             jobs.publish_with(&value, PublishOptions::new().delay(HOUR).delay_key(&value)).await?;
         }
+        "import" => {
+            for row in ["a", "b"] {
+                let options = PublishOptions::new().ordering_key("import");
+                ctx.client().queue::<Rows>().publish_with(&row.to_owned(), options).await?;
+            }
+        }
         _ if value == "loop" || value.starts_with("then-") => {
             jobs.publish(&value.replacen("then-", "", 1)).await?;
         }
@@ -215,6 +228,33 @@ async fn audit(Raw(payload): Raw, State(log): State<Log>) -> Result<(), Failure>
     let value = decode(&payload);
     log.entries()[1].push(value.clone());
     if value == "fail" { Err(Failure::retry("no invoice")) } else { Ok(()) }
+}
+
+#[qwerq::consumer("rows", batch = 3, batch_wait = "1h")]
+async fn insert(rows: Batch<Raw>, State(log): State<Log>) -> Result<(), Failure> {
+    handle_rows(&rows, &log)
+}
+
+#[qwerq::consumer("rows", batch = 3, batch_wait = "1h", key_runs)]
+async fn insert_runs(rows: Batch<Raw>, State(log): State<Log>) -> Result<(), Failure> {
+    handle_rows(&rows, &log)
+}
+
+fn handle_rows(rows: &Batch<Raw>, log: &Log) -> Result<(), Failure> {
+    let mut entries = Vec::new();
+    let mut result = Ok(());
+    for row in rows {
+        let value = decode(&row.body.0);
+        entries.push(format!("{value}#{}", row.ctx().attempt()));
+        match value.as_str() {
+            "fail" => result = Err(Failure::retry("no invoice")),
+            "reject" => row.fail(Failure::reject("no customer")),
+            "snooze" => row.fail(Failure::snooze(HOUR)),
+            _ => {}
+        }
+    }
+    log.entries()[0].push(format!("[{}]", entries.join(" ")));
+    result
 }
 
 enum Target {
@@ -267,6 +307,7 @@ impl<'a> Player<'a> {
     async fn step(&mut self, step: &Value) -> Result<String, Error> {
         let queue: Queue<String> = match text(step, "queue") {
             "inbox" => self.client.queue::<Inbox>(),
+            "rows" => self.client.queue::<Rows>(),
             "jobs.dlq" => self.client.queue::<DeadJobs>(),
             _ => self.client.queue::<Jobs>(),
         };
@@ -359,6 +400,11 @@ impl<'a> Player<'a> {
         let mut app = app.state(self.log.clone()).worker(handle);
         if self.case["audit"] == true {
             app = app.worker(audit);
+        }
+        match text(self.case, "batches") {
+            "plain" => app = app.worker(insert),
+            "key_runs" => app = app.worker(insert_runs),
+            _ => {}
         }
         let (ready, is_ready) = oneshot::channel();
         let app = app.on_ready(move || ready.send(()).expect("the test waits"));

@@ -168,6 +168,7 @@ pub struct Watch {
 }
 
 impl Watch {
+    /// Starts the command. Its standard error goes to the project's `watch.log`.
     pub fn start(project: &Project, broker: &str) -> Watch {
         let mut command = Command::new(binary());
         command
@@ -175,11 +176,9 @@ impl Watch {
             .current_dir(project.folder.path())
             .env("QWERQ_BROKER", broker)
             .env_remove("QWERQ_AUTH_TOKEN");
-        let mut child = command
-            .stdout(Stdio::piped())
-            .stderr(Stdio::null())
-            .spawn()
-            .expect("the binary starts");
+        let log = std::fs::File::create(project.path("watch.log")).expect("the folder is writable");
+        let mut child =
+            command.stdout(Stdio::piped()).stderr(log).spawn().expect("the binary starts");
         let stdout = TimeoutReader::new(
             "`gen --watch` says more",
             child.stdout.take().expect("stdout is piped"),

@@ -156,6 +156,9 @@ func answerCode(err error) string {
 	}
 	var failed *qwerq.Error
 	if !errors.As(err, &failed) {
+		if errors.Is(err, qwerq.ErrInvalidArgument) && !errors.Is(err, context.DeadlineExceeded) {
+			return qwerq.ErrInvalidArgument.String()
+		}
 		return ""
 	}
 

@@ -180,6 +180,7 @@ func TestOnlyAFaultFailsTheSpanOfAResponder(t *testing.T) {
 		fmt.Errorf("wallet 7: %w", qwerq.ErrNotFound):     "not-found",
 		qwerq.FailWith("frozen", "call us", nil):          "frozen",
 		qwerq.Fail(qwerq.ErrInvalidArgument, "no wallet"): "invalid-argument",
+		fmt.Errorf("id: %w", qwerq.ErrInvalidArgument):    "invalid-argument",
 		qwerq.AppCode("overloaded"):                       "",
 		errors.New("the database is down"):                "",
 		relayed:                                           "",

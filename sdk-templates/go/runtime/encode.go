@@ -4,6 +4,8 @@ package qwerq
 
 import (
 	"fmt"
+	"maps"
+	"strconv"
 	"unicode/utf8"
 
 	"google.golang.org/protobuf/proto"
@@ -26,6 +28,24 @@ func encode(message proto.Message) ([]byte, error) {
 		}
 	}
 	return payload, err
+}
+
+// atIndex adds the position of an invalid message to its error, unless it is the only message.
+func atIndex(err error, index, count int) error {
+	if count == 1 {
+		return err
+	}
+	position := fmt.Sprintf("(message %d of %d)", index+1, count)
+	refused, ok := err.(*Error)
+	if !ok {
+		return fmt.Errorf("%w %s", err, position)
+	}
+
+	located := *refused
+	located.Message += " " + position
+	located.Details = map[string]string{"index": strconv.Itoa(index)}
+	maps.Copy(located.Details, refused.Details)
+	return &located
 }
 
 // findField calls inspect on a message and on all messages nested in it, until inspect returns a

@@ -42,7 +42,7 @@ func (o QueueOutbox[M]) PublishAll(ctx context.Context, tx Transaction, messages
 	for place, message := range messages {
 		payload, err := encode(message)
 		if err != nil {
-			return nil, err
+			return nil, atIndex(err, place, len(messages))
 		}
 		if rows[place], ids[place], err = newOutboxRow(o.contract, payload, optionsOf(options, place)); err != nil {
 			return nil, err

@@ -130,7 +130,7 @@ func encodeAll[M proto.Message](messages []M, options []PublishOption) ([]Outgoi
 	for i, message := range messages {
 		payload, err := encode(message)
 		if err != nil {
-			return nil, err
+			return nil, atIndex(err, i, len(messages))
 		}
 		outgoing[i] = Outgoing{payload, optionsOf(options, i)}
 	}

@@ -61,6 +61,10 @@ type consumer struct {
 	serves       bool
 	// How many published messages it holds, and how many dispatch gives it at most.
 	held, capacity int
+	// The options of a batch handler, and the newest run of each ordering key.
+	batchSize int
+	keyRuns   bool
+	runs      map[string]*keyRun
 }
 
 // given is a message leased to a consumer.
@@ -71,6 +75,8 @@ type given struct {
 	stored     *stored // nil: the test has delivered it
 	consumer   *consumer
 	isLast     bool // whether a failure ends the stored message
+	// Whether its batch may still be waiting for more messages.
+	awaitsBatch bool
 }
 
 // call is a call awaiting its reply.
@@ -107,7 +113,8 @@ type Message struct {
 	// Parts holds the outcomes of the parts that the message waited for, if any.
 	Parts *PartCounts
 
-	id []byte
+	id  []byte
+	run *keyRun
 }
 
 // PartCounts holds the outcomes of a fan-in's parts at the time the waiting message became due.
@@ -386,6 +393,12 @@ func (m *Message) encode(lease, seq uint64, payload []byte) []byte {
 	}
 	encoded = bytes(encoded, 13, []byte(m.DelayKey))
 	encoded = bytes(encoded, 15, payload)
+	if m.run != nil {
+		if m.run.lastSeq != nil {
+			encoded = present(encoded, 18, *m.run.lastSeq)
+		}
+		m.run.lastSeq = &seq
+	}
 	return flag(encoded, 16, m.LastAttempt)
 }
 
@@ -410,9 +423,13 @@ func (b *Broker) settle(lease uint64, handled Handled) bool {
 	delete(b.given, lease)
 	handled.Progress = holder.progress
 	holder.settled <- handled
-	if holder.stored != nil {
+	if s := holder.stored; s != nil {
 		holder.consumer.held--
-		holder.stored.settled(handled, holder.isLast)
+		if s.run != nil {
+			s.run.settle(s, outcome{handled, holder.isLast})
+		} else {
+			s.settled(handled, holder.isLast)
+		}
 	}
 	return true
 }

@@ -212,6 +212,7 @@ func (c *connection) receive(op byte, request uint32, m fields) {
 		}
 		b.consumers = append(b.consumers, &consumer{
 			connection: c, subscription: m.number(1), queue: queue, group: group, serves: m.number(9) == 1, capacity: int(capacity),
+			batchSize: int(m.number(21)), keyRuns: m.number(21) != 0 && m.number(22) != 0, runs: map[string]*keyRun{},
 		})
 		b.change()
 		c.send(opConsumeAck, request, ack)

@@ -23,9 +23,16 @@ func (b *Broker) dispatch() {
 		}
 		var batch []*stored
 		for c.held+len(batch) < c.capacity {
-			s := b.nextReady(c.queue, c.group)
-			if s == nil || isDraining && !d.admits(s) {
-				break
+			// A key run counts as one delivery of the drain.
+			s := b.nextInRun(c)
+			if s == nil {
+				s = b.nextReady(c.queue, c.group)
+				if s == nil || isDraining && !d.admits(s) {
+					break
+				}
+			}
+			if b.realistic && c.keyRuns && s.OrderingKey != "" {
+				c.joinRun(s, c.held+len(batch))
 			}
 			s.state = inFlight
 			batch = append(batch, s)
@@ -33,6 +40,7 @@ func (b *Broker) dispatch() {
 		b.lease(c, batch)
 	}
 	if isDraining {
+		b.startBatches()
 		b.endIfIdle(d)
 	}
 }

@@ -113,6 +113,9 @@ func (b *Broker) DrainLimit(deliveries int) *Broker {
 // Retries run at once. Delayed, snoozed and paused messages stay, and so do those of queues without
 // a consumer. The error is a [*DrainError] if a job has failed permanently, or if the work exceeds
 // the [Broker.DrainLimit].
+//
+// After [Broker.Realistic], a batch does not wait for its time limit, and has key runs if its
+// handler asks for them.
 func (b *Broker) Drain(ctx context.Context, workers ...*qwerq.Worker) error {
 	errs := map[attemptKey]error{}
 	observe := func(id qwerq.MessageID, reason string, err error) {

@@ -47,6 +47,8 @@ type stored struct {
 	failure    string   // why it has failed permanently, as the reason of a dead letter
 	isReported bool     // whether a drain has returned that failure
 	reportedTo []string // the groups whose dead letter handlers have a copy
+	run        *keyRun  // while it is in flight in one
+	isIsolated bool     // whether it has failed in a key run, and so shares no other one
 	// Its state in each group other than the queue's first. Only these have a group.
 	copies []*stored
 	group  string
@@ -105,6 +107,7 @@ func (b *Broker) lease(to *consumer, batch []*stored) {
 	}
 	for i, holder := range b.hand(to, messages, payloads) {
 		holder.stored, holder.consumer, holder.isLast = batch[i], to, messages[i].LastAttempt
+		holder.awaitsBatch = b.realistic && to.batchSize > 0
 		batch[i].holder, batch[i].state = holder, inFlight
 	}
 	to.held += len(batch)
@@ -113,7 +116,7 @@ func (b *Broker) lease(to *consumer, batch []*stored) {
 func (s *stored) message() Message {
 	m := Message{
 		Headers: s.Headers, OrderingKey: s.OrderingKey, Attempt: s.attempt, PublishedAt: s.publishedAt, Lane: s.Lane, Priority: s.Priority,
-		DelayKey: s.DelayKey, id: s.id,
+		DelayKey: s.DelayKey, id: s.id, run: s.run,
 	}
 	if s.Parts != nil {
 		m.Parts = &PartCounts{Missing: *s.Parts - len(s.ended)}

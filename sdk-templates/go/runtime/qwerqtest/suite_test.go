@@ -32,10 +32,13 @@ const (
 type suiteCase struct {
 	Config   string
 	Audit    bool
+	Batches  string
 	TestOnly bool     `json:"test_only"`
 	OptIn    []string `json:"opt_in"`
 	Differs  []string
 	Steps    []json.RawMessage
+
+	batchWait time.Duration
 }
 
 type suiteStep struct {
@@ -72,6 +75,7 @@ func TestSuite(t *testing.T) {
 				return playCase(t, &c, fake.Address(), fake.DrainLimit(drainLimit))
 			}
 
+			c.batchWait = time.Hour
 			if !c.TestOnly {
 				if err := playCase(t, &c, startBroker(t, config), nil); err != nil {
 					t.Error("real broker:", err)
@@ -80,6 +84,8 @@ func TestSuite(t *testing.T) {
 			if err := onFake(qwerqtest.NewBroker(t).Config(config)); err != nil {
 				t.Error("realistic test broker:", err)
 			}
+			// By default, a test broker lets a partial batch wait for its time limit.
+			c.batchWait = 10 * time.Millisecond
 			if err := onFake(qwerqtest.NewBroker(t)); (err != nil) != slices.Contains(c.OptIn, "go") {
 				t.Error("default test broker:", err)
 			}
@@ -111,6 +117,13 @@ func playCase(t *testing.T, c *suiteCase, address string, fake *qwerqtest.Broker
 	p.worker.Handlers = []qwerq.Handler{p.queue("jobs").ProcessHandler(p.handle)}
 	if c.Audit {
 		p.worker.Handlers = append(p.worker.Handlers, p.queue("jobs").Handler(p.audit, qwerq.Group("audit")))
+	}
+	if c.Batches != "" {
+		options := []qwerq.ConsumeOption{qwerq.Batch(3, c.batchWait)}
+		if c.Batches == "key_runs" {
+			options = append(options, qwerq.KeyRuns())
+		}
+		p.worker.Handlers = append(p.worker.Handlers, p.queue("rows").BatchHandler(p.insert, options...))
 	}
 
 	for _, raw := range c.Steps {
@@ -160,8 +173,34 @@ func (p *player) handle(ctx context.Context, m *qwerq.Message[*text]) (result *t
 		_, err = p.queue("jobs").Publish(ctx, wrapperspb.String(strings.TrimPrefix(value, "then-")))
 	case value == "tomorrow":
 		_, err = p.queue("jobs").Publish(ctx, m.Body, qwerq.Delay(time.Hour), qwerq.DelayKey(value))
+	case value == "import":
+		for _, row := range []string{"a", "b"} {
+			if _, err := p.queue("rows").Publish(ctx, wrapperspb.String(row), qwerq.OrderingKey("import")); err != nil {
+				return nil, err
+			}
+		}
 	}
 	return wrapperspb.String("did " + value), err
+}
+
+func (p *player) insert(_ context.Context, rows []*qwerq.Message[*text]) (err error) {
+	var entries []string
+	for _, row := range rows {
+		entries = append(entries, fmt.Sprintf("%s#%d", row.Body.Value, row.Attempt))
+	}
+	p.record(&p.handled, "["+strings.Join(entries, " ")+"]")
+
+	for _, row := range rows {
+		switch row.Body.Value {
+		case "fail":
+			err = errors.New("no invoice")
+		case "reject":
+			err = cmp.Or(err, row.Reject("no customer"))
+		case "snooze":
+			err = cmp.Or(err, row.Snooze(time.Hour))
+		}
+	}
+	return err
 }
 
 func (p *player) audit(_ context.Context, m *qwerq.Message[*text]) error {

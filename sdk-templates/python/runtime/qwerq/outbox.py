@@ -17,11 +17,11 @@ from .contract import (
     MessageType,
     encode_message,
 )
-from .errors import QwerqError, invalid
+from .errors import invalid
 from .message_id import MessageId
 from .outbox_row import row_of
 from .publish import PublishOptions
-from .publisher import with_places
+from .publisher import encode_all
 from .queue import BatchItem
 from .transaction import execute, execute_async
 
@@ -129,19 +129,12 @@ def _rows(
     """The statement's parameter, and the ids of its messages."""
     rows: list[dict[str, object]] = []
     ids: list[MessageId] = []
-    for item in with_places(messages, shared):
-        if isinstance(item, QwerqError):
-            raise item
-        message, options = item
+
+    def encode(message: M) -> bytes:
+        return encode_message(contract.message, message)
+
+    for payload, options in encode_all(messages, shared, encode):
         own = options.get("id")
         ids.append(MessageId.random() if own is None else MessageId.of(own))
-        rows.append(
-            row_of(
-                contract.queue,
-                contract.fingerprint,
-                ids[-1],
-                encode_message(contract.message, message),
-                options,
-            )
-        )
+        rows.append(row_of(contract.queue, contract.fingerprint, ids[-1], payload, options))
     return json.dumps(rows, ensure_ascii=False, separators=(",", ":")), ids

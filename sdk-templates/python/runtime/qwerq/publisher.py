@@ -6,7 +6,7 @@ See `publish_batch` for buffering and `publish` for encoding.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Iterable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 from weakref import WeakValueDictionary
 
@@ -17,6 +17,7 @@ from .errors import (
     ClosedError,
     DisconnectedError,
     QwerqError,
+    RefusedError,
     UnconfirmedError,
     copy_to_raise,
     invalid,
@@ -477,3 +478,33 @@ def with_places(
         else:
             body = one
             yield body, options
+
+
+def encode_all(
+    messages: Iterable[M | tuple[M, PublishOptions]],
+    shared: PublishOptions,
+    encode: Callable[[M], bytes],
+) -> list[Outgoing]:
+    """Encodes a batch that is sent whole or not at all. An error names its message's position."""
+    items = list(with_places(messages, shared))
+    outgoing: list[Outgoing] = []
+    for index, item in enumerate(items):
+        if isinstance(item, QwerqError):
+            raise copy_to_raise(item)
+        try:
+            outgoing.append((encode(item[0]), item[1]))
+        except (RefusedError, TypeError) as error:
+            if len(items) > 1:
+                _add_position(error, index, len(items))
+            raise
+    return outgoing
+
+
+def _add_position(error: RefusedError | TypeError, index: int, count: int) -> None:
+    position = f" (message {index + 1} of {count})"
+    if isinstance(error, RefusedError):
+        error.message += position
+        error.details = {**error.details, "index": str(index)}
+        error.args = (error.message,)
+    else:
+        error.args = (f"{error}{position}",)

@@ -35,7 +35,7 @@ from .parts import Part, Parts
 from .process_inline import runs_inline
 from .publish import NO_OPTIONS, Published, PublishedParts, PublishOptions
 from .publish_batch import Receipt
-from .publisher import Outgoing, all_of, with_places
+from .publisher import Outgoing, all_of, encode_all, with_places
 from .report import warn_once
 from .request import Request
 from .results import Around, ResultWriter, ignoring, returning
@@ -248,7 +248,7 @@ class BaseQueue(Generic[T, Group, Body, Records]):
         They must fit in one frame. Raises the error of the message that caused the refusal.
         """
         return await self._client._publisher.publish_atomic(
-            self.name, self._fingerprint, self._outgoing(messages, options)
+            self.name, self._fingerprint, self._encode_all(messages, options)
         )
 
     @watched
@@ -291,12 +291,8 @@ class BaseQueue(Generic[T, Group, Body, Records]):
             name for name in ("delay", "deliver_at", "parts") if options.get(name) is not None
         ]:
             raise TypeError(f"`publish_parts` sets `{wrong[0]}` by itself; leave it out")
-        outgoing: list[Outgoing] = []
         # A part that cannot be written ends the call before a message waits for it.
-        for one in self._outgoing(messages, NO_OPTIONS):
-            if isinstance(one, QwerqError):
-                raise copy_to_raise(one)
-            outgoing.append(one)
+        outgoing = self._encode_all(messages, NO_OPTIONS)
         options["delay"], options["parts"] = (
             deadline,
             Parts(len(outgoing), group or "", require_success),
@@ -322,6 +318,17 @@ class BaseQueue(Generic[T, Group, Body, Records]):
             waiting,
             all_of(await publisher.publish_batch(self.name, self._fingerprint, named, timeout)),
         )
+
+    def _encode_all(
+        self, messages: Iterable[BatchItem[T]], options: PublishOptions
+    ) -> list[Outgoing]:
+        def encode(message: T) -> bytes:
+            try:
+                return self._encode(message)
+            except TypeError as error:
+                raise invalid(str(error)) from None
+
+        return encode_all(messages, options, encode)
 
     def _outgoing(
         self, messages: Iterable[BatchItem[T]], options: PublishOptions

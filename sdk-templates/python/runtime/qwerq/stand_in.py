@@ -8,7 +8,7 @@ from asyncio import Future
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from contextvars import ContextVar
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from time import time
 from types import TracebackType
 from typing import Any
@@ -37,6 +37,7 @@ from .stand_in_management import Management
 from .stand_in_messages import Kept, Messages, Sent
 from .stand_in_options import DeclaredOptions
 from .stand_in_outbox import OutboxRows
+from .stand_in_runs import KeyRun
 from .stand_in_state import UnderTest
 from .value_rules import check_message, check_payload
 from .varint import write
@@ -61,6 +62,8 @@ class _Consumer:
     request: wire.Consume
     held: int = 0
     """The number of unsettled messages that a drain has delivered to it."""
+    runs: dict[str, KeyRun] = field(default_factory=dict[str, KeyRun])
+    """The newest run of each ordering key."""
 
     @property
     def group(self) -> str:
@@ -76,12 +79,20 @@ class _Consumer:
             else request.prefetch or _PREFETCH_DEFAULT
         )
 
+    def run_of(self, kept: Kept) -> KeyRun:
+        """Returns the open run of a message's key, or begins one that ends with the next batch."""
+        run = self.runs.get(kept.sent.ordering_key)
+        if run is None or not run.is_open:
+            size = self.request.batch_size
+            run = KeyRun(1 if kept.is_isolated else size - self.held % size)
+            self.runs[kept.sent.ordering_key] = run
+        return run
+
     def send(self, deliveries: Sequence[bytes]) -> None:
-        """Sends encoded deliveries in one frame."""
-        if deliveries:
-            messages = b"".join(_field(2, delivered) for delivered in deliveries)
-            subscription = b"\x08" + write(self.request.subscription)
-            self.transport.say(opcode.MESSAGE, None, subscription + messages)
+        """Sends encoded deliveries in one frame. A frame without any ends the wait of a batch."""
+        messages = b"".join(_field(2, delivered) for delivered in deliveries)
+        subscription = b"\x08" + write(self.request.subscription)
+        self.transport.say(opcode.MESSAGE, None, subscription + messages)
 
 
 @dataclass
@@ -96,6 +107,11 @@ class _Lent:
     """Whether a failure ends the message."""
     consumer: _Consumer | None = None
     """Its consumer, if a drain has delivered it."""
+    run: KeyRun | None = None
+    follows: int | None = None
+    """The sequence number of the previous message in its key run."""
+    awaits_batch: bool = False
+    """Whether its batch may still be waiting for more messages."""
 
 
 @dataclass
@@ -215,7 +231,8 @@ class StandIn:
 
         The workers run on this broker for the duration of the call, whatever their address.
         Retries run at once. Delayed, snoozed and paused messages stay, and so do those of queues
-        without a consumer.
+        without a consumer. With `realistic`, a batch does not wait for its time limit, and has key
+        runs if its handler asks for them.
 
         Raises `DrainError` if a job fails permanently, or after `limit` more deliveries than there
         were messages waiting.
@@ -361,6 +378,7 @@ class StandIn:
                 + _field(13, sent.delay_key.encode()),
                 _field(15, sent.payload),
                 write(16 << 3) + write(is_last),
+                b"" if lent.follows is None else write(18 << 3) + write(lent.follows),
             )
         )
 
@@ -397,8 +415,8 @@ class StandIn:
     def _send(self, queue: str) -> None:
         """Sends the messages of `deliver` to the queue's newest consumer."""
         consumers = [one for one in self._consumers if one.request.queue == queue]
-        if consumers:
-            consumers[-1].send(self._waiting.pop(queue, ()))
+        if consumers and queue in self._waiting:
+            consumers[-1].send(self._waiting.pop(queue))
 
     def _dispatch(self) -> None:
         """During a drain, fills every consumer, and ends the drain if nothing is in flight."""
@@ -407,28 +425,58 @@ class StandIn:
             return
         self._messages.report_dead_letters()
         for consumer in self._consumers:
-            queue = consumer.request.queue
             deliveries: list[bytes] = []
             while consumer.request.role == wire.ROLE_CONSUME and consumer.has_room:
-                kept = self._messages.next_ready(queue, consumer.group)
-                if kept is None or not drain.admits(kept):
+                kept = self._next_for(consumer, drain)
+                if kept is None:
                     break
-                is_last = self._messages.options.is_last_attempt(
-                    queue, consumer.group, kept.attempt
-                )
-                lent = self._lend(kept, is_last_attempt=is_last)
-                lent.consumer = consumer
-                consumer.held += 1
-                deliveries.append(
-                    self._encode(lent, kept.sent, kept.headers(), kept.attempt, is_last)
-                )
-            consumer.send(deliveries)
+                deliveries.append(self._lend_to(consumer, kept))
+            if deliveries:
+                consumer.send(deliveries)
         # Messages that a handler has submitted follow its ack, in the same write.
         drain.idle.get_loop().call_soon(self._end_if_idle, drain)
 
+    def _next_for(self, consumer: _Consumer, drain: Drain) -> Kept | None:
+        """Returns the consumer's next message. A key run counts as one delivery of the drain."""
+        queue, group = consumer.request.queue, consumer.group
+        open_keys = {key for key, run in consumer.runs.items() if run.is_open}
+        if (kept := self._messages.next_in_run(queue, group, open_keys)) is not None:
+            return kept
+        kept = self._messages.next_ready(queue, group)
+        return kept if kept is not None and drain.admits(kept) else None
+
+    def _lend_to(self, consumer: _Consumer, kept: Kept) -> bytes:
+        """Leases a message during a drain, and returns the encoded delivery."""
+        request = consumer.request
+        is_last = self._messages.options.is_last_attempt(
+            request.queue, consumer.group, kept.attempt
+        )
+        lent = self._lend(kept, is_last_attempt=is_last)
+        lent.consumer = consumer
+        lent.awaits_batch = self._is_realistic and request.batch_size > 0
+        if lent.awaits_batch and request.key_runs and kept.sent.ordering_key:
+            lent.run = consumer.run_of(kept)
+            lent.follows = lent.run.add(kept)
+        consumer.held += 1
+        return self._encode(lent, kept.sent, kept.headers(), kept.attempt, is_last)
+
     def _end_if_idle(self, drain: Drain) -> None:
-        if not drain.idle.done() and not any(consumer.held for consumer in self._consumers):
+        if drain.idle.done():
+            return
+        if any(consumer.held for consumer in self._consumers):
+            self._start_batches()
+        else:
             drain.idle.set_result(None)
+
+    def _start_batches(self) -> None:
+        """Ends the wait of partial batches once no other handler can add to them."""
+        if any(lent.consumer is not None and not lent.awaits_batch for lent in self._lent.values()):
+            return
+        for lent in self._lent.values():
+            lent.awaits_batch = False
+        for consumer in self._consumers:
+            if consumer.held:
+                consumer.send(())
 
     def _disconnected(self, transport: _Transport) -> None:
         self._consumers = [one for one in self._consumers if one.transport is not transport]
@@ -558,7 +606,9 @@ class StandIn:
         if lent is None or lent.outcome.done():
             return
         lent.outcome.set_result(outcome_of(action, progress=lent.reports))
-        if lent.kept is not None:
+        if lent.kept is not None and lent.run is not None:
+            lent.run.settle(lent.kept, lent.outcome.result(), lent.is_last_attempt)
+        elif lent.kept is not None:
             lent.kept.settle(lent.outcome.result(), lent.is_last_attempt)
             lent.kept.is_reported = lent.consumer is None
         if lent.consumer is not None:

@@ -74,6 +74,13 @@ class Kept:
     """Why it has failed permanently, as the reason of a dead letter."""
     is_reported: bool = False
     """Whether the test knows of that failure, so that a drain does not report it."""
+    is_isolated: bool = False
+    """Whether it has failed in a key run, and so shares no other one."""
+
+    @property
+    def is_unsettled(self) -> bool:
+        """Whether it is due and has not ended."""
+        return self.state in _UNSETTLED
 
     @property
     def error(self) -> str:
@@ -229,6 +236,19 @@ class Messages:
             if is_better and kept.state in _READY and not self._is_paused(kept.sent, group):
                 best = kept
         return best
+
+    def next_in_run(self, queue: str, group: str, keys: set[str]) -> Kept | None:
+        """Returns a message that may follow the in-flight ones of one of these ordering keys."""
+        keys = set(keys)
+        for kept in self._in_group(queue, group) if keys else ():
+            key = kept.sent.ordering_key
+            if key not in keys or not kept.is_unsettled or kept.state == "in-flight":
+                continue
+            is_ready = kept.state == "waiting" and not self._is_paused(kept.sent, group)
+            if is_ready and not kept.is_isolated:
+                return kept
+            keys.remove(key)
+        return None
 
     def backlog(self, queue: str, group: str) -> int:
         """Counts the due messages that the group has not settled."""

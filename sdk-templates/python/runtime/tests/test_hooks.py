@@ -212,6 +212,32 @@ def test_a_handler_joins_the_publishers_trace(run: Run) -> None:
     assert process.attributes["error.type"] == "Reject"
 
 
+def test_a_batch_links_to_the_spans_of_its_publishers(run: Run) -> None:
+    sdk = pytest.importorskip("opentelemetry.sdk.trace")
+    export = pytest.importorskip("opentelemetry.sdk.trace.export")
+    memory = pytest.importorskip("opentelemetry.sdk.trace.export.in_memory_span_exporter")
+    from qwerq.otel import OpenTelemetry
+
+    exporter = memory.InMemorySpanExporter()
+    provider = sdk.TracerProvider()
+    provider.add_span_processor(export.SimpleSpanProcessor(exporter))
+    hook = OpenTelemetry(tracer_provider=provider)
+
+    async def main() -> None:
+        async with testing.StandIn(hooks=[hook], realistic=True) as broker:
+            await broker.client.queue("notes").publish_all([b"a", b"b"])
+            worker = qwerq.Worker(broker.client)
+            worker.batch_handler("notes")(lambda _: None)
+            await broker.drain(worker)
+
+    run(main())
+    *sends, process = exporter.get_finished_spans()
+    assert [link.context.span_id for link in process.links] == [
+        send.context.span_id for send in sends
+    ]
+    assert (process.parent, process.attributes["messaging.batch.message_count"]) == (None, 2)
+
+
 @pytest.mark.parametrize(
     ("error", "answer"),
     [

@@ -87,6 +87,12 @@ class Player:
         self.worker.process(contract("jobs"))(self.handle)
         if case.get("audit"):
             self.worker.handler(contract("jobs"), group="audit")(self.audit)
+        if "batches" in case:
+            key_runs = case["batches"] == "key_runs"
+            # By default, a test broker lets a partial batch wait for its time limit.
+            wait = HOUR if stand_in is None or stand_in._is_realistic else 0.01
+            rows = self.worker.batch_handler(contract("rows"), size=3, wait=wait, key_runs=key_runs)
+            rows(self.insert)
 
     async def handle(self, message: qwerq.Message[StringValue]) -> StringValue:
         text = message.body.value
@@ -107,7 +113,22 @@ class Player:
             await self.jobs.publish(StringValue(value=text.removeprefix("then-")))
         if text == "tomorrow":
             await self.jobs.publish(message.body, delay=HOUR, delay_key=text)
+        if text == "import":
+            for row in "ab":
+                rows = self.client.queue(contract("rows"))
+                await rows.publish(StringValue(value=row), ordering_key="import")
         return StringValue(value=f"did {text}")
+
+    async def insert(self, rows: list[qwerq.Message[StringValue]]) -> None:
+        entries = [f"{row.body.value}#{row.attempt}" for row in rows]
+        self.handled.append(f"[{' '.join(entries)}]")
+        for row in rows:
+            if row.body.value == "reject":
+                row.reject("no customer")
+            elif row.body.value == "snooze":
+                row.snooze(HOUR)
+        if any(row.body.value == "fail" for row in rows):
+            raise RuntimeError("no invoice")
 
     async def audit(self, message: qwerq.Message[StringValue]) -> None:
         self.audited.append(message.body.value)

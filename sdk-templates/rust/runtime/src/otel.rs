@@ -7,7 +7,7 @@ use opentelemetry::context::FutureExt;
 use opentelemetry::global::{self, BoxedTracer};
 use opentelemetry::metrics::{Counter, Histogram};
 use opentelemetry::propagation::{Extractor, Injector, TextMapPropagator};
-use opentelemetry::trace::{SpanKind, Status, TraceContextExt, Tracer};
+use opentelemetry::trace::{Link, SpanKind, Status, TraceContextExt, Tracer};
 use opentelemetry::{Context, KeyValue};
 use opentelemetry_sdk::propagation::TraceContextPropagator;
 use qwerq_proto::{APPLICATION_ERROR, Class, ErrorCode, wire};
@@ -35,6 +35,7 @@ use crate::worker::ctx::Ctx;
 ///
 /// Creates a `send QUEUE` span for each publish and a `process QUEUE` span for each handler
 /// attempt. The `traceparent` header makes the latter a child of the former, even across processes.
+/// The span of a batch of several messages starts a trace, and links to their `send` spans.
 /// Messages that a handler publishes join the same trace. A request/reply call has the spans
 /// `call QUEUE` and `serve QUEUE`. An application error, such as `not-found`, does not mark the
 /// latter as failed.
@@ -68,6 +69,23 @@ impl OpenTelemetry {
             send_time: histogram("messaging.client.operation.duration"),
             process_time: histogram("messaging.process.duration"),
         }
+    }
+
+    /// Returns the context in which a message was published.
+    fn sender(&self, message: &Ctx) -> Context {
+        self.propagator.extract_with_context(&Context::new(), &Incoming(message.headers()))
+    }
+
+    /// Returns a link to the `send` span of each message that has one.
+    fn links(&self, messages: &[Ctx]) -> Vec<Link> {
+        let mut links = Vec::new();
+        for message in messages {
+            let sender = self.sender(message).span().span_context().clone();
+            if sender.is_valid() {
+                links.push(Link::new(sender, vec![message_id(message.id())], 0));
+            }
+        }
+        links
     }
 }
 
@@ -111,17 +129,24 @@ impl Hooks for OpenTelemetry {
             facts.push(KeyValue::new("messaging.consumer.group.name", ctx.group().to_owned()));
         }
 
-        let sender =
-            self.propagator.extract_with_context(&Context::new(), &Incoming(ctx.headers()));
+        let mut attributes = facts.clone();
+        let (parent, links) = if let [message] = ctx.messages() {
+            attributes.push(message_id(message.id()));
+            attributes.push(KeyValue::new("qwerq.attempt", i64::from(message.attempt())));
+            (self.sender(message), Vec::new())
+        } else {
+            let count = i64::try_from(ctx.messages().len()).unwrap_or(i64::MAX);
+            attributes.push(KeyValue::new("messaging.batch.message_count", count));
+            (Context::new(), self.links(ctx.messages()))
+        };
         let span = self
             .tracer
             .span_builder(format!("process {}", ctx.queue()))
-            .with_kind(SpanKind::Consumer);
-        let more = [message_id(ctx.id()), KeyValue::new("qwerq.attempt", i64::from(ctx.attempt()))];
-        let span = span
-            .with_attributes(facts.iter().cloned().chain(more))
-            .start_with_context(&self.tracer, &sender);
-        let context = sender.with_span(span);
+            .with_kind(SpanKind::Consumer)
+            .with_attributes(attributes)
+            .with_links(links)
+            .start_with_context(&self.tracer, &parent);
+        let context = parent.with_span(span);
         Box::pin(async move {
             let result = next.run().with_context(context.clone()).await;
             let span = context.span();

@@ -4,10 +4,13 @@
 
 use std::collections::BTreeMap;
 use std::future::pending;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use qwerq::proto::{Opcode, wire};
+use qwerq::testing::{self, StandIn};
 use qwerq::worker::Batch;
-use qwerq::{App, Failure, Settlement, testing};
+use qwerq::{App, Ctx, Failure, Message, Raw, Settlement, State};
 
 use crate::shop::{Order, order};
 use crate::support::{Peer, bytes_of, connected, delivered, seqs};
@@ -105,4 +108,57 @@ async fn a_test_worker_delivers_batches_of_one() {
     assert_eq!(worker.send(&order("a")).await.settlement, Settlement::Ack);
     let rejected = Settlement::Reject { reason: "bad row".to_owned() };
     assert_eq!(worker.send(&order("bad")).await.settlement, rejected);
+}
+
+/// The order ids of each batch that `record` has received.
+#[derive(Clone, Default)]
+struct Seen(Arc<Mutex<Vec<Vec<String>>>>);
+
+#[qwerq::consumer(
+    "orders.created",
+    group = "billing",
+    batch = 4,
+    batch_wait = "1h",
+    key_runs,
+    schema = "tests/contracts"
+)]
+async fn record(orders: Batch<Order>, State(seen): State<Seen>) -> Result<(), Failure> {
+    seen.0.lock().unwrap().push(orders.iter().map(|order| order.body.id.clone()).collect());
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_drain_redelivers_the_run_behind_an_undecodable_message() {
+    let seen = Seen::default();
+    let stand_in = StandIn::new().realistic().on_demand();
+    let (client, outbox) =
+        stand_in.worker(testing::worker(record).state(seen.clone())).connect().await;
+    for payload in [bytes_of(&order("a")), "\u{1}".into(), bytes_of(&order("c"))] {
+        let message = Message::new(payload).ordering_key("ada");
+        client.publish("orders.created", message).await.unwrap();
+    }
+
+    assert_eq!(outbox.drain().await.unwrap_err().failures.len(), 1);
+    assert_eq!(*seen.0.lock().unwrap(), [["a"], ["c"]]);
+}
+
+#[qwerq::consumer("imports")]
+async fn import(_file: Raw, ctx: Ctx) -> Result<(), Failure> {
+    let client = ctx.client();
+    client.publish("orders.created", Message::new(bytes_of(&order("a")))).await?;
+    let last = client.publish("orders.created", Message::new(bytes_of(&order("b")))).await?;
+    client.queue::<Order>().wait(last.id, Duration::from_secs(60), None).await?;
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_drain_starts_a_batch_for_which_another_handler_waits() {
+    let seen = Seen::default();
+    let stand_in = StandIn::new().realistic().on_demand().worker(testing::worker(import));
+    let (client, outbox) =
+        stand_in.worker(testing::worker(record).state(seen.clone())).connect().await;
+    client.publish("imports", Message::new("file")).await.unwrap();
+
+    outbox.drain().await.unwrap();
+    assert_eq!(*seen.0.lock().unwrap(), [["a", "b"]]);
 }

@@ -10,12 +10,13 @@ use crate::support::{Peer, broker, bytes_of, connect, delivered, message};
 use opentelemetry::Context;
 use opentelemetry::context::FutureExt;
 use opentelemetry::global;
-use opentelemetry::trace::{Status, TraceContextExt, Tracer};
+use opentelemetry::trace::{SpanId, Status, TraceContextExt, Tracer};
 use opentelemetry_sdk::error::OTelSdkResult;
 use opentelemetry_sdk::trace::{SdkTracerProvider, SpanData, SpanExporter};
 use qwerq::call_errors::CallError;
 use qwerq::otel::OpenTelemetry;
 use qwerq::proto::{Opcode, wire};
+use qwerq::worker::Batch;
 use qwerq::{App, Client, ContractInfo, Ctx, Failure, Message, Raw, ServeOptions, Service};
 
 #[derive(Debug, Clone, Default)]
@@ -116,10 +117,36 @@ async fn handlers_and_responders_continue_the_trace_of_the_sender() {
     assert_eq!(spans.named("process orders").status, Status::error("no such customer"));
 
     // The tracer provider is global, so this cannot be a test of its own.
+    a_batch_links_to_its_senders(&client, &mut peer, &spans).await;
     a_call_continues_the_trace(&client, &mut peer, &spans).await;
     only_a_fault_fails_the_span_of_a_responder(&client, &mut peer, &spans).await;
     a_call_gets_a_trace_header_only_if_it_fits(&client, &mut peer).await;
     app.abort();
+}
+
+#[qwerq::consumer("clicks", batch = 3)]
+async fn insert(_clicks: Batch<Raw>) -> Result<(), Failure> {
+    Ok(())
+}
+
+async fn a_batch_links_to_its_senders(client: &Client, peer: &mut Peer, spans: &Spans) {
+    tokio::spawn(App::new(client.clone()).worker(insert).run_until(std::future::pending()));
+    let subscription = peer.consume_ack().await.subscription;
+    let traced = |seq: u64| {
+        let value = format!("00-{seq:032x}-{seq:016x}-01");
+        let headers = vec![wire::Header { name: "traceparent".to_owned(), value }];
+        wire::Delivered { headers, ..delivered(seq) }
+    };
+    let messages = vec![traced(21), delivered(22), traced(23)];
+    let deliver = wire::Deliver { subscription, messages, ..Default::default() };
+    peer.send(Opcode::Message, None, &deliver).await;
+    peer.expect::<wire::Settle>(Opcode::Ack).await;
+
+    let span = spans.named("process clicks");
+    let linked: Vec<_> = span.links.iter().map(|link| link.span_context.span_id()).collect();
+    assert_eq!(linked, [21_u64, 23].map(|id| SpanId::from_bytes(id.to_be_bytes())));
+    assert_eq!(span.parent_span_id, SpanId::INVALID);
+    assert_eq!(fact(&span, "messaging.batch.message_count"), "3");
 }
 
 async fn a_call_continues_the_trace(client: &Client, peer: &mut Peer, spans: &Spans) {

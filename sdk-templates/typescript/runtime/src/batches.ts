@@ -5,6 +5,7 @@ import type { Delivery } from "./delivery.js";
 import { backupTimer } from "./real_timers.js";
 import type { Gate } from "./shared_limit.js";
 import { TIMER_MS_MAX } from "./shutdown.js";
+import { afterRound } from "./turns.js";
 
 /** An earlier last attempt stays in its batch, or a `max_deliveries` of 1 would end all batching. */
 const ALONE_FROM_ATTEMPT = 3;
@@ -29,7 +30,7 @@ type Limits = Required<BatchLimits> & { readonly concurrency: number };
 
 /** What a message's frames say about its batch. */
 interface Hints {
-  follows?: bigint;
+  follows?: bigint | undefined;
   /** The number of reports of a blocked backlog that came before it. */
   reportsBefore?: number;
   /** If it begins a key run, the number of the run's messages that arrived in a row. */
@@ -150,7 +151,12 @@ export class Batches {
 
   #beginWithAll(): void {
     this.#hasAll = true;
-    this.#begin();
+    if (this.isDraining()) {
+      // The subscription may only be pausing for the client's turn. A test's batches must not depend on that.
+      afterRound(() => this.#begin());
+    } else {
+      this.#begin();
+    }
   }
 
   /** Returns how much longer the next batch waits for more messages. */

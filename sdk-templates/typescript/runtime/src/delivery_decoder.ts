@@ -20,7 +20,7 @@ export interface Arrival {
   payload: Uint8Array;
   lastAttempt?: boolean;
   warning?: string;
-  follows?: bigint;
+  follows?: bigint | undefined;
   /** Of its frame: the broker wants to hear when the program takes the message. */
   reportBegun?: boolean;
 }

@@ -73,6 +73,8 @@ export interface Job {
   snoozes?: number[];
   /** It waits for `makeDue`. */
   isSnoozed?: boolean;
+  /** It has failed in a key run, and so shares no other one. */
+  isIsolated?: boolean;
   reports?: Progress[];
   /** A consumer has it, or has had it. */
   isBegun?: boolean;
@@ -326,8 +328,30 @@ export class MemoryQueue {
       if (orderingKey !== "") {
         blockedKeys.add(orderingKey);
       }
-      return !held && !isSnoozed && !this.#pauses.some((pause) => (pause.group || group) === group && (pause.lane ?? lane) === lane);
+      return !held && !isSnoozed && !this.#isLanePaused(group, lane);
     });
+  }
+
+  #isLanePaused(group: string, lane: string): boolean {
+    return this.#pauses.some((pause) => (pause.group || group) === group && (pause.lane ?? lane) === lane);
+  }
+
+  /** Takes a message that may follow the held ones of an ordering key whose run is open. */
+  takeForRun(group: string, isOpen: (orderingKey: string) => boolean): Job | undefined {
+    const blockedKeys = new Set<string>();
+    for (const job of this.#jobs.get(group) ?? []) {
+      const { orderingKey, lane } = job.message;
+      if (job.end !== undefined || job.held || blockedKeys.has(orderingKey) || !isOpen(orderingKey)) {
+        continue;
+      }
+      if (!job.isSnoozed && !job.isIsolated && !this.#isLanePaused(group, lane)) {
+        const ready = this.#of(group);
+        ready.splice(ready.indexOf(job), 1);
+        return job;
+      }
+      blockedKeys.add(orderingKey);
+    }
+    return undefined;
   }
 
   /** It was not begun: the next one gets it, as if nothing had been. */

@@ -322,6 +322,15 @@ export function refusalOf(error: unknown): QwerqError {
   return error instanceof QwerqError ? error : new RefusedError("invalid-argument", reasonOf(error), { number: 1001, cause: error });
 }
 
+/** Adds the position of an invalid message to its error, unless it is the only message of its batch. */
+export function atIndex<E>(error: E, index: number, count: number): E | RefusedError {
+  if (!(error instanceof RefusedError) || count === 1) {
+    return error;
+  }
+  const facts = { number: error.number, details: { ...error.details, index: `${index}` }, cause: error.cause };
+  return new RefusedError(error.code, `${error.message} (message ${index + 1} of ${count})`, facts);
+}
+
 /**
  * Options for the messages of a batch. One idempotency key for all would make each a duplicate of the first: that one keeps it, the others add
  * their place to it (`import-42#1`). When that is too long, all are refused before the first one is sent.

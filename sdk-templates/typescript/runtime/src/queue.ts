@@ -18,7 +18,7 @@ import { createNamed } from "./named_queue.js";
 import { watched } from "./outbox.js";
 import { type PartsOptions, type PublishedParts, publishSet } from "./parts.js";
 import type { Published, PublishOptions } from "./publish.js";
-import { type OutMessage, type Receipt, refusalOf, withPlaces } from "./publisher.js";
+import { type OutMessage, type Receipt, atIndex, refusalOf, withPlaces } from "./publisher.js";
 import { type PauseOptions, type QueueCounts, type RedriveResult, type ResumeOptions, inspectQueue, redrive, setPaused } from "./queue_controls.js";
 import { decodeSubset, partsOf } from "./reads.js";
 import type { Fingerprint } from "./request.js";
@@ -142,7 +142,7 @@ export class Queue<D extends DescMessage, Result = unknown> {
 
   /** Publishes all or none, in one frame. Throws the refusal of the first bad message. */
   publishAtomic(messages: Iterable<BatchItem<D>>, options?: PublishOptions): Promise<Published[]> {
-    return watched(() => this.#client.publishAtomic(this.contract.queue, this.#encoded(messages, options), this.#fingerprint));
+    return watched(() => this.#client.publishAtomic(this.contract.queue, this.#encodedWhole(messages, options), this.#fingerprint));
   }
 
   /**
@@ -155,7 +155,7 @@ export class Queue<D extends DescMessage, Result = unknown> {
     options: PartsOptions,
   ): Promise<PublishedParts> {
     return watched(() => {
-      const own = { queue: this.contract.queue, contract: this.#fingerprint, content: this.#encoded(parts) };
+      const own = { queue: this.contract.queue, contract: this.#fingerprint, content: this.#encodedWhole(parts) };
       return publishSet(this.#clientWith(options.requireSuccess ? "knowsRequireSuccess" : "wait"), own, then.queue.written(then.message), options);
     });
   }
@@ -292,7 +292,8 @@ export class Queue<D extends DescMessage, Result = unknown> {
     return this.contract.reads === undefined ? {} : { reads: this.contract.reads };
   }
 
-  *#encoded(messages: Iterable<BatchItem<D>>, shared: PublishOptions = {}): Generator<OutMessage | QwerqError> {
+  *#encoded(messages: Iterable<BatchItem<D>>, shared: PublishOptions = {}, count = 1): Generator<OutMessage | QwerqError> {
+    let index = 0;
     for (const item of withPlaces(messages, shared)) {
       if (item instanceof QwerqError) {
         yield item;
@@ -305,10 +306,17 @@ export class Queue<D extends DescMessage, Result = unknown> {
       try {
         encoded = { payload: this.#encode(init), options: this.#known({ ...options, ...own }) };
       } catch (error) {
-        encoded = refusalOf(error);
+        encoded = atIndex(refusalOf(error), index, count);
       }
+      index += 1;
       yield encoded;
     }
+  }
+
+  /** Like `#encoded`, for a batch that fails with one error. That error names its message's position. */
+  #encodedWhole(messages: Iterable<BatchItem<D>>, shared?: PublishOptions): Generator<OutMessage | QwerqError> {
+    const all = [...messages];
+    return this.#encoded(all, shared, all.length);
   }
 }
 

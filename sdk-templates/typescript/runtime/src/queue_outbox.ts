@@ -8,7 +8,7 @@ import { encoder } from "./message_encoder.js";
 import type { MessageInput } from "./message_input.js";
 import { insertRows } from "./outbox_insert.js";
 import { type OutboxOptions, rowOf } from "./outbox_row.js";
-import { withPlaces } from "./publisher.js";
+import { atIndex, withPlaces } from "./publisher.js";
 import { type Transaction, driverOf } from "./transaction.js";
 
 /** A message of a batch: by itself, or together with its options, which come before those of the batch. */
@@ -30,13 +30,19 @@ export function makeOutbox<D extends DescMessage>(schema: D, queue: string, fing
   const encode = encoder(schema, strict);
   const publishAll: QueueOutbox<D>["publishAll"] = async (transaction, messages, shared = {}) => {
     const driver = driverOf(transaction);
-    const rows = Array.from(withPlaces(messages, shared), (item) => {
+    const rows = [...withPlaces(messages, shared)].map((item, index, { length }) => {
       if (item instanceof QwerqError) {
         throw item;
       }
       // A message is never an array.
       const [message, own] = (Array.isArray(item.message) ? item.message : [item.message, {}]) as readonly [MessageInput<D>, OutboxOptions];
-      return rowOf(queue, fingerprint, encode(message), { ...item.options, ...own });
+      let payload: Uint8Array;
+      try {
+        payload = encode(message);
+      } catch (error) {
+        throw atIndex(error, index, length);
+      }
+      return rowOf(queue, fingerprint, payload, { ...item.options, ...own });
     });
     if (rows.length > 0) {
       await insertRows(driver, JSON.stringify(rows.map(({ row }) => row)), rows.length);

@@ -21,6 +21,7 @@ import { DeclaredOptions } from "./memory_options.js";
 import { type Relayed, relayed } from "./memory_outbox.js";
 import { type FailedAttempt, type Handled, type Job, MemoryQueue, type Rules } from "./memory_queue.js";
 import { publishItem, statusAnswer } from "./memory_requests.js";
+import { KeyRun } from "./memory_runs.js";
 import { parseId } from "./message_id.js";
 import * as Opcode from "./opcode.js";
 import { V0_1_1, V0_1_2, V0_1_3 } from "./option_features.js";
@@ -145,7 +146,7 @@ export class TestBroker {
   /**
    * Runs all pending jobs, including those that handlers publish, and resolves when none is left. It starts those of the workers that are not
    * running, and they then get messages only during drains. Retries run at once. Snoozed and paused messages stay, and so do those that wait
-   * for `makeDue` or have no consumer.
+   * for `makeDue` or have no consumer. With `realistic`, a batch does not wait for its time limit, and has key runs if its handler asks for them.
    *
    * Rejects with a `DrainError` if a job has failed permanently since the previous drain, or if the work exceeds `drainLimit`.
    */
@@ -226,6 +227,10 @@ export class TestBroker {
       return;
     }
     this.#lines.forEach((line) => line.deliver(drain));
+    // Partial batches start once no other handler can add to them.
+    if (drain !== undefined && [...this.#lines].every((line) => line.isCollecting)) {
+      this.#lines.forEach((line) => line.startBatches());
+    }
     if (drain !== undefined && ![...this.#lines].some((line) => line.isBusy)) {
       this.#drain = undefined;
       this.#isHalted = drain.isEndless;
@@ -265,12 +270,17 @@ interface Consumer {
   readonly isOnDemand: boolean;
   prefetch: number;
   held: number;
+  /** The newest run of each ordering key. */
+  readonly runs: Map<string, KeyRun>;
 }
 
 interface Held {
   readonly queue: MemoryQueue;
   readonly job: Job;
   readonly consumer: Consumer | undefined;
+  readonly run?: KeyRun | undefined;
+  /** Whether its batch may still be waiting for more messages. */
+  awaitsBatch?: boolean;
 }
 
 /** One client's connection. */
@@ -347,20 +357,41 @@ class Line implements Transport {
     return [...this.#leases.values()].some(({ consumer }) => consumer !== undefined);
   }
 
+  /** Whether every message that its subscriptions hold waits for its batch. */
+  get isCollecting(): boolean {
+    return [...this.#leases.values()].every(({ consumer, awaitsBatch }) => consumer === undefined || awaitsBatch);
+  }
+
+  /** Ends the wait of its partial batches. */
+  startBatches(): void {
+    this.#leases.forEach((held) => (held.awaitsBatch = false));
+    for (const [subscription, { held }] of this.#consumers) {
+      if (held > 0) {
+        this.send(Opcode.Message, DeliverSchema, { subscription });
+      }
+    }
+  }
+
   /** Hands out what there is room for. */
   deliver(drain: Drain | undefined): void {
     for (const consumer of this.#consumers.values()) {
-      const { role, queue: name, group, subscription, adaptive, concurrency, weight } = consumer.consume;
+      const { role, queue: name, group, subscription, adaptive, concurrency, weight, batchSize, keyRuns } = consumer.consume;
+      const awaitsBatch = this.#broker.rules.isRealistic && batchSize > 0;
+      const hasRuns = awaitsBatch && keyRuns;
       const queue = this.#broker.queue(name);
       const messages: Delivered[] = [];
       const capacity = adaptive && this.#broker.rules.isExact() ? Math.min((concurrency || 1) + (weight || 1) - 1, consumer.prefetch) : consumer.prefetch;
       while (role === 0 && consumer.held < capacity && (drain !== undefined || !consumer.isOnDemand)) {
-        const job = queue.take(group || "default", (next) => drain?.admits(name, next) ?? true);
+        // A key run counts as one delivery of the drain.
+        const follower = hasRuns ? queue.takeForRun(group || "default", (key) => consumer.runs.get(key)?.isOpen === true) : undefined;
+        const job = follower ?? queue.take(group || "default", (next) => drain?.admits(name, next) ?? true);
         if (job === undefined) {
           break;
         }
+        const run = hasRuns && job.message.orderingKey !== "" ? runOf(consumer, job) : undefined;
+        const follows = run?.add(job);
         consumer.held += 1;
-        messages.push(this.#lend({ queue, job, consumer }));
+        messages.push({ ...this.#lend({ queue, job, consumer, run, awaitsBatch }), follows });
       }
       if (messages.length > 0) {
         this.send(Opcode.Message, DeliverSchema, { subscription, messages });
@@ -508,7 +539,7 @@ class Line implements Transport {
       onFailure = String(this.#broker.rules.options.get(source.name, "on_failure") ?? "dlq");
       Object.assign(consume, { role: 0, queue: reports.name });
     }
-    this.#consumers.set(subscription, { consume, isOnDemand: this.#broker.isStartingWorkers, prefetch: prefetch || PREFETCH_DEFAULT, held: 0 });
+    this.#consumers.set(subscription, { consume, isOnDemand: this.#broker.isStartingWorkers, prefetch: prefetch || PREFETCH_DEFAULT, held: 0, runs: new Map() });
     const agreed = { subscription, group: group || "default", visibilityTimeoutMs: BigInt(FOREVER_MS), onFailure };
     this.send(Opcode.ConsumeAck, ConsumeAckSchema, agreed, requestId);
   }
@@ -536,11 +567,32 @@ function refusal({ number, code, message, details }: RefusedError): { code: numb
   return { code: number, name: code, message, details };
 }
 
-function end({ queue, job, consumer }: Held, opcode: number, failure: FailedAttempt, snooze: boolean, result?: Uint8Array): void {
-  job.held = undefined;
-  if (consumer !== undefined) {
-    consumer.held -= 1;
+/** Returns the open run of a message's key, or begins one that ends with the consumer's next batch. */
+function runOf({ consume: { batchSize }, held, runs }: Consumer, job: Job): KeyRun {
+  let run = runs.get(job.message.orderingKey);
+  if (!run?.isOpen) {
+    run = new KeyRun(job.isIsolated ? 1 : batchSize - (held % batchSize));
+    runs.set(job.message.orderingKey, run);
   }
+  return run;
+}
+
+function end(held: Held, opcode: number, failure: FailedAttempt, snooze: boolean, result?: Uint8Array): void {
+  if (held.consumer !== undefined) {
+    held.consumer.held -= 1;
+  }
+  if (held.run === undefined) {
+    return apply(held, opcode, failure, snooze, result);
+  }
+  held.run.settle(held.job, {
+    isFailure: opcode === Opcode.Nack && !snooze,
+    apply: () => apply(held, opcode, failure, snooze, result),
+    release: () => apply(held, Opcode.Release, failure, false),
+  });
+}
+
+function apply({ queue, job }: Held, opcode: number, failure: FailedAttempt, snooze: boolean, result?: Uint8Array): void {
+  job.held = undefined;
   switch (opcode) {
     case Opcode.Ack:
       return failure.reason === "" ? queue.acknowledge(job, result) : queue.reject(job, failure.reason);

@@ -55,7 +55,8 @@ export function defer(act: () => void): void {
   }
 }
 
-function afterRound(act: () => void): void {
+/** Runs something once the event loop has gone round. */
+export function afterRound(act: () => void): void {
   if (immediate !== undefined) {
     // The first one may run before the loop has looked at timers and sockets again.
     immediate(() => immediate(act));

@@ -112,3 +112,35 @@ test("the_message_of_a_loop_that_has_ended_keeps_its_backoff", async () => {
   const delays = failures.map(({ delayMs }) => delayMs);
   assert.deepEqual(delays, [undefined]);
 });
+
+test("a_run_that_outlasts_its_batch_is_handled_once_and_in_order", async () => {
+  const broker = new TestBroker({ realistic: true });
+  const logger = { warn: (): void => {} };
+  await using client = await connectClient("test", { dial: broker.dial, logger });
+  const handled: number[] = [];
+  let calls = 0;
+  const worker = new Worker({ client }).handleBatch(
+    "rows",
+    (rows) => {
+      calls += 1;
+      assert.notEqual(calls, 1, "the first batch fails");
+      handled.push(...rows.map(({ body }) => body[0] ?? -1));
+    },
+    { messages: 4, waitMs: WEEK_MS, keyRuns: true },
+  );
+
+  // A running worker fills its first batch with two runs, which then grow beyond it.
+  void worker.run();
+  await worker.ready;
+  const numbers = Array.from({ length: 20 }, (_, number) => number);
+  for (const number of numbers) {
+    await client.publish("rows", Uint8Array.of(number), { orderingKey: String(number % 2) });
+  }
+  await broker.drain(worker);
+  await worker.stop();
+
+  for (const key of [0, 1]) {
+    const hasKey = (number: number): boolean => number % 2 === key;
+    assert.deepEqual(handled.filter(hasKey), numbers.filter(hasKey));
+  }
+});

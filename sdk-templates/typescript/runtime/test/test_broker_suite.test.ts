@@ -27,6 +27,7 @@ process.env["QWERQ_BINARY"] ??= `${REPOSITORY}target/debug/qwer-q`;
 interface Case {
   readonly config?: string;
   readonly audit?: boolean;
+  readonly batches?: "plain" | "key_runs";
   readonly test_only?: boolean;
   readonly opt_in?: string[];
   readonly differs?: string[];
@@ -187,7 +188,13 @@ class Player {
 
   #newWorker(client: Client): Worker {
     const jobs = queueOf(client);
-    const worker = new Worker({ client }).process(jobs, (message) => this.#handle(jobs, message));
+    const worker = new Worker({ client }).process(jobs, (message) => this.#handle(client, message));
+    if (this.#case.batches !== undefined) {
+      // By default, a test broker lets a partial batch wait for its time limit.
+      const waitMs = this.#fake?.rules.isRealistic === false ? 10 : HOUR_MS;
+      const options = { messages: 3, waitMs, keyRuns: this.#case.batches === "key_runs" };
+      worker.handleBatch(queueOf(client, "rows"), this.#insert.bind(this), options);
+    }
     const audit = ({ body }: Delivery<StringValue>): void => {
       this.#audited.push(body.value);
       if (body.value === "fail") {
@@ -197,7 +204,8 @@ class Player {
     return this.#case.audit === true ? worker.handle(jobs, audit, { group: "audit" }) : worker;
   }
 
-  async #handle(jobs: TextQueue, message: Delivery<StringValue>): Promise<{ value: string }> {
+  async #handle(client: Client, message: Delivery<StringValue>): Promise<{ value: string }> {
+    const jobs = queueOf(client);
     const { body, attempt, parts } = message;
     const { value } = body;
     const counts = parts ? `(${[parts.acknowledged, parts.failed, parts.missing].join("/")})` : "";
@@ -214,8 +222,27 @@ class Player {
       await jobs.publish({ value: value.replace("then-", "") });
     } else if (value === "tomorrow") {
       await jobs.publish(body, { delayMs: HOUR_MS, delayKey: value });
+    } else if (value === "import") {
+      for (const row of ["a", "b"]) {
+        await queueOf(client, "rows").publish({ value: row }, { orderingKey: "import" });
+      }
     }
     return { value: `did ${value}` };
+  }
+
+  #insert(rows: readonly Delivery<StringValue>[]): void {
+    const entries = rows.map(({ body, attempt }) => `${body.value}#${String(attempt)}`);
+    this.#handled.push(`[${entries.join(" ")}]`);
+    for (const row of rows) {
+      if (row.body.value === "reject") {
+        row.reject("no customer");
+      } else if (row.body.value === "snooze") {
+        row.snooze(HOUR_MS);
+      }
+    }
+    if (rows.some(({ body }) => body.value === "fail")) {
+      throw new Error("no invoice");
+    }
   }
 
   #log(): string {

@@ -10,6 +10,12 @@ use crate::publish::message::{Message, PublishOptions, Published};
 /// The longest idempotency key that a broker takes.
 pub(crate) const KEY_BYTES_MAX: usize = 1024;
 
+/// The error detail with the zero-based position of an invalid message in its batch.
+const INDEX: &str = "index";
+
+/// The error detail of a valid message that was not sent: the position of the invalid one.
+const CAUSED_BY: &str = "caused_by";
+
 /// A typed message and its options, as one item of
 /// [`Queue::publish_all`](crate::Queue::publish_all). Converts from `&M` and from
 /// `(&M, PublishOptions)`.
@@ -51,7 +57,8 @@ impl BatchError {
         self.results
     }
 
-    /// Returns the zero-based index and the error of the first failed message.
+    /// Returns the zero-based index and the error of the first failed message. It skips messages
+    /// that were held back only because another one is invalid.
     #[must_use]
     pub fn first(&self) -> (usize, &Error) {
         let mut failed = self
@@ -59,7 +66,9 @@ impl BatchError {
             .iter()
             .enumerate()
             .filter_map(|(place, result)| Some((place, result.as_ref().err()?)));
-        failed.next().expect("a batch without a failure is no error")
+        failed
+            .find(|(_, error)| !is_held_back(error))
+            .expect("a batch without a failure of its own is no error")
     }
 }
 
@@ -67,6 +76,9 @@ impl fmt::Display for BatchError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let failed = self.results.iter().filter(|result| result.is_err()).count();
         let (place, error) = self.first();
+        if self.results.iter().any(|result| result.as_ref().is_err_and(is_held_back)) {
+            return write!(f, "none of {failed} messages were published: {error}");
+        }
         write!(
             f,
             "{failed} of {} messages were not published; the first is message {}: {error}",
@@ -97,8 +109,45 @@ pub(crate) fn all(results: Vec<Result<Published, Error>>) -> Result<Vec<Publishe
     }
 }
 
+/// Adds the position of an invalid message to its error, unless it is the only message.
+pub(crate) fn at_index(mut error: Error, index: usize, count: usize) -> Error {
+    if let Error::Refused(refusal) = &mut error
+        && count > 1
+    {
+        refusal.message = format!("{} (message {} of {count})", refusal.message, index + 1);
+        refusal.details.insert(INDEX.to_owned(), index.to_string());
+    }
+    error
+}
+
+/// Returns the messages if all were encoded, or else an error for each. A valid message then gets
+/// the first invalid one's error, marked with [`CAUSED_BY`].
+pub(crate) fn all_or_none(
+    encoded: Vec<Result<Message, Error>>,
+) -> Result<Vec<Message>, Vec<Result<Published, Error>>> {
+    let first_invalid = encoded
+        .iter()
+        .enumerate()
+        .find_map(|(index, message)| message.as_ref().err().map(|error| (index, error.clone())));
+    let Some((index, mut held_back)) = first_invalid else {
+        return Ok(encoded.into_iter().flatten().collect());
+    };
+
+    if let Error::Refused(refusal) = &mut held_back {
+        refusal.message =
+            format!("not sent, because another message is invalid: {}", refusal.message);
+        refusal.details = [(CAUSED_BY.to_owned(), index.to_string())].into();
+    }
+    let results = encoded.into_iter().map(|message| message.and_then(|_| Err(held_back.clone())));
+    Err(results.collect())
+}
+
+fn is_held_back(error: &Error) -> bool {
+    error.refusal().is_some_and(|refusal| refusal.detail(CAUSED_BY).is_some())
+}
+
 /// Fills each message's unset options from `common`. If a derived idempotency key is too long,
-/// returns an error forevery message.
+/// returns an error for every message.
 pub(crate) fn with_options(
     messages: impl IntoIterator<Item = Message>,
     common: &PublishOptions,

@@ -14,7 +14,7 @@ use crate::contract::any::AnyContract;
 use crate::contract::subset::encode_whole;
 use crate::error::Error;
 use crate::id::MessageId;
-use crate::publish::all::{Outgoing, with_options};
+use crate::publish::all::{Outgoing, at_index, with_options};
 use crate::publish::message::{Message, PublishOptions};
 use crate::publish::outbox_row;
 
@@ -133,10 +133,12 @@ impl<C: AnyContract> QueueOutbox<C> {
     {
         outbox_row::check_storable(options)?;
         let mut encoded = Vec::new();
-        for item in messages {
-            let Outgoing { message, options: own } = item.into();
-            let payload = encode_whole(message, C::OMITTED_FROM_BODY)?;
-            C::PAYLOAD_CHECK.map_or(Ok(()), |check| check(&payload))?;
+        let messages: Vec<Outgoing<'m, C::Body>> = messages.into_iter().map(Into::into).collect();
+        let count = messages.len();
+        for (index, Outgoing { message, options: own }) in messages.into_iter().enumerate() {
+            let locate = |error| at_index(error, index, count);
+            let payload = encode_whole(message, C::OMITTED_FROM_BODY).map_err(locate)?;
+            C::PAYLOAD_CHECK.map_or(Ok(()), |check| check(&payload)).map_err(locate)?;
             encoded.push(Message::new(payload).with(own));
         }
 

@@ -12,7 +12,7 @@ use crate::client::Client;
 use crate::consume::delivery::Delivery;
 use crate::error::Error;
 use crate::payload::Payload;
-use crate::publish::all::{BatchError, KEY_BYTES_MAX, Outgoing};
+use crate::publish::all::{BatchError, KEY_BYTES_MAX, Outgoing, at_index};
 use crate::publish::flow_control::check_length;
 use crate::publish::message::{Headers, Message, PublishOptions, Published};
 use crate::publish::publisher::Publisher;
@@ -213,6 +213,7 @@ impl Publisher {
         let mut message = message?;
         let mut parts: Vec<Message> = parts.into_iter().collect();
         let shared_key = message.options.idempotency_key.clone().filter(|key| !key.is_empty());
+        let count = parts.len();
         for (index, part) in (0_u32..).zip(&mut parts) {
             part.options =
                 std::mem::take(&mut part.options).part_of(publisher.queue(), &key, index, None);
@@ -221,10 +222,10 @@ impl Publisher {
                 check_length("idempotency key of a part", &own, KEY_BYTES_MAX)?;
                 part.options.idempotency_key = Some(own);
             }
-            self.check(part)?;
+            self.check(part).map_err(|error| at_index(error, index as usize, count))?;
         }
 
-        let count = u32::try_from(parts.len()).unwrap_or(u32::MAX);
+        let count = u32::try_from(count).unwrap_or(u32::MAX);
         let set = wire::Parts { count, group, require_success, ..wire::Parts::default() };
         message.options = message.options.delay(deadline).delay_key(&key).raw_parts(set);
         let after = publisher.publish(message).await?;

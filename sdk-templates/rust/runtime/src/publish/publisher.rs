@@ -368,10 +368,11 @@ impl Publisher {
         let mut ends = Vec::new();
         let mut wrong = None;
         let messages = messages.into_iter().map(|mut message| {
-            wrong = wrong
-                .take()
-                .or_else(|| message.options.flow()?.check().err())
-                .or_else(|| self.check_rules(&message).err());
+            if wrong.is_none() {
+                let error = message.options.flow().and_then(|flow| flow.check().err());
+                let error = error.or_else(|| self.check_rules(&message).err());
+                wrong = error.map(|error| (ends.len(), error));
+            }
             ends.push(self.client.hooks().publish(self.queue(), &mut message));
             message
         });
@@ -389,6 +390,7 @@ impl Publisher {
             u32::try_from(batch.entries.len()).expect("a frame holds far fewer than 4 G messages");
         let places = count.min(window.messages_max());
         batch.charge(places, cost);
+        let wrong = wrong.map(|(index, error)| all::at_index(error, index, ends.len()));
         let room = match wrong.map_or_else(|| self.client.check_frame(batch.items.len()), Err) {
             Ok(()) => window.take(places, cost).await,
             Err(error) => Err(error),

@@ -149,15 +149,17 @@ impl<M: Payload> Queue<M> {
         I: IntoIterator<Item: Into<Outgoing<'m, M>>>,
         M: 'm,
     {
-        let encoded: Vec<_> = self.encode_all(messages);
-        if let Some(error) = encoded.iter().find_map(|message| message.as_ref().err()) {
-            return vec![Err(error.clone()); encoded.len()];
+        match all::all_or_none(self.encode_all(messages)) {
+            Ok(messages) => self.publisher.publish_batch_with(messages, options).await,
+            Err(results) => results,
         }
-        self.publisher.publish_batch_with(encoded.into_iter().flatten(), options).await
     }
 
     /// Publishes a batch and returns one result per message, in order. A refused message does not
     /// affect the others. Use [`Self::publish_all`] if you do not inspect each result.
+    ///
+    /// If a message cannot be encoded, none is sent. That message's result has its own error. The
+    /// errors of the valid messages have the detail `caused_by`, which is its zero-based index.
     pub async fn publish_batch<'m>(
         &self,
         messages: impl IntoIterator<Item = &'m M>,
@@ -271,11 +273,13 @@ impl<M: Payload> Queue<M> {
         C: FromIterator<Result<Message, Error>>,
         M: 'm,
     {
-        items
-            .into_iter()
-            .map(Into::into)
-            .map(|Outgoing { message, options }| Ok(self.encode(message)?.with(options)))
-            .collect()
+        let items: Vec<Outgoing<'m, M>> = items.into_iter().map(Into::into).collect();
+        let count = items.len();
+        let encode = |(index, item): (usize, Outgoing<'m, M>)| match self.encode(item.message) {
+            Ok(message) => Ok(message.with(item.options)),
+            Err(error) => Err(all::at_index(error, index, count)),
+        };
+        items.into_iter().enumerate().map(encode).collect()
     }
 
     /// Reads a stored payload.

@@ -43,6 +43,12 @@ pub(super) struct JobId {
     group: usize,
 }
 
+impl JobId {
+    pub(super) fn seq(self) -> u64 {
+        self.place as u64
+    }
+}
+
 #[derive(Debug)]
 struct Stored {
     id: MessageId,
@@ -64,6 +70,8 @@ struct Job {
     snoozes: usize,
     /// The error of the last failed attempt.
     error: String,
+    /// Whether it has failed, and so joins no key run.
+    is_isolated: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -87,6 +95,10 @@ enum Stage {
 }
 
 impl Job {
+    fn new(stage: Stage) -> Job {
+        Job { stage, attempt: 1, snoozes: 0, error: String::new(), is_isolated: false }
+    }
+
     fn is_unsettled(&self) -> bool {
         matches!(self.stage, Stage::Waiting | Stage::Snoozed | Stage::Begun { .. })
     }
@@ -276,7 +288,7 @@ impl Kept {
         let id = options.id.unwrap_or(MessageId((place as u128).to_be_bytes()));
         let parts = vec![None; count.unwrap_or(0) as usize];
         let groups = self.groups.get(&outgoing.queue).map_or(1, Vec::len);
-        let jobs = vec![Job { stage, attempt: 1, snoozes: 0, error: String::new() }; groups];
+        let jobs = vec![Job::new(stage); groups];
         self.idempotency_keys.extend(key.map(|key| (key, place)));
         self.recorded.push(outgoing.clone());
         self.messages.push(Stored {
@@ -322,6 +334,39 @@ impl Kept {
         best.map(|(_, place)| JobId { place, group })
     }
 
+    /// Returns the deliverable job `first`, and the waiting jobs of its ordering key that may follow
+    /// it in one batch.
+    pub(super) fn key_run(&self, first: JobId, group_name: &str, length_max: usize) -> Vec<JobId> {
+        let Stored { outgoing: Outgoing { queue, message }, jobs, .. } =
+            &self.messages[first.place];
+        let key = &message.options.ordering_key;
+        let mut run = vec![first];
+        if key.is_none() || jobs[first.group].is_isolated {
+            return run;
+        }
+
+        for (place, stored) in self.messages.iter().enumerate().skip(first.place + 1) {
+            let options = &stored.outgoing.message.options;
+            let has_key = stored.outgoing.queue == *queue && options.ordering_key == *key;
+            if !has_key || !stored.jobs[first.group].is_unsettled() {
+                continue;
+            }
+            let job = &stored.jobs[first.group];
+            let may_follow = matches!(job, Job { stage: Stage::Waiting, is_isolated: false, .. })
+                && !self.is_paused(queue, group_name, options.get_lane().unwrap_or_default());
+            if !may_follow || run.len() == length_max {
+                break;
+            }
+            run.push(JobId { place, ..first });
+        }
+        run
+    }
+
+    /// Keeps a job out of key runs from now on.
+    pub(super) fn isolate(&mut self, id: JobId) {
+        self.job_mut(id).is_isolated = true;
+    }
+
     fn is_paused(&self, queue: &str, group: &str, lane: &str) -> bool {
         self.pauses.iter().any(|(paused_queue, paused_group, paused_lane)| {
             paused_queue == queue
@@ -343,12 +388,25 @@ impl Kept {
         self.options.attempts(queue, &self.groups.get(queue)?[id.group])
     }
 
+    /// Returns the number of the job's current or next attempt.
+    pub(super) fn attempt(&self, id: JobId) -> u32 {
+        self.job(id).attempt
+    }
+
+    pub(super) fn is_unsettled(&self, id: JobId) -> bool {
+        self.job(id).is_unsettled()
+    }
+
     pub(super) fn last_error(&self, id: JobId) -> &str {
-        &self.messages[id.place].jobs[id.group].error
+        &self.job(id).error
     }
 
     pub(super) fn take_failures(&mut self) -> Vec<FailedJob> {
         std::mem::take(&mut self.failures)
+    }
+
+    fn job(&self, id: JobId) -> &Job {
+        &self.messages[id.place].jobs[id.group]
     }
 
     fn job_mut(&mut self, id: JobId) -> &mut Job {
@@ -436,7 +494,7 @@ impl Kept {
             id: stored.id,
             outgoing: Outgoing { queue, message },
             published_at: stored.published_at,
-            jobs: vec![Job { stage: Stage::Waiting, attempt: 1, snoozes: 0, error: String::new() }],
+            jobs: vec![Job::new(Stage::Waiting)],
             part_of: None,
             parts: stored.parts.clone(),
         };

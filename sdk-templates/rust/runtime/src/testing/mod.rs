@@ -28,6 +28,7 @@
 //! function directly. A handler that publishes, calls or waits for a result gets a client from
 //! [`StandIn`].
 
+mod batches;
 mod drain;
 mod kept;
 mod management;

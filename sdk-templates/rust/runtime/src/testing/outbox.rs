@@ -3,20 +3,24 @@
 use std::cmp::Reverse;
 use std::ops::DerefMut;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use tokio::sync::oneshot;
 
-use crate::consume::settlement::Settlement;
 use crate::error::Error;
 use crate::publish::outbox::OutboxInsert;
 use crate::sync::unpoisoned::Unpoisoned;
+use crate::testing::batches::Runs;
 use crate::testing::drain::DrainError;
 use crate::testing::kept::{JobId, Kept};
 use crate::testing::management::Management;
 use crate::testing::worker::SNOOZES_MAX;
-use crate::testing::{Outgoing, TestWorker};
+use crate::testing::{Handled, Outgoing, TestWorker};
 use crate::worker::attempt::caught;
 use crate::worker::deadlock::SlotWaits;
+
+/// The longest time that a drain holds back a batch for other handlers, which may be waiting for it.
+const BATCH_WAIT: Duration = Duration::from_secs(1);
 
 /// The messages published to a [`StandIn`](super::StandIn).
 #[derive(Debug, Clone, Default)]
@@ -36,6 +40,8 @@ pub(super) struct State {
     is_on_demand: bool,
     /// After a drain that did not end, nothing is delivered until the next one.
     is_halted: bool,
+    /// Whether batches start although other handlers may still add to them.
+    are_batches_due: bool,
     drain_limit: usize,
     drain: Option<Drain>,
 }
@@ -91,7 +97,8 @@ impl Outbox {
     /// returns when none is left.
     ///
     /// Retries run at once. Delayed, snoozed and paused messages stay, and so do those of queues
-    /// without a worker.
+    /// without a worker. If the stand-in is [realistic](super::StandIn::realistic), a batch handler
+    /// receives the waiting messages together.
     ///
     /// # Errors
     /// Fails if a job has failed permanently since the previous drain, or if the work exceeds the
@@ -107,7 +114,7 @@ impl Outbox {
             }
         }
 
-        let (ended, end) = oneshot::channel();
+        let (ended, mut end) = oneshot::channel();
         self.change(|state| {
             assert!(
                 state.workers().is_some_and(|workers| !workers.is_empty()),
@@ -120,7 +127,18 @@ impl Outbox {
             let deliveries_left = state.kept.backlog().saturating_add(state.drain_limit);
             state.drain = Some(Drain { deliveries_left, endless: None, ended });
         });
-        end.await.expect("a drain is replaced only after its caller has gone")
+        let has_batches = self.0.lock().has_batches();
+        loop {
+            tokio::select! {
+                biased;
+                result = &mut end => {
+                    return result.expect("a drain is replaced only after its caller has gone");
+                }
+                () = async { tokio::time::sleep(BATCH_WAIT).await }, if has_batches => {
+                    self.change(|state| state.are_batches_due = true);
+                }
+            }
+        }
     }
 
     /// Makes the queue's delayed and snoozed messages due, and returns their number.
@@ -162,15 +180,15 @@ impl Outbox {
         let Some(workers) = state.workers() else { return };
         let mut attempts = Vec::new();
         while let Some((number, job)) = state.next_attempt(&workers) {
-            let attempts_max = state.kept.attempts(job).unwrap_or(workers[number].attempts_max());
-            attempts.push((number, job, state.kept.begin(job, attempts_max)));
+            attempts.push((number, job, Runs::begin(&mut state.kept, &workers[number], job)));
             state.running[number] += 1;
         }
+        state.are_batches_due = false;
         let is_exact = state.is_exact();
         state.end_drain_if_idle();
         drop(state);
 
-        for (number, job, parcel) in attempts {
+        for (number, job, (runs, parcels)) in attempts {
             let outbox = self.clone();
             let workers = Arc::clone(&workers);
             let waits = match &workers[number].worker().limit {
@@ -178,16 +196,17 @@ impl Outbox {
                 _ => Arc::new(SlotWaits::new(1)),
             };
             tokio::spawn(async move {
-                let attempt = waits.holding(workers[number].attempt(parcel));
+                let count = parcels.len();
+                let attempt = waits.holding(workers[number].attempt(parcels));
                 // A worker with missing state panics. Report that as the message's failure.
-                let (settlement, result) = match caught(attempt).await {
-                    Ok(handled) => (handled.settlement, handled.result),
-                    Err(reason) => (Settlement::Reject { reason }, None),
+                let outcomes = match caught(attempt).await {
+                    Ok(outcomes) => outcomes,
+                    Err(reason) => vec![Handled::of_panic(reason); count],
                 };
                 workers[number].flush_publishes(&workers).await;
                 outbox.change(|state| {
                     state.running[number] -= 1;
-                    state.kept.settle(job, settlement, result);
+                    runs.settle(&mut state.kept, outcomes);
                     if !state.is_exact() {
                         state.kept.skip_snooze(job, SNOOZES_MAX);
                     }
@@ -205,6 +224,20 @@ impl State {
     /// Whether groups, concurrency, priorities, ordering keys and snoozes apply.
     fn is_exact(&self) -> bool {
         self.kept.is_realistic || self.drain.is_some()
+    }
+
+    fn has_batches(&self) -> bool {
+        let workers = self.workers().unwrap_or_default();
+        self.kept.is_realistic && workers.iter().any(|test| test.worker().batching.is_some())
+    }
+
+    /// Whether a worker's next batch waits for the messages that other workers may still publish.
+    fn is_collecting(&self, workers: &[TestWorker], number: usize) -> bool {
+        self.drain.is_some()
+            && self.kept.is_realistic
+            && !self.are_batches_due
+            && workers[number].worker().batching.is_some()
+            && self.running.iter().sum::<u32>() > self.running[number]
     }
 
     /// Returns the next job to begin and the number of its worker, if any.
@@ -238,6 +271,7 @@ impl State {
                 ready.first().is_none_or(|(first, _)| share_a_limit(&workers[*first], worker));
             if competes
                 && self.has_slot(workers, number)
+                && !self.is_collecting(workers, number)
                 && let Some(job) = self.kept.next_ready(&worker.source(), worker.group())
             {
                 ready.push((number, job));

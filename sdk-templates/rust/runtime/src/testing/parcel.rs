@@ -35,6 +35,8 @@ pub struct Parcel {
     ordering_key: Option<String>,
     flow: FlowOptions,
     skipped: u64,
+    /// The sequence number of the previous message in its key run.
+    pub(super) follows: Option<u64>,
     /// Where a stand-in sees the attempt that runs.
     watched: Option<Arc<Unpoisoned<Watched>>>,
 }
@@ -62,6 +64,7 @@ impl Parcel {
             ordering_key: None,
             flow: FlowOptions::default(),
             skipped: 0,
+            follows: None,
             watched: None,
         }
     }
@@ -208,7 +211,7 @@ impl Parcel {
             priority: self.flow.priority,
             delay_key: self.flow.delay_key,
             payload: self.payload,
-            follows: None,
+            follows: self.follows,
             report_begun: false,
             warning: String::new(),
         };

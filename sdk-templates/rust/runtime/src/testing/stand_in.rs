@@ -147,7 +147,8 @@ impl StandIn {
 
     /// Follows more of a real broker's rules. The stand-in then supports pauses, counts and
     /// schedules, refuses contradictory publish options, and always delivers as
-    /// [`Outbox::drain`] does.
+    /// [`Outbox::drain`] does. A batch handler receives all waiting messages that fit its batch, so
+    /// use [`StandIn::on_demand`] to let them gather.
     pub fn realistic(mut self) -> StandIn {
         self.is_realistic = true;
         self

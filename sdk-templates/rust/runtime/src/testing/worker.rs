@@ -14,6 +14,7 @@ use crate::payload::{Encode, Payload};
 use crate::testing::Parcel;
 use crate::testing::kept::report_queue;
 use crate::worker::attempt::{self, End};
+use crate::worker::ctx::Ctx;
 use crate::worker::failure::Failure;
 use crate::worker::{States, Worker};
 
@@ -57,6 +58,17 @@ pub struct Handled {
 }
 
 impl Handled {
+    /// Returns the outcome of an attempt in which the worker itself has panicked.
+    pub(super) fn of_panic(reason: String) -> Handled {
+        Handled {
+            settlement: Settlement::Reject { reason },
+            panicked: true,
+            undecodable: false,
+            progress: Vec::new(),
+            result: None,
+        }
+    }
+
     /// Decodes the handler's result, as [`ResultQueue::wait`](crate::ResultQueue::wait) would.
     ///
     /// # Errors
@@ -162,7 +174,8 @@ impl TestWorker {
     /// Panics if the worker requires state that was not registered.
     pub async fn deliver(&self, parcel: Parcel) -> Handled {
         let is_last = parcel.is_last_of(self.max_deliveries);
-        self.attempt(if is_last { parcel.last_attempt() } else { parcel }).await
+        let parcel = if is_last { parcel.last_attempt() } else { parcel };
+        self.attempt(vec![parcel]).await.pop().expect("each parcel has an outcome")
     }
 
     pub(super) fn group(&self) -> &str {
@@ -196,35 +209,55 @@ impl TestWorker {
         self.max_deliveries
     }
 
-    /// Like [`TestWorker::deliver`], but only the parcel determines whether this is the last attempt.
-    pub(super) async fn attempt(&self, parcel: Parcel) -> Handled {
+    /// Runs the handler once, and returns the outcome of each parcel. Only a batch handler takes
+    /// several. Only a parcel determines whether this is its last attempt.
+    pub(super) async fn attempt(&self, parcels: Vec<Parcel>) -> Vec<Handled> {
         if let Err(missing) = (self.worker.check)(&self.states) {
             panic!("worker {} cannot run: {missing}", self.worker.name);
         }
-        let watched = parcel.watch();
-        let ctx = parcel.open(
-            self.worker.queue,
-            self.group(),
-            Arc::clone(&self.states),
-            self.stop.clone(),
-        );
-        ctx.watch(Arc::clone(&watched));
-        let (end, result) = attempt::run(&self.worker, &HookList::default(), &ctx).await;
-        let result = attempt::own_result(&self.worker, &ctx).unwrap_or(result);
-        let is_skipped = end == End::Undecodable && self.worker.handles_dead_letters;
-        let result = if is_skipped { Ok(()) } else { result };
-        let settlement = result.map_or_else(Failure::into_settlement, |()| Settlement::Ack);
-        let result = attempt::result_of(&self.worker, &ctx)
-            .filter(|_| settlement == Settlement::Ack)
-            .map(|result| result.payload);
-        let progress = watched.lock().progress.clone();
-        Handled {
-            settlement,
-            panicked: end == End::Panicked,
-            undecodable: end == End::Undecodable,
-            progress,
-            result,
+        let watched: Vec<_> = parcels.iter().map(Parcel::watch).collect();
+        let mut messages = Vec::new();
+        for (parcel, watched) in parcels.into_iter().zip(&watched) {
+            let states = Arc::clone(&self.states);
+            let message = parcel.open(self.worker.queue, self.group(), states, self.stop.clone());
+            message.watch(Arc::clone(watched));
+            messages.push(message);
         }
+        let ctx = match messages.as_slice() {
+            [only] => only.clone(),
+            _ => Ctx::of_batch(messages.into()),
+        };
+
+        let (end, shared) = attempt::run(&self.worker, &HookList::default(), &ctx).await;
+        let mut outcomes = Vec::new();
+        for (message, watched) in ctx.messages().iter().zip(watched) {
+            let settlement = self.settlement(message, end, &shared);
+            let result = attempt::result_of(&self.worker, message)
+                .filter(|_| settlement == Settlement::Ack)
+                .map(|result| result.payload);
+            outcomes.push(Handled {
+                settlement,
+                panicked: end == End::Panicked,
+                undecodable: end == End::Undecodable,
+                progress: watched.lock().progress.clone(),
+                result,
+            });
+        }
+        outcomes
+    }
+
+    /// Returns how a message is settled after its handler has ended with the result `shared`.
+    fn settlement(&self, message: &Ctx, end: End, shared: &Result<(), Failure>) -> Settlement {
+        if end == End::Undecodable && self.worker.handles_dead_letters {
+            return Settlement::Ack;
+        }
+        let result = match attempt::own_result(&self.worker, message) {
+            Some(own) => own,
+            // It follows an undecodable message in its key run, so the handler did not get it.
+            None if message.is_settled() => return Settlement::Release,
+            None => shared.clone(),
+        };
+        result.map_or_else(Failure::into_settlement, |()| Settlement::Ack)
     }
 
     /// Delivers the message repeatedly, without delays, until it is acknowledged, rejected or out

@@ -11,7 +11,7 @@ use crate::consume::subscription::Subscription;
 use crate::lease::Taken;
 
 /// An earlier last attempt stays in its batch, or `max_deliveries = 1` would end all batching.
-const ALONE_FROM_ATTEMPT: u32 = 3;
+pub(crate) const ALONE_FROM_ATTEMPT: u32 = 3;
 
 /// The options of a batch handler.
 #[derive(Debug, Clone, Copy)]

@@ -110,6 +110,40 @@ async fn a_value_that_does_not_convert_is_not_sent() {
 }
 
 #[tokio::test]
+async fn every_bulk_publish_names_the_message_that_does_not_convert() {
+    let (client, outbox) = StandIn::new().connect().await;
+    let entries = client.queue::<Entry>();
+    let mut batch: Vec<Entry> = (0..10).map(|_| entry()).collect();
+    batch[7].metadata = 3.into();
+    let detail = |error: &qwerq::Error, name: &str| {
+        error.refusal().unwrap().detail(name).map(|index| index.parse::<usize>().unwrap())
+    };
+
+    let failed = entries.publish_all(&batch).await.unwrap_err();
+    assert_eq!(failed.first().0, 7);
+    assert!(failed.to_string().ends_with("(message 8 of 10)"), "{failed}");
+
+    let after = entries.after_parts(&entry(), "set", std::time::Duration::from_secs(60));
+    for error in [
+        failed.into(),
+        entries.publish_atomic(&batch).await.unwrap_err(),
+        entries.publish_parts(&batch, after).await.unwrap_err().into(),
+        QueueOutbox::<Entry>::new().rows(&batch, &qwerq::PublishOptions::new()).unwrap_err(),
+    ] {
+        assert_eq!(detail(&error, "index"), Some(7), "{error}");
+        assert!(error.to_string().ends_with("(message 8 of 10)"), "{error}");
+    }
+
+    batch[9].metadata = 4.into();
+    for (index, result) in entries.publish_batch(&batch).await.into_iter().enumerate() {
+        let error = result.unwrap_err();
+        let expected = if matches!(index, 7 | 9) { (Some(index), None) } else { (None, Some(7)) };
+        assert_eq!((detail(&error, "index"), detail(&error, "caused_by")), expected, "{error}");
+    }
+    assert!(outbox.published().is_empty());
+}
+
+#[tokio::test]
 async fn a_subset_is_reported_and_never_sent() {
     #[qwerq::queue("ledger.entries", subset, schema = "tests/ledger")]
     struct Identified {
