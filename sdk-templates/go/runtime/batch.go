@@ -202,17 +202,6 @@ func (b *collector) abandon(ctx context.Context) error {
 	}
 }
 
-// batchConcurrency converts the concurrency of a CONSUME from batches to messages, which is its unit.
-//
-// Brokers up to 0.1.5 still get the number of batches. After a crash they would count an attempt for
-// each message, so a crash loop would dead-letter five times as many.
-func batchConcurrency(consume *wireConsume, brokerVersion string) uint32 {
-	if len(brokerVersion) == len("0.1.5") && brokerVersion <= "0.1.5" {
-		return consume.Concurrency
-	}
-	return uint32(min(uint64(consume.Concurrency)*uint64(consume.BatchSize), prefetchMax))
-}
-
 // runsAlone reports whether d is a last attempt that no bad message may spoil by sharing its batch.
 func runsAlone(d *Delivery) bool { return d.lastAttempt && d.Attempt >= aloneFromAttempt }
 

@@ -26,7 +26,7 @@ func TestAWorkersLimitSetsTheConcurrencyOfItsHandlers(t *testing.T) {
 	defer stop()
 
 	id := own.id + 1
-	for _, want := range [][3]uint32{{id, 4, 4}, {id, 4, 1}, {id, 4, 4}, {own.id, 2, 2}, {id, 0, 100}} {
+	for _, want := range [][3]uint32{{id, 4, 4}, {id, 4, 1}, {id, 4, 4}, {own.id, 2, 2}, {id, 0, 1}} {
 		got := p.opens("default")
 		if [3]uint32{got.SharedLimitID, got.SharedLimit, got.Concurrency} != want {
 			t.Errorf("%+v, want the ID, limit and concurrency %v", got, want)

@@ -421,9 +421,6 @@ func (c *Client) sendConsume(s *Subscription) {
 	consume := s.toWire()
 	consume.Claims = consume.FollowsControls && c.session != nil && c.session.agreed.claims
 	consume.Resumes = consume.Claims && s.agreed
-	if consume.BatchSize > 0 && c.session != nil {
-		consume.Concurrency = batchConcurrency(consume, c.session.agreed.version)
-	}
 	r := &request{id: c.nextRequest(), op: opConsume, kind: kindConsume, payload: marshal(consume), subscription: s}
 	if s.options.returnsResults {
 		r.need = needResults

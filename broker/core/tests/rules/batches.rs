@@ -3,6 +3,7 @@
 //! | step | meaning |
 //! |---|---|
 //! | `lease 30s x4 batches`, `lease 30s x4 runs` | the consumer handles all that it holds in one batch; it also takes key runs |
+//! | `lease 30s x4 batches concurrent` | its concurrency counts the messages of that batch, as in TypeScript |
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -117,7 +118,8 @@ fn batches_are_full_after_an_outage_that_ends_before_the_last_attempt() {
 fn a_bad_row_is_the_only_dead_letter_and_keys_stay_in_order() {
     const ROWS: usize = 60;
     for (keys, kind) in [(0, "batches"), (7, "batches"), (1, "runs"), (7, "runs")] {
-        for end in [End::Throws, End::Crashes] {
+        for (end, unit) in [(End::Throws, ""), (End::Crashes, ""), (End::Crashes, " concurrent")] {
+            let kind = &format!("{kind}{unit}");
             for bad in [0, 1, 17, 38, 39, 40, 59] {
                 let sink = Sink::new(attempts(5), ROWS, keys, kind).with_bad_row(bad, end);
                 let what = format!("row {bad}, {keys} keys, {kind}: {:?}", sink.calls);
@@ -141,10 +143,35 @@ fn a_bad_row_is_the_only_dead_letter_and_keys_stay_in_order() {
 fn one_or_two_attempts_get_no_further_try() {
     for max_deliveries in [1, 2] {
         for end in [End::Throws, End::Crashes] {
-            let sink = Sink::new(attempts(max_deliveries), SIZE, 0, "batches").drain(|_, _| end);
+            let sink = Sink::new(attempts(max_deliveries), SIZE, 0, "batches concurrent");
+            let sink = sink.drain(|_, _| end);
             assert_eq!(sink.sizes().iter().sum::<usize>(), SIZE * max_deliveries as usize);
         }
     }
+}
+
+#[test]
+fn with_a_concurrency_of_one_crashes_use_up_the_attempts_of_one_row() {
+    for max_deliveries in [1, 2, 3] {
+        let sink = Sink::new(attempts(max_deliveries), SIZE, 0, "batches");
+        let sink = sink.with_failures(max_deliveries as usize, End::Crashes);
+        assert_eq!(sink.stored, Vec::from_iter(1..SIZE));
+    }
+}
+
+#[test]
+fn a_crash_during_concurrent_last_attempts_repeats_none_of_them() {
+    let mut scenario = Scenario::new(attempts(3));
+    let subscribe = "lease 30s x4 batches concurrent";
+    scenario.take(&format!("publish a b; {subscribe}"));
+    for _ in 0..3 {
+        scenario.take("nack a 0s; nack b 0s");
+    }
+    let last: Vec<Lease> = scenario.granted();
+    assert_eq!(last.iter().filter(|lease| lease.is_last_attempt).count(), 2);
+
+    scenario.take(&format!("drop; {subscribe}"));
+    assert!(scenario.granted().is_empty());
 }
 
 #[test]
@@ -160,6 +187,13 @@ fn only_a_second_crash_cuts_a_batch_into_parts() {
 fn a_crash_loop_dead_letters_one_row_for_every_five_crashes() {
     let sink = Sink::new(attempts(5), SIZE, 0, "batches").with_failures(14, End::Crashes);
     assert_eq!(sink.stored, Vec::from_iter(2..SIZE));
+}
+
+#[test]
+fn parts_spare_the_attempts_of_other_rows_if_a_crash_counts_for_the_whole_batch() {
+    let sink = Sink::new(attempts(5), SIZE, 0, "batches concurrent").with_failures(4, End::Crashes);
+    assert_eq!(sink.sizes(), [40, 40, 1, 1, 1, 10, 10, 10, 9]);
+    assert_eq!(sink.stored, Vec::from_iter(0..SIZE));
 }
 
 #[test]

@@ -26,7 +26,6 @@ from .publish_sent import SentPublish, in_time, put_back, resolve_all, supported
 from .report import BLOCKED_ADVICE, warn, warn_of_contract
 from .request import CallRequest, Receiver, Request, Sent, Work, expect
 from .responder import give_back
-from .subscription import batch_concurrency
 from .time_limit import within
 from .wire import (
     Call,
@@ -242,8 +241,6 @@ class Session(asyncio.Protocol):
         consume = receiver.consume()
         consume.claims = consume.follows_controls and self.agreed.has_claims
         consume.resumes = consume.claims and receiver.was_open
-        if consume.batch_size:
-            consume.concurrency = batch_concurrency(consume, self.agreed.broker_version)
         self._send(opcode.CONSUME, encode(consume), _SentConsume(receiver))
         self.wake()
 

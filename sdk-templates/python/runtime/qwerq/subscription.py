@@ -44,7 +44,6 @@ __all__ = [
     "StartAt",
     "Subscription",
     "SubscriptionOptions",
-    "batch_concurrency",
     "checked",
     "wire_start_at",
 ]
@@ -131,17 +130,6 @@ class ConsumeOptions(SubscriptionOptions, total=False):
 
 
 _KNOWN = frozenset(ConsumeOptions.__annotations__)
-
-
-def batch_concurrency(consume: Consume, broker_version: str) -> int:
-    """Converts the concurrency of a CONSUME from batches to messages, which is its unit.
-
-    Brokers up to 0.1.5 still get the number of batches. After a crash they would count an attempt
-    for each message, so a crash loop would dead-letter five times as many.
-    """
-    if len(broker_version) == len("0.1.5") and broker_version <= "0.1.5":
-        return consume.concurrency
-    return min(max(consume.concurrency, 1) * consume.batch_size, PREFETCH_MAX)
 
 
 def checked(options: ConsumeOptions) -> ConsumeOptions:

@@ -344,12 +344,7 @@ class Player:
         limit = self.limits[o["shared"]] if "shared" in o else None
         if o.get("batches"):
             handling = self.queue(o["queue"]).handle_batches(
-                self.on_batch,
-                size=3,
-                wait=3600,
-                key_runs=o.get("key_runs", False),
-                concurrency=o.get("concurrency"),
-                limit=limit,
+                self.on_batch, size=3, wait=3600, key_runs=o.get("key_runs", False), limit=limit
             )
         else:
             handling = self.queue(o["queue"]).handle(

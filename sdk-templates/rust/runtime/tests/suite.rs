@@ -546,7 +546,7 @@ impl Player {
                 app.worker_limited(obey_runs, limit)
             }
             ("orders", None) if what["key_runs"] == true => app.worker(obey_runs),
-            ("orders", None) if what["batches"] == true => app.worker_with(obey_batch, options),
+            ("orders", None) if what["batches"] == true => app.worker(obey_batch),
             ("orders", Some(limit)) if what["weight"] == 10 => {
                 app.worker_limited_with(obey_urgently, limit, options)
             }

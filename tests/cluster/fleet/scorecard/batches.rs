@@ -63,6 +63,12 @@ const RUNS: Sink = Sink { keys: 3, key_runs: true, ..PLAIN };
 /// One in a thousand of 3,000 rows.
 const RARE_ROWS: &[u32] = &[142, 1_377, 2_905];
 
+/// One in ten of 300 rows.
+const FREQUENT_ROWS: &[u32] = &[
+    5, 15, 25, 35, 45, 55, 65, 75, 85, 95, 105, 115, 125, 135, 145, 155, 165, 175, 185, 195, 205,
+    215, 225, 235, 245, 255, 265, 275, 285, 295,
+];
+
 /// By how much the number of handler calls varies without a bad row.
 const CALLS_NOISE: usize = 10;
 
@@ -79,6 +85,7 @@ pub(super) fn rows() -> Vec<Row> {
     let limited = |sink| Sink { inserts_per_minute: Some(20), ..sink };
     let bad_row = |sink| Sink { bad_rows: &[50], ..sink };
     let rare = |sink| Sink { rows: 3_000, bad_rows: RARE_ROWS, ..sink };
+    let frequent = |sink| Sink { bad_rows: FREQUENT_ROWS, inserts_per_minute: Some(400), ..sink };
     let crashing = |sink| Sink { crashes: true, ..sink };
     let lossy = |sink| Sink { is_survivable: false, ..sink };
     let attempts = |max_deliveries, sink| lossy(Sink { max_deliveries, ..sink });
@@ -95,7 +102,15 @@ pub(super) fn rows() -> Vec<Row> {
         row("batches/bad row, outage, rate limit", lossy(bad_row(outage(limited(PLAIN))))),
         row("batches/bad row, 2 attempts", attempts(2, bad_row(PLAIN))),
         row("batches/1 in 1,000", rare(PLAIN)),
+        row("batches/1 in 10, rate limit", frequent(PLAIN)),
         row("batches/one crash", crashing(transient(PLAIN))).with_mixed_versions(),
+        row("batches/one crash, 1 attempt", attempts(1, crashing(transient(PLAIN))))
+            .with_mixed_versions(),
+        row(
+            "batches/two crashes, 2 attempts",
+            attempts(2, Sink { failing_inserts: 2, ..crash_loop }),
+        )
+        .with_mixed_versions(),
         row("batches/crash loop, rate limit", limited(crash_loop)).with_mixed_versions(),
         row("batches/fatal row", crashing(bad_row(PLAIN))).with_mixed_versions(),
         row("batches/fatal row, 4 at once", crashing(bad_row(Sink { concurrency: 4, ..PLAIN }))),
@@ -187,8 +202,8 @@ fn figures(records: &Records, sink: Sink) -> Vec<Figure> {
     let last_attempts: Vec<u32> =
         inserts.iter().flat_map(|insert| insert.last_attempts.iter().copied()).collect();
     let repeated = last_attempts.len() - BTreeSet::from_iter(&last_attempts).len();
-    // With a single attempt, the rows behind a failure in their run are marked, but still return.
-    let may_repeat = sink.key_runs && sink.max_deliveries == 1;
+    // With a single attempt every delivery is marked, but a crash or a failed run spares some rows.
+    let may_repeat = sink.max_deliveries == 1 && (sink.key_runs || sink.crashes);
     assert!(repeated == 0 || may_repeat, "`is_last_attempt` is true at most once for a row");
 
     // Jitter decides which rows share a batch with a bad one, and how many batches retries form.

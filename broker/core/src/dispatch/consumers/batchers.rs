@@ -46,8 +46,6 @@ impl Dispatch {
     pub fn collect_batches(&mut self, key: SubscriptionKey, batching: Batching) {
         let Some(subscription) = self.subscriptions.get_mut(&key) else { return };
         subscription.is_batcher = batching.size > 1;
-        // Before 0.1.6, most clients send a concurrency of 1 for one batch.
-        subscription.has_one_handler |= subscription.concurrency == batching.size;
 
         let batcher = Batcher { batching, deliveries: 0, reported: 0, is_behind: false };
         self.batchers.insert((subscription.group, key), batcher);
@@ -61,12 +59,19 @@ impl Dispatch {
 
     /// Whether a subscription is its group's only one, and may handle one batch at a time.
     ///
-    /// Before 0.1.5, clients declare no batch size. A batcher has a fixed prefetch with room for
-    /// the next batch.
-    pub(crate) fn may_be_sole_batcher(&self, subscription: &Subscription) -> bool {
+    /// TypeScript counts each message of a batch in its concurrency, and declares no batch size
+    /// before 0.1.5. Such a batcher has a fixed prefetch with room for the next batch.
+    pub(crate) fn may_be_sole_batcher(
+        &self,
+        key: SubscriptionKey,
+        subscription: &Subscription,
+    ) -> bool {
         let Subscription { group, concurrency, bounds, .. } = *subscription;
-        let has_room_for_batch = subscription.window.is_none() && bounds.messages > concurrency;
-        has_room_for_batch && self.groups[&group].consumers == 1
+        let runs_one_batch = match self.batchers.get(&(group, key)) {
+            Some(batcher) => concurrency <= batcher.batching.size,
+            None => subscription.window.is_none() && bounds.messages > concurrency,
+        };
+        runs_one_batch && self.groups[&group].consumers == 1
     }
 
     /// Finds the blocked batchers of a group that cannot deliver anything more.

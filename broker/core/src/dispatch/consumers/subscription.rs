@@ -38,7 +38,7 @@ pub struct Subscribe {
     pub group: GroupKey,
     /// Its prefetch limits.
     pub bounds: Bounds,
-    /// The number of messages that it handles concurrently, counting each message of a batch.
+    /// The number of messages that it handles concurrently.
     pub concurrency: u32,
     /// How long its leases last.
     pub visibility_timeout_ms: u64,
@@ -60,8 +60,6 @@ pub(crate) struct Subscription {
     pub(crate) group: GroupKey,
     pub(crate) bounds: Bounds,
     pub(crate) concurrency: u32,
-    /// It runs one handler at a time, for one message or one batch.
-    pub(crate) has_one_handler: bool,
     /// Its handler takes several messages at once.
     pub(crate) is_batcher: bool,
     pub(crate) visibility_timeout_ms: u64,
@@ -114,7 +112,6 @@ impl Subscription {
             group: subscribe.group,
             bounds: subscribe.bounds,
             concurrency: subscribe.concurrency,
-            has_one_handler: subscribe.concurrency == 1,
             is_batcher: false,
             visibility_timeout_ms: subscribe.visibility_timeout_ms,
             in_flight: 0,
@@ -193,10 +190,10 @@ impl Subscription {
         self.pull.is_none() || self.in_flight == 0 || frame() <= self.bounds.bytes
     }
 
-    /// Whether it handles one message or one batch at a time. That is unknown for a pull.
+    /// Whether it handles one message at a time. That is unknown for a pull.
     #[inline]
     pub(crate) fn is_sequential(&self) -> bool {
-        self.has_one_handler && self.pull.is_none()
+        self.concurrency == 1 && self.pull.is_none()
     }
 
     /// Whether its leases belong to no connection.
@@ -325,10 +322,10 @@ impl Dispatch {
     /// Ends all subscriptions of a connection, and returns the failed attempts to write.
     ///
     /// The oldest `concurrency` leases of each subscription, open or closed, count as attempts,
-    /// unless the close was `graceful` or they may have waited for a shared slot. For a batcher
-    /// with three or more attempts, only the oldest counts. The other leases are released without
-    /// counting. Detached leases are kept. Claimable leases are kept during a drain, and after a
-    /// long pause of the broker. After such a pause no lease counts as an attempt.
+    /// unless the close was `graceful` or they may have waited for a shared slot. The other leases
+    /// are released without counting. Detached leases are kept. Claimable leases are kept during a
+    /// drain, and after a long pause of the broker. After such a pause no lease counts as an
+    /// attempt.
     pub fn disconnect(
         &mut self,
         state: &State,
@@ -360,7 +357,6 @@ impl Dispatch {
                 && subscription.is_batcher
                 && Context::of(state, subscription.group, now).is_some_and(has_free_tries)
             {
-                counted = 1;
                 self.split_crashed_batch(&subscription);
             }
 

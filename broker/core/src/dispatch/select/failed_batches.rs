@@ -2,8 +2,8 @@
 //!
 //! - Before its last attempt, which a client runs alone, a message has a *shared try* in an
 //!   ordinary batch. Its failure counts no attempt. After an outage, batches are therefore full.
-//! - A crash counts an attempt only for the oldest message. Messages that were in two crashes are
-//!   cut into *parts*, which `lease/isolation.rs` delivers one at a time.
+//! - Messages that were in two crashes are cut into *parts*, which `lease/isolation.rs` delivers
+//!   one at a time.
 //! - A [key run](super::runs) that fails is cut into parts too.
 //!
 //! None of this is stored. After a restart a shared try or a crash may repeat, which costs no good

@@ -143,8 +143,8 @@ impl GroupDispatch {
     }
 
     /// Whether `consumer` must wait for messages that are about to return. Only a group's sole
-    /// consumer waits, and only if it handles one message or batch at a time: the others have no
-    /// order to keep.
+    /// consumer waits, and only if it handles one message at a time: the others have no order to
+    /// keep.
     #[inline]
     pub(crate) fn awaits_returns(&self, consumer: &Subscription) -> bool {
         !self.returns.pending.is_empty() && self.consumers == 1 && consumer.is_sequential()
@@ -180,10 +180,10 @@ impl Dispatch {
         let first = SubscriptionKey { session, number: 0 };
         let last = SubscriptionKey { session, number: u64::MAX };
 
-        for (_, subscription) in self.subscriptions.range(first..=last) {
+        for (key, subscription) in self.subscriptions.range(first..=last) {
             if subscription.pull.is_some()
                 || subscription.is_sequential()
-                || self.may_be_sole_batcher(subscription)
+                || self.may_be_sole_batcher(*key, subscription)
             {
                 continue;
             }

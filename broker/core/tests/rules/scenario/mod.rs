@@ -524,7 +524,6 @@ impl Scenario {
             } else if *word == "concurrent" {
                 concurrency = messages;
             } else if ["batches", "runs"].contains(word) {
-                concurrency = messages;
                 batching = Some(Batching { size: messages, key_runs: *word == "runs" });
             } else {
                 match word.strip_prefix('x').map(str::parse) {

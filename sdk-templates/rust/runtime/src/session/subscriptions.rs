@@ -15,7 +15,6 @@ use crate::client::shared::AnyBuffer;
 use crate::client::shutdown::Shutdown;
 use crate::codec::delivery_decoder;
 use crate::connection::reconnect::answer;
-use crate::consume::subscription::PREFETCH_MAX;
 use crate::error::Error;
 use crate::lease::{Keep, RanOut};
 use crate::queue::result::RESULTS;
@@ -23,17 +22,6 @@ use crate::worker::dead_letters::DEAD_LETTER_HANDLERS;
 
 /// The delay before resubscribing after a temporary error.
 const RESUBSCRIBE_PAUSE: Duration = Duration::from_secs(1);
-
-/// Converts the concurrency of a CONSUME from batches to messages, which is its unit.
-///
-/// Brokers up to 0.1.5 still get the number of batches. After a crash they would count an attempt
-/// for each message, so a crash loop would dead-letter five times as many.
-fn batch_concurrency(consume: &wire::Consume, broker_version: &str) -> u32 {
-    if broker_version.len() == "0.1.5".len() && broker_version <= "0.1.5" {
-        return consume.concurrency;
-    }
-    consume.concurrency.saturating_mul(consume.batch_size).min(PREFETCH_MAX)
-}
 
 impl Session {
     pub(super) fn send_consume(&mut self, number: u32) {
@@ -43,9 +31,6 @@ impl Session {
         let mut consume = opened.open.to_wire();
         consume.claims = consume.follows_controls && self.agreed.claims;
         consume.resumes = consume.claims && opened.reply.is_none();
-        if consume.batch_size > 0 {
-            consume.concurrency = batch_concurrency(&consume, &self.shared.broker_version.lock());
-        }
 
         let returns_results =
             matches!(&opened.open.buffer, AnyBuffer::Deliveries(buffer) if buffer.returns_results);
