@@ -37,6 +37,8 @@ mod routers;
 mod rust;
 // Rust: the crate that programs depend on.
 mod rust_crate;
+// Rust: the order of the client's modules.
+mod rust_layers;
 // Rust: status, progress, results, unique keys and parts.
 mod rust_results;
 // Rust: a worker under the failures of `disturbances`.

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use qwerq_proto::{APPLICATION_ERROR, Class, ErrorCode, HANDLER_DETAIL, wire};
 
-use crate::connection::tls;
+use crate::transport::tls;
 
 /// The error detail that records whether the request was sent: `no` or `maybe`.
 const SENT: &str = "sent";

@@ -1,5 +1,5 @@
-//! Hooks (middleware) around publishes and handlers, for example for tracing. `publisher` and
-//! `worker::attempt` call them.
+//! Hooks (middleware) around publishes and handlers, for example for tracing. `publish`, `call` and
+//! `worker` run them.
 
 use std::cell::RefCell;
 use std::fmt;
@@ -9,13 +9,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::call::error::CallError;
-use crate::call::status::Status;
-use crate::call::{CallInfo, Replied};
 use crate::error::Error;
-use crate::publish::message::{HEADER_BYTES_MAX, HEADERS_MAX, Headers, Message, Published};
-use crate::worker::ctx::Ctx;
-use crate::worker::failure::Failure;
+use crate::handler::ctx::Ctx;
+use crate::handler::failure::Failure;
+use crate::message::{HEADER_BYTES_MAX, HEADERS_MAX, Headers, Message, Published};
+use crate::rpc::error::CallError;
+use crate::rpc::status::Status;
+use crate::rpc::{CallInfo, Replied};
 
 /// Middleware around publishes and handlers, installed with
 /// [`ClientBuilder::hooks`](crate::ClientBuilder::hooks). Hooks added first are outermost: they

@@ -1,12 +1,15 @@
-//! Message ids: 16 bytes, written as a ULID (26 letters of Crockford's base 32) when the broker
-//! made them.
+//! Message ids and lease ids. A message id has 16 bytes, and is written as a ULID (26 letters of
+//! Crockford's base 32) when the broker made it.
 //!
 //! An id is opaque to the client; it need not be unique when the publisher chose it.
 
 use std::fmt;
 use std::str::FromStr;
 
-use qwerq_proto::MESSAGE_ID_BYTES;
+use qwerq_proto::{LEASE_ID_BYTES, MESSAGE_ID_BYTES};
+
+/// An opaque lease id issued by the broker.
+pub type LeaseId = [u8; LEASE_ID_BYTES];
 
 const ALPHABET: &[u8; 32] = b"0123456789ABCDEFGHJKMNPQRSTVWXYZ";
 const TEXT_LEN: usize = 26;

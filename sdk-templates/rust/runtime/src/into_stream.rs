@@ -5,9 +5,9 @@
 
 use futures_util::stream::{FusedStream, StreamExt, unfold};
 
-use crate::consume::delivery::Delivery;
 use crate::consume::subscription::Subscription;
 use crate::error::Error;
+use crate::lease::delivery::Delivery;
 use crate::payload::Payload;
 use crate::queue::{ReceiveError, Typed, TypedSubscription};
 

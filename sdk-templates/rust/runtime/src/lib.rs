@@ -86,7 +86,7 @@
 //! heartbeats (20 s). The client logs this and other failures with `tracing`, or to stderr if the
 //! program has no subscriber.
 //!
-//! Internally, callers encode publishes into batches (`publish::batch`). A background task writes
+//! Internally, callers encode publishes into batches (`pending::batch`). A background task writes
 //! them (`session`), renews leases (`lease`) and reconnects (`connection`). Generated code builds
 //! on [`Contract`], [`Queue`] and [`Service`].
 
@@ -97,26 +97,38 @@ mod client;
 mod codec;
 mod connection;
 mod consume;
+mod consume_options;
 mod contract;
+mod deadlock;
 mod error;
 mod error_chain;
+mod feature;
 mod field;
+mod handler;
 mod hooks;
 mod id;
 mod into_stream;
 mod lease;
 mod log;
 mod macro_support;
+mod message;
 #[cfg(feature = "otel")]
 pub mod otel;
 mod own_types;
 pub mod payload;
+mod pending;
 mod publish;
 mod queue;
 mod router;
+mod rpc;
 mod session;
+mod settings;
+mod shared;
+mod startup_check;
+mod stop;
 mod sync;
 pub mod testing;
+mod transport;
 pub mod worker;
 
 pub use bytes::Bytes;
@@ -146,28 +158,28 @@ pub use admin::{
 pub use app::{App, AppError};
 pub use call::service::{Service, TypedCall, TypedResponder};
 pub use call::serving::{Method, Serve};
-pub use call::status::Status;
-pub use call::{Call, CallInfo, Replied, Responder, ServeOptions};
-pub use client::builder::{ClientBuilder, Reconnect};
-pub use client::{Client, FetchOptions};
-pub use connection::dial::{Dial, Stream};
-pub use connection::state::ConnectionState;
-pub use consume::delivery::{Delivery, LeaseId, Peeked, Settlement};
-pub use consume::progress::Progress;
-pub use consume::subscription::{ConsumeOptions, StartAt, Subscription};
+pub use call::{Responder, ServeOptions};
+pub use client::Client;
+pub use consume::fetch::FetchOptions;
+pub use consume::subscription::Subscription;
+pub use consume_options::{ConsumeOptions, StartAt};
 pub use contract::any::{AnyCallContract, AnyContract, AnyResultContract};
 pub use contract::schema_type::{EnumType, MessageType, OneofType};
-pub use contract::startup_check::{
-    BrokerContract, ContractDifference, ContractPolicy, Contracts, ContractsError,
-};
 pub use contract::value_rules::{RuleCheck, ValueRules};
 pub use contract::{CallContract, Contract, ContractInfo, ResultContract};
 pub use error::{BrokenRule, ConnectError, DecodeError, Error, Refusal};
 pub use field::{Field, FieldError};
+pub use handler::ctx::{Ctx, FromCtx};
+pub use handler::failure::{Failure, IntoFailure, Verdict};
+pub use handler::state::State;
 pub use hooks::{HandlerFuture, Hooks, Next, PublishEnd, Publishing};
+pub use id::LeaseId;
 pub use id::{MessageId, ParseIdError};
+pub use lease::delivery::{Delivery, Peeked};
+pub use lease::progress::Progress;
+pub use lease::settlement::Settlement;
+pub use message::{Durability, Headers, Message, PublishOptions, Published};
 pub use publish::all::{BatchError, Outgoing};
-pub use publish::message::{Durability, Headers, Message, PublishOptions, Published};
 pub use publish::outbox::{CheckedInsert, OutboxInsert, QueueOutbox};
 pub use publish::parts::{AfterParts, PartCounts, PartsError, PublishedParts};
 pub use publish::publisher::{BatchReceipt, Publisher, Receipt};
@@ -183,11 +195,17 @@ pub use router::error::RouterError;
 pub use router::jobs::{Job, Jobs};
 pub use router::options::JobOptions;
 pub use router::{Router, RouterCounts};
+pub use rpc::status::Status;
+pub use rpc::{CallInfo, Replied};
+pub use settings::{ClientBuilder, Reconnect};
+pub use shared::call::Call;
+pub use shared::state::ConnectionState;
+pub use startup_check::{
+    BrokerContract, ContractDifference, ContractPolicy, Contracts, ContractsError,
+};
+pub use transport::dial::{Dial, Stream};
 pub use worker::body::Raw;
-pub use worker::ctx::{Ctx, FromCtx};
-pub use worker::failure::{Failure, IntoFailure, Verdict};
 pub use worker::limit::SharedLimit;
-pub use worker::state::State;
 
 /// The types of [`Hooks::before_call`], [`Hooks::before_serve`] and [`Hooks::around_serve`].
 // At the crate root, they would collide with an application's own names under `use qwerq::*`.
@@ -197,31 +215,31 @@ pub mod call_hooks {
 
 /// Errors of service handlers with an application's own code, such as `not-found`.
 pub mod call_errors {
-    pub use crate::call::error::{AppCode, CallError, IntoCallError};
+    pub use crate::rpc::error::{AppCode, CallError, IntoCallError};
 }
 
 /// Support code for macro expansions. Not part of the public API.
 #[doc(hidden)]
 pub mod __private {
-    pub use crate::call::error::CallError;
     pub use crate::contract::oneofs::Oneofs;
+    pub use crate::contract::outline::{Comparison, Outline, UnknownFields, compare};
     pub use crate::contract::schema_type::is_same;
     pub use crate::contract::subset::{OmittedField, omitted_below, require_whole, whole_reply};
-    pub use crate::field::{ImpliedField, features};
-    pub use crate::macro_support::call_errors;
+    pub use crate::field::unknown::unknown_value;
+    pub use crate::field::{ImpliedField, containers, features};
+    pub use crate::handler::outcome::Outcome;
     pub use crate::macro_support::enum_numbers::{debug_variants, variant_or_default};
-    pub use crate::macro_support::outline::{Comparison, Outline, UnknownFields, compare};
     pub use crate::macro_support::{
         Bound, ByCauses, ByDebug, ByIntoFailure, ByText, NotBound, NotDebug, Processed, Returned,
-        joined, length, text,
+        call_errors, joined, length, text,
     };
     pub use crate::own_types::encoded::Encoded;
     pub use crate::own_types::selection::{Converts, ConvertsWithin, FieldTypes, Select, any};
     pub use crate::own_types::text::{from_text, to_text, verify_text};
-    pub use crate::own_types::unknown::unknown_value;
     pub use crate::own_types::{
-        adapted, containers, decode_nested_via, decode_via, encode_via, in_field, probe, skipped,
+        adapted, decode_nested_via, decode_via, encode_via, in_field, probe, skipped,
     };
     pub use crate::router::builder::JobsBuilder;
-    pub use crate::worker::attempt::{Attempting, Outcome};
+    pub use crate::rpc::error::CallError;
+    pub use crate::worker::attempt::Attempting;
 }

@@ -13,11 +13,8 @@ use tokio::time::Instant;
 use tracing::subscriber::NoSubscriber;
 
 use crate::codec::delivery_decoder::Arrival;
-use crate::contract::ContractInfo;
 use crate::id::MessageId;
 use crate::sync::unpoisoned::Unpoisoned;
-use crate::worker::Worker;
-use crate::worker::ctx::Ctx;
 
 /// How long the repeats of a line are counted.
 const FOLD: Duration = Duration::from_secs(10);
@@ -52,6 +49,15 @@ pub(crate) struct Log {
 struct Repeats {
     since: Instant,
     count: u64,
+}
+
+/// The delivery attempt that a warning is about.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct LoggedAttempt<'a> {
+    pub(crate) queue: &'a str,
+    pub(crate) id: MessageId,
+    pub(crate) seq: u64,
+    pub(crate) attempt: u32,
 }
 
 impl Log {
@@ -119,49 +125,23 @@ impl Log {
         }
     }
 
-    /// Warns once per queue if a message that failed or was snoozed will not be redelivered.
-    pub(crate) fn warn_if_dropped(&self, ctx: &Ctx) {
-        if ctx.group().is_empty() {
-            self.warn_once(format_args!(
-                "queue {}: a consumer without a group drops failed and snoozed messages; name a \
-                 group to get retries and dead letters",
-                ctx.queue()
-            ));
-        }
-    }
-
-    /// Logs a failed attempt. The same reason for another message counts as a repeat.
-    pub(crate) fn failed(&self, worker: &Worker, ctx: &Ctx, reason: &str) {
-        self.warn_if_dropped(ctx);
-        let effect = if worker.handles_dead_letters {
-            ", and is retried until it returns `Ok`"
-        } else if ctx.group().is_empty() {
-            ", and its message is dropped"
-        } else {
-            ""
-        };
-        let handler = worker.label();
-        let text = format_args!("{handler} failed{effect}: {reason}");
-        if let Some(line) = self.unless_repeated(text, FAILURES_MAX) {
-            self.write(&line, Some(ctx));
-        }
-    }
-
-    /// Logs that the broker or a shutdown cancelled a handler.
-    pub(crate) fn cancelled(&self, worker: &Worker, ctx: &Ctx, why: &str) {
-        self.write(&one_line(&format!("{} is cancelled: {why}", worker.label())), Some(ctx));
-    }
-
-    /// Logs that a dead letter handler without a timeout has run for longer than its job may.
-    pub(crate) fn overdue(&self, worker: &Worker, ctx: &Ctx, job_timeout: Duration) {
-        let handler = worker.label();
-        let text = format_args!(
-            "{handler} is still running after the job's timeout of {job_timeout:?}, and delays \
-             other dead letters; give it its own `timeout`"
-        );
+    /// Like [`Log::warn`], for an attempt. The same text for another message counts as a repeat.
+    pub(crate) fn warn_about(&self, text: fmt::Arguments<'_>, about: LoggedAttempt<'_>) {
         if let Some(line) = self.unless_repeated(text, LINES_MAX) {
-            self.write(&line, Some(ctx));
+            self.write(&line, Some(about));
         }
+    }
+
+    /// Like [`Log::warn_about`], under the lower limit for failures.
+    pub(crate) fn attempt_failed(&self, text: fmt::Arguments<'_>, about: LoggedAttempt<'_>) {
+        if let Some(line) = self.unless_repeated(text, FAILURES_MAX) {
+            self.write(&line, Some(about));
+        }
+    }
+
+    /// Like [`Log::warn_about`], but writes repeats too.
+    pub(crate) fn warn_always(&self, text: &str, about: LoggedAttempt<'_>) {
+        self.write(&one_line(text), Some(about));
     }
 
     /// Warns once that this broker counts snoozes as attempts.
@@ -194,12 +174,12 @@ impl Log {
     /// Warns once per queue and field that the field may be a new member of `oneof`.
     pub(crate) fn unknown_member(
         &self,
-        contract: &ContractInfo,
+        queue: &'static str,
+        message_type: &str,
         id: MessageId,
         number: u32,
         oneof: &str,
     ) {
-        let ContractInfo { queue, message_type, .. } = *contract;
         let mut queues = self.unknown_members.lock();
         let logged = queues.entry(queue).or_default();
         if logged.len() >= UNKNOWN_MEMBERS_MAX || logged.contains(&number) {
@@ -259,20 +239,20 @@ impl Log {
         Some(line)
     }
 
-    fn write(&self, line: &str, ctx: Option<&Ctx>) {
-        let id = ctx.map(|ctx| tracing::field::display(ctx.id()));
+    fn write(&self, line: &str, about: Option<LoggedAttempt<'_>>) {
+        let id = about.map(|about| tracing::field::display(about.id));
         tracing::warn!(
-            queue = ctx.map(Ctx::queue),
+            queue = about.map(|about| about.queue),
             id,
-            seq = ctx.map(Ctx::seq),
-            attempt = ctx.map(Ctx::attempt),
+            seq = about.map(|about| about.seq),
+            attempt = about.map(|about| about.attempt),
             "{line}"
         );
         if self.to_stderr
             && tracing::dispatcher::get_default(|dispatch| dispatch.is::<NoSubscriber>())
         {
-            let message = ctx
-                .map(|ctx| format!(" (message {}, attempt {})", ctx.id(), ctx.attempt()))
+            let message = about
+                .map(|about| format!(" (message {}, attempt {})", about.id, about.attempt))
                 .unwrap_or_default();
             // `eprintln` would panic when nobody reads stderr any more.
             let _ = std::io::stderr().write_all(format!("qwerq: {line}{message}\n").as_bytes());

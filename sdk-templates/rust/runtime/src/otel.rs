@@ -12,13 +12,13 @@ use opentelemetry::{Context, KeyValue};
 use opentelemetry_sdk::propagation::TraceContextPropagator;
 use qwerq_proto::{APPLICATION_ERROR, Class, ErrorCode, wire};
 
-use crate::call::CallInfo;
+use crate::handler::ctx::Ctx;
 use crate::hooks::{
     CallEnd, HandlerFuture, Hooks, Next, PublishEnd, Publishing, ReplyFuture, status_to_error,
 };
 use crate::id::MessageId;
-use crate::publish::message::Headers;
-use crate::worker::ctx::Ctx;
+use crate::message::Headers;
+use crate::rpc::CallInfo;
 
 /// Hooks that trace and measure publishes and handlers.
 ///

@@ -8,12 +8,11 @@ use std::time::Duration;
 use qwerq_proto::wire::control::Change;
 use qwerq_proto::{ErrorCode, op, wire};
 
-use crate::admin::filters;
 use crate::client::Client;
 use crate::codec::wire_time::millis;
-use crate::connection::feature::{self, Needed};
-use crate::consume::subscription::StartAt;
+use crate::consume_options::StartAt;
 use crate::error::Error;
+use crate::feature::{self, FILTERS, Needed};
 
 /// The page size for listing queues.
 const QUEUES_AT_ONCE: u32 = 1_000;
@@ -65,7 +64,7 @@ pub(crate) fn needed_by(changes: &wire::OptionChanges) -> Option<Needed> {
     let options = changes.set.as_ref().and_then(feature::needed_by);
     options
         .filter(|needed| needed.feature > feature::Feature::FlowControl)
-        .or(filters::needed().filter(|_| changes.filter.is_some()))
+        .or(FILTERS.filter(|_| changes.filter.is_some()))
 }
 
 impl Client {

@@ -16,12 +16,12 @@ use crate::admin::filters::{self, Searched};
 use crate::client::Client;
 use crate::codec::delivery_decoder::Fetched;
 use crate::codec::wire_time::epoch_millis;
-use crate::connection::feature::{Feature, Needed};
-use crate::connection::request::Encoded;
-use crate::consume::delivery::Peeked;
 use crate::contract::ContractInfo;
 use crate::error::{Error, Refusal};
+use crate::feature::{FILTERS, Feature, Needed};
 use crate::id::MessageId;
+use crate::lease::delivery::Peeked;
+use crate::shared::request::Encoded;
 
 pub use qwerq_proto::wire::DeadLetterKind;
 
@@ -403,7 +403,7 @@ impl<'a> DeadLetterSelection<'a> {
     fn needed(&self) -> Option<Needed> {
         let by_error =
             self.error.as_ref().and(Feature::Status.needed_for("selecting dead letters by error"));
-        self.expression.as_ref().and(filters::needed()).or(by_error)
+        self.expression.as_ref().and(FILTERS).or(by_error)
     }
 
     fn to_wire(&self, progress: &Progress) -> Result<wire::DeadLetters, Error> {

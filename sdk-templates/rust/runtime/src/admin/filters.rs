@@ -10,14 +10,16 @@ use qwerq_proto::wire::control::Change;
 use qwerq_proto::{ErrorCode, op, wire};
 
 use crate::admin::controls::Target;
-use crate::client::{Client, Declared};
+use crate::client::Client;
 use crate::codec::delivery_decoder::Fetched;
-use crate::connection::feature::{Feature, Needed};
-use crate::connection::request::Encoded;
-use crate::consume::buffer::SubscriptionBuffer;
-use crate::consume::delivery::Peeked;
-use crate::consume::subscription::{ConsumeOptions, StartAt, Subscription};
+use crate::consume::subscription::Subscription;
+use crate::consume_options::{ConsumeOptions, StartAt};
+use crate::contract::declared::Declared;
 use crate::error::Error;
+use crate::feature::FILTERS;
+use crate::lease::delivery::Peeked;
+use crate::shared::buffer::SubscriptionBuffer;
+use crate::shared::request::Encoded;
 
 pub use qwerq_proto::wire::Searched;
 
@@ -32,11 +34,6 @@ pub struct SearchStep {
     pub next_seq: Option<u64>,
     /// How many messages this step has read, and how many of them it could not evaluate.
     pub searched: Searched,
-}
-
-/// The feature that every request with a filter needs.
-pub(crate) fn needed() -> Option<Needed> {
-    Feature::Values.needed_for("filters")
 }
 
 /// On the wire an empty expression is no filter, and would choose all messages.
@@ -73,7 +70,7 @@ impl Client {
             filter: checked(expression)?,
             with_copies: false,
         };
-        let reply = self.exchange(Encoded::new(needed(), op::Peek, &request)).await?;
+        let reply = self.exchange(Encoded::new(FILTERS, op::Peek, &request)).await?;
         let Fetched { arrivals, next_seq, searched } = Fetched::decode(&reply.payload)?;
         Ok(SearchStep {
             messages: arrivals.into_iter().map(Peeked::new).collect(),

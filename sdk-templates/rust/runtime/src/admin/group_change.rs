@@ -8,9 +8,9 @@ use qwerq_proto::{change_effect, op, wire};
 
 use crate::admin::group_request;
 use crate::client::Client;
-use crate::connection::feature::Feature;
-use crate::consume::subscription::StartAt;
+use crate::consume_options::StartAt;
 use crate::error::Error;
+use crate::feature::Feature;
 
 /// A change of a consumer group. See [`Client::change_group`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

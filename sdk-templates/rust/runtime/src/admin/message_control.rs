@@ -9,9 +9,9 @@ use qwerq_proto::{op, wire};
 
 use crate::client::Client;
 use crate::codec::delivery_decoder::Arrival;
-use crate::consume::delivery::Peeked;
 use crate::error::Error;
 use crate::id::MessageId;
+use crate::lease::delivery::Peeked;
 
 pub use qwerq_proto::wire::{FailedAttempt, MessageList, MessageState, MessageStates};
 

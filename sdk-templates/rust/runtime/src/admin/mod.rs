@@ -21,11 +21,11 @@ use qwerq_proto::{op, wire};
 use crate::admin::group_change::GroupChange;
 use crate::client::Client;
 use crate::codec::delivery_decoder::Fetched;
-use crate::connection::feature;
-use crate::connection::request::Encoded;
-use crate::consume::delivery::Peeked;
-use crate::consume::subscription::StartAt;
+use crate::consume_options::StartAt;
 use crate::error::Error;
+use crate::feature;
+use crate::lease::delivery::Peeked;
+use crate::shared::request::Encoded;
 
 pub use qwerq_proto::wire::{
     Audit, AuditRecord, AuditRecords, AuditValue, Explain, Explanation, GroupInfo, QueueInfo,

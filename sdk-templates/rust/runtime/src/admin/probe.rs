@@ -7,8 +7,8 @@ use qwerq_proto::{ErrorCode, op, wire};
 
 use crate::admin::group_request;
 use crate::client::Client;
-use crate::connection::feature;
 use crate::error::Error;
+use crate::feature;
 
 impl Client {
     /// Checks that the broker knows these options of a queue. The queue need not exist.

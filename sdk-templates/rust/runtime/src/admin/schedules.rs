@@ -7,8 +7,8 @@ use qwerq_proto::op;
 use qwerq_proto::wire::{ScheduleInfo, ScheduleList, ScheduleName, ScheduleSet};
 
 use crate::client::Client;
-use crate::connection::feature::{Feature, Needed};
 use crate::error::Error;
+use crate::feature::{Feature, Needed};
 
 /// An older broker would ignore a jitter.
 fn needed_by(schedule: &ScheduleSet) -> Option<Needed> {

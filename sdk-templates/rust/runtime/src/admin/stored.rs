@@ -11,9 +11,9 @@ use crate::client::Client;
 use crate::codec::delivery_decoder::Arrival;
 use crate::codec::fields::{Fields, Value, malformed, text};
 use crate::codec::wire_time::from_epoch_millis;
-use crate::connection::request::Encoded;
-use crate::consume::delivery::Peeked;
 use crate::error::Error;
+use crate::lease::delivery::Peeked;
+use crate::shared::request::Encoded;
 
 /// A stored message with its due time and expiry time.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use qwerq_proto::{op, wire};
 
 use crate::client::Client;
-use crate::connection::feature::Feature;
 use crate::error::Error;
+use crate::feature::Feature;
 
 pub use qwerq_proto::wire::{Token, TokenListResponse as TokenList, TokenRight};
 

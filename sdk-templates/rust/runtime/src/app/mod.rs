@@ -17,16 +17,16 @@ use crate::call::ServeOptions;
 use crate::call::serving::{self, Method, Serve};
 use crate::client::Client;
 use crate::codec::wire_time::millis;
-use crate::consume::subscription::ConsumeOptions;
+use crate::consume_options::ConsumeOptions;
 use crate::error::Error;
+use crate::handler::state::States;
 use crate::router::jobs::Jobs;
+use crate::stop::Stopper;
 use crate::worker::limit::SharedLimit;
 use crate::worker::running::Running;
-use crate::worker::state::States;
-use crate::worker::{Consumer, ConsumerFn, Worker};
+use crate::worker::{ConsumerFn, Worker};
 
 mod error;
-pub(crate) mod stop;
 
 pub use error::AppError;
 

@@ -9,9 +9,9 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::client::Client;
-use crate::client::shared::Command;
-use crate::client::shutdown::Close;
-use crate::connection::state::ConnectionState;
+use crate::shared::Command;
+use crate::shared::shutdown::Close;
+use crate::shared::state::ConnectionState;
 
 /// A SIGTERM this soon after another signal is a duplicate. `timeout` and some shells send it
 /// twice, and process managers send it after Ctrl-C.

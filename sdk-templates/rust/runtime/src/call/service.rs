@@ -5,18 +5,20 @@ use std::future::Future;
 use std::marker::PhantomData;
 use std::time::Duration;
 
-use crate::call::error::CallError;
 use crate::call::serving::{Method, take_calls};
-use crate::call::status::Status;
-use crate::call::{Call, CallInfo, Responder, ServeOptions, TIMEOUT_DEFAULT};
+use crate::call::{Responder, ServeOptions, TIMEOUT_DEFAULT};
 use crate::client::Client;
 use crate::contract::ContractInfo;
 use crate::contract::any::AnyCallContract;
 use crate::contract::subset::{OmittedField, encode_whole, whole_reply};
 use crate::contract::value_rules::PayloadCheck;
 use crate::error::{DecodeError, Error};
+use crate::message::{Headers, Message};
 use crate::payload::{Encode, Payload};
-use crate::publish::message::{Headers, Message};
+use crate::rpc::CallInfo;
+use crate::rpc::error::CallError;
+use crate::rpc::status::Status;
+use crate::shared::call::Call;
 use qwerq_proto::ErrorCode;
 
 /// A handle to a queue that is called with `Req` and replies with `Rep`. Cheap to clone.
@@ -36,6 +38,14 @@ pub struct Service<Req, Rep> {
     omitted_from_request: OmittedField<Req>,
     omitted_from_reply: OmittedField<Rep>,
     headers: Headers,
+}
+
+impl Client {
+    /// Returns a typed handle for calling and serving the queue of contract `C`.
+    #[must_use]
+    pub fn service<C: AnyCallContract>(&self) -> Service<C::Body, C::ReplyBody> {
+        Service::new::<C>(self)
+    }
 }
 
 impl<Req, Rep> Service<Req, Rep>

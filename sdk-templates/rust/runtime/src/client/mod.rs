@@ -1,10 +1,6 @@
-//! The client handle. Its methods delegate to `publisher`, `subscription`, `admin` and `call`. The
-//! connection is managed by `connection` and `session`.
+//! The client handle: connects, sends requests and closes. `publish`, `consume`, `call`, `admin` and
+//! `queue` add their own methods to it. It passes work to the connection task through `shared`.
 
-pub(crate) mod builder;
-pub(crate) mod identity;
-pub(crate) mod shared;
-pub(crate) mod shutdown;
 pub(crate) mod users;
 
 use std::fmt;
@@ -16,35 +12,21 @@ use qwerq_proto::op::Operation;
 use qwerq_proto::{ErrorCode, Opcode, op, wire};
 use tokio::sync::oneshot;
 
-use crate::call::service::Service;
-use crate::call::{Call, ServeOptions};
-use crate::client::builder::ClientBuilder;
-use crate::client::shared::{AnyBuffer, Command, Open, Shared};
-use crate::client::shutdown::{CONFIRM_LIMIT, Close};
 use crate::client::users::Users;
-use crate::codec::delivery_decoder::Fetched;
-use crate::codec::wire_time::{YEAR, millis};
+use crate::codec::wire_time::YEAR;
 use crate::connection;
-use crate::connection::feature::Needed;
-use crate::connection::reconnect;
-use crate::connection::request::{Encoded, Reply, Request, undecodable};
-use crate::connection::state::ConnectionState;
-use crate::consume::buffer::SubscriptionBuffer;
-use crate::consume::delivery::{Delivery, LeaseId, Settlement};
-use crate::consume::settlement::{LeaseAction, Note};
-use crate::consume::subscription::{ConsumeOptions, PREFETCH_MAX, StartAt, Subscription};
-use crate::contract::ContractInfo;
-use crate::contract::any::{AnyCallContract, AnyContract};
 use crate::error::Error;
+use crate::feature::Needed;
 use crate::hooks::HookList;
-use crate::lease::{Keep, Taken};
-use crate::publish::all::BatchError;
-use crate::publish::batch::PublishQueue;
-use crate::publish::flow_control::FlowOptions;
-use crate::publish::message::{Message, Published};
-use crate::publish::publisher::{Publisher, Receipt};
-use crate::publish::window::Window;
-use crate::queue::Queue;
+use crate::message::flow_control::FlowOptions;
+use crate::message::{Message, Published};
+use crate::pending::batch::PublishQueue;
+use crate::pending::window::Window;
+use crate::settings::ClientBuilder;
+use crate::shared::request::{Encoded, Reply, Request, undecodable};
+use crate::shared::shutdown::{CONFIRM_LIMIT, Close};
+use crate::shared::state::ConnectionState;
+use crate::shared::{Command, Open, Shared, publishes};
 use crate::sync::outcome::Outcome;
 
 /// A connection to a broker. Cheap to clone; all clones share the connection and the publish
@@ -101,45 +83,6 @@ impl WeakClient {
     }
 }
 
-/// What a typed consumer declares about its contract, apart from the fingerprint.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Declared {
-    reads: Option<&'static [&'static str]>,
-    pub(crate) descriptors: bytes::Bytes,
-}
-
-impl Declared {
-    pub(crate) fn of(contract: &ContractInfo) -> Declared {
-        Declared { reads: contract.reads, descriptors: contract.descriptors_to_wire() }
-    }
-
-    pub(crate) fn reads_to_wire(&self) -> Option<wire::Reads> {
-        self.reads.map(|fields| wire::Reads {
-            fields: fields.iter().map(|field| (*field).to_owned()).collect(),
-        })
-    }
-}
-
-/// Options for [`Client::fetch`].
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct FetchOptions {
-    /// The consumer group. Defaults to `default` if empty.
-    pub group: String,
-    /// The maximum number of messages to fetch. Defaults to 1 if 0.
-    pub max: u32,
-    /// How long to wait for the first message. Defaults to zero, which returns immediately.
-    pub wait: Duration,
-    /// How long a lease lasts between renewals. Defaults to the queue's visibility timeout.
-    pub visibility_timeout: Option<Duration>,
-    /// Whether the leases outlive this connection. Detached leases are not renewed. They last until
-    /// they expire or are settled with [`Client::settle_leases`]. Defaults to `false`.
-    pub detached: bool,
-    /// The start position if the group is new. Defaults to the oldest message.
-    pub start_at: Option<StartAt>,
-    /// The fingerprint of the contract that the consumer was generated from.
-    pub contract: Option<[u8; 32]>,
-}
-
 impl Client {
     /// Connects to the broker at `host:port` with default settings. For a cluster, list some of its
     /// nodes, as in `a:9876,b:9876,c:9876`, and the client finds the leader.
@@ -172,225 +115,10 @@ impl Client {
         Ok(Client { handle: Arc::new(Handle { shared, users: Users::default() }) })
     }
 
-    /// Returns a publisher for one queue, which supports batching and pipelining.
+    /// Returns the current connection state. A new client starts out connected.
     #[must_use]
-    pub fn publisher(&self, queue: &str) -> Publisher {
-        self.publisher_under(queue, None)
-    }
-
-    /// Returns a publisher whose payloads the broker validates against the contract version with
-    /// this fingerprint.
-    #[must_use]
-    pub fn publisher_under(&self, queue: &str, contract: Option<[u8; 32]>) -> Publisher {
-        Publisher::new(self.clone(), self.shared().publish_queue(queue, contract))
-    }
-
-    /// Returns a typed handle to the queue of contract `C`.
-    #[must_use]
-    pub fn queue<C: AnyContract>(&self) -> Queue<C::Body> {
-        Queue::new::<C>(self)
-    }
-
-    /// Returns a typed handle for calling and serving the queue of contract `C`.
-    #[must_use]
-    pub fn service<C: AnyCallContract>(&self) -> Service<C::Body, C::ReplyBody> {
-        Service::new::<C>(self)
-    }
-
-    /// Publishes one message and waits until it is durable. Concurrent publishes share frames.
-    ///
-    /// ```no_run
-    /// # async fn example(client: qwerq::Client) -> Result<(), qwerq::Error> {
-    /// let message = qwerq::Message::new("hello").idempotency_key("order-42");
-    /// let published = client.publish("orders", message).await?;
-    /// println!("stored as {}", published.id);
-    /// # Ok(())
-    /// # }
-    /// ```
-    ///
-    /// # Errors
-    /// See [`Publisher::publish`].
-    pub async fn publish(&self, queue: &str, message: Message) -> Result<Published, Error> {
-        self.publisher(queue).publish(message).await
-    }
-
-    /// Queues a message for sending without waiting for the broker's confirmation. See
-    /// [`Publisher::submit`].
-    ///
-    /// # Errors
-    /// See [`Publisher::submit`].
-    pub async fn submit(&self, queue: &str, message: Message) -> Result<Receipt, Error> {
-        self.publisher(queue).submit(message).await
-    }
-
-    /// Publishes a batch and fails if any message is refused. See [`Publisher::publish_all`].
-    ///
-    /// ```no_run
-    /// # async fn example(client: qwerq::Client) -> Result<(), qwerq::Error> {
-    /// let messages = ["first", "second"].map(qwerq::Message::new);
-    /// client.publish_all("orders", messages).await?;
-    /// # Ok(())
-    /// # }
-    /// ```
-    ///
-    /// # Errors
-    /// See [`Publisher::publish_all`].
-    pub async fn publish_all(
-        &self,
-        queue: &str,
-        messages: impl IntoIterator<Item = Message, IntoIter = impl Iterator<Item = Message>>,
-    ) -> Result<Vec<Published>, BatchError> {
-        self.publisher(queue).publish_all(messages).await
-    }
-
-    /// Publishes a batch and returns one result per message, in order. A refused message does not
-    /// affect the others.
-    pub async fn publish_batch(
-        &self,
-        queue: &str,
-        messages: impl IntoIterator<Item = Message, IntoIter = impl Iterator<Item = Message>>,
-    ) -> Vec<Result<Published, Error>> {
-        self.publisher(queue).publish_batch(messages).await
-    }
-
-    /// Publishes a batch atomically: either all messages are stored or none are. See
-    /// [`Publisher::publish_atomic`].
-    ///
-    /// # Errors
-    /// See [`Publisher::publish_atomic`].
-    pub async fn publish_atomic(
-        &self,
-        queue: &str,
-        messages: impl IntoIterator<Item = Message>,
-    ) -> Result<Vec<Published>, Error> {
-        self.publisher(queue).publish_atomic(messages).await
-    }
-
-    /// Subscribes to a queue. Receive its messages with [`Subscription::next`].
-    ///
-    /// ```no_run
-    /// # async fn example(client: qwerq::Client) -> Result<(), qwerq::Error> {
-    /// let options = qwerq::ConsumeOptions::new().group("billing");
-    /// let mut orders = client.consume("orders", options).await?;
-    /// while let Some(delivery) = orders.next().await {
-    ///     let delivery = delivery?;
-    ///     if delivery.payload.is_empty() {
-    ///         delivery.reject("empty order")?;
-    ///     } else {
-    ///         delivery.ack()?;
-    ///     }
-    /// }
-    /// # Ok(())
-    /// # }
-    /// ```
-    ///
-    /// # Errors
-    /// Fails with [`Error::Refused`] (`queue-not-found`, `group-required`, `invalid-name`, ...),
-    /// [`Error::Disconnected`], [`Error::Closed`].
-    pub async fn consume(
-        &self,
-        queue: &str,
-        options: ConsumeOptions,
-    ) -> Result<Subscription, Error> {
-        self.consume_reading(queue, options, Declared::default()).await
-    }
-
-    /// Like [`Client::consume`], for a typed consumer.
-    pub(crate) async fn consume_reading(
-        &self,
-        queue: &str,
-        options: ConsumeOptions,
-        declared: Declared,
-    ) -> Result<Subscription, Error> {
-        let buffer: Arc<SubscriptionBuffer<Delivery>> =
-            Arc::new(SubscriptionBuffer::new(self.next_subscription(), queue.into()));
-        Subscription::open(self, buffer, options, declared, false).await
-    }
-
-    /// Pulls up to `max` messages, waiting up to `wait` for the first one. Messages that arrive
-    /// after the future is dropped are released.
-    ///
-    /// If the client closes before the batch is settled, only its oldest unsettled message uses up
-    /// an attempt.
-    ///
-    /// ```no_run
-    /// # async fn example(client: qwerq::Client) -> Result<(), qwerq::Error> {
-    /// let options = qwerq::FetchOptions { max: 10, ..Default::default() };
-    /// for delivery in client.fetch("orders", options).await? {
-    ///     println!("{:?}", delivery.payload);
-    ///     delivery.ack()?;
-    /// }
-    /// # Ok(())
-    /// # }
-    /// ```
-    ///
-    /// # Errors
-    /// Fails with [`Error::Refused`] (`queue-not-found`, `group-required`, ...),
-    /// [`Error::Disconnected`], [`Error::Closed`].
-    pub async fn fetch(&self, queue: &str, options: FetchOptions) -> Result<Vec<Delivery>, Error> {
-        self.fetch_reading(queue, options, Declared::default()).await
-    }
-
-    /// Like [`Client::fetch`], for a typed consumer.
-    pub(crate) async fn fetch_reading(
-        &self,
-        queue: &str,
-        options: FetchOptions,
-        declared: Declared,
-    ) -> Result<Vec<Delivery>, Error> {
-        let request = wire::Fetch {
-            queue: queue.to_owned(),
-            group: options.group,
-            max: options.max.max(1),
-            wait_ms: millis(options.wait),
-            visibility_timeout_ms: options.visibility_timeout.map(millis).unwrap_or_default(),
-            detached: options.detached,
-            start_at: options.start_at.map(StartAt::into_wire),
-            contract: options.contract.map_or_else(bytes::Bytes::new, |contract| {
-                bytes::Bytes::copy_from_slice(&contract)
-            }),
-            reads: declared.reads_to_wire(),
-            descriptors: declared.descriptors,
-        };
-        let reply = self.exchange(Encoded::new(None, op::Fetch, &request)).await?;
-        let arrivals = Fetched::decode(&reply.payload)?.arrivals;
-        self.shared().log.deliveries(queue, &arrivals);
-        let keep = if options.detached { Keep::Detached } else { Keep::Renewed };
-        let mut deliveries = reply.leases.deliveries(
-            &queue.into(),
-            arrivals,
-            None,
-            keep,
-            tokio::time::Instant::now(),
-        );
-        let taken = Taken::Together(self.next_batch());
-        deliveries.retain_mut(|delivery| delivery.take(taken));
-        Ok(deliveries)
-    }
-
-    /// Settles leases by id, such as detached ones, and waits until that is durable. Returns one
-    /// result per lease.
-    ///
-    /// # Errors
-    /// Fails with [`Error::Closed`]. Individual results can be `stale-lease` or
-    /// [`Error::Disconnected`].
-    pub async fn settle_leases(
-        &self,
-        settlement: Settlement,
-        leases: &[LeaseId],
-    ) -> Result<Vec<Result<(), Error>>, Error> {
-        let outcome = Arc::new(Outcome::new());
-        let note = Note {
-            action: LeaseAction::Settle(settlement),
-            leases: leases.to_vec(),
-            outcome: Some(Arc::clone(&outcome)),
-        };
-        self.shared().command(Command::Settle(note))?;
-        let mut places = 0..u32::try_from(leases.len())
-            .map_err(|_| Error::protocol("too many leases in one request"))?;
-        let mut results = Vec::with_capacity(leases.len());
-        std::future::poll_fn(|cx| outcome.poll_range(&mut places, &mut results, cx)).await;
-        Ok(results)
+    pub fn state(&self) -> ConnectionState {
+        *self.shared().connection.borrow()
     }
 
     /// Shuts the client down gracefully.
@@ -521,44 +249,7 @@ impl Client {
         answered.unwrap_or(Err(Error::Closed))?.expect(expected)
     }
 
-    pub(crate) async fn open_consume(
-        &self,
-        buffer: Arc<SubscriptionBuffer<Delivery>>,
-        options: ConsumeOptions,
-        declared: Declared,
-        adaptive: bool,
-    ) -> Result<wire::ConsumeAck, Error> {
-        self.subscribe(Open {
-            buffer: AnyBuffer::Deliveries(buffer),
-            options: Arc::new(options),
-            declared,
-            adaptive,
-        })
-        .await
-    }
-
-    pub(crate) async fn open_serve(
-        &self,
-        buffer: Arc<SubscriptionBuffer<Call>>,
-        options: ServeOptions,
-        declared: Declared,
-    ) -> Result<wire::ConsumeAck, Error> {
-        let options = ConsumeOptions {
-            prefetch: options.concurrency.min(PREFETCH_MAX),
-            concurrency: options.concurrency,
-            contract: options.contract,
-            ..ConsumeOptions::default()
-        };
-        self.subscribe(Open {
-            buffer: AnyBuffer::Calls(buffer),
-            options: Arc::new(options),
-            declared,
-            adaptive: false,
-        })
-        .await
-    }
-
-    async fn subscribe(&self, open: Open) -> Result<wire::ConsumeAck, Error> {
+    pub(crate) async fn subscribe(&self, open: Open) -> Result<wire::ConsumeAck, Error> {
         self.shared().yield_without_runtime().await;
         self.shared().check_runtime()?;
         let (reply, opened) = oneshot::channel();
@@ -615,7 +306,7 @@ impl Client {
     ) -> bool {
         let (unwanted, never_sent) = publish_queue.take_back(outcome);
         if let Some(unwanted) = unwanted {
-            reconnect::resolve_all(
+            publishes::resolve_all(
                 self.shared(),
                 &unwanted,
                 &Error::Disconnected { maybe_stored: false },
@@ -654,6 +345,21 @@ impl Client {
 
     pub(crate) fn shared(&self) -> &Arc<Shared> {
         &self.handle.shared
+    }
+}
+
+impl ClientBuilder {
+    /// Connects to the broker and performs the handshake.
+    ///
+    /// Tries the addresses in random order and follows redirects to the leader. Each address is
+    /// tried once unless [`ClientBuilder::wait`] is set. While a cluster has no leader, it retries
+    /// for 10 s.
+    ///
+    /// # Errors
+    /// Fails with [`Error::Connect`] if no broker or leader is reachable, [`Error::Refused`] if the
+    /// token is rejected, or [`Error::Protocol`] if client and broker share no protocol version.
+    pub async fn connect(self) -> Result<Client, Error> {
+        Client::connect_with(self).await
     }
 }
 

@@ -7,9 +7,8 @@ use prost::Message as _;
 use qwerq_proto::wire;
 
 use crate::codec::fields::{Fields, Value, low_32, malformed, text};
-use crate::consume::settlement::LeaseId;
 use crate::error::Error;
-use crate::id::MessageId;
+use crate::id::{LeaseId, MessageId};
 
 /// Protobuf field of `Deliver.messages`.
 const DELIVER_MESSAGES_FIELD: u32 = 2;

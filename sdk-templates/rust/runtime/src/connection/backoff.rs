@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::client::builder::Reconnect;
+use crate::settings::Reconnect;
 
 /// The backoff resets after a connection has lasted this long.
 const GOOD_CONNECTION: Duration = Duration::from_secs(5);

@@ -1,16 +1,8 @@
 //! The connection task, which connects, drives a session over the socket and reconnects until the
-//! client closes. `session` handles frames, and `addresses` picks the address.
+//! client closes. `session` handles frames, and `transport` opens the socket.
 
-pub(crate) mod addresses;
 pub(crate) mod backoff;
-pub(crate) mod dial;
-pub(crate) mod feature;
 mod probes;
-pub(crate) mod reconnect;
-pub(crate) mod request;
-pub(crate) mod socket;
-pub(crate) mod state;
-pub(crate) mod tls;
 
 use std::future::Future;
 use std::io;
@@ -31,16 +23,16 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, Sleep};
 use tracing::debug;
 
-use crate::client::shared::Shared;
-use crate::client::shutdown::CONFIRM_LIMIT;
-use crate::connection::addresses::Route;
 use crate::connection::backoff::{Backoff, jitter};
-use crate::connection::dial::Stream;
-use crate::connection::feature::{Feature, Features};
-use crate::connection::reconnect::Resumable;
-use crate::connection::state::ConnectionState;
 use crate::error::{ConnectError, Error, Refusal};
+use crate::feature::{Feature, Features};
+use crate::session::reconnect::Resumable;
 use crate::session::{Agreed, Exit, Session};
+use crate::shared::Shared;
+use crate::shared::shutdown::CONFIRM_LIMIT;
+use crate::shared::state::ConnectionState;
+use crate::transport::addresses::Route;
+use crate::transport::dial::Stream;
 
 /// The buffer space to reserve before a read.
 const READ_BYTES: usize = 64 * 1024;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 
 use super::{Link, Unconnected, connect, connect_to};
-use crate::client::shared::Shared;
+use crate::shared::Shared;
 
 /// The delay before each probe of an address. Most rounds end before the first one.
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);

@@ -5,7 +5,7 @@
 
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 
-use crate::consume::delivery::Delivery;
+use crate::lease::delivery::Delivery;
 
 /// The broker's default byte limit.
 const BYTES_DEFAULT: u64 = 16 * 1024 * 1024;

@@ -1,4 +1,4 @@
-//! Consuming a queue: options, and the subscription that yields deliveries. It survives reconnects.
+//! The subscription that yields the deliveries of a queue. It survives reconnects.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -8,187 +8,78 @@ use bytes::Bytes;
 use qwerq_proto::wire;
 use tokio::sync::oneshot;
 
+use crate::client::Client;
 use crate::client::users::ConsumerHandle;
-use crate::client::{Client, Declared};
-use crate::codec::wire_time::{epoch_millis, millis};
-use crate::consume::buffer::SubscriptionBuffer;
 use crate::consume::credit::Credit;
-use crate::consume::delivery::Delivery;
-use crate::consume::yielding;
+use crate::consume_options::ConsumeOptions;
+use crate::contract::declared::Declared;
 use crate::error::Error;
 use crate::lease::Taken;
-
-/// The default prefetch.
-const PREFETCH_DEFAULT: u32 = 32;
-
-/// The broker's maximum prefetch.
-pub(crate) const PREFETCH_MAX: u32 = 65_536;
+use crate::lease::delivery::Delivery;
+use crate::shared::buffer::SubscriptionBuffer;
+use crate::shared::{AnyBuffer, Open, yielding};
 
 /// The number of messages, after subscribing or after a redelivery, that wait for earlier
 /// settlements to be flushed. One of them may crash the process, and the broker charges an attempt
 /// only to the oldest unsettled message.
 const SUSPECTS: u32 = 32;
 
-/// Options for [`Client::consume`].
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct ConsumeOptions {
-    /// The consumer group. If empty, a queue uses the `default` group and a stream is read without
-    /// a group.
-    pub group: String,
-    /// The maximum number of unsettled messages. If 0, defaults to 32 or twice `concurrency`,
-    /// whichever is greater.
-    pub prefetch: u32,
-    /// The maximum total payload size of unsettled messages, in bytes. Defaults to 16 MiB if 0.
-    pub prefetch_bytes: u64,
-    /// The number of messages processed concurrently, up to 65,536. After a disconnect, only the
-    /// oldest `concurrency` messages use up an attempt. Defaults to 1 if 0.
-    pub concurrency: u32,
-    /// How long a lease lasts between renewals. Defaults to the queue's visibility timeout.
-    pub visibility_timeout: Option<Duration>,
-    /// The start position. Defaults to the beginning for a new group, and to the end for a stream
-    /// reader without a group.
-    pub start_at: Option<StartAt>,
-    /// Whether to observe newly published messages without a group or leases. Defaults to `false`.
-    pub tail: bool,
-    /// The fingerprint of the contract that the consumer was generated from.
-    pub contract: Option<[u8; 32]>,
-}
-
-impl ConsumeOptions {
-    /// Creates the default options: the queue's default group, a prefetch of 32 and a concurrency
-    /// of 1.
-    #[must_use]
-    pub fn new() -> ConsumeOptions {
-        ConsumeOptions::default()
-    }
-
-    /// Sets the consumer group. Defaults to `default` on a queue and to no group on a stream.
-    #[must_use]
-    pub fn group(mut self, group: impl Into<String>) -> ConsumeOptions {
-        self.group = group.into();
-        self
-    }
-
-    /// Sets the maximum number of unsettled messages. Defaults to 32 or twice the concurrency,
-    /// whichever is greater.
-    #[must_use]
-    pub fn prefetch(mut self, messages: u32) -> ConsumeOptions {
-        self.prefetch = messages;
-        self
-    }
-
-    /// Sets the maximum total payload size of unsettled messages. Defaults to 16 MiB.
-    #[must_use]
-    pub fn prefetch_bytes(mut self, bytes: u64) -> ConsumeOptions {
-        self.prefetch_bytes = bytes;
-        self
-    }
-
-    /// Sets the number of messages that the consumer processes concurrently. Defaults to 1.
-    #[must_use]
-    pub fn concurrency(mut self, messages: u32) -> ConsumeOptions {
-        self.concurrency = messages;
-        self
-    }
-
-    /// Sets how long a lease lasts between renewals. Defaults to the queue's visibility timeout.
-    #[must_use]
-    pub fn visibility_timeout(mut self, timeout: Duration) -> ConsumeOptions {
-        self.visibility_timeout = Some(timeout);
-        self
-    }
-
-    /// Sets the start position of a new group or of a reader without a group.
-    #[must_use]
-    pub fn start_at(mut self, start: StartAt) -> ConsumeOptions {
-        self.start_at = Some(start);
-        self
-    }
-
-    /// Observes newly published messages without a group or leases.
-    #[must_use]
-    pub fn tail(mut self) -> ConsumeOptions {
-        self.tail = true;
-        self
-    }
-
-    /// Returns the effective prefetch. The default scales with the concurrency.
-    pub(crate) fn prefetch_or_default(&self) -> u32 {
-        match self.prefetch {
-            0 => self.concurrency.saturating_mul(2).clamp(PREFETCH_DEFAULT, PREFETCH_MAX),
-            messages => messages,
-        }
-    }
-
-    /// Builds the CONSUME request. A reader without a group resumes at `position` after a
-    /// reconnect. A tail can only begin at the end.
-    pub(crate) fn to_wire(
+impl Client {
+    /// Subscribes to a queue. Receive its messages with [`Subscription::next`].
+    ///
+    /// ```no_run
+    /// # async fn example(client: qwerq::Client) -> Result<(), qwerq::Error> {
+    /// let options = qwerq::ConsumeOptions::new().group("billing");
+    /// let mut orders = client.consume("orders", options).await?;
+    /// while let Some(delivery) = orders.next().await {
+    ///     let delivery = delivery?;
+    ///     if delivery.payload.is_empty() {
+    ///         delivery.reject("empty order")?;
+    ///     } else {
+    ///         delivery.ack()?;
+    ///     }
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// Fails with [`Error::Refused`] (`queue-not-found`, `group-required`, `invalid-name`, ...),
+    /// [`Error::Disconnected`], [`Error::Closed`].
+    pub async fn consume(
         &self,
-        number: u32,
         queue: &str,
-        serve: bool,
-        position: Option<u64>,
-    ) -> wire::Consume {
-        let own_position = position.filter(|_| !self.tail && self.group.is_empty());
-        let start_at = own_position.map(StartAt::Offset).or(self.start_at);
-        let role = match (serve, self.tail) {
-            (true, _) => wire::Role::Serve,
-            (false, true) => wire::Role::Tail,
-            (false, false) => wire::Role::Consume,
-        };
-        wire::Consume {
-            subscription: number,
-            queue: queue.to_owned(),
-            group: self.group.clone(),
-            prefetch: if serve { self.prefetch } else { self.prefetch_or_default() },
-            prefetch_bytes: self.prefetch_bytes,
-            concurrency: self.concurrency.min(PREFETCH_MAX),
-            visibility_timeout_ms: self.visibility_timeout.map(millis).unwrap_or_default(),
-            start_at: start_at.map(StartAt::into_wire),
-            role: role.into(),
-            contract: self
-                .contract
-                .map_or_else(Bytes::new, |contract| Bytes::copy_from_slice(&contract)),
-            reads: None,
-            adaptive: false,
-            filter: String::new(),
-            follows_controls: !serve && !self.tail,
-            returns_results: false,
-            shared_limit_id: 0,
-            shared_limit: 0,
-            claims: false,
-            resumes: false,
-            weight: 0,
-            batch_size: 0,
-            key_runs: false,
-            descriptors: Bytes::new(),
-        }
+        options: ConsumeOptions,
+    ) -> Result<Subscription, Error> {
+        self.consume_reading(queue, options, Declared::default()).await
     }
-}
 
-/// The start position of a consumer group or reader.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum StartAt {
-    /// The oldest stored message.
-    Beginning,
-    /// The next message to be published.
-    End,
-    /// The message with this sequence number or stream offset.
-    Offset(u64),
-    /// The first message published at or after this time.
-    Time(SystemTime),
-}
+    /// Like [`Client::consume`], for a typed consumer.
+    pub(crate) async fn consume_reading(
+        &self,
+        queue: &str,
+        options: ConsumeOptions,
+        declared: Declared,
+    ) -> Result<Subscription, Error> {
+        let buffer: Arc<SubscriptionBuffer<Delivery>> =
+            Arc::new(SubscriptionBuffer::new(self.next_subscription(), queue.into()));
+        Subscription::open(self, buffer, options, declared, false).await
+    }
 
-impl StartAt {
-    pub(crate) fn into_wire(self) -> wire::StartAt {
-        use wire::start_at::At;
-        let at = match self {
-            StartAt::Beginning => At::Beginning(true),
-            StartAt::End => At::End(true),
-            StartAt::Offset(offset) => At::Offset(offset),
-            StartAt::Time(time) => At::TimeMs(epoch_millis(time)),
-        };
-        wire::StartAt { at: Some(at) }
+    async fn open_consume(
+        &self,
+        buffer: Arc<SubscriptionBuffer<Delivery>>,
+        options: ConsumeOptions,
+        declared: Declared,
+        adaptive: bool,
+    ) -> Result<wire::ConsumeAck, Error> {
+        self.subscribe(Open {
+            buffer: AnyBuffer::Deliveries(buffer),
+            options: Arc::new(options),
+            declared,
+            adaptive,
+        })
+        .await
     }
 }
 

@@ -4,9 +4,10 @@
 //! them.
 
 pub(crate) mod any;
+pub(crate) mod declared;
 pub(crate) mod oneofs;
+pub(crate) mod outline;
 pub(crate) mod schema_type;
-pub(crate) mod startup_check;
 pub(crate) mod subset;
 pub(crate) mod value_rules;
 

@@ -40,7 +40,9 @@ pub(crate) fn check(
     }
 
     if let Some(oneof) = unset.first() {
-        unknown.for_each(|number| log.unknown_member(contract, id, number, oneof));
+        for number in unknown {
+            log.unknown_member(contract.queue, contract.message_type, id, number, oneof);
+        }
     }
 }
 

@@ -5,7 +5,7 @@
 //! contract. Macro expansions compare the names and outlines to check nested types. Queue-level
 //! traits are in `contract`.
 
-use crate::macro_support::outline::Outline;
+use crate::contract::outline::Outline;
 
 /// A Rust type that holds a message of a schema.
 #[diagnostic::on_unimplemented(

@@ -2,10 +2,10 @@
 
 use qwerq_proto::ErrorCode;
 
-use crate::call::error::CallError;
 use crate::error::Error;
 use crate::field::FieldError;
 use crate::payload::Encode;
+use crate::rpc::error::CallError;
 
 /// A function that returns the path of a field that a message's Rust type omits, at any depth.
 pub type OmittedField<M> = fn(&M) -> Option<String>;

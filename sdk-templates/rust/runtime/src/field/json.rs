@@ -8,7 +8,7 @@ use prost_types::{ListValue, NullValue, Struct, Value};
 use serde_json::{Map, Number, Value as Json};
 
 use super::{Field, FieldError};
-use crate::own_types::containers::{self, in_entry};
+use crate::field::containers::{self, in_entry};
 
 /// Every integer up to this magnitude is a double.
 const EXACT_MAX: i64 = 1 << 53;

@@ -1,10 +1,12 @@
 //! Conversions between an application's field types and the types of the contract.
 //!
-//! The submodules implement [`Field`] for the standard library and for the crates behind Cargo
-//! features.
+//! `containers` converts lists, maps and optional values, and `unknown` has the errors for values
+//! that a Rust type lacks. The other submodules implement [`Field`] for the standard library and
+//! for the crates behind Cargo features.
 
 #[cfg(feature = "chrono")]
 mod chrono;
+pub mod containers;
 mod error;
 mod integers;
 #[cfg(feature = "jiff")]
@@ -15,6 +17,7 @@ mod standard;
 #[cfg(feature = "time")]
 mod time;
 mod time_range;
+pub(crate) mod unknown;
 #[cfg(feature = "uuid")]
 mod uuid;
 

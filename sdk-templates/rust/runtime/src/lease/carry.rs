@@ -6,8 +6,9 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 use super::{Held, Leases, Slot, Stage};
-use crate::consume::settlement::{LeaseAction, LeaseId, NOTE_LEASES_MAX, Note};
 use crate::error::Error;
+use crate::id::LeaseId;
+use crate::lease::settlement::{LeaseAction, NOTE_LEASES_MAX, Note};
 
 /// The leases and settlements that wait for the next connection.
 #[derive(Debug)]

@@ -1,10 +1,15 @@
-//! Tracks leases, renews them and cleans up those left unsettled.
+//! Tracks leases, renews them and cleans up those left unsettled. A `delivery` is a message
+//! with its lease, which ends in a `settlement`.
 //!
 //! Settlements are queued here as notes, and `session` encodes each note as one frame. A lease ends
 //! with its connection, unless `carry` keeps it for the next one.
 
+pub(crate) mod ack_result;
 pub(crate) mod carry;
+pub(crate) mod delivery;
+pub(crate) mod progress;
 pub(crate) mod recent;
+pub(crate) mod settlement;
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -15,11 +20,12 @@ use tokio::time::Instant;
 
 use crate::codec::delivery_decoder::{Arrival, Fetched};
 use crate::codec::wire_time::millis;
-use crate::connection::feature::{Feature, Features};
-use crate::consume::delivery::Delivery;
-use crate::consume::progress::{Progress, Reports};
-use crate::consume::settlement::{LeaseAction, LeaseId, NOTE_LEASES_MAX, Note, Settlement};
 use crate::error::Error;
+use crate::feature::{Feature, Features};
+use crate::id::LeaseId;
+use crate::lease::delivery::Delivery;
+use crate::lease::progress::{Progress, Reports};
+use crate::lease::settlement::{LeaseAction, NOTE_LEASES_MAX, Note, Settlement};
 use crate::sync::outcome::Outcome;
 use crate::sync::unpoisoned::Unpoisoned;
 use crate::sync::wake_up::WakeUp;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::consume::settlement::{LeaseAction, Note, Settlement};
+use crate::lease::settlement::{LeaseAction, Note, Settlement};
 
 /// The memory budget for settlements.
 const BYTES_MAX: usize = 1 << 20;

@@ -5,8 +5,8 @@
 use std::fmt::Display;
 
 use super::boxed;
-use crate::call::error::{CallError, IntoCallError};
 use crate::error_chain::with_causes;
+use crate::rpc::error::{CallError, IntoCallError};
 
 /// The first choice.
 pub trait ByIntoCallError {

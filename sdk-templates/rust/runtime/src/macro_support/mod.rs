@@ -3,7 +3,6 @@
 
 pub mod call_errors;
 pub(crate) mod enum_numbers;
-pub(crate) mod outline;
 
 use std::any::Any;
 use std::error::Error;
@@ -11,14 +10,14 @@ use std::fmt::{Debug, Display};
 use std::marker::PhantomData;
 
 use crate::contract::any::AnyContract;
+use crate::contract::outline::Outline;
 use crate::contract::schema_type::MessageType;
 use crate::error_chain::with_causes;
-use crate::macro_support::outline::Outline;
+use crate::handler::ctx::Ctx;
+use crate::handler::failure::{Failure, IntoFailure};
+use crate::lease::ack_result::AckResult;
 use crate::payload::Encode;
-use crate::queue::result::AckResult;
 use crate::worker::body::Raw;
-use crate::worker::ctx::Ctx;
-use crate::worker::failure::{Failure, IntoFailure};
 
 /// Selects how an error becomes a failure, by autoref specialization: through [`IntoFailure`] if
 /// implemented, then `Error`, then `Display`. Method lookup for `failure_kind` tries `&E`, `&&E`

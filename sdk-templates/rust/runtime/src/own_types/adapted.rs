@@ -7,12 +7,11 @@ use std::collections::{BTreeMap, HashMap};
 use std::fmt::Debug;
 use std::hash::Hash;
 
-use super::containers;
 use super::encoded::Encoded;
+use crate::contract::outline::Outline;
 use crate::contract::schema_type::{EnumType, MessageType};
 use crate::contract::subset;
-use crate::field::{Field, FieldError, ImpliedField};
-use crate::macro_support::outline::Outline;
+use crate::field::{Field, FieldError, ImpliedField, containers};
 use crate::payload::Payload;
 
 type Converted<T> = Result<T, FieldError>;

@@ -10,8 +10,8 @@ use bytes::{Buf, BufMut};
 use prost::DecodeError;
 use prost::encoding::{self, DecodeContext, WireType};
 
-use super::unknown::unknown_member;
 use crate::field::FieldError;
+use crate::field::unknown::unknown_member;
 use crate::payload::Payload;
 
 /// How deep messages may be nested. prost has the same limit, but restarts it for each [`Encoded`].

@@ -4,12 +4,10 @@
 //! They learn about field types from `probe`, and enable impls with `selection`.
 
 pub mod adapted;
-pub mod containers;
 pub(crate) mod encoded;
 pub mod probe;
 pub(crate) mod selection;
 pub(crate) mod text;
-pub(crate) mod unknown;
 
 use bytes::Bytes;
 use prost::{DecodeError, Message};

@@ -14,10 +14,10 @@ use std::sync::{Arc, Once};
 use super::encoded::Encoded;
 use super::selection::ConvertsWithin;
 use super::text;
-use super::unknown::unknown_value;
+use crate::contract::outline::Outline;
 use crate::contract::schema_type::{EnumType, MessageType, OneofType};
+use crate::field::unknown::unknown_value;
 use crate::field::{self, FieldError, ImpliedField};
-use crate::macro_support::outline::Outline;
 use crate::payload::Payload;
 
 /// The answers for a type that does not meet a probe's bound.

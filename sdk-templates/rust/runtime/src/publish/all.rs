@@ -5,7 +5,7 @@ use std::fmt;
 use qwerq_proto::ErrorCode;
 
 use crate::error::Error;
-use crate::publish::message::{Message, PublishOptions, Published};
+use crate::message::{Message, PublishOptions, Published};
 
 /// The longest idempotency key that a broker takes.
 pub(crate) const KEY_BYTES_MAX: usize = 1024;

@@ -7,9 +7,7 @@ use qwerq_proto::{DELAY_KEY_BYTES_MAX, ErrorCode, op, wire};
 use crate::client::Client;
 use crate::error::Error;
 use crate::id::MessageId;
-use crate::payload::Payload;
-use crate::publish::flow_control::check_length;
-use crate::queue::Queue;
+use crate::message::flow_control::check_length;
 
 impl Client {
     /// Cancels the delayed message with this [delay key](crate::PublishOptions::delay_key). Returns
@@ -68,23 +66,5 @@ impl Client {
     async fn cancel_delayed(&self, request: wire::CancelDelayed) -> Result<bool, Error> {
         self.after_earlier_publishes(&request.queue).await;
         Ok(self.ask(op::CancelDelayed, &request).await?.removed)
-    }
-}
-
-impl<M: Payload> Queue<M> {
-    /// Removes the delayed message with that delay key, and returns whether there was one.
-    ///
-    /// # Errors
-    /// See [`Client::cancel`].
-    pub async fn cancel(&self, delay_key: &str) -> Result<bool, Error> {
-        self.publisher().client().cancel(self.queue_name(), delay_key).await
-    }
-
-    /// Removes the delayed message with that id, and returns whether there was one.
-    ///
-    /// # Errors
-    /// See [`Client::cancel`].
-    pub async fn cancel_by_id(&self, id: MessageId) -> Result<bool, Error> {
-        self.publisher().client().cancel_by_id(self.queue_name(), id).await
     }
 }

@@ -1,14 +1,10 @@
-//! Publishing: outgoing messages, their batches and receipts, and the outbox. Start at `publisher`.
+//! Publishing: the `Publisher` handle and its receipts, fan-in, and the outbox. Start at `publisher`.
+//! Unconfirmed messages wait in `pending`.
 
 pub(crate) mod all;
-pub(crate) mod batch;
 pub(crate) mod cancel;
-pub(crate) mod flow_control;
-pub(crate) mod message;
+mod client;
 pub(crate) mod outbox;
 pub(crate) mod outbox_row;
 pub(crate) mod parts;
 pub(crate) mod publisher;
-pub(crate) mod retry_key;
-pub(crate) mod unreported;
-pub(crate) mod window;

@@ -14,8 +14,8 @@ use crate::contract::any::AnyContract;
 use crate::contract::subset::encode_whole;
 use crate::error::Error;
 use crate::id::MessageId;
+use crate::message::{Message, PublishOptions};
 use crate::publish::all::{Outgoing, at_index, with_options};
-use crate::publish::message::{Message, PublishOptions};
 use crate::publish::outbox_row;
 
 const INSERT: &str = "insert into qwerq_outbox (queue, message_id, payload, contract, options) select m ->> 'queue', coalesce(cast(m ->> 'id' as uuid), gen_random_uuid()), decode(m ->> 'payload', 'base64'), decode(m ->> 'contract', 'hex'), m -> 'options' from json_array_elements(cast(cast($1 as text) as json)) with ordinality as messages (m, n) order by n";

@@ -11,9 +11,9 @@ use crate::codec::wire_time::{epoch_millis, millis};
 use crate::contract::ContractInfo;
 use crate::error::Error;
 use crate::id::MessageId;
+use crate::message::flow_control::check_length;
+use crate::message::{HEADER_BYTES_MAX, HEADERS_MAX, Headers, Message, PublishOptions};
 use crate::publish::all::KEY_BYTES_MAX;
-use crate::publish::flow_control::check_length;
-use crate::publish::message::{HEADER_BYTES_MAX, HEADERS_MAX, Headers, Message, PublishOptions};
 
 /// These mark a redriven copy. They are dropped, so that a handler can forward all headers.
 const REDRIVE_MARKS: [&str; 2] = ["qwerq-redrive-group", "qwerq-redrive-offset"];

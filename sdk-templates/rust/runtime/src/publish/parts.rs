@@ -9,15 +9,13 @@ use qwerq_proto::parts::{ACKNOWLEDGED_HEADER, COUNT_HEADER, FAILED_HEADER, MISSI
 use qwerq_proto::{ErrorCode, op, wire};
 
 use crate::client::Client;
-use crate::consume::delivery::Delivery;
 use crate::error::Error;
-use crate::payload::Payload;
-use crate::publish::all::{BatchError, KEY_BYTES_MAX, Outgoing, at_index};
-use crate::publish::flow_control::check_length;
-use crate::publish::message::{Headers, Message, PublishOptions, Published};
+use crate::handler::ctx::Ctx;
+use crate::lease::delivery::Delivery;
+use crate::message::flow_control::check_length;
+use crate::message::{Headers, Message, PublishOptions, Published};
+use crate::publish::all::{BatchError, KEY_BYTES_MAX, at_index};
 use crate::publish::publisher::Publisher;
-use crate::queue::Queue;
-use crate::worker::ctx::Ctx;
 
 /// The outcomes of a fan-in's parts at the time its final message became due.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -246,38 +244,5 @@ impl Publisher {
             Ok(parts) => Ok(PublishedParts { after, parts }),
             Err(error) => Err(PartsError::Parts { after: Box::new(after), error }),
         }
-    }
-}
-
-impl<M: Payload> Queue<M> {
-    /// Prepares a fan-in message for [`Queue::publish_parts`]. It becomes due when all parts have
-    /// finished, or after `deadline`. `key` is its delay key and identifies the set.
-    pub fn after_parts(
-        &self,
-        message: &M,
-        key: impl Into<String>,
-        deadline: Duration,
-    ) -> AfterParts {
-        AfterParts::new(self.publisher(), self.encode(message), key.into(), deadline)
-    }
-
-    /// Publishes up to 100,000 parts to this queue, and the message that follows them. A part is a
-    /// message, or a message and its options. After a failure, repeat the call with the same parts
-    /// in the same order. The broker skips the parts that it already has. A part that has changed
-    /// or failed runs again, unless its idempotency key is known.
-    ///
-    /// # Errors
-    /// See [`PartsError`].
-    pub async fn publish_parts<'m, I>(
-        &self,
-        parts: I,
-        after: AfterParts,
-    ) -> Result<PublishedParts, PartsError>
-    where
-        I: IntoIterator<Item: Into<Outgoing<'m, M>>>,
-        M: 'm,
-    {
-        let parts: Result<Vec<_>, _> = self.encode_all(parts);
-        self.publisher().publish_parts(parts?, after).await
     }
 }

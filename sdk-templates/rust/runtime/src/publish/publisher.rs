@@ -2,7 +2,7 @@
 //! window.
 //!
 //! A publish is encoded by its caller, joins the batch that waits for the connection and goes out
-//! with it. See `publish::batch`.
+//! with it. See `pending::batch`.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -20,11 +20,11 @@ use crate::codec::wire_time::YEAR;
 use crate::contract::value_rules::PayloadCheck;
 use crate::error::Error;
 use crate::hooks::PublishEnd;
+use crate::message::{Message, PublishOptions, Published};
+use crate::pending::batch::{Batch, Place, PublishQueue};
+use crate::pending::retry_key::Resend;
+use crate::pending::unreported::UnreportedFailures;
 use crate::publish::all::{self, BatchError};
-use crate::publish::batch::{Batch, Place, PublishQueue};
-use crate::publish::message::{Message, PublishOptions, Published};
-use crate::publish::retry_key::Resend;
-use crate::publish::unreported::UnreportedFailures;
 use crate::sync::outcome::Outcome;
 
 /// Publishes to one queue. Cheap to clone; all clones share the client's window and connection.

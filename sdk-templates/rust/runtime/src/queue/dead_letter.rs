@@ -5,11 +5,11 @@ use std::time::SystemTime;
 use prost_types::Timestamp;
 
 use crate::admin::dead_letters::DeadLetterFilter;
-use crate::consume::delivery::Peeked;
-use crate::consume::subscription::ConsumeOptions;
+use crate::consume_options::ConsumeOptions;
 use crate::error::{DecodeError, Error};
+use crate::lease::delivery::Peeked;
+use crate::message::Headers;
 use crate::payload::Payload;
-use crate::publish::message::Headers;
 use crate::queue::{Queue, TypedSubscription};
 
 /// The suffix of a dead letter queue's name.

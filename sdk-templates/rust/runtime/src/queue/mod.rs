@@ -1,8 +1,10 @@
 //! A queue with a contract: publishes and consumes typed messages over the untyped client.
 
+mod cancel;
 pub(crate) mod control;
 pub(crate) mod dead_letter;
 mod named;
+mod parts;
 pub(crate) mod result;
 pub(crate) mod schedules;
 pub(crate) mod tracking;
@@ -14,18 +16,22 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::client::{Client, Declared, FetchOptions};
-use crate::consume::delivery::{Delivery, Settlement};
-use crate::consume::subscription::{ConsumeOptions, Subscription};
+use crate::client::Client;
+use crate::consume::fetch::FetchOptions;
+use crate::consume::subscription::Subscription;
+use crate::consume_options::ConsumeOptions;
 use crate::contract::ContractInfo;
 use crate::contract::any::AnyContract;
+use crate::contract::declared::Declared;
 use crate::contract::oneofs::{self, Oneofs};
 use crate::contract::subset::{OmittedField, encode_whole};
 use crate::error::{DecodeError, Error};
+use crate::lease::delivery::Delivery;
+use crate::lease::settlement::Settlement;
 use crate::log::Log;
+use crate::message::{Message, PublishOptions, Published};
 use crate::payload::Payload;
 use crate::publish::all::{self, BatchError, Outgoing};
-use crate::publish::message::{Message, PublishOptions, Published};
 use crate::publish::publisher::{Publisher, Receipt};
 
 /// A handle to a queue whose messages are of type `M`. Cheap to clone.
@@ -48,6 +54,14 @@ pub struct Queue<M> {
     contract: ContractInfo,
     omitted: OmittedField<M>,
     oneofs: Oneofs,
+}
+
+impl Client {
+    /// Returns a typed handle to the queue of contract `C`.
+    #[must_use]
+    pub fn queue<C: AnyContract>(&self) -> Queue<C::Body> {
+        Queue::new::<C>(self)
+    }
 }
 
 impl<M: Payload> Queue<M> {

@@ -10,12 +10,12 @@ use tokio::time::Instant;
 
 use crate::client::Client;
 use crate::codec::wire_time::{YEAR, from_epoch_millis};
-use crate::consume::progress::Progress;
+use crate::deadlock::Waiting;
 use crate::error::Error;
 use crate::id::MessageId;
+use crate::lease::progress::Progress;
 use crate::payload::Payload;
 use crate::queue::Queue;
-use crate::worker::deadlock::Waiting;
 
 /// The initial and maximum polling intervals of [`Client::wait`].
 const PAUSE_FIRST: Duration = Duration::from_millis(10);

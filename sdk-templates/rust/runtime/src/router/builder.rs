@@ -5,11 +5,10 @@ use std::sync::Arc;
 
 use crate::contract::ContractInfo;
 use crate::contract::any::{AnyContract, AnyResultContract};
-use crate::payload::Payload;
-use crate::queue::result::AckResult;
+use crate::handler::ctx::Ctx;
+use crate::handler::failure::Failure;
+use crate::lease::ack_result::AckResult;
 use crate::router::jobs::Jobs;
-use crate::worker::ctx::Ctx;
-use crate::worker::failure::Failure;
 use crate::worker::{Attempting, Outcome, Worker};
 
 /// A method of `H` that handles a message `M` and returns `T`.

@@ -4,8 +4,8 @@ use std::error::Error;
 use std::fmt::{Debug, Display};
 use std::ops::Deref;
 
+use crate::handler::failure::{Failure, IntoFailure};
 use crate::macro_support::Text;
-use crate::worker::failure::{Failure, IntoFailure};
 
 /// A type that can be the `Error` of a router's handlers, in an output with
 /// `router_error_type = true`.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::consume::subscription::StartAt;
+use crate::consume_options::StartAt;
 use crate::worker::limit::{SharedLimit, WEIGHT_MAX};
 use crate::worker::{OnUndecodable, Worker};
 

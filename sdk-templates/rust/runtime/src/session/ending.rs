@@ -9,15 +9,13 @@ use qwerq_proto::{ErrorCode, Opcode};
 use tokio::time::Instant;
 
 use super::{Deferred, InFlight, Phase, Sent, Session};
-use crate::client::shared::{AnyBuffer, Command};
-use crate::client::shutdown::{Close, Shutdown};
-use crate::connection::reconnect::{
-    Resumable, answer, fail_note, lose_leases, put_back, resendable,
-};
-use crate::consume::settlement::{LeaseAction, Note, Settlement};
 use crate::error::Error;
 use crate::lease::carry::Carried;
-use crate::publish::batch::{Batch, PublishQueue};
+use crate::lease::settlement::{LeaseAction, Note, Settlement};
+use crate::pending::batch::{Batch, PublishQueue};
+use crate::session::reconnect::{Resumable, fail_note, lose_leases, put_back, resendable};
+use crate::shared::shutdown::{Close, Shutdown, answer};
+use crate::shared::{AnyBuffer, Command};
 use crate::sync::outcome::Outcome;
 
 /// The reason for a graceful end of a session.

@@ -18,21 +18,23 @@ use qwerq_proto::{
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use crate::client::shared::{Command, Shared};
-use crate::connection::feature::{Feature, Features};
-use crate::connection::reconnect::{Opened, Resumable};
-use crate::connection::request::Request;
-use crate::consume::settlement::{LeaseAction, Note, SNOOZED_AND_COUNTED, Settlement};
-use crate::consume::watchdog::Watch;
 use crate::error::Error;
+use crate::feature::{Feature, Features};
 use crate::lease::Leases;
 use crate::lease::recent::RecentSettlements;
-use crate::publish::batch::{Batch, PublishQueue};
+use crate::lease::settlement::{LeaseAction, Note, SNOOZED_AND_COUNTED, Settlement};
+use crate::pending::batch::{Batch, PublishQueue};
+use crate::session::reconnect::{Opened, Resumable};
+use crate::session::watchdog::Watch;
+use crate::shared::request::Request;
+use crate::shared::{Command, Shared};
 
 mod ending;
 mod publishes;
 mod receive;
+pub(crate) mod reconnect;
 mod subscriptions;
+mod watchdog;
 
 pub(crate) use ending::Exit;
 

@@ -10,11 +10,12 @@ use super::{
     Deferred, InFlight, OUT_BYTES_MAX, OVERLOADED_PAUSE, OVERLOADED_RETRIES_MAX, Session,
     is_not_leader, is_overloaded,
 };
-use crate::codec::publish_frame;
-use crate::connection::feature;
-use crate::connection::reconnect::{in_time, resendable, resolve, resolve_all, wanted};
 use crate::error::Error;
-use crate::publish::batch::{BATCH_BYTES_MAX, Batch, Entry, PublishQueue};
+use crate::feature;
+use crate::pending::batch::{BATCH_BYTES_MAX, Batch, Entry, PublishQueue};
+use crate::pending::publish_frame;
+use crate::session::reconnect::{in_time, resendable, wanted};
+use crate::shared::publishes::{resolve, resolve_all};
 
 impl Session {
     /// See [`Resumable::time_publishes`].

@@ -12,11 +12,13 @@ use super::{
     Deferred, InFlight, OVERLOADED_PAUSE, OVERLOADED_RETRIES_MAX, Phase, Session, decode, expect,
     is_not_leader, is_overloaded,
 };
-use crate::codec::publish_frame;
-use crate::connection::reconnect::{answer, fail_note, resolve_all};
-use crate::connection::request::Reply;
-use crate::consume::settlement::{LeaseAction, Note};
 use crate::error::Error;
+use crate::lease::settlement::{LeaseAction, Note};
+use crate::pending::publish_frame;
+use crate::session::reconnect::fail_note;
+use crate::shared::publishes::resolve_all;
+use crate::shared::request::Reply;
+use crate::shared::shutdown::answer;
 
 /// The time allowed for in-flight work after GOAWAY.
 const DRAIN_LIMIT: Duration = Duration::from_secs(5);

@@ -9,16 +9,13 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::{Deferred, InFlight, Session, decode};
-use crate::admin::filters;
-use crate::call::{self, Call};
-use crate::client::shared::AnyBuffer;
-use crate::client::shutdown::Shutdown;
 use crate::codec::delivery_decoder;
-use crate::connection::reconnect::answer;
 use crate::error::Error;
+use crate::feature::{DEAD_LETTER_HANDLERS, FILTERS, RESULTS};
 use crate::lease::{Keep, RanOut};
-use crate::queue::result::RESULTS;
-use crate::worker::dead_letters::DEAD_LETTER_HANDLERS;
+use crate::shared::AnyBuffer;
+use crate::shared::call::{self, Call};
+use crate::shared::shutdown::{Shutdown, answer};
 
 /// The delay before resubscribing after a temporary error.
 const RESUBSCRIBE_PAUSE: Duration = Duration::from_secs(1);
@@ -37,7 +34,7 @@ impl Session {
         let needed = DEAD_LETTER_HANDLERS
             .filter(|_| consume.role() == wire::Role::DeadLetters)
             .or(RESULTS.filter(|_| returns_results))
-            .or(filters::needed().filter(|_| !consume.filter.is_empty()));
+            .or(FILTERS.filter(|_| !consume.filter.is_empty()));
         if let Err(error) = self.agreed.features.check(needed) {
             return self.on_consume_refused(number, error, Instant::now());
         }

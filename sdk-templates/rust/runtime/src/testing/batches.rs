@@ -1,7 +1,7 @@
 //! Chooses the messages of one attempt in a [`StandIn`](super::StandIn), and applies their
 //! settlements in the order of their key runs.
 
-use crate::consume::settlement::Settlement;
+use crate::lease::settlement::Settlement;
 use crate::testing::kept::{JobId, Kept};
 use crate::testing::{Handled, Parcel, TestWorker};
 use crate::worker::collector::ALONE_FROM_ATTEMPT;

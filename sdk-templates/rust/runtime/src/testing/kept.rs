@@ -10,9 +10,9 @@ use qwerq_proto::tracked::{outcome, state};
 use qwerq_proto::{ErrorCode, PRIORITY_DEFAULT, wire};
 
 use crate::codec::wire_time::epoch_millis;
-use crate::consume::progress::Watched;
-use crate::consume::settlement::Settlement;
 use crate::id::MessageId;
+use crate::lease::progress::Watched;
+use crate::lease::settlement::Settlement;
 use crate::queue::dead_letter::QUEUE_SUFFIX;
 use crate::sync::unpoisoned::Unpoisoned;
 use crate::testing::options::DeclaredOptions;

@@ -48,7 +48,7 @@ pub use worker::{Fate, Handled, TestWorker};
 
 use crate::call::serving::Serve;
 use crate::router::jobs::{Job, Jobs};
-use crate::worker::{Consumer, ConsumerFn};
+use crate::worker::ConsumerFn;
 
 /// Creates a test harness for a `#[qwerq::consumer]` function.
 pub fn worker<F, Args>(function: F) -> TestWorker

@@ -8,6 +8,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 use crate::error::Error;
+use crate::lease::settlement::Settlement;
 use crate::publish::outbox::OutboxInsert;
 use crate::sync::unpoisoned::Unpoisoned;
 use crate::testing::batches::Runs;
@@ -17,7 +18,6 @@ use crate::testing::management::Management;
 use crate::testing::worker::SNOOZES_MAX;
 use crate::testing::{Handled, Outgoing, TestWorker};
 use crate::worker::attempt::caught;
-use crate::worker::deadlock::SlotWaits;
 
 /// The longest time that a drain holds back a batch for other handlers, which may be waiting for it.
 const BATCH_WAIT: Duration = Duration::from_secs(1);

@@ -7,18 +7,18 @@ use bytes::Bytes;
 use qwerq_proto::parts::{ACKNOWLEDGED_HEADER, COUNT_HEADER, FAILED_HEADER, MISSING_HEADER};
 use qwerq_proto::wire;
 
-use crate::app::stop::{Stop, Stopper};
 use crate::codec::delivery_decoder::Arrival;
 use crate::codec::wire_time::epoch_millis;
-use crate::consume::delivery::Delivery;
-use crate::consume::progress::Watched;
+use crate::handler::ctx::Ctx;
 use crate::id::MessageId;
+use crate::lease::delivery::Delivery;
+use crate::lease::progress::Watched;
+use crate::message::Message;
+use crate::message::flow_control::FlowOptions;
 use crate::payload::Encode;
-use crate::publish::flow_control::FlowOptions;
-use crate::publish::message::Message;
+use crate::stop::{Stop, Stopper};
 use crate::sync::unpoisoned::Unpoisoned;
 use crate::worker::States;
-use crate::worker::ctx::Ctx;
 
 /// A test message: a payload and its delivery metadata.
 #[derive(Debug, Clone)]

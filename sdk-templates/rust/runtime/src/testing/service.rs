@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
-use crate::call::error::CallError;
+use crate::call::TIMEOUT_DEFAULT;
 use crate::call::serving::{Method, Serve};
-use crate::call::status::Status;
-use crate::call::{CallInfo, TIMEOUT_DEFAULT};
 use crate::hooks::HookList;
 use crate::log::Log;
+use crate::message::Headers;
 use crate::payload::{Encode, Payload};
-use crate::publish::message::Headers;
+use crate::rpc::CallInfo;
+use crate::rpc::error::CallError;
+use crate::rpc::status::Status;
 
 /// A service that is driven by a test.
 #[derive(Debug)]
@@ -80,9 +81,9 @@ impl TestService {
             schema_version: 0,
             deadline: tokio::time::Instant::now() + self.timeout,
         };
-        let request = request
-            .encode_payload()
-            .map_err(|error| Status::new(crate::ErrorCode::InvalidArgument, error.unsent()))?;
+        let request = request.encode_payload().map_err(|error| {
+            Status::new(qwerq_proto::ErrorCode::InvalidArgument, error.unsent())
+        })?;
         let reply =
             method.answer(request.into(), info, &HookList::default(), &Log::new(false)).await?;
         match Rep::decode_payload(reply) {

@@ -15,24 +15,24 @@ use qwerq_proto::{
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::sync::mpsc;
 
-use crate::call::CallInfo;
-use crate::call::error::CallError;
 use crate::call::serving::{Method, Serve};
 use crate::client::Client;
-use crate::client::builder::Reconnect;
 use crate::codec::wire_time::from_epoch_millis;
-use crate::connection::dial::Dial;
 use crate::hooks::HookList;
 use crate::id::MessageId;
 use crate::log::Log;
+use crate::message::flow_control::FlowOptions;
+use crate::message::{Headers, Message, PublishOptions};
 use crate::payload::Payload;
-use crate::publish::flow_control::FlowOptions;
-use crate::publish::message::{Headers, Message, PublishOptions};
 use crate::router::jobs::Jobs;
+use crate::rpc::CallInfo;
+use crate::rpc::error::CallError;
+use crate::settings::Reconnect;
 use crate::testing::kept::Kept;
 use crate::testing::management::{self, frame, unsupported};
 use crate::testing::options::DeclaredOptions;
 use crate::testing::{Outbox, TestWorker};
+use crate::transport::dial::Dial;
 
 /// Bytes that wait between client and stand-in before a writer waits.
 const STREAM_BYTES: usize = 64 * 1024;

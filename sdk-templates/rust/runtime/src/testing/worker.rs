@@ -5,17 +5,16 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::app::stop::{Stop, Stopper};
 use crate::client::Client;
-use crate::consume::progress::Progress;
-use crate::consume::settlement::Settlement;
+use crate::handler::failure::Failure;
 use crate::hooks::HookList;
+use crate::lease::progress::Progress;
+use crate::lease::settlement::Settlement;
 use crate::payload::{Encode, Payload};
+use crate::stop::{Stop, Stopper};
 use crate::testing::Parcel;
 use crate::testing::kept::report_queue;
 use crate::worker::attempt::{self, End};
-use crate::worker::ctx::Ctx;
-use crate::worker::failure::Failure;
 use crate::worker::{States, Worker};
 
 /// The broker's default `max_deliveries`.

@@ -12,32 +12,21 @@ use std::time::Duration;
 
 use tracing::{Instrument as _, Level, Span};
 
-use crate::client::shared::Shared;
-use crate::consume::settlement::{LeaseAction, Settlement};
-use crate::consume::yielding;
 use crate::contract::oneofs;
+use crate::field::unknown::may_be_newer;
+use crate::handler::ctx::Ctx;
+use crate::handler::failure::Failure;
+use crate::handler::outcome::Outcome;
+use crate::handler::stack;
 use crate::hooks::{HandlerFuture, HookList, Next};
-use crate::own_types::unknown::may_be_newer;
-use crate::queue::result::AckResult;
-use crate::worker::ctx::Ctx;
-use crate::worker::failure::Failure;
+use crate::lease::ack_result::AckResult;
+use crate::lease::settlement::{LeaseAction, Settlement};
+use crate::shared::{Shared, yielding};
 use crate::worker::key_overlap::RunningKeys;
-use crate::worker::{OnUndecodable, Worker, stack};
+use crate::worker::{OnUndecodable, Worker};
 
 /// The reason of an attempt that the app has cut short.
 pub(crate) const STOPPED: &str = "the service stopped before the handler was done";
-
-/// The outcome of a handler invocation.
-#[derive(Debug)]
-#[doc(hidden)]
-pub enum Outcome {
-    /// The handler returned `Ok`.
-    Done,
-    /// The handler returned `Err`.
-    Failed(Failure),
-    /// The payload failed to decode, so the handler was not called.
-    Undecodable(prost::DecodeError),
-}
 
 /// An attempt as the generated code makes it.
 #[doc(hidden)]
@@ -207,7 +196,7 @@ pub(crate) async fn settle(
 
 /// Settles a failed attempt and logs it, unless it has ended before.
 fn fail(worker: &Worker, shared: &Shared, ctx: &Ctx, failure: &Failure) {
-    if ctx.settle(failure.clone().into_action(worker)) {
+    if ctx.settle(failure.clone().into_action(worker.origin())) {
         match failure.snoozes() {
             Some(_) => shared.log.warn_if_dropped(ctx),
             None => shared.log.failed(worker, ctx, failure.reason()),
@@ -235,7 +224,7 @@ struct Unfinished<'c>(&'c Ctx, &'c Worker);
 
 impl Drop for Unfinished<'_> {
     fn drop(&mut self) {
-        self.0.settle(interrupted().into_action(self.1));
+        self.0.settle(interrupted().into_action(self.1.origin()));
     }
 }
 

@@ -2,12 +2,12 @@
 
 use std::ops::Deref;
 
-use crate::consume::settlement::{LeaseAction, Settlement};
-use crate::worker::attempt::Outcome;
+use crate::handler::ctx::Ctx;
+use crate::handler::failure::Failure;
+use crate::handler::outcome::Outcome;
+use crate::handler::run_order::RunOrder;
+use crate::lease::settlement::{LeaseAction, Settlement};
 use crate::worker::body::Body;
-use crate::worker::collector::RunOrder;
-use crate::worker::ctx::Ctx;
-use crate::worker::failure::Failure;
 
 /// The messages for one call of a consumer with the `batch` option, for example for a bulk insert.
 /// It is never empty.

@@ -6,21 +6,14 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::consume::delivery::Delivery;
 use crate::consume::subscription::Subscription;
+use crate::consume_options::Batching;
+use crate::handler::run_order::RunOrder;
 use crate::lease::Taken;
+use crate::lease::delivery::Delivery;
 
 /// An earlier last attempt stays in its batch, or `max_deliveries = 1` would end all batching.
 pub(crate) const ALONE_FROM_ATTEMPT: u32 = 3;
-
-/// The options of a batch handler.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Batching {
-    pub(crate) size: u32,
-    /// How long the first message waits for others.
-    pub(crate) wait: Duration,
-    pub(crate) key_runs: bool,
-}
 
 /// The batch that a worker is filling. Dropping it releases the messages.
 #[derive(Debug)]
@@ -120,31 +113,6 @@ impl Drop for Collector {
     fn drop(&mut self) {
         for delivery in self.deliveries.drain(..) {
             let _ = delivery.release();
-        }
-    }
-}
-
-/// Checks that a batch has no gap in a key run.
-#[derive(Debug, Default)]
-pub(crate) struct RunOrder {
-    /// The newest message with an ordering key. The next one usually follows it.
-    last: Option<u64>,
-    /// The messages at which other runs were interrupted.
-    tails: HashSet<u64>,
-}
-
-impl RunOrder {
-    /// Whether a message begins a run, or follows one that was added.
-    pub(crate) fn allows(&self, delivery: &Delivery) -> bool {
-        delivery.follows.is_none_or(|seq| self.last == Some(seq) || self.tails.contains(&seq))
-    }
-
-    pub(crate) fn add(&mut self, delivery: &Delivery) {
-        if delivery.ordering_key.is_some()
-            && let Some(previous) = self.last.replace(delivery.seq)
-            && delivery.follows != Some(previous)
-        {
-            self.tails.insert(previous);
         }
     }
 }

@@ -5,16 +5,11 @@ use std::collections::BTreeSet;
 use qwerq_proto::ErrorCode;
 
 use crate::codec::wire_time::YEAR;
-use crate::connection::feature::{Feature, Needed};
 use crate::error::Error;
+use crate::handler::ctx::{Ctx, FromCtx};
+use crate::handler::failure::Failure;
 use crate::queue::dead_letter::DeadLetterInfo;
 use crate::worker::Worker;
-use crate::worker::ctx::{Ctx, FromCtx};
-use crate::worker::failure::Failure;
-
-/// An older broker would deliver live jobs to a dead letter handler.
-pub(crate) const DEAD_LETTER_HANDLERS: Option<Needed> =
-    Feature::V0_1_3.needed_for("a dead letter handler");
 
 impl Worker {
     /// Gives a dead letter handler without a group the group in which `workers` consume its queue.

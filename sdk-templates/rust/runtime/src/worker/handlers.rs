@@ -17,16 +17,17 @@ use qwerq_proto::CLAIM_REFUSED;
 use tokio::task::{AbortHandle, Id, JoinSet};
 use tokio::time::{Instant, Sleep};
 
-use crate::client::shared::Shared;
 use crate::codec::wire_time::YEAR;
-use crate::consume::delivery::Delivery;
+use crate::deadlock::SlotWaits;
+use crate::handler::ctx::Ctx;
+use crate::handler::failure::Failure;
+use crate::handler::stack;
+use crate::lease::delivery::Delivery;
+use crate::shared::Shared;
 use crate::sync::wake_up::WakeUp;
-use crate::worker::ctx::Ctx;
-use crate::worker::deadlock::SlotWaits;
-use crate::worker::failure::Failure;
 use crate::worker::key_overlap::RunningKeys;
 use crate::worker::limit::Slot;
-use crate::worker::{Worker, attempt, stack};
+use crate::worker::{Worker, attempt};
 
 /// A handler that still runs this long after its cancellation is stuck.
 pub(crate) const STUCK_AFTER: Duration = Duration::from_secs(5);
@@ -189,7 +190,7 @@ impl Handlers {
         for Handler { ctx, .. } in
             self.running.values().filter(|handler| handler.ctx.begun_at().is_some())
         {
-            if ctx.cancel(&self.worker, attempt::interrupted()) {
+            if ctx.cancel(self.worker.origin(), attempt::interrupted()) {
                 self.shared.log.cancelled(&self.worker, ctx, attempt::STOPPED);
             }
         }
@@ -218,7 +219,7 @@ impl Handlers {
             // Nothing would run a last attempt again, so it finishes even if its claim is refused.
             let is_spared = |why: &str| why == CLAIM_REFUSED && ctx.is_last_attempt();
             if let Some(why) = ctx.taken_back().filter(|why| !is_spared(why)) {
-                if ctx.cancel(worker, Failure::retry(&*why)) {
+                if ctx.cancel(worker.origin(), Failure::retry(&*why)) {
                     self.shared.log.cancelled(worker, ctx, &why);
                 }
                 return true;
@@ -238,7 +239,7 @@ impl Handlers {
                     return false;
                 }
             };
-            if ctx.cancel(worker, Failure::retry(&*reason)) {
+            if ctx.cancel(worker.origin(), Failure::retry(&*reason)) {
                 self.shared.log.failed(worker, ctx, &reason);
             }
             true

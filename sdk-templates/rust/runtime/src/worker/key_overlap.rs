@@ -6,9 +6,9 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use crate::handler::ctx::Ctx;
 use crate::log::Log;
 use crate::sync::unpoisoned::Unpoisoned;
-use crate::worker::ctx::Ctx;
 
 /// The ordering keys of a worker's running handlers.
 #[derive(Debug, Clone, Default)]

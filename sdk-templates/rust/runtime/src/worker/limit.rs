@@ -13,9 +13,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::task::{Poll, Waker};
 
-use crate::consume::subscription::PREFETCH_MAX;
+use crate::consume_options::PREFETCH_MAX;
+use crate::deadlock::SlotWaits;
 use crate::sync::unpoisoned::Unpoisoned;
-use crate::worker::deadlock::SlotWaits;
 
 /// The largest weight of a worker.
 pub(crate) const WEIGHT_MAX: u32 = 1_000;

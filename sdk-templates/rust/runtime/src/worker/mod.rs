@@ -1,45 +1,45 @@
 //! A worker: a handler and how its queue is consumed. `#[qwerq::consumer]` describes it,
 //! [`App`](crate::App) runs it, and [`testing`](crate::testing) drives it without a broker.
 //!
-//! Internally, `running` feeds messages to `handlers`, which runs each `attempt` in a task. `ctx`,
-//! `state` and `body` define handler arguments, `failure` their errors, and `stack` the stack
-//! traces. `collector` fills the `batch` of a batch handler.
+//! Internally, `running` feeds messages to `handlers`, which runs each `attempt` in a task. `body`
+//! defines a handler's first argument, and `collector` fills the `batch` of a batch handler. The
+//! other arguments and the errors are in the crate's `handler` module.
 
 use std::fmt;
 use std::panic::{Location, RefUnwindSafe, UnwindSafe};
 use std::time::Duration;
 
 use crate::codec::wire_time::YEAR;
-use crate::consume::subscription::{ConsumeOptions, PREFETCH_MAX, StartAt};
+use crate::consume_options::{Batching, ConsumeOptions, PREFETCH_MAX, StartAt};
 use crate::contract::ContractInfo;
 use crate::contract::oneofs::Oneofs;
+use crate::handler::ctx::Ctx;
+use crate::handler::stack::Origin;
 use crate::log::Log;
 
 pub(crate) mod attempt;
 pub(crate) mod batch;
 pub(crate) mod body;
+mod client;
 pub(crate) mod collector;
-pub(crate) mod ctx;
 pub(crate) mod dead_letters;
-pub(crate) mod deadlock;
-pub(crate) mod failure;
 pub(crate) mod handlers;
 pub(crate) mod handling;
 mod key_overlap;
 pub(crate) mod limit;
 pub(crate) mod running;
-pub(crate) mod stack;
-pub(crate) mod state;
+mod warnings;
 
 #[doc(hidden)]
-pub use attempt::{Attempting, Outcome};
+pub use attempt::Attempting;
 pub use batch::{Batch, Batched};
 pub use body::Body;
 pub use handling::{Consumer, ConsumerFn, Handling};
-pub use state::{MissingState, States};
 
-use collector::Batching;
-use ctx::Ctx;
+#[doc(hidden)]
+pub use crate::handler::outcome::Outcome;
+pub use crate::handler::state::{MissingState, States};
+
 use limit::SharedLimit;
 
 /// The policy for messages whose payload cannot be decoded.
@@ -239,6 +239,11 @@ impl Worker {
     /// Returns the queue to subscribe to.
     pub(crate) fn queue_name(&self) -> &str {
         self.named.as_deref().unwrap_or(self.queue)
+    }
+
+    /// Returns the handler's name and location, for stack traces.
+    pub(crate) fn origin(&self) -> Origin {
+        Origin { name: self.name, place: self.place }
     }
 
     /// Names the handler and its queue for a log line.

@@ -8,20 +8,21 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
-use crate::app::stop::Stop;
-use crate::client::shared::Shared;
-use crate::client::{Client, Declared};
-use crate::consume::buffer::SubscriptionBuffer;
-use crate::consume::delivery::Delivery;
+use crate::client::Client;
 use crate::consume::subscription::Subscription;
+use crate::contract::declared::Declared;
+use crate::deadlock::SlotWaits;
 use crate::error::Error;
+use crate::handler::ctx::Ctx;
+use crate::handler::state::States;
+use crate::lease::delivery::Delivery;
+use crate::shared::Shared;
+use crate::shared::buffer::SubscriptionBuffer;
+use crate::stop::Stop;
 use crate::worker::Worker;
 use crate::worker::collector::Collector;
-use crate::worker::ctx::Ctx;
-use crate::worker::deadlock::SlotWaits;
 use crate::worker::handlers::Handlers;
 use crate::worker::limit::{Share, Slot};
-use crate::worker::state::States;
 
 /// How long to wait for aborted handlers to exit.
 const CUT_SHORT: Duration = Duration::from_secs(1);
@@ -51,7 +52,10 @@ impl Running {
         let mut buffer =
             SubscriptionBuffer::new(client.next_subscription(), worker.queue_name().into());
         buffer.returns_results = worker.returns_results;
-        buffer.limit.clone_from(&worker.limit);
+        if let Some(limit) = &worker.limit {
+            buffer.limit_id = limit.id;
+            buffer.limit_size = limit.size;
+        }
         buffer.weight = worker.weight;
         buffer.handles_dead_letters = worker.handles_dead_letters;
         buffer.batching = worker.batching;

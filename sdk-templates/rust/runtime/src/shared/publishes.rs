@@ -1,0 +1,63 @@
+//! Completes publishes: stores their results, and frees their share of the window and their retry
+//! keys.
+
+use crate::error::Error;
+use crate::message::Published;
+use crate::pending::batch::{Batch, Entry, Key, PublishQueue};
+use crate::pending::retry_key::Resend;
+use crate::shared::Shared;
+
+/// Fails a queue's pending publishes. Batches sent on any earlier connection are reported as
+/// possibly stored.
+pub(crate) fn fail_publish_queue(shared: &Shared, publish_queue: &PublishQueue, error: &Error) {
+    while let Some(batch) = publish_queue.take() {
+        match batch.lost_at {
+            Some(_) => resolve_all(shared, &batch, &Error::Disconnected { maybe_stored: true }),
+            None => resolve_all(shared, &batch, error),
+        }
+    }
+}
+
+pub(crate) fn resolve(
+    shared: &Shared,
+    batch: &Batch,
+    results: impl Iterator<Item = Result<Published, Error>>,
+) {
+    let mut messages = 0_usize;
+    let mut bytes = 0_usize;
+    for entry in &batch.entries {
+        messages += entry.window_messages as usize;
+        bytes += entry.window_bytes as usize;
+    }
+
+    batch.outcome.resolve(batch.entries.iter().zip(results).map(|(entry, result)| {
+        if let Err(error) = &result
+            && entry.resend == Resend::ToAnyBroker
+        {
+            shared.unreported.add(error);
+        }
+        (entry.index, as_asked(batch, entry, result))
+    }));
+    if batch.retry_numbers().next().is_some() {
+        shared.retry_keys.settle(batch.retry_numbers());
+    }
+    shared.window.give(messages, bytes);
+}
+
+/// Clears the `duplicate` flag if the client's own resend caused it.
+fn as_asked(
+    batch: &Batch,
+    entry: &Entry,
+    result: Result<Published, Error>,
+) -> Result<Published, Error> {
+    match entry.key {
+        // It was sent once, so its unique key or its set of parts makes it a duplicate.
+        Key::Client(_) if entry.deduplicates && batch.lost_at.is_none() => result,
+        Key::Client(_) => result.map(|published| Published { duplicate: false, ..published }),
+        Key::Caller | Key::None => result,
+    }
+}
+
+pub(crate) fn resolve_all(shared: &Shared, batch: &Batch, error: &Error) {
+    resolve(shared, batch, batch.entries.iter().map(|_| Err(error.clone())));
+}
