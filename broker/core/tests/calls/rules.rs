@@ -332,16 +332,16 @@ fn ten_thousand_calls_that_time_out_leave_nothing_behind() {
 /// responder replies to those that are left at time 500.
 fn order_at_500(deadlines: &[u64]) -> Vec<u32> {
     let mut calls = served_by(&[1]);
-    call(&mut calls, 0, 0, 9_000).unwrap();
+    call(&mut calls, 0, 0, 9_000).expect("the call is accepted");
     for (request, deadline) in (1..).zip(deadlines) {
-        call(&mut calls, 0, request, *deadline).unwrap();
+        call(&mut calls, 0, request, *deadline).expect("the call is accepted");
     }
     calls.expire(500);
 
     let mut order = Vec::new();
     while let Some(event) = calls.next_event() {
         if let Event::Handed { call, .. } = event {
-            order.push(calls.reply(500, SessionId(1), call).unwrap().request_id);
+            order.push(calls.reply(500, SessionId(1), call).expect("a delivery").request_id);
         }
     }
     order.split_off(1)

@@ -60,8 +60,8 @@ impl Sink {
                 assert!(had_last_attempt.insert(lease.name.clone()), "two last attempts");
             }
 
-            let rows: Vec<usize> = batch.iter().map(|it| it.name.parse().unwrap()).collect();
-            match handler(&rows, batch.iter().map(|lease| lease.attempt).max().unwrap()) {
+            let rows: Vec<usize> = batch.iter().map(|it| it.name.parse().expect("a row")).collect();
+            match handler(&rows, batch.iter().map(|lease| lease.attempt).max().expect("a row")) {
                 End::Stores => {
                     self.scenario.settle_batch(&batch, Outcome::Ack);
                     self.stored.extend(&rows);
@@ -91,7 +91,7 @@ impl Sink {
     /// Fails the first `count` calls.
     fn with_failures(self, count: usize, end: End) -> Sink {
         let mut calls = 0..;
-        self.drain(|_, _| if calls.next().unwrap() < count { end } else { End::Stores })
+        self.drain(|_, _| if calls.next() < Some(count) { end } else { End::Stores })
     }
 
     fn sizes(&self) -> Vec<usize> {
@@ -216,7 +216,7 @@ fn with_one_attempt_a_failed_run_loses_only_its_first_row_and_the_bad_one() {
 fn newest_delivery(steps: &str) -> (u32, bool) {
     let mut scenario = Scenario::new(attempts(3));
     scenario.take(&format!("publish a; lease 30s x4 batches; nack a 0s; nack a 0s; {steps}"));
-    let lease = scenario.granted().pop().unwrap();
+    let lease = scenario.granted().pop().expect("a delivery");
     (lease.attempt, lease.is_last_attempt)
 }
 

@@ -486,7 +486,8 @@ def encode_all(
     encode: Callable[[M], bytes],
 ) -> list[Outgoing]:
     """Encodes a batch that is sent whole or not at all. An error names its message's position."""
-    items = list(with_places(messages, shared))
+    # A generator may reuse its message, so each is encoded before the next is read.
+    items = with_places(messages, shared)
     outgoing: list[Outgoing] = []
     for index, item in enumerate(items):
         if isinstance(item, QwerqError):
@@ -494,8 +495,9 @@ def encode_all(
         try:
             outgoing.append((encode(item[0]), item[1]))
         except (RefusedError, TypeError) as error:
-            if len(items) > 1:
-                _add_position(error, index, len(items))
+            count = index + 1 + sum(1 for _ in items)
+            if count > 1:
+                _add_position(error, index, count)
             raise
     return outgoing
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Iterator
 from typing import Any
 
 import pytest
@@ -42,5 +42,23 @@ def test_a_batch_that_is_sent_whole_names_its_invalid_message(run: Run) -> None:
 
             assert atomic.value.details["index"] == parts.value.details["index"] == "1"
             assert broker.published == []
+
+    run(main())
+
+
+def test_a_generator_may_reuse_its_message(run: Run) -> None:
+    def notes() -> Iterator[StringValue]:
+        note = StringValue()
+        for note.value in "abc":
+            yield note
+
+    async def main() -> None:
+        async with testing.StandIn() as broker:
+            await broker.client.queue(NOTES).publish_atomic(notes())
+            async with broker.transaction() as tx:
+                await qwerq.QueueOutbox(NOTES).publish_all(tx, notes())
+
+            values = [StringValue.FromString(one.payload).value for one in broker.published]
+            assert values == [*"abcabc"]
 
     run(main())

@@ -292,8 +292,7 @@ export class Queue<D extends DescMessage, Result = unknown> {
     return this.contract.reads === undefined ? {} : { reads: this.contract.reads };
   }
 
-  *#encoded(messages: Iterable<BatchItem<D>>, shared: PublishOptions = {}, count = 1): Generator<OutMessage | QwerqError> {
-    let index = 0;
+  *#encoded(messages: Iterable<BatchItem<D>>, shared: PublishOptions = {}): Generator<OutMessage | QwerqError> {
     for (const item of withPlaces(messages, shared)) {
       if (item instanceof QwerqError) {
         yield item;
@@ -306,17 +305,15 @@ export class Queue<D extends DescMessage, Result = unknown> {
       try {
         encoded = { payload: this.#encode(init), options: this.#known({ ...options, ...own }) };
       } catch (error) {
-        encoded = atIndex(refusalOf(error), index, count);
+        encoded = refusalOf(error);
       }
-      index += 1;
       yield encoded;
     }
   }
 
   /** Like `#encoded`, for a batch that fails with one error. That error names its message's position. */
-  #encodedWhole(messages: Iterable<BatchItem<D>>, shared?: PublishOptions): Generator<OutMessage | QwerqError> {
-    const all = [...messages];
-    return this.#encoded(all, shared, all.length);
+  #encodedWhole(messages: Iterable<BatchItem<D>>, shared?: PublishOptions): (OutMessage | QwerqError)[] {
+    return [...this.#encoded(messages, shared)].map((item, index, { length }) => atIndex(item, index, length));
   }
 }
 

@@ -30,7 +30,9 @@ export function makeOutbox<D extends DescMessage>(schema: D, queue: string, fing
   const encode = encoder(schema, strict);
   const publishAll: QueueOutbox<D>["publishAll"] = async (transaction, messages, shared = {}) => {
     const driver = driverOf(transaction);
-    const rows = [...withPlaces(messages, shared)].map((item, index, { length }) => {
+    // A generator may reuse its message, so each is encoded before the next is read.
+    const items = withPlaces(messages, shared);
+    const rows = Array.from(items, (item, index) => {
       if (item instanceof QwerqError) {
         throw item;
       }
@@ -40,7 +42,7 @@ export function makeOutbox<D extends DescMessage>(schema: D, queue: string, fing
       try {
         payload = encode(message);
       } catch (error) {
-        throw atIndex(error, index, length);
+        throw atIndex(error, index, index + 1 + [...items].length);
       }
       return rowOf(queue, fingerprint, payload, { ...item.options, ...own });
     });

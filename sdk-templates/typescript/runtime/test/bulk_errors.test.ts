@@ -35,3 +35,23 @@ test("every_bulk_publish_names_the_message_that_cannot_be_encoded", async () => 
   assert.deepEqual(failed, [false, true, false]);
   assert.equal((await notes.counts()).ready, 2);
 });
+
+test("a_generator_may_reuse_its_message", async () => {
+  const broker = new TestBroker({ realistic: true });
+  await using client = await connectClient("test", { dial: broker.dial });
+  const contract = { queue: "notes", version: 0, fingerprint: "" };
+  const notes = makeQueue(client, StringValueSchema, contract);
+  const outbox = makeOutbox(StringValueSchema, "notes", "");
+  function* letters(): Generator<{ value: string }> {
+    const note = { value: "" };
+    for (note.value of "abc") {
+      yield note;
+    }
+  }
+
+  await notes.publishAtomic(letters());
+  await broker.transaction((tx) => outbox.publishAll(tx, letters()));
+
+  const stored = await notes.fetch({ max: 6 });
+  assert.equal(stored.map(({ body }) => body.value).join(""), "abcabc");
+});

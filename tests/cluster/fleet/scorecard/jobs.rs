@@ -12,11 +12,11 @@ use crate::support::program::Program;
 
 pub(super) fn rows() -> Vec<Row> {
     vec![
-        row("jobs/deploy, oldest first", 4, |pool| pool.deploy(Order::OldestFirst)),
-        row("jobs/deploy, newest first", 4, |pool| pool.deploy(Order::NewestFirst)),
-        row("jobs/deploy, busy first", 4, |pool| pool.deploy(Order::BusyFirst)),
-        row("jobs/scale-down, oldest first", 6, |pool| pool.scale_down(Order::OldestFirst)),
-        row("jobs/scale-down, newest first", 6, |pool| pool.scale_down(Order::NewestFirst))
+        row("jobs/deploy, oldest first", 4, |pool| pool.deploy(First::Oldest)),
+        row("jobs/deploy, newest first", 4, |pool| pool.deploy(First::Newest)),
+        row("jobs/deploy, busy first", 4, |pool| pool.deploy(First::Busy)),
+        row("jobs/scale-down, oldest first", 6, |pool| pool.scale_down(First::Oldest)),
+        row("jobs/scale-down, newest first", 6, |pool| pool.scale_down(First::Newest))
             .with_mixed_versions(),
         row("jobs/crash", 3, Pool::crash),
     ]
@@ -30,13 +30,13 @@ fn row(name: &'static str, replicas: usize, inject: fn(&mut Pool)) -> Row {
     })
 }
 
-/// The order in which an orchestrator stops replicas.
+/// The replica that an orchestrator stops first.
 #[derive(Clone, Copy)]
-enum Order {
-    OldestFirst,
-    NewestFirst,
+enum First {
+    Oldest,
+    Newest,
     /// The replica with the long job if it is among them, and otherwise the oldest.
-    BusyFirst,
+    Busy,
 }
 
 /// Replicas that share short jobs and one long job.
@@ -70,19 +70,19 @@ impl Pool {
     }
 
     /// Replaces the replicas one by one. Each new one is ready before an old one stops.
-    fn deploy(&mut self, order: Order) {
+    fn deploy(&mut self, first: First) {
         let mut outdated: Vec<u64> = self.replicas.keys().copied().collect();
         while !outdated.is_empty() {
             self.add_replica();
-            self.stop_next(&mut outdated, order);
+            self.stop_next(&mut outdated, first);
         }
     }
 
     /// Stops all replicas but one.
-    fn scale_down(&mut self, order: Order) {
+    fn scale_down(&mut self, first: First) {
         let mut running: Vec<u64> = self.replicas.keys().copied().collect();
         while running.len() > 1 {
-            self.stop_next(&mut running, order);
+            self.stop_next(&mut running, first);
         }
     }
 
@@ -99,12 +99,12 @@ impl Pool {
     }
 
     /// Gracefully stops one of `candidates`, just after a short job was published.
-    fn stop_next(&mut self, candidates: &mut Vec<u64>, order: Order) {
+    fn stop_next(&mut self, candidates: &mut Vec<u64>, first: First) {
         let busy = self.busy_replica();
-        let index = match order {
-            Order::OldestFirst => 0,
-            Order::NewestFirst => candidates.len() - 1,
-            Order::BusyFirst => candidates.iter().position(|it| Some(*it) == busy).unwrap_or(0),
+        let index = match first {
+            First::Oldest => 0,
+            First::Newest => candidates.len() - 1,
+            First::Busy => candidates.iter().position(|it| Some(*it) == busy).unwrap_or(0),
         };
 
         self.publish_short_job();

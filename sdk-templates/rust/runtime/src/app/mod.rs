@@ -21,7 +21,8 @@ use crate::consume_options::ConsumeOptions;
 use crate::error::Error;
 use crate::handler::state::States;
 use crate::router::jobs::Jobs;
-use crate::stop::Stopper;
+use crate::stop::{Stop, Stopper};
+use crate::worker::handling::Consumer;
 use crate::worker::limit::SharedLimit;
 use crate::worker::running::Running;
 use crate::worker::{ConsumerFn, Worker};
@@ -29,8 +30,6 @@ use crate::worker::{ConsumerFn, Worker};
 mod error;
 
 pub use error::AppError;
-
-use stop::{Stop, Stopper};
 
 /// Runs workers and services on one connection.
 ///

@@ -6,13 +6,10 @@ pub(crate) mod serving;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use prost::Message as _;
-use qwerq_proto::{ErrorCode, FRAME_OVERHEAD_BYTES, Opcode, op, wire};
-use tokio::time::Instant;
+use qwerq_proto::{ErrorCode, op, wire};
 
 use crate::client::Client;
 use crate::client::users::ConsumerHandle;

@@ -33,6 +33,7 @@ use crate::shared::shutdown::CONFIRM_LIMIT;
 use crate::shared::state::ConnectionState;
 use crate::transport::addresses::Route;
 use crate::transport::dial::Stream;
+use crate::transport::{socket, tls};
 
 /// The buffer space to reserve before a read.
 const READ_BYTES: usize = 64 * 1024;

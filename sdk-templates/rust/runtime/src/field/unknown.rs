@@ -18,7 +18,7 @@ pub fn unknown_value<E>(number: i32) -> FieldError {
     }
 }
 
-pub(super) fn unknown_member() -> FieldError {
+pub(crate) fn unknown_member() -> FieldError {
     FieldError::new(UNKNOWN_MEMBER)
 }
 

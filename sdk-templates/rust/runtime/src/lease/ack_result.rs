@@ -45,7 +45,7 @@ impl AckResult {
         Ok(AckResult::new(payload.into()))
     }
 
-    fn unsent(reason: String) -> AckResult {
+    pub(crate) fn unsent(reason: String) -> AckResult {
         AckResult { payload: Bytes::new(), contract: None, reason: Some(reason) }
     }
 }

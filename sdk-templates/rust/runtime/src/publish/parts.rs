@@ -76,7 +76,7 @@ pub struct AfterParts {
 }
 
 impl AfterParts {
-    fn new(
+    pub(crate) fn new(
         publisher: &Publisher,
         message: Result<Message, Error>,
         key: String,

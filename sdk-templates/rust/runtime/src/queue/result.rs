@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use qwerq_proto::{ErrorCode, RESULT_BYTES_MAX};
+use qwerq_proto::ErrorCode;
 
 use crate::client::Client;
 use crate::contract::any::AnyResultContract;

@@ -8,6 +8,7 @@ use crate::contract::any::{AnyContract, AnyResultContract};
 use crate::handler::ctx::Ctx;
 use crate::handler::failure::Failure;
 use crate::lease::ack_result::AckResult;
+use crate::payload::Payload;
 use crate::router::jobs::Jobs;
 use crate::worker::{Attempting, Outcome, Worker};
 

@@ -49,6 +49,7 @@ pub use worker::{Fate, Handled, TestWorker};
 use crate::call::serving::Serve;
 use crate::router::jobs::{Job, Jobs};
 use crate::worker::ConsumerFn;
+use crate::worker::handling::Consumer;
 
 /// Creates a test harness for a `#[qwerq::consumer]` function.
 pub fn worker<F, Args>(function: F) -> TestWorker

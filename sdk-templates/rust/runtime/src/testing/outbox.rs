@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
+use crate::deadlock::SlotWaits;
 use crate::error::Error;
-use crate::lease::settlement::Settlement;
 use crate::publish::outbox::OutboxInsert;
 use crate::sync::unpoisoned::Unpoisoned;
 use crate::testing::batches::Runs;

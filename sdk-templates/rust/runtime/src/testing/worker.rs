@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::client::Client;
+use crate::handler::ctx::Ctx;
 use crate::handler::failure::Failure;
 use crate::hooks::HookList;
 use crate::lease::progress::Progress;

@@ -38,7 +38,7 @@ impl States {
         self.client.get_or_init(|| Box::new(WeakClient::new(client)));
     }
 
-    fn client(&self) -> Option<Client> {
+    pub(crate) fn client(&self) -> Option<Client> {
         self.client.get()?.downcast_ref().map(WeakClient::upgrade)
     }
 }

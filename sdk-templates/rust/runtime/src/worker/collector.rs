@@ -1,8 +1,7 @@
 //! Decides which messages form a batch, and when it stops waiting for more. `running` starts its
 //! handler.
 
-use std::collections::{HashSet, VecDeque};
-use std::time::Duration;
+use std::collections::VecDeque;
 
 use tokio::time::Instant;
 
