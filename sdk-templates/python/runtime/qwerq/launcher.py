@@ -30,7 +30,7 @@ def is_installed(file: Path) -> bool:
 
 def _importers() -> list[tuple[str, Path]]:
     """Returns the modules on the call stack with their files, the outermost first."""
-    modules = []
+    modules: list[tuple[str, Path]] = []
     frame = inspect.currentframe()
     while frame is not None:
         name, file = frame.f_globals.get("__name__"), frame.f_globals.get("__file__")
