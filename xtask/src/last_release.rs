@@ -22,21 +22,25 @@ const COMMIT: &str = "dbb4001b";
 /// The cases that the tests of all clients read.
 const CASES: &str = "sdk-templates/suite/cases";
 
+/// The cases of the test brokers, with their configurations.
+const TEST_BROKER_CASES: &str = "sdk-templates/suite/test-brokers";
+
 /// The protocol's reference and test vectors. The tests compare them with their own tables of
 /// opcodes and messages, so they must come from the same release.
 const PROTOCOL_PAGE: &str = "docs/reference/protocol.md";
 const VECTORS: &str = "proto/tests/vectors.md";
 
 /// The data that the tests read from outside their own folders.
-const SHARED_DATA: [&str; 3] = [CASES, PROTOCOL_PAGE, VECTORS];
+const SHARED_DATA: [&str; 4] = [CASES, TEST_BROKER_CASES, PROTOCOL_PAGE, VECTORS];
 
 /// Git pathspecs for the client tests and their data.
-const CLIENT_TESTS: [&str; 7] = [
+const CLIENT_TESTS: [&str; 8] = [
     "sdk-templates/go/*_test.go",
     "sdk-templates/python/runtime/tests",
     "sdk-templates/rust/runtime/tests",
     "sdk-templates/typescript/runtime/test",
     CASES,
+    TEST_BROKER_CASES,
     PROTOCOL_PAGE,
     VECTORS,
 ];
