@@ -151,8 +151,9 @@ export class Batches {
 
   #beginWithAll(): void {
     this.#hasAll = true;
-    if (this.isDraining()) {
-      // The subscription may only be pausing for the client's turn. A test's batches must not depend on that.
+    const [first] = this.#waiting;
+    if (this.isDraining() || (first !== undefined && this.#arrivals.holdsUpBacklog(first.hints))) {
+      // The subscription may only be pausing for the client's turn. Other batches begin at once, as tests with fake timers expect.
       afterRound(() => this.#begin());
     } else {
       this.#begin();
