@@ -451,6 +451,7 @@ pub const RUNTIME: &[(&str, &str)] = &[
     ("publish_timeout.go", include_str!("../go/runtime/publish_timeout.go")),
     ("publish_window.go", include_str!("../go/runtime/publish_window.go")),
     ("queue.go", include_str!("../go/runtime/queue.go")),
+    ("qwerqtest/batches.go", include_str!("../go/runtime/qwerqtest/batches.go")),
     ("qwerqtest/broker.go", include_str!("../go/runtime/qwerqtest/broker.go")),
     ("qwerqtest/connection.go", include_str!("../go/runtime/qwerqtest/connection.go")),
     ("qwerqtest/dead_letters.go", include_str!("../go/runtime/qwerqtest/dead_letters.go")),
