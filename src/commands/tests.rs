@@ -149,7 +149,7 @@ fn begin(words: &mut Vec<String>, inside: bool) -> bool {
 }
 
 /// Returns the shell text of a page's fenced blocks. Continuation lines are joined, and `cargo run
-/// --` is replaced by `qwer-q`.
+/// --` is replaced by `qwer-q`. The service that `docker compose exec` names is left out.
 fn typed(page: &str) -> String {
     let mut text = String::new();
     let mut lines = page.lines();
@@ -161,7 +161,7 @@ fn typed(page: &str) -> String {
             text.push('\n');
         }
     }
-    text.replace("\\\n", " ").replace("cargo run -- ", "qwer-q ")
+    text.replace("\\\n", " ").replace("cargo run -- ", "qwer-q ").replace("exec qwer-q ", "exec ")
 }
 
 /// Returns the paths of all user-facing pages.

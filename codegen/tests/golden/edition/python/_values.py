@@ -2,6 +2,7 @@
 # flake8: noqa
 # fmt: off
 # pyright: basic
+# ty: ignore  # ty: ignore[unused-ignore-comment, unused-ignore-comment]
 """Checks the constructor arguments of generated messages.
 
 protobuf changes some values silently, and most of its errors do not name the field. The original
