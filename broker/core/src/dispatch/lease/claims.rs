@@ -302,9 +302,7 @@ impl Dispatch {
                     continue;
                 }
                 // A restart takes a stored lease for the holder of its ordering key.
-                let follows = self.has_runs && self.groups[&lease.group].follows_in_run(lease.seq);
-                // It would also take a shared try for the last attempt.
-                if follows || lease.is_shared_try {
+                if self.has_runs && self.groups[&lease.group].follows_in_run(lease.seq) {
                     has_others = true;
                     continue;
                 }

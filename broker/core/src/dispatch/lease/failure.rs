@@ -126,9 +126,6 @@ impl Dispatch {
         error: &str,
     ) -> Result<Proposal, Rejection> {
         let counter = self.check(session, id)?;
-        let is_shared_try = self.leases.get(counter).is_some_and(|lease| lease.is_shared_try);
-        // The last attempt has had its backoff before the shared try.
-        let delay_ms = delay_ms.or(is_shared_try.then_some(0));
         let not_before = self.retry_at(state, now, counter, delay_ms);
         let failure = Failure { cause: Cause::Nack, now, not_before, error };
         let proposal = self.end_attempt(state, counter, &failure);
@@ -252,17 +249,13 @@ impl Dispatch {
         counter: u64,
         failure: &Failure<'_>,
     ) -> Proposal {
-        let lease = *self.mark_settling(counter);
-        if lease.is_shared_try {
-            self.live_mut(lease.group).failed.tried.insert(lease.seq);
-        }
-
+        let lease = self.mark_settling(counter);
         let queue = state.queue(lease.group.queue).expect("a leased message's queue exists");
         let max_deliveries = queue.rules(&queue.groups()[&lease.group.group]).max_deliveries();
-        let proposal = if lease.attempt >= max_deliveries && !lease.is_shared_try {
-            fail(state, &lease, Reason::MaxDeliveries, failure)
+        let proposal = if lease.attempt >= max_deliveries {
+            fail(state, lease, Reason::MaxDeliveries, failure)
         } else {
-            retry(&lease, failure)
+            retry(lease, failure)
         };
         self.break_run(counter, matches!(proposal, Proposal::AttemptEnded { .. }));
         proposal
@@ -275,12 +268,12 @@ pub(super) fn first_receipt_at(lease: &Lease) -> Option<Millis> {
     (lease.holder == Holder::Receipt && lease.attempt == 1).then_some(lease.granted_at)
 }
 
-/// Returns the proposal that counts the attempt, unless it is a shared try, and schedules a retry.
+/// Returns the proposal that counts the attempt and schedules a retry.
 fn retry(lease: &Lease, failure: &Failure<'_>) -> Proposal {
     let began_at = first_receipt_at(lease).unwrap_or(0);
     let ended = Ended {
         seq: lease.seq,
-        attempts: lease.attempt - u32::from(lease.is_shared_try),
+        attempts: lease.attempt,
         cause: failure.cause,
         not_before: failure.not_before,
         began_at,

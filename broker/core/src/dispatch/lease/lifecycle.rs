@@ -27,11 +27,6 @@ impl Leases {
         let Picked { seq, bytes, attempt, at, lane, .. } = *picked;
         let now = context.now;
         live.take(context, picked, subscription.room_in_batch());
-        let is_final = attempt >= context.rules().max_deliveries()
-            && context.queue.on_failure() != OnFailure::RetryForever;
-        let is_shared_try =
-            is_final && subscription.is_batcher && live.failed.owes_shared_try(context, seq);
-
         let counter = self.next_number();
         let lease_id = self.ids.id(counter);
         let lease = Lease {
@@ -47,7 +42,6 @@ impl Leases {
             granted_at: now,
             deadline: now.saturating_add(subscription.visibility_timeout_ms),
             attempt,
-            is_shared_try,
             bytes,
             settling: false,
             is_acked: false,
@@ -79,7 +73,8 @@ impl Leases {
             queue: subscription.group.queue,
             seq,
             attempt,
-            is_last_attempt: is_final && !is_shared_try,
+            is_last_attempt: attempt >= context.rules().max_deliveries()
+                && context.queue.on_failure() != OnFailure::RetryForever,
             skipped: std::mem::take(&mut live.skipped),
             lease_ms: subscription.visibility_timeout_ms,
             at,

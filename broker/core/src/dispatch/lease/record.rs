@@ -108,8 +108,6 @@ pub(crate) struct Lease {
     pub(crate) granted_at: Millis,
     pub(crate) deadline: Millis,
     pub(crate) attempt: u32,
-    /// Its failure counts no attempt; see `select/failed_batches.rs`.
-    pub(crate) is_shared_try: bool,
     pub(crate) bytes: u32,
     /// Its end is proposed and not durable yet.
     pub(crate) settling: bool,

@@ -84,7 +84,6 @@ impl Leases {
                 granted_at: stored.granted_at,
                 deadline: now.saturating_add(left_ms),
                 attempt: stored.attempt,
-                is_shared_try: false,
                 bytes: meta.size,
                 settling: false,
                 is_acked: false,

@@ -240,9 +240,6 @@ impl World {
         }
 
         self.note("a run is as long as a batch", earlier.len() + 1 == self.batch_size as usize);
-        let options = &self.queue().options;
-        let is_final = attempt >= options.max_deliveries && options.on_failure == OnFailure::Drop;
-        self.note("a shared try precedes the last attempt", is_final && !delivery.is_last_attempt);
         self.consumers[index].held.push(delivery);
     }
 
@@ -439,5 +436,5 @@ impl Scenario for World {
 
 #[test]
 fn a_run_keeps_its_key_in_order_through_failures_and_crashes() {
-    seeds::run("key runs", SEEDS, 6, World::run);
+    seeds::run("key runs", SEEDS, 5, World::run);
 }
