@@ -117,6 +117,7 @@ type options struct {
 	RetryKeys       bool   `json:"retry_keys"`
 	RustRetryKeys   bool   `json:"rust_retry_keys"`
 	SilentAddress   bool   `json:"silent_address"`
+	RustSucceeds    bool   `json:"rust_succeeds"`
 	CheckWhen       string `json:"check_when"`
 	DeadLetters     bool   `json:"dead_letters"`
 	Lane, ID, Rate  string

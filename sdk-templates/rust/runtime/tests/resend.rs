@@ -60,18 +60,13 @@ async fn a_submit_with_a_retry_key_fails_after_two_minutes_even_if_the_broker_st
 }
 
 #[tokio::test(start_paused = true)]
-async fn close_reports_a_batch_that_failed_earlier_unless_its_receipt_has() {
-    for is_checked in [false, true] {
-        let (client, mut peer, broker) = connected().await;
-        let publisher = client.publisher("q").with_retry_keys();
-        let receipt = publisher.submit_many([message("a"), message("b")]).await;
-        peer.publish().await;
-        drop((peer, broker));
+async fn close_succeeds_after_a_batch_has_failed_whose_receipt_was_dropped() {
+    let (client, mut peer, broker) = connected().await;
+    let publisher = client.publisher("q").with_retry_keys();
+    drop(publisher.submit_many([message("a"), message("b")]).await);
+    peer.publish().await;
+    drop((peer, broker));
 
-        tokio::time::sleep(Duration::from_secs(150)).await;
-        if is_checked {
-            assert!(receipt.await.iter().all(Result::is_err));
-        }
-        assert_eq!(client.close().await.is_ok(), is_checked);
-    }
+    tokio::time::sleep(Duration::from_secs(150)).await;
+    assert!(client.close().await.is_ok());
 }

@@ -177,7 +177,8 @@ impl Player {
                 .await
                 .unwrap_or_else(|_| Err("nothing happened".to_owned()));
             let failed = |what: String| Err(format!("{}: {what}", Value::Object(step.clone())));
-            match (outcome, step.get("fails"), step.get("gives")) {
+            let succeeds = step.get("close").is_some_and(|close| close["rust_succeeds"] == true);
+            match (outcome, step.get("fails").filter(|_| !succeeds), step.get("gives")) {
                 (Ok(_), Some(_), _) => return failed("it succeeded".to_owned()),
                 (Err(error), Some(wanted), _) if error == text(wanted) => {}
                 (Err(error), ..) => return failed(error),

@@ -133,8 +133,7 @@ impl Client {
     ///
     /// # Errors
     /// Fails with [`Error::Disconnected`] when something was not confirmed, even if a signal or
-    /// another call has closed the client. It also returns a failure that no receipt has reported;
-    /// see [`Publisher::with_retry_keys`].
+    /// another call has closed the client.
     pub async fn close(&self) -> Result<(), Error> {
         self.close_within(self.shared().settings.grace).await
     }
@@ -152,11 +151,9 @@ impl Client {
             .is_err()
         {
             // The client is already closing or closed.
-            self.shared().closed().await?;
-        } else {
-            closed.await.unwrap_or(Ok(()))?;
+            return self.shared().closed().await;
         }
-        self.shared().unreported.check()
+        closed.await.unwrap_or(Ok(()))
     }
 
     pub(crate) fn users(&self) -> &Users {

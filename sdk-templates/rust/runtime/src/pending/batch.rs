@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use crate::feature::Needed;
 use crate::message::{Message, Published};
 use crate::pending::publish_frame::Item;
-use crate::pending::retry_key::{Resend, RetryKeys};
+use crate::pending::retry_key::RetryKeys;
 use crate::sync::outcome::Outcome;
 use crate::sync::unpoisoned::Unpoisoned;
 
@@ -75,8 +75,6 @@ pub(crate) struct Entry {
     pub(crate) needed: Option<&'static Needed>,
     /// Whether a unique key or a set of parts may make it a duplicate.
     pub(crate) deduplicates: bool,
-    /// How its publisher wants it to be resent.
-    pub(crate) resend: Resend,
 }
 
 /// The source of the idempotency key that makes a resend safe.
@@ -114,7 +112,6 @@ impl PublishQueue {
         messages: impl Iterator<Item = (Message, u32)>,
         frame_room: usize,
         keys: Option<&RetryKeys>,
-        resend: Resend,
         mut placed: impl FnMut(&Arc<Outcome<Published>>, u32),
     ) -> bool {
         let mut state = self.state.lock();
@@ -132,7 +129,7 @@ impl PublishQueue {
                 let coming = count.saturating_sub(before).saturating_mul(bytes);
                 batch.items.reserve(coming.min(BATCH_BYTES_MAX.saturating_sub(batch.items.len())));
             }
-            let index = batch.append(&item, window_bytes, resend);
+            let index = batch.append(&item, window_bytes);
             placed(&batch.outcome, index);
         }
         debug_assert!(!state.batches.is_empty());
@@ -240,11 +237,10 @@ impl Batch {
     pub(crate) fn atomic(
         messages: impl Iterator<Item = Message>,
         keys: Option<&RetryKeys>,
-        resend: Resend,
     ) -> Batch {
         let mut batch = Batch::new(true);
         for message in messages {
-            batch.append(&Item::new(&message, keys), 0, resend);
+            batch.append(&Item::new(&message, keys), 0);
         }
         batch
     }
@@ -271,7 +267,7 @@ impl Batch {
             && self.items.len() + bytes <= BATCH_BYTES_MAX.min(frame_room)
     }
 
-    fn append(&mut self, item: &Item<'_>, window_bytes: u32, resend: Resend) -> u32 {
+    fn append(&mut self, item: &Item<'_>, window_bytes: u32) -> u32 {
         let index =
             u32::try_from(self.entries.len()).expect("a batch holds far fewer than 4 G messages");
         item.encode(&mut self.items);
@@ -284,7 +280,6 @@ impl Batch {
             key: item.key(),
             needed: item.needed(&self.items),
             deduplicates: item.deduplicates(),
-            resend,
         });
         index
     }

@@ -4,5 +4,4 @@
 pub(crate) mod batch;
 pub(crate) mod publish_frame;
 pub(crate) mod retry_key;
-pub(crate) mod unreported;
 pub(crate) mod window;

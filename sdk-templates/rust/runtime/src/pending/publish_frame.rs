@@ -345,7 +345,6 @@ mod tests {
 
     use super::*;
     use crate::message::PublishOptions;
-    use crate::pending::retry_key::Resend;
 
     fn message() -> impl Strategy<Value = Message> {
         let text = || prop::option::of("[a-z]{0,9}");
@@ -434,7 +433,7 @@ mod tests {
                 atomic: true,
                 contract: contract.map_or_else(Bytes::new, |contract| Bytes::copy_from_slice(&contract)),
             };
-            let batch = Batch::atomic(messages.into_iter(), None, Resend::ToCluster);
+            let batch = Batch::atomic(messages.into_iter(), None);
             let mut out = BytesMut::new();
             encode(&mut out, 7, &publish_queue, &batch, payload_len(&publish_queue, &batch));
             let frame = FrameDecoder::new(u32::MAX).decode(&mut out).unwrap().unwrap();

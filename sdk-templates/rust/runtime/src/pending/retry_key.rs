@@ -30,7 +30,7 @@ pub(crate) enum Resend {
     /// Only to a cluster. A single broker may be down for long, so a caller that waits gets an
     /// error at once, and can use its fallback.
     ToCluster,
-    /// Also to a single broker. `close` reports a failure that no receipt has reported.
+    /// Also to a single broker.
     ToAnyBroker,
 }
 

@@ -23,7 +23,6 @@ use crate::hooks::PublishEnd;
 use crate::message::{Message, PublishOptions, Published};
 use crate::pending::batch::{Batch, Place, PublishQueue};
 use crate::pending::retry_key::Resend;
-use crate::pending::unreported::UnreportedFailures;
 use crate::publish::all::{self, BatchError};
 use crate::sync::outcome::Outcome;
 
@@ -65,8 +64,8 @@ impl Publisher {
 
     /// Makes submitted messages survive the restart of a single broker of version 0.1.5 or later.
     /// Instead of failing with its connection, a message is resent for up to two minutes, and the
-    /// broker stores it once. If a message fails and its receipt has not returned the error,
-    /// [`Client::close`] returns it.
+    /// broker stores it once. Only its receipt reports a failure that occurs before
+    /// [`Client::close`].
     ///
     /// Each message then carries a retry key of about 20 bytes, which lowers the peak throughput. A
     /// cluster receives these keys anyway.
@@ -77,11 +76,6 @@ impl Publisher {
 
     pub(crate) fn with_value_rules(self, value_rules: Option<PayloadCheck>) -> Publisher {
         Publisher { value_rules, ..self }
-    }
-
-    /// Returns where the failures of such messages are kept for `close`, if anywhere.
-    fn unreported(&self, resend: Resend) -> Option<Arc<UnreportedFailures>> {
-        (resend == Resend::ToAnyBroker).then(|| Arc::clone(&self.client.shared().unreported))
     }
 
     /// Returns a publisher with the same settings for another queue.
@@ -197,8 +191,7 @@ impl Publisher {
         &self,
         messages: impl IntoIterator<Item = Message, IntoIter = impl Iterator<Item = Message>>,
     ) -> BatchReceipt {
-        let unreported = self.unreported(self.resend_submits);
-        let mut receipt = BatchReceipt { unreported, ..BatchReceipt::default() };
+        let mut receipt = BatchReceipt::default();
         self.enter_many(messages, self.resend_submits, &mut receipt).await;
         receipt
     }
@@ -250,18 +243,13 @@ impl Publisher {
                 Ok(()) => {
                     let room = self.client.frame_room();
                     let keys = self.client.shared().retry_keys_for(resend);
-                    let listed = self.publish_queue.push(
-                        chunk.into_iter(),
-                        room,
-                        keys,
-                        resend,
-                        |outcome, index| {
+                    let listed =
+                        self.publish_queue.push(chunk.into_iter(), room, keys, |outcome, index| {
                             if let Some(end) = ends.pop_front().flatten() {
                                 outcome.listen(index, end);
                             }
                             receipt.add(outcome, index);
-                        },
-                    );
+                        });
                     self.client.list(listed, &self.publish_queue);
                 }
                 Err(error) => {
@@ -376,10 +364,8 @@ impl Publisher {
             ends.push(self.client.hooks().publish(self.queue(), &mut message));
             message
         });
-        let mut batch =
-            Batch::atomic(messages, self.client.shared().retry_keys_for(resend), resend);
-        let mut receipt =
-            BatchReceipt { unreported: self.unreported(resend), ..BatchReceipt::default() };
+        let mut batch = Batch::atomic(messages, self.client.shared().retry_keys_for(resend));
+        let mut receipt = BatchReceipt::default();
         if batch.entries.is_empty() {
             return Ok(receipt);
         }
@@ -425,7 +411,6 @@ impl Publisher {
             std::iter::once((message, cost)),
             room,
             keys,
-            resend,
             |outcome, index| {
                 if let Some(end) = end.take() {
                     outcome.listen(index, end);
@@ -434,10 +419,7 @@ impl Publisher {
             },
         );
         self.client.list(listed, &self.publish_queue);
-        Receipt {
-            place: place.expect("the publish_queue places every message"),
-            unreported: self.unreported(resend),
-        }
+        Receipt { place: place.expect("the publish_queue places every message") }
     }
 }
 
@@ -514,22 +496,13 @@ impl Places for BatchReceipt {
 #[must_use = "the message is durable only when its receipt says so"]
 pub struct Receipt {
     place: Place,
-    /// Where a failure is kept until this receipt returns it.
-    unreported: Option<Arc<UnreportedFailures>>,
 }
 
 impl Future for Receipt {
     type Output = Result<Published, Error>;
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let this = self.get_mut();
-        let result = ready!(this.place.outcome.poll(this.place.index, cx));
-        if let Some(unreported) = this.unreported.take()
-            && let Err(error) = &result
-        {
-            unreported.remove(error);
-        }
-        Poll::Ready(result)
+        self.place.outcome.poll(self.place.index, cx)
     }
 }
 
@@ -539,8 +512,6 @@ impl Future for Receipt {
 pub struct BatchReceipt {
     parts: VecDeque<Part>,
     results: Vec<Result<Published, Error>>,
-    /// Where failures are kept until this receipt returns them.
-    unreported: Option<Arc<UnreportedFailures>>,
 }
 
 #[derive(Debug)]
@@ -562,9 +533,6 @@ impl BatchReceipt {
     }
 
     fn fail(&mut self, error: Error) {
-        if let Some(unreported) = &self.unreported {
-            unreported.add(&error);
-        }
         self.parts.push_back(Part::Failed(error));
     }
 }
@@ -582,11 +550,6 @@ impl Future for BatchReceipt {
                 Part::Failed(error) => this.results.push(Err(error.clone())),
             }
             this.parts.pop_front();
-        }
-        if let Some(unreported) = &this.unreported {
-            for error in this.results.iter().filter_map(|result| result.as_ref().err()) {
-                unreported.remove(error);
-            }
         }
         Poll::Ready(std::mem::take(&mut this.results))
     }

@@ -29,7 +29,6 @@ use crate::lease::settlement::Note;
 use crate::log::Log;
 use crate::pending::batch::PublishQueue;
 use crate::pending::retry_key::{Resend, RetryKeys};
-use crate::pending::unreported::UnreportedFailures;
 use crate::pending::window::Window;
 use crate::settings::ClientBuilder;
 use crate::shared::buffer::SubscriptionBuffer;
@@ -73,7 +72,6 @@ pub(crate) struct Shared {
     /// The result of the completed shutdown.
     closed_with: OnceLock<Result<(), Error>>,
     pub(crate) retry_keys: RetryKeys,
-    pub(crate) unreported: Arc<UnreportedFailures>,
     /// Wakes each worker when the broker wants a handler cancelled.
     workers: Unpoisoned<Vec<Weak<WakeUp>>>,
     /// The runtime has ended the connection's task.
@@ -160,7 +158,6 @@ impl Shared {
             connection: watch::Sender::new(ConnectionState::Connected),
             closed_with: OnceLock::new(),
             retry_keys: RetryKeys::new(),
-            unreported: Arc::default(),
             workers: Unpoisoned::default(),
             has_lost_its_runtime: AtomicBool::new(false),
         }

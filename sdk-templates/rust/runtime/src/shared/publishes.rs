@@ -4,7 +4,6 @@
 use crate::error::Error;
 use crate::message::Published;
 use crate::pending::batch::{Batch, Entry, Key, PublishQueue};
-use crate::pending::retry_key::Resend;
 use crate::shared::Shared;
 
 /// Fails a queue's pending publishes. Batches sent on any earlier connection are reported as
@@ -30,14 +29,10 @@ pub(crate) fn resolve(
         bytes += entry.window_bytes as usize;
     }
 
-    batch.outcome.resolve(batch.entries.iter().zip(results).map(|(entry, result)| {
-        if let Err(error) = &result
-            && entry.resend == Resend::ToAnyBroker
-        {
-            shared.unreported.add(error);
-        }
-        (entry.index, as_asked(batch, entry, result))
-    }));
+    let results = batch.entries.iter().zip(results);
+    batch
+        .outcome
+        .resolve(results.map(|(entry, result)| (entry.index, as_asked(batch, entry, result))));
     if batch.retry_numbers().next().is_some() {
         shared.retry_keys.settle(batch.retry_numbers());
     }
