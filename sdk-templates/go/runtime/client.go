@@ -60,7 +60,7 @@ type Client struct {
 	frameRoom        int         // last negotiated frame capacity, in bytes
 	cluster          bool        // the last broker was a cluster node
 	knowsRetryKeys   bool        // the last broker had the feature 0.1.5
-	failsProvisional bool        // set by Close; see Receipt.provisional
+	failsProvisional bool        // set by Close; see Receipt.provisionalIn
 	unreported       unreportedFailures
 	retryKeys        *retryKeys
 	closing          bool

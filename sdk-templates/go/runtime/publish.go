@@ -121,8 +121,10 @@ func (c *Client) handIn(ctx context.Context, to destination, message Outgoing, i
 	if is == unattended {
 		receipt.submittedTo = to.queue
 		receipt.client = c
-		receipt.provisional = isResent && !encoded.retryKeys
 		receipt.mustReport = encoded.retryKeys
+	}
+	if isResent && !encoded.retryKeys {
+		receipt.provisionalIn = l
 	}
 	l.track(receipt)
 	c.list(l)

@@ -32,6 +32,9 @@ type publishQueue struct {
 	// The current and earlier generations of pending publishes, which Cancel waits for.
 	generation *generation
 	earlier    []*generation
+	// Provisional messages with a lower retry key number are not resent. A check ends resending for
+	// all that are pending here, so that none overtakes a message that has failed.
+	resendsFrom uint64
 }
 
 type batch struct {
@@ -61,9 +64,9 @@ type Receipt struct {
 	published Published
 	err       error
 	client    *Client // set if the message was submitted
-	// It was submitted to a single broker without retry keys. It is resent only until the program
-	// checks this receipt or calls Close, because that must not wait for long.
-	provisional bool
+	// Its queue, if it was submitted to a single broker without retry keys. It is then resent only
+	// until the program checks a receipt or calls Close, because that must not wait for long.
+	provisionalIn *publishQueue
 
 	// Guarded by the client's lock.
 	batch        *batch
@@ -95,7 +98,7 @@ func (r *Receipt) Wait(ctx context.Context) (Published, error) {
 
 // Done returns a channel that is closed when the result is available.
 func (r *Receipt) Done() <-chan struct{} {
-	if r.provisional {
+	if r.provisionalIn != nil {
 		r.client.stopResending(r)
 	}
 	return r.done

@@ -54,7 +54,7 @@ func (c *Client) withRetryKey(item []byte) (_ []byte, isKeyed bool, retry uint64
 
 // mayResend reports whether a message outlasts the connection on which it may have been stored.
 func (c *Client) mayResend(e *entry) bool {
-	if e.receipt.provisional && (e.receipt.checked || c.failsProvisional) {
+	if l := e.receipt.provisionalIn; l != nil && (e.retry < l.resendsFrom || c.failsProvisional) {
 		return false
 	}
 	return e.keyed && (e.retry == 0 || c.retryKeys.isKept(e.retry))
@@ -97,20 +97,19 @@ func (c *Client) failLatePublishes() {
 	}
 }
 
-// stopResending stops resending a provisional message, and fails it if its connection is already
-// lost. It takes Client.mu.
+// stopResending stops resending the provisional messages that are pending in the receipt's queue.
+// They fail at once if their connection is already lost. It takes Client.mu.
 func (c *Client) stopResending(r *Receipt) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	r.checked = true
-	b := r.batch
-	if b == nil || b.lostAt.IsZero() || c.session != nil {
+	if r.checked || r.batch == nil {
 		return
 	}
-	at := slices.IndexFunc(b.entries, func(e entry) bool { return e.receipt == r })
-	c.resolveAll(b.part(func(position int, _ *entry) bool { return position == at }), lostInFlight())
-	b.entries[at].gone = true
-	b.gone++
+	r.checked = true
+	r.provisionalIn.resendsFrom = c.retryKeys.next()
+	if c.session == nil {
+		c.failLatePublishes()
+	}
 }
 
 // stopProvisionalResends keeps a closing client from waiting for submits that did not ask for retry

@@ -61,7 +61,10 @@ func (k *retryKeys) settle(number uint64) {
 	}
 }
 
+// next returns the number of the next key.
+func (k *retryKeys) next() uint64 { return k.first + uint64(len(k.settled)) }
+
 // isKept reports whether number is still within the broker's deduplication range.
 func (k *retryKeys) isKept(number uint64) bool {
-	return k.first+uint64(len(k.settled))-number <= retryNumbersKept
+	return k.next()-number <= retryNumbersKept
 }

@@ -61,7 +61,6 @@ class Receipt:
         "cost",
         "deduplicates",
         "group",
-        "is_checked",
         "is_provisional",
         "is_submitted",
         "is_unwanted",
@@ -84,9 +83,9 @@ class Receipt:
         # Whether `submit` returned this receipt, which may then never be awaited.
         self.is_submitted = False
         # It was submitted to a single broker without `with_retry_keys`. It is resent only until the
-        # program checks this receipt or closes the client, because that must not wait for long.
+        # program checks a receipt or closes the client, because that must not wait for long; see
+        # `PublishQueue.resends_from`.
         self.is_provisional = False
-        self.is_checked = False
         # Called when the program first asks for the result of a provisional message.
         self.on_check: Callable[[Receipt], None] | None = None
         # With `with_retry_keys`, where its failure is kept until the program receives it.
@@ -225,6 +224,9 @@ class PublishQueue:
         self.is_listed = False
         # Whether the unknown contract warning was logged.
         self.is_warned = False
+        # Provisional messages with a lower retry key number are not resent. A check ends resending
+        # for all that are pending here, so that none overtakes a message that has failed.
+        self.resends_from = 0
         # What a cancel waits for: the generation that new messages join, and the ends of those
         # before it.
         self.generation = Generation()

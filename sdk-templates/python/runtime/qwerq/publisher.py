@@ -15,7 +15,6 @@ from .durations import Duration, seconds
 from .errors import (
     BatchError,
     ClosedError,
-    DisconnectedError,
     QwerqError,
     RefusedError,
     UnconfirmedError,
@@ -28,6 +27,7 @@ from .hooks import Done, Hooks, Publishing
 from .option_features import PUBLISH
 from .publish import Published, PublishOptions, encode_item
 from .publish_batch import SENT, WAITING, PublishQueue, Receipt
+from .publish_sent import fail_late
 from .report import warn
 
 if TYPE_CHECKING:
@@ -178,12 +178,15 @@ class Publisher:
         return receipt
 
     def _checked(self, receipt: Receipt) -> None:
-        """Stops resending a provisional message, and fails it if its connection is already lost."""
+        """Stops resending the provisional messages that are pending in the receipt's queue.
+
+        They fail at once if their connection is already lost.
+        """
         receipt.on_check = None
-        receipt.is_checked = True
-        is_lost = receipt.state == WAITING and receipt.maybe_stored
-        if is_lost and self._connection.session is None:
-            self._give_up(receipt, DisconnectedError(True))
+        if receipt.result is None:
+            receipt.queue.resends_from = self._work.retry_keys.next_number
+            if self._connection.session is None:
+                fail_late(self._work)
 
     async def publish_batch(
         self,
@@ -367,12 +370,12 @@ class Publisher:
             if isinstance(receipt, Receipt) and receipt.result is None:
                 self._give_up(receipt)
 
-    def _give_up(self, receipt: Receipt, error: QwerqError | None = None) -> None:
+    def _give_up(self, receipt: Receipt) -> None:
         """Abandons a publish, or its whole atomic batch. Unsent messages are withdrawn."""
         if receipt.result is not None:
             return
         entries = receipt.group or (receipt,)
-        error = error or UnconfirmedError(receipt.state == SENT or receipt.maybe_stored)
+        error = UnconfirmedError(receipt.state == SENT or receipt.maybe_stored)
         if receipt.state == WAITING:
             receipt.queue.forget(entries)
             self._window.give(

@@ -42,6 +42,11 @@ class RetryKeys:
         self._first = 1
         self._settled: set[int] = set()
 
+    @property
+    def next_number(self) -> int:
+        """The number of the next key."""
+        return self._next
+
     def take(self) -> RetryKey:
         """Returns the next key.
 

@@ -13,7 +13,6 @@ import { FOLD_MS, Log, type Warner } from "./log.js";
 import * as Opcode from "./opcode.js";
 import { V0_1_5 } from "./option_features.js";
 import { connectWithProbes } from "./probes.js";
-import { mayResend } from "./publish_batch.js";
 import { RecentSettlements } from "./recent_settlements.js";
 import type { Receiver, Request, Work } from "./request.js";
 import { RetryKeys } from "./retry_key.js";
@@ -536,7 +535,7 @@ export class Connection {
 
   /** Fails the publishes that can no longer be resent, so that they do not outlast an outage. */
   #failLatePublishes(): void {
-    this.work.batchers.forEach((batcher) => batcher.failLate((item) => mayResend(item, this.work)));
+    this.work.batchers.forEach((batcher) => batcher.failLate(this.work));
   }
 
   /** The wait before the next attempt; `undefined` when there have been enough. */

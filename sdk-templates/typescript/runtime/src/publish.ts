@@ -83,10 +83,10 @@ export interface Item {
   /** Only a broker with that feature may get it. */
   readonly needs: Need | undefined;
   /**
-   * Set if it was submitted to a single broker without asking for retry keys. It is resent only until the program reads its receipt or stops,
-   * because that must not wait for long.
+   * Set if it was submitted to a single broker without asking for retry keys. It is resent only until the program reads a receipt or stops,
+   * because that must not wait for long; see `Batcher.resendsFrom`.
    */
-  provisional?: "unread" | "read";
+  isProvisional?: boolean;
 }
 
 // Field numbers times eight, plus 2: what has a length.

@@ -48,6 +48,11 @@ export class Batcher {
   readonly contract: Uint8Array;
   /** Waits in the connection's list of batchers with work. */
   listed = false;
+  /**
+   * Provisional messages with a lower retry key number are not resent. Reading a receipt ends resending for all that are pending here, so that
+   * none overtakes a message that has failed.
+   */
+  resendsFrom = 0;
   #entries: Entry[] = [];
   #taken = 0;
   // Batches that go out as they are, before the entries: atomic ones, and those that come back.
@@ -77,16 +82,25 @@ export class Batcher {
     this.#batches.unshift(...batches);
   }
 
-  /** Fails the messages of lost connections that have waited for too long, or that `may` no longer be resent. */
-  failLate(may: (item: Item) => boolean): void {
+  /** Fails the messages of lost connections that have waited for too long, or that may no longer be resent. */
+  failLate(work: Work): void {
     this.#batches = this.#batches.flatMap((batch) => {
       if (batch.lostAt === undefined) {
         return batch;
       }
       const waiting = batchOf(batch.entries.filter(isWaiting), batch.atomic, batch.refused, batch.lostAt);
-      const kept = waiting.entries.length > 0 ? keep(waiting, may, new DisconnectedError(true)) : undefined;
+      const kept = waiting.entries.length > 0 ? keep(waiting, (item) => this.mayResend(item, work), new DisconnectedError(true)) : undefined;
       return (kept && inTime(kept)) ?? [];
     });
+  }
+
+  /** Whether a message outlasts the connection on which it may have been stored. */
+  mayResend({ keyed, retry, isProvisional }: Item, work: Work): boolean {
+    if (retry === undefined) {
+      return keyed;
+    }
+    const isGivenUp = isProvisional === true && (retry < this.resendsFrom || !work.resendsProvisional);
+    return !isGivenUp && work.retryKeys.isKept(retry);
   }
 
   get empty(): boolean {
@@ -171,14 +185,6 @@ export function refusedOnce({ entries, atomic, refused, lostAt }: Batch): Batch 
     entry.state = "waiting";
   }
   return batchOf(entries, atomic, refused + 1, lostAt);
-}
-
-/** Whether a message outlasts the connection on which it may have been stored. */
-export function mayResend({ keyed, retry, provisional }: Item, work: Work): boolean {
-  if (provisional === "read" || (provisional === "unread" && !work.resendsProvisional)) {
-    return false;
-  }
-  return keyed && (retry === undefined || work.retryKeys.isKept(retry));
 }
 
 /** What of a batch that is about to go out again the broker will still know; the rest is told. */

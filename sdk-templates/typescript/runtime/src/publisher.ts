@@ -3,7 +3,7 @@
 
 import { onAbort } from "./abort.js";
 import type { Connection } from "./connection.js";
-import { AbortedError, BatchError, ClosedError, DisconnectedError, QwerqError, RefusedError } from "./errors.js";
+import { AbortedError, BatchError, ClosedError, QwerqError, RefusedError } from "./errors.js";
 import { reasonOf } from "./failure.js";
 import { V0_1_1, V0_1_2 } from "./features.js";
 import { checkFlowOptions } from "./flow_control.js";
@@ -35,7 +35,7 @@ export interface Submitted {
   readonly onRead?: () => void;
 }
 
-/** Whether a message is resent to a single broker: never, as `Item.provisional` describes, or whatever the program does. */
+/** Whether a message is resent to a single broker: never, as `Item.isProvisional` describes, or whatever the program does. */
 export type Resend = "never" | "provisionally" | "always";
 
 /** A message to publish in a batch. */
@@ -231,7 +231,7 @@ export class Publisher {
     const isResent = knowsRetryKeys && (agreed?.cluster || isProvisional || resend === "always");
     const item = encodeItem(payload, options, isResent && !hasKey(options) ? work.retryKeys.take() : undefined);
     if (isProvisional && item.retry !== undefined) {
-      item.provisional = "unread";
+      item.isProvisional = true;
     }
     return item;
   }
@@ -252,11 +252,12 @@ export class Publisher {
   }
 
   #enter(batcher: Batcher, item: Item, cost: number, signal: AbortSignal | undefined, generation: Generation): Submitted {
-    let pending: Entry | undefined;
+    // Only the first read of a pending result has an effect.
+    let isUnread = true;
     const result = new Promise<Published>((resolve, reject) => {
       const { retry } = item;
       const entry: Entry = entryOf(item, (given) => {
-        pending = undefined;
+        isUnread = false;
         forget?.();
         this.#window.give(1, cost);
         generation.end();
@@ -268,19 +269,24 @@ export class Publisher {
         }
       });
       const forget = signal === undefined ? undefined : giveUpOn(signal, batcher, [entry], reject);
-      pending = entry;
       batcher.push(entry);
       this.#list(batcher);
     });
-    return item.provisional === undefined ? { result } : { result, onRead: () => pending && this.#stopResending(batcher, pending) };
+    const onRead = (): void => {
+      if (isUnread) {
+        isUnread = false;
+        this.#stopResending(batcher);
+      }
+    };
+    return item.isProvisional === true ? { result, onRead } : { result };
   }
 
-  /** Stops resending a provisional message, and fails it if its connection is already lost. */
-  #stopResending(batcher: Batcher, entry: Entry): void {
-    entry.item.provisional = "read";
-    if (entry.state === "waiting" && entry.maybeStored && this.#connection.session === undefined) {
-      batcher.cancel([entry]);
-      entry.done(new DisconnectedError(true));
+  /** Stops resending the provisional messages that are pending in a queue. They fail at once if their connection is already lost. */
+  #stopResending(batcher: Batcher): void {
+    const { session, work } = this.#connection;
+    batcher.resendsFrom = work.retryKeys.next;
+    if (session === undefined) {
+      batcher.failLate(work);
     }
   }
 

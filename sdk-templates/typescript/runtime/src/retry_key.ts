@@ -105,10 +105,11 @@ export class RetryKeys {
 
   /** Whether the broker still knows the number, if it ever saw it. */
   isKept(number: number): boolean {
-    return this.#next - number <= NUMBERS_KEPT;
+    return this.next - number <= NUMBERS_KEPT;
   }
 
-  get #next(): number {
+  /** The number of the next key. */
+  get next(): number {
     return this.#first + this.#settled.length - this.#gone;
   }
 }

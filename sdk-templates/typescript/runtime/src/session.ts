@@ -590,7 +590,7 @@ export class Session {
       const error = new DisconnectedError(maybe);
       switch (what.kind) {
         case "publish": {
-          const batch = maybe ? this.#publishes.survivors(what.batch, error) : what.batch;
+          const batch = maybe ? this.#publishes.survivors(what.batcher, what.batch, error) : what.batch;
           if (batch !== undefined) {
             batches.push({ batcher: what.batcher, batch });
           }

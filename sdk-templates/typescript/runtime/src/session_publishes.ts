@@ -5,7 +5,7 @@ import { type Exchange, OVERLOADED_PAUSE_MS, OVERLOADED_RETRIES_MAX, tooLarge } 
 import { warnOfContract } from "./log.js";
 import * as Opcode from "./opcode.js";
 import { type Item, decodePublishAck, encodePublish } from "./publish.js";
-import { BATCH_BYTES_MAX, type Batch, type Batcher, batchOf, inTime, keep, mayResend, refusedOnce, resolveAll, understood } from "./publish_batch.js";
+import { BATCH_BYTES_MAX, type Batch, type Batcher, batchOf, inTime, keep, refusedOnce, resolveAll, understood } from "./publish_batch.js";
 import type { Work } from "./request.js";
 
 /** The publishes of one connection. */
@@ -82,7 +82,7 @@ export class Publishes {
     }
     const deposed = results.find((result): result is QwerqError => result instanceof Error && result.code === "not-leader");
     if (deposed !== undefined) {
-      const rest = this.survivors(batch, new DisconnectedError(true));
+      const rest = this.survivors(batcher, batch, new DisconnectedError(true));
       if (rest !== undefined) {
         this.putBack([{ batcher, batch: rest }]);
       }
@@ -141,8 +141,8 @@ export class Publishes {
   }
 
   /** What of a batch may go out again after its connection was lost; the rest is told. */
-  survivors(batch: Batch, error: QwerqError): Batch | undefined {
-    const kept = (item: Item): boolean => mayResend(item, this.#work);
+  survivors(batcher: Batcher, batch: Batch, error: QwerqError): Batch | undefined {
+    const kept = (item: Item): boolean => batcher.mayResend(item, this.#work);
     return keep({ ...batch, lostAt: batch.lostAt ?? performance.now() }, kept, error);
   }
 }

@@ -1,12 +1,13 @@
 """Submits events until the file `stop` exists, and then reports what the stream holds.
 
 Its argument after the process number says which receipts it checks: `none`, `first` or `all`.
+With `chunks`, it submits ten events at once, and repeats them after the first failed receipt.
 """
 
 import asyncio
 import os
 import sys
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from pathlib import Path
 
@@ -17,6 +18,7 @@ from queues import qwerq
 from queues.fleet_pb2 import Item
 
 CHECKED = sys.argv[2]
+CHUNK_EVENTS = 10
 
 
 def is_stopped() -> bool:
@@ -26,6 +28,17 @@ def is_stopped() -> bool:
 async def check(receipt: Awaitable[object]) -> None:
     with suppress(qwerq.QwerqError):
         await receipt
+
+
+async def submit_chunk(
+    submit: Callable[[Item], Awaitable[Awaitable[object]]], numbers: range
+) -> None:
+    while True:
+        receipts = [await submit(Item(id=number)) for number in numbers]
+        with suppress(qwerq.DisconnectedError):
+            for receipt in receipts:
+                await receipt
+            return
 
 
 async def main() -> None:
@@ -41,11 +54,15 @@ async def main() -> None:
         count = 0
         checks = []
         while not is_stopped():
-            receipt = await events.submit(Item(id=count))
-            if CHECKED == "all":
-                checks.append(asyncio.create_task(check(receipt)))
             record("Sent", "Events", count)
-            count += 1
+            if CHECKED == "chunks":
+                await submit_chunk(events.submit, range(count, count + CHUNK_EVENTS))
+                count += CHUNK_EVENTS
+            else:
+                receipt = await events.submit(Item(id=count))
+                if CHECKED == "all":
+                    checks.append(asyncio.create_task(check(receipt)))
+                count += 1
             await asyncio.sleep(0.02)
 
         await q.events.publish(Item(id=count), idempotency_key="end")

@@ -18,6 +18,9 @@ use crate::support::patience::{until, until_count};
 /// Long enough for the backoff to reach its maximum.
 const OUTAGE: Duration = Duration::from_secs(15);
 
+/// Long enough for the submitter to send a chunk and wait for its first receipt.
+const STALL: Duration = Duration::from_millis(500);
+
 pub(super) fn rows() -> Vec<Row> {
     let rows = [
         Row::new("reconnect/one address", |versions| come_back(versions, &[])),
@@ -32,6 +35,7 @@ pub(super) fn rows() -> Vec<Row> {
         Row::new("submit/all checked, retry keys", |versions| {
             submit_through_kills(versions, "all")
         }),
+        Row::new("submit/chunk repeated after a failure", repeat_a_chunk),
     ];
     rows.map(Row::with_mixed_versions).into()
 }
@@ -78,15 +82,40 @@ fn submit_through_kills(versions: &Versions<'_>, checked_receipts: &str) -> Vec<
         broker.start_again();
     }
 
-    programs.project.write("stop", "");
-    until("the stream is read", || !programs.records().reports::<Stream>().is_empty());
-    let Stream { submitted, stored } = programs.records().reports().remove(0);
+    let Stream { submitted, stored } = read_stream(&programs);
     let distinct = BTreeSet::from_iter(&stored).len();
     let lost = submitted - distinct;
     vec![
         Figure::new("lost events", lost, lost / 2).with_target(0),
         Figure::new("doubled events", stored.len() - distinct, 0).with_target(0),
     ]
+}
+
+/// Kills the broker under a program that checks the receipts of a chunk in order, and submits the
+/// chunk again after the first failure.
+fn repeat_a_chunk(versions: &Versions<'_>) -> Vec<Figure> {
+    let mut broker = SingleBroker::start(versions.broker);
+    let mut programs = versions.deploy(broker.address());
+    let _submitter = programs.spawn("submitter.py", &["chunks"]);
+    until_more_are_submitted(&programs, 30);
+    broker.process.signal(Signal::STOP);
+    std::thread::sleep(STALL);
+    broker.process.kill();
+    broker.start_again();
+
+    // A repeated event is no damage, but its first copy must not overtake an earlier event.
+    let mut seen = BTreeSet::new();
+    let mut stored = read_stream(&programs).stored;
+    stored.retain(|&id| seen.insert(id));
+    let overtaken = stored.windows(2).filter(|pair| pair[0] > pair[1]).count();
+    vec![Figure::new("overtaken events", overtaken, 0).with_target(0)]
+}
+
+/// Stops the submitter, and returns its report.
+fn read_stream(programs: &Programs) -> Stream {
+    programs.project.write("stop", "");
+    until("the stream is read", || !programs.records().reports::<Stream>().is_empty());
+    programs.records().reports().remove(0)
 }
 
 fn until_more_are_submitted(programs: &Programs, count: u64) {
