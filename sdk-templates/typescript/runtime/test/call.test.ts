@@ -72,6 +72,19 @@ test("a_call_ends_at_its_deadline_and_when_it_is_aborted", async (t) => {
   peer.send(Opcode.CallResponse, CallResponseSchema, {}, second.id);
 });
 
+test("a_signal_cancels_a_call_even_if_its_listeners_get_no_this", async (t) => {
+  const { client, peer } = await scene(t);
+  // As in Cloudflare Workers with an older compatibility date.
+  const abort = new AbortController();
+  const listen = abort.signal.addEventListener.bind(abort.signal);
+  abort.signal.addEventListener = (type: string, listener: unknown): void => listen(type, () => (listener as () => void)());
+
+  const aborted = client.call("q", new Uint8Array(0), { signal: abort.signal });
+  await peer.expect(Opcode.Call, CallSchema);
+  abort.abort(new Error("enough"));
+  await assert.rejects(aborted, /enough/);
+});
+
 async function agree(peer: Peer): Promise<number> {
   const { id, message } = await peer.expect(Opcode.Consume, ConsumeSchema);
   assert.equal(message.role, SERVE);
