@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `lease 30s x4 batches`, `lease 30s x4 runs` | the consumer handles all that it holds in one batch; it also takes key runs |
 //! | `lease 30s x4 batches concurrent` | its concurrency counts the messages of that batch, as in TypeScript |
+//! | `drop all` | all consumers crash at once |
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -187,6 +188,35 @@ fn only_a_second_crash_cuts_a_batch_into_parts() {
 }
 
 #[test]
+fn a_part_that_holds_only_retries_does_not_wait_for_a_full_batch() {
+    let subscribe = "lease 30s x8 batches concurrent";
+    let mut scenario = Scenario::new(attempts(5));
+    scenario.take(&format!("publish a b c; {subscribe}; drop; {subscribe}"));
+    assert!(!scenario.starts_batch());
+
+    scenario.take(&format!("drop; {subscribe}"));
+    for row in ["a", "b", "c"] {
+        assert!(scenario.starts_batch(), "{row}");
+        scenario.take(&format!("ack {row}"));
+    }
+}
+
+#[test]
+fn only_one_batch_is_cut_when_a_fleet_crashes_twice() {
+    let subscribe = "lease 30s x4 batches";
+    let fleet = [subscribe; 3].join("; ");
+    let mut scenario = Scenario::new(attempts(5));
+    scenario.take("publish a b c d e f g h i j k l");
+    for _ in 0..2 {
+        scenario.take(&format!("{fleet}; drop all"));
+    }
+
+    scenario.granted();
+    scenario.take(&fleet);
+    assert_eq!(scenario.granted().len(), 1 + 4 + 4);
+}
+
+#[test]
 fn a_crash_loop_dead_letters_one_row_for_every_five_crashes() {
     let sink = Sink::new(attempts(5), SIZE, 0, "batches").with_failures(14, End::Crashes);
     assert_eq!(sink.stored, Vec::from_iter(2..SIZE));
@@ -207,6 +237,18 @@ fn a_failed_run_returns_in_parts_and_then_in_full_batches() {
         assert_eq!(sink.sizes(), [40, 1, 10, 10, 10, 9, 40]);
         assert_eq!(sink.stored, Vec::from_iter(0..2 * SIZE));
     }
+}
+
+#[test]
+fn a_part_of_a_run_that_fails_again_returns_singly() {
+    let sink = Sink::new(attempts(3), SIZE, 1, "runs").with_bad_row(19, End::Throws);
+    assert_eq!(sink.sizes(), [&[40, 1, 10, 10][..], &[1; 12], &[10, 9]].concat());
+}
+
+#[test]
+fn a_crashed_run_returns_singly_so_that_a_fatal_row_costs_one_extra_crash() {
+    let sink = Sink::new(attempts(5), SIZE, 1, "runs").with_bad_row(38, End::Crashes);
+    assert_eq!(sink.crashes, 1 + 5);
 }
 
 #[test]

@@ -88,7 +88,8 @@ pub(super) fn rows() -> Vec<Row> {
     // The last attempts run singly, and exceed the limit.
     let limited_outage = |sink| lossy(outage(limited(sink)));
     let attempts = |max_deliveries, sink| lossy(Sink { max_deliveries, ..sink });
-    let one_key = Sink { rows: 2_000, keys: 1, size: 500, calls_target: Some(50), ..RUNS };
+    let one_key = Sink { rows: 2_000, keys: 1, size: 500, ..RUNS };
+    let fleet = Sink { rows: 1_600, replicas: 4, insert_ms: 100, ..PLAIN };
     let crash_loop = lossy(crashing(Sink { failing_inserts: 12, ..PLAIN }));
 
     vec![
@@ -113,12 +114,14 @@ pub(super) fn rows() -> Vec<Row> {
         row("batches/fatal row", crashing(bad_row(PLAIN))).with_mixed_versions(),
         row("batches/fatal row, 4 at once", crashing(bad_row(Sink { concurrency: 4, ..PLAIN }))),
         row("batches/fatal row, 3 replicas", crashing(bad_row(Sink { replicas: 3, ..PLAIN }))),
+        row("batches/two crashes, 4 replicas", crashing(Sink { failing_inserts: 2, ..fleet })),
         row("keys/transient error", transient(KEYED)),
         row("keys/outage, rate limit", limited_outage(KEYED)),
         row("keys/bad row", bad_row(KEYED)),
         row("keys/fatal row", crashing(bad_row(KEYED))),
-        row("runs/transient error", transient(one_key)).with_mixed_versions(),
-        row("runs/outage, rate limit", limited_outage(RUNS)),
+        row("runs/transient error", transient(Sink { calls_target: Some(50), ..one_key }))
+            .with_mixed_versions(),
+        row("runs/outage, rate limit", outage(limited(RUNS))),
         row("runs/bad row", bad_row(RUNS)).with_mixed_versions(),
         row("runs/bad row, outage", bad_row(outage(RUNS))),
         row("runs/bad row, 1 attempt", attempts(1, bad_row(Sink { keys: 1, ..RUNS }))),
@@ -213,7 +216,8 @@ fn figures(records: &Records, sink: Sink) -> Vec<Figure> {
     // With keys, it also decides which rows fit under a rate limit after an outage.
     let batch = sink.size as usize;
     let neighbours = if sink.crashes { 0 } else { sink.bad_rows.len() * batch };
-    let throttled = if sink.keys > 0 && sink.inserts_per_minute.is_some() { batch } else { 0 };
+    let is_throttled = sink.keys > 0 && sink.inserts_per_minute.is_some() && !sink.is_survivable;
+    let throttled = if is_throttled { batch } else { 0 };
     let dead_neighbours = if sink.is_survivable || sink.key_runs { 0 } else { neighbours };
     let dead_noise = dead_neighbours.max(throttled) / 2;
     let mut figures = vec![

@@ -10,7 +10,7 @@ use crate::dispatch::group_dispatch::GroupDispatch;
 use crate::dispatch::lease::record::Lease;
 use crate::dispatch::select::lanes::Slot;
 use crate::dispatch::select::limits;
-use crate::dispatch::select::runs::part_count;
+use crate::dispatch::select::runs::has_spare_attempts;
 use crate::dispatch::{Delivery, Dispatch, GroupKey, IsReady};
 use crate::ids::{Millis, SessionId, SubscriptionKey};
 use crate::state::State;
@@ -124,6 +124,12 @@ impl Dispatch {
             return false;
         }
 
+        // Nothing joins an isolated part of a crashed batch, and the other parts wait for it.
+        let live = &self.groups[&subscription.group];
+        if subscription.reserved && live.is_delivering_part() {
+            return true;
+        }
+
         // A batch of retries keeps its wait. It would otherwise use up its attempts sooner while
         // the handler's database is down.
         let collected = || {
@@ -137,12 +143,11 @@ impl Dispatch {
             return false;
         }
 
-        // Nothing joins an isolated part of a crashed batch.
+        // A reserved consumer receives nothing more until it is idle.
         if subscription.reserved {
             return true;
         }
 
-        let live = &self.groups[&subscription.group];
         let max_in_flight = context.rules().limits().max_in_flight;
         if is_at_prefetch
             || !subscription.has_byte_credit()
@@ -211,7 +216,8 @@ impl Dispatch {
         let key = context.queue.messages().get(seq).map_or(0, |meta| meta.properties.key);
         // A retry is in no run, so that its next failure is its own.
         if live.keys.holder(key) == Some(seq) && live.runs.get(key).is_none() && attempt == 1 {
-            live.runs.begin(key, seq, lease_id.counter, to, grows_until, part_count(context));
+            let has_spare_attempts = has_spare_attempts(context);
+            live.runs.begin(key, seq, lease_id.counter, to, grows_until, has_spare_attempts);
             live.search_for_key(context, key, size, (size * SEARCHED_KEYS).min(SEARCHED_MAX));
         }
     }

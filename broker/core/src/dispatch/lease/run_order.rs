@@ -9,9 +9,12 @@
 use crate::dispatch::Dispatch;
 use crate::dispatch::lease::record::{Lease, LeaseId};
 use crate::dispatch::lease::table::Leases;
-use crate::dispatch::select::failed_batches::parts;
+use crate::dispatch::select::failed_batches::{PARTS, parts};
 use crate::dispatch::select::runs::Run;
 use crate::ids::SessionId;
+
+/// A number of parts with which each message is a part of its own.
+const SINGLES: usize = usize::MAX;
 
 /// How a consumer settles a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -77,7 +80,8 @@ impl Dispatch {
     /// Decides whether a settlement may take effect. Call it before the method that applies the
     /// outcome, and take the [due settlements](Dispatch::next_due_settlement) afterwards.
     pub fn turn_in_run(&mut self, session: SessionId, id: LeaseId, outcome: Outcome) -> RunTurn {
-        self.check(session, id).map_or(RunTurn::Now, |counter| self.turn_of(counter, outcome))
+        let Ok(counter) = self.check(session, id) else { return RunTurn::Now };
+        self.turn_of(counter, outcome, PARTS)
     }
 
     /// Keeps an [early](RunTurn::Early) settlement until it is due, or its lease ends.
@@ -111,8 +115,9 @@ impl Dispatch {
         None
     }
 
-    /// Like [`Dispatch::turn_in_run`], for a lease that is not settling.
-    fn turn_of(&mut self, counter: u64, outcome: Outcome) -> RunTurn {
+    /// Like [`Dispatch::turn_in_run`], for a lease that is not settling. A failure behind an
+    /// earlier one cuts the run into `part_count` parts.
+    fn turn_of(&mut self, counter: u64, outcome: Outcome, part_count: usize) -> RunTurn {
         let Lease { group, seq, .. } = *self.leases.get(counter).expect("the caller has found it");
         let live = self.groups.get_mut(&group).expect("a lease's group exists");
         let Some((key, run)) = live.runs.containing(seq) else { return RunTurn::Now };
@@ -122,7 +127,7 @@ impl Dispatch {
         let is_failure = outcome == Outcome::Nack;
         if run.first_returned < seq || (is_failure && run.first_exhausted < seq) {
             if is_failure {
-                self.split_run(counter);
+                self.split_run(counter, part_count);
             }
             self.release_lease(counter);
             return RunTurn::Released;
@@ -143,21 +148,28 @@ impl Dispatch {
         if !self.has_runs {
             return false;
         }
-        let turn = self.turn_of(counter, Outcome::Nack);
+        // A part with the bad message would cost another crash or timeout.
+        let turn = self.turn_of(counter, Outcome::Nack, SINGLES);
         if turn == RunTurn::Early {
-            self.split_run(counter);
+            self.split_run(counter, SINGLES);
             self.release_lease(counter);
         }
         turn != RunTurn::Now
     }
 
-    /// Cuts the run of a lease into parts, because any of its messages may have caused its failure.
-    /// The first message is a part of its own.
-    fn split_run(&mut self, counter: u64) {
+    /// Cuts the run of a lease into `count` parts, because any of its messages may have caused its
+    /// failure. The first message is a part of its own. A run is cut only once.
+    fn split_run(&mut self, counter: u64, count: usize) {
         let Lease { group, seq, .. } = *self.leases.get(counter).expect("the caller has found it");
         let live = self.groups.get_mut(&group).expect("a lease's group exists");
         let Some((key, run)) = live.runs.containing(seq) else { return };
-        let Some(part_count) = run.part_count.take() else { return };
+        if std::mem::replace(&mut run.is_cut, true) {
+            return;
+        }
+
+        // Each part that fails stalls its key for a backoff, so a part is not cut into parts again.
+        let is_part = live.batches.run_ends.contains(&run.last);
+        let part_count = if run.has_spare_attempts && !is_part { count } else { SINGLES };
 
         let first = live.keys.holder(key);
         let mut others = Vec::new();

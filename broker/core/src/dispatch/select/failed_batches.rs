@@ -1,8 +1,8 @@
 //! Finds the bad message of a batch that fails as a whole, without dead-lettering the good ones.
 //!
 //! - Messages that were in two crashes are cut into *parts*, which `lease/isolation.rs` delivers
-//!   one at a time.
-//! - A [key run](super::runs) that fails is cut into parts too.
+//!   one at a time. That uses one consumer, so a group cuts only one batch at a time.
+//! - A [key run](super::runs) that fails is cut into parts too, but only once.
 //!
 //! None of this is stored. After a restart a crash may repeat, which costs no good message its last
 //! attempt.
@@ -75,6 +75,12 @@ impl Dispatch {
             {
                 repeated.push(lease.seq);
             }
+        }
+
+        // If a whole fleet crashes, its other batches must not queue up for one consumer.
+        let held_part = batcher.reserved;
+        if !held_part && !live.failed.part_ends.is_empty() {
+            return;
         }
 
         // The oldest message has paid for the crash, so it must not be in the next one by chance.

@@ -12,19 +12,18 @@ use crate::dispatch::context::Context;
 use crate::dispatch::group_dispatch::GroupDispatch;
 use crate::dispatch::lease::run_order::HeldSettlement;
 use crate::dispatch::select::choice::Picked;
-use crate::dispatch::select::failed_batches::{ATTEMPTS_MIN, PARTS};
+use crate::dispatch::select::failed_batches::ATTEMPTS_MIN;
 use crate::ids::{Seq, SubscriptionKey};
 use crate::options::OnFailure;
 
 /// The maximum number of settled messages that a run skips to find its next one.
 const SKIPPED_MAX: usize = 256;
 
-/// Returns the number of parts into which a failed run is cut. Each failure of a part costs its
-/// first message an attempt, so with few attempts every message is a part.
-pub(crate) fn part_count(context: Context<'_>) -> usize {
-    let has_spare_attempts = context.rules().max_deliveries() >= ATTEMPTS_MIN
-        || context.queue.on_failure() == OnFailure::RetryForever;
-    if has_spare_attempts { PARTS } else { usize::MAX }
+/// Whether a failed run may return in parts. The failure of a part costs its first message an
+/// attempt.
+pub(crate) fn has_spare_attempts(context: Context<'_>) -> bool {
+    context.rules().max_deliveries() >= ATTEMPTS_MIN
+        || context.queue.on_failure() == OnFailure::RetryForever
 }
 
 /// The leases that one subscription holds on one ordering key.
@@ -51,8 +50,10 @@ pub(crate) struct Run {
     pub(crate) first_returned: Seq,
     /// Its first message whose last attempt has failed, or [`Seq::MAX`].
     pub(crate) first_exhausted: Seq,
-    /// The number of parts into which a failure cuts it, or `None` once it is cut.
-    pub(crate) part_count: Option<usize>,
+    /// See [`has_spare_attempts`].
+    pub(crate) has_spare_attempts: bool,
+    /// Whether a failure has cut it into parts.
+    pub(crate) is_cut: bool,
 }
 
 /// The runs of a group.
@@ -104,7 +105,7 @@ impl Runs {
         counter: u64,
         consumer: SubscriptionKey,
         grows_until: u64,
-        part_count: usize,
+        has_spare_attempts: bool,
     ) {
         let run = Run {
             consumer,
@@ -118,7 +119,8 @@ impl Runs {
             held: BTreeMap::new(),
             first_returned: Seq::MAX,
             first_exhausted: Seq::MAX,
-            part_count: Some(part_count),
+            has_spare_attempts,
+            is_cut: false,
         };
         self.by_key.insert(key, run);
         self.growing.push_front(key);

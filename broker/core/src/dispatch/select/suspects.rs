@@ -41,6 +41,12 @@ impl GroupDispatch {
     pub(crate) fn needs_isolation(&self, context: Context<'_>, seq: Seq) -> bool {
         is_suspect(context.queue, context.group, seq) || self.failed.part_ends.contains_key(&seq)
     }
+
+    /// Whether a consumer holds a part of a crashed batch.
+    pub(crate) fn is_delivering_part(&self) -> bool {
+        matches!(self.isolation, Some(Isolation::Running { .. }))
+            && self.failed.current_end.is_some()
+    }
 }
 
 /// Whether the next delivery must be isolated: it is the last attempt, and an earlier one ended by

@@ -128,6 +128,11 @@ impl Scenario {
         std::mem::take(&mut self.leases)
     }
 
+    /// Whether a batcher was told to start its batch since the last call.
+    pub(crate) fn starts_batch(&mut self) -> bool {
+        !self.dispatch.take_blocked().is_empty()
+    }
+
     /// Describes the problems of the group `g`, with their ages.
     pub(crate) fn symptoms(&self) -> String {
         let queue = self.state.queue(QUEUE).expect("created first");
@@ -274,6 +279,7 @@ impl Scenario {
             ["leave"] => _ = self.dispatch.unsubscribe(self.newest, true),
             ["close"] => self.disconnect(true),
             ["drop"] => self.disconnect(false),
+            ["drop", "all"] => self.crash_all(),
             ["queue", name] => self.commit(self.state.create_queue(name, QueueOptions::default())),
             ["group", name] => self.commit(self.state.create_group(QUEUE, name, 0)),
             ["delete"] => self.commit(Body::QueueDeleted { queue: QUEUE }),
@@ -727,6 +733,16 @@ impl Scenario {
         match self.dispatch.intervene(&self.state, self.now, key, seq, asked) {
             Ok(proposal) => self.propose(proposal),
             Err(why) => self.seen.push(format!("{why:?}")),
+        }
+    }
+
+    fn crash_all(&mut self) {
+        for session in 1..=self.sessions {
+            for proposal in
+                self.dispatch.disconnect(&self.state, self.now, SessionId(session), false)
+            {
+                self.propose(proposal);
+            }
         }
     }
 
