@@ -31,30 +31,40 @@ fn start_as_process_one(broker: &Broker, command: &str) -> Child {
     unshare.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("unshare starts")
 }
 
-/// Signals the command that `unshare` runs, and returns its exit code. Its stdin stays open.
-fn exit_code_after(signal: Signal, mut unshare: Child) -> Option<i32> {
-    let _stdin = unshare.stdin.take();
+/// Signals the command that `unshare` runs.
+fn send(signal: Signal, unshare: &Child) {
     let children = fs::read_to_string(format!("/proc/{0}/task/{0}/children", unshare.id()));
     let child = children.expect("unshare is running").trim().parse().expect("it has one child");
     kill_process(Pid::from_raw(child).expect("a process id"), signal).expect("the child is ours");
+}
+
+/// Like [`send`], and returns the command's exit code. Its stdin stays open.
+fn exit_code_after(signal: Signal, mut unshare: Child) -> Option<i32> {
+    let _stdin = unshare.stdin.take();
+    send(signal, &unshare);
     unshare.finish().status.code()
 }
 
 #[test]
-fn as_process_one_a_command_ends_on_a_signal() {
+fn as_process_one_a_command_ends_on_a_signal_other_than_sighup() {
     if !can_run_process_one() {
         return;
     }
     let broker = Broker::start(&[]);
-    for (signal, code) in
-        [(Signal::TERM, 143), (Signal::INT, 130), (Signal::QUIT, 131), (Signal::HUP, 129)]
-    {
+    for (signal, code) in [(Signal::TERM, 143), (Signal::INT, 130), (Signal::QUIT, 131)] {
         let queue = format!("orders-{code}");
         let mut publish = start_as_process_one(&broker, &format!("publish {queue}"));
         writeln!(publish.stdin.as_ref().expect("stdin is piped"), "{{}}").expect("it reads");
         until("the command is running", || {
             assert!(matches!(publish.try_wait(), Ok(None)), "the command has ended by itself");
             run_ok(&broker, &["queue", "list"]).contains(&queue)
+        });
+
+        send(Signal::HUP, &publish);
+        writeln!(publish.stdin.as_ref().expect("stdin is piped"), "{{}}").expect("it reads");
+        until("the command continues", || {
+            assert!(matches!(publish.try_wait(), Ok(None)), "SIGHUP has ended the command");
+            run_ok(&broker, &["peek", &queue, "--json"]).lines().count() == 2
         });
         assert_eq!(exit_code_after(signal, publish), Some(code));
     }

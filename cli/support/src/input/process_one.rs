@@ -10,9 +10,10 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::interruption::{any, is_caught};
 
-/// The signals with which terminals and container engines end a process.
-const ENDING_SIGNALS: [SignalKind; 4] =
-    [SignalKind::terminate(), SignalKind::interrupt(), SignalKind::quit(), SignalKind::hangup()];
+/// The signals with which users and container engines end a process. SIGHUP stays ignored:
+/// `docker run` forwards it when a login ends, and a relay or consumer must outlive that.
+const ENDING_SIGNALS: [SignalKind; 3] =
+    [SignalKind::terminate(), SignalKind::interrupt(), SignalKind::quit()];
 
 /// If this is process 1, makes each signal that the command does not catch end the process.
 ///
