@@ -443,6 +443,11 @@ pub(crate) const LEAVE_CLUSTER: Duration = FINISH_JOBS_IN_CLUSTER.saturating_add
 const _: () = assert!(
     FINISH_CALLS.as_millis() + 2 * CALL_GRACE.as_millis() < FINISH_WORK_IN_CLUSTER.as_millis()
 );
+const _: () = assert!(
+    FINISH_CALLS.as_millis() + FINISH_JOBS_IN_CLUSTER.as_millis()
+        < FINISH_WORK_IN_CLUSTER.as_millis()
+);
+const _: () = assert!(FINISH_CALLS.as_millis() + FINISH_JOBS.as_millis() < FINISH_WORK.as_millis());
 const _: () = assert!(FINISH_WORK_IN_CLUSTER.as_millis() < LEAVE_CLUSTER.as_millis());
 
 /// The time until the remaining connections are closed. It counts from the stop signal in a cluster,

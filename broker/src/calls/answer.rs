@@ -9,15 +9,15 @@ use crate::metrics::CallOutcome;
 /// The `retry_after_ms` of a call that finds its queue full.
 const FULL_LINE_RETRY_MS: u64 = 100;
 
-/// The `retry_after_ms` of a call that is turned away. Callers resend at once on their next
-/// connection, so this only matters if a transfer fails.
-const TURNED_AWAY_RETRY_MS: u64 = 250;
+/// The longest `retry_after_ms` of a call that is turned away. Callers resend at once on their next
+/// connection, so this only matters if the broker serves calls again before it leaves.
+const TURNED_AWAY_RETRY_MS_MAX: u64 = 250;
 
 /// Builds the error for a call that no responder will receive, and that its caller may resend.
-pub(super) fn turned_away(queue: &str) -> wire::Error {
+pub(super) fn turned_away(queue: &str, timeout_ms: u64) -> wire::Error {
     let error = ErrorCode::Draining
         .with("the broker is shutting down; reconnect and retry the call")
-        .retry_after_ms(TURNED_AWAY_RETRY_MS)
+        .retry_after_ms((timeout_ms / 4).clamp(10, TURNED_AWAY_RETRY_MS_MAX))
         .detail("queue", queue);
     wire::Error { call_not_started: true, ..error }
 }
@@ -32,7 +32,7 @@ pub(super) fn cut_by_handover(queue: &str) -> wire::Error {
 }
 
 /// Builds the error for a refused call.
-pub(super) fn not_taken(queue: &str, not_taken: NotTaken) -> wire::Error {
+pub(super) fn not_taken(queue: &str, not_taken: NotTaken, timeout_ms: u64) -> wire::Error {
     let error = match not_taken {
         NotTaken::NoResponders => ErrorCode::NoResponders.with(format!(
             "nobody serves calls on queue `{queue}`; start its responder, then call again"
@@ -44,13 +44,13 @@ pub(super) fn not_taken(queue: &str, not_taken: NotTaken) -> wire::Error {
             .detail("waiting_bytes", bytes),
         NotTaken::RequestIdInUse => ErrorCode::InvalidArgument
             .with(format!("queue `{queue}`: {not_taken}; reuse a request id only after its reply")),
-        NotTaken::Paused => return turned_away(queue),
+        NotTaken::Paused => return turned_away(queue, timeout_ms),
     };
     error.detail("queue", queue)
 }
 
 /// Builds the error for a call that ended without a reply.
-pub(super) fn ended(queue: &str, end: End) -> wire::Error {
+pub(super) fn ended(queue: &str, end: End, timeout_ms: u64) -> wire::Error {
     let error = match end {
         End::TimedOut { handed: true } => ErrorCode::Timeout
             .with(format!(
@@ -83,7 +83,7 @@ pub(super) fn ended(queue: &str, end: End) -> wire::Error {
             "the broker began shutting down before queue `{queue}` replied; the work may have \
              been done anyway. Reconnect to the broker."
         )),
-        End::TurnedAway => return turned_away(queue),
+        End::TurnedAway => return turned_away(queue, timeout_ms),
     };
     error.detail("queue", queue)
 }

@@ -65,10 +65,33 @@ impl Handover {
     }
 }
 
-/// Keeps new calls paused until it is dropped.
+/// Ends the pause of new calls when it is dropped.
 #[derive(Debug)]
 #[must_use = "calls resume when this is dropped"]
 pub(crate) struct Paused<'a>(&'a Calls);
+
+impl Paused<'_> {
+    /// Pauses new calls, and waits until every running call has ended or has had [`CALL_GRACE`].
+    /// Each step of the [`Pause`] may take that long, since it admits calls that need their own time.
+    /// The earlier steps end in time for the last one to finish by `leave_at`.
+    pub(crate) async fn finish_running(&self, leave_at: Instant) {
+        let calls = self.0;
+        let grace_ms = u64::try_from(CALL_GRACE.as_millis()).expect("about a second");
+        for step in [Pause::ExceptShort, Pause::Lenient, Pause::Strict] {
+            let reserved = if step == Pause::Strict { Duration::ZERO } else { CALL_GRACE };
+            let available = leave_at.saturating_duration_since(Instant::now() + reserved);
+            let accepted = calls.with_state(|state, now| {
+                state.machine.pause(now, step);
+                calls.send_events(state, None);
+                state.machine.accepted()
+            });
+            let is_done = |machine: &Machine, now: Millis| {
+                !machine.has_recent_call(accepted, now.saturating_sub(grace_ms))
+            };
+            calls.wait_up_to(available.min(CALL_GRACE), is_done).await;
+        }
+    }
+}
 
 impl Drop for Paused<'_> {
     fn drop(&mut self) {
@@ -93,30 +116,15 @@ impl Calls {
         self.wait_up_to(FINISH_CALLS, |machine, _| machine.have_ended(accepted)).await;
     }
 
-    /// Pauses new calls, and waits until every running call has ended or has had [`CALL_GRACE`].
-    /// Each step of the [`Pause`] may take that long, since it admits calls that need their own time.
-    /// The earlier steps end in time for the last one to finish by `leave_at`.
-    pub(crate) async fn pause(&self, leave_at: Instant) -> Paused<'_> {
+    /// Returns the guard of a pause, which begins with [`Paused::finish_running`].
+    pub(crate) fn pause(&self) -> Paused<'_> {
         self.lock().handover.pauses += 1;
-        let paused = Paused(self);
+        Paused(self)
+    }
 
-        let grace_ms = u64::try_from(CALL_GRACE.as_millis()).expect("about a second");
-        for pause in [Pause::ExceptShort, Pause::Lenient, Pause::Strict] {
-            let mut limit = CALL_GRACE;
-            if pause != Pause::Strict {
-                limit = limit.min(leave_at.saturating_duration_since(Instant::now() + CALL_GRACE));
-            }
-            let accepted = self.with_state(|state, _| {
-                state.machine.pause(pause);
-                self.send_events(state, None);
-                state.machine.accepted()
-            });
-            self.wait_up_to(limit, |machine, now| {
-                !machine.has_recent_call(accepted, now.saturating_sub(grace_ms))
-            })
-            .await;
-        }
-        paused
+    /// Serves calls again, although a [`Paused`] still exists.
+    pub(crate) fn resume(&self) {
+        self.lock().machine.resume();
     }
 
     /// Turns all new calls away for good. Calls in flight continue.
@@ -126,7 +134,7 @@ impl Calls {
 
     /// Sends `not_leader` to a connection during a planned handover, and fails its open calls. Its
     /// outbox stays open, so that calls that cross this frame are answered too. Returns `false`, and
-    /// does nothing, if calls are not paused or the session belongs to a front end.
+    /// does nothing, if no handover is planned or the session belongs to a front end.
     pub(crate) fn dismiss(&self, session: SessionId, not_leader: &wire::Error) -> bool {
         self.with_state(|state, now| {
             let dismissal = state.handover.dismissals.get(&session);

@@ -233,7 +233,7 @@ impl Calls {
         let wait_ms = u64::try_from(timeout.as_millis()).expect("a day at most");
         self.with_state(|state, now| {
             if state.handover.refuses(caller.session) {
-                return Err(answer::turned_away(queue));
+                return Err(answer::turned_away(queue, wait_ms));
             }
             self.await_unknown_responder(state, queue);
             state.uses.used(caller.session, queue, false, declared);
@@ -241,7 +241,7 @@ impl Calls {
             state
                 .machine
                 .call(now, NewCall { caller, queue, deadline, request, contract, origin })
-                .map_err(|not_taken| answer::not_taken(queue, not_taken))?;
+                .map_err(|not_taken| answer::not_taken(queue, not_taken, wait_ms))?;
             self.metrics.calls_in_flight.inc();
             self.send_events(state, None);
             if let Some(next) = state.machine.next_deadline()
@@ -528,7 +528,7 @@ impl Calls {
                 Event::Ended { caller, queue, end, timing } => {
                     let Some(outcome) = answer::outcome(end) else {
                         self.metrics.calls_in_flight.dec();
-                        let error = answer::ended(&queue, end);
+                        let error = answer::ended(&queue, end, timing.timeout_ms());
                         state.put_error(caller.session, Some(caller.request_id), &error);
                         continue;
                     };
@@ -538,7 +538,7 @@ impl Calls {
                         End::CallerLost if state.handover.is_dismissed(caller.session) => {
                             answer::cut_by_handover(&queue)
                         }
-                        _ => answer::ended(&queue, end),
+                        _ => answer::ended(&queue, end, timing.timeout_ms()),
                     };
                     self.refuse(state, caller.session, Some(caller.request_id), &error);
                 }

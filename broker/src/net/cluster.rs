@@ -62,7 +62,9 @@ pub(crate) async fn apply_change(
         };
         let _paused = if ends_leadership {
             shared.calls.finish_open().await;
-            Some(shared.calls.pause(Instant::now() + 3 * CALL_GRACE).await)
+            let paused = shared.calls.pause();
+            paused.finish_running(Instant::now() + 3 * CALL_GRACE).await;
+            Some(paused)
         } else {
             None
         };

@@ -82,25 +82,31 @@ async fn send_clients_away(
     connections: Option<JoinHandle<()>>,
 ) -> Instant {
     let signalled_at = Instant::now();
-    let finish_work = if shared.cluster.is_some() { FINISH_WORK_IN_CLUSTER } else { FINISH_WORK };
+    let (finish_work, finish_jobs) = match shared.cluster {
+        Some(_) => (FINISH_WORK_IN_CLUSTER, FINISH_JOBS_IN_CLUSTER),
+        None => (FINISH_WORK, FINISH_JOBS),
+    };
     let leave_at = signalled_at + finish_work;
-    shared.calls.finish_open().await;
-    // Jobs come later, because their drain stops deliveries, and a handler may be waiting for a job.
-    let paused = shared.calls.pause(leave_at).await;
-    shared.lifecycle.advance_to(Phase::Draining);
 
-    let now = Instant::now();
-    let (_paused, close_at) = match &shared.cluster {
+    // Jobs come later, because their drain stops deliveries, and a handler may be waiting for a job.
+    // But slow calls must not shorten their time, or they would run twice.
+    shared.calls.finish_open().await;
+    let paused = shared.calls.pause();
+    let _ = timeout_at(leave_at - finish_jobs, paused.finish_running(leave_at)).await;
+
+    shared.lifecycle.advance_to(Phase::Draining);
+    let draining_since = Instant::now();
+    let paused = drain_jobs(shared, paused, draining_since + finish_jobs).await;
+    // Calls may have started meanwhile. They get only one grace, because no job is delivered now.
+    paused.finish_running(leave_at.min(Instant::now() + CALL_GRACE)).await;
+
+    let close_at = match &shared.cluster {
         Some(cluster) => {
-            let paused = finish_jobs(shared, paused, now + FINISH_JOBS_IN_CLUSTER, leave_at).await;
             let until = (Instant::now() + HAND_OVER).min(signalled_at + LEAVE_CLUSTER);
             let _ = timeout_at(until, cluster.hand_over()).await;
-            (paused, signalled_at + DRAIN)
+            signalled_at + DRAIN
         }
-        None => {
-            let paused = finish_jobs(shared, paused, now + FINISH_JOBS, leave_at).await;
-            (paused, (now + DRAIN).min(leave_at + DRAIN_MIN))
-        }
+        None => (draining_since + DRAIN).min(leave_at + DRAIN_MIN),
     };
 
     tracing::info!("stopping: no longer accepting connections; finishing requests in progress");
@@ -114,33 +120,17 @@ async fn send_clients_away(
     goaway
 }
 
-/// Stops deliveries, and waits for running jobs until `until`. Returns by `leave_at`, with calls
-/// paused. If jobs take long, calls are served meanwhile, since those jobs may make calls too.
-async fn finish_jobs<'a>(
-    shared: &'a Shared,
-    paused: Paused<'a>,
-    until: Instant,
-    leave_at: Instant,
-) -> Paused<'a> {
-    let mut drained = pin!(timeout_at(until.min(leave_at), shared.drain()));
+/// Stops deliveries, and waits for running jobs until `until`. If they take long, calls are served
+/// meanwhile, since those jobs may make calls too. Returns the guard for the rest of the shutdown.
+async fn drain_jobs<'a>(shared: &'a Shared, paused: Paused<'a>, until: Instant) -> Paused<'a> {
+    let mut drained = pin!(timeout_at(until, shared.drain()));
     if timeout(PAUSE_FOR_JOBS, &mut drained).await.is_ok() {
         return paused;
     }
 
-    // A new pause needs time for the calls that it admits at first.
-    let pause_at = leave_at - 2 * CALL_GRACE;
-    if Instant::now() >= pause_at {
-        let _ = drained.await;
-        return paused;
-    }
-
     drop(paused);
-    let has_drained = timeout_at(pause_at, &mut drained).await.is_ok();
-    let paused = shared.calls.pause(leave_at).await;
-    if !has_drained {
-        let _ = drained.await;
-    }
-    paused
+    let _ = drained.await;
+    shared.calls.pause()
 }
 
 /// Saves the metrics history on its own thread, so that a slow disk cannot delay the shutdown.

@@ -1,14 +1,14 @@
 //! Tracks a queue's waiting calls and its available responders, and chooses the next call.
 //!
 //! Calls are served in order. Under overload, that would start each call just before its deadline,
-//! and none would succeed. So while the oldest call has used half of its time, the newest goes first.
-//!
-//! That abandons old calls which might still have succeeded, so it needs a sign of overload: a call
-//! has timed out since the line was last empty. A nested call needs no such sign, because its parent
-//! times out when the reply is late, and this line would never notice.
+//! and none would succeed. So after a timeout, and until the line is empty, calls with too little
+//! time left are passed over. The same applies to a nested call whose parent has too little time
+//! left, or times out.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::pace::{Elapsed, Pace};
 use super::responder::Rank;
 use super::timing::Timing;
 use crate::ids::Millis;
@@ -23,8 +23,8 @@ pub const LINE_BYTES_MAX: u64 = 16 << 20;
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Waiting {
     pub(super) timing: Timing,
-    /// Whether the handler of another call has made it.
-    pub(super) is_nested: bool,
+    /// The deadline of the call whose handler has made it.
+    pub(super) parent_deadline: Option<Millis>,
 }
 
 #[derive(Debug, Default)]
@@ -38,7 +38,8 @@ pub(super) struct Line {
     pub(super) waiting_bytes: u64,
     /// Until this time, calls wait for the line's first responder.
     pub(super) awaited_until: Millis,
-    /// Whether a call has run out of time since the line was last empty.
+    pace: Pace,
+    /// Whether a call or its parent has run out of time since the line was last empty.
     is_timing_out: bool,
 }
 
@@ -52,21 +53,39 @@ impl Line {
     /// Returns the waiting call that the next free responder receives.
     pub(super) fn next(&self, now: Millis) -> Option<u64> {
         let (&counter, oldest) = self.waiting.first_key_value()?;
-        let is_stale = oldest.timing.has_used_half(now);
-        if !(is_stale && (self.is_timing_out || oldest.is_nested)) {
+        if !self.is_timing_out {
             return Some(counter);
         }
 
-        // Calls with more time left than the oldest ever had can wait. Otherwise one short call
-        // would let bulk calls overtake all the other short ones.
-        let latest = now + oldest.timing.timeout_ms();
-        let newest = self.waiting.iter().rfind(|(_, call)| call.timing.deadline <= latest);
-        newest.map(|(counter, _)| *counter)
+        // One slow call can raise the estimate beyond a short timeout. Calls with long timeouts
+        // must not overtake then, or they would starve the short ones.
+        let timeout_ms = oldest.timing.timeout_ms();
+        let is_short = self.pace.call_needs_ms() > timeout_ms / 2;
+        let latest = if is_short { now + timeout_ms } else { Millis::MAX };
+        let candidates = || self.waiting.iter().filter(|(_, call)| call.timing.deadline <= latest);
+
+        let in_time = candidates().find(|(_, call)| self.can_succeed(now, call));
+        let most_time_left = || candidates().min_by_key(|(_, call)| Reverse(call.timing.deadline));
+        in_time.or_else(most_time_left).map(|(counter, _)| *counter)
     }
 
-    /// Records that a call has run out of time.
-    pub(super) fn note_timeout(&mut self) {
-        self.is_timing_out = true;
+    fn can_succeed(&self, now: Millis, call: &Waiting) -> bool {
+        let parent_done_at = now + self.pace.parent_needs_ms();
+        call.timing.deadline >= now + self.pace.call_needs_ms()
+            && call.parent_deadline.is_none_or(|deadline| deadline >= parent_done_at)
+    }
+
+    /// Records the end of a call. A call that was still waiting has run for 0 ms.
+    pub(super) fn note_call(&mut self, elapsed: Elapsed) {
+        self.is_timing_out |= matches!(elapsed, Elapsed::TimedOut(_));
+        self.pace.note_call(elapsed);
+    }
+
+    /// Records the end of a call whose nested call has waited in this line. `elapsed` counts from
+    /// the end of that wait.
+    pub(super) fn note_parent(&mut self, elapsed: Elapsed) {
+        self.is_timing_out |= matches!(elapsed, Elapsed::TimedOut(_));
+        self.pace.note_parent(elapsed);
     }
 
     pub(super) fn wait(&mut self, counter: u64, call: Waiting, bytes: u64) {

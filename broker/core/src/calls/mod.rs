@@ -8,6 +8,7 @@
 
 mod call_id;
 mod line;
+mod pace;
 mod pause;
 mod responder;
 mod timing;
@@ -24,6 +25,8 @@ use crate::ids::{Millis, SessionId, SubscriptionKey};
 pub use call_id::CallId;
 pub use line::{LINE_BYTES_MAX, LINE_CALLS_MAX};
 use line::{Line, Waiting};
+use pace::Elapsed;
+use pause::Pausing;
 pub use pause::{Origin, Pause};
 pub use responder::{CallerContract, FRAME_BYTES, Serve, Serving};
 use responder::{Responder, ResponderNumber};
@@ -153,12 +156,24 @@ struct Call {
     /// The size of the request.
     bytes: u64,
     stage: Stage,
+    /// The deadline of its parent, if that was running when this call arrived.
+    parent_deadline: Option<Millis>,
+    /// The queue of its latest nested call that had to wait, and the end of that wait.
+    nested_wait: Option<(Arc<str>, Millis)>,
 }
 
 impl Call {
     /// Returns the call's entry for its queue's line.
     fn waiting(&self) -> Waiting {
-        Waiting { timing: self.timing, is_nested: self.origin.parent.is_some() }
+        Waiting { timing: self.timing, parent_deadline: self.parent_deadline }
+    }
+
+    /// How long its responder has had it; 0 while it waits.
+    fn handling_ms(&self, now: Millis) -> u64 {
+        match self.stage {
+            Stage::Waiting { .. } => 0,
+            Stage::Handed { at, .. } => now.saturating_sub(at),
+        }
     }
 }
 
@@ -195,7 +210,7 @@ pub struct Calls {
     events: VecDeque<Event>,
     /// The bytes of the requests that are retained while responders handle them.
     kept_bytes: u64,
-    pause: Option<Pause>,
+    pause: Option<Pausing>,
 }
 
 impl Calls {
@@ -389,6 +404,7 @@ impl Calls {
         self.callers.insert(call.caller, counter);
         self.deadlines.insert((expires_at, counter));
         let stage = Stage::Waiting { request: Arc::new(call.request) };
+        let parent_deadline = self.running_parent(call.origin).map(|parent| parent.timing.deadline);
         self.calls.insert(
             counter,
             Call {
@@ -400,6 +416,8 @@ impl Calls {
                 expires_at,
                 bytes,
                 stage,
+                parent_deadline,
+                nested_wait: None,
             },
         );
         let waiting = self.calls[&counter].waiting();
@@ -430,13 +448,10 @@ impl Calls {
             self.late_reply_arrived(now, session);
             return None;
         };
+        let is_late = self.calls[&id.counter].timing.is_out_of_time(now);
+        self.note_pace(now, id.counter, if is_late { Elapsed::TimedOut } else { Elapsed::Replied });
         let call = self.end(id.counter, |responder, _| responder.clear_late_calls());
         debug_assert!(matches!(call.stage, Stage::Handed { by, .. } if by == number));
-        if call.timing.is_out_of_time(now)
-            && let Some(line) = self.lines.get_mut(&call.queue)
-        {
-            line.note_timeout();
-        }
         self.fill(now, &call.queue);
         Some(call.caller)
     }
@@ -520,7 +535,7 @@ impl Calls {
         {
             let call = self.calls.get_mut(&counter).expect("a waiting call is in flight");
             if call.timing.deadline <= now {
-                line.note_timeout();
+                line.note_call(Elapsed::TimedOut(0));
                 self.end_without_reply(counter, |handed| End::TimedOut { handed });
                 continue;
             }
@@ -535,6 +550,14 @@ impl Calls {
             let kept = (self.kept_bytes + bytes <= KEPT_BYTES_MAX).then(|| Arc::clone(&request));
             self.kept_bytes += if kept.is_some() { bytes } else { 0 };
             call.stage = Stage::Handed { by: number, at: now, kept };
+            if now > call.timing.arrived_at
+                && call.parent_deadline.is_some()
+                && let Some(parent) = call.origin.parent
+                && let Some(parent) = self.calls.get_mut(&parent.counter)
+            {
+                parent.nested_wait = Some((Arc::clone(queue), now));
+            }
+
             let to = self.responders[&number].key;
             self.change(number, |responder| responder.take(counter, bytes));
             self.events.push_back(Event::Handed {
@@ -548,14 +571,31 @@ impl Calls {
 
     /// Ends a call without a reply, and assigns the next waiting call.
     fn abandon(&mut self, now: Millis, counter: u64, why: impl FnOnce(bool) -> End) {
-        let call = &self.calls[&counter];
-        if call.timing.is_out_of_time(now)
-            && let Some(line) = self.lines.get_mut(&call.queue)
-        {
-            line.note_timeout();
+        if self.calls[&counter].timing.is_out_of_time(now) {
+            self.note_pace(now, counter, Elapsed::TimedOut);
         }
         let queue = self.end_without_reply(counter, why);
         self.fill(now, &queue);
+    }
+
+    /// Reports the end of a call to its own line, and to the line in which its nested call waited.
+    fn note_pace(&mut self, now: Millis, counter: u64, elapsed: fn(u64) -> Elapsed) {
+        let call = &self.calls[&counter];
+        if let Some(line) = self.lines.get_mut(&call.queue) {
+            line.note_call(elapsed(call.handling_ms(now)));
+        }
+        if let Some((queue, handed_at)) = &call.nested_wait
+            && let Some(line) = self.lines.get_mut(queue)
+        {
+            line.note_parent(elapsed(now.saturating_sub(*handed_at)));
+        }
+    }
+
+    /// Returns the call whose handler has made a call, unless it has ended.
+    fn running_parent(&self, origin: Origin) -> Option<&Call> {
+        let parent = origin.parent?;
+        let is_ours = parent == CallId::new(parent.counter, self.secret);
+        self.calls.get(&parent.counter).filter(|_| is_ours)
     }
 
     /// Ends a call with an event for its caller. Returns its queue.

@@ -3,6 +3,7 @@
 //! A pause turns calls away before a handler sees them, and their callers send them again. It must
 //! admit the calls that running handlers make, or those could not finish. It also admits calls that
 //! their callers cannot resend: turning these away would fail more of them than the handover does.
+//! For the same reason it admits a call once it has lasted for half of that call's timeout.
 
 use super::{Call, CallId, Calls, End, ResponderNumber, Stage, Timing};
 use crate::ids::{Millis, SessionId};
@@ -46,10 +47,34 @@ fn is_short(timing: Timing) -> bool {
     timing.timeout_ms() <= SHORT_TIMEOUT_MS
 }
 
+/// A pause in progress.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Pausing {
+    step: Pause,
+    /// When it began for calls with long timeouts.
+    since: Millis,
+    /// When it began for short calls.
+    short_since: Millis,
+}
+
+impl Pausing {
+    /// Whether a call arrives after the pause has lasted for half of its timeout. Such calls would
+    /// expire one after another while they are paused, whereas a handover cuts only the running ones.
+    fn is_too_long_for(self, timing: Timing) -> bool {
+        let since = if is_short(timing) { self.short_since } else { self.since };
+        timing.arrived_at >= since + timing.timeout_ms() / 2
+    }
+}
+
 impl Calls {
     /// Begins or changes a pause, and turns away the waiting calls that it does not admit.
-    pub fn pause(&mut self, pause: Pause) {
-        self.pause = Some(pause);
+    pub fn pause(&mut self, now: Millis, step: Pause) {
+        let pause = self.pause.get_or_insert(Pausing { step, since: now, short_since: now });
+        if pause.step == Pause::ExceptShort {
+            pause.short_since = now;
+        }
+        pause.step = step;
+
         let waiting: Vec<u64> =
             self.lines.values().flat_map(|line| line.waiting.keys().copied()).collect();
         for counter in waiting {
@@ -79,14 +104,17 @@ impl Calls {
 
     /// Whether the pause should wait for one of the first `accepted` calls, because its responder
     /// received it at `since` or later. A nested call counts as a part of its running parent. Calls
-    /// that cannot be resent do not count, because a pause does not stop their arrival.
+    /// that cannot be resent, or cannot outlast the pause, do not count, because it does not stop
+    /// their arrival.
     #[must_use]
     pub fn has_recent_call(&self, accepted: u64, since: Millis) -> bool {
+        let Some(pause) = self.pause else { return false };
         let is_recent = |call: &Call| {
             call.origin.can_resend
-                && self.pause.is_some_and(|pause| pause.waits_for(call.timing))
+                && pause.step.waits_for(call.timing)
+                && !pause.is_too_long_for(call.timing)
                 && matches!(call.stage, Stage::Handed { at, .. } if at >= since)
-                && !self.has_running_parent(call.origin)
+                && self.running_parent(call.origin).is_none()
         };
         self.callers.values().any(|counter| *counter <= accepted && is_recent(&self.calls[counter]))
     }
@@ -94,21 +122,15 @@ impl Calls {
     /// Whether a call from `session` may go to a responder.
     pub(super) fn admits(&self, session: SessionId, origin: Origin, timing: Timing) -> bool {
         let Some(pause) = self.pause else { return true };
-        if !origin.can_resend || self.has_running_parent(origin) {
+        let is_nested = self.running_parent(origin).is_some();
+        if !origin.can_resend || is_nested || pause.is_too_long_for(timing) {
             return true;
         }
-        match pause {
+        match pause.step {
             Pause::ExceptShort => is_short(timing) || self.is_serving(session),
             Pause::Lenient => self.is_serving(session),
             Pause::Strict => false,
         }
-    }
-
-    fn has_running_parent(&self, origin: Origin) -> bool {
-        origin.parent.is_some_and(|parent| {
-            parent == CallId::new(parent.counter, self.secret)
-                && self.calls.contains_key(&parent.counter)
-        })
     }
 
     fn is_serving(&self, session: SessionId) -> bool {

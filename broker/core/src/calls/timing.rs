@@ -25,12 +25,9 @@ impl Timing {
         self.deadline.saturating_sub((self.timeout_ms() / 10).clamp(100, 500))
     }
 
-    /// Whether half of the call's time has passed.
-    pub(super) fn has_used_half(self, now: Millis) -> bool {
-        now >= self.arrived_at + self.timeout_ms() / 2
-    }
-
-    pub(super) fn timeout_ms(self) -> u64 {
+    /// Returns the time from the arrival to the deadline, in milliseconds.
+    #[must_use]
+    pub fn timeout_ms(self) -> u64 {
         self.deadline.saturating_sub(self.arrived_at)
     }
 }

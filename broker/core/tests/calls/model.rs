@@ -1,6 +1,6 @@
 //! A naive model of calls. It searches plain lists, so its rules are easy to read.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use qwerq_core::calls::{
     End, FRAME_BYTES, KEPT_BYTES_MAX, LINE_BYTES_MAX, LINE_CALLS_MAX, NotTaken, Timing,
@@ -21,6 +21,7 @@ struct Call {
     caller: Caller,
     queue: &'static str,
     arrived_at: u64,
+    handed_at: u64,
     deadline: u64,
     bytes: u64,
     /// The index of the responder that holds it.
@@ -40,12 +41,18 @@ struct Responder {
     last_call: u64,
 }
 
+/// How fast a queue's responders are, and whether its calls are timing out.
+#[derive(Debug, Default, Clone, Copy)]
+struct Pace {
+    handling_ms: u64,
+    is_timing_out: bool,
+}
+
 /// All open calls, and all responders that ever existed.
 #[derive(Debug, Default)]
 pub(crate) struct Model {
     taken: u64,
-    /// The queues in which a call has timed out since their line was last empty.
-    timing_out: BTreeSet<&'static str>,
+    paces: BTreeMap<&'static str, Pace>,
     calls: Vec<Call>,
     responders: Vec<Responder>,
     pub(crate) expected: Vec<Expected>,
@@ -73,24 +80,36 @@ impl Model {
     }
 
     fn next_waiting(&self, now: u64, queue: &str) -> Option<Call> {
+        let pace = self.paces[queue];
         let oldest = self.first_waiting(queue)?;
-        let timeout = oldest.deadline - oldest.arrived_at;
-        if !self.timing_out.contains(queue) || now - oldest.arrived_at < timeout / 2 {
+        if !pace.is_timing_out {
             return Some(oldest);
         }
-        self.waiting(queue).filter(|call| call.deadline <= now + timeout).last().cloned()
+
+        let needed_ms = pace.handling_ms * 5 / 4 + 10;
+        let timeout_ms = oldest.deadline - oldest.arrived_at;
+        let may_start =
+            |call: &&Call| needed_ms <= timeout_ms / 2 || call.deadline <= now + timeout_ms;
+        let latest = self.waiting(queue).filter(may_start).map(|call| call.deadline).max()?;
+        let needed = latest.min(now + needed_ms);
+        self.waiting(queue).filter(may_start).find(|call| call.deadline >= needed).cloned()
     }
 
-    fn note_end(&mut self, now: u64, call: &Call) {
+    fn note_end(&mut self, now: u64, call: &Call, is_reply: bool) {
+        let pace = self.paces.entry(call.queue).or_default();
+        let took = call.with.map_or(0, |_| now - call.handed_at);
         let timing = Timing { arrived_at: call.arrived_at, deadline: call.deadline };
         if timing.is_out_of_time(now) {
-            self.timing_out.insert(call.queue);
+            pace.is_timing_out = true;
+            pace.handling_ms = took.min(2 * pace.handling_ms + 10).max(pace.handling_ms);
+        } else if is_reply {
+            pace.handling_ms = took.max(pace.handling_ms * 63 / 64);
         }
     }
 
     fn restore_order_if_empty(&mut self, queue: &'static str) {
         if self.first_waiting(queue).is_none() {
-            self.timing_out.remove(queue);
+            self.paces.entry(queue).or_default().is_timing_out = false;
         }
     }
 
@@ -120,13 +139,14 @@ impl Model {
             && let Some(call) = self.next_waiting(now, queue)
         {
             if call.deadline <= now {
-                self.note_end(now, &call);
+                self.note_end(now, &call, false);
                 self.end(call.number, End::TimedOut { handed: false });
                 continue;
             }
             let kept: u64 = self.calls.iter().filter(|call| call.kept).map(|call| call.bytes).sum();
             let handed =
                 self.calls.iter_mut().find(|other| other.number == call.number).expect("there");
+            handed.handed_at = now;
             (handed.with, handed.kept) = (Some(to), kept + call.bytes <= KEPT_BYTES_MAX);
             self.responders[to].last_call = call.number;
             self.expected.push(Expected::Handed {
@@ -166,7 +186,7 @@ impl Model {
             return false;
         }
         if !self.served(queue) {
-            self.timing_out.remove(queue);
+            self.paces.insert(queue, Pace::default());
         }
         self.responders.push(Responder {
             key,
@@ -235,6 +255,7 @@ impl Model {
             caller,
             queue,
             arrived_at: now,
+            handed_at: 0,
             deadline,
             bytes,
             with: None,
@@ -246,7 +267,7 @@ impl Model {
 
     fn abandon(&mut self, now: u64, number: u64, end: End) {
         let call = self.calls.iter().find(|call| call.number == number).expect("in flight").clone();
-        self.note_end(now, &call);
+        self.note_end(now, &call, false);
         self.end(number, end);
         self.fill(now, call.queue);
     }
@@ -279,7 +300,7 @@ impl Model {
             return None;
         };
 
-        self.note_end(now, &call);
+        self.note_end(now, &call, true);
         self.calls.retain(|other| other.number != number);
         self.heard(call.with.expect("found so"));
         self.fill(now, call.queue);

@@ -10,6 +10,9 @@ use super::random::Random;
 
 const RESPONDER: SubscriptionKey = SubscriptionKey { session: SessionId(1), number: 1 };
 
+/// The responder whose handlers make the nested calls.
+const PARENTS: SubscriptionKey = SubscriptionKey { session: SessionId(1), number: 2 };
+
 /// Calls that end in these 30 s are counted.
 const MEASURED_FROM_MS: u64 = 10_000;
 const END_MS: u64 = 40_000;
@@ -65,6 +68,8 @@ struct Simulation<'a> {
     open: Vec<BTreeMap<u32, u64>>,
     /// When each running handler returns, and whether it has given up.
     running: Vec<(u64, CallId, bool)>,
+    /// The parent of each open nested call, and the time that it needs after the reply.
+    parents: BTreeMap<Caller, (CallId, u64)>,
     outcomes: Vec<Outcomes>,
 }
 
@@ -72,6 +77,8 @@ fn simulate(concurrency: u32, timer: Timer, traffic: &[Traffic]) -> Vec<Outcomes
     let mut calls = Calls::new(7);
     let bounds = Bounds { messages: concurrency, bytes: u64::MAX };
     calls.serve(0, RESPONDER, &Serve { queue: "q", bounds, contract: None }).expect("it is new");
+    let bounds = Bounds { messages: 1_000, bytes: u64::MAX };
+    calls.serve(0, PARENTS, &Serve { queue: "parent", bounds, contract: None }).expect("it is new");
     let mut simulation = Simulation {
         calls,
         traffic,
@@ -79,6 +86,7 @@ fn simulate(concurrency: u32, timer: Timer, traffic: &[Traffic]) -> Vec<Outcomes
         random: Random::new(1),
         open: vec![BTreeMap::new(); traffic.len()],
         running: Vec::new(),
+        parents: BTreeMap::new(),
         outcomes: vec![Outcomes::default(); traffic.len()],
     };
 
@@ -114,37 +122,64 @@ impl Simulation<'_> {
 
         let request_id = u32::try_from(now).expect("the test is short");
         let deadline = now + traffic.timeout_ms;
-        let parent = traffic.parent_ms.map(|_| CallId { counter: 0, proof: 0 });
-        let call = NewCall {
-            caller: Caller { session, request_id },
-            contract: CallerContract::default(),
-            origin: Origin { can_resend: true, parent },
-            queue: "q",
-            deadline,
-            request: vec![u8::try_from(index).expect("a few callers")],
-        };
-        self.calls.call(now, call).expect("the line has room");
+        let queue = if traffic.parent_ms.is_some() { "parent" } else { "q" };
+        let request = vec![u8::try_from(index).expect("a few callers")];
+        self.call(now, Caller { session, request_id }, queue, deadline, request, None);
         self.open[index].insert(request_id, deadline);
+    }
+
+    fn call(
+        &mut self,
+        now: u64,
+        caller: Caller,
+        queue: &str,
+        deadline: u64,
+        request: Vec<u8>,
+        parent: Option<CallId>,
+    ) {
+        let origin = Origin { can_resend: true, parent };
+        let contract = CallerContract::default();
+        let call = NewCall { caller, contract, origin, queue, deadline, request };
+        self.calls.call(now, call).expect("the line has room");
     }
 
     fn run_responder(&mut self, now: u64) {
         let returned: Vec<_> = self.running.extract_if(.., |(at, ..)| *at <= now).collect();
         for (_, call, gave_up) in returned {
             if let Some(caller) = self.calls.reply(now, RESPONDER.session, call) {
-                self.count(now, caller, !gave_up);
+                self.end(now, caller, !gave_up);
             }
         }
 
         while let Some(event) = self.calls.next_event() {
             match event {
+                Event::Handed { to: PARENTS, call, request, remaining_ms } => {
+                    let request_id = u32::try_from(call.counter).expect("the test is short");
+                    let caller = Caller { session: PARENTS.session, request_id };
+                    let parent_ms = self.traffic[usize::from(request[0])].parent_ms;
+                    self.parents.insert(caller, (call, parent_ms.expect("its calls are nested")));
+                    self.call(now, caller, "q", now + remaining_ms, request.to_vec(), Some(call));
+                }
                 Event::Handed { call, request, remaining_ms, .. } => {
                     let work_ms = self.work_ms(self.traffic[usize::from(request[0])], call);
                     let gives_up = self.timer == Timer::Responder && work_ms >= remaining_ms;
                     let took_ms = if gives_up { remaining_ms.saturating_sub(2) } else { work_ms };
                     self.running.push((now + took_ms, call, gives_up));
                 }
-                Event::Ended { caller, .. } => self.count(now, caller, false),
+                Event::Ended { caller, .. } => self.end(now, caller, false),
             }
+        }
+    }
+
+    /// Counts a call that has ended, or lets its parent continue.
+    fn end(&mut self, now: u64, caller: Caller, has_reply: bool) {
+        match self.parents.remove(&caller) {
+            Some((parent, parent_ms)) if has_reply => {
+                self.running.push((now + parent_ms, parent, false));
+            }
+            // The parent has the same deadline, so it has timed out too.
+            Some(_) => {}
+            None => self.count(now, caller, has_reply),
         }
     }
 
@@ -157,11 +192,11 @@ impl Simulation<'_> {
 
     fn count(&mut self, now: u64, caller: Caller, has_reply: bool) {
         let index = usize::try_from(caller.session.0 - 2).expect("a few callers");
-        let deadline = self.open[index].remove(&caller.request_id).expect("a call ends once");
+        assert!(self.open[index].remove(&caller.request_id).is_some(), "a call ends once");
         if now < MEASURED_FROM_MS {
             return;
         }
-        if has_reply && now + self.traffic[index].parent_ms.unwrap_or(0) <= deadline {
+        if has_reply {
             self.outcomes[index].successes += 1;
         } else {
             self.outcomes[index].failures += 1;
@@ -223,6 +258,14 @@ fn an_overload_of_short_calls_does_not_starve_patient_ones() {
 
 #[test]
 fn calls_that_wait_for_most_of_their_time_all_succeed() {
-    let outcomes = simulate(8, Timer::Broker, &[Traffic::new(Arrivals::Open(56), 2_000, 200)]);
-    assert_eq!(outcomes[0].failures, 0, "{outcomes:?}");
+    for parent_ms in [None, Some(100)] {
+        let patient = Traffic { parent_ms, ..Traffic::new(Arrivals::Open(56), 2_000, 200) };
+        let outcomes = simulate(8, Timer::Broker, &[patient]);
+        assert_eq!(outcomes[0].failures, 0, "{parent_ms:?}: {outcomes:?}");
+
+        let impatient = Traffic::new(Arrivals::EveryMs(5_000), 100, 200);
+        let outcomes = simulate(8, Timer::Broker, &[patient, impatient]);
+        assert!(outcomes[1].failures > 0, "{parent_ms:?}: {outcomes:?}");
+        assert_eq!(outcomes[0].failures, 0, "{parent_ms:?}, beside timeouts: {outcomes:?}");
+    }
 }

@@ -62,7 +62,7 @@ fn a_pause_admits_only_nested_calls_and_those_that_cannot_be_resent() {
         [(Pause::Lenient, Ok(())), (Pause::Strict, Err(NotTaken::Paused))]
     {
         let (mut calls, running) = with_running_call(8);
-        calls.pause(pause);
+        calls.pause(0, pause);
 
         assert_eq!(call(&mut calls, 0, WEB, RESENDS), Err(NotTaken::Paused));
         assert_eq!(call(&mut calls, 0, WEB, CANNOT_RESEND), Ok(()));
@@ -78,7 +78,7 @@ fn a_pause_admits_only_nested_calls_and_those_that_cannot_be_resent() {
 #[test]
 fn a_parent_that_has_ended_or_belongs_to_another_broker_admits_no_call() {
     let (mut calls, running) = with_running_call(8);
-    calls.pause(Pause::Lenient);
+    calls.pause(0, Pause::Lenient);
     let foreign = CallId { proof: running.proof ^ 1, ..running };
     assert_eq!(call(&mut calls, 0, WEB, child_of(foreign)), Err(NotTaken::Paused));
 
@@ -93,7 +93,7 @@ fn a_pause_turns_waiting_calls_away_and_never_a_running_one() {
         call(&mut calls, 0, WEB, origin).expect("the line has room");
     }
 
-    calls.pause(Pause::Strict);
+    calls.pause(0, Pause::Strict);
     let Some(Event::Ended { caller, end, .. }) = calls.next_event() else { panic!("no call ends") };
     assert_eq!((caller.request_id, end), (2, End::TurnedAway));
     assert_eq!(calls.next_event(), None);
@@ -104,7 +104,7 @@ fn a_pause_turns_waiting_calls_away_and_never_a_running_one() {
 #[test]
 fn a_pause_waits_neither_for_a_slow_call_nor_for_its_nested_calls() {
     let (mut calls, slow) = with_running_call(8);
-    calls.pause(Pause::Strict);
+    calls.pause(0, Pause::Strict);
     assert!(calls.has_recent_call(calls.accepted(), 0));
 
     call(&mut calls, 2_000, RESPONDER, child_of(slow)).expect("the responder is free");
@@ -120,7 +120,7 @@ fn a_pause_waits_neither_for_a_slow_call_nor_for_its_nested_calls() {
 #[test]
 fn short_calls_are_served_while_a_pause_waits_for_a_long_one() {
     let (mut calls, long) = with_running_call(8);
-    calls.pause(Pause::ExceptShort);
+    calls.pause(0, Pause::ExceptShort);
     assert_eq!(call(&mut calls, 0, WEB, RESENDS), Err(NotTaken::Paused));
     assert_eq!(call_until(&mut calls, 0, WEB, RESENDS, 500), Ok(()));
     assert!(calls.has_recent_call(calls.accepted(), 0));
@@ -128,7 +128,23 @@ fn short_calls_are_served_while_a_pause_waits_for_a_long_one() {
     calls.reply(0, RESPONDER, long).expect("it is running");
     assert!(!calls.has_recent_call(calls.accepted(), 0));
 
-    calls.pause(Pause::Lenient);
+    calls.pause(0, Pause::Lenient);
     assert_eq!(call_until(&mut calls, 0, WEB, RESENDS, 500), Err(NotTaken::Paused));
     assert!(calls.has_recent_call(calls.accepted(), 0));
+}
+
+#[test]
+fn a_pause_admits_a_call_once_it_has_lasted_for_half_of_its_timeout() {
+    let (mut calls, long) = with_running_call(8);
+    calls.pause(0, Pause::ExceptShort);
+    calls.reply(1_000, RESPONDER, long).expect("it is running");
+    calls.pause(1_000, Pause::Lenient);
+    calls.pause(1_050, Pause::Strict);
+
+    // Short calls have only been paused since the second step.
+    assert_eq!(call_until(&mut calls, 1_099, WEB, RESENDS, 1_299), Err(NotTaken::Paused));
+    assert_eq!(call_until(&mut calls, 1_100, WEB, RESENDS, 1_300), Ok(()));
+    assert_eq!(call_until(&mut calls, 1_100, WEB, RESENDS, 3_302), Err(NotTaken::Paused));
+    assert_eq!(call_until(&mut calls, 1_100, WEB, RESENDS, 3_300), Ok(()));
+    assert!(!calls.has_recent_call(calls.accepted(), 0));
 }

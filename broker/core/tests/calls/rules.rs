@@ -353,14 +353,19 @@ fn calls_keep_their_order_until_one_times_out() {
 }
 
 #[test]
-fn after_a_timeout_the_newest_call_goes_first_while_the_oldest_has_used_half_of_its_time() {
-    assert_eq!(order_at_500(&[100, 1_000, 1_000, 1_000]), [4, 3, 2]);
-    assert_eq!(order_at_500(&[100, 1_002, 1_000, 1_000]), [2, 4, 3]);
+fn calls_with_enough_time_keep_their_order_after_a_timeout() {
+    assert_eq!(order_at_500(&[100, 1_200, 1_500, 9_000]), [2, 3, 4]);
 }
 
 #[test]
-fn a_call_with_a_much_later_deadline_does_not_overtake() {
-    assert_eq!(order_at_500(&[100, 600, 9_000, 600, 9_000]), [4, 2, 3, 5]);
+fn a_call_with_a_much_later_deadline_does_not_overtake_a_short_one() {
+    assert_eq!(order_at_500(&[100, 600, 9_000]), [2, 3]);
+}
+
+#[test]
+fn after_a_timeout_a_call_with_too_little_time_goes_last() {
+    // The first reply has taken 500 ms, so a call needs 635 ms.
+    assert_eq!(order_at_500(&[100, 1_100, 1_600, 1_600]), [3, 4, 2]);
 }
 
 #[test]

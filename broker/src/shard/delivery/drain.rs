@@ -6,13 +6,15 @@
 use qwerq_core::Millis;
 use tokio::sync::oneshot;
 
-use crate::limits::FINISH_JOBS_IN_CLUSTER;
+use crate::limits::{FINISH_JOBS_IN_CLUSTER, PAUSE_FOR_JOBS};
 use crate::shard::{Fault, Shard};
 
 /// A drain in progress.
 pub(in crate::shard) struct Drain {
     /// When a transfer stops waiting for jobs. A shutdown has its own timeout.
     transfer_at: Millis,
+    /// When a transfer ends its pause of calls, if it still waits for handlers, which may make calls.
+    resume_calls_at: Option<Millis>,
     is_for_shutdown: bool,
     /// Dropped when the drain is complete.
     waiter: Option<oneshot::Sender<()>>,
@@ -37,7 +39,9 @@ impl Shard {
             // The next turn sends the recalls.
             self.leader.frames.has_more = true;
             let transfer_at = now + FINISH_JOBS_IN_CLUSTER.as_secs() * 1_000;
-            Drain { transfer_at, is_for_shutdown: false, waiter: None }
+            let pause_ms = u64::try_from(PAUSE_FOR_JOBS.as_millis()).expect("less than a second");
+            let resume_calls_at = Some(now + pause_ms);
+            Drain { transfer_at, resume_calls_at, is_for_shutdown: false, waiter: None }
         })
     }
 
@@ -49,8 +53,8 @@ impl Shard {
 
     /// When a leadership transfer needs the next turn.
     pub(in crate::shard) fn drain_due(&self) -> Option<Millis> {
-        self.is_handing_over()
-            .then(|| self.leader.drain.as_ref().map_or(0, |drain| drain.transfer_at))
+        let due = |drain: &Drain| drain.resume_calls_at.unwrap_or(drain.transfer_at);
+        self.is_handing_over().then(|| self.leader.drain.as_ref().map_or(0, due))
     }
 
     /// Begins, cancels or completes a drain.
@@ -63,9 +67,13 @@ impl Shard {
             let drain = self.begin_drain();
             // A shutdown has already waited for jobs.
             let is_overdue = drain.is_for_shutdown || drain.transfer_at <= now;
+            let is_pause_over = drain.resume_calls_at.take_if(|at| *at <= now).is_some();
             if is_overdue || self.leader.dispatch.is_drained() {
                 self.commit_and_flush()?;
                 return Err(Fault::Deposed);
+            }
+            if is_pause_over && self.leader.dispatch.waits_for_handlers() {
+                self.deps.calls.resume();
             }
             return Ok(());
         }

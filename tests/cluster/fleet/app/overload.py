@@ -87,12 +87,31 @@ class Run:
         self.keep_open(16, lambda number: self.call("bulk", bulk_seconds(number), timeout=30))
         await self.measure_beside_pages(16 / BULK_MEAN_SECONDS)
 
-    async def patient(self) -> None:
+    async def patient(self, queue: str = "work") -> None:
         """Like `backfill`, alone and without slow calls. Each call waits for most of its time."""
         await self.serve(concurrency=4)
-        self.keep_open(4, lambda _: self.call("bulk", 0.25, timeout=3))
+        self.keep_open(4, lambda _: self.call("bulk", 0.25, timeout=3, queue=queue))
         await self.measure()
         self.report_own_share("bulk")
+
+    async def patient_beside_timeout(self) -> None:
+        """Like `patient`, but one call of another caller times out while it waits."""
+
+        async def time_out() -> None:
+            await asyncio.sleep(WARM_UP_SECONDS / 2)
+            await self.call("short", 0.25, timeout=0.1)
+
+        await asyncio.gather(self.patient(), time_out())
+
+    async def patient_nested(self) -> None:
+        """Like `patient`, but the calls that wait are nested."""
+
+        async def forward(request: qwerq.Request[bytes]) -> bytes:
+            await self.client.service("work").call(request.body, timeout=request.remaining)
+            return b""
+
+        await self.client.service("gateway").serve(forward, concurrency=96).ready()
+        await self.patient("gateway")
 
     async def measure_beside_pages(self, capacity: float) -> None:
         def page(number: int) -> Awaitable[None]:

@@ -2,7 +2,8 @@
 
 `web` calls `checkout`, which calls `payment` and then publishes a receipt. `pages`
 calls `search` with a short deadline, `export` makes one call that never gets a reply, and
-`reports` makes one slow call after another.
+`reports` makes one slow call after another. `backups` steadily makes calls that are too slow for a
+stop, and `invoices` fetches jobs that make a call. Their leases end with the connection.
 """
 
 import asyncio
@@ -19,6 +20,9 @@ import queues
 from queues import qwerq
 
 INTERVAL_SECONDS = 0.05
+
+# Keeps the ids of jobs apart from those of calls.
+FIRST_INVOICE = 1_000_000
 
 
 class Shop:
@@ -48,14 +52,16 @@ class Shop:
             if request.body == b"export":
                 report(is_exporting=True)
                 await asyncio.Event().wait()
-            if request.body == b"report":
-                await asyncio.sleep(0.9)
+            if request.body == b"price":
+                return b""
+            if request.body in (b"report", b"backup"):
+                await asyncio.sleep(0.9 if request.body == b"report" else 3)
                 return b""
             report(started=int(request.body), handler="search")
             await asyncio.sleep(0.05)
             return b""
 
-        await self.client.service("search").serve(answer).ready()
+        await self.client.service("search").serve(answer, concurrency=128).ready()
 
     async def web(self) -> None:
         await steadily(lambda id: self.call("checkout", id, timeout=20))
@@ -73,6 +79,27 @@ class Shop:
         while True:
             with contextlib.suppress(qwerq.QwerqError):
                 await self.client.service("search").call(b"report")
+
+    async def backups(self) -> None:
+        async def back_up(_: int) -> None:
+            with contextlib.suppress(qwerq.QwerqError):
+                await self.client.service("search").call(b"backup")
+
+        await steadily(back_up)
+
+    async def invoices(self) -> None:
+        invoices = self.client.queue("invoices")
+
+        async def publish_and_fetch(id: int) -> None:
+            with contextlib.suppress(qwerq.QwerqError):
+                await invoices.publish(str(FIRST_INVOICE + id).encode())
+                for job in await invoices.fetch():
+                    report(started=int(job.body), handler="invoices")
+                    await asyncio.sleep(1.4)
+                    await self.client.service("search").call(b"price")
+                    job.ack()
+
+        await steadily(publish_and_fetch)
 
     async def shipping(self) -> None:
         """Reports how long each job takes from its publish to its consumer."""
@@ -120,6 +147,8 @@ async def main() -> None:
             "pages": shop.pages,
             "export": shop.export,
             "reports": shop.reports,
+            "backups": shop.backups,
+            "invoices": shop.invoices,
             "shipping": shop.shipping,
         }
         roles = sys.argv[2:]

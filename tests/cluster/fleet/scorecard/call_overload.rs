@@ -24,6 +24,13 @@ pub(super) fn rows() -> Vec<Row> {
         row("calls/overload, short beside a backfill of 2 per slot", "backfill", "2", Some(90)),
         row("calls/overload, short beside a backfill of 4 per slot", "backfill", "4", Some(90)),
         row("calls/overload, a backfill that waits 60% of its time", "patient", "8", Some(100)),
+        row(
+            "calls/overload, a patient backfill, one timeout",
+            "patient_beside_timeout",
+            "8",
+            Some(100),
+        ),
+        row("calls/overload, a patient backfill, nested", "patient_nested", "8", Some(100)),
     ]
 }
 

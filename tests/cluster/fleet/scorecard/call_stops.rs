@@ -17,6 +17,9 @@ const NESTED: Processes = &[&["payment"], &["checkout"], &["web", "shipping"]];
 const ONE_PROCESS: Processes = &[&["payment", "checkout", "web", "shipping"]];
 const BESIDE_SLOW_CALL: Processes = &[&["search"], &["export"], &["pages", "shipping"]];
 const BESIDE_SLOW_CALLS: Processes = &[&["search"], &["reports"], &["pages", "shipping"]];
+const BESIDE_FETCHED_JOBS: Processes = &[&["search"], &["pages", "shipping", "invoices"]];
+const FETCHED_JOBS_BESIDE_SLOW_CALLS: Processes =
+    &[&["search", "backups"], &["pages", "shipping", "invoices"]];
 
 /// The calls before and after the stop.
 const STEADY_CALLS: usize = 30;
@@ -31,6 +34,12 @@ pub(super) fn rows() -> Vec<Row> {
         row("calls/stop of the leader, 500 ms beside a slow call", Stop::Leader, BESIDE_SLOW_CALL),
         row("calls/transfer, 500 ms beside a slow call", Stop::Transfer, BESIDE_SLOW_CALL),
         row("calls/transfer, 500 ms beside steady slow calls", Stop::Transfer, BESIDE_SLOW_CALLS),
+        row("calls/transfer, 500 ms beside fetched jobs", Stop::Transfer, BESIDE_FETCHED_JOBS),
+        row(
+            "calls/stop of the leader, fetched jobs beside slow calls",
+            Stop::Leader,
+            FETCHED_JOBS_BESIDE_SLOW_CALLS,
+        ),
         // In the column "old client", only the responders are old.
         Row::new("calls/stop of the leader, caller of the broker's version", |versions| {
             let callers = Versions { client: versions.broker, ..*versions };
@@ -83,7 +92,7 @@ fn measure(
     let (addresses, mut inject) = start_brokers(versions.broker, stop);
     let mut services = versions.deploy(addresses.clone());
     let mut front = callers.deploy(addresses);
-    for queue in ["checkout", "payment", "search", "receipts", "shipping"] {
+    for queue in ["checkout", "payment", "search", "receipts", "shipping", "invoices"] {
         services.run(&["queue", "create", queue]);
     }
 
@@ -104,10 +113,18 @@ fn measure(
         let ended = front.records().reports::<Ended>();
         ended.iter().filter(|call| call.ended < counted).count() == counted
     });
-    figures(&services, &front, stop)
+
+    // Calls are not paused for as long as fetched jobs take, so the handover may cut the running ones.
+    let failures_max = if caller.contains(&"invoices") { None } else { Some(0) };
+    figures(&services, &front, stop, failures_max)
 }
 
-fn figures(services: &Programs, front: &Programs, stop: Stop) -> Vec<Figure> {
+fn figures(
+    services: &Programs,
+    front: &Programs,
+    stop: Stop,
+    failures_max: Option<usize>,
+) -> Vec<Figure> {
     let mut starts = services.records().reports::<Started>();
     starts.extend(front.records().reports());
     let distinct: BTreeSet<_> = starts.iter().map(|run| (run.started, &run.handler)).collect();
@@ -123,8 +140,8 @@ fn figures(services: &Programs, front: &Programs, stop: Stop) -> Vec<Figure> {
     // pause also includes the client's random backoff.
     let delay_noise_ms = if stop == Stop::SingleBroker { 4_000 } else { 1_000 };
     vec![
-        Figure::new("failed calls", failed.len(), 5).with_target(0),
-        Figure::new("failed after a handler started", cut, 5).with_target(0),
+        Figure::new("failed calls", failed.len(), 5).with_target(failures_max),
+        Figure::new("failed after a handler started", cut, 5).with_target(failures_max),
         Figure::new("handlers that ran twice", starts.len() - distinct.len(), 0).with_target(0),
         Figure::new("longest delay of a job (ms)", job_delay_ms, delay_noise_ms),
     ]

@@ -34,4 +34,15 @@ impl Dispatch {
                 || (lease.claiming == Claiming::Stored && is_open())
         })
     }
+
+    /// Whether a drain has to wait for a handler to finish, and not only for leases to be stored.
+    #[must_use]
+    pub fn waits_for_handlers(&self) -> bool {
+        self.leases.iter().any(|(_, lease)| {
+            let is_closed = || self.closed.contains_key(&(lease.subscription, lease.serial));
+            lease.holder == Holder::Connection
+                && !lease.settling
+                && (lease.claiming == Claiming::Never || is_closed())
+        })
+    }
 }
