@@ -21,9 +21,10 @@ use crate::limits::{
     PUBLISH_WINDOW_REQUESTS,
 };
 use crate::metrics::Sender;
+use crate::session::publish::Publish;
 use crate::session::{
-    Caller, Claim, Encoded, MemoryPermit, Operation, Outbox, PublishPermit, Request, Requester,
-    Window, action_of, lists, publish,
+    Caller, Claim, Encoded, Item, Items, MemoryPermit, Operation, Outbox, PublishPermit, Request,
+    Requester, Window, action_of, lists, publish,
 };
 use crate::shard::{
     ActivateCommand, Check, Command, FieldLanes, FilterErrors, Protected, PublishCommand,
@@ -118,7 +119,8 @@ impl Incoming<'_> {
     /// it needs one.
     #[inline]
     fn read<M>(self, request: Encoded<M>) -> Result<(Requester, M), Refused> {
-        let (requester, message) = self.permit((request.decode)(request.payload), request.claim)?;
+        let decoded = (request.decode)(request.payload).map_err(|error| self.malformed(&error))?;
+        let (requester, message) = self.permit(decoded, request.claim)?;
         if self.request_id.is_none() && (request.needs_id)(&message) {
             return Err(self.without_id().into());
         }
@@ -137,14 +139,9 @@ impl Incoming<'_> {
         Ok(())
     }
 
-    /// Checks that a request was decoded successfully, and that the caller has permission for it.
+    /// Checks that the caller has permission for a request.
     #[inline]
-    fn permit<M>(
-        self,
-        decoded: Result<M, DecodeError>,
-        claim: fn(&M) -> Claim<'_>,
-    ) -> Result<(Requester, M), Refused> {
-        let message = decoded.map_err(|error| self.malformed(&error))?;
+    fn permit<M>(self, message: M, claim: fn(&M) -> Claim<'_>) -> Result<(Requester, M), Refused> {
         let claim = claim(&message);
         match self.client.caller.permit((self.client.session, self.request_id), claim) {
             Ok(requester) => Ok((requester, message)),
@@ -480,8 +477,11 @@ async fn publish(
         None => place.reserve_memory(&shared.budget.requests, memory).await,
     }
 
-    let (requester, publish) =
-        incoming.permit(publish::decode(request.payload, items), request.claim)?;
+    let (bare, rest) =
+        publish::decode(request.payload, items).map_err(|error| incoming.malformed(&error))?;
+    // Only the options of an item can need a further permission.
+    let (requester, rest) = incoming.permit(rest, request.claim)?;
+    let publish = Publish::new(bare, rest);
     submit_publish(
         shared,
         incoming.client,
@@ -499,7 +499,7 @@ pub(crate) async fn submit_publish(
     mut command: Box<PublishCommand>,
 ) {
     // A handler that forwards all headers of its message must also work on a redriven copy.
-    for item in command.publish.items.iter_mut().filter(|item| !item.headers.is_empty()) {
+    for item in command.publish.items.with_options_mut() {
         item.headers.retain(|header| !is_redrive_mark(&header.name));
     }
     if shared.tracer.is_some() {
@@ -532,13 +532,13 @@ pub(crate) async fn submit_publish(
 }
 
 /// Returns the items that carry a sampled trace context.
-fn traced(items: &[wire::PublishItem]) -> Vec<Traced> {
-    let parent = |item: &wire::PublishItem| {
+fn traced(items: &Items) -> Vec<Traced> {
+    let parent = |item: Item<'_>| {
         let header = item.headers.iter().find(|header| header.name == TRACEPARENT)?;
         Context::sampled(&header.value)
     };
     let traced = |(at, item)| parent(item).map(|parent| Traced { at, parent, checked: None });
-    items.iter().enumerate().filter_map(traced).collect()
+    items.with_options().filter_map(traced).collect()
 }
 
 /// Validates payloads against the version that the publisher declares, or the active one, and then
@@ -564,7 +564,7 @@ async fn check(
         for (at, item) in command.publish.items.iter().enumerate() {
             let own = command.item_versions.get(at).and_then(|number| contract.version(*number));
             let version = own.unwrap_or(&version);
-            if let Err(violation) = version.contract.validate(&item.payload, unknown) {
+            if let Err(violation) = version.contract.validate(item.payload, unknown) {
                 command.violations.push((at, violation.to_error(version.version)));
             }
         }
@@ -584,9 +584,9 @@ fn choose_item_versions(
     unknown: qwerq_contracts::Unknown,
     command: &mut PublishCommand,
 ) -> Vec<(usize, wire::Error)> {
-    let wire::Publish { queue, items, .. } = &command.publish;
+    let Publish { queue, items, .. } = &command.publish;
     let mut refused = Vec::new();
-    for (at, item) in items.iter().enumerate().filter(|(_, item)| !item.contract.is_empty()) {
+    for (at, item) in items.with_options().filter(|(_, item)| !item.contract.is_empty()) {
         command.item_versions.resize(items.len(), command.schema_version);
         match contract.choose(queue, &item.contract, unknown) {
             Ok(choice) => {

@@ -64,11 +64,11 @@ pub(super) async fn check(
         skips_rules = skips_rules
             || (holds_memory && now - began >= STALL_TIMEOUT && budget.has_waiting_request());
         let checked = match skips_rules {
-            false => offload(version.contract.fingerprint(), &item.payload, || {
-                contract.check(version, Side::Message, &item.payload, unknown, now_ms).map_err(
+            false => offload(version.contract.fingerprint(), item.payload, || {
+                contract.check(version, Side::Message, item.payload, unknown, now_ms).map_err(
                     |error| {
                         if error_bytes < ALL_RULES_BYTES {
-                            contract.with_all_rules(Side::Message, &item.payload, now_ms, error)
+                            contract.with_all_rules(Side::Message, item.payload, now_ms, error)
                         } else {
                             error
                         }
@@ -82,7 +82,7 @@ pub(super) async fn check(
             }
             true => version
                 .contract
-                .validate(&item.payload, unknown)
+                .validate(item.payload, unknown)
                 .map(|()| None)
                 .map_err(|broken| broken.to_error(version.version)),
         };

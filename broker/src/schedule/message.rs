@@ -10,6 +10,7 @@ use qwerq_proto::{ErrorCode, size};
 
 use crate::dead_letter::is_redrive_mark;
 use crate::limits::{HEADERS_MAX, SCHEDULE_MESSAGE_BYTES_MAX};
+use crate::session::Item;
 use crate::session::item::{check_item, message_size, priority_of};
 
 /// The header with the time of the run.
@@ -53,7 +54,7 @@ pub(crate) fn template_of(mut item: PublishItem) -> Result<Template, wire::Error
         )));
     }
 
-    let bytes = message_size(&item);
+    let bytes = message_size(Item::from(&item));
     if bytes > SCHEDULE_MESSAGE_BYTES_MAX as u64 {
         let text = format!(
             "the message has {bytes} bytes of payload and headers, and a schedule takes at most \
@@ -78,5 +79,5 @@ pub(crate) fn template_of(mut item: PublishItem) -> Result<Template, wire::Error
 
 /// Returns the maximum size of a schedule's message when it is published.
 pub(crate) fn size_of_run(item: &PublishItem) -> u64 {
-    message_size(item) + SCHEDULE_HEADER_BYTES
+    message_size(item.into()) + SCHEDULE_HEADER_BYTES
 }

@@ -5,7 +5,7 @@ use qwerq_core::Priority;
 use qwerq_proto::wire::{self, PublishItem};
 use qwerq_proto::{DELAY_KEY_BYTES_MAX, ErrorCode, LANE_BYTES_MAX, MESSAGE_ID_BYTES, PRIORITY_MAX};
 
-use super::check_headers;
+use super::{Item, check_headers};
 use crate::limits::{ATTACHMENT_BYTES_MAX, KEY_BYTES_MAX};
 
 /// Checks the rules for an item that do not depend on its queue.
@@ -62,7 +62,8 @@ pub(crate) fn priority_of(number: Option<u32>) -> Priority {
 }
 
 /// Returns the size that counts against limits: the payload and the headers.
-pub(crate) fn message_size(item: &PublishItem) -> u64 {
+#[inline]
+pub(crate) fn message_size(item: Item<'_>) -> u64 {
     let headers: usize =
         item.headers.iter().map(|header| header.name.len() + header.value.len()).sum();
     (item.payload.len() + headers) as u64

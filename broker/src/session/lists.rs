@@ -153,17 +153,21 @@ fn each_entry(mut message: &[u8], wanted: u32, mut visit: impl FnMut(&[u8])) {
 /// Splits a length-delimited field after its tag into the value and the rest. Returns `None` if it
 /// is truncated.
 #[inline]
-pub(super) fn delimited(mut bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+pub(super) fn delimited(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     match *bytes {
         [length @ ..0x80, ref rest @ ..] => rest.split_at_checked(length.into()),
         [low, high @ ..0x80, ref rest @ ..] => {
             rest.split_at_checked(usize::from(low & 0x7f) | usize::from(high) << 7)
         }
-        _ => {
-            let length = usize::try_from(decode_varint(&mut bytes).ok()?).ok()?;
-            bytes.split_at_checked(length)
-        }
+        _ => long_delimited(bytes),
     }
+}
+
+/// [`delimited`] for a value of 16 KiB or more. It is separate, so that the usual case is inlined.
+#[inline(never)]
+fn long_delimited(mut bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    let length = usize::try_from(decode_varint(&mut bytes).ok()?).ok()?;
+    bytes.split_at_checked(length)
 }
 
 #[cfg(test)]

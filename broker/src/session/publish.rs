@@ -1,14 +1,17 @@
-//! Decodes a PUBLISH as prost does, only faster: it allocates the list of items once, and takes
-//! each payload as a slice of the frame.
+//! Decodes a PUBLISH as prost does, only faster: it allocates each list once, and leaves the
+//! payloads in the frame.
 //!
 //! It decodes two fields itself. prost decodes the others, and reports the error for a malformed
 //! request.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use prost::encoding::{DecodeContext, decode_key, skip_field};
 use prost::{DecodeError, Message};
-use qwerq_proto::wire::{Publish, PublishItem};
+use qwerq_proto::wire::{self, PublishItem};
 
+use super::items::{BareItems, Items};
 use super::lists::delimited;
 
 /// The tag of `Publish.items`.
@@ -17,38 +20,79 @@ const ITEM: u8 = 2 << 3 | 2;
 /// The tag of `PublishItem.payload`.
 const PAYLOAD: u8 = 1 << 3 | 2;
 
-/// Decodes a PUBLISH that has `items` items.
-pub(crate) fn decode(request: Bytes, items: usize) -> Result<Publish, DecodeError> {
-    decode_usual(&request, items).map_or_else(|| Publish::decode(request), Ok)
+/// A decoded PUBLISH. [`wire::Publish`] describes its fields.
+#[derive(Debug)]
+pub struct Publish {
+    pub(crate) queue: String,
+    pub(crate) items: Items,
+    pub(crate) atomic: bool,
+    pub(crate) contract: Bytes,
+}
+
+impl Publish {
+    /// Joins the two results of [`decode`].
+    pub(crate) fn new(bare: BareItems, rest: wire::Publish) -> Publish {
+        let wire::Publish { queue, items, atomic, contract } = rest;
+        Publish { queue, items: Items::new(bare, items), atomic, contract }
+    }
+}
+
+impl From<wire::Publish> for Publish {
+    fn from(publish: wire::Publish) -> Publish {
+        Publish::new(BareItems::default(), publish)
+    }
+}
+
+/// Decodes a PUBLISH that has `items` items. Returns its leading items that have only a payload,
+/// and the rest of the request.
+pub(crate) fn decode(
+    request: Bytes,
+    items: usize,
+) -> Result<(BareItems, wire::Publish), DecodeError> {
+    match decode_usual(&request, items) {
+        Some((payloads, rest)) => Ok((BareItems { frame: request, payloads }, rest)),
+        None => Ok((BareItems::default(), wire::Publish::decode(request)?)),
+    }
 }
 
 /// The fast path. Returns `None` if the request is malformed or unusually encoded.
-fn decode_usual(request: &Bytes, count: usize) -> Option<Publish> {
-    let mut publish = Publish::default();
-    let mut items = Vec::with_capacity(count);
+fn decode_usual(request: &Bytes, count: usize) -> Option<(Vec<Range<usize>>, wire::Publish)> {
+    let mut publish = wire::Publish::default();
+    let mut bare = Vec::new();
+    let mut items = Vec::new();
     let mut rest = &request[..];
     while !rest.is_empty() {
-        if let [ITEM, after @ ..] = rest {
-            let mut fields;
-            (fields, rest) = delimited(after)?;
-            items.push(PublishItem::default());
-            let item = items.last_mut()?;
-            if let [PAYLOAD, after @ ..] = fields {
-                let payload;
-                (payload, fields) = delimited(after)?;
-                item.payload = request.slice_ref(payload);
-            }
-            if !fields.is_empty() {
-                item.merge(fields).ok()?;
-            }
-        } else {
+        let [ITEM, after @ ..] = rest else {
             let field = rest;
             let (number, wire_type) = decode_key(&mut rest).ok()?;
             skip_field(wire_type, number, &mut rest, DecodeContext::default()).ok()?;
             publish.merge(&field[..field.len() - rest.len()]).ok()?;
+            continue;
+        };
+
+        let fields;
+        (fields, rest) = delimited(after)?;
+        let (payload, options) = match fields {
+            [PAYLOAD, after @ ..] => delimited(after)?,
+            _ => (&[][..], fields),
+        };
+        if items.is_empty() && options.is_empty() {
+            if bare.is_empty() {
+                bare.reserve_exact(count);
+            }
+            let end = request.len() - rest.len();
+            bare.push(end - payload.len()..end);
+        } else {
+            if items.is_empty() {
+                items.reserve_exact(count.saturating_sub(bare.len()));
+            }
+            items.push(PublishItem::default());
+            let item = items.last_mut()?;
+            item.payload = request.slice_ref(payload);
+            item.merge(options).ok()?;
         }
     }
-    publish.items.is_empty().then_some(Publish { items, ..publish })
+    publish.items.is_empty().then_some((bare, wire::Publish { items, ..publish }))
 }
 
 #[cfg(test)]
@@ -56,6 +100,18 @@ mod tests {
     use qwerq_proto::wire::Header;
 
     use super::*;
+    use crate::session::Item;
+
+    /// Decodes a request, and converts the result to prost's type.
+    fn read(request: Bytes) -> Result<wire::Publish, DecodeError> {
+        let (bare, rest) = decode(request, 3)?;
+        let Publish { queue, items, atomic, contract } = Publish::new(bare, rest);
+        let owned = |item: Item<'_>| PublishItem {
+            payload: item.payload.to_vec().into(),
+            ..item.options().clone()
+        };
+        Ok(wire::Publish { queue, items: items.iter().map(owned).collect(), atomic, contract })
+    }
 
     #[test]
     fn any_request_is_read_as_prost_reads_it() {
@@ -71,8 +127,9 @@ mod tests {
             PublishItem { payload: vec![7; 130].into(), ..PublishItem::default() },
             PublishItem::default(),
             full,
+            PublishItem { payload: "last".into(), ..PublishItem::default() },
         ];
-        let usual = Publish {
+        let usual = wire::Publish {
             queue: "orders".to_owned(),
             items,
             atomic: true,
@@ -97,8 +154,8 @@ mod tests {
             });
             for request in cut.chain(flipped).map(Bytes::from) {
                 assert_eq!(
-                    decode(request.clone(), 3),
-                    Publish::decode(request.clone()),
+                    read(request.clone()),
+                    wire::Publish::decode(request.clone()),
                     "{request:?}"
                 );
             }

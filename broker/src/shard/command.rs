@@ -12,7 +12,8 @@ use tokio::sync::oneshot;
 use crate::files::{DiskFiles, Files};
 use crate::journal::{JournalError, Spare, Synced};
 use crate::session::local::LocalRequest;
-use crate::session::{Caller, Operation, Outbox, PublishPermit, Requester};
+use crate::session::publish::Publish;
+use crate::session::{Caller, Item, Operation, Outbox, PublishPermit, Requester};
 use crate::store::{Checkpoint, Checkpointed, StoreError};
 use crate::traces::Context;
 use qwerq_contracts::compatibility::{Candidate, Reader, Verdict};
@@ -28,7 +29,7 @@ pub struct PublishCommand {
     /// The connection and request to reply to.
     pub requester: Requester,
     /// The request.
-    pub publish: wire::Publish,
+    pub publish: Publish,
     /// Its share of the publish window and of the memory budget, or `None` if it needs none.
     pub permit: Option<PublishPermit>,
     /// The contract version that the payloads were validated against, or 0 if the queue had none.
@@ -57,13 +58,13 @@ impl PublishCommand {
     #[inline]
     pub(crate) fn new(
         requester: Requester,
-        publish: wire::Publish,
+        publish: impl Into<Publish>,
         permit: Option<PublishPermit>,
         received: Instant,
     ) -> Box<PublishCommand> {
         Box::new(PublishCommand {
             requester,
-            publish,
+            publish: publish.into(),
             permit,
             schema_version: 0,
             item_versions: Vec::new(),
@@ -85,13 +86,14 @@ impl PublishCommand {
 
     /// Returns the fingerprint that applies to `item`: its own, or else that of the request.
     #[inline]
-    pub(crate) fn contract_of<'a>(&'a self, item: &'a wire::PublishItem) -> &'a [u8] {
-        if item.contract.is_empty() { &self.publish.contract } else { &item.contract }
+    pub(crate) fn contract_of<'a>(&'a self, item: Item<'a>) -> &'a [u8] {
+        let own = &item.options().contract;
+        if own.is_empty() { &self.publish.contract } else { own }
     }
 
     /// Reads each item's lane from the field `path`. Returns `None` if the contract lacks it.
     pub(crate) fn read_lanes(&self, contract: &QueueContract, path: &str) -> Option<Vec<String>> {
-        let payloads = self.publish.items.iter().map(|item| &item.payload[..]);
+        let payloads = self.publish.items.iter().map(|item| item.payload);
         if self.item_versions.is_empty() {
             return contract.lanes(self.schema_version, path, payloads);
         }

@@ -3,13 +3,14 @@
 use std::cell::Cell;
 
 use qwerq_core::{Queue, QueueId, RetryKey};
-use qwerq_proto::wire::{self, PublishItem};
+use qwerq_proto::wire;
 
 use super::Memory;
 use super::account::{Demand, Level};
 use crate::headroom::memory_refusal;
 use crate::quantity::bytes;
 use crate::runtime;
+use crate::session::{Item, Items};
 use crate::shard::command::PublishCommand;
 use crate::shard::{Fault, Shard};
 use crate::token::Right;
@@ -111,7 +112,7 @@ impl Shard {
         Ok(())
     }
 
-    fn has_memory_for(&mut self, queue: QueueId, items: &[PublishItem], batch_bytes: u64) -> bool {
+    fn has_memory_for(&mut self, queue: QueueId, items: &Items, batch_bytes: u64) -> bool {
         let Some(account) = &self.memory.account else { return true };
         let can_afford = account.can_afford(2 * batch_bytes + items.len() as u64 * ITEM_BYTES);
         if can_afford && account.level() < Level::Low {
@@ -185,12 +186,12 @@ impl Shard {
 }
 
 /// Whether a stored message takes only a few bytes of memory.
-fn is_plain(item: &PublishItem) -> bool {
+fn is_plain(item: Item<'_>) -> bool {
     !adds_to_replaced(item) && item.delay_key.is_empty() && item.unique_key.is_empty()
 }
 
 /// Whether a message needs more memory even if it replaces another under its delay key.
-pub(in crate::shard) fn adds_to_replaced(item: &PublishItem) -> bool {
+pub(in crate::shard) fn adds_to_replaced(item: Item<'_>) -> bool {
     let key = &item.idempotency_key;
     let has_own_key = !key.is_empty() && RetryKey::parse(key).is_none();
     has_own_key || item.parts.is_some() || item.part.is_some()

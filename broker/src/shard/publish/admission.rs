@@ -6,12 +6,13 @@
 use qwerq_core::entry::ItemHead;
 use qwerq_core::{Admission, DelayedMessage, MessageId, Millis, Pending, Queue, QueueId};
 use qwerq_proto::ErrorCode;
-use qwerq_proto::wire::{self, PublishItem};
+use qwerq_proto::wire;
 
 use super::lane::check_lane;
 use super::relations::{self, RelatedItem};
 use super::{due_and_expiry, new_message, properties};
 use crate::clock::Clock;
+use crate::session::Item;
 use crate::session::item::{check_item, message_size, priority_of};
 use crate::shard::Shard;
 use crate::shard::command::PublishCommand;
@@ -27,10 +28,10 @@ impl Shard {
         context: RequestContext,
         pending: &Pending,
         queue: QueueId,
-        item: &PublishItem,
+        item: Item<'_>,
         now: Millis,
     ) -> Result<Admission, wire::Error> {
-        check_item(item)?;
+        check_item(&item)?;
         let queue = self.state.queue(queue).expect("just found or created");
         check_lane(self.formats(context), queue, &item.lane, priority_of(item.priority))?;
         let message = new_message(item, message_size(item));
@@ -121,7 +122,7 @@ pub(super) fn add_to_pending<'a>(
     queue: &Queue,
     clock: &Clock,
     now: Millis,
-    item: &'a PublishItem,
+    item: Item<'a>,
     id: MessageId,
     related: Option<&RelatedItem>,
 ) -> (ItemHead<&'a str>, bool) {
@@ -146,6 +147,7 @@ pub(super) fn add_to_pending<'a>(
     if let Some(related) = related {
         related.note(pending, queue.id, item, id, properties);
     }
-    let dedup = (!item.idempotency_key.is_empty()).then_some((item.idempotency_key.as_str(), id));
+    let key = item.options().idempotency_key.as_str();
+    let dedup = (!key.is_empty()).then_some((key, id));
     (ItemHead { size, properties, due, dedup }, replaced.is_some())
 }

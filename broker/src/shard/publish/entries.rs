@@ -3,12 +3,12 @@
 
 use qwerq_core::entry::{ItemWriter, MESSAGES_PER_ENTRY_MAX};
 use qwerq_core::{Admission, Millis, stored};
-use qwerq_proto::wire::PublishItem;
 
 use super::admission::add_to_pending;
 use super::invalid::InvalidItem;
 use super::relations::{RelatedItem, UniqueItem};
 use super::{PublishPlan, batch_bytes, content};
+use crate::session::Item;
 use crate::shard::command::PublishCommand;
 use crate::shard::connections::reply::ItemReply;
 use crate::shard::{Fault, Shard};
@@ -44,15 +44,17 @@ impl Shard {
         let mut replies = Vec::with_capacity(command.publish.items.len());
         let mut invalid = Vec::new();
 
-        for chunk in command.publish.items.chunks(MESSAGES_PER_ENTRY_MAX) {
+        let items = &command.publish.items;
+        for start in (0..items.len()).step_by(MESSAGES_PER_ENTRY_MAX) {
+            let chunk = start..items.len().min(start + MESSAGES_PER_ENTRY_MAX);
             if plan.may_exceed_batch && !command.publish.atomic {
-                self.make_room(batch_bytes(chunk))?;
+                self.make_room(batch_bytes(chunk.clone().map(|position| items.get(position))))?;
             }
 
             let mut entry = self.open_entry(plan, chunk.len());
             let now = entry.now;
-            for item in chunk {
-                let position = replies.len();
+            for position in chunk {
+                let item = items.get(position);
                 let pending = &self.leader.pending;
                 let violation = violations
                     .next_if(|(at, _)| *at == position)
@@ -89,7 +91,7 @@ impl Shard {
         &mut self,
         plan: &PublishPlan,
         entry: &mut OpenEntry,
-        item: &PublishItem,
+        item: Item<'_>,
         version: u32,
     ) -> ItemReply {
         match self.admit(plan.context, &self.leader.pending, plan.queue, item, entry.now) {
@@ -111,7 +113,7 @@ impl Shard {
         &mut self,
         plan: &PublishPlan,
         entry: &mut OpenEntry,
-        item: &PublishItem,
+        item: Item<'_>,
         version: u32,
     ) -> ItemReply {
         let now = entry.now;
@@ -134,7 +136,7 @@ impl Shard {
             .map(|related| Box::new(related.relation));
 
         if let Some(field) = &plan.find_field {
-            head.properties.find = field.hashes(id, version, &item.payload, &item.ordering_key);
+            head.properties.find = field.hashes(id, version, item.payload, &item.ordering_key);
         }
         head.size +=
             added_bytes + u32::try_from(item.attachment.len()).expect("an attachment is bounded");

@@ -6,13 +6,14 @@ use qwerq_core::entry::{ItemHead, MESSAGES_PER_ENTRY_MAX, Origin};
 use qwerq_core::options::OnInvalid;
 use qwerq_core::{MessageId, Millis, QueueId, stored};
 use qwerq_proto::ErrorCode;
-use qwerq_proto::wire::{self, PublishItem};
+use qwerq_proto::wire;
 
 use super::lane::check_lane;
 use super::{PublishPlan, content, properties};
 use crate::dead_letter::Cause;
 use crate::limits::MOVED_BYTES;
 use crate::replay::MovedMessage;
+use crate::session::Item;
 use crate::session::item::{check_item, message_size, priority_of};
 use crate::shard::command::PublishCommand;
 use crate::shard::connections::reply::ItemReply;
@@ -33,7 +34,7 @@ impl Shard {
     pub(super) fn divert_invalid(
         &mut self,
         plan: &PublishPlan,
-        item: &PublishItem,
+        item: Item<'_>,
         position: usize,
         now: Millis,
         error: wire::Error,
@@ -58,14 +59,14 @@ impl Shard {
         &self,
         context: RequestContext,
         queue: QueueId,
-        item: &PublishItem,
+        item: Item<'_>,
         error: &wire::Error,
     ) -> bool {
         let queue = self.state.queue(queue).expect("just found or created");
         let options = &queue.options;
         options.on_invalid == OnInvalid::Dlq
             && error.known_code() == Some(ErrorCode::SchemaViolation)
-            && check_item(item).is_ok()
+            && check_item(&item).is_ok()
             && item.parts.is_none()
             && item.part.is_none()
             && check_lane(self.formats(context), queue, &item.lane, priority_of(item.priority))
@@ -112,7 +113,7 @@ fn invalid_message(
     error: &wire::Error,
     now: Millis,
 ) -> MovedMessage {
-    let item = &command.publish.items[position];
+    let item = command.publish.items.get(position);
     let mut stored = Vec::new();
     stored::attachment(&mut stored, &item.attachment);
     content(item, id, now, command.version_of(position)).encode(&mut stored);

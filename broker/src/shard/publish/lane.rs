@@ -28,7 +28,7 @@ pub(super) fn assign_lanes(
         Some(read) => read.lanes,
         None => read_lanes(deps, queue, |contract, path| command.read_lanes(contract, path))?,
     };
-    for (item, lane) in command.publish.items.iter_mut().zip(lanes) {
+    for (item, lane) in command.publish.items.all_mut().iter_mut().zip(lanes) {
         item.lane = lane;
     }
     Ok(())

@@ -22,7 +22,7 @@ mod upgrades;
 use qwerq_core::options::SchemaMode;
 use qwerq_core::stored::{Content, key_hash};
 use qwerq_core::{MessageId, Millis, NewMessage, Properties, QueueId, QueueOptions};
-use qwerq_proto::wire::{self, PublishItem};
+use qwerq_proto::wire;
 use qwerq_proto::{ErrorCode, excerpt, name};
 
 use super::command::{Command, PublishCommand};
@@ -33,7 +33,9 @@ use super::lookup::queue_not_found;
 use super::{Fault, Shard};
 use crate::limits::BATCH_ITEM_BYTES;
 use crate::policies::contract_required;
+use crate::session::Item;
 use crate::session::item::priority_of;
+use crate::session::publish::Publish;
 use entries::Written;
 use lane::assign_lanes;
 use rules::enforce_rules;
@@ -132,7 +134,7 @@ impl Shard {
         let target = self.state.queue(queue).expect("just found or created");
         let find_field = FindField::if_hashing(&self.deps, target);
 
-        let bytes = batch_bytes(&command.publish.items);
+        let bytes = batch_bytes(command.publish.items.iter());
         self.reserve_memory(queue, command, bytes)?;
         let mut may_exceed_batch = !self.log.has_room(bytes);
         if may_exceed_batch {
@@ -140,7 +142,8 @@ impl Shard {
             may_exceed_batch = !self.log.has_room(bytes);
         }
 
-        let has_relations = command.publish.items.iter().any(relations::are_used);
+        let has_relations =
+            command.publish.items.with_options().any(|(_, item)| relations::are_used(item));
         if has_relations {
             self.review_parts(queue, command)?;
         }
@@ -153,7 +156,7 @@ impl Shard {
     fn discard_if_too_large(
         &mut self,
         plan: &PublishPlan,
-        publish: &wire::Publish,
+        publish: &Publish,
     ) -> Result<(), wire::Error> {
         if plan.may_exceed_batch && publish.atomic && !self.log.has_room(0) {
             // `prepare_batch` has committed everything else, so the batch holds only this publish.
@@ -172,7 +175,7 @@ impl Shard {
         if command.item_versions.is_empty() {
             return self.leader.clients.published(session, queue, &command.publish.contract, now);
         }
-        for item in &command.publish.items {
+        for item in command.publish.items.iter() {
             self.leader.clients.published(session, queue, command.contract_of(item), now);
         }
     }
@@ -226,7 +229,7 @@ impl Shard {
         command.schema_version = active.version;
         let unknown = self.deps.policies.unknown(&queue.name);
         for (at, item) in command.publish.items.iter().enumerate() {
-            if let Err(violation) = active.contract.validate(&item.payload, unknown) {
+            if let Err(violation) = active.contract.validate(item.payload, unknown) {
                 command.violations.push((at, violation.to_error(active.version)));
             }
         }
@@ -234,13 +237,13 @@ impl Shard {
     }
 
     /// Returns the id that the client chose, or generates one.
-    fn message_id(&mut self, queue: QueueId, item: &PublishItem, now: Millis) -> MessageId {
+    fn message_id(&mut self, queue: QueueId, item: Item<'_>, now: Millis) -> MessageId {
         given_id(&item.id).unwrap_or_else(|| self.ids.next(now, queue))
     }
 
     /// Refuses every item of a publish with the same error.
     fn refuse_publish(&mut self, command: &mut PublishCommand, error: &wire::Error) {
-        for _ in &command.publish.items {
+        for _ in 0..command.publish.items.len() {
             self.deps.metrics.checked(&command.publish.queue, error);
         }
         let errors = reply::for_each_item(error).take(command.publish.items.len());
@@ -286,7 +289,7 @@ impl Shard {
 }
 
 /// Returns the error for an atomic publish that does not fit into one batch.
-fn too_large_for_batch(publish: &wire::Publish, bytes: usize) -> wire::Error {
+fn too_large_for_batch(publish: &Publish, bytes: usize) -> wire::Error {
     let text = format!(
         "{} messages take {bytes} bytes in the journal, which is more than can be stored at once; \
          send fewer of them, or not as atomic",
@@ -297,11 +300,13 @@ fn too_large_for_batch(publish: &wire::Publish, bytes: usize) -> wire::Error {
 
 /// Returns the fields of an item that are stored and delivered.
 fn content(
-    item: &PublishItem,
+    item: Item<'_>,
     id: MessageId,
     published_at: Millis,
     schema_version: u32,
 ) -> Content<'_, impl Iterator<Item = (&str, &str)>> {
+    let payload = item.payload;
+    let item = item.options();
     Content {
         id,
         published_at,
@@ -311,13 +316,13 @@ fn content(
         lane: &item.lane,
         priority: priority_of(item.priority),
         delay_key: &item.delay_key,
-        payload: &item.payload,
+        payload,
     }
 }
 
 /// Returns the initial properties of an item.
 #[inline]
-fn properties(item: &PublishItem, expires_at: Millis) -> Properties {
+fn properties(item: Item<'_>, expires_at: Millis) -> Properties {
     Properties {
         key: key_hash(&item.ordering_key),
         expires_at,
@@ -331,7 +336,7 @@ fn properties(item: &PublishItem, expires_at: Millis) -> Properties {
 /// The TTL counts from the due time.
 fn due_and_expiry(
     options: &QueueOptions,
-    item: &PublishItem,
+    item: Item<'_>,
     now: Millis,
     deliver_at: Option<Millis>,
 ) -> (Millis, Millis) {
@@ -345,8 +350,8 @@ fn due_and_expiry(
 }
 
 /// Returns an upper bound for the encoded size of `items` in a batch.
-fn batch_bytes(items: &[PublishItem]) -> usize {
-    let of = |item: &PublishItem| {
+fn batch_bytes<'a>(items: impl Iterator<Item = Item<'a>>) -> usize {
+    let of = |item: Item<'_>| {
         let headers: usize =
             item.headers.iter().map(|header| header.name.len() + header.value.len() + 16).sum();
         BATCH_ITEM_BYTES
@@ -359,12 +364,13 @@ fn batch_bytes(items: &[PublishItem]) -> usize {
             + 2 * item.delay_key.len()
             + relations::batch_bytes(item)
     };
-    items.iter().map(of).sum()
+    items.map(of).sum()
 }
 
 /// Returns the attributes of an item that the core's admission needs.
-fn new_message(item: &PublishItem, size: u64) -> NewMessage<'_> {
-    NewMessage { size, lane: &item.lane, idempotency_key: &item.idempotency_key }
+fn new_message(item: Item<'_>, size: u64) -> NewMessage<'_> {
+    let options = item.options();
+    NewMessage { size, lane: &options.lane, idempotency_key: &options.idempotency_key }
 }
 
 /// Parses an optional message id of a request.
@@ -374,6 +380,8 @@ fn given_id(id: &[u8]) -> Option<MessageId> {
 
 #[cfg(test)]
 mod tests {
+    use qwerq_proto::wire::PublishItem;
+
     use super::*;
 
     #[test]
@@ -397,7 +405,7 @@ mod tests {
             (&both, item(None, Some(60), Some(0)), (60, 0)),
         ] {
             assert_eq!(
-                due_and_expiry(options, &item, 50, item.deliver_at_ms),
+                due_and_expiry(options, Item::from(&item), 50, item.deliver_at_ms),
                 expected,
                 "{item:?}"
             );

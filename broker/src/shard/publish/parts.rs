@@ -10,12 +10,13 @@ use qwerq_core::{
     Admission, Format, MessageId, Millis, Part, PartIdentity, PartVerdict, Pending, Queue,
     RetryKey, Set, State,
 };
-use qwerq_proto::wire::{self, PublishItem};
+use qwerq_proto::wire;
 use qwerq_proto::{ErrorCode, excerpt};
 use sha2::{Digest, Sha256};
 
 use super::given_id;
 use super::relations::invalid;
+use crate::session::Item;
 use crate::shard::context::RequestContext;
 use crate::shard::lookup::group_of;
 use crate::shard::{Shard, ShardDeps};
@@ -34,7 +35,7 @@ impl Shard {
         &self,
         pending: &Pending,
         queue: &Queue,
-        item: &PublishItem,
+        item: Item<'_>,
         now: Millis,
         by_key: Option<MessageId>,
     ) -> Result<Option<MessageId>, wire::Error> {
@@ -70,7 +71,7 @@ impl Shard {
         &self,
         pending: &Pending,
         queue: &Queue,
-        item: &PublishItem,
+        item: Item<'_>,
         part: &wire::Part,
         now: Millis,
         plain: Result<Admission, wire::Error>,
@@ -117,7 +118,7 @@ impl Shard {
     fn admit_late_part(
         &self,
         queue: &Queue,
-        item: &PublishItem,
+        item: Item<'_>,
         part: &wire::Part,
         plain: Result<Admission, wire::Error>,
     ) -> Result<Admission, wire::Error> {
@@ -167,7 +168,7 @@ impl Shard {
         &self,
         pending: &Pending,
         queue: &Queue,
-        item: &PublishItem,
+        item: Item<'_>,
         part: &wire::Part,
         now: Millis,
         id: MessageId,
@@ -200,8 +201,8 @@ pub(super) fn duplicate_id(decision: &Result<Admission, wire::Error>) -> Option<
 }
 
 /// The set that an item opens, unless it restores one from a dump.
-pub(super) fn opened_set(item: &PublishItem) -> Option<&wire::Parts> {
-    item.parts.as_deref().filter(|parts| parts.ended.is_empty())
+pub(super) fn opened_set(item: Item<'_>) -> Option<&wire::Parts> {
+    item.options().parts.as_deref().filter(|parts| parts.ended.is_empty())
 }
 
 /// The set that waits for a part of `queue`, and the queue of its message.
@@ -219,8 +220,8 @@ pub(super) fn waiting_set<'a>(
 
 /// Hashes the content of a part. Headers are left out, because a trace context differs with each
 /// attempt. The result is stored, so this function must not change.
-pub(super) fn digest(deps: &ShardDeps, queue: &Queue, item: &PublishItem) -> u64 {
-    let payload = normalized_payload(deps, queue, &item.payload);
+pub(super) fn digest(deps: &ShardDeps, queue: &Queue, item: Item<'_>) -> u64 {
+    let payload = normalized_payload(deps, queue, item.payload);
 
     let mut hash = Sha256::new();
     for field in

@@ -4,6 +4,7 @@ use qwerq_core::schedule::Key;
 use qwerq_proto::{ErrorCode, wire};
 
 use crate::metrics::{Outcome, Refusal, Sender, Sent};
+use crate::session::Item;
 use crate::shard::Shard;
 use crate::shard::command::PublishCommand;
 use crate::shard::connections::reply::{Handled, ItemReply};
@@ -35,21 +36,22 @@ impl Shard {
     /// that caused the refusal count.
     #[cold]
     pub(super) fn note_refusals(&self, command: &PublishCommand, replies: &[ItemReply]) {
-        let refusals =
-            replies.iter().zip(&command.publish.items).filter_map(|(reply, item)| match reply {
+        let refusals = replies.iter().zip(command.publish.items.iter()).filter_map(
+            |(reply, item)| match reply {
                 ItemReply::Refused(error)
                     if error.known_code() == Some(ErrorCode::AtomicRefused) =>
                 {
                     None
                 }
                 ItemReply::Refused(error) => {
-                    Some(Refusal::of(Outcome::Refused, error, &item.payload))
+                    Some(Refusal::of(Outcome::Refused, error, item.payload))
                 }
                 ItemReply::DeadLettered { error, .. } => {
-                    Some(Refusal::of(Outcome::DeadLettered, error, &item.payload))
+                    Some(Refusal::of(Outcome::DeadLettered, error, item.payload))
                 }
                 _ => None,
-            });
+            },
+        );
         self.deps.metrics.note_refusals(self.sender_and_queue(command), refusals);
     }
 
@@ -57,18 +59,18 @@ impl Shard {
     #[cold]
     pub(super) fn note_unknown_contract(&self, command: &PublishCommand, replies: &[ItemReply]) {
         let contract = self.deps.registry.get(&command.publish.queue);
-        let is_unknown = |item: &wire::PublishItem| {
+        let is_unknown = |item: Item<'_>| {
             command.item_versions.is_empty()
                 || contract.as_ref().is_none_or(|known| known.is_unknown(command.contract_of(item)))
         };
         let mut accepted = replies
             .iter()
-            .zip(&command.publish.items)
-            .filter(|(reply, item)| !matches!(reply, ItemReply::Refused(_)) && is_unknown(item));
+            .zip(command.publish.items.iter())
+            .filter(|(reply, item)| !matches!(reply, ItemReply::Refused(_)) && is_unknown(*item));
         if let Some((_, first)) = accepted.next() {
             self.deps.metrics.note_unknown_contract(
                 self.sender_and_queue(command),
-                &first.payload,
+                first.payload,
                 1 + accepted.count() as u64,
             );
         }

@@ -15,10 +15,11 @@ use qwerq_core::{
 use qwerq_proto::parts::{
     ACKNOWLEDGED_HEADER, COUNT_HEADER, FAILED_HEADER, MISSING_HEADER, PARTS_MAX,
 };
-use qwerq_proto::wire::{self, PublishItem};
+use qwerq_proto::wire;
 use qwerq_proto::{DELAY_KEY_BYTES_MAX, ErrorCode, UNIQUE_KEY_BYTES_MAX, excerpt, name};
 
 use super::parts::duplicate_id;
+use crate::session::Item;
 use crate::session::item::check_id;
 use crate::shard::Shard;
 use crate::shard::context::RequestContext;
@@ -50,7 +51,7 @@ pub(in crate::shard) struct Unique {
 
 impl Unique {
     /// The hash of an item's unique key, if it has one.
-    pub(super) fn key_of(&self, item: &PublishItem) -> Option<UniqueKey> {
+    pub(super) fn key_of(&self, item: Item<'_>) -> Option<UniqueKey> {
         (!item.unique_key.is_empty())
             .then(|| [0_u8, 1].map(|half| self.secret.hash_one((half, &item.unique_key))))
     }
@@ -102,7 +103,7 @@ impl RelatedItem {
         &self,
         pending: &mut Pending,
         queue: QueueId,
-        item: &PublishItem,
+        item: Item<'_>,
         id: MessageId,
         properties: Properties,
     ) {
@@ -131,7 +132,7 @@ impl RelatedItem {
 
 /// Whether an item has one of these options.
 #[inline]
-pub(super) fn are_used(item: &PublishItem) -> bool {
+pub(super) fn are_used(item: Item<'_>) -> bool {
     item.max_delay_ms.is_some()
         || !item.unique_key.is_empty()
         || item.parts.is_some()
@@ -140,7 +141,7 @@ pub(super) fn are_used(item: &PublishItem) -> bool {
 
 /// Returns an upper bound for the encoded size of these options in a batch.
 #[inline]
-pub(super) fn batch_bytes(item: &PublishItem) -> usize {
+pub(super) fn batch_bytes(item: Item<'_>) -> usize {
     item.parts.as_ref().map_or(0, |parts| RELATION_BYTES + parts.group.len() + parts.ended.len())
         + item.part.as_ref().map_or(0, |part| RELATION_BYTES + part.delay_key.len())
 }
@@ -170,7 +171,7 @@ impl Shard {
         context: RequestContext,
         pending: &Pending,
         queue: &Queue,
-        item: &PublishItem,
+        item: Item<'_>,
         now: Millis,
         plain: Result<Admission, wire::Error>,
     ) -> Result<Admission, wire::Error> {
@@ -235,7 +236,7 @@ impl Shard {
         context: RequestContext,
         pending: &Pending,
         queue: &Queue,
-        item: &PublishItem,
+        item: Item<'_>,
         now: Millis,
         id: MessageId,
     ) -> Option<Box<RelatedItem>> {
@@ -250,7 +251,7 @@ impl Shard {
         context: RequestContext,
         pending: &Pending,
         queue: &Queue,
-        item: &PublishItem,
+        item: Item<'_>,
         now: Millis,
         id: MessageId,
     ) -> Box<RelatedItem> {
@@ -277,14 +278,14 @@ impl Shard {
     }
 
     /// When an item is due by its own delay, or by that of its queue.
-    fn wanted_due(&self, queue: &Queue, item: &PublishItem, now: Millis) -> Millis {
+    fn wanted_due(&self, queue: &Queue, item: Item<'_>, now: Millis) -> Millis {
         let delayed = || now.saturating_add(item.delay_ms.unwrap_or(queue.options.delay_ms));
         item.deliver_at_ms.map_or_else(delayed, |wall| self.clock.deadline(wall))
     }
 }
 
 /// Checks the rules that do not depend on the queue.
-fn check(item: &PublishItem) -> Result<(), wire::Error> {
+fn check(item: Item<'_>) -> Result<(), wire::Error> {
     let has_delay_key = !item.delay_key.is_empty();
     let is_unique = !item.unique_key.is_empty();
     if item.unique_key.len() > UNIQUE_KEY_BYTES_MAX {
@@ -341,7 +342,7 @@ fn check(item: &PublishItem) -> Result<(), wire::Error> {
 }
 
 /// Validates the `parts` option of a waiting message.
-fn check_parts(item: &PublishItem, parts: &wire::Parts) -> Result<(), wire::Error> {
+fn check_parts(item: Item<'_>, parts: &wire::Parts) -> Result<(), wire::Error> {
     if parts.count > PARTS_MAX {
         return Err(invalid(format!(
             "{} parts, at most {PARTS_MAX} are allowed; make larger parts",

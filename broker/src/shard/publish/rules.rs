@@ -11,10 +11,11 @@ use qwerq_contracts::registry::Side;
 use qwerq_core::options::Rules;
 use qwerq_core::{Admission, Millis, Pending, Queue, QueueId};
 use qwerq_proto::ErrorCode;
-use qwerq_proto::wire::{self, PublishItem};
+use qwerq_proto::wire;
 
 use crate::metrics::arrival_ms;
 use crate::runtime;
+use crate::session::Item;
 use crate::shard::command::PublishCommand;
 use crate::shard::connections::reply::ItemReply;
 use crate::shard::context::RequestContext;
@@ -70,7 +71,7 @@ pub(super) fn enforce_rules(
             continue;
         }
         let checked = time
-            .spend(|| contract.check(active, Side::Message, &item.payload, Unknown::Accept, now_ms))
+            .spend(|| contract.check(active, Side::Message, item.payload, Unknown::Accept, now_ms))
             .ok_or_else(|| {
                 let text = format!(
                     "the value rules of `{}` have changed while this publish waited; send it again",
@@ -94,7 +95,7 @@ impl Shard {
         context: RequestContext,
         pending: &Pending,
         queue: QueueId,
-        item: &PublishItem,
+        item: Item<'_>,
         now: Millis,
         error: &wire::Error,
     ) -> bool {
@@ -111,7 +112,7 @@ impl Shard {
             matches!(replies[*at], ItemReply::Stored { .. } | ItemReply::Delayed { .. })
         });
         let broken: Vec<_> =
-            stored.map(|(at, error)| (error, &command.publish.items[*at].payload[..])).collect();
+            stored.map(|(at, error)| (error, command.publish.items.get(*at).payload)).collect();
         self.deps.metrics.note_broken_rules(self.sender_and_queue(command), &broken);
     }
 }

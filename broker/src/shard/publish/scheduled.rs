@@ -17,6 +17,7 @@ use crate::metrics::{Outcome, now_ms};
 use crate::policies::contract_required;
 use crate::replay::MovedMessage;
 use crate::schedule::message::{MISSED, SCHEDULED_FOR, item_of, size_of_run};
+use crate::session::Item;
 use crate::session::item::message_size;
 use crate::shard::connections::reply;
 use crate::shard::context::RequestContext;
@@ -102,7 +103,8 @@ impl Shard {
         item.headers.push(header(SCHEDULED_FOR, timestamp::format_ms(run.time)));
         item.headers.extend((run.missed > 0).then(|| header(MISSED, run.missed.to_string())));
         let now = self.clock.now();
-        let message = new_message(&item, message_size(&item));
+        let accepted = Item::from(&item);
+        let message = new_message(accepted, message_size(accepted));
         queue
             .admit(&self.leader.pending, now, &message)
             .map_err(|rejection| self.view().refused(queue, now, &rejection))?;
@@ -118,9 +120,10 @@ impl Shard {
         }
         let queue = self.state.queue(run.key.0).expect("a schedule has its queue");
         let now = self.clock.now();
-        let size = message_size(&item);
+        let item = Item::from(&item);
+        let size = message_size(item);
         let id = self.ids.next(now, queue.id);
-        self.leader.pending.add(queue, &new_message(&item, size), id);
+        self.leader.pending.add(queue, &new_message(item, size), id);
         let expires_at = match item.ttl_ms.unwrap_or(queue.options.message_ttl_ms) {
             0 => 0,
             ttl => {
@@ -134,12 +137,12 @@ impl Shard {
             }
         };
         let mut stored = Vec::with_capacity(item.payload.len() + 128);
-        content(&item, id, self.clock.wall_at(now), version).encode(&mut stored);
+        content(item, id, self.clock.wall_at(now), version).encode(&mut stored);
         let size = u32::try_from(size).expect("admission checked the size");
         let find = crate::shard::find_field::hashes_in(&self.deps, queue, &stored);
         let head = ItemHead {
             size,
-            properties: qwerq_core::Properties { find, ..properties(&item, expires_at) },
+            properties: qwerq_core::Properties { find, ..properties(item, expires_at) },
             due: 0,
             dedup: None,
         };

@@ -9,11 +9,12 @@ use std::collections::BTreeSet;
 use qwerq_core::stored::Fields;
 use qwerq_core::{Millis, PartConflict, PartVerdict, QueueId, RetryKey, SessionId, Space};
 use qwerq_proto::excerpt;
-use qwerq_proto::wire::{self, PublishItem};
+use qwerq_proto::wire;
 
 use super::given_id;
 use super::parts::{ADVICE, digest, normalized_payload, opened_set, waiting_set};
 use super::relations::invalid;
+use crate::session::{Item, Items};
 use crate::shard::command::PublishCommand;
 use crate::shard::{Fault, Shard};
 
@@ -52,7 +53,7 @@ impl Shard {
 
         let candidates = self.find_candidates(request, items)?;
         for candidate in &candidates {
-            self.block_on_conflict(request, candidate, &items[candidate.position]);
+            self.block_on_conflict(request, candidate, items.get(candidate.position));
         }
 
         let retries = &self.leader.set_retries;
@@ -71,7 +72,7 @@ impl Shard {
     fn find_candidates<'a>(
         &mut self,
         request: Request,
-        items: &'a [PublishItem],
+        items: &'a Items,
     ) -> Result<Vec<Candidate<'a>>, Fault> {
         let Request { queue: id, session, now } = request;
         let mut candidates = Vec::new();
@@ -87,7 +88,7 @@ impl Shard {
                 self.leader.set_retries.reopened(now, id, &item.delay_key, session, is_changed);
             } else if !item.delay_key.is_empty() {
                 self.leader.set_retries.opened(id, &item.delay_key);
-                replaced.insert((id, item.delay_key.as_str()));
+                replaced.insert((id, item.options().delay_key.as_str()));
             }
 
             candidates.extend(self.compare_part(request, position, item, &replaced));
@@ -100,7 +101,7 @@ impl Shard {
     fn is_changed_waiting_message(
         &mut self,
         request: Request,
-        item: &PublishItem,
+        item: Item<'_>,
         parts: &wire::Parts,
     ) -> Result<bool, Fault> {
         let queue = self.state.queue(request.queue).expect("just found or created");
@@ -121,7 +122,7 @@ impl Shard {
             let (payload, _) = fields.payload();
             fields.id() == Some(set.id.0)
                 && normalized_payload(deps, queue, payload)
-                    != normalized_payload(deps, queue, &item.payload)
+                    != normalized_payload(deps, queue, item.payload)
         };
         let compared =
             self.payloads.with_in((queue.id, Space::Delayed), waiting.number, differs)?;
@@ -134,7 +135,7 @@ impl Shard {
         &mut self,
         request: Request,
         position: usize,
-        item: &'a PublishItem,
+        item: Item<'a>,
         replaced: &BTreeSet<(QueueId, &str)>,
     ) -> Option<Candidate<'a>> {
         let now = request.now;
@@ -143,7 +144,7 @@ impl Shard {
         let retries = &mut self.leader.set_retries;
         let queue = state.queue(request.queue).expect("just found or created");
 
-        let part = item.part.as_deref()?;
+        let part = item.options().part.as_deref()?;
         let key = part.delay_key.as_str();
         let (waits_in, set) = waiting_set(state, pending, queue, part, now)?;
         if replaced.contains(&(waits_in.id, key)) {
@@ -179,12 +180,7 @@ impl Shard {
 
     /// Blocks the session if a changed part has a conflict, or if a new part has the content of a
     /// displaced one.
-    fn block_on_conflict(
-        &mut self,
-        request: Request,
-        candidate: &Candidate<'_>,
-        item: &PublishItem,
-    ) {
+    fn block_on_conflict(&mut self, request: Request, candidate: &Candidate<'_>, item: Item<'_>) {
         let Candidate { part, waits_in, is_new, mut conflict, .. } = *candidate;
         let retries = &mut self.leader.set_retries;
 
@@ -201,7 +197,7 @@ impl Shard {
 }
 
 /// Whether the user chose the item's idempotency key. Clients generate one for other items.
-fn has_own_key(item: &PublishItem) -> bool {
+fn has_own_key(item: Item<'_>) -> bool {
     !item.idempotency_key.is_empty() && RetryKey::parse(&item.idempotency_key).is_none()
 }
 

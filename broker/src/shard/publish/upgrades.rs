@@ -11,12 +11,12 @@ use qwerq_core::entry::{ItemHead, Origin};
 use qwerq_core::{
     Body, Format, MessageId, MessageMeta, Millis, Priority, Properties, QueueId, Seq, stored,
 };
-use qwerq_proto::wire::PublishItem;
 
 use super::due_and_expiry;
 use super::relations::UniqueItem;
 use crate::limits::BATCH_ITEM_BYTES;
 use crate::replay::MovedMessage;
+use crate::session::Items;
 use crate::session::item::priority_of;
 use crate::shard::connections::reply::ItemReply;
 use crate::shard::context::RequestContext;
@@ -54,7 +54,7 @@ impl Shard {
         &mut self,
         context: RequestContext,
         queue: QueueId,
-        items: &[PublishItem],
+        items: &Items,
         replies: &mut [ItemReply],
     ) -> Result<(), Fault> {
         let now = self.clock.now();
