@@ -96,6 +96,7 @@ impl MessageIds {
     }
 
     /// Returns the id for the next message, which enters `queue` at `now`.
+    #[inline]
     pub fn next(&mut self, now: Millis, queue: QueueId) -> MessageId {
         self.counter = self.counter.wrapping_add(1);
         MessageId::ulid(now, self.shard, queue, self.counter)
@@ -106,17 +107,16 @@ impl MessageId {
     /// Builds an id that sorts by time, and is also a valid UUID. [`MessageIds`] supplies the
     /// counter.
     #[must_use]
+    #[inline]
     pub fn ulid(now: Millis, shard: u16, queue: QueueId, counter: u32) -> MessageId {
-        let mut bytes = [0; 16];
-        bytes[..6].copy_from_slice(&now.to_be_bytes()[2..]);
-        bytes[6..8].copy_from_slice(&shard.to_be_bytes());
-        bytes[8..12].copy_from_slice(&queue.0.to_be_bytes());
-        // Set the UUID version and variant, for clients that format the id as a UUID and validate
-        // it.
-        bytes[6] = 0x40 | bytes[6] & 0x0f;
-        bytes[8] = 0x80 | bytes[8] & 0x3f;
-        bytes[12..].copy_from_slice(&counter.to_be_bytes());
-        MessageId(bytes)
+        // The UUID version and variant are for clients that format the id as a UUID and validate it.
+        let version_and_shard = 0x4000 | shard & 0x0fff;
+        let variant_and_queue = 0x8000_0000 | queue.0 & 0x3fff_ffff;
+        let id = u128::from(now) << 80
+            | u128::from(version_and_shard) << 64
+            | u128::from(variant_and_queue) << 32
+            | u128::from(counter);
+        MessageId(id.to_be_bytes())
     }
 }
 
@@ -191,6 +191,13 @@ mod tests {
             assert_eq!(text.parse::<MessageId>(), Err(NoMessageId), "{text:?}");
         }
     }
+
+    #[test]
+    fn an_id_has_time_shard_queue_and_counter_around_the_marks_of_a_uuid() {
+        let id = MessageId::ulid(0x00ff_0102_0304_0506, 0xf708, QueueId(0xc90a_0b0c), 0x0d0e_0f10);
+        assert_eq!(id.0, [1, 2, 3, 4, 5, 6, 0x47, 8, 0x89, 10, 11, 12, 13, 14, 15, 16]);
+    }
+
     #[test]
     fn ids_of_one_millisecond_are_distinct() {
         let mut ids = MessageIds::of_shard(0);

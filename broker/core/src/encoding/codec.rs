@@ -34,18 +34,38 @@ pub enum DecodeError {
 }
 
 #[inline]
-pub(crate) fn put_varint(out: &mut Vec<u8>, mut value: u64) {
+pub(crate) fn put_varint(out: &mut Vec<u8>, value: u64) {
     if value < 0x80 {
         return out.push(value.to_le_bytes()[0]);
     }
+    if value >= 1 << 56 {
+        return put_long_varint(out, value);
+    }
 
-    // An iterator of known length checks the capacity once instead of for every byte.
+    // Every message has several varints, and writing eight bytes at once is faster than a loop.
     let length = crate::stored::varint_len(value);
-    out.extend((0..length).map(move |_| {
-        let byte = value.to_le_bytes()[0];
-        value >>= 7;
-        if value == 0 { byte } else { byte | 0x80 }
-    }));
+    let continuations = CONTINUATIONS >> (8 * (9 - length));
+    let end = out.len() + length;
+    out.extend_from_slice(&(spread(value) | continuations).to_le_bytes());
+    out.truncate(end);
+}
+
+/// Appends a varint of nine or ten bytes.
+#[cold]
+fn put_long_varint(out: &mut Vec<u8>, value: u64) {
+    out.extend_from_slice(&(spread(value) | CONTINUATIONS).to_le_bytes());
+    put_varint(out, value >> 56);
+}
+
+/// The high bit of every byte, which says that another byte of the varint follows.
+const CONTINUATIONS: u64 = 0x8080_8080_8080_8080;
+
+/// Moves each group of seven of the low 56 bits into a byte of its own.
+#[inline]
+fn spread(value: u64) -> u64 {
+    let halves = value & 0x0fff_ffff | (value & 0x00ff_ffff_f000_0000) << 4;
+    let quarters = halves & 0x0000_3fff_0000_3fff | (halves & 0x0fff_c000_0fff_c000) << 2;
+    quarters & 0x007f_007f_007f_007f | (quarters & 0x3f80_3f80_3f80_3f80) << 1
 }
 
 pub(crate) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
@@ -151,5 +171,29 @@ impl<'a> Decoder<'a> {
 
     pub(crate) fn text(&mut self) -> Result<&'a str, DecodeError> {
         std::str::from_utf8(self.bytes()?).map_err(|_| DecodeError::Utf8)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_varint_of_any_length_has_seven_bits_in_each_byte() {
+        let patterns = [u64::MAX, 1 << 63, 0xa5c3_96e1_7b2d_48f0];
+        let values = patterns.into_iter().flat_map(|bits| (0..64).map(move |shift| bits >> shift));
+        for value in values.chain([0]) {
+            let mut expected = vec![7];
+            let mut rest = value;
+            while rest >= 0x80 {
+                expected.push(rest.to_le_bytes()[0] | 0x80);
+                rest >>= 7;
+            }
+            expected.push(rest.to_le_bytes()[0]);
+
+            let mut written = vec![7];
+            put_varint(&mut written, value);
+            assert_eq!(written, expected, "{value:#x}");
+        }
     }
 }

@@ -15,7 +15,7 @@ use super::records::SettleDetails;
 use super::{Fault, Shard};
 use crate::config::Durability;
 use crate::runtime;
-use reply::{ItemReply, PublishReply, Reply, ResultFlag};
+use reply::{ItemReply, PendingOriginal, PublishReply, Reply, ResultFlag};
 
 impl Shard {
     /// Sends the replies that waited for the commit.
@@ -107,7 +107,8 @@ impl Shard {
             }
             ItemReply::Delayed { id, replaced, late } => (id, None, ResultFlag::of(replaced, late)),
             ItemReply::Duplicate { id, seq } => (id, seq, DUPLICATE),
-            ItemReply::DuplicateOfPending { id, queue, key, unique } => {
+            ItemReply::DuplicateOfPending { id, original } => {
+                let PendingOriginal { queue, key, unique } = *original;
                 let seq = unique
                     .and_then(|unique| self.leader.unique.keys.last(queue, unique))
                     .filter(|(original, _)| *original == id)

@@ -78,16 +78,20 @@ pub(in crate::shard) enum ItemReply {
     DeadLettered { id: MessageId, error: Box<wire::Error> },
     /// A duplicate of a committed message. `seq` is `None` if the original had no position yet.
     Duplicate { id: MessageId, seq: Option<Seq> },
-    /// A duplicate of a message that is not committed yet. Its position is looked up later, by
-    /// idempotency key or unique key.
-    DuplicateOfPending {
-        id: MessageId,
-        queue: qwerq_core::QueueId,
-        key: String,
-        unique: Option<UniqueKey>,
-    },
+    /// A duplicate of a message that is not committed yet.
+    DuplicateOfPending { id: MessageId, original: Box<PendingOriginal> },
     /// Not stored.
     Refused(Box<wire::Error>),
+}
+
+/// The keys by which the position of a pending message is looked up after its commit. It is boxed,
+/// because every message of a publish has an [`ItemReply`].
+#[derive(Debug)]
+pub(in crate::shard) struct PendingOriginal {
+    pub(in crate::shard) queue: qwerq_core::QueueId,
+    /// The idempotency key, or an empty string.
+    pub(in crate::shard) key: String,
+    pub(in crate::shard) unique: Option<UniqueKey>,
 }
 
 /// The result of a request handler.

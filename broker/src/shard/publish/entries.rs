@@ -10,7 +10,7 @@ use super::relations::{RelatedItem, UniqueItem};
 use super::{PublishPlan, batch_bytes, content};
 use crate::session::Item;
 use crate::shard::command::PublishCommand;
-use crate::shard::connections::reply::ItemReply;
+use crate::shard::connections::reply::{ItemReply, PendingOriginal};
 use crate::shard::{Fault, Shard};
 
 /// The outcome of writing the items of a publish.
@@ -29,6 +29,8 @@ struct OpenEntry {
     /// Its index in `Leader::first_seqs` once it is applied.
     index: usize,
     now: Millis,
+    /// `now` on the wall clock.
+    published_at: Millis,
     unique_keys: Vec<UniqueItem>,
 }
 
@@ -81,7 +83,8 @@ impl Shard {
         let now = plan.atomic_at.unwrap_or_else(|| self.clock.now());
         let index = self.leader.first_seqs.len() + self.log.len();
         let (writer, payload_at) = self.log.begin_publish(now, plan.queue, items);
-        OpenEntry { writer, payload_at, index, now, unique_keys: Vec::new() }
+        let published_at = self.clock.wall_at(now);
+        OpenEntry { writer, payload_at, index, now, published_at, unique_keys: Vec::new() }
     }
 
     /// Admits a valid item, and writes it unless it is a duplicate or refused. `version` is the
@@ -97,12 +100,14 @@ impl Shard {
         match self.admit(plan.context, &self.leader.pending, plan.queue, item, entry.now) {
             Ok(Admission::New) => self.write_new_message(plan, entry, item, version),
             Ok(Admission::Duplicate { id, seq }) => ItemReply::Duplicate { id, seq },
-            Ok(Admission::DuplicateOfPending { id }) => ItemReply::DuplicateOfPending {
-                id,
-                queue: plan.queue,
-                key: item.idempotency_key.clone(),
-                unique: self.leader.unique.key_of(item),
-            },
+            Ok(Admission::DuplicateOfPending { id }) => {
+                let original = PendingOriginal {
+                    queue: plan.queue,
+                    key: item.idempotency_key.clone(),
+                    unique: self.leader.unique.key_of(item),
+                };
+                ItemReply::DuplicateOfPending { id, original: Box::new(original) }
+            }
             Err(error) => ItemReply::Refused(Box::new(error)),
         }
     }
@@ -142,7 +147,7 @@ impl Shard {
             added_bytes + u32::try_from(item.attachment.len()).expect("an attachment is bounded");
 
         let is_delayed = head.due != 0;
-        let content = content(item, id, self.clock.wall_at(now), version);
+        let content = content(item, id, entry.published_at, version);
         entry.writer.item_of_publish(self.log.buffer(), head, &item.delay_key, relation, |out| {
             stored::attachment(out, &item.attachment);
             content.encode(out);

@@ -18,7 +18,7 @@ use crate::limits::BATCH_ITEM_BYTES;
 use crate::replay::MovedMessage;
 use crate::session::Items;
 use crate::session::item::priority_of;
-use crate::shard::connections::reply::ItemReply;
+use crate::shard::connections::reply::{ItemReply, PendingOriginal};
 use crate::shard::context::RequestContext;
 use crate::shard::{Fault, Shard};
 
@@ -86,12 +86,8 @@ impl Shard {
                     || after.priority != before.priority
                     || before.expires_at < now + URGENT_MS;
                 // This form of the reply looks up the position after the commit.
-                *reply = ItemReply::DuplicateOfPending {
-                    id,
-                    queue,
-                    key: String::new(),
-                    unique: Some(key),
-                };
+                let original = PendingOriginal { queue, key: String::new(), unique: Some(key) };
+                *reply = ItemReply::DuplicateOfPending { id, original: Box::new(original) };
             }
         }
 
