@@ -22,7 +22,7 @@ static POWERS: [u32; JOINED_BYTES_MAX + 1] = {
     let mut bit = 1;
     let mut power = 1_u32 << 31;
     while bit <= JOINED_BYTES_MAX * 8 {
-        power = if power & 1 == 1 { power >> 1 ^ POLYNOMIAL } else { power >> 1 };
+        power = advance(power);
         if bit % 8 == 0 {
             powers[bit / 8] = power;
         }
@@ -30,6 +30,50 @@ static POWERS: [u32; JOINED_BYTES_MAX + 1] = {
     }
     powers
 };
+
+/// The maximum data length for [`of_short`].
+const SHORT_BYTES_MAX: usize = 13;
+
+/// `REMAINDERS[n][byte]` is what `byte` contributes to a checksum if `n` more bytes follow.
+static REMAINDERS: [[u32; 256]; SHORT_BYTES_MAX] = {
+    let mut remainders = [[0; 256]; SHORT_BYTES_MAX];
+    let mut byte = 0_u32;
+    while byte < 256 {
+        let mut remainder = byte;
+        let mut bit = 0;
+        while bit < SHORT_BYTES_MAX * 8 {
+            remainder = advance(remainder);
+            remainders[bit / 8][byte as usize] = remainder;
+            bit += 1;
+        }
+        byte += 1;
+    }
+    remainders
+};
+
+/// Multiplies a polynomial by x, modulo the CRC polynomial.
+const fn advance(value: u32) -> u32 {
+    if value & 1 == 1 { value >> 1 ^ POLYNOMIAL } else { value >> 1 }
+}
+
+/// Computes the checksum of a few bytes. `crc32c::crc32c` does the same, but takes longer to prepare
+/// for long data than this takes altogether.
+#[must_use]
+#[inline]
+pub(crate) fn of_short<const N: usize>(mut data: [u8; N]) -> u32 {
+    const { assert!(4 <= N && N <= SHORT_BYTES_MAX) };
+    for byte in &mut data[..4] {
+        *byte = !*byte;
+    }
+    !remainder(data)
+}
+
+/// Computes a CRC without the inversions at its start and end.
+#[inline]
+fn remainder<const N: usize>(data: [u8; N]) -> u32 {
+    let bytes = data.into_iter().rev().zip(&REMAINDERS);
+    bytes.fold(0, |sum, (byte, remainders)| sum ^ remainders[usize::from(byte)])
+}
 
 /// Computes the checksum of two concatenated pieces from their checksums and the length of the
 /// second. Returns `None` if the second piece is too long. `crc32c::crc32c_combine` does the same,
@@ -51,7 +95,7 @@ fn product(left: u32, right: u32) -> u32 {
     };
     let [a, b, c, d, reduced @ ..] =
         ((column(0) | column(1) | column(2) | column(3)) << 1).to_le_bytes();
-    u32::from_le_bytes(reduced) ^ !crc32c::crc32c_append(!0, &[a, b, c, d])
+    u32::from_le_bytes(reduced) ^ remainder([a, b, c, d])
 }
 
 /// A bit that was flipped.
@@ -111,6 +155,17 @@ fn retreat(change: u32) -> u32 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_short_checksum_is_the_usual_one_for_every_byte_in_every_place() {
+        for at in 0..SHORT_BYTES_MAX {
+            for byte in 0..=u8::MAX {
+                let mut data = [0x5a; SHORT_BYTES_MAX];
+                data[at] = byte;
+                assert_eq!(of_short(data), crc32c::crc32c(&data), "{data:?}");
+            }
+        }
+    }
 
     #[test]
     fn joined_checksums_are_the_checksum_of_the_joined_data() {

@@ -14,7 +14,7 @@
 use std::borrow::Cow;
 
 use super::{Location, MessageKey, StoreError};
-use crate::checksum::{corrected, joined};
+use crate::checksum::{corrected, joined, of_short};
 
 /// Size at which a block is closed: eight pages of 4 KiB less LMDB's page header, so that the
 /// pages of a full block have no slack.
@@ -100,7 +100,7 @@ impl BlockBuilder {
     /// Adds a payload that was read from the journal, without verifying it. It keeps its original
     /// checksum, so damage is detected, and one flipped bit is corrected, when the message is read.
     pub(super) fn push_unchecked(&mut self, key: MessageKey, payload: &[u8], crc: u32) {
-        let of_key = checksum(key, &[]);
+        let of_key = of_short(key.to_bytes());
         // The CRC is linear, so a payload's own difference from its checksum carries over.
         let of_long = || checksum(key, payload) ^ crc32c::crc32c(payload) ^ crc;
         self.push_with(key, payload, joined(of_key, crc, payload.len()).unwrap_or_else(of_long));
@@ -366,7 +366,7 @@ impl<'a> Block<'a> {
 
 /// CRC-32C over a key and what is stored under it.
 fn checksum(key: MessageKey, bytes: &[u8]) -> u32 {
-    crc32c::crc32c_append(crc32c::crc32c(&key.to_bytes()), bytes)
+    crc32c::crc32c_append(of_short(key.to_bytes()), bytes)
 }
 
 #[cfg(test)]

@@ -26,6 +26,7 @@ impl MessageKey {
 
     /// The key on disk: big-endian, so that byte order is numeric order.
     #[must_use]
+    #[inline]
     pub fn to_bytes(self) -> [u8; Self::BYTES] {
         let mut bytes = [0; Self::BYTES];
         bytes[..4].copy_from_slice(&self.queue.to_be_bytes());
