@@ -9,9 +9,6 @@ pub(crate) const RESERVED_HEADER: &str = "qwerq-";
 
 /// Validates the headers of a message, a request or a reply.
 pub(crate) fn check_headers(headers: &[wire::Header]) -> Result<(), wire::Error> {
-    if headers.is_empty() {
-        return Ok(());
-    }
     if headers.len() > HEADERS_MAX {
         return Err(ErrorCode::InvalidHeader
             .with(format!("{} headers, at most {HEADERS_MAX} are allowed", headers.len())));

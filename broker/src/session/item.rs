@@ -9,20 +9,15 @@ use super::{Item, check_headers};
 use crate::limits::{ATTACHMENT_BYTES_MAX, KEY_BYTES_MAX};
 
 /// Checks the rules for an item that do not depend on its queue.
-#[inline]
+#[inline(always)]
 pub(crate) fn check_item(item: &PublishItem) -> Result<(), wire::Error> {
-    check_headers(&item.headers)?;
-    for (what, text, max) in [
-        ("ordering_key", &item.ordering_key, KEY_BYTES_MAX),
-        ("idempotency_key", &item.idempotency_key, KEY_BYTES_MAX),
-        ("lane", &item.lane, LANE_BYTES_MAX),
-        ("delay_key", &item.delay_key, DELAY_KEY_BYTES_MAX),
-    ] {
-        if text.len() > max {
-            return Err(ErrorCode::InvalidArgument
-                .with(format!("{what} has {} bytes, at most {max} are allowed", text.len())));
-        }
+    if !item.headers.is_empty() {
+        check_headers(&item.headers)?;
     }
+    check_length("ordering_key", &item.ordering_key, KEY_BYTES_MAX)?;
+    check_length("idempotency_key", &item.idempotency_key, KEY_BYTES_MAX)?;
+    check_length("lane", &item.lane, LANE_BYTES_MAX)?;
+    check_length("delay_key", &item.delay_key, DELAY_KEY_BYTES_MAX)?;
 
     if item.attachment.len() > ATTACHMENT_BYTES_MAX {
         let text = format!(
@@ -46,7 +41,19 @@ pub(crate) fn check_item(item: &PublishItem) -> Result<(), wire::Error> {
     check_id(&item.id)
 }
 
+/// Checks that the option `name` has at most `max` bytes.
+#[inline(always)]
+fn check_length(name: &str, text: &str, max: usize) -> Result<(), wire::Error> {
+    if text.len() > max { Err(too_long(name, text.len(), max)) } else { Ok(()) }
+}
+
+#[cold]
+fn too_long(name: &str, bytes: usize, max: usize) -> wire::Error {
+    ErrorCode::InvalidArgument.with(format!("{name} has {bytes} bytes, at most {max} are allowed"))
+}
+
 /// Checks that an optional message id has the right length.
+#[inline(always)]
 pub(crate) fn check_id(id: &Bytes) -> Result<(), wire::Error> {
     if id.is_empty() || id.len() == MESSAGE_ID_BYTES {
         return Ok(());

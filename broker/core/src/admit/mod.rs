@@ -67,6 +67,10 @@ pub struct Pending {
     queues: PendingQueues,
     /// The batches that are being committed, oldest first.
     committing: VecDeque<PendingQueues>,
+    /// The number of admitted messages, over all queues and batches.
+    total_messages: u64,
+    /// The size of those messages.
+    total_bytes: u64,
     /// The number of messages in the open batch, over all queues.
     pub messages: u64,
     /// The memory left for idempotency keys. The caller updates it before each publish.
@@ -120,6 +124,8 @@ impl Pending {
     pub fn clear(&mut self) {
         self.queues.clear();
         self.committing.clear();
+        self.total_messages = 0;
+        self.total_bytes = 0;
         self.messages = 0;
     }
 
@@ -132,7 +138,9 @@ impl Pending {
 
     /// Drops the oldest closed batch. Call it when that batch has been applied.
     pub fn batch_applied(&mut self) {
-        self.committing.pop_front();
+        let applied = self.committing.pop_front().unwrap_or_default();
+        self.total_messages -= applied.values().map(|queue| queue.messages).sum::<u64>();
+        self.total_bytes -= applied.values().map(|queue| queue.bytes).sum::<u64>();
     }
 
     /// Returns a queue's share of each pending batch, oldest first.
@@ -140,8 +148,16 @@ impl Pending {
         self.committing.iter().chain([&self.queues]).filter_map(move |queues| queues.get(&queue))
     }
 
-    /// Returns the message count and bytes that a queue will have once all batches are applied.
+    /// Whether a queue could take a message of `size` bytes even if all pending messages were its
+    /// own. Unlike [`Pending::stored_after`], this needs no lookup.
     #[inline]
+    fn leaves_ample_room(&self, queue: &Queue, size: u64) -> bool {
+        let QueueOptions { max_messages, max_bytes, .. } = queue.options;
+        (max_messages == 0 || queue.stored_messages() + self.total_messages < max_messages)
+            && (max_bytes == 0 || queue.stored_bytes() + self.total_bytes + size <= max_bytes)
+    }
+
+    /// Returns the message count and bytes that a queue will have once all batches are applied.
     fn stored_after(&self, queue: &Queue) -> (u64, u64) {
         let mut messages = queue.stored_messages();
         let mut bytes = queue.stored_bytes();
@@ -181,7 +197,7 @@ impl Pending {
 
     /// Adds an admitted message to the open batch, so that later limit and duplicate checks include
     /// it.
-    #[inline]
+    #[inline(always)]
     pub fn add(&mut self, queue: &Queue, message: &NewMessage<'_>, id: MessageId) {
         let pending = self.queues.entry(queue.id).or_default();
         if queue.options.lane_max_messages != 0 {
@@ -190,6 +206,8 @@ impl Pending {
         pending.messages += 1;
         pending.bytes += message.size;
         self.messages += 1;
+        self.total_messages += 1;
+        self.total_bytes += message.size;
         if !message.idempotency_key.is_empty() {
             match LookupKey::new(queue, message.idempotency_key) {
                 LookupKey::Retry(key) => {
@@ -225,7 +243,7 @@ impl Queue {
     ///
     /// # Errors
     /// Returns the [`Rejection`] to send to the publisher.
-    #[inline]
+    #[inline(always)]
     pub fn admit_in_place_of(
         &self,
         pending: &Pending,
@@ -305,9 +323,7 @@ impl Queue {
         replaced: Option<DelayedMessage>,
     ) -> Result<(), Rejection> {
         let options = &self.options;
-        if options.on_full == OnFull::Reject
-            && (options.max_messages != 0 || options.max_bytes != 0)
-        {
+        if options.on_full == OnFull::Reject && !pending.leaves_ample_room(self, message.size) {
             let (messages, bytes) = pending.stored_after(self);
             if options.max_messages != 0 && replaced.is_none() && messages >= options.max_messages {
                 return Err(self.full("max_messages", options.max_messages, self.obstacle()));

@@ -36,17 +36,28 @@ pub enum DecodeError {
 #[inline]
 pub(crate) fn put_varint(out: &mut Vec<u8>, value: u64) {
     if value < 0x80 {
-        return out.push(value.to_le_bytes()[0]);
+        out.push(value.to_le_bytes()[0]);
+    } else if value < 1 << 56 {
+        let (word, length) = varint_word(value);
+        put_word(out, word, length);
+    } else {
+        put_long_varint(out, value);
     }
-    if value >= 1 << 56 {
-        return put_long_varint(out, value);
-    }
+}
 
-    // Every message has several varints, and writing eight bytes at once is faster than a loop.
+/// Encodes a varint of two to eight bytes as a little-endian word, and returns its length too.
+/// Every message has several varints, and writing a word is faster than a loop over its bytes.
+#[inline(always)]
+pub(super) fn varint_word(value: u64) -> (u64, usize) {
     let length = crate::stored::varint_len(value);
-    let continuations = CONTINUATIONS >> (8 * (9 - length));
+    (spread(value) | CONTINUATIONS >> (8 * (9 - length)), length)
+}
+
+/// Appends the `length` low bytes of `word`.
+#[inline(always)]
+pub(super) fn put_word(out: &mut Vec<u8>, word: u64, length: usize) {
     let end = out.len() + length;
-    out.extend_from_slice(&(spread(value) | continuations).to_le_bytes());
+    out.extend_from_slice(&word.to_le_bytes());
     out.truncate(end);
 }
 
@@ -194,6 +205,11 @@ mod tests {
             let mut written = vec![7];
             put_varint(&mut written, value);
             assert_eq!(written, expected, "{value:#x}");
+
+            expected[0] = 1 << 3;
+            written.clear();
+            crate::stored::field_varint(&mut written, 1, value);
+            assert_eq!(written, expected, "{value:#x} with a tag");
         }
     }
 }

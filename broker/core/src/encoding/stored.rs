@@ -7,6 +7,7 @@
 //! An *attachment* may precede them, as field 14: bytes that a front end keeps with the message.
 //! Only a delivery with a receipt has it.
 
+use crate::encoding::codec::{put_bytes, put_varint, put_word, varint_word};
 use crate::ids::{MessageId, Millis};
 use crate::messages::properties::Priority;
 
@@ -35,7 +36,7 @@ pub struct Content<'a, H> {
 
 impl<'a, H: Iterator<Item = (&'a str, &'a str)>> Content<'a, H> {
     /// Appends the stored form.
-    #[inline]
+    #[inline(always)]
     pub fn encode(self, out: &mut Vec<u8>) {
         field_bytes(out, 6, &self.id.0);
         field_varint(out, 7, self.published_at);
@@ -93,7 +94,7 @@ pub fn split_attachment(stored: &[u8]) -> (&[u8], &[u8]) {
 /// message.
 pub fn header(out: &mut Vec<u8>, name: &str, value: &str) {
     let length = header_field_len(name) + header_field_len(value);
-    tagged_varint(out, 9, 2, length as u64);
+    field_length(out, 9, length);
     if !name.is_empty() {
         field_bytes(out, 1, name.as_bytes());
     }
@@ -115,7 +116,7 @@ const FIND_VALUE: u64 = 2_046;
 /// Appends the `find_by` value to a record that omits its payload, so that it can still be found.
 pub fn find_value(out: &mut Vec<u8>, value: &str) {
     varint(out, FIND_VALUE << 3 | 2);
-    crate::encoding::codec::put_bytes(out, value.as_bytes());
+    put_bytes(out, value.as_bytes());
 }
 
 fn header_field_len(text: &str) -> usize {
@@ -132,33 +133,44 @@ pub fn varint_len(value: u64) -> usize {
 /// Appends a protobuf varint.
 #[inline]
 pub fn varint(out: &mut Vec<u8>, value: u64) {
-    crate::encoding::codec::put_varint(out, value);
+    put_varint(out, value);
 }
 
 /// Appends a tag and a value or length. The field number is at most 15, so the tag takes one byte.
-#[inline]
+#[inline(always)]
 fn tagged_varint(out: &mut Vec<u8>, number: u8, wire_type: u8, value: u64) {
     debug_assert!(number < 16, "one-byte tags only");
     let tag = number << 3 | wire_type;
     if value < 0x80 {
         out.extend_from_slice(&[tag, value.to_le_bytes()[0]]);
+    } else if value < 1 << 49 {
+        // Up to seven bytes fit into one word with the tag.
+        let (word, length) = varint_word(value);
+        put_word(out, word << 8 | u64::from(tag), 1 + length);
     } else {
         out.push(tag);
-        varint(out, value);
+        put_varint(out, value);
     }
 }
 
 /// Appends a varint field with a number of at most 15.
-#[inline]
+#[inline(always)]
 pub fn field_varint(out: &mut Vec<u8>, number: u8, value: u64) {
     tagged_varint(out, number, 0, value);
 }
 
 /// Appends a length-delimited field with a number of at most 15.
-#[inline]
+#[inline(always)]
 pub fn field_bytes(out: &mut Vec<u8>, number: u8, bytes: &[u8]) {
-    tagged_varint(out, number, 2, bytes.len() as u64);
+    field_length(out, number, bytes.len());
     out.extend_from_slice(bytes);
+}
+
+/// Begins a length-delimited field with a number of at most 15. The caller appends its `length`
+/// bytes.
+#[inline(always)]
+pub fn field_length(out: &mut Vec<u8>, number: u8, length: usize) {
+    tagged_varint(out, number, 2, length as u64);
 }
 
 /// A zero-copy view of a stored form. Malformed fields read as empty.

@@ -157,7 +157,7 @@ impl ItemWriter {
     ///
     /// # Panics
     /// See [`ItemWriter::item`].
-    #[inline]
+    #[inline(always)]
     pub fn item_of_publish(
         &mut self,
         out: &mut Vec<u8>,

@@ -8,7 +8,7 @@ use std::time::Instant;
 use bytes::{Bytes, BytesMut};
 use prost::Message;
 use qwerq_core::dispatch::UniqueKey;
-use qwerq_core::stored::{field_bytes, field_varint, varint_len};
+use qwerq_core::stored::{field_bytes, field_length, field_varint, varint_len};
 use qwerq_core::{MessageId, Seq};
 use qwerq_proto::{
     ErrorCode, FrameDecoder, MAX_FRAME_BYTES, Opcode, encode_frame, encode_payload_frame, wire,
@@ -202,8 +202,7 @@ pub(super) fn put_stored_result(
     let version_len =
         if schema_version == 0 { 0 } else { 1 + varint_len(u64::from(schema_version)) };
     let length = 18 + seq_len + version_len + 2 * marks.len();
-    out.push(1 << 3 | 2);
-    qwerq_core::stored::varint(out, length as u64);
+    field_length(out, 1, length);
     field_bytes(out, 1, &id.0);
     if let Some(seq) = seq {
         field_varint(out, 2, seq);

@@ -31,7 +31,9 @@ pub(super) mod transit;
 use std::collections::BTreeMap;
 
 use qwerq_core::dispatch::Reading;
-use qwerq_core::stored::{field_bytes, field_varint, split_attachment, varint, varint_len};
+use qwerq_core::stored::{
+    field_bytes, field_length, field_varint, split_attachment, varint, varint_len,
+};
 use qwerq_core::{Delivery, Millis, QueueId, Seq, SubscriptionKey};
 use qwerq_proto::{LEASE_ID_BYTES, MAX_FRAME_BYTES, Opcode, encode_payload_frame, wire};
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -401,7 +403,7 @@ pub(super) fn put_delivered(frame: &mut Vec<u8>, field: u8, delivery: &Delivery,
     let (_, stored) = split_attachment(stored);
     let skipped_len = if delivery.skipped == 0 { 0 } else { 1 + varint_len(delivery.skipped) };
     let attempt_len = varint_len(u64::from(delivery.attempt));
-    let last_attempt = if delivery.is_last_attempt { LAST_ATTEMPT } else { &[] };
+    let last_attempt_len = if delivery.is_last_attempt { LAST_ATTEMPT.len() } else { 0 };
     let follows_len = delivery.follows.map_or(0, |seq| FOLLOWS_TAG.len() + varint_len(seq));
     let own = 2
         + LEASE_ID_BYTES
@@ -412,8 +414,7 @@ pub(super) fn put_delivered(frame: &mut Vec<u8>, field: u8, delivery: &Delivery,
         + skipped_len
         + 1
         + varint_len(delivery.lease_ms);
-    frame.push(field << 3 | 2);
-    varint(frame, (own + stored.len() + last_attempt.len() + follows_len) as u64);
+    field_length(frame, field, own + stored.len() + last_attempt_len + follows_len);
     field_bytes(frame, 1, &delivery.lease_id.to_bytes());
     field_varint(frame, 2, delivery.seq);
     field_varint(frame, 3, u64::from(delivery.attempt));
@@ -423,7 +424,9 @@ pub(super) fn put_delivered(frame: &mut Vec<u8>, field: u8, delivery: &Delivery,
 
     field_varint(frame, 5, delivery.lease_ms);
     frame.extend_from_slice(stored);
-    frame.extend_from_slice(last_attempt);
+    if delivery.is_last_attempt {
+        frame.extend_from_slice(LAST_ATTEMPT);
+    }
     if let Some(seq) = delivery.follows {
         frame.extend_from_slice(&FOLLOWS_TAG);
         varint(frame, seq);
@@ -433,9 +436,8 @@ pub(super) fn put_delivered(frame: &mut Vec<u8>, field: u8, delivery: &Delivery,
 /// Appends a stored message to the FETCHED of a PEEK.
 pub(super) fn put_peeked(fetched: &mut Vec<u8>, seq: Seq, skipped: u64, stored: &[u8]) {
     let (_, stored) = split_attachment(stored);
-    fetched.push(1 << 3 | 2);
     let skipped_len = if skipped == 0 { 0 } else { 1 + varint_len(skipped) };
-    varint(fetched, (1 + varint_len(seq) + skipped_len + stored.len()) as u64);
+    field_length(fetched, 1, 1 + varint_len(seq) + skipped_len + stored.len());
     field_varint(fetched, 2, seq);
     if skipped > 0 {
         field_varint(fetched, 4, skipped);
@@ -448,8 +450,7 @@ fn put_reading(frame: &mut Vec<u8>, reading: &Reading, stored: &[u8]) {
     let (_, stored) = split_attachment(stored);
     let skipped_len = if reading.skipped == 0 { 0 } else { 1 + varint_len(reading.skipped) };
     let own = 1 + varint_len(reading.seq) + 2 + skipped_len;
-    frame.push(DELIVER_MESSAGES << 3 | 2);
-    varint(frame, (own + stored.len()) as u64);
+    field_length(frame, DELIVER_MESSAGES, own + stored.len());
     field_varint(frame, 2, reading.seq);
     field_varint(frame, 3, 1);
     if reading.skipped > 0 {

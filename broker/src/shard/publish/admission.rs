@@ -22,17 +22,16 @@ use crate::shard::memory::adds_to_replaced;
 
 impl Shard {
     /// Decides whether an item is new, a duplicate or refused. It changes nothing.
-    #[inline]
+    #[inline(always)]
     pub(super) fn admit(
         &self,
         context: RequestContext,
         pending: &Pending,
-        queue: QueueId,
+        queue: &Queue,
         item: Item<'_>,
         now: Millis,
     ) -> Result<Admission, wire::Error> {
         check_item(&item)?;
-        let queue = self.state.queue(queue).expect("just found or created");
         check_lane(self.formats(context), queue, &item.lane, priority_of(item.priority))?;
         let message = new_message(item, message_size(item));
         if !item.delay_key.is_empty() {
@@ -64,6 +63,7 @@ impl Shard {
         now: Millis,
     ) -> Result<(), Vec<ItemReply>> {
         let context = RequestContext::from(command.requester);
+        let target = self.state.queue(queue).expect("just found or created");
         let items = &command.publish.items;
         let mut violations = command.violations.iter().peekable();
         let mut pending = self.leader.pending.clone();
@@ -79,13 +79,12 @@ impl Shard {
                 });
             let admission = match violation {
                 Some(error) => Err(error),
-                None => self.admit(context, &pending, queue, item, now),
+                None => self.admit(context, &pending, target, item, now),
             };
 
             if matches!(admission, Ok(Admission::New)) {
                 // A part may name the id of an earlier item.
                 let id = MessageId(item.id.as_ref().try_into().unwrap_or_default());
-                let target = self.state.queue(queue).expect("just found or created");
                 let related = self.related_item(context, &pending, target, item, now, id);
                 add_to_pending(
                     &mut pending,
@@ -116,7 +115,7 @@ impl Shard {
 }
 
 /// Counts an admitted item as pending. Returns its head, and whether it replaces a delayed message.
-#[inline]
+#[inline(always)]
 pub(super) fn add_to_pending<'a>(
     pending: &mut Pending,
     queue: &Queue,

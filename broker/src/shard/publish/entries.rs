@@ -1,13 +1,13 @@
 //! Encodes the items of a publish as Publish entries of the batch. Each payload is copied once,
 //! into the batch's buffer.
 
-use qwerq_core::entry::{ItemWriter, MESSAGES_PER_ENTRY_MAX};
-use qwerq_core::{Admission, Millis, stored};
+use qwerq_core::entry::{ItemHead, ItemWriter, MESSAGES_PER_ENTRY_MAX};
+use qwerq_core::{Admission, MessageId, Millis, stored};
 
 use super::admission::add_to_pending;
 use super::invalid::InvalidItem;
 use super::relations::{RelatedItem, UniqueItem};
-use super::{PublishPlan, batch_bytes, content};
+use super::{PublishPlan, batch_bytes, content, message_id};
 use crate::session::Item;
 use crate::shard::command::PublishCommand;
 use crate::shard::connections::reply::{ItemReply, PendingOriginal};
@@ -34,6 +34,18 @@ struct OpenEntry {
     unique_keys: Vec<UniqueItem>,
 }
 
+/// A message that admission has accepted and counted.
+struct Admitted<'a> {
+    item: Item<'a>,
+    id: MessageId,
+    /// The contract version that validated it.
+    version: u32,
+    head: ItemHead<&'a str>,
+    related: Option<Box<RelatedItem>>,
+    /// Whether it replaces a delayed message.
+    replaced: bool,
+}
+
 impl Shard {
     /// Admits each item of a publish, and writes the new ones into the batch.
     pub(super) fn write_items(
@@ -43,34 +55,30 @@ impl Shard {
     ) -> Result<Written, Fault> {
         let PublishPlan { context, queue, .. } = *plan;
         let mut violations = std::mem::take(&mut command.violations).into_iter().peekable();
-        let mut replies = Vec::with_capacity(command.publish.items.len());
+        let items = &command.publish.items;
+        let mut replies = Vec::with_capacity(items.len());
         let mut invalid = Vec::new();
 
-        let items = &command.publish.items;
         for start in (0..items.len()).step_by(MESSAGES_PER_ENTRY_MAX) {
-            let chunk = start..items.len().min(start + MESSAGES_PER_ENTRY_MAX);
+            let end = items.len().min(start + MESSAGES_PER_ENTRY_MAX);
             if plan.may_exceed_batch && !command.publish.atomic {
-                self.make_room(batch_bytes(chunk.clone().map(|position| items.get(position))))?;
+                self.make_room(batch_bytes((start..end).map(|position| items.get(position))))?;
             }
 
-            let mut entry = self.open_entry(plan, chunk.len());
+            let mut entry = self.open_entry(plan, end - start);
             let now = entry.now;
-            for position in chunk {
+            while let Some((position, error)) =
+                violations.next_if(|(at, _)| (replies.len()..end).contains(at))
+            {
+                self.write_valid_items(plan, &mut entry, command, position, &mut replies);
                 let item = items.get(position);
                 let pending = &self.leader.pending;
-                let violation = violations
-                    .next_if(|(at, _)| *at == position)
-                    .map(|(_, error)| error)
-                    .filter(|error| {
-                        !self.is_duplicate_of_stored(context, pending, queue, item, now, error)
-                    });
-                replies.push(match violation {
-                    None => self.write_item(plan, &mut entry, item, command.version_of(position)),
-                    Some(error) => {
-                        self.divert_invalid(plan, item, position, now, error, &mut invalid)
-                    }
-                });
+                if !self.is_duplicate_of_stored(context, pending, queue, item, now, &error) {
+                    let reply = self.divert_invalid(plan, item, position, now, error, &mut invalid);
+                    replies.push(reply);
+                }
             }
+            self.write_valid_items(plan, &mut entry, command, end, &mut replies);
             self.log.end_publish(now, queue, entry.writer, entry.payload_at);
             self.log.note_unique_keys(entry.unique_keys);
         }
@@ -87,77 +95,99 @@ impl Shard {
         OpenEntry { writer, payload_at, index, now, published_at, unique_keys: Vec::new() }
     }
 
-    /// Admits a valid item, and writes it unless it is a duplicate or refused. `version` is the
-    /// contract version that validated it.
-    #[inline]
-    fn write_item(
+    /// Admits the items before position `end` that have no reply yet, and writes those that are
+    /// neither duplicates nor refused.
+    ///
+    /// This loop runs for every message. Its steps are always inlined, because passing their large
+    /// arguments and results through memory would cost more than the steps themselves.
+    fn write_valid_items(
         &mut self,
         plan: &PublishPlan,
         entry: &mut OpenEntry,
-        item: Item<'_>,
-        version: u32,
-    ) -> ItemReply {
-        match self.admit(plan.context, &self.leader.pending, plan.queue, item, entry.now) {
-            Ok(Admission::New) => self.write_new_message(plan, entry, item, version),
-            Ok(Admission::Duplicate { id, seq }) => ItemReply::Duplicate { id, seq },
-            Ok(Admission::DuplicateOfPending { id }) => {
-                let original = PendingOriginal {
-                    queue: plan.queue,
-                    key: item.idempotency_key.clone(),
-                    unique: self.leader.unique.key_of(item),
-                };
-                ItemReply::DuplicateOfPending { id, original: Box::new(original) }
+        command: &PublishCommand,
+        end: usize,
+        replies: &mut Vec<ItemReply>,
+    ) {
+        let context = plan.context;
+        let now = entry.now;
+        let queue = self.state.queue(plan.queue).expect("just found or created");
+
+        for position in replies.len()..end {
+            let item = command.publish.items.get(position);
+            match self.admit(context, &self.leader.pending, queue, item, now) {
+                Ok(Admission::New) => {
+                    let id = message_id(&mut self.ids, queue.id, item, now);
+                    let related =
+                        self.related_item(context, &self.leader.pending, queue, item, now, id);
+                    let pending = &mut self.leader.pending;
+                    let clock = &self.clock;
+                    let (head, replaced) =
+                        add_to_pending(pending, queue, clock, now, item, id, related.as_deref());
+
+                    let version = command.version_of(position);
+                    let message = Admitted { item, id, version, head, related, replaced };
+                    entry.write(plan, self.log.buffer(), message, replies);
+                }
+                Ok(Admission::Duplicate { id, seq }) => {
+                    replies.push(ItemReply::Duplicate { id, seq });
+                }
+                Ok(Admission::DuplicateOfPending { id }) => {
+                    let original = PendingOriginal {
+                        queue: queue.id,
+                        key: item.idempotency_key.clone(),
+                        unique: self.leader.unique.key_of(item),
+                    };
+                    replies.push(ItemReply::DuplicateOfPending { id, original: original.into() });
+                }
+                Err(error) => replies.push(ItemReply::Refused(Box::new(error))),
             }
-            Err(error) => ItemReply::Refused(Box::new(error)),
         }
     }
+}
 
-    /// Counts an admitted item as pending, and encodes it in the form that consumers receive.
-    #[inline]
-    fn write_new_message(
+impl OpenEntry {
+    /// Encodes a message into `out` in the form that consumers receive, and adds its reply.
+    #[inline(always)]
+    fn write(
         &mut self,
         plan: &PublishPlan,
-        entry: &mut OpenEntry,
-        item: Item<'_>,
-        version: u32,
-    ) -> ItemReply {
-        let now = entry.now;
-        let at = entry.writer.positioned();
-        let id = self.message_id(plan.queue, item, now);
-        let queue = self.state.queue(plan.queue).expect("just found or created");
-        let related = self.related_item(plan.context, &self.leader.pending, queue, item, now, id);
-        let pending = &mut self.leader.pending;
-        let (mut head, replaced) =
-            add_to_pending(pending, queue, &self.clock, now, item, id, related.as_deref());
-
-        let (appendix, added_bytes) =
-            related.as_deref().map(RelatedItem::appendix).unwrap_or_default();
-        let late = related.as_ref().is_some_and(|related| related.is_late);
-        if let Some(key) = related.as_ref().and_then(|related| related.unique_key) {
-            entry.unique_keys.push(UniqueItem { key, id, at });
+        out: &mut Vec<u8>,
+        message: Admitted<'_>,
+        replies: &mut Vec<ItemReply>,
+    ) {
+        let Admitted { item, id, version, mut head, related, replaced } = message;
+        let at = self.writer.positioned();
+        let mut appendix = None;
+        let mut relation = None;
+        let mut late = false;
+        if let Some(related) = related {
+            let (headers, added_bytes) = related.appendix();
+            appendix = Some(headers);
+            head.size += added_bytes;
+            late = related.is_late;
+            self.unique_keys.extend(related.unique_key.map(|key| UniqueItem { key, id, at }));
+            relation = (!related.relation.is_none()).then(|| Box::new(related.relation));
         }
-        let relation = related
-            .filter(|related| !related.relation.is_none())
-            .map(|related| Box::new(related.relation));
 
         if let Some(field) = &plan.find_field {
             head.properties.find = field.hashes(id, version, item.payload, &item.ordering_key);
         }
-        head.size +=
-            added_bytes + u32::try_from(item.attachment.len()).expect("an attachment is bounded");
+        head.size += u32::try_from(item.attachment.len()).expect("an attachment is bounded");
 
         let is_delayed = head.due != 0;
-        let content = content(item, id, entry.published_at, version);
-        entry.writer.item_of_publish(self.log.buffer(), head, &item.delay_key, relation, |out| {
+        let published_at = self.published_at;
+        self.writer.item_of_publish(out, head, &item.delay_key, relation, |out| {
             stored::attachment(out, &item.attachment);
-            content.encode(out);
-            out.extend_from_slice(&appendix);
+            content(item, id, published_at, version).encode(out);
+            if let Some(headers) = &appendix {
+                out.extend_from_slice(headers);
+            }
         });
 
         if is_delayed {
-            ItemReply::Delayed { id, replaced, late }
+            replies.push(ItemReply::Delayed { id, replaced, late });
         } else {
-            ItemReply::Stored { id, entry: entry.index, at, replaced, late }
+            replies.push(ItemReply::Stored { id, entry: self.index, at, replaced, late });
         }
     }
 }

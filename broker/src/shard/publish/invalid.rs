@@ -9,7 +9,7 @@ use qwerq_proto::ErrorCode;
 use qwerq_proto::wire;
 
 use super::lane::check_lane;
-use super::{PublishPlan, content, properties};
+use super::{PublishPlan, content, message_id, properties};
 use crate::dead_letter::Cause;
 use crate::limits::MOVED_BYTES;
 use crate::replay::MovedMessage;
@@ -47,7 +47,7 @@ impl Shard {
             return ItemReply::Refused(Box::new(refusal));
         }
 
-        let id = self.message_id(plan.queue, item, now);
+        let id = message_id(&mut self.ids, plan.queue, item, now);
         self.leader.pending.messages += 1;
         invalid.push(InvalidItem { position, id, error: error.clone() });
         ItemReply::DeadLettered { id, error: Box::new(error) }

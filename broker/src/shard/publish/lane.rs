@@ -71,7 +71,7 @@ fn read_lanes(
 }
 
 /// Refuses a lane or priority that the queue or a node of the cluster does not support.
-#[inline]
+#[inline(always)]
 pub(in crate::shard) fn check_lane(
     formats: FormatGate<'_>,
     queue: &Queue,

@@ -21,7 +21,7 @@ mod upgrades;
 
 use qwerq_core::options::SchemaMode;
 use qwerq_core::stored::{Content, key_hash};
-use qwerq_core::{MessageId, Millis, NewMessage, Properties, QueueId, QueueOptions};
+use qwerq_core::{MessageId, MessageIds, Millis, NewMessage, Properties, QueueId, QueueOptions};
 use qwerq_proto::wire;
 use qwerq_proto::{ErrorCode, excerpt, name};
 
@@ -236,11 +236,6 @@ impl Shard {
         Ok(())
     }
 
-    /// Returns the id that the client chose, or generates one.
-    fn message_id(&mut self, queue: QueueId, item: Item<'_>, now: Millis) -> MessageId {
-        given_id(&item.id).unwrap_or_else(|| self.ids.next(now, queue))
-    }
-
     /// Refuses every item of a publish with the same error.
     fn refuse_publish(&mut self, command: &mut PublishCommand, error: &wire::Error) {
         for _ in 0..command.publish.items.len() {
@@ -299,6 +294,7 @@ fn too_large_for_batch(publish: &Publish, bytes: usize) -> wire::Error {
 }
 
 /// Returns the fields of an item that are stored and delivered.
+#[inline]
 fn content(
     item: Item<'_>,
     id: MessageId,
@@ -334,6 +330,7 @@ fn properties(item: Item<'_>, expires_at: Millis) -> Properties {
 
 /// Returns the logical times at which an item is due (0 for immediately) and expires (0 for never).
 /// The TTL counts from the due time.
+#[inline]
 fn due_and_expiry(
     options: &QueueOptions,
     item: Item<'_>,
@@ -368,12 +365,20 @@ fn batch_bytes<'a>(items: impl Iterator<Item = Item<'a>>) -> usize {
 }
 
 /// Returns the attributes of an item that the core's admission needs.
+#[inline]
 fn new_message(item: Item<'_>, size: u64) -> NewMessage<'_> {
     let options = item.options();
     NewMessage { size, lane: &options.lane, idempotency_key: &options.idempotency_key }
 }
 
+/// Returns the id that the client chose, or generates one.
+#[inline]
+fn message_id(ids: &mut MessageIds, queue: QueueId, item: Item<'_>, now: Millis) -> MessageId {
+    given_id(&item.id).unwrap_or_else(|| ids.next(now, queue))
+}
+
 /// Parses an optional message id of a request.
+#[inline]
 fn given_id(id: &[u8]) -> Option<MessageId> {
     id.try_into().ok().map(MessageId)
 }

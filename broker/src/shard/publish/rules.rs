@@ -99,6 +99,7 @@ impl Shard {
         now: Millis,
         error: &wire::Error,
     ) -> bool {
+        let queue = self.state.queue(queue).expect("just found or created");
         error.details.contains_key("rule")
             && self
                 .admit(context, pending, queue, item, now)
