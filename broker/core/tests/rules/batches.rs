@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `lease 30s x4 batches`, `lease 30s x4 runs` | the consumer handles all that it holds in one batch; it also takes key runs |
 //! | `lease 30s x4 batches concurrent` | its concurrency counts the messages of that batch, as in TypeScript |
+//! | `snooze a 1s` | the consumer snoozes a message |
 //! | `drop all` | all consumers crash at once |
 
 use std::collections::{BTreeSet, VecDeque};
@@ -105,7 +106,7 @@ fn attempts(max_deliveries: u32) -> QueueOptions {
 }
 
 #[test]
-fn a_failing_batch_sees_each_attempt_once_and_has_its_last_one_singly() {
+fn a_failing_batch_sees_the_last_attempts_number_only_in_single_rows() {
     for max_deliveries in [3, 5] {
         let mut seen = Vec::new();
         Sink::new(attempts(max_deliveries), SIZE, 0, "batches").drain(|rows, attempt| {
@@ -113,8 +114,18 @@ fn a_failing_batch_sees_each_attempt_once_and_has_its_last_one_singly() {
             End::Throws
         });
 
-        let shared = (1..max_deliveries).map(|attempt| (attempt, SIZE));
+        let shared = (1..max_deliveries).chain([max_deliveries - 1]).map(|attempt| (attempt, SIZE));
         assert_eq!(seen, Vec::from_iter(shared.chain([(max_deliveries, 1); SIZE])));
+    }
+}
+
+#[test]
+fn batches_are_full_after_an_outage_that_ends_before_the_last_attempt() {
+    for max_deliveries in [3, 5] {
+        let sink = Sink::new(attempts(max_deliveries), SIZE, 0, "batches");
+        let sink = sink.with_failures(max_deliveries as usize - 1, End::Throws);
+        assert_eq!(sink.sizes(), vec![SIZE; max_deliveries as usize]);
+        assert_eq!(sink.stored.len(), SIZE);
     }
 }
 
@@ -168,7 +179,7 @@ fn a_crash_during_concurrent_last_attempts_repeats_none_of_them() {
     let mut scenario = Scenario::new(attempts(3));
     let subscribe = "lease 30s x4 batches concurrent";
     scenario.take(&format!("publish a b; {subscribe}"));
-    for _ in 0..2 {
+    for _ in 0..3 {
         scenario.take("nack a 0s; nack b 0s");
     }
     let last: Vec<Lease> = scenario.granted();
@@ -255,4 +266,38 @@ fn a_crashed_run_returns_singly_so_that_a_fatal_row_costs_one_extra_crash() {
 fn with_one_attempt_a_failed_run_loses_only_its_first_row_and_the_bad_one() {
     let sink = Sink::new(attempts(1), SIZE, 1, "runs").with_bad_row(30, End::Throws);
     assert_eq!(sink.stored, Vec::from_iter((1..SIZE).filter(|row| *row != 30)));
+}
+
+/// Returns the attempt of the newest delivery, and whether it is marked as the last.
+fn newest_delivery(steps: &str) -> (u32, bool) {
+    let mut scenario = Scenario::new(attempts(3));
+    scenario.take(&format!("publish a; lease 30s x4 batches; nack a 0s; nack a 0s; {steps}"));
+    let lease = scenario.granted().pop().expect("a delivery");
+    (lease.attempt, lease.is_last_attempt)
+}
+
+#[test]
+fn a_shared_try_spends_no_attempt_however_it_fails() {
+    assert_eq!(newest_delivery("+0s"), (2, false));
+    for failure in ["nack a", "nack a 5s; +5s", "+31s; heard", "drop; lease 30s x4 batches"] {
+        assert_eq!(newest_delivery(failure), (3, true), "{failure}");
+    }
+}
+
+#[test]
+fn a_shared_try_keeps_the_delay_that_its_handler_asks_for() {
+    assert_eq!(newest_delivery("nack a 5s; +4s"), (2, false));
+}
+
+#[test]
+fn a_snoozed_shared_try_returns_as_a_shared_try() {
+    assert_eq!(newest_delivery("snooze a 1s; +1s"), (2, false));
+    assert_eq!(newest_delivery("snooze a 1s; +1s; nack a"), (3, true));
+}
+
+#[test]
+fn a_consumer_of_single_messages_has_no_shared_try() {
+    for consumer in ["lease 30s", "lease 30s x1 batches", "pull 30s x4"] {
+        assert_eq!(newest_delivery(&format!("close; {consumer}")), (3, true), "{consumer}");
+    }
 }

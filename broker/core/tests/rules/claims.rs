@@ -412,7 +412,7 @@ fn a_job_that_a_scale_down_cuts_off_goes_to_the_oldest_worker() {
 }
 
 #[test]
-fn the_last_attempt_of_a_batch_handler_survives_a_restart() {
+fn a_shared_try_survives_a_restart() {
     let mut leader = Leader::new(&[0], 0);
     let GroupKey { queue, group } = leader.group;
     let ended = Ended { seq: 0, attempts: 999, cause: Cause::Nack, not_before: 0, began_at: 0 };
@@ -424,13 +424,13 @@ fn the_last_attempt_of_a_batch_handler_survives_a_restart() {
     let key = leader.connect();
     leader.subscribe(key, None);
     leader.dispatch.collect_batches(key, Batching { size: 8, key_runs: false });
-    let last = leader.deliver()[0];
-    assert_eq!((last.attempt, last.is_last_attempt), (1_000, true));
+    let shared = leader.deliver()[0];
+    assert_eq!((shared.attempt, shared.is_last_attempt), (999, false));
 
     leader.pass(5_000);
     leader.restart();
     let again = leader.connect();
-    assert!(leader.claim(again, &last));
+    assert!(leader.claim(again, &shared));
 }
 
 #[test]

@@ -11,7 +11,7 @@ import os
 import sys
 import threading
 import time
-from collections import deque
+from collections import Counter, deque
 from typing import Any
 
 from records import record, report
@@ -31,12 +31,14 @@ class Database:
     def __init__(self, starts: int) -> None:
         self.starts = starts
         self.inserts = 0
-        self.is_down = OPTIONS["outage_until_attempt"] > 0
+        self.is_down = OPTIONS["outage_until_delivery"] > 0
+        self.deliveries: Counter[int] = Counter()
         self.accepted_at: deque[float] = deque()
 
     def insert(self, rows: list[qwerq.Message[Item]]) -> str:
         self.inserts += 1
-        if any(row.attempt >= OPTIONS["outage_until_attempt"] for row in rows):
+        self.deliveries.update(row.body.id for row in rows)
+        if any(self.deliveries[row.body.id] >= OPTIONS["outage_until_delivery"] for row in rows):
             self.is_down = False
         if self.is_down:
             return "Down"
@@ -57,6 +59,12 @@ class Database:
             return True
         self.accepted_at.append(now)
         return False
+
+
+def looks_last(row: qwerq.Message[Item]) -> bool:
+    """Whether a handler would give the row up, by the flag or by the attempt's number."""
+    max_deliveries: int = OPTIONS["max_deliveries"]
+    return row.is_last_attempt or row.attempt >= max_deliveries
 
 
 async def publish_rows() -> None:
@@ -84,7 +92,7 @@ def run_worker(starts: int) -> None:
         report(
             outcome=outcome,
             rows=[row.body.id for row in rows],
-            last_attempts=[row.body.id for row in rows if row.is_last_attempt],
+            last_attempts=[row.body.id for row in rows if looks_last(row)],
         )
         if outcome == "Crashed":
             os._exit(137)

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::{Figure, Row, Versions};
 use crate::fleet::brokers::SingleBroker;
 use crate::fleet::records::{Records, Step, Work};
-use crate::support::patience::{Wait, timed_out};
+use crate::support::patience::{Wait, timed_out, until};
 
 /// A workload, its faults and its targets. `app/sink.py` receives it as JSON.
 #[derive(Clone, Copy, Serialize)]
@@ -24,14 +24,16 @@ struct Sink {
     insert_ms: u32,
     /// The database refuses further inserts.
     inserts_per_minute: Option<u32>,
-    /// The database is down until the handler sees this attempt.
-    outage_until_attempt: u32,
+    /// The database is down until the handler has seen a row this many times.
+    outage_until_delivery: u32,
     /// The number of inserts at the start that fail although their rows are good.
     failing_inserts: u32,
     /// The rows that fail every insert that has them.
     bad_rows: &'static [u32],
     /// Whether those two kinds of failure kill the process.
     crashes: bool,
+    /// Whether the broker restarts once the first insert has failed.
+    restarts_broker: bool,
     calls_target: Option<usize>,
     /// Whether the faults leave a way to store every good row.
     is_survivable: bool,
@@ -47,10 +49,11 @@ const PLAIN: Sink = Sink {
     max_deliveries: 5,
     insert_ms: 0,
     inserts_per_minute: None,
-    outage_until_attempt: 0,
+    outage_until_delivery: 0,
     failing_inserts: 0,
     bad_rows: &[],
     crashes: false,
+    restarts_broker: false,
     calls_target: None,
     is_survivable: true,
 };
@@ -78,15 +81,13 @@ const CRASHES_TARGET: usize = 15;
 
 pub(super) fn rows() -> Vec<Row> {
     let transient = |sink| Sink { failing_inserts: 1, ..sink };
-    let outage = |sink| Sink { outage_until_attempt: 5, ..sink };
+    let outage = |sink| Sink { outage_until_delivery: 5, ..sink };
     let limited = |sink| Sink { inserts_per_minute: Some(20), ..sink };
     let bad_row = |sink| Sink { bad_rows: &[50], ..sink };
     let rare = |sink| Sink { rows: 3_000, bad_rows: RARE_ROWS, ..sink };
     let frequent = |sink| Sink { bad_rows: FREQUENT_ROWS, inserts_per_minute: Some(400), ..sink };
     let crashing = |sink| Sink { crashes: true, ..sink };
     let lossy = |sink| Sink { is_survivable: false, ..sink };
-    // The last attempts run singly, and exceed the limit.
-    let limited_outage = |sink| lossy(outage(limited(sink)));
     let attempts = |max_deliveries, sink| lossy(Sink { max_deliveries, ..sink });
     let one_key = Sink { rows: 2_000, keys: 1, size: 500, ..RUNS };
     let fleet = Sink { rows: 1_600, replicas: 4, insert_ms: 100, ..PLAIN };
@@ -94,11 +95,12 @@ pub(super) fn rows() -> Vec<Row> {
 
     vec![
         row("batches/transient error", transient(PLAIN)),
-        row("batches/outage, rate limit", limited_outage(PLAIN)).with_mixed_versions(),
+        row("batches/outage, rate limit", outage(limited(PLAIN))).with_mixed_versions(),
         row("batches/outage, slow sink", outage(Sink { insert_ms: 20, ..PLAIN })),
+        row("batches/outage, restart", outage(limited(Sink { restarts_broker: true, ..PLAIN }))),
         row("batches/bad row", bad_row(PLAIN)).with_mixed_versions(),
         row("batches/bad row, outage", bad_row(outage(PLAIN))),
-        row("batches/bad row, outage, rate limit", bad_row(limited_outage(PLAIN))),
+        row("batches/bad row, outage, rate limit", lossy(bad_row(outage(limited(PLAIN))))),
         row("batches/bad row, 2 attempts", attempts(2, bad_row(PLAIN))),
         row("batches/1 in 1,000", rare(PLAIN)),
         row("batches/1 in 10, rate limit", frequent(PLAIN)),
@@ -116,7 +118,7 @@ pub(super) fn rows() -> Vec<Row> {
         row("batches/fatal row, 3 replicas", crashing(bad_row(Sink { replicas: 3, ..PLAIN }))),
         row("batches/two crashes, 4 replicas", crashing(Sink { failing_inserts: 2, ..fleet })),
         row("keys/transient error", transient(KEYED)),
-        row("keys/outage, rate limit", limited_outage(KEYED)),
+        row("keys/outage, rate limit", outage(limited(KEYED))),
         row("keys/bad row", bad_row(KEYED)),
         row("keys/fatal row", crashing(bad_row(KEYED))),
         row("runs/transient error", transient(Sink { calls_target: Some(50), ..one_key }))
@@ -151,12 +153,12 @@ enum Outcome {
 struct Insert {
     outcome: Outcome,
     rows: Vec<u32>,
-    /// The rows for which `is_last_attempt` was true.
+    /// The rows that had `is_last_attempt`, or the number of the last attempt.
     last_attempts: Vec<u32>,
 }
 
 fn measure(versions: &Versions<'_>, sink: Sink) -> Vec<Figure> {
-    let broker = SingleBroker::start(versions.broker);
+    let mut broker = SingleBroker::start(versions.broker);
     let mut programs = versions.deploy(broker.address());
     let attempts = sink.max_deliveries.to_string();
     let options = ["--retry-backoff", "50ms..200ms", "--max-deliveries", &attempts];
@@ -165,6 +167,10 @@ fn measure(versions: &Versions<'_>, sink: Sink) -> Vec<Figure> {
     let options = serde_json::to_string(&sink).expect("the options are plain data");
     let _replicas: Vec<_> =
         (0..sink.replicas).map(|_| programs.spawn("sink.py", &[&options])).collect();
+    if sink.restarts_broker {
+        until("an insert fails", || !programs.records().reports::<Insert>().is_empty());
+        broker.restart();
+    }
 
     let mut wait = Wait::default();
     while ended_rows(&programs.records()) < sink.rows as usize {
@@ -201,29 +207,16 @@ fn figures(records: &Records, sink: Sink) -> Vec<Figure> {
     let repeated = last_attempts.len() - BTreeSet::from_iter(&last_attempts).len();
     // With a single attempt every delivery is marked, but a crash or a failed run spares some rows.
     let may_repeat = sink.max_deliveries == 1 && (sink.key_runs || sink.crashes);
-    assert!(repeated == 0 || may_repeat, "`is_last_attempt` is true at most once for a row");
-
-    // Only a crash or a failed run may repeat a row without using up an attempt.
-    if !sink.crashes && !sink.key_runs {
-        let mut attempts = vec![0; sink.rows as usize];
-        for row in inserts.iter().flat_map(|insert| &insert.rows) {
-            attempts[*row as usize] += 1;
-        }
-        assert!(attempts.iter().all(|count| *count <= sink.max_deliveries), "{attempts:?}");
-    }
+    assert!(repeated == 0 || may_repeat, "a row has at most one last attempt");
 
     // Jitter decides which rows share a batch with a bad one, and how many batches retries form.
-    // With keys, it also decides which rows fit under a rate limit after an outage.
     let batch = sink.size as usize;
     let neighbours = if sink.crashes { 0 } else { sink.bad_rows.len() * batch };
-    let is_throttled = sink.keys > 0 && sink.inserts_per_minute.is_some() && !sink.is_survivable;
-    let throttled = if is_throttled { batch } else { 0 };
-    let dead_neighbours = if sink.is_survivable || sink.key_runs { 0 } else { neighbours };
-    let dead_noise = dead_neighbours.max(throttled) / 2;
+    let dead_noise = if sink.is_survivable || sink.key_runs { 0 } else { neighbours / 2 };
     let mut figures = vec![
         Figure::new("dead good rows", dead_good_rows, dead_noise)
             .with_target(sink.is_survivable.then_some(0)),
-        Figure::new("handler calls", inserts.len(), CALLS_NOISE + neighbours + 2 * throttled)
+        Figure::new("handler calls", inserts.len(), CALLS_NOISE + neighbours)
             .with_target(sink.calls_target),
     ];
 

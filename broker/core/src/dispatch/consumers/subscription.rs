@@ -12,7 +12,7 @@ use crate::dispatch::lease::failure::Failure;
 use crate::dispatch::lease::progress::Starts;
 use crate::dispatch::lease::record::{Holder, Lease};
 use crate::dispatch::lease::table::List;
-use crate::dispatch::select::failed_batches::cuts_crashed_batches;
+use crate::dispatch::select::failed_batches::has_free_tries;
 use crate::dispatch::{Dispatch, GroupKey, Proposal};
 use crate::entry::Cause;
 use crate::ids::{Millis, SessionId, SubscriptionKey};
@@ -355,7 +355,7 @@ impl Dispatch {
             if counted > 0
                 && !awaits_claims
                 && subscription.is_batcher
-                && Context::of(state, subscription.group, now).is_some_and(cuts_crashed_batches)
+                && Context::of(state, subscription.group, now).is_some_and(has_free_tries)
             {
                 self.split_crashed_batch(&subscription);
             }

@@ -126,6 +126,9 @@ impl Dispatch {
         error: &str,
     ) -> Result<Proposal, Rejection> {
         let counter = self.check(session, id)?;
+        let is_shared_try = self.leases.get(counter).is_some_and(|lease| lease.is_shared_try);
+        // The last attempt has had its backoff before the shared try.
+        let delay_ms = delay_ms.or(is_shared_try.then_some(0));
         let not_before = self.retry_at(state, now, counter, delay_ms);
         let failure = Failure { cause: Cause::Nack, now, not_before, error };
         let proposal = self.end_attempt(state, counter, &failure);
@@ -156,12 +159,12 @@ impl Dispatch {
         let counter = self.check(session, id)?;
         let not_before = self.retry_at(state, now, counter, delay_ms);
         self.break_run(counter, true);
-        let Lease { group, seq, attempt, .. } = *self.mark_settling(counter);
+        let lease = self.mark_settling(counter);
         Ok(Proposal::AttemptEnded {
-            group,
+            group: lease.group,
             ended: Ended {
-                seq,
-                attempts: attempt - 1,
+                seq: lease.seq,
+                attempts: lease.earlier_attempts(),
                 cause: Cause::Nack,
                 not_before,
                 began_at: 0,
@@ -223,10 +226,12 @@ impl Dispatch {
         id: LeaseId,
         error: &str,
     ) -> Result<Proposal, Rejection> {
+        let counter = self.check(session, id)?;
+        let attempts = self.leases.get(counter).expect("just checked").earlier_attempts();
         let mut proposal = self.reject_result(state, now, session, id, error)?;
         if let Proposal::DeadLetter(dead_letter) = &mut proposal {
             dead_letter.reason = Reason::Incompatible;
-            dead_letter.attempts -= 1;
+            dead_letter.attempts = attempts;
         }
         Ok(proposal)
     }
@@ -249,6 +254,10 @@ impl Dispatch {
         counter: u64,
         failure: &Failure<'_>,
     ) -> Proposal {
+        if let Some(&Lease { group, seq, is_shared_try: true, .. }) = self.leases.get(counter) {
+            self.live_mut(group).failed.tried.insert(seq);
+        }
+
         let lease = self.mark_settling(counter);
         let queue = state.queue(lease.group.queue).expect("a leased message's queue exists");
         let max_deliveries = queue.rules(&queue.groups()[&lease.group.group]).max_deliveries();

@@ -27,6 +27,11 @@ impl Leases {
         let Picked { seq, bytes, attempt, at, lane, .. } = *picked;
         let now = context.now;
         live.take(context, picked, subscription.room_in_batch());
+        let is_shared_try = subscription.is_batcher
+            && attempt == context.rules().max_deliveries()
+            && live.failed.owes_shared_try(context, seq);
+        let attempt = if is_shared_try { attempt - 1 } else { attempt };
+
         let counter = self.next_number();
         let lease_id = self.ids.id(counter);
         let lease = Lease {
@@ -42,6 +47,7 @@ impl Leases {
             granted_at: now,
             deadline: now.saturating_add(subscription.visibility_timeout_ms),
             attempt,
+            is_shared_try,
             bytes,
             settling: false,
             is_acked: false,

@@ -108,6 +108,8 @@ pub(crate) struct Lease {
     pub(crate) granted_at: Millis,
     pub(crate) deadline: Millis,
     pub(crate) attempt: u32,
+    /// It repeats an attempt that has already failed; see `select/failed_batches.rs`.
+    pub(crate) is_shared_try: bool,
     pub(crate) bytes: u32,
     /// Its end is proposed and not durable yet.
     pub(crate) settling: bool,
@@ -124,6 +126,11 @@ pub(crate) struct Lease {
 }
 
 impl Lease {
+    /// Returns the number of attempts that had failed when it was granted.
+    pub(crate) fn earlier_attempts(&self) -> u32 {
+        if self.is_shared_try { self.attempt } else { self.attempt - 1 }
+    }
+
     /// Whether its end counts toward its group's throughput.
     pub(crate) fn is_measured(&self) -> bool {
         self.settling && self.holder != Holder::Unclaimed

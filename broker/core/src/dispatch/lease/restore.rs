@@ -71,6 +71,7 @@ impl Leases {
             let lane = live.lanes.find_or_add(meta.properties.lane, context);
             // A duration of 0 would count as a nack, but this lease must time out.
             let left_ms = stored.deadline.saturating_sub(now).max(1);
+            let earlier = group.attempts().get(&seq);
             let lease = Lease {
                 secret: self.ids.id(counter).secret,
                 group: GroupKey { queue: queue.id, group: group.id },
@@ -84,6 +85,7 @@ impl Leases {
                 granted_at: stored.granted_at,
                 deadline: now.saturating_add(left_ms),
                 attempt: stored.attempt,
+                is_shared_try: earlier.is_some_and(|earlier| earlier.ended >= stored.attempt),
                 bytes: meta.size,
                 settling: false,
                 is_acked: false,

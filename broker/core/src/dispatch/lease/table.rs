@@ -402,6 +402,7 @@ mod tests {
             granted_at: now,
             deadline: now + length_ms,
             attempt: 1,
+            is_shared_try: false,
             bytes: 0,
             settling: false,
             is_acked: false,

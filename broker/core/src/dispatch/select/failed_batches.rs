@@ -1,17 +1,21 @@
 //! Finds the bad message of a batch that fails as a whole, without dead-lettering the good ones.
 //!
+//! - Before its last attempt, which a client runs alone, a message has a *shared try* in an
+//!   ordinary batch. It repeats the previous attempt's number, so its failure counts no attempt. After
+//!   an outage, batches are therefore full.
 //! - Messages that were in two crashes are cut into *parts*, which `lease/isolation.rs` delivers
 //!   one at a time. That uses one consumer, so a group cuts only one batch at a time.
 //! - A [key run](super::runs) that fails is cut into parts too, but only once.
 //!
-//! None of this is stored. After a restart a crash may repeat, which costs no good message its last
-//! attempt.
+//! None of this is stored. After a restart a shared try or a crash may repeat, which costs no good
+//! message its last attempt.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::dispatch::Dispatch;
 use crate::dispatch::consumers::subscription::Subscription;
 use crate::dispatch::context::Context;
+use crate::dispatch::select::suspects::is_suspect;
 use crate::ids::Seq;
 use crate::options::OnFailure;
 
@@ -19,12 +23,12 @@ use crate::options::OnFailure;
 /// find a bad message, and more would cost more calls after a transient failure.
 pub(crate) const PARTS: usize = 4;
 
-/// With fewer attempts than this, no message has one to spare for the failure of a part.
+/// With fewer attempts than this, each try counts. Such a queue has asked for few repetitions.
 pub(crate) const ATTEMPTS_MIN: u32 = 3;
 
-/// Whether a group's crashed batches are cut into parts. A queue that retries forever has no last
-/// attempt to protect.
-pub(crate) fn cuts_crashed_batches(context: Context<'_>) -> bool {
+/// Whether a group's batches get tries that count no attempt. A queue that retries forever has no
+/// last attempt to protect.
+pub(crate) fn has_free_tries(context: Context<'_>) -> bool {
     context.rules().max_deliveries() >= ATTEMPTS_MIN
         && context.queue.on_failure() != OnFailure::RetryForever
 }
@@ -34,9 +38,11 @@ pub(crate) fn parts(seqs: &[Seq], count: usize) -> impl Iterator<Item = &[Seq]> 
     seqs.chunks(seqs.len().div_ceil(count).max(1))
 }
 
-/// The unsettled messages of a group that were in a crashed batch.
+/// The unsettled messages of a group that were in a failed batch.
 #[derive(Debug, Default)]
 pub(crate) struct FailedBatches {
+    /// Messages whose shared try has failed.
+    pub(crate) tried: BTreeSet<Seq>,
     /// Messages that a batcher held when it crashed.
     crashed: BTreeSet<Seq>,
     /// Messages that wait to be delivered in a part, each with the last message of that part.
@@ -46,9 +52,20 @@ pub(crate) struct FailedBatches {
 }
 
 impl FailedBatches {
+    /// Whether the last attempt of a message must be preceded by a shared try. A suspect has none,
+    /// because it might crash the batch.
+    pub(crate) fn owes_shared_try(&self, context: Context<'_>, seq: Seq) -> bool {
+        has_free_tries(context)
+            && !self.tried.contains(&seq)
+            && !is_suspect(context.queue, context.group, seq)
+    }
+
     /// Drops the state of a settled message.
     #[inline]
     pub(crate) fn forget(&mut self, seq: Seq) {
+        if !self.tried.is_empty() {
+            self.tried.remove(&seq);
+        }
         if !self.crashed.is_empty() {
             self.crashed.remove(&seq);
             self.part_ends.remove(&seq);
@@ -57,6 +74,7 @@ impl FailedBatches {
 
     /// Drops the state of the messages below `to`, which are settled.
     pub(crate) fn forget_below(&mut self, to: Seq) {
+        self.tried = self.tried.split_off(&to);
         self.crashed = self.crashed.split_off(&to);
         self.part_ends = self.part_ends.split_off(&to);
     }

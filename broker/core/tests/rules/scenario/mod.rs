@@ -201,6 +201,9 @@ impl Scenario {
                     dispatch.nack(state, now, session, id, delay, "").map(Some)
                 });
             }
+            ["snooze", lease, delay] => self.settle(lease, |dispatch, state, now, session, id| {
+                dispatch.snooze(state, now, session, id, Some(millis(delay))).map(Some)
+            }),
             ["reject", lease, words @ ..] => {
                 let error = words.join(" ");
                 self.settle(lease, |dispatch, state, now, session, id| {
