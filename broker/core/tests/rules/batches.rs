@@ -253,7 +253,7 @@ fn a_failed_run_returns_in_parts_and_then_in_full_batches() {
 #[test]
 fn a_part_of_a_run_that_fails_again_returns_singly() {
     let sink = Sink::new(attempts(3), SIZE, 1, "runs").with_bad_row(19, End::Throws);
-    assert_eq!(sink.sizes(), [&[40, 1, 10, 10][..], &[1; 12], &[10, 9]].concat());
+    assert_eq!(sink.sizes(), [&[40, 1, 10, 10][..], &[1; 13], &[10, 9]].concat());
 }
 
 #[test]
