@@ -56,8 +56,8 @@ const fn advance(value: u32) -> u32 {
     if value & 1 == 1 { value >> 1 ^ POLYNOMIAL } else { value >> 1 }
 }
 
-/// Computes the checksum of a few bytes. `crc32c::crc32c` does the same, but takes longer to prepare
-/// for long data than this takes altogether.
+/// Computes the CRC-32C of 4 to 13 bytes, such as a message key, with lookup tables. It equals
+/// `crc32c::crc32c`, whose fixed cost per call dominates for data this short.
 #[must_use]
 #[inline]
 pub(crate) fn of_short<const N: usize>(mut data: [u8; N]) -> u32 {

@@ -80,18 +80,19 @@ impl Items {
         (0..self.len()).map(|position| self.get(position))
     }
 
-    /// Returns the messages that may have options, each with its position.
+    /// Returns the decoded messages with their positions. It omits the leading ones that have only a
+    /// payload, so a search for an option need not visit them.
     #[inline]
     pub(crate) fn with_options(&self) -> impl Iterator<Item = (usize, Item<'_>)> {
         (self.bare.payloads.len()..).zip(self.decoded.iter().map(Item::from))
     }
 
-    /// Returns the messages that may have options, so that those can be changed.
+    /// Returns the decoded messages for editing. It omits the leading ones that have only a payload.
     pub(crate) fn with_options_mut(&mut self) -> &mut [PublishItem] {
         &mut self.decoded
     }
 
-    /// Returns all messages in a form that can take options.
+    /// Decodes the messages that have only a payload, and returns all messages for editing.
     pub(crate) fn all_mut(&mut self) -> &mut [PublishItem] {
         let BareItems { frame, payloads } = std::mem::take(&mut self.bare);
         let decode = |range| PublishItem { payload: frame.slice(range), ..PublishItem::default() };

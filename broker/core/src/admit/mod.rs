@@ -67,9 +67,9 @@ pub struct Pending {
     queues: PendingQueues,
     /// The batches that are being committed, oldest first.
     committing: VecDeque<PendingQueues>,
-    /// The number of admitted messages, over all queues and batches.
+    /// The number of messages that are admitted but not applied yet, summed over all queues.
     total_messages: u64,
-    /// The size of those messages.
+    /// The bytes of payload and headers of those messages.
     total_bytes: u64,
     /// The number of messages in the open batch, over all queues.
     pub messages: u64,

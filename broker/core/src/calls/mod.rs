@@ -168,7 +168,7 @@ impl Call {
         Waiting { timing: self.timing, parent_deadline: self.parent_deadline }
     }
 
-    /// How long its responder has had it; 0 while it waits.
+    /// Returns the milliseconds since a responder received the call, or 0 if none has yet.
     fn handling_ms(&self, now: Millis) -> u64 {
         match self.stage {
             Stage::Waiting { .. } => 0,
