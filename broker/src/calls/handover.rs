@@ -34,8 +34,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The state of a handover, on the broker that leaves or on the next one.
 #[derive(Debug, Default)]
 pub(super) struct Handover {
-    /// The number of [`Paused`] values. A shutdown may begin during a transfer.
-    pauses: usize,
+    /// The number of [`HandoverGuard`]s. A shutdown may begin during a transfer.
+    guards: usize,
     /// Whether the broker has sent GOAWAY.
     is_draining: bool,
     /// For each connection, the token that is cancelled when it is dismissed.
@@ -65,16 +65,16 @@ impl Handover {
     }
 }
 
-/// Ends the pause of new calls when it is dropped.
+/// Marks a planned handover. Dropping the last guard ends the pause of new calls.
 #[derive(Debug)]
 #[must_use = "calls resume when this is dropped"]
-pub(crate) struct Paused<'a>(&'a Calls);
+pub(crate) struct HandoverGuard<'a>(&'a Calls);
 
-impl Paused<'_> {
+impl HandoverGuard<'_> {
     /// Pauses new calls, and waits until every running call has ended or has had [`CALL_GRACE`].
     /// Each step of the [`Pause`] may take that long, since it admits calls that need their own time.
     /// The earlier steps end in time for the last one to finish by `leave_at`.
-    pub(crate) async fn finish_running(&self, leave_at: Instant) {
+    pub(crate) async fn pause_and_wait(&self, leave_at: Instant) {
         let calls = self.0;
         let grace_ms = u64::try_from(CALL_GRACE.as_millis()).expect("about a second");
         for step in [Pause::ExceptShort, Pause::Lenient, Pause::Strict] {
@@ -93,11 +93,11 @@ impl Paused<'_> {
     }
 }
 
-impl Drop for Paused<'_> {
+impl Drop for HandoverGuard<'_> {
     fn drop(&mut self) {
         let mut state = self.0.lock();
-        state.handover.pauses -= 1;
-        if state.handover.pauses == 0 {
+        state.handover.guards -= 1;
+        if state.handover.guards == 0 {
             state.machine.resume();
         }
     }
@@ -116,13 +116,13 @@ impl Calls {
         self.wait_up_to(FINISH_CALLS, |machine, _| machine.have_ended(accepted)).await;
     }
 
-    /// Returns the guard of a pause, which begins with [`Paused::finish_running`].
-    pub(crate) fn pause(&self) -> Paused<'_> {
-        self.lock().handover.pauses += 1;
-        Paused(self)
+    /// Begins a planned handover. Calls are served until [`HandoverGuard::pause_and_wait`].
+    pub(crate) fn begin_handover(&self) -> HandoverGuard<'_> {
+        self.lock().handover.guards += 1;
+        HandoverGuard(self)
     }
 
-    /// Serves calls again, although a [`Paused`] still exists.
+    /// Serves calls again, although a [`HandoverGuard`] still exists.
     pub(crate) fn resume(&self) {
         self.lock().machine.resume();
     }
@@ -138,7 +138,7 @@ impl Calls {
     pub(crate) fn dismiss(&self, session: SessionId, not_leader: &wire::Error) -> bool {
         self.with_state(|state, now| {
             let dismissal = state.handover.dismissals.get(&session);
-            let Some(dismissal) = dismissal.filter(|_| state.handover.pauses > 0) else {
+            let Some(dismissal) = dismissal.filter(|_| state.handover.guards > 0) else {
                 return false;
             };
             dismissal.cancel();

@@ -37,7 +37,7 @@ use handover::Handover;
 use misreads::Misreads;
 use uses::Uses;
 
-pub(crate) use handover::Paused;
+pub(crate) use handover::HandoverGuard;
 pub(crate) use uses::CallUse;
 
 /// The timeout of a call that sets none.

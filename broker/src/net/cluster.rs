@@ -60,11 +60,11 @@ pub(crate) async fn apply_change(
             cluster::Change::Remove { id } => id == cluster.status().node_id,
             cluster::Change::Transfer { id } => id != cluster.status().node_id,
         };
-        let _paused = if ends_leadership {
+        let _handover = if ends_leadership {
             shared.calls.finish_open().await;
-            let paused = shared.calls.pause();
-            paused.finish_running(Instant::now() + 3 * CALL_GRACE).await;
-            Some(paused)
+            let handover = shared.calls.begin_handover();
+            handover.pause_and_wait(Instant::now() + 3 * CALL_GRACE).await;
+            Some(handover)
         } else {
             None
         };

@@ -8,7 +8,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::calls::Paused;
+use crate::calls::HandoverGuard;
 use crate::files::Reserve;
 use crate::front_end::Threads;
 use crate::limits::{
@@ -91,14 +91,14 @@ async fn send_clients_away(
     // Jobs come later, because their drain stops deliveries, and a handler may be waiting for a job.
     // But slow calls must not shorten their time, or they would run twice.
     shared.calls.finish_open().await;
-    let paused = shared.calls.pause();
-    let _ = timeout_at(leave_at - finish_jobs, paused.finish_running(leave_at)).await;
+    let handover = shared.calls.begin_handover();
+    let _ = timeout_at(leave_at - finish_jobs, handover.pause_and_wait(leave_at)).await;
 
     shared.lifecycle.advance_to(Phase::Draining);
     let draining_since = Instant::now();
-    let paused = drain_jobs(shared, paused, draining_since + finish_jobs).await;
+    let handover = drain_jobs(shared, handover, draining_since + finish_jobs).await;
     // Calls may have started meanwhile. They get only one grace, because no job is delivered now.
-    paused.finish_running(leave_at.min(Instant::now() + CALL_GRACE)).await;
+    handover.pause_and_wait(leave_at.min(Instant::now() + CALL_GRACE)).await;
 
     let close_at = match &shared.cluster {
         Some(cluster) => {
@@ -122,15 +122,19 @@ async fn send_clients_away(
 
 /// Stops deliveries, and waits for running jobs until `until`. If they take long, calls are served
 /// meanwhile, since those jobs may make calls too. Returns the guard for the rest of the shutdown.
-async fn drain_jobs<'a>(shared: &'a Shared, paused: Paused<'a>, until: Instant) -> Paused<'a> {
+async fn drain_jobs<'a>(
+    shared: &'a Shared,
+    handover: HandoverGuard<'a>,
+    until: Instant,
+) -> HandoverGuard<'a> {
     let mut drained = pin!(timeout_at(until, shared.drain()));
     if timeout(PAUSE_FOR_JOBS, &mut drained).await.is_ok() {
-        return paused;
+        return handover;
     }
 
-    drop(paused);
+    drop(handover);
     let _ = drained.await;
-    shared.calls.pause()
+    shared.calls.begin_handover()
 }
 
 /// Saves the metrics history on its own thread, so that a slow disk cannot delay the shutdown.

@@ -7,7 +7,9 @@
 //! payload, and knows queues only by name. See `line.rs`, `responder.rs` and `pause.rs`.
 
 mod call_id;
+mod invariants;
 mod line;
+mod outcome;
 mod pace;
 mod pause;
 mod responder;
@@ -25,6 +27,7 @@ use crate::ids::{Millis, SessionId, SubscriptionKey};
 pub use call_id::CallId;
 pub use line::{LINE_BYTES_MAX, LINE_CALLS_MAX};
 use line::{Line, Waiting};
+pub use outcome::{End, Event, NotTaken};
 use pace::Elapsed;
 use pause::Pausing;
 pub use pause::{Origin, Pause};
@@ -60,77 +63,6 @@ pub struct NewCall<'a> {
     pub contract: CallerContract,
     /// What the caller has declared about the call.
     pub origin: Origin,
-}
-
-/// A message that the broker must send to a client.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Event {
-    /// A request was assigned to a responder.
-    Handed {
-        /// The responder.
-        to: SubscriptionKey,
-        /// The id that the reply must include.
-        call: CallId,
-        /// The unchanged request.
-        request: Arc<Vec<u8>>,
-        /// Time left until the deadline, in milliseconds; at least 1.
-        remaining_ms: u64,
-    },
-    /// A call ended without a reply.
-    Ended {
-        /// The caller.
-        caller: Caller,
-        /// The queue that it called.
-        queue: Arc<str>,
-        /// The reason.
-        end: End,
-        /// Its arrival and deadline.
-        timing: Timing,
-    },
-}
-
-/// Why a call ended without a reply.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum End {
-    /// Its deadline passed.
-    TimedOut {
-        /// Whether a responder had received the call.
-        handed: bool,
-    },
-    /// The call's responder disconnected, or unsubscribed without keeping its calls.
-    ResponderLost,
-    /// The last responder left while the call was waiting.
-    NoResponders,
-    /// The responder that [`Calls::await_responders`] expected did not connect in time.
-    NotReconnected,
-    /// The caller cancelled it.
-    Cancelled,
-    /// The caller disconnected.
-    CallerLost,
-    /// A [`Pause`] began while the call was waiting. No handler has seen it.
-    TurnedAway,
-}
-
-/// Why a call is refused. Nothing has changed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum NotTaken {
-    /// The queue has no responders.
-    #[error("it has no responders")]
-    NoResponders,
-    /// All responders are busy and the line is full.
-    #[error("its responders are busy, and {calls} calls with {bytes} bytes are already waiting")]
-    LineFull {
-        /// The number of waiting calls.
-        calls: usize,
-        /// The total size of their requests, in bytes.
-        bytes: u64,
-    },
-    /// The connection has another call in flight with the same request id.
-    #[error("a call with the same request id is still waiting for its reply")]
-    RequestIdInUse,
-    /// A [`Pause`] does not admit the call.
-    #[error("the broker is about to stop or to hand over")]
-    Paused,
 }
 
 /// The current counts, for operators.
@@ -713,93 +645,5 @@ impl Calls {
             change(responder);
         }
         Arc::clone(&responder.queue)
-    }
-
-    /// Panics if the indexes contradict each other.
-    pub fn check_invariants(&self) {
-        for (counter, call) in self.calls.iter().collect::<BTreeMap<_, _>>() {
-            assert_eq!(
-                self.callers.get(&call.caller),
-                Some(counter),
-                "a call and its caller know each other"
-            );
-            assert!(
-                self.deadlines.contains(&(call.expires_at, *counter)),
-                "every call has a deadline"
-            );
-
-            let there = match call.stage {
-                Stage::Waiting { .. } => self.lines[&call.queue].waiting.contains_key(counter),
-                Stage::Handed { by, .. } => self.responders[&by].calls.contains(counter),
-            };
-            assert!(
-                there,
-                "a call waits in its queue's line or is with the responder that it was handed to"
-            );
-        }
-
-        assert_eq!(
-            (self.callers.len(), self.deadlines.len()),
-            (self.calls.len(), self.calls.len()),
-            "nothing outlives its call"
-        );
-
-        let kept = self
-            .calls
-            .values()
-            .filter(|call| matches!(call.stage, Stage::Handed { kept: Some(_), .. }));
-        assert_eq!(
-            kept.map(|call| call.bytes).sum::<u64>(),
-            self.kept_bytes,
-            "what is kept is counted"
-        );
-
-        let waiting: usize = self.lines.values().map(|line| line.waiting.len()).sum();
-        let with_responders: usize =
-            self.responders.values().map(|responder| responder.calls.len()).sum();
-        assert_eq!(waiting + with_responders, self.calls.len(), "no call is in two places");
-        assert_eq!(
-            self.by_session.len(),
-            self.responders.len(),
-            "every responder belongs to a connection"
-        );
-        for (queue, line) in &self.lines {
-            let theirs = |responder: &&Responder| responder.open && responder.queue == *queue;
-            assert_eq!(
-                self.responders.values().filter(theirs).count(),
-                line.responders,
-                "a line counts its open responders"
-            );
-            assert!(
-                line.responders > 0 || line.awaited_until > 0,
-                "only a queue that is served or was awaited has a line"
-            );
-            assert!(
-                line.waiting.is_empty() || line.free.is_empty(),
-                "nothing waits while somebody could take it"
-            );
-            assert_eq!(
-                line.waiting.keys().map(|counter| self.calls[counter].bytes).sum::<u64>(),
-                line.waiting_bytes
-            );
-
-            let free =
-                self.responders.values().filter(theirs).filter(|responder| responder.is_free());
-            assert!(
-                free.map(Responder::rank).collect::<BTreeSet<_>>() == line.free,
-                "a line knows who could take a call"
-            );
-        }
-
-        for responder in self.responders.values().collect::<Vec<_>>() {
-            assert_eq!(
-                responder.calls.iter().map(|counter| self.calls[counter].bytes).sum::<u64>(),
-                responder.bytes
-            );
-            assert!(
-                responder.open || !responder.calls.is_empty(),
-                "a closed responder is remembered for its calls only"
-            );
-        }
     }
 }
