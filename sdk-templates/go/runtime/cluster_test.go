@@ -540,3 +540,52 @@ func TestALeaderThatIsSlowToAnswerGetsMoreTimeWhenTheOthersNameIt(t *testing.T) 
 		t.Fatal(d.err)
 	}
 }
+
+// The receipt wakes the caller just as the client learns of the handover. Its call must either wait
+// for the old leader's answer, or go to the next one. The race is brief, so the test repeats it.
+func TestACallThatBeginsDuringAHandoverIsNotLost(t *testing.T) {
+	for range 100 {
+		node := newNode(t)
+		c, former := node.dial()
+		called := in(func() error {
+			if _, err := c.Publish(ctx, "events", nil); err != nil {
+				return err
+			}
+			_, err := c.Call(ctx, "prices", nil)
+			return err
+		})
+
+		id := former.expect(opPublish, &wirePublish{})
+		seq := uint64(0)
+		ack := wirePublishAck{Results: []*wirePublishResult{{ID: make([]byte, 16), Seq: &seq}}}
+		handover := notLeading(node)
+		handover.Details["answers_calls"] = "true"
+		frames := appendFrame(nil, opPublishAck, id, marshal(&ack))
+		if _, err := former.conn.Write(appendFrame(frames, opError, 0, marshal(handover))); err != nil {
+			t.Fatal(err)
+		}
+		turnedAway := ErrDraining.toWire("the broker is shutting down")
+		turnedAway.CallNotStarted = true
+		former.answerCalls(opError, turnedAway)
+
+		go node.accept().answerCalls(opCallResponse, &wireCallResponse{})
+		if err := <-called; err != nil {
+			t.Fatal(err)
+		}
+		c.kill()
+	}
+}
+
+// answerCalls gives every call the same answer, until the client is gone.
+func (p *peer) answerCalls(op opcode, answer any) {
+	defer p.conn.Close()
+	for {
+		f, err := readFrame(p.reader, maxFrameBytesDefault)
+		if err == nil && f.op == opCall {
+			_, err = p.conn.Write(appendFrame(nil, op, f.id, marshal(answer)))
+		}
+		if err != nil {
+			return
+		}
+	}
+}

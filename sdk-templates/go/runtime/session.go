@@ -346,6 +346,10 @@ func (s *session) tick(now time.Time) error {
 	return nil
 }
 
+// takesRequests reports whether new requests may be sent on this connection. The writer can run once
+// more after the reader has seen not-leader, and a request that it sent would get no answer.
+func (s *session) takesRequests() bool { return !s.draining && !s.deposed }
+
 // pump encodes pending work into the write buffer, subject to flow control.
 func (s *session) pump() {
 	c := s.client
@@ -353,7 +357,7 @@ func (s *session) pump() {
 	waiting := c.out
 	c.out = nil
 	for _, r := range waiting {
-		if s.draining && (r.kind == kindRequest || r.kind == kindConsume) {
+		if !s.takesRequests() && (r.kind == kindRequest || r.kind == kindConsume) {
 			c.out = append(c.out, r)
 		} else {
 			s.send(r)
@@ -434,7 +438,7 @@ func (s *session) put(op opcode, id uint32, payload []byte) {
 // window and buffer allow.
 func (s *session) sendPublishes() {
 	c := s.client
-	for !s.draining && len(c.listed) > 0 && s.mayPublish() {
+	for s.takesRequests() && len(c.listed) > 0 && s.mayPublish() {
 		l := c.listed[0]
 		c.listed = c.listed[1:]
 		if len(l.batches) == 0 {
