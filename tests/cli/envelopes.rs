@@ -78,6 +78,16 @@ fn consume_piped_into_publish_leaves_the_backlog_in_its_queue() {
 }
 
 #[test]
+fn invalid_envelopes_do_not_stop_an_archive_that_has_accepted_one() {
+    let broker = start();
+    let invalid = format!("{}\n", ENVELOPE.replace("{}", "7")).repeat(10);
+    // The input must exceed the read-ahead and the pipe's buffer, or it has ended too early to stop.
+    let valid = format!("{ENVELOPE}\n").repeat(5_000);
+    with_stdin(&broker, &words("publish archive"), &format!("{ENVELOPE}\n{invalid}{valid}"));
+    assert_eq!(depth(&broker, "archive"), 5_001);
+}
+
+#[test]
 fn a_stray_or_invalid_envelope_does_not_stop_the_other_lines() {
     let broker = start();
     let invalid = ENVELOPE.replace("{}", "7");

@@ -2,8 +2,8 @@
 //! envelopes, which describe messages, but `publish` treats each as a payload.
 //!
 //! A user may really want to store such lines, so envelopes that the queue accepts cause only a
-//! warning. If it refuses them, the command stops reading, because `consume` acknowledges every
-//! line that is read.
+//! warning. If it refuses all of them, the command stops reading, because `consume` acknowledges
+//! every line that is read.
 
 use serde_json::{Map, Value};
 
@@ -69,11 +69,15 @@ impl Detector {
 #[derive(Debug, Default)]
 pub(super) struct Guard {
     refused_in_a_row: u32,
+    /// Whether the queue has accepted an envelope. The refused ones are then ordinary invalid lines.
+    has_accepted_envelope: bool,
 }
 
 impl Guard {
-    pub(super) fn accepted(&mut self) {
+    /// Notes a line that the queue has accepted.
+    pub(super) fn accepted(&mut self, kind: Kind) {
         self.refused_in_a_row = 0;
+        self.has_accepted_envelope |= kind == Kind::Envelope;
     }
 
     /// Notes a line that the queue will never accept.
@@ -82,7 +86,7 @@ impl Guard {
     /// Fails if the command must stop. It continues if the input is a file or has ended, because
     /// reading the rest then acknowledges nothing.
     pub(super) fn refused(&mut self, line: u64, kind: Kind) -> Result<(), Failure> {
-        if kind == Kind::Payload {
+        if kind == Kind::Payload || self.has_accepted_envelope {
             return Ok(());
         }
         self.refused_in_a_row = self.refused_in_a_row.saturating_add(1);

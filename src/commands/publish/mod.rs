@@ -341,7 +341,7 @@ async fn report_attempts(
         match outcome {
             Ok(published) => {
                 tally.count(&published);
-                guard.accepted();
+                guard.accepted(kind);
                 if args.json {
                     if attempts.is_empty() || tally.published.is_multiple_of(RECEIPTS_PER_CHECK) {
                         stop_if_unread(line, &progress)?;
