@@ -1,6 +1,10 @@
 //! Each test makes a project with a real tool, and runs `init` and its commands. The project's own
 //! build, tests and packaging must pass afterwards.
 
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
 use super::terminal::{Terminal, lines_to_add};
 use crate::support::cli::contains_all;
 use crate::support::project::Project;
@@ -134,7 +138,13 @@ fn vitest_measures_the_handler_but_not_the_copied_library() {
 
     app.run("npx vitest run --coverage --coverage.reporter json-summary");
     let summary = project.read("app/coverage/coverage-summary.json");
-    assert!(summary.contains("billing.ts") && !summary.contains("queues/qwerq/"), "{summary}");
+    let summary: BTreeMap<String, Value> = serde_json::from_str(&summary).expect("it is JSON");
+
+    // Vitest lists the ignored files too, but with no lines.
+    let is_measured = |path: &str| {
+        summary.iter().any(|(file, counts)| file.contains(path) && counts["lines"]["total"] != 0)
+    };
+    assert!(is_measured("src/billing.ts") && !is_measured("queues/qwerq/"), "{summary:?}");
 }
 
 #[test]
@@ -149,7 +159,8 @@ fn ty_checks_the_project_but_not_the_copied_library() {
     let check = "../.tools/bin/ty check --python ../.tools";
     app.run(check);
 
-    let mistake = "from queues.shop.v1.order_pb2 import Order\n\nprint(Order().custmer)\n";
+    let mistake = "from queues.shop.v1.order_pb2 import Order\n\n\
+        def bill(order: Order) -> None:\n    print(order.custmer)\n";
     project.write("app/mistake.py", mistake);
     contains_all(&app.run(&format!("{check} --exit-zero")), &["custmer", "Found 1 diagnostic"]);
 }
