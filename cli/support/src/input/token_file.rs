@@ -64,7 +64,7 @@ pub fn read(path: &Path) -> Result<Secret, Failure> {
 /// empty token counts as none, because Compose passes an unset variable that way.
 ///
 /// An unusable file is no error here, since the broker may need no token. If it does, the error
-/// includes [`fallback_hint`].
+/// includes a hint that names the variable.
 pub fn given_or_fallback(given: Option<&Secret>) -> Option<Secret> {
     let given = given.map_or("", |token| text::token(token.expose()));
     if !given.is_empty() {

@@ -13,7 +13,7 @@ const PREFETCH_DEFAULT: u32 = 32;
 /// The broker's maximum prefetch.
 pub(crate) const PREFETCH_MAX: u32 = 65_536;
 
-/// Options for [`Client::consume`].
+/// Options for [`Client::consume`](crate::Client::consume).
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ConsumeOptions {
     /// The consumer group. If empty, a queue uses the `default` group and a stream is read without

@@ -62,7 +62,7 @@ impl Ctx {
 }
 
 /// A fan-in message, delivered after a set of parts has finished. Created by
-/// [`Queue::after_parts`].
+/// [`Queue::after_parts`](crate::Queue::after_parts).
 #[derive(Debug, Clone)]
 #[must_use = "nothing is published before `publish_parts`"]
 pub struct AfterParts {
@@ -117,7 +117,7 @@ impl AfterParts {
     }
 }
 
-/// The receipts of [`Queue::publish_parts`].
+/// The receipts of [`Queue::publish_parts`](crate::Queue::publish_parts).
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PublishedParts {
@@ -174,7 +174,8 @@ impl Client {
 }
 
 impl Publisher {
-    /// Prepares a fan-in message for this queue; see [`Queue::after_parts`].
+    /// Prepares a fan-in message for this queue; see
+    /// [`Queue::after_parts`](crate::Queue::after_parts).
     pub fn after_parts(
         &self,
         message: Message,
@@ -185,7 +186,7 @@ impl Publisher {
     }
 
     /// Publishes parts to this queue, and the message that follows them; see
-    /// [`Queue::publish_parts`].
+    /// [`Queue::publish_parts`](crate::Queue::publish_parts).
     ///
     /// ```no_run
     /// # async fn example(client: qwerq::Client) -> Result<(), qwerq::Error> {

@@ -9,7 +9,7 @@ impl<M: Payload> Queue<M> {
     /// Removes the delayed message with that delay key, and returns whether there was one.
     ///
     /// # Errors
-    /// See [`Client::cancel`].
+    /// See [`Client::cancel`](crate::Client::cancel).
     pub async fn cancel(&self, delay_key: &str) -> Result<bool, Error> {
         self.publisher().client().cancel(self.queue_name(), delay_key).await
     }
@@ -17,7 +17,7 @@ impl<M: Payload> Queue<M> {
     /// Removes the delayed message with that id, and returns whether there was one.
     ///
     /// # Errors
-    /// See [`Client::cancel`].
+    /// See [`Client::cancel`](crate::Client::cancel).
     pub async fn cancel_by_id(&self, id: MessageId) -> Result<bool, Error> {
         self.publisher().client().cancel_by_id(self.queue_name(), id).await
     }

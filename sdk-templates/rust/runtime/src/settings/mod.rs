@@ -14,7 +14,8 @@ use crate::transport::addresses::{self, Seeds};
 use crate::transport::dial::Dial;
 use crate::transport::tls::Tls;
 
-/// Configures and connects a [`Client`]. Created by [`Client::builder`].
+/// Configures and connects a [`Client`](crate::Client). Created by
+/// [`Client::builder`](crate::Client::builder).
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), qwerq::Error> {
@@ -70,7 +71,7 @@ pub struct Reconnect {
     /// The upper bound of all later delays. Defaults to 10 s.
     pub max: Duration,
     /// The number of consecutive failed attempts after which the client closes with
-    /// [`Error::Connect`]. Defaults to `None`, which retries forever.
+    /// [`Error::Connect`](crate::Error::Connect). Defaults to `None`, which retries forever.
     pub attempts: Option<u32>,
 }
 
@@ -158,7 +159,8 @@ impl ClientBuilder {
     }
 
     /// Stays connected to the first cluster node that answers instead of following it to the
-    /// leader. A follower only answers requests about the cluster; see [`Client::cluster_status`].
+    /// leader. A follower only answers requests about the cluster; see
+    /// [`Client::cluster_status`](crate::Client::cluster_status).
     #[must_use]
     pub fn any_node(mut self) -> ClientBuilder {
         self.any_node = true;
@@ -251,9 +253,9 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets how long [`Client::close`] waits for deliveries and calls that are still being
-    /// processed. Defaults to 25 s, a little less than container engines and Kubernetes wait before
-    /// they kill a process.
+    /// Sets how long [`Client::close`](crate::Client::close) waits for deliveries and calls that
+    /// are still being processed. Defaults to 25 s, a little less than container engines and
+    /// Kubernetes wait before they kill a process.
     #[must_use]
     pub fn grace(mut self, grace: Duration) -> ClientBuilder {
         self.grace = grace.min(YEAR);

@@ -1,6 +1,6 @@
 //! Whether a client has a connection.
 
-/// The state of a client's connection. See [`Client::state`].
+/// The state of a client's connection. See [`Client::state`](crate::Client::state).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum ConnectionState {
