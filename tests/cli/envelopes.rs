@@ -81,7 +81,8 @@ fn consume_piped_into_publish_leaves_the_backlog_in_its_queue() {
 fn invalid_envelopes_do_not_stop_an_archive_that_has_accepted_one() {
     let broker = start();
     let invalid = format!("{}\n", ENVELOPE.replace("{}", "7")).repeat(10);
-    // The input must exceed the read-ahead and the pipe's buffer, or it has ended too early to stop.
+    // `publish` never stops once its input has ended. These lines keep the pipe open until it has
+    // seen the invalid ones.
     let valid = format!("{ENVELOPE}\n").repeat(5_000);
     with_stdin(&broker, &words("publish archive"), &format!("{ENVELOPE}\n{invalid}{valid}"));
     assert_eq!(depth(&broker, "archive"), 5_001);

@@ -34,7 +34,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The state of a handover, on the broker that leaves or on the next one.
 #[derive(Debug, Default)]
 pub(super) struct Handover {
-    /// The number of [`HandoverGuard`]s. A shutdown may begin during a transfer.
+    /// The number of live [`HandoverGuard`]s: two if a shutdown begins during a leadership transfer.
     guards: usize,
     /// Whether the broker has sent GOAWAY.
     is_draining: bool,

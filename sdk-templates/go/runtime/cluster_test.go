@@ -576,7 +576,7 @@ func TestACallThatBeginsDuringAHandoverIsNotLost(t *testing.T) {
 	}
 }
 
-// answerCalls gives every call the same answer, until the client is gone.
+// answerCalls replies to every CALL frame with answer, until the client closes the connection.
 func (p *peer) answerCalls(op opcode, answer any) {
 	defer p.conn.Close()
 	for {

@@ -74,7 +74,7 @@ pub(super) struct Guard {
 }
 
 impl Guard {
-    /// Notes a line that the queue has accepted.
+    /// Notes an accepted line. Once that is an envelope, no later refusal stops the command.
     pub(super) fn accepted(&mut self, kind: Kind) {
         self.refused_in_a_row = 0;
         self.has_accepted_envelope |= kind == Kind::Envelope;

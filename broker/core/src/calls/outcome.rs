@@ -61,7 +61,7 @@ pub enum NotTaken {
     /// The queue has no responders.
     #[error("it has no responders")]
     NoResponders,
-    /// All responders are busy and the line is full.
+    /// All responders are busy, and the queue has reached its limit of waiting calls or bytes.
     #[error("its responders are busy, and {calls} calls with {bytes} bytes are already waiting")]
     LineFull {
         /// The number of waiting calls.
