@@ -188,6 +188,21 @@ groups:
             The certificate for {{ $labels.peers }} on {{ $labels.instance }}
             {{ if gt $value 0.0 }}expires in {{ $value | humanizeDuration }}{{ else }}has expired{{ end }}.
             Replace its files; the broker reloads them automatically.
+      - alert: QwerqIntermediateExpiring
+        expr: >-
+          qwerq_tls_chain_expiry_timestamp_seconds - time() < 14 * 86400
+          and qwerq_tls_chain_expiry_timestamp_seconds < qwerq_tls_certificate_expiry_timestamp_seconds
+          unless qwerq_tls_chain_expiry_timestamp_seconds - time()
+          > (qwerq_tls_certificate_expiry_timestamp_seconds - qwerq_tls_certificate_start_timestamp_seconds) / 4
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "An intermediate certificate of QWER-Q expires"
+          description: >-
+            An intermediate of the certificate for {{ $labels.peers }} on {{ $labels.instance }}
+            {{ if gt $value 0.0 }}expires in {{ $value | humanizeDuration }}{{ else }}has expired{{ end }}.
+            Put the CA's current intermediate into the certificate file, or renew the certificate.
       - alert: QwerqPublishSlow
         expr: >-
           histogram_quantile(0.99, sum by (instance, le) (rate(qwerq_publish_seconds_bucket[5m]))) > 0.1

@@ -317,6 +317,30 @@ tests:
               summary: "A certificate of QWER-Q expires"
               description: "The certificate for nodes on old has expired. Replace its files; the broker reloads them automatically."
 
+  - name: an intermediate that expires soon; not if the certificate ends first, or is renewed daily
+    interval: 1m
+    input_series:
+      - { series: 'qwerq_tls_chain_expiry_timestamp_seconds{instance="b", peers="clients"}', values: "433200x30" }
+      - { series: 'qwerq_tls_certificate_expiry_timestamp_seconds{instance="b", peers="clients"}', values: "26000000x30" }
+      - { series: 'qwerq_tls_certificate_start_timestamp_seconds{instance="b", peers="clients"}', values: "-5000000x30" }
+      - { series: 'qwerq_tls_chain_expiry_timestamp_seconds{instance="later", peers="clients"}', values: "2000000x30" }
+      - { series: 'qwerq_tls_certificate_expiry_timestamp_seconds{instance="later", peers="clients"}', values: "26000000x30" }
+      - { series: 'qwerq_tls_certificate_start_timestamp_seconds{instance="later", peers="clients"}', values: "-5000000x30" }
+      - { series: 'qwerq_tls_chain_expiry_timestamp_seconds{instance="leaf", peers="clients"}', values: "433200x30" }
+      - { series: 'qwerq_tls_certificate_expiry_timestamp_seconds{instance="leaf", peers="clients"}', values: "433200x30" }
+      - { series: 'qwerq_tls_certificate_start_timestamp_seconds{instance="leaf", peers="clients"}', values: "-5000000x30" }
+      - { series: 'qwerq_tls_chain_expiry_timestamp_seconds{instance="daily", peers="clients"}', values: "43200x30" }
+      - { series: 'qwerq_tls_certificate_expiry_timestamp_seconds{instance="daily", peers="clients"}', values: "80000x30" }
+      - { series: 'qwerq_tls_certificate_start_timestamp_seconds{instance="daily", peers="clients"}', values: "-6400x30" }
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: QwerqIntermediateExpiring
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: b, peers: clients }
+            exp_annotations:
+              summary: "An intermediate certificate of QWER-Q expires"
+              description: "An intermediate of the certificate for clients on b expires in 5d 0h 0m 0s. Put the CA's current intermediate into the certificate file, or renew the certificate."
+
   - name: clients that are told to come back later
     interval: 1m
     input_series:

@@ -197,6 +197,48 @@ fn new_connections_get_a_renewed_certificate_and_a_bad_one_changes_nothing() {
 }
 
 #[test]
+fn status_and_metrics_report_an_expired_intermediate_until_it_is_replaced() {
+    let [root_key, issuer_key, key] = [(); 3].map(|()| rcgen::KeyPair::generate().expect("a key"));
+    let params = |name: &str, until| {
+        let mut params = rcgen::CertificateParams::new([name.to_owned()]).expect("a name");
+        params.distinguished_name.push(rcgen::DnType::CommonName, name);
+        params.not_after = rcgen::date_time_ymd(until, 1, 1);
+        params
+    };
+    let root = rcgen::Issuer::new(params("root", 2120), &root_key);
+    let issuer = rcgen::Issuer::new(params("issuer", 2120), &issuer_key);
+    let intermediate =
+        |until| params("issuer", until).signed_by(&issuer_key, &root).expect("signed").pem();
+    let leaf = params("localhost", 2100).signed_by(&key, &issuer).expect("signed").pem();
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let path = folder.path().join("fullchain.pem");
+    let chain = leaf + &intermediate(2021) + &key.serialize_pem();
+    fs::write(&path, &chain).expect("a written file");
+
+    let broker = Broker::start(&["--tls-cert", path.to_str().expect("ASCII"), "--tls", "optional"]);
+    let status = || stdout(&broker.run(&["status"]));
+    let metrics = || ask(broker.http, "GET", "/metrics", &[], b"").text().to_owned();
+    contains_all(
+        &status(),
+        &[
+            "An intermediate of the broker's certificate for clients expired",
+            "certificate: expired",
+        ],
+    );
+    contains_all(
+        &metrics(),
+        &[
+            "qwerq_tls_chain_expiry_timestamp_seconds{peers=\"clients\"} 1609459200",
+            "qwerq_tls_certificate_expiry_timestamp_seconds{peers=\"clients\"} 4102444800",
+        ],
+    );
+
+    fs::write(&path, chain + &intermediate(2120)).expect("a written file");
+    until("the replacement ends the problem", || !status().contains("intermediate"));
+    contains_all(&metrics(), &["chain_expiry_timestamp_seconds{peers=\"clients\"} 4102444800"]);
+}
+
+#[test]
 fn invalid_certificate_or_key_files_are_refused_at_startup() {
     let certificates = Certificates::new();
     let others = Certificates::new();

@@ -134,6 +134,8 @@ pub struct Metrics {
     pub tls_valid_until: [Gauge; 2],
     /// When they became valid, likewise.
     pub tls_valid_from: [Gauge; 2],
+    /// When they or one of their intermediates expire, whichever is first.
+    pub tls_chain_valid_until: [Gauge; 2],
     /// Entries in each journal batch; its count is the number of batches.
     pub journal_batch_entries: Histogram,
     /// Bytes of each journal batch.
@@ -205,6 +207,7 @@ impl Default for Metrics {
             tls_reloads_failed: Counter::default(),
             tls_valid_until: Default::default(),
             tls_valid_from: Default::default(),
+            tls_chain_valid_until: Default::default(),
             denials: Denials::default(),
             publish_us: Histogram::new(PUBLISH_US),
             deliver_ms: Histogram::new(DELIVER_MS),

@@ -11,7 +11,7 @@ use qwerq_proto::{ErrorCode, Opcode, excerpt, name, wire};
 
 use super::Shared;
 use crate::cluster::{Cluster, Role};
-use crate::metrics::{GroupsOf, QueueStats, Stats, now_ms};
+use crate::metrics::{Gauge, GroupsOf, QueueStats, Stats, now_ms};
 use crate::problems::{self, Alert, Checked, Finding, Skipped, Surroundings};
 use crate::session::{Caller, action_of};
 use crate::shard::queue_not_found;
@@ -273,8 +273,9 @@ impl Shared {
         notes.truncate(limit);
         hide_causes(caller, &mut notes);
 
-        let certificates =
-            self.metrics.tls_valid_until.iter().map(|until| until.get().saturating_mul(1_000));
+        let earliest_ms = |times: &[Gauge]| {
+            times.iter().map(|time| time.get().saturating_mul(1_000)).filter(|ms| *ms > 0).min()
+        };
         Ok(wire::StatusResponse {
             troubles: described,
             notes,
@@ -291,7 +292,8 @@ impl Shared {
                 .as_ref()
                 .map(problems::cluster_text)
                 .unwrap_or_default(),
-            certificate_until_ms: certificates.filter(|until| *until > 0).min(),
+            certificate_until_ms: earliest_ms(&self.metrics.tls_valid_until),
+            chain_until_ms: earliest_ms(&self.metrics.tls_chain_valid_until),
             data_format: stats.data_format.into(),
             oldest_release: qwerq_core::Format(stats.data_format).oldest_release().to_owned(),
             last_backup_ms: Some(stats.last_backup_ms).filter(|at| *at > 0),

@@ -34,6 +34,8 @@ pub(crate) fn of_broker(
             metrics.tls_valid_until[at].get().saturating_mul(1_000),
         );
         problems.extend(certificate_problem(peers, valid, stats.at_ms));
+        let chain_until = metrics.tls_chain_valid_until[at].get().saturating_mul(1_000);
+        problems.extend(intermediate_problem(peers, valid, chain_until, stats.at_ms));
     }
     problems.sort_by_key(|problem| problem.severity != "bad");
     problems
@@ -203,22 +205,54 @@ fn eviction_problem(stats: &Stats) -> Option<wire::Trouble> {
 }
 
 fn certificate_problem(peers: &str, (from, until): (u64, u64), now: u64) -> Option<wire::Trouble> {
-    let since = until.saturating_sub(CERTIFICATE_NOTICE_MS.min(until.saturating_sub(from) / 4));
+    let severity = if until < now + DAY_MS { "bad" } else { "warn" };
+    let subject = format!("The broker's certificate for {peers}");
+    let mut report = expiry_report(&subject, severity, until.saturating_sub(from), until, now)?;
+    report.text("Replace its files; the broker reloads them automatically.");
+    Some(report.remedy(remedy::help("cert", "How to make a certificate")).finish())
+}
+
+/// Reports an intermediate that expires before the certificate. It is only a warning, because the
+/// clients may trust that intermediate itself, or have a newer copy.
+fn intermediate_problem(
+    peers: &str,
+    (from, until): (u64, u64),
+    chain_until: u64,
+    now: u64,
+) -> Option<wire::Trouble> {
+    if chain_until >= until {
+        return None;
+    }
+    // The certificate's lifetime decides the notice, because a renewal also replaces the chain.
+    let subject = format!("An intermediate of the broker's certificate for {peers}");
+    let mut report = expiry_report(&subject, "warn", until.saturating_sub(from), chain_until, now)?;
+    report.text(
+        "Clients refuse an expired chain. Put the CA's current intermediate into the certificate \
+         file, or renew the certificate; the broker reloads the file automatically.",
+    );
+    Some(report.detail("intermediate", true).finish())
+}
+
+/// Begins the report of an expiry at `until`, or returns `None` if it is too early for one.
+fn expiry_report(
+    subject: &str,
+    severity: &str,
+    lifetime_ms: u64,
+    until: u64,
+    now: u64,
+) -> Option<Report> {
+    let since = until.saturating_sub(CERTIFICATE_NOTICE_MS.min(lifetime_ms / 4));
     if until == 0 || now < since {
         return None;
     }
-    let mut report =
-        Report::new("certificate-expires", if until < now + DAY_MS { "bad" } else { "warn" });
-    report.text(format!("The broker's certificate for {peers} "));
+    let mut report = Report::new("certificate-expires", severity);
+    report.text(format!("{subject} "));
     match until.checked_sub(now) {
         Some(left) => report.text("expires in ").highlight(age(left)).since(since),
         None => report.text("expired ").highlight(age(now - until)).text(" ago").since(until),
     };
-    report
-        .end_title(". ")
-        .text("Replace its files; the broker reloads them automatically.")
-        .detail("valid_until_ms", until);
-    Some(report.remedy(remedy::help("cert", "How to make a certificate")).finish())
+    report.end_title(". ").detail("valid_until_ms", until);
+    Some(report)
 }
 
 #[cfg(test)]
@@ -252,6 +286,19 @@ mod tests {
             sentence(&expired)
                 .starts_with("The broker's certificate for nodes expired 3 days ago.")
         );
+    }
+
+    #[test]
+    fn an_intermediate_is_a_warning_if_it_expires_soon_and_before_the_certificate() {
+        let valid = (DAY_MS, 366 * DAY_MS);
+        for (chain_until_day, today, severity) in
+            [(100, 85, None), (100, 87, Some("warn")), (100, 101, Some("warn")), (366, 365, None)]
+        {
+            let problem =
+                intermediate_problem("clients", valid, chain_until_day * DAY_MS, today * DAY_MS);
+            assert_eq!(problem.as_ref().map(|problem| &*problem.severity), severity, "day {today}");
+        }
+        assert_eq!(intermediate_problem("clients", (0, 0), 0, DAY_MS), None);
     }
 
     #[test]

@@ -239,18 +239,16 @@ impl Tls {
         let credentials = self.credentials.load();
         let file = self.config.certificate.display();
         let identity = &credentials.identity;
-        let valid_until = identity
-            .facts
-            .as_ref()
-            .and_then(|facts| facts.not_after.duration_since(UNIX_EPOCH).ok());
-        self.metrics.tls_valid_until[self.peers as usize]
-            .set(valid_until.map_or(0, |until| until.as_secs()));
-        let valid_from = identity
-            .facts
-            .as_ref()
-            .and_then(|facts| facts.not_before.duration_since(UNIX_EPOCH).ok());
-        self.metrics.tls_valid_from[self.peers as usize]
-            .set(valid_from.map_or(0, |from| from.as_secs()));
+        let facts = identity.facts.as_ref();
+        for (gauges, time) in [
+            (&self.metrics.tls_valid_from, facts.map(|facts| facts.not_before)),
+            (&self.metrics.tls_valid_until, facts.map(|facts| facts.not_after)),
+            (&self.metrics.tls_chain_valid_until, identity.chain_expiry()),
+        ] {
+            let since_epoch = time.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+            gauges[self.peers as usize].set(since_epoch.map_or(0, |time| time.as_secs()));
+        }
+
         tracing::info!(
             %file,
             valid_until = identity.valid_until(),

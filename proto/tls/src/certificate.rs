@@ -28,9 +28,13 @@ pub struct Facts {
     /// The DER-encoded distinguished names of the subject and issuer.
     subject_der: Vec<u8>,
     issuer_der: Vec<u8>,
+    /// The identifiers of the subject's and the issuer's key, if the certificate has them.
+    subject_key_id: Option<Vec<u8>>,
+    issuer_key_id: Option<Vec<u8>>,
 }
 
 const SEQUENCE: u8 = 0x30;
+const OCTET_STRING: u8 = 0x04;
 const UTC_TIME: u8 = 0x17;
 const GENERALIZED_TIME: u8 = 0x18;
 /// The version, which certificates of version 1 leave out.
@@ -41,6 +45,11 @@ const COMMON_NAME: &[u8] = &[0x06, 0x03, 0x55, 0x04, 0x03];
 const ORGANISATION: &[u8] = &[0x06, 0x03, 0x55, 0x04, 0x0a];
 /// 2.5.29.17, with its tag and length.
 const ALTERNATIVE_NAMES: &[u8] = &[0x06, 0x03, 0x55, 0x1d, 0x11];
+/// 2.5.29.14 and 2.5.29.35, likewise.
+const SUBJECT_KEY_ID: &[u8] = &[0x06, 0x03, 0x55, 0x1d, 0x0e];
+const AUTHORITY_KEY_ID: &[u8] = &[0x06, 0x03, 0x55, 0x1d, 0x23];
+/// The first field of the authority key identifier.
+const KEY_IDENTIFIER: u8 = 0x80;
 
 /// Names are truncated to this many characters.
 const NAME_CHARS_MAX: usize = 100;
@@ -63,23 +72,36 @@ impl Facts {
         let subject = value(&mut fields, SEQUENCE)?;
         let extensions =
             std::iter::from_fn(|| next(&mut fields)).find(|(tag, _)| *tag == EXTENSIONS);
-        let mut extensions =
+        let extensions =
             extensions.and_then(|(_, mut list)| value(&mut list, SEQUENCE)).unwrap_or_default();
+        let subject_key_id = extension(extensions, SUBJECT_KEY_ID)
+            .and_then(|mut content| value(&mut content, OCTET_STRING));
+        let issuer_key_id = extension(extensions, AUTHORITY_KEY_ID)
+            .and_then(|mut content| value(&mut value(&mut content, SEQUENCE)?, KEY_IDENTIFIER));
         Some(Facts {
             subject: name(subject),
             issuer: name(issuer),
             not_before: time(&mut validity)?,
             not_after: time(&mut validity)?,
-            has_names: std::iter::from_fn(|| value(&mut extensions, SEQUENCE))
-                .any(|one| one.starts_with(ALTERNATIVE_NAMES)),
+            has_names: extension(extensions, ALTERNATIVE_NAMES).is_some(),
             subject_der: subject.to_vec(),
             issuer_der: issuer.to_vec(),
+            subject_key_id: subject_key_id.map(<[u8]>::to_vec),
+            issuer_key_id: issuer_key_id.map(<[u8]>::to_vec),
         })
     }
 
     /// Whether this certificate's issuer is the subject of `other`. Does not verify the signature.
     pub(crate) fn is_issued_by(&self, other: &Facts) -> bool {
         self.issuer_der == other.subject_der
+    }
+
+    /// Like [`Facts::is_issued_by`], but false for a CA that has the issuer's name and another key.
+    pub(crate) fn is_issued_by_key_of(&self, other: &Facts) -> bool {
+        match (&self.issuer_key_id, &other.subject_key_id) {
+            (Some(wanted), Some(found)) if wanted != found => false,
+            _ => self.is_issued_by(other),
+        }
     }
 
     /// Whether the issuer and the subject are the same.
@@ -136,6 +158,16 @@ fn next<'a>(input: &mut &'a [u8]) -> Option<(u8, &'a [u8])> {
 /// Returns the value of the next element if it has the expected tag.
 fn value<'a>(input: &mut &'a [u8], expected: u8) -> Option<&'a [u8]> {
     next(input).filter(|(tag, _)| *tag == expected).map(|(_, value)| value)
+}
+
+/// Returns the content of the extension with the given object identifier.
+fn extension<'a>(mut extensions: &'a [u8], identifier: &[u8]) -> Option<&'a [u8]> {
+    let mut fields = std::iter::from_fn(|| value(&mut extensions, SEQUENCE))
+        .find_map(|extension| extension.strip_prefix(identifier))?;
+    // The flag `critical` may come before the content.
+    let (_, content) =
+        std::iter::from_fn(|| next(&mut fields)).find(|(tag, _)| *tag == OCTET_STRING)?;
+    Some(content)
 }
 
 /// Returns the common name, or else the organisation, of a distinguished name.

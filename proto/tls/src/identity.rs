@@ -14,7 +14,7 @@ use crate::certificate::{Facts, day};
 use crate::file::{self, FileError};
 use crate::provider;
 use crate::refusal::flaw;
-use crate::validity::Lapse;
+use crate::validity::{Lapse, chain_expiry};
 
 /// A certificate chain and its matching private key.
 #[derive(Debug)]
@@ -112,6 +112,14 @@ impl Identity {
     #[must_use]
     pub fn valid_until(&self) -> Option<String> {
         self.facts.as_ref().map(|facts| day(facts.not_after))
+    }
+
+    /// Returns when the certificate or one of its intermediates expires, whichever is first. An
+    /// intermediate does not count if the file also contains its replacement.
+    #[must_use]
+    pub fn chain_expiry(&self) -> Option<SystemTime> {
+        let others = self.chain[1..].iter().filter_map(Facts::of).collect();
+        Some(chain_expiry(self.facts.as_ref()?, others, SystemTime::now()))
     }
 
     /// Returns a [`Lapse`] if the certificate or an intermediate has expired or is not yet valid.

@@ -1,4 +1,4 @@
-//! Finds the certificate in a chain that has expired or is not yet valid.
+//! Finds the certificate in a chain that has expired, is not yet valid, or will expire first.
 //!
 //! Only dates are checked here. See `trust.rs` for verification.
 
@@ -48,7 +48,7 @@ impl Lapse {
             .collect();
         loop {
             let issuers =
-                others.iter().enumerate().filter(|(_, issuer)| signed.is_issued_by(issuer));
+                others.iter().enumerate().filter(|(_, issuer)| signed.is_issued_by_key_of(issuer));
             let (at, _) = issuers.min_by_key(|(_, issuer)| lapse(issuer, None).is_some())?;
             signed = others.swap_remove(at);
             let name = signed.subject.clone().unwrap_or_else(|| "without a name".to_owned());
@@ -80,6 +80,39 @@ impl Lapse {
             }
         }
     }
+}
+
+/// Returns the first expiry of `leaf` and the intermediates that lead from it to a root.
+///
+/// `others` is the rest of the file. Roots do not count, because clients have their own copy.
+/// Neither do unrelated certificates, or those that have a replacement in the file.
+pub(crate) fn chain_expiry(leaf: &Facts, mut others: Vec<Facts>, now: SystemTime) -> SystemTime {
+    others.sort_by_key(|facts| facts.not_before);
+    let mut expiry = leaf.not_after;
+    let mut signed = leaf.clone();
+    while let Some(at) = longest_lived_issuer(&signed, &others, now) {
+        signed = others.remove(at);
+        if signed.is_self_signed() {
+            break;
+        }
+        expiry = expiry.min(signed.not_after);
+    }
+    expiry
+}
+
+/// Returns the index of the issuer of `signed` that expires last. A replacement that is not valid
+/// yet counts if it begins in time. `candidates` must be sorted by their start.
+fn longest_lived_issuer(signed: &Facts, candidates: &[Facts], now: SystemTime) -> Option<usize> {
+    let mut best: Option<(usize, SystemTime)> = None;
+    for (at, issuer) in candidates.iter().enumerate() {
+        let is_better = best.is_none_or(|(_, until)| {
+            issuer.not_after > until && issuer.not_before <= until.max(now)
+        });
+        if is_better && signed.is_issued_by_key_of(issuer) {
+            best = Some((at, issuer.not_after));
+        }
+    }
+    best.map(|(at, _)| at)
 }
 
 impl fmt::Display for Lapse {

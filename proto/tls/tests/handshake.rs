@@ -326,3 +326,61 @@ fn a_refusal_names_what_is_wrong_with_the_chain_or_the_names() {
         assert!(refused.contains(said), "{refused}");
     }
 }
+
+#[test]
+fn a_chain_expires_with_the_first_intermediate_that_has_no_replacement() {
+    let certificates = Certificates::new();
+    let root = &certificates.authority;
+    let [key, between_key, upper_key, other_key] = [(); 4].map(|()| KeyPair::generate().unwrap());
+    let authority = |name: &str, [from, until]: [i32; 2]| {
+        let mut params = params(name, until);
+        params.not_before = date_time_ymd(from, 1, 1);
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        params.use_authority_key_identifier_extension = true;
+        params
+    };
+    let upper_issuer = rcgen::Issuer::new(authority("Upper", [2020, 2120]), &upper_key);
+    let between_issuer = rcgen::Issuer::new(authority("Between", [2020, 2120]), &between_key);
+    let upper = |years| authority("Upper", years).signed_by(&upper_key, root).unwrap().pem();
+    let between =
+        |years, key| authority("Between", years).signed_by(key, &upper_issuer).unwrap().pem();
+    let upper_as_root = |years| authority("Upper", years).self_signed(&upper_key).unwrap().pem();
+    let mut leaf = params("The Broker", 2110);
+    leaf.use_authority_key_identifier_extension = true;
+    let leaf = leaf.signed_by(&key, &between_issuer).unwrap().pem() + &key.serialize_pem();
+
+    let short = between([2020, 2100], &between_key);
+    let long = between([2020, 2120], &between_key);
+    let expired = between([2020, 2021], &between_key);
+    for (case, others, year) in [
+        ("no intermediate", vec![], 2110),
+        ("one that outlives the leaf", vec![&long], 2110),
+        ("one that ends first", vec![&short], 2100),
+        ("an expired one", vec![&expired], 2021),
+        ("an expired one before its replacement", vec![&expired, &long], 2110),
+        ("an expiring one after its replacement", vec![&long, &short], 2110),
+        (
+            "a replacement that begins in time",
+            vec![&between([2099, 2120], &between_key), &short],
+            2110,
+        ),
+        (
+            "a replacement that begins too late",
+            vec![&short, &between([2101, 2120], &between_key)],
+            2100,
+        ),
+        ("the same name with another key", vec![&short, &between([2020, 2120], &other_key)], 2100),
+        ("the second one ends first", vec![&upper([2020, 2090]), &short], 2090),
+        ("an unrelated one", vec![&upper([2020, 2021])], 2110),
+        ("an expired root", vec![&long, &upper_as_root([2020, 2021])], 2110),
+        (
+            "a cross-signed root",
+            vec![&long, &upper([2020, 2021]), &upper_as_root([2020, 2120])],
+            2110,
+        ),
+    ] {
+        let file = others.into_iter().fold(leaf.clone(), |file, pem: &String| file + pem);
+        let expiry = certificates.identity(&file).chain_expiry();
+        assert_eq!(expiry, Some(date_time_ymd(year, 2, 3).into()), "{case}");
+    }
+}

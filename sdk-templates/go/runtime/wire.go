@@ -1108,6 +1108,7 @@ type wireStatusResponse struct {
 	MemoryUsedBytes    uint64             `wire:"13,memory_used_bytes"`
 	MemoryQueues       []*wireQueueMemory `wire:"14,memory_queues"`
 	Notes              []*wireTrouble     `wire:"15,notes"`
+	ChainUntilMS       *uint64            `wire:"16,chain_until_ms"`
 }
 
 type wireQueueMemory struct {

@@ -306,20 +306,29 @@ fn clients(page: &mut Page, metrics: &Metrics, stats: &Stats) {
 }
 
 fn tls(page: &mut Page, metrics: &Metrics) {
-    const EXPIRY: &str = "qwerq_tls_certificate_expiry_timestamp_seconds";
-    page.family(EXPIRY, "gauge", "Certificate expiry time, by type of peer.");
-    for (peers, valid_until) in ["clients", "nodes"].into_iter().zip(&metrics.tls_valid_until) {
-        // Without a certificate, export no sample, so that no expiry alert fires.
-        if let valid_until @ 1.. = valid_until.get() {
-            page.sample(EXPIRY, &[("peers", peers)], valid_until);
-        }
-    }
-
-    const START: &str = "qwerq_tls_certificate_start_timestamp_seconds";
-    page.family(START, "gauge", "Time from which the certificate is valid, by type of peer.");
-    for (peers, valid_from) in ["clients", "nodes"].into_iter().zip(&metrics.tls_valid_from) {
-        if let valid_from @ 1.. = valid_from.get() {
-            page.sample(START, &[("peers", peers)], valid_from);
+    for (name, help, times) in [
+        (
+            "qwerq_tls_certificate_expiry_timestamp_seconds",
+            "Certificate expiry time, by type of peer.",
+            &metrics.tls_valid_until,
+        ),
+        (
+            "qwerq_tls_certificate_start_timestamp_seconds",
+            "Time from which the certificate is valid, by type of peer.",
+            &metrics.tls_valid_from,
+        ),
+        (
+            "qwerq_tls_chain_expiry_timestamp_seconds",
+            "First expiry time of the certificate and its intermediates, by type of peer.",
+            &metrics.tls_chain_valid_until,
+        ),
+    ] {
+        page.family(name, "gauge", help);
+        for (peers, time) in ["clients", "nodes"].into_iter().zip(times) {
+            // Without a certificate, export no sample, so that no expiry alert fires.
+            if let seconds @ 1.. = time.get() {
+                page.sample(name, &[("peers", peers)], seconds);
+            }
         }
     }
 
