@@ -29,6 +29,8 @@ mod python_types;
 mod python_web;
 // Rust: the manual's recipe that starts the real broker.
 mod real_broker;
+// A typed call to one replica, in each language.
+mod replicas;
 // TypeScript and Python: status, progress, results, unique keys and parts.
 mod results;
 // Rust and Go: job routers.

@@ -167,6 +167,7 @@ fn the_code_of_the_rust_clients_tests_is_current() {
         "sdk-templates/rust/runtime/tests/ledger",
         "sdk-templates/rust/runtime/tests/photos",
         "tests/clients/contract_break/new",
+        "tests/clients/replicas",
     ] {
         let check = (!bless()).then_some("--check");
         let done = Command::new(binary())

@@ -170,7 +170,7 @@ fn client(service: &ItemTrait, name: &str, rpcs: &[Rpc]) -> TokenStream {
             pub async fn #name(&self, __request: #request) -> ::core::result::Result<#reply, ::qwerq::Error> {
                 const CONTRACT: ::qwerq::ContractInfo = #info;
                 ::qwerq::__private::require_whole(<#request as ::qwerq::MessageType>::omitted_field(&__request))?;
-                ::qwerq::Service::<#request, #reply>::of(&self.client, CONTRACT, #reply_type).with_headers(&self.headers).call_within(self.timeout, &__request).await
+                self.queues.apply(::qwerq::Service::<#request, #reply>::of(&self.client, CONTRACT, #reply_type)).with_headers(&self.headers).call_within(self.timeout, &__request).await
             }
         }
     });
@@ -186,6 +186,7 @@ fn client(service: &ItemTrait, name: &str, rpcs: &[Rpc]) -> TokenStream {
             }
         }
     });
+    let queues = rpcs.iter().map(|rpc| rpc.method.queue(name));
     let doc = format!("A client for the `{name}` service. Cheap to clone.");
     quote! {
         #(#cfgs)*
@@ -196,6 +197,21 @@ fn client(service: &ItemTrait, name: &str, rpcs: &[Rpc]) -> TokenStream {
             client: ::qwerq::Client,
             timeout: ::core::time::Duration,
             headers: ::qwerq::Headers,
+            queues: ::qwerq::__private::MethodQueues,
+        }
+
+        #(#cfgs)*
+        #[automatically_derived]
+        impl ::qwerq::named_calls::NamedClient for #client {
+            const __QUEUES: &'static [&'static str] = &[#(#queues),*];
+
+            fn __client(&self) -> &::qwerq::Client {
+                &self.client
+            }
+
+            fn __method_queues(&mut self) -> &mut ::qwerq::__private::MethodQueues {
+                &mut self.queues
+            }
         }
 
         // The headers are left out, because they may be credentials.
@@ -213,7 +229,7 @@ fn client(service: &ItemTrait, name: &str, rpcs: &[Rpc]) -> TokenStream {
             /// Creates a service client that uses `client`. Calls time out after 30 seconds.
             #[must_use]
             pub fn new(__client: &::qwerq::Client) -> Self {
-                Self { client: ::core::clone::Clone::clone(__client), timeout: ::core::time::Duration::from_secs(30), headers: ::qwerq::Headers::new() }
+                Self { client: ::core::clone::Clone::clone(__client), timeout: ::core::time::Duration::from_secs(30), headers: ::qwerq::Headers::new(), queues: ::core::default::Default::default() }
             }
 
             /// Returns a copy of this client whose calls time out after `timeout`.

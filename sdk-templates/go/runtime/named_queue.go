@@ -37,6 +37,13 @@ func (q *SubsetResultQueue[M, R, S]) Named(name string) *SubsetResultQueue[M, R,
 	return handle
 }
 
+// Named returns a handle with the same contract that calls and serves the queue called name, for
+// example to call one replica. It does not contact the broker; create the queue first with
+// [Service.CreateNamed].
+func (s *Service[Req, Rep]) Named(name string) *Service[Req, Rep] {
+	return NewService[Req, Rep](s.client, s.contract.named(name))
+}
+
 func (k *Contract) named(name string) *Contract {
 	renamed := *k
 	renamed.Queue = name
@@ -50,9 +57,19 @@ func (k *Contract) named(name string) *Contract {
 // contract version, or fails with [ErrSchemaIncompatible]. If it has another mode, the error is
 // [ErrQueueExists].
 func (q *Queue[M]) CreateNamed(ctx context.Context, name string) error {
-	c := q.client
+	return q.client.createNamed(ctx, q.Name(), name)
+}
+
+// CreateNamed creates the queue called name with the options and the contract that s has on the
+// broker, which then validates its requests and replies. It is safe to call at every startup. See
+// [Queue.CreateNamed] for the errors.
+func (s *Service[Req, Rep]) CreateNamed(ctx context.Context, name string) error {
+	return s.client.createNamed(ctx, s.Name(), name)
+}
+
+func (c *Client) createNamed(ctx context.Context, declared, name string) error {
 	var info wireQueueInfo
-	if err := c.request(ctx, opQueueInfo, &wireQueueName{Name: q.Name()}, opQueueInfoResponse, &info, true); err != nil {
+	if err := c.request(ctx, opQueueInfo, &wireQueueName{Name: declared}, opQueueInfoResponse, &info, true); err != nil {
 		return err
 	}
 
@@ -69,7 +86,7 @@ func (q *Queue[M]) CreateNamed(ctx context.Context, name string) error {
 		return err
 	}
 
-	err = c.copyContract(ctx, q.Name(), name)
+	err = c.copyContract(ctx, declared, name)
 	if errors.Is(err, ErrSchemaNotFound) {
 		// The copy of a queue without a contract has none either.
 		return nil

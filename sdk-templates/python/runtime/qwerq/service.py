@@ -12,6 +12,7 @@ from .delivery import raw
 from .durations import Duration, milliseconds, seconds
 from .errors import DecodeError, UnavailableError, from_wire
 from .hooks import run_around
+from .named_queue import create_named
 from .outbox_row import headers_fit
 from .queue import payload_of
 from .report import warn_once
@@ -67,6 +68,22 @@ class Service(Generic[I, O]):
             self.name, self._fingerprint, self._types = queue, b"", ("message", "message")
             self._encode = (payload_of, payload_of)
             self._decode = (raw, raw)
+
+    def named(self, name: str) -> Service[I, O]:
+        """Returns a handle with the same contract that calls and serves the queue called `name`.
+
+        Use it to call one replica. This does not contact the broker; see `create_named`.
+        """
+        return Service(self._client, name if self._contract is None else self._contract.named(name))
+
+    @watched
+    async def create_named(self, name: str) -> None:
+        """Creates queue `name` with the options and the contract of this method on the broker.
+
+        The broker then validates its requests and replies. It is safe to call this at every
+        startup. See `Queue.create_named` for the errors.
+        """
+        await create_named(self._client.admin, self.name, name)
 
     @watched
     async def __call__(

@@ -555,6 +555,15 @@ class SyncService(Generic[I, O]):
     def _on(self, client: Client) -> Service[I, O]:
         return Service(client, self._queue)
 
+    def named(self, name: str) -> SyncService[I, O]:
+        """Returns a handle with the same contract that calls the queue called `name`."""
+        queue = name if isinstance(self._queue, str) else self._queue.named(name)
+        return SyncService(self._client, queue)
+
+    def create_named(self, name: str) -> None:
+        """Creates queue `name` with this method's contract; see `Service.create_named`."""
+        self._client.run(lambda client: self._on(client).create_named(name))
+
     def __call__(
         self,
         request: I,

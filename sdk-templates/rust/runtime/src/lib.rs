@@ -218,9 +218,16 @@ pub mod call_errors {
     pub use crate::rpc::error::{AppCode, CallError, IntoCallError};
 }
 
+/// Calls and serves a method of a service on a queue that is named at run time, such as one
+/// replica's. For the handle of a single rpc, see [`Service::named`].
+pub mod named_calls {
+    pub use crate::call::named::{NamedClient, NamedServer, RenamedServer};
+}
+
 /// Support code for macro expansions. Not part of the public API.
 #[doc(hidden)]
 pub mod __private {
+    pub use crate::call::named::MethodQueues;
     pub use crate::contract::oneofs::Oneofs;
     pub use crate::contract::outline::{Comparison, Outline, UnknownFields, compare};
     pub use crate::contract::schema_type::is_same;

@@ -51,7 +51,7 @@ export type { Processed } from "./results.js";
 export { type JobRouter, type RouterCounts, makeRouter } from "./router.js";
 export type { HandlersOf, ImplementOptions } from "./router_handlers.js";
 export type { Schedule, ScheduleOptions } from "./schedules.js";
-export { type Service, makeService } from "./service.js";
+export { Service, makeService } from "./service.js";
 export type { Status, StatusOptions } from "./status.js";
 export type { InputOf, StrictOutbox, StrictQueue, StrictResultQueue, StrictService } from "./strict.js";
 export type { SubsetOf } from "./strict_fields.js";

@@ -4,9 +4,10 @@ import type { DescMessage, MessageShape } from "@bufbuild/protobuf";
 
 import type { CallOptions, Client } from "./client.js";
 import { described } from "./descriptors.js";
-import { APPLICATION_ERROR, QwerqError } from "./errors.js";
+import { APPLICATION_ERROR, QwerqError, invalid } from "./errors.js";
 import { encoder } from "./message_encoder.js";
 import type { MessageInput } from "./message_input.js";
+import { createNamed } from "./named_queue.js";
 import { type ContractInfo, decoder, fingerprintBytes } from "./queue.js";
 import { type CallContext, INVALID_REPLIES, type Responder, type ServeOptions } from "./responder.js";
 
@@ -22,6 +23,48 @@ export interface Service<I extends DescMessage, O extends DescMessage> {
     handler: (request: MessageShape<I>, context: CallContext) => MessageInput<O> | Promise<MessageInput<O>>,
     options?: ServeOptions,
   ): Responder<MessageShape<I>>;
+}
+
+/** A generated method, strict or not. Queues and whole services do not match. */
+interface DeclaredMethod {
+  readonly contract: ContractInfo;
+  readonly serve: unknown;
+}
+
+/** The arguments that a method was made from. */
+interface Origin {
+  readonly client: Client;
+  readonly request: DescMessage;
+  readonly reply: DescMessage;
+}
+
+const ORIGINS = new WeakMap<DeclaredMethod, Origin>();
+
+/** Uses a method's contract under another name, for example to call one replica. These are static, so that users' fakes need not implement them. */
+export const Service = {
+  /** Returns a handle with the contract of `declared` that calls and serves the queue called `name`. This does not contact the broker; see `createNamed`. */
+  named<M extends DeclaredMethod>(declared: M, name: string): M {
+    const { client, request, reply } = originOf(declared);
+    const handle: DeclaredMethod = makeService(client, request, reply, { ...declared.contract, queue: name });
+    return handle as M;
+  },
+
+  /**
+   * Creates the queue called `name` with the options and the contract that `declared` has on the broker, which then validates its requests and
+   * replies. It is safe to call at every startup. See `Queue.createNamed` for the errors.
+   */
+  async createNamed(declared: DeclaredMethod, name: string): Promise<void> {
+    await createNamed(originOf(declared).client, declared.contract.queue, name);
+  },
+};
+
+/** Throws for a test double, or for a method from another generated client. */
+function originOf(method: DeclaredMethod): Origin {
+  const origin = ORIGINS.get(method);
+  if (origin === undefined) {
+    throw invalid("the declared method must be one rpc, such as `q.pricing.getQuote`, of the same generated client as `Service`");
+  }
+  return origin;
 }
 
 /** What generated code makes its members of. */
@@ -62,7 +105,9 @@ export function makeService<I extends DescMessage, O extends DescMessage>(
       decoder(request),
     );
   const ask = (message: MessageInput<I>, options?: CallOptions): Promise<MessageShape<O>> => call(message, options);
-  return Object.assign(ask, { contract, call, serve });
+  const method = Object.assign(ask, { contract, call, serve });
+  ORIGINS.set(method, { client, request, reply });
+  return method;
 }
 
 /** Names the called queue in an error's stack, and in an application error's string form. Released programs compare the other texts. */

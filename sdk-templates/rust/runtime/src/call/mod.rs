@@ -1,6 +1,7 @@
 //! Request/reply over a queue: sending calls, and the `Responder` handle that receives them. Calls
 //! are never stored, and each has a deadline. `rpc` has their values and errors.
 
+pub(crate) mod named;
 pub(crate) mod service;
 pub(crate) mod serving;
 
@@ -194,14 +195,15 @@ pub struct Responder {
 }
 
 impl Responder {
-    /// Serves the queue of a contract, and declares that contract.
+    /// Serves `queue`, and declares that its handler was written for `contract`.
     async fn typed(
         client: &Client,
+        queue: &str,
         contract: &ContractInfo,
         options: ServeOptions,
     ) -> Result<Responder, Error> {
         let options = ServeOptions { contract: contract.known_fingerprint(), ..options };
-        Responder::open(client, contract.queue, options, Declared::of(contract)).await
+        Responder::open(client, queue, options, Declared::of(contract)).await
     }
 
     async fn open(

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::future::Future;
 use std::marker::PhantomData;
+use std::sync::Arc;
 use std::time::Duration;
 
 use crate::call::serving::{Method, take_calls};
@@ -15,6 +16,7 @@ use crate::contract::value_rules::PayloadCheck;
 use crate::error::{DecodeError, Error};
 use crate::message::{Headers, Message};
 use crate::payload::{Encode, Payload};
+use crate::queue::named::create_named;
 use crate::rpc::CallInfo;
 use crate::rpc::error::CallError;
 use crate::rpc::status::Status;
@@ -33,6 +35,8 @@ use qwerq_proto::ErrorCode;
 pub struct Service<Req, Rep> {
     client: Client,
     contract: ContractInfo,
+    /// The queue to use instead of the contract's.
+    named: Option<Arc<str>>,
     reply_type: &'static str,
     value_rules: Option<PayloadCheck>,
     omitted_from_request: OmittedField<Req>,
@@ -75,6 +79,7 @@ where
         Service {
             client: client.clone(),
             contract,
+            named: None,
             reply_type,
             value_rules: None,
             omitted_from_request: |_| None,
@@ -87,6 +92,36 @@ where
     #[must_use]
     pub fn contract(&self) -> &ContractInfo {
         &self.contract
+    }
+
+    /// Returns a handle with the same contract that calls and serves the queue called `name`, for
+    /// example to call one replica. This does not contact the broker. The handle's
+    /// [`contract`](Service::contract) still names the declared queue.
+    ///
+    /// ```no_run
+    /// # async fn example(stock: qwerq::Service<u64, u64>, item: u64) -> Result<(), qwerq::Error> {
+    /// let available = stock.named("depots.berlin.get_stock").call(&item).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn named(&self, name: &str) -> Service<Req, Rep> {
+        Service { named: Some(name.into()), ..self.clone() }
+    }
+
+    /// Creates the queue called `name` with the options and the contract that this method has on
+    /// the broker, which then validates its requests and replies. It is safe to call at every
+    /// startup.
+    ///
+    /// # Errors
+    /// See [`Queue::create_named`](crate::Queue::create_named).
+    pub async fn create_named(&self, name: &str) -> Result<(), Error> {
+        create_named(&self.client, self.queue_name(), name).await
+    }
+
+    /// Returns the queue that this handle uses, which may not be the one in its contract.
+    fn queue_name(&self) -> &str {
+        self.named.as_deref().unwrap_or(self.contract.queue)
     }
 
     /// Returns a copy of this handle that adds a header to each call, such as the caller's
@@ -123,9 +158,9 @@ where
         self.value_rules.map_or(Ok(()), |check| check(&message.payload))?;
         let fingerprint = self.contract.known_fingerprint();
         let replied =
-            self.client.call_under(self.contract.queue, fingerprint, message, timeout).await?;
+            self.client.call_under(self.queue_name(), fingerprint, message, timeout).await?;
         Rep::decode_payload(replied.payload)
-            .map_err(|source| decode_error(self.contract.queue, self.reply_type, source))
+            .map_err(|source| decode_error(self.queue_name(), self.reply_type, source))
     }
 
     /// Serves up to 32 calls concurrently with `handler`, until the client closes or the future is
@@ -189,10 +224,11 @@ where
         let at_once = options.at_once();
         let responder = self.responder(options).await?.inner;
         let omitted = self.omitted_from_reply;
-        let method = Method::new("", self.contract, move |request, info| {
+        let mut method = Method::new("", self.contract, move |request, info| {
             let reply = handler(request, info);
             async move { whole_reply(reply.await, omitted) }
         });
+        method.named.clone_from(&self.named);
         let (mut running, ended) = take_calls(&method, responder, at_once, stop).await;
         while running.join_next().await.is_some() {}
         ended
@@ -206,9 +242,11 @@ where
         &self,
         options: ServeOptions,
     ) -> Result<TypedResponder<Req, Rep>, Error> {
-        let inner = Responder::typed(&self.client, &self.contract, options).await?;
+        let queue = self.queue_name();
+        let inner = Responder::typed(&self.client, queue, &self.contract, options).await?;
         Ok(TypedResponder {
             inner,
+            queue: queue.to_owned(),
             contract: self.contract,
             omitted_from_reply: self.omitted_from_reply,
             request: PhantomData,
@@ -217,7 +255,7 @@ where
 }
 
 fn decode_error(queue: &str, message_type: &str, source: prost::DecodeError) -> Error {
-    Error::Decode(std::sync::Arc::new(DecodeError {
+    Error::Decode(Arc::new(DecodeError {
         queue: queue.to_owned(),
         seq: 0,
         message_type: message_type.to_owned(),
@@ -230,6 +268,7 @@ impl<Req, Rep> Clone for Service<Req, Rep> {
         Service {
             client: self.client.clone(),
             contract: self.contract,
+            named: self.named.clone(),
             reply_type: self.reply_type,
             value_rules: self.value_rules,
             omitted_from_request: self.omitted_from_request,
@@ -243,6 +282,7 @@ impl<Req, Rep> fmt::Debug for Service<Req, Rep> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Service")
             .field("contract", &self.contract)
+            .field("queue", &self.named.as_deref().unwrap_or(self.contract.queue))
             .field("reply_type", &self.reply_type)
             .finish_non_exhaustive()
     }
@@ -252,6 +292,7 @@ impl<Req, Rep> fmt::Debug for Service<Req, Rep> {
 #[derive(Debug)]
 pub struct TypedResponder<Req, Rep> {
     inner: Responder,
+    queue: String,
     contract: ContractInfo,
     omitted_from_reply: OmittedField<Rep>,
     request: PhantomData<fn(Req)>,
@@ -275,8 +316,7 @@ where
                     return Some(Ok(TypedCall { body, call, omitted: self.omitted_from_reply }));
                 }
                 Err(source) => {
-                    let error =
-                        decode_error(self.contract.queue, self.contract.message_type, source);
+                    let error = decode_error(&self.queue, self.contract.message_type, source);
                     // If the connection is gone, the caller has already received an error.
                     let _ = call.fail(ErrorCode::SchemaViolation, error.to_string());
                 }

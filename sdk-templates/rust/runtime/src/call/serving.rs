@@ -51,6 +51,8 @@ pub trait Serve {
 pub struct Method {
     service: &'static str,
     contract: ContractInfo,
+    /// The queue to serve instead of the contract's.
+    pub(super) named: Option<Arc<str>>,
     handler: Arc<dyn Fn(Bytes, CallInfo) -> AnswerFuture<'static> + Send + Sync>,
 }
 
@@ -82,7 +84,7 @@ impl Method {
                     .map_err(|error| CallError::new(ErrorCode::Internal.name(), error.unsent()))
             })
         };
-        Method { service, contract, handler: Arc::new(handler) }
+        Method { service, contract, named: None, handler: Arc::new(handler) }
     }
 
     /// Returns the service's name.
@@ -91,10 +93,15 @@ impl Method {
         self.service
     }
 
-    /// Returns the queue that this method serves.
+    /// Returns the queue that this method is declared on.
     #[must_use]
     pub fn queue(&self) -> &'static str {
         self.contract.queue
+    }
+
+    /// Returns the queue that this method serves, which may not be the declared one.
+    pub(crate) fn queue_name(&self) -> &str {
+        self.named.as_deref().unwrap_or(self.contract.queue)
     }
 
     pub(crate) async fn open(
@@ -102,7 +109,7 @@ impl Method {
         client: &Client,
         options: ServeOptions,
     ) -> Result<Responder, Error> {
-        Responder::typed(client, &self.contract, options).await
+        Responder::typed(client, self.queue_name(), &self.contract, options).await
     }
 
     /// Answers one request, and logs panics, `internal` errors and relayed failures.
@@ -115,22 +122,22 @@ impl Method {
     ) -> Result<Bytes, CallError> {
         let handler =
             Box::pin(keeping_causes(async { (self.handler)(payload, info.clone()).await }));
-        match caught(hooks.around_serve(self.queue(), &info, handler)).await {
+        match caught(hooks.around_serve(self.queue_name(), &info, handler)).await {
             Ok(Err(error)) if error.is_relayed_fault() => {
                 let reason = format!(
                     "the handler relayed the failure of its own request (catch it, and return your \
                      own code): {error}"
                 );
-                log.call_failed(self.queue(), &reason);
+                log.call_failed(self.queue_name(), &reason);
                 Err(error)
             }
             Ok(Err(error)) if error.has_code(ErrorCode::Internal.name()) => {
-                log.call_failed(self.queue(), error.message_with_causes());
+                log.call_failed(self.queue_name(), error.message_with_causes());
                 Err(error)
             }
             Ok(answered) => answered,
             Err(panic) => {
-                log.call_failed(self.queue(), &format!("the handler panicked: {panic}"));
+                log.call_failed(self.queue_name(), &format!("the handler panicked: {panic}"));
                 Err(Status::new(ErrorCode::Internal, "the handler panicked").into())
             }
         }
@@ -199,7 +206,7 @@ pub(crate) async fn take_calls(
 /// Handles one call. The reply is discarded if the caller or the connection is gone.
 async fn answer(method: Method, call: Call, shared: Arc<Shared>, at_once: usize) {
     yielding::before_handler(&shared, u32::try_from(at_once).unwrap_or(u32::MAX)).await;
-    let queue = method.queue();
+    let queue = method.queue_name();
     let answered = {
         let hooks = &shared.settings.hooks;
         let answering = method.answer(call.payload.clone(), call.info(), hooks, &shared.log);

@@ -3,7 +3,7 @@
 mod cancel;
 pub(crate) mod control;
 pub(crate) mod dead_letter;
-mod named;
+pub(crate) mod named;
 mod parts;
 pub(crate) mod result;
 pub(crate) mod schedules;

@@ -32,30 +32,34 @@ impl<M> Queue<M> {
     /// Fails with `queue-exists` if the queue exists with another mode, and with
     /// `schema-incompatible` if the version would break its contract.
     pub async fn create_named(&self, name: &str) -> Result<(), Error> {
-        let client = self.publisher.client();
-        let mut options = client.queue_info(self.queue_name()).await?.options.unwrap_or_default();
-        // Groups are not copied, so consumers must be able to create theirs.
-        options.groups = Some("auto".to_owned());
-        let mode = options.mode.clone();
-
-        if let Err(error) = client.create_queue(name, options).await {
-            if error.code() != Some(ErrorCode::QueueExists) {
-                return Err(error);
-            }
-            // An existing queue keeps its options, but this fails if it has the wrong mode.
-            client.create_queue(name, wire::QueueOptions { mode, ..Default::default() }).await?;
-        }
-
-        match copy_contract(client, self.queue_name(), name).await {
-            // The copy of a queue without a contract has none either.
-            Err(error) if error.code() == Some(ErrorCode::SchemaNotFound) => Ok(()),
-            copied => copied,
-        }
+        create_named(self.publisher.client(), self.queue_name(), name).await
     }
 
     /// Returns the queue that this handle uses, which may not be the one in its contract.
     pub(crate) fn queue_name(&self) -> &str {
         self.publisher.queue()
+    }
+}
+
+/// Creates queue `name` like queue `declared`; see [`Queue::create_named`].
+pub(crate) async fn create_named(client: &Client, declared: &str, name: &str) -> Result<(), Error> {
+    let mut options = client.queue_info(declared).await?.options.unwrap_or_default();
+    // Groups are not copied, so consumers must be able to create theirs.
+    options.groups = Some("auto".to_owned());
+    let mode = options.mode.clone();
+
+    if let Err(error) = client.create_queue(name, options).await {
+        if error.code() != Some(ErrorCode::QueueExists) {
+            return Err(error);
+        }
+        // An existing queue keeps its options, but this fails if it has the wrong mode.
+        client.create_queue(name, wire::QueueOptions { mode, ..Default::default() }).await?;
+    }
+
+    match copy_contract(client, declared, name).await {
+        // The copy of a queue without a contract has none either.
+        Err(error) if error.code() == Some(ErrorCode::SchemaNotFound) => Ok(()),
+        copied => copied,
     }
 }
 

@@ -38,7 +38,7 @@ impl TestService {
         self
     }
 
-    /// Returns the service's queues, one per method.
+    /// Returns the service's declared queues, one per method.
     pub fn queues(&self) -> impl Iterator<Item = &'static str> {
         self.methods.iter().map(Method::queue)
     }
@@ -72,8 +72,8 @@ impl TestService {
         queue: &str,
         request: &impl Encode,
     ) -> Result<Rep, CallError> {
-        let Some(method) = self.methods.iter().find(|method| method.queue() == queue) else {
-            let queues: Vec<_> = self.queues().collect();
+        let Some(method) = self.methods.iter().find(|method| method.queue_name() == queue) else {
+            let queues: Vec<_> = self.methods.iter().map(Method::queue_name).collect();
             panic!("the service has no method on {queue}; it serves {}", queues.join(", "));
         };
         let info = CallInfo {

@@ -323,7 +323,8 @@ impl Connection {
 
     /// Handles a call in a separate task, since its handler may make further calls.
     fn call(&self, call: wire::Call, id: Option<u32>, out: Out) {
-        let Some(method) = self.methods.iter().find(|method| method.queue() == call.queue).cloned()
+        let Some(method) =
+            self.methods.iter().find(|method| method.queue_name() == call.queue).cloned()
         else {
             let text = format!("no service of the test answers {}", call.queue);
             return say(&out, Opcode::Error, id, &ErrorCode::NoResponders.with(text));
@@ -342,7 +343,7 @@ impl Connection {
                 Err(mut error) => {
                     // Released tests expect a plain `Status` to have no details.
                     if error != CallError::from(error.to_status()) {
-                        error = error.returned_by(method.queue());
+                        error = error.returned_by(method.queue_name());
                     }
                     wire::CallResponse {
                         error: Some(error.into_wire()),
