@@ -299,7 +299,7 @@ fn the_runtime_may_be_a_package() {
 }
 
 #[test]
-fn every_file_is_marked_for_linters_and_on_request_for_tsc() {
+fn every_file_is_marked_for_linters_and_the_library_also_for_tsc() {
     let shop = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/shop");
     for ts_nocheck in [false, true] {
         let mut settings = Settings::default();
@@ -316,10 +316,12 @@ fn every_file_is_marked_for_linters_and_on_request_for_tsc() {
                 ["/* eslint-disable */", "// biome-ignore-all lint: generated", "// @ts-nocheck"];
             let counts =
                 markers.map(|marker| header.iter().filter(|line| **line == marker).count());
-            assert_eq!(counts, [1, 1, usize::from(ts_nocheck)], "{}", file.path.display());
+            let is_library = file.path.starts_with("qwerq");
+            let expected = [1, 1, usize::from(ts_nocheck || is_library)];
+            assert_eq!(counts, expected, "{}", file.path.display());
 
             let skips_coverage = header.iter().any(|line| line.contains("istanbul ignore file"));
-            assert_eq!(skips_coverage, file.path.starts_with("qwerq"), "{}", file.path.display());
+            assert_eq!(skips_coverage, is_library, "{}", file.path.display());
         }
     }
 }

@@ -7,6 +7,7 @@ use std::{collections::BTreeMap, path::Path};
 
 use qwerq_codegen::contract::{ImportSuffix, Language, Request, Runtime, TypeScriptOptions};
 use qwerq_codegen::output::Output;
+use qwerq_codegen::output::Output;
 use qwerq_codegen::settings::Settings;
 use qwerq_codegen::{generate, generate_with};
 
@@ -133,6 +134,14 @@ const PROJECTS: [(ImportSuffix, &str); 3] = [
     ),
 ];
 
+/// Lets tsc check the copied library too, which a user's project skips.
+fn checked(mut output: Output) -> Output {
+    for file in &mut output.files {
+        file.text = file.text.replacen("// @ts-nocheck\n", "", 1);
+    }
+    output
+}
+
 #[test]
 fn emitted_trees_compile_at_the_strictest_settings() {
     let Some(modules) = es::node_modules() else { return };
@@ -147,7 +156,7 @@ fn emitted_trees_compile_at_the_strictest_settings() {
         });
         let mut output_settings = Settings::default();
         output_settings.strict = suffix == ImportSuffix::Js;
-        let generate = |request: &Request| generate_with(request, &output_settings);
+        let generate = |request: &Request| generate_with(request, &output_settings).map(checked);
         for case in cases() {
             let request =
                 Request { language: language.clone(), ..crate::support::request(&case.join("in")) };

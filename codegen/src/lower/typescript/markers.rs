@@ -12,9 +12,10 @@ const MARKERS: [&str; 5] = [
 /// The first hint is for Istanbul and Vitest 4 or later. Earlier versions and c8 need the second.
 const SKIP_COVERAGE: &str = "/* istanbul ignore file */ /* v8 ignore start */";
 
-/// Keeps a file of the client library out of a project's test coverage.
-pub(super) fn skip_coverage(text: &str) -> String {
-    text.replacen('\n', &format!("\n{SKIP_COVERAGE}\n"), 1)
+/// Marks a file of the client library. It is also kept out of a project's test coverage, and out of
+/// its type check, where it would add seconds to every run.
+pub(super) fn add_to_library(text: &str) -> String {
+    add(&text.replacen('\n', &format!("\n{SKIP_COVERAGE}\n"), 1), true)
 }
 
 /// Inserts the missing markers after the first line, which identifies the file as generated.

@@ -107,16 +107,16 @@ pub(crate) fn lower(
         files.extend(clients.members.iter().map(|member| clients::only(&context, member)));
         let index = index::view(&context, &view);
         files.push(OutputFile { path: PathBuf::from("index.ts"), text: index.text() });
-        if options.runtime == Runtime::Copy {
-            files.extend(typescript::runtime().map(|(path, text)| OutputFile {
-                path: PathBuf::from("qwerq").join(path),
-                text: markers::skip_coverage(&with_suffixes(&text, suffix)),
-            }));
-        }
     }
 
     for file in &mut files {
         file.text = markers::add(&file.text, schema.settings.ts_nocheck);
+    }
+    if schema.has_client && options.runtime == Runtime::Copy {
+        files.extend(typescript::runtime().map(|(path, text)| OutputFile {
+            path: PathBuf::from("qwerq").join(path),
+            text: markers::add_to_library(&with_suffixes(&text, suffix)),
+        }));
     }
     files.sort_by(|a, b| a.path.cmp(&b.path));
     files
