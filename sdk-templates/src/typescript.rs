@@ -373,6 +373,7 @@ const RUNTIME: &[(&str, &str)] = &[
     ("stream_position.ts", include_str!("../typescript/runtime/src/stream_position.ts")),
     ("strict.ts", include_str!("../typescript/runtime/src/strict.ts")),
     ("strict_fields.ts", include_str!("../typescript/runtime/src/strict_fields.ts")),
+    ("strict_links.ts", include_str!("../typescript/runtime/src/strict_links.ts")),
     ("subscription.ts", include_str!("../typescript/runtime/src/subscription.ts")),
     ("successors.ts", include_str!("../typescript/runtime/src/successors.ts")),
     ("survivors.ts", include_str!("../typescript/runtime/src/survivors.ts")),

@@ -6,10 +6,15 @@ use std::process::Command;
 
 use crate::support::broker::Broker;
 use crate::support::child::Finish;
+use crate::support::cli::{stderr, stdout};
 use crate::support::node::{compile, node_modules, project, try_compile};
 
 fn data() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/typescript/strict")
+}
+
+fn copy(file: &str, project: &Path) {
+    fs::copy(data().join(file), project.join(file)).expect("the file exists");
 }
 
 /// Copies the project with one of its programs, applies it to the broker, and generates its client.
@@ -19,7 +24,7 @@ fn generated_project(modules: &Path, broker: &Broker, program: &str) -> tempfile
         fs::create_dir(folder.path().join(directory)).expect("the folder is writable");
     }
     for file in ["qwerq.toml", "proto/mail.proto", "proto/shop.proto", program] {
-        fs::copy(data().join(file), folder.path().join(file)).expect("the file exists");
+        copy(file, folder.path());
     }
     for command in ["apply", "gen"] {
         let done = broker.command(&[command]).current_dir(folder.path()).finish();
@@ -33,6 +38,7 @@ fn correct_programs_compile_and_run() {
     let Some(modules) = node_modules() else { return };
     let broker = Broker::start(&[]);
     let folder = generated_project(&modules, &broker, "src/usage.test.ts");
+    copy("src/shapes.ts", folder.path());
     compile(&modules, folder.path());
 
     let test = Command::new("node")
@@ -47,6 +53,12 @@ fn correct_programs_compile_and_run() {
 fn the_output_compiles_without_the_strict_flag_of_tsc() {
     let Some(modules) = node_modules() else { return };
     let folder = generated_project(&modules, &Broker::start(&[]), "src/usage.test.ts");
+    // Let tsc check the copied library too.
+    for entry in fs::read_dir(folder.path().join("src/queues/qwerq")).expect("it is generated") {
+        let path = entry.expect("an entry").path();
+        let text = fs::read_to_string(&path).expect("a source is text");
+        fs::write(path, text.replacen("// @ts-nocheck\n", "", 1)).expect("it is writable");
+    }
 
     let tsc = Command::new(modules.join(".bin/tsc"))
         .args(["--noEmit", "--skipLibCheck", "--module", "nodenext", "--target", "es2022"])
@@ -55,6 +67,17 @@ fn the_output_compiles_without_the_strict_flag_of_tsc() {
         .output()
         .expect("tsc runs");
     assert!(tsc.status.success(), "{}", String::from_utf8_lossy(&tsc.stdout));
+}
+
+#[test]
+fn an_editor_links_fields_to_their_declarations() {
+    let Some(modules) = node_modules() else { return };
+    let folder = generated_project(&modules, &Broker::start(&[]), "src/editor.ts");
+    copy("src/editor.cjs", folder.path());
+
+    let editor = Command::new("node").arg("src/editor.cjs").current_dir(&folder).output();
+    let editor = editor.expect("node runs");
+    assert_eq!(stdout(&editor), "28 fields, 0 errors\n", "{}", stderr(&editor));
 }
 
 #[test]

@@ -19,6 +19,7 @@ import type { Processed } from "./results.js";
 import type { Schedule, ScheduleInput, ScheduleOptions } from "./schedules.js";
 import type { Status, StatusOptions } from "./status.js";
 import type { Check, Complete, Input } from "./strict_fields.js";
+import type { Linked, LinkedReturn } from "./strict_links.js";
 import type { ConsumeOptions, Subscription } from "./subscription.js";
 import type { Transaction } from "./transaction.js";
 
@@ -73,31 +74,31 @@ export interface StrictQueue<in out T extends StrictTypes>
   /** Publishes one message, and resolves when it is durable. */
   publish<V extends Input<T["message"]>>(
     this: CheckMessage<V, T>,
-    message: V,
+    message: Linked<V, T["message"]>,
     options?: PublishOptions,
   ): Promise<Published>;
   /** Queues one message for sending. The receipt's result may be awaited later. */
   submit<V extends Input<T["message"]>>(
     this: CheckMessage<V, T>,
-    message: V,
+    message: Linked<V, T["message"]>,
     options?: PublishOptions,
   ): Promise<Receipt>;
   /** Publishes many messages, and throws a BatchError if any of them fails. */
   publishAll<V extends Item<T["message"], PublishOptions>>(
     this: CheckMessage<Unpaired<V>, T>,
-    messages: Iterable<V>,
+    messages: Iterable<Linked<V, T["message"]>>,
     options?: PublishOptions,
   ): Promise<Published[]>;
   /** Publishes many messages, and resolves with a result or an error for each. */
   publishBatch<V extends Item<T["message"], PublishOptions>>(
     this: CheckMessage<Unpaired<V>, T>,
-    messages: Iterable<V>,
+    messages: Iterable<Linked<V, T["message"]>>,
     options?: PublishOptions,
   ): Promise<(Published | QwerqError)[]>;
   /** Publishes all of the messages or none. */
   publishAtomic<V extends Item<T["message"], PublishOptions>>(
     this: CheckMessage<Unpaired<V>, T>,
-    messages: Iterable<V>,
+    messages: Iterable<Linked<V, T["message"]>>,
     options?: PublishOptions,
   ): Promise<Published[]>;
   /** Publishes parts, and a message that follows when they have ended or the deadline passes. */
@@ -107,8 +108,8 @@ export interface StrictQueue<in out T extends StrictTypes>
     W extends Input<Next["message"]>,
   >(
     this: CheckMessage<Unpaired<V>, T> & CheckMessage<W, Next>,
-    parts: Iterable<V>,
-    then: { queue: StrictQueue<Next>; message: W },
+    parts: Iterable<Linked<V, T["message"]>>,
+    then: { queue: StrictQueue<Next>; message: Linked<W, Next["message"]> },
     options: InGroup<PartsOptions, T["group"]>,
   ): Promise<PublishedParts>;
   /** Returns a message's state, attempt and progress, and its result or error. */
@@ -138,7 +139,7 @@ export interface StrictQueue<in out T extends StrictTypes>
   upsertSchedule<V extends Input<T["message"]>>(
     this: CheckMessage<V, T>,
     name: string,
-    body: V,
+    body: Linked<V, T["message"]>,
     options: ScheduleInput,
   ): Promise<Schedule<T["message"]>>;
   // Keep this overload last: `Parameters<>` uses the last one, so an options type that a program
@@ -146,7 +147,7 @@ export interface StrictQueue<in out T extends StrictTypes>
   upsertSchedule<V extends Input<T["message"]>>(
     this: CheckMessage<V, T>,
     name: string,
-    body: V,
+    body: Linked<V, T["message"]>,
     options: ScheduleOptions,
   ): Promise<Schedule<T["message"]>>;
   /** Lists the queue's schedules. */
@@ -158,7 +159,10 @@ export interface StrictResultQueue<in out T extends StrictTypes> extends StrictQ
   /** Consumes the queue, and stores the handler's return value as the message's result. */
   process<V extends Processed<Input<T["result"]>>>(
     this: CheckResult<V, T>,
-    handler: (message: Delivery<T["body"]>, cancellation: Cancellation) => V,
+    handler: (
+      message: Delivery<T["body"]>,
+      cancellation: Cancellation,
+    ) => LinkedReturn<V, T["result"]>,
     options?: InGroup<ConsumeOptions, T["group"]>,
   ): Promise<void>;
 }
@@ -167,19 +171,19 @@ export interface StrictResultQueue<in out T extends StrictTypes> extends StrictQ
 export interface StrictService<in out T extends StrictTypes> extends Typed<T> {
   <V extends Input<T["message"]>>(
     this: CheckMessage<V, T>,
-    request: V,
+    request: Linked<V, T["message"]>,
     options?: CallOptions,
   ): Promise<T["result"]>;
   /** Sends a request, and resolves with the reply. */
   call<V extends Input<T["message"]>>(
     this: CheckMessage<V, T>,
-    request: V,
+    request: Linked<V, T["message"]>,
     options?: CallOptions,
   ): Promise<T["result"]>;
   /** Replies to calls with the handler's return value. */
   serve<V extends Reply<T["result"]>>(
     this: CheckResult<V, T>,
-    handler: (request: T["body"], context: CallContext) => V,
+    handler: (request: T["body"], context: CallContext) => LinkedReturn<V, T["result"]>,
     options?: ServeOptions,
   ): Responder<T["body"]>;
 }
@@ -190,14 +194,14 @@ export interface StrictOutbox<in out T extends StrictTypes> {
   publish<V extends Input<T["message"]>>(
     this: CheckMessage<V, T>,
     transaction: Transaction,
-    message: V,
+    message: Linked<V, T["message"]>,
     options?: OutboxOptions,
   ): Promise<string>;
   /** Inserts many messages with one statement, or none if one is refused. */
   publishAll<V extends Item<T["message"], OutboxOptions>>(
     this: CheckMessage<Unpaired<V>, T>,
     transaction: Transaction,
-    messages: Iterable<V>,
+    messages: Iterable<Linked<V, T["message"]>>,
     options?: OutboxOptions,
   ): Promise<string[]>;
 }

@@ -25,7 +25,11 @@ export type Check<V, M, R> = [Problems<Inferred<V>, M, R>] extends [never]
   : Sentence<Problems<Inferred<V>, M, R>>;
 
 /** Excludes the fallback, for which the compiler reports the wrong value by itself. */
-type Inferred<V> = V extends unknown ? (typeof NOT_INFERRED extends keyof V ? never : V) : never;
+export type Inferred<V> = V extends unknown
+  ? typeof NOT_INFERRED extends keyof V
+    ? never
+    : V
+  : never;
 
 type Problem<Kind extends string = string, Path extends string = string> = [Kind, Path];
 
@@ -112,9 +116,11 @@ type Given<M, K extends keyof M> =
 
 /** The fields of the message `M`, of which those listed in `R` are required. */
 export type Complete<M extends Message, R> = {
-  [K in RequiredKeys<M, R>]: CompleteField<M[K], R>;
+  // Only a type that is mapped over `keyof` keeps the fields' declarations for an editor.
+  [K in keyof Required<M> as K & RequiredKeys<M, R>]: CompleteField<M[K], R>;
 } & {
-  [K in Exclude<keyof M, RequiredKeys<M, R> | keyof Message>]?: CompleteField<M[K], R> | undefined;
+  [K in keyof M as Exclude<K, RequiredKeys<M, R> | keyof Message>]?:
+    CompleteField<M[K], R> | undefined;
 };
 
 type CompleteField<F, R> = F extends Scalar | Message<`google.protobuf.${string}`>

@@ -35,6 +35,7 @@ import { TIMER_MS_MAX } from "./shutdown.js";
 import { closeOnSignals } from "./signals.js";
 import type { CheckResult, InGroup, StrictQueue, StrictResultQueue, StrictService, StrictTypes, Typed } from "./strict.js";
 import type { Input } from "./strict_fields.js";
+import type { LinkedHandlers, LinkedReturn } from "./strict_links.js";
 import type { ConsumeOptions, Subscription } from "./subscription.js";
 import { checkReturned } from "./verdicts.js";
 
@@ -161,7 +162,7 @@ export class Worker {
   process<D extends DescMessage = never, R extends DescMessage = never, T extends StrictTypes = never, Name = never, V extends Processed<Input<T["result"]>> = never>(
     this: CheckResult<V, T>,
     queue: ResultQueue<D, R> | StrictResultQueue<T> | QueueName<Name>,
-    handler: (message: Delivery<Body<D, T, Name>>, context: HandlerContext) => [T] extends [never] ? Processed<MessageInput<R> | Bytes<Name>> : V,
+    handler: (message: Delivery<Body<D, T, Name>>, context: HandlerContext) => [T] extends [never] ? Processed<MessageInput<R> | Bytes<Name>> : LinkedReturn<V, T["result"]>,
     options?: OptionsFor<T, HandleOptions> & OnDeadLetter<Body<D, T, Name>>,
   ): this;
   process(
@@ -187,7 +188,7 @@ export class Worker {
   implement<Jobs, Group extends string, H extends HandlersOf<Jobs>, Chosen extends Group = Group>(
     this: CheckHandlers<H, Jobs>,
     router: RouterControls<Jobs, Group> | Jobs,
-    handlers: Jobs[keyof Jobs] extends Typed<unknown> ? H : HandlersOf<Jobs>,
+    handlers: Jobs[keyof Jobs] extends Typed<unknown> ? LinkedHandlers<H, Jobs> : HandlersOf<Jobs>,
     options?: ImplementOptions<Jobs, Chosen>,
   ): this;
   implement(router: RouterControls<AnyJobs> | AnyMethods, handlers: object, given: ImplementOptions<AnyJobs> = {}): this {
@@ -262,7 +263,7 @@ export class Worker {
     handler: (
       request: [T] extends [never] ? MessageShape<I> : T["body"],
       context: CallContext,
-    ) => [T] extends [never] ? Replying<MessageInput<O>, MessageShape<O>> : V,
+    ) => [T] extends [never] ? Replying<MessageInput<O>, MessageShape<O>> : LinkedReturn<V, T["result"]>,
     options?: ServeOptions,
   ): this;
   serve<I extends DescMessage, O extends DescMessage>(

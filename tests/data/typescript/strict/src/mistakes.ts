@@ -62,3 +62,8 @@ worker.handle(q.orders, () => {}, { group: "biling" });
 worker.handleBatch(q.orders, () => {}, { group: "biling" });
 q.orders.consume({ group: "biling" });
 q.mails.wait("id", 1_000);
+
+// Whole services and routers.
+worker.implement(q.shop, { reorder: () => ({ ...order, total: 1 }) });
+worker.implement(q.shop, {});
+worker.implement(q.office, { bill: () => ({ ...invoice, taxCents: "1" }) });
