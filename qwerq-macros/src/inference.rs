@@ -49,14 +49,12 @@ pub(crate) fn infer(
             expected(member, &ty, field)
         );
         let of_enum = matches!(field.kind, FieldType::Enum(_)) && member.prost.kind.is_none();
-        errors.on(
-            member.ty,
-            what + if of_enum {
-                ", and add `#[prost(enumeration = \"Type\")]` for typed accessors"
-            } else {
-                ""
-            },
-        );
+        let advice = if of_enum {
+            ", and add `#[prost(enumeration = \"Type\")]` for typed accessors".to_owned()
+        } else {
+            widening_advice(ty.inner, &field.kind).unwrap_or_default()
+        };
+        errors.on(member.ty, what + &advice);
         return None;
     };
 
@@ -107,6 +105,30 @@ pub(crate) fn infer(
         errors,
     ));
     Some(inferred)
+}
+
+/// Explains how to keep a 64-bit Rust type for a 32-bit field, which `gen` never widens by itself.
+fn widening_advice(ty: &Type, kind: &FieldType) -> Option<String> {
+    let scalar = match kind {
+        FieldType::Scalar(scalar) => *scalar,
+        FieldType::Map(_, value) => return widening_advice(ty, value),
+        _ => return None,
+    };
+    let wider = match (scalar, name_of(ty)?.as_str()) {
+        (Scalar::Uint32, "u64") => Scalar::Uint64,
+        (Scalar::Uint32 | Scalar::Int32, "i64") => Scalar::Int64,
+        (Scalar::Sint32, "i64") => Scalar::Sint64,
+        (Scalar::Float, "f64") | (Scalar::Fixed32, "u64") | (Scalar::Sfixed32, "i64") => {
+            let advice = "\nto widen the field, add one with a new name, because the wider type \
+                has another encoding";
+            return Some(advice.to_owned());
+        }
+        _ => return None,
+    };
+    Some(format!(
+        "\nto widen the field, change it to {wider} in the .proto file, and run `qwer-q gen`\n\
+         its JSON becomes a string, so `apply` will ask you to approve the change"
+    ))
 }
 
 /// Returns the prost type that applies if the user specified none.

@@ -42,7 +42,8 @@ pub(crate) fn expand(tokens: TokenStream, item: TokenStream) -> TokenStream {
     let arguments = Arguments::read(tokens, (&["schema"], &[], &[]), &mut errors);
     let name = arguments
         .required_name("missing router name, as in `#[qwerq::jobs(\"photos\")]`", &mut errors);
-    let methods = methods(&item, &mut errors);
+    let mut methods = methods(&item, &mut errors);
+    let disabled: TokenStream = methods.iter_mut().map(require_enabled).collect();
     let lock = errors.keep(Lock::load(Span::call_site(), arguments.text("schema")));
     let jobs = match (name, &lock) {
         (Some(name), Some(lock)) => bind(name, &methods, lock, &mut errors),
@@ -52,7 +53,7 @@ pub(crate) fn expand(tokens: TokenStream, item: TokenStream) -> TokenStream {
     let interface = service::interface(&item, &methods);
     let router = router(&item, &jobs, &mut errors);
     let tracked = lock.as_ref().map(|lock| lock.tracked());
-    quote!(#errors #interface #router #tracked)
+    quote!(#errors #disabled #interface #router #tracked)
 }
 
 fn methods(item: &ItemTrait, errors: &mut Diagnostics) -> Vec<Method> {
@@ -67,6 +68,25 @@ fn methods(item: &ItemTrait, errors: &mut Diagnostics) -> Vec<Method> {
         }
     }
     methods
+}
+
+/// Removes a method's `#[cfg(..)]` attributes, and returns an error that applies if they are false.
+/// A router cannot lack a handler, as a service can.
+fn require_enabled(method: &mut Method) -> TokenStream {
+    let conditions: Vec<_> = method
+        .cfgs()
+        .into_iter()
+        .filter_map(|cfg| cfg.meta.require_list().ok())
+        .map(|list| list.tokens.clone())
+        .collect();
+    let error = syn::Error::new_spanned(
+        &method.name,
+        "a router needs a handler for every job, but `#[cfg]` removes this one; move the `#[cfg]` \
+         into the handler's body, or the job to another router",
+    )
+    .to_compile_error();
+    method.attributes.retain(|attribute| !attribute.path().is_ident("cfg"));
+    quote!(#(#[cfg(not(all(#conditions)))] #error)*)
 }
 
 /// Pairs the methods with the router's jobs, and reports those without a counterpart.

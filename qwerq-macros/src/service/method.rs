@@ -7,6 +7,7 @@ use syn::{
     TraitItemFn, Type,
 };
 
+use super::{async_trait, streaming};
 use crate::diagnostics::Diagnostics;
 
 /// The terms that error messages use for a kind of method.
@@ -37,9 +38,19 @@ impl Method {
         errors: &mut Diagnostics,
     ) -> Option<Method> {
         let Wording { kind, context, output: expected } = wording;
-        let mut found = Diagnostics::default();
         let signature = &method.sig;
         let name = &signature.ident;
+        // The checks below would only report the symptoms of these mistakes.
+        if async_trait::has_rewritten(signature) {
+            errors.on(name, async_trait::REMEDY);
+            return None;
+        }
+        if let Some(stream) = streaming::find(signature) {
+            errors.on(&stream, format!("a {kind} method cannot stream; {}", streaming::REMEDY));
+            return None;
+        }
+
+        let mut found = Diagnostics::default();
         if signature.asyncness.is_none() {
             found.on(&signature.fn_token, format!("a {kind} method must be an `async fn`"));
         }
@@ -137,6 +148,11 @@ impl Method {
             reply,
             output,
         })
+    }
+
+    /// Returns the method's `#[cfg(..)]` attributes.
+    pub(crate) fn cfgs(&self) -> Vec<&Attribute> {
+        super::cfgs(&self.attributes)
     }
 
     /// The queue that carries this method's calls.

@@ -3,7 +3,9 @@
 //! Each method has its own contract, on the queue `<service>.<method>`. The RPC runtime is in the
 //! `qwerq` crate.
 
+mod async_trait;
 pub(crate) mod method;
+mod streaming;
 
 use proc_macro2::{Span, TokenStream};
 use quote::{format_ident, quote, quote_spanned};
@@ -41,17 +43,27 @@ pub(crate) fn expand(tokens: TokenStream, item: TokenStream) -> TokenStream {
     let lock =
         name.and_then(|_| errors.keep(Lock::load(Span::call_site(), arguments.text("schema"))));
     let name = name.map(LitStr::value).unwrap_or_default();
-    let rpcs: Vec<Rpc> = methods
-        .into_iter()
-        .map(|method| Rpc::bind(method, &name, lock.as_deref(), &mut errors))
-        .collect();
+    let mut rpcs = Vec::new();
+    let mut checks = TokenStream::new();
+    for method in methods {
+        let mut own_errors = Diagnostics::default();
+        let rpc = Rpc::bind(method, &name, lock.as_deref(), &mut own_errors);
+        let (cfgs, assertions) = (rpc.method.cfgs(), &rpc.assertions);
+        if cfgs.is_empty() {
+            errors.extend(own_errors);
+            checks.extend(quote!(#assertions));
+        } else {
+            // A method that is configured out needs neither its contract nor its types.
+            checks.extend(quote!(#(#cfgs)* const _: () = { #own_errors #assertions };));
+        }
+        rpcs.push(rpc);
+    }
 
     let tracked = lock.map(|lock| lock.tracked());
-    let assertions = rpcs.iter().map(|rpc| &rpc.assertions);
     let interface = interface(&service, rpcs.iter().map(|rpc| &rpc.method));
     let client = client(&service, &name, &rpcs);
     let server = server(&service, &name, &rpcs);
-    quote!(#errors #interface #client #server #tracked #(#assertions)*)
+    quote!(#errors #interface #client #server #tracked #checks)
 }
 
 fn methods(service: &ItemTrait, errors: &mut Diagnostics) -> Vec<Method> {
@@ -143,7 +155,9 @@ pub(crate) fn interface<'m>(
             fn #name(&self, #pattern: #request, #(#info)*) -> impl ::core::future::Future<Output = #output> + ::core::marker::Send;
         }
     });
+    let warning = async_trait::warning(attrs);
     quote! {
+        #warning
         #(#attrs)*
         #vis trait #ident: #(#supertraits +)* ::core::marker::Send + ::core::marker::Sync + 'static {
             #(#methods)*
@@ -153,7 +167,7 @@ pub(crate) fn interface<'m>(
 
 fn client(service: &ItemTrait, name: &str, rpcs: &[Rpc]) -> TokenStream {
     let vis = &service.vis;
-    let cfgs = cfgs(service);
+    let cfgs = cfgs(&service.attrs);
     let client = format_ident!("{}Client", service.ident);
     let methods = rpcs.iter().map(|Rpc { method, info, reply_type, .. }| {
         let Method { name, request: (_, request), reply, attributes, .. } = method;
@@ -186,7 +200,10 @@ fn client(service: &ItemTrait, name: &str, rpcs: &[Rpc]) -> TokenStream {
             }
         }
     });
-    let queues = rpcs.iter().map(|rpc| rpc.method.queue(name));
+    let queues = rpcs.iter().map(|Rpc { method, .. }| {
+        let (cfgs, queue) = (method.cfgs(), method.queue(name));
+        quote!(#(#cfgs)* #queue)
+    });
     let doc = format!("A client for the `{name}` service. Cheap to clone.");
     quote! {
         #(#cfgs)*
@@ -248,14 +265,15 @@ fn client(service: &ItemTrait, name: &str, rpcs: &[Rpc]) -> TokenStream {
 fn server(service: &ItemTrait, name: &str, rpcs: &[Rpc]) -> TokenStream {
     let vis = &service.vis;
     let ident = &service.ident;
-    let cfgs = cfgs(service);
+    let cfgs = cfgs(&service.attrs);
     let server = format_ident!("{}Server", ident);
     let methods = rpcs.iter().map(|Rpc { method, info, .. }| {
         let Method { name: method_name, request: (_, request), info: wants_info, output, reply, .. } = method;
         let info_argument = wants_info.iter().map(|_| quote!(__info));
         let call = quote_spanned!(output.span()=> #ident::#method_name(&*__service, __request, #(#info_argument)*).await);
         let call_error = into_call_error(output);
-        quote! {{
+        let cfgs = method.cfgs();
+        quote! { #(#cfgs)* {
             let __service = ::std::sync::Arc::clone(&__service);
             ::qwerq::Method::new::<#request, #reply, _, _>(#name, #info, move |__request: #request, __info: ::qwerq::CallInfo| {
                 let _ = &__info;
@@ -290,7 +308,7 @@ fn server(service: &ItemTrait, name: &str, rpcs: &[Rpc]) -> TokenStream {
             fn methods(self) -> ::std::vec::Vec<::qwerq::Method> {
                 let __service = ::std::sync::Arc::new(self.service);
                 let _ = &__service;
-                ::std::vec![#(#methods),*]
+                ::std::vec::Vec::from([#(#methods),*])
             }
         }
     }
@@ -306,8 +324,8 @@ fn into_call_error(output: &Type) -> TokenStream {
     }}
 }
 
-fn cfgs(service: &ItemTrait) -> Vec<&Attribute> {
-    service.attrs.iter().filter(|attribute| attribute.path().is_ident("cfg")).collect()
+fn cfgs(attributes: &[Attribute]) -> Vec<&Attribute> {
+    attributes.iter().filter(|attribute| attribute.path().is_ident("cfg")).collect()
 }
 
 /// Whether a trait method's attribute is also copied to the client's method.

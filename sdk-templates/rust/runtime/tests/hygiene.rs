@@ -99,6 +99,9 @@ mod handlers {
     #[qwerq::service("pricing", schema = "tests/contracts")]
     trait Pricing {
         async fn quote(&self, asked: QuoteRequest, call: CallInfo) -> Result<Quote, qwerq::Status>;
+        // A method that is configured out needs neither a contract nor its types.
+        #[cfg(not(test))]
+        async fn inspect(&self, asked: Missing) -> Result<Missing, qwerq::Status>;
     }
 
     #[tokio::test]
