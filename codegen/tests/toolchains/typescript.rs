@@ -7,7 +7,6 @@ use std::{collections::BTreeMap, path::Path};
 
 use qwerq_codegen::contract::{ImportSuffix, Language, Request, Runtime, TypeScriptOptions};
 use qwerq_codegen::output::Output;
-use qwerq_codegen::output::Output;
 use qwerq_codegen::settings::Settings;
 use qwerq_codegen::{generate, generate_with};
 
