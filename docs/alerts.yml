@@ -52,6 +52,17 @@ groups:
         annotations:
           summary: "The last backup of QWER-Q is old"
           description: "{{ $labels.instance }} has had no whole backup for more than 26 hours. Check the job that runs `qwer-q backup`."
+      # The broker has already waited for 30 s.
+      - alert: QwerqAllFailing
+        expr: >-
+          qwerq_group_all_failing > 0
+          unless ignoring (queue, group) (qwerq_cluster_is_leader == 0)
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: "All messages of a group fail"
+          description: "Group {{ $labels.group }} of {{ $labels.queue }} on {{ $labels.instance }} fails every message. `qwer-q status` shows the error."
       - alert: QwerqDeadLetters
         expr: >-
           increase(qwerq_messages_dead_lettered_total[10m]) > 0

@@ -90,6 +90,12 @@ impl ErrorKind {
                 .all(|(own, other)| own.is_none() || own == other)
     }
 
+    /// Returns the fixed text, which is equal for errors that differ only in their values.
+    #[must_use]
+    pub fn into_shape(self) -> String {
+        self.shape
+    }
+
     /// Widens this kind so that it also matches `other`, which has the same shape.
     fn widen(&mut self, other: &ErrorKind) {
         for (own, other) in self.values.iter_mut().zip(&other.values) {

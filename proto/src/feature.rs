@@ -2,7 +2,8 @@
 //! fields, so a client does not send them.
 
 use crate::{
-    DEAD_LETTER_QUEUE, FLOW_CONTROL, GROUPS, STATUS, V0_1_1, V0_1_2, V0_1_3, V0_1_4, V0_1_5, VALUES,
+    DEAD_LETTER_QUEUE, FLOW_CONTROL, GROUPS, STATUS, V0_1_1, V0_1_2, V0_1_3, V0_1_4, V0_1_5,
+    V0_1_7, VALUES,
 };
 
 /// A feature that the Rust client asks for, and that this version of the broker grants. Newer
@@ -30,11 +31,13 @@ pub enum Feature {
     V0_1_4,
     /// The additions of version 0.1.5; see [`V0_1_5`].
     V0_1_5,
+    /// The additions of version 0.1.7; see [`V0_1_7`].
+    V0_1_7,
 }
 
 impl Feature {
     /// All features, in declaration order.
-    pub const ALL: [Feature; 10] = [
+    pub const ALL: [Feature; 11] = [
         Feature::FlowControl,
         Feature::Status,
         Feature::Values,
@@ -45,6 +48,7 @@ impl Feature {
         Feature::V0_1_3,
         Feature::V0_1_4,
         Feature::V0_1_5,
+        Feature::V0_1_7,
     ];
 
     /// Returns the feature's name in HELLO.
@@ -61,6 +65,7 @@ impl Feature {
             Feature::V0_1_3 => V0_1_3,
             Feature::V0_1_4 => V0_1_4,
             Feature::V0_1_5 => V0_1_5,
+            Feature::V0_1_7 => V0_1_7,
         }
     }
 

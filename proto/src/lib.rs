@@ -126,6 +126,10 @@ pub const V0_1_4: &str = "0.1.4";
 /// [`V0_1_1`].
 pub const V0_1_5: &str = "0.1.5";
 
+/// The feature that brings everything added in version 0.1.7. It is also granted together with
+/// [`V0_1_1`].
+pub const V0_1_7: &str = "0.1.7";
+
 /// The queue label that holds the queue's owner, and the prefix of the other labels about owners.
 pub const OWNER_LABEL: &str = "owner";
 

@@ -626,7 +626,7 @@ pub struct Settle {
     #[prost(bool, tag = "7")]
     pub snooze: bool,
     /// NACK and REJECT: the handler's stack trace. A dead letter has the first 4 KiB of it in the
-    /// header `qwerq-stack`.
+    /// header `qwerq-stack`, and MESSAGE_INFO has the same part while the message is retried.
     #[prost(string, tag = "8")]
     pub stack: ::prost::alloc::string::String,
     /// ACK of exactly one lease: the handler's result, which may be empty. It is stored in the
@@ -1991,8 +1991,8 @@ pub struct StoredMessage {
     #[prost(message, optional, tag = "7")]
     pub part: ::core::option::Option<Part>,
 }
-/// CANCEL_DELAYED: removes a message that is not due yet. Set one of `delay_key` and `id`. It must
-/// carry a request id.
+/// CANCEL_DELAYED: removes a message that is not due yet. DELAYED_RUN makes it due now, and requires
+/// the `0.1.7` feature. Set one of `delay_key` and `id`. Both must carry a request id.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CancelDelayed {
     /// The queue name.
@@ -2520,6 +2520,78 @@ pub struct MessageInfo {
     /// The search for an id has not ended, and the other fields are empty. Ask again with this `from_seq`.
     #[prost(uint64, optional, tag = "3")]
     pub next_seq: ::core::option::Option<u64>,
+    /// The stack trace of the last failed attempt, by group, for up to 100 groups. Brokers before
+    /// `0.1.7` send none.
+    #[prost(map = "string, string", tag = "4")]
+    pub stacks: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+}
+/// RETRYING_BY_ERROR and MESSAGES_RETRY: selects the messages that have failed and will be retried.
+/// Both require the `0.1.7` feature, and must carry a request id.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RetryingMessages {
+    /// The queue or stream.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// The consumer group. Empty selects all groups for RETRYING_BY_ERROR, and otherwise the queue's
+    /// only group.
+    #[prost(string, tag = "2")]
+    pub group: ::prost::alloc::string::String,
+}
+/// RETRYING_KINDS: the reply to RETRYING_BY_ERROR. It counts each message by its last error, also
+/// while its next attempt runs. Snoozed messages are left out.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RetryingKinds {
+    /// Up to 100 kinds, most frequent first.
+    #[prost(message, repeated, tag = "1")]
+    pub kinds: ::prost::alloc::vec::Vec<RetryingKind>,
+    /// The number of messages with rarer errors.
+    #[prost(uint64, tag = "2")]
+    pub others: u64,
+    /// The number of messages whose errors were lost to a restart or to the memory limit.
+    #[prost(uint64, tag = "3")]
+    pub unknown: u64,
+}
+/// Retrying messages whose last attempts ended in the same way, with errors that differ only in
+/// numbers and ids.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RetryingKind {
+    /// How the attempts ended: `nack`, `timeout` or `disconnect`.
+    #[prost(string, tag = "1")]
+    pub how: ::prost::alloc::string::String,
+    /// The error pattern, with `<*>` for each varying value.
+    #[prost(string, tag = "2")]
+    pub error: ::prost::alloc::string::String,
+    /// The number of messages of this kind.
+    #[prost(uint64, tag = "3")]
+    pub count: u64,
+    /// When the first of these messages began to fail.
+    #[prost(uint64, tag = "4")]
+    pub first_ms: u64,
+    /// When the last of these attempts failed.
+    #[prost(uint64, tag = "5")]
+    pub last_ms: u64,
+    /// The error of the message that failed last.
+    #[prost(string, tag = "6")]
+    pub example: ::prost::alloc::string::String,
+    /// The group of that message.
+    #[prost(string, tag = "7")]
+    pub group: ::prost::alloc::string::String,
+    /// The position of that message.
+    #[prost(uint64, tag = "8")]
+    pub seq: u64,
+    /// The stack trace of that message, if the broker has it.
+    #[prost(string, tag = "9")]
+    pub stack: ::prost::alloc::string::String,
+}
+/// MESSAGES_RETRIED: the reply to MESSAGES_RETRY.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MessagesRetried {
+    /// How many messages were in backoff, and are due now.
+    #[prost(uint64, tag = "1")]
+    pub retried: u64,
 }
 /// The records of a queue's finished messages.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

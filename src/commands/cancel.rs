@@ -14,6 +14,8 @@ use crate::output::Output;
 pub(super) const EXAMPLES: &str = "Exit codes: 0 the message was removed before delivery; 1 there \
     is no such delayed message, or the broker refused
 
+To cancel a message that is already due or running, use `qwer-q message drop`.
+
 Examples:
   qwer-q cancel reminders --delay-key order-17
   qwer-q cancel reminders --id 01J9ZK5Q3V8M2T4W6X8Y0A1B2C

@@ -51,7 +51,8 @@ pub(super) async fn warn_if_hidden(client: &Client, name: &str) {
         output::note(format!(
             "warning: `{name}` is both a queue and a job router, and this command covers only the \
              queue; to select the router, use --router with `queue pause`, `resume` or `info`, \
-             with `dlq list`, `peek` or `redrive`, or with `contract clients`"
+             with `dlq list`, `peek` or `redrive`, with `message list --by-error` or `retry \
+             --all`, or with `contract clients`"
         ));
     }
 }

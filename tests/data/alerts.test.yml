@@ -238,6 +238,21 @@ tests:
               summary: "A group is behind"
               description: "Messages of orders on b wait 11m 40s for group slow."
 
+  - name: a group that fails all its messages, until one succeeds
+    interval: 1m
+    input_series:
+      - { series: 'qwerq_group_all_failing{instance="b", queue="orders", group="billing"}', values: "0 1 1 0" }
+    alert_rule_test:
+      - { eval_time: 0m, alertname: QwerqAllFailing }
+      - eval_time: 1m
+        alertname: QwerqAllFailing
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: b, queue: orders, group: billing }
+            exp_annotations:
+              summary: "All messages of a group fail"
+              description: "Group billing of orders on b fails every message. `qwer-q status` shows the error."
+      - { eval_time: 3m, alertname: QwerqAllFailing }
+
   - name: a group that falls behind; a long line that gets shorter does not
     interval: 1m
     input_series:

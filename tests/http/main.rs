@@ -3,6 +3,8 @@
 
 // The audit trail of each token's changes and refusals.
 mod audit;
+// A deploy that fails every message: its errors, and retrying all messages after the fix.
+mod bad_deploy;
 // Every text and list of every request, empty, too long and full of control characters.
 mod bounds;
 // The generated TypeScript client in a page.

@@ -191,7 +191,10 @@ pub(crate) fn send(raw: &mut Raw, opcode: Opcode, id: u32) -> bool {
         Opcode::SetRelease => {
             raw.send(opcode, id, &wire::SetRelease { queue, ..wire::SetRelease::default() })
         }
-        Opcode::CancelDelayed => {
+        Opcode::RetryingByError | Opcode::MessagesRetry => {
+            raw.send(opcode, id, &wire::RetryingMessages { queue, group })
+        }
+        Opcode::CancelDelayed | Opcode::DelayedRun => {
             raw.send(opcode, id, &wire::CancelDelayed { queue, ..wire::CancelDelayed::default() })
         }
         Opcode::Status => raw.send(opcode, id, &wire::Status::default()),

@@ -30,7 +30,7 @@ fn with_router(jobs: usize) -> Broker {
     broker
 }
 
-fn apply_router(broker: &Broker, jobs: usize) {
+pub(crate) fn apply_router(broker: &Broker, jobs: usize) {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let rpcs: String = (0..jobs).map(|n| format!("rpc Job{n}(Photo) returns (Photo);")).collect();
     let proto = format!("syntax = \"proto3\"; message Photo {{}} service Photos {{ {rpcs} }}");

@@ -74,7 +74,8 @@ async function sendForEach({ method, path, queues }, body) {
   const failed = outcomes.filter(({ reason }) => reason && reason.code !== "queue-not-found");
   if (failed.length > 0) throw new Error(`${failed.length} of ${outcomes.length} job types were not changed: ${failed[0].reason.message}`);
   const notes = outcomes.flatMap(({ value }) => value?.notes ?? []);
-  return { notes: [...new Set(notes)].slice(0, NOTES_MAX) };
+  const retried = outcomes.reduce((sum, { value }) => sum + (value?.retried ?? 0), 0);
+  return { notes: [...new Set(notes)].slice(0, NOTES_MAX), retried };
 }
 
 async function act(form, submitter) {

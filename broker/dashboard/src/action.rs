@@ -64,6 +64,37 @@ impl Action {
             is_destructive: verb == "drop",
         }
     }
+
+    /// Returns the button that ends the backoff of all failed messages of a group.
+    pub(super) fn retry_all(queue: &str, group: &str) -> Action {
+        Action {
+            label: "Retry all now".to_owned(),
+            subject: format!("{queue} for {group}"),
+            command: format!("qwer-q message retry {queue} -g {group} --all"),
+            path: format!("/api/v1/queues/{queue}/groups/{group}/messages/retry"),
+            body: object([]),
+            question: format!(
+                "This ends the backoff of all failed messages in the group {group}. Each uses up \
+                 an attempt, so deploy the fix first."
+            ),
+            done: "Retried: {retried}.".to_owned(),
+            ..Action::default()
+        }
+    }
+
+    /// Returns the button that makes a delayed message due.
+    pub(super) fn run_delayed(queue: &str, id: &str) -> Action {
+        Action {
+            label: "Run now".to_owned(),
+            subject: format!("message {id}"),
+            command: format!("qwer-q message retry {queue} --id {id}"),
+            path: format!("/api/v1/queues/{queue}/delayed/run"),
+            body: object([("id", Some(id))]),
+            question: "This ends the delay of the message, for all groups.".to_owned(),
+            done: "The message is due.".to_owned(),
+            ..Action::default()
+        }
+    }
 }
 
 /// Serialises a JSON object, omitting members that have no value.

@@ -28,6 +28,8 @@ pub(super) struct StateView {
     pub(super) next_try: Time,
     /// Failed attempts, oldest first.
     pub(super) failures: Vec<FailureView>,
+    /// The stack trace of the last failed attempt. Only the page of the message has it.
+    pub(super) stack: String,
     pub(super) actions: Vec<Action>,
 }
 
@@ -66,6 +68,7 @@ pub(super) fn view(head: &QueueHead, state: wire::MessageState) -> StateView {
         consumer: state.consumer,
         waits_in_client: state.waits_in_client,
         progress: Progress::new(state.percent, state.progress_text),
+        stack: String::new(),
         failures: state.failures.into_iter().map(failure).collect(),
     }
 }
@@ -115,7 +118,7 @@ pub(super) async fn message(
     let seq = params.seq.trim().parse().map_err(|_| wrong())?;
     let request =
         wire::MessageName { queue: name.clone(), seq: Some(seq), ..wire::MessageName::default() };
-    let info = match visit.try_ask(op::MessageGet, &request).await {
+    let mut info = match visit.try_ask(op::MessageGet, &request).await {
         Ok(info) => info,
         // The page is reloaded after its message is dropped, so this is not an error.
         Err(error) if error.known_code() == Some(ErrorCode::MessageNotFound) => {
@@ -127,12 +130,17 @@ pub(super) async fn message(
         Some(message) => Some(PageContracts::of(&name).view(&mut visit, message).await),
         None => None,
     };
+    let with_stack = |state: wire::MessageState| StateView {
+        stack: info.stacks.remove(&state.group).unwrap_or_default(),
+        ..view(&head, state)
+    };
+    let states = info.states.into_iter().map(with_stack).collect();
     Ok(page(&MessagePage {
         frame: visit.frame(
             format!("Message {seq} of {name}"),
             if head.is_stream { Section::Streams } else { Section::Queues },
         ),
-        states: info.states.into_iter().map(|state| view(&head, state)).collect(),
+        states,
         head,
         seq,
         found,

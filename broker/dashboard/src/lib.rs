@@ -44,6 +44,7 @@ mod queue;
 mod queue_head;
 mod queue_table;
 mod refusals;
+mod retrying;
 mod running;
 mod schedules;
 mod search;

@@ -8,6 +8,7 @@ use qwerq_broker::token::Right;
 use qwerq_json::Findings;
 use qwerq_proto::{ErrorCode, op, wire};
 
+use super::action::Action;
 use super::attempts::{self, StateView};
 use super::frame::{ErrorPage, fragment};
 use super::link::encoded;
@@ -15,6 +16,7 @@ use super::message::{MessageView, PageContracts};
 use super::pager::Pager;
 use super::queue::{List, Listing};
 use super::queue_head::QueueHead;
+use super::retrying::Errors;
 use super::search::{self, Progress, Search};
 use super::state::State;
 use super::time::{Time, now_ms};
@@ -67,6 +69,8 @@ pub(super) struct Step {
     previous: Option<String>,
     /// Whether the scan limit was reached before the page was full.
     is_cut_short: bool,
+    /// The errors of all retrying messages, on the first page of their list.
+    errors: Option<Errors>,
 }
 
 impl Step {
@@ -118,6 +122,8 @@ struct Row {
     due: Time,
     begun: Option<StateView>,
     ended: Option<Timeline>,
+    /// The button that runs a delayed message now.
+    run: Option<Action>,
 }
 
 #[derive(Template)]
@@ -128,6 +134,7 @@ struct Messages<'a> {
     may_cancel: bool,
     /// A hint on enabling records, shown in the finished list of a queue that keeps none.
     advice: Option<String>,
+    errors: Option<Errors>,
     rows: Vec<Row>,
     progress: Option<Progress>,
     pager: Pager,
@@ -169,6 +176,7 @@ pub(super) async fn list(
     let renews = is_first
         && progress.is_none()
         && !matches!(state, State::Stored | State::Finished)
+        && step.errors.as_ref().is_none_or(|errors| errors.renews)
         && bytes <= RENEWED_BYTES_MAX;
     let is_empty = step.found.is_empty()
         && step.next.is_none()
@@ -186,6 +194,7 @@ pub(super) async fn list(
                 due: Time::default(),
                 begun: None,
                 ended: Some(ended),
+                run: None,
             });
             continue;
         }
@@ -196,7 +205,9 @@ pub(super) async fn list(
             None if state == State::Delayed => format!("delayed-{}-{due_at_ms}", message.id),
             None => format!("message-{}", message.seq),
         };
+        let may_run = state == State::Delayed && head.may_manage && parts.is_none();
         rows.push(Row {
+            run: may_run.then(|| Action::run_delayed(&head.name, &message.id)),
             id,
             message,
             parts,
@@ -211,7 +222,16 @@ pub(super) async fn list(
         .then(|| Findings::advice_for(listing.queue));
     List {
         state,
-        html: fragment(&Messages { head, state, may_cancel, advice, rows, progress, pager }),
+        html: fragment(&Messages {
+            head,
+            state,
+            may_cancel,
+            advice,
+            errors: step.errors,
+            rows,
+            progress,
+            pager,
+        }),
         is_empty,
         renews,
     }
@@ -271,6 +291,10 @@ pub(super) async fn begun(
     let queue = &listing.queue.name;
     let mut after = listing.params.after.clone();
     let mut step = Step { previous: (!after.is_empty()).then(String::new), ..Step::default() };
+    if state == State::Retrying && after.is_empty() && !listing.query.is_search() {
+        step.errors = Some(Errors::of(visit, listing).await?);
+    }
+
     let mut listed = 0;
     loop {
         let (prefix, name, place) = match after.strip_prefix(AFTER_SNOOZED) {

@@ -212,6 +212,12 @@ fn action(
                 "The set is released.",
             )
         }
+        ("message", "retry") if seq.is_none() && trouble.queues.is_empty() => {
+            Some(Action::retry_all(queue, group))
+        }
+        ("message", "retry") if seq.is_none() => {
+            Some(Action { queues: trouble.queues.join(" "), ..Action::retry_all("{queue}", group) })
+        }
         ("message", verb) => Some(Action::on_message(verb, queue, group, seq?)),
         ("dlq", "redrive") => {
             let until = timestamp::format_ms(now_ms + 1);

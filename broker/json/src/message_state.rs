@@ -42,6 +42,10 @@ pub struct MessageState {
     /// The most recent failed attempts since the broker started, oldest first. List responses
     /// include only the last one.
     pub failures: Vec<FailedAttempt>,
+    /// The stack trace of the last failed attempt. It is absent from lists, and if the consumer
+    /// sent none or the broker no longer has it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stack: Option<String>,
     /// The latest progress report from the handler of the running attempt.
     pub progress: Option<Progress>,
 }
@@ -91,6 +95,7 @@ impl From<wire::MessageState> for MessageState {
             next_try: state.next_try_ms.map(format_ms),
             last_error: state.failures.last().and_then(|last| non_empty(last.error.clone())),
             failures: state.failures.into_iter().map(FailedAttempt::from).collect(),
+            stack: None,
             progress: Progress::new(state.percent, state.progress_text),
         }
     }

@@ -145,6 +145,17 @@ impl Stats {
     }
 }
 
+/// A group in which many messages fail, and none succeeds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct FailingGroup {
+    /// The group.
+    pub group: GroupId,
+    /// The time of its first failure after its last ack, on the broker's clock.
+    pub since: u64,
+    /// How long ago that was.
+    pub age_ms: u64,
+}
+
 /// A dead letter handler that fails or is behind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct HandlerBacklog {
@@ -189,6 +200,8 @@ pub struct QueueStats {
     pub blocked_keys: u64,
     /// What is wrong with its groups.
     pub symptoms: Vec<(GroupId, Symptom)>,
+    /// Its groups in which all messages fail.
+    pub failing_groups: Vec<FailingGroup>,
     /// Its dead letter handlers that fail or are behind.
     pub handler_backlogs: Vec<HandlerBacklog>,
     /// The sum of its groups' [`GroupStats::skipped`].
@@ -443,6 +456,8 @@ pub struct GroupStats {
     pub is_paused: bool,
     /// A limit or the pause of a lane keeps messages from its consumers.
     pub is_at_limit: bool,
+    /// Many of its messages fail, and none succeeds.
+    pub is_all_failing: bool,
     /// The limits of the whole group that are in force.
     pub limits: Limits,
     /// Deliveries that it has settled, failed ones included.

@@ -196,6 +196,7 @@ impl Shared {
         for (queue, checked) in queues.iter().zip(checked) {
             findings.extend(checked.problems.iter().map(|&problem| Finding { queue, problem }));
         }
+        findings.retain(|finding| !(merge && finding.is_part_of_outage()));
         // The sort is stable, so problems of equal weight stay sorted by queue name.
         findings.sort_by_key(|finding| Reverse(finding.problem.weight()));
 

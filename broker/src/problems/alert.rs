@@ -102,6 +102,12 @@ impl<'a> Alert<'a> {
                 report.text(format!("{waiting}.")).remedy(remedy::resume_router(router));
                 return;
             }
+            (Problem::AllFailing(_), Some(router)) => {
+                report.text("for example, ").cite(worst);
+                report.remedy(remedy::retrying_jobs_by_error(router, &worst.group));
+                report.remedy(remedy::retry_all_jobs(router, &worst.group));
+                return;
+            }
             (Problem::DeadLetters { .. }, Some(router)) => {
                 report.text("for example, ").cite(worst).remedy(remedy::dead_jobs_by_error(router));
                 return;
@@ -126,6 +132,14 @@ impl<'a> Alert<'a> {
 }
 
 impl Finding<'_> {
+    /// Whether it concerns single messages of a group in which all messages fail. Its advice to
+    /// reject or drop them would mislead an operator then.
+    pub(crate) fn is_part_of_outage(&self) -> bool {
+        let Problem::Group(group, Symptom { kind, .. }) = self.problem else { return false };
+        matches!(kind, SymptomKind::BlockedKeys { .. } | SymptomKind::Failing { .. })
+            && self.queue.failing_groups.iter().any(|failing| failing.group == group)
+    }
+
     /// Returns the number of messages that the problem affects.
     fn messages(&self) -> u64 {
         match self.problem {
@@ -151,6 +165,7 @@ fn predicate(problem: Problem, messages: u64) -> String {
             SymptomKind::Hanging { .. } => "have hanging handlers",
             SymptomKind::Late => "are falling behind",
         },
+        Problem::AllFailing(_) => "are failing all their messages",
         Problem::NoResponder => "have no responder",
         Problem::NeverConsumed(_) => "have never had a consumer",
         Problem::Paused(None) => "are paused",

@@ -100,6 +100,7 @@ pub(crate) fn check_queue(
         .into_iter()
         .flatten()
         .chain(of_groups)
+        .chain(queue.failing_groups.iter().copied().map(Problem::AllFailing))
         .chain(queue.handler_backlogs.iter().copied().map(Problem::Handler))
         .chain(surroundings.publisher_problems(queue))
         .collect();

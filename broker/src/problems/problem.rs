@@ -6,7 +6,7 @@ use std::cmp::Ordering;
 use qwerq_core::GroupId;
 use qwerq_core::dispatch::{Symptom, SymptomKind};
 
-use crate::metrics::HandlerBacklog;
+use crate::metrics::{FailingGroup, HandlerBacklog};
 use crate::quantity::{age, count, counted};
 
 /// The age at which a group's backlog becomes `bad` instead of a warning.
@@ -18,6 +18,8 @@ const BAD_LEVEL: u8 = 10;
 /// A problem of a queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Problem {
+    /// Many messages of one of its groups fail, and none succeeds.
+    AllFailing(FailingGroup),
     /// It has dead letters.
     DeadLetters {
         /// The number that arrived in the last ten seconds.
@@ -62,6 +64,7 @@ impl Problem {
     #[must_use]
     pub fn kind(self) -> &'static str {
         match self {
+            Problem::AllFailing(_) => "all-failing",
             Problem::DeadLetters { .. } => "dead-letters",
             Problem::Refused(_) => "refused",
             Problem::UnregisteredContract(_) => "unregistered-contract",
@@ -97,6 +100,7 @@ impl Problem {
     #[must_use]
     pub fn text(self) -> String {
         match self {
+            Problem::AllFailing(failing) => format!("all failing for {}", age(failing.age_ms)),
             Problem::DeadLetters { recent: 0, stored } => {
                 counted(stored, "dead letter", "dead letters")
             }
@@ -146,6 +150,7 @@ impl Problem {
     /// Returns the sort key: the level, then the magnitude. A larger weight is a worse problem.
     pub(crate) fn weight(self) -> (u8, u64) {
         match self {
+            Problem::AllFailing(failing) => (18, failing.age_ms),
             Problem::DeadLetters { recent, .. } if recent > 0 => (17, recent),
             Problem::Refused(messages) => (16, messages),
             Problem::Group(_, Symptom { kind, age_ms, .. }) => match kind {

@@ -47,6 +47,20 @@ impl Line {
     fn of_group(action: &str, label: &str, queue: &str, group: &str) -> Line {
         Line::new(action, label).with("", "group", group).with("-q", "queue", queue)
     }
+
+    fn of_router(action: &str, label: &str, router: &str) -> Line {
+        Line::new(action, label).with("", "router", router).flag("--router")
+    }
+
+    /// Completes a `message list` of a group's retrying messages.
+    fn by_error(self, group: &str) -> wire::Remedy {
+        self.with("-g", "group", group).with("--state", "state", "retrying").flag("--by-error").0
+    }
+
+    /// Completes a `message retry` of all messages of a group.
+    fn all(self, group: &str) -> wire::Remedy {
+        self.with("-g", "group", group).flag("--all").0
+    }
 }
 
 /// A command without arguments, such as `cluster-status`.
@@ -96,13 +110,28 @@ pub(crate) fn messages(state: &str, queue: &str, group: &str) -> wire::Remedy {
         .0
 }
 
+pub(crate) fn retrying_by_error(queue: &str, group: &str) -> wire::Remedy {
+    Line::of_queue("message-list", "Show the errors", queue).by_error(group)
+}
+
+pub(crate) fn retrying_jobs_by_error(router: &str, group: &str) -> wire::Remedy {
+    Line::of_router("message-list", "Show the errors", router).by_error(group)
+}
+
+pub(crate) fn retry_all(queue: &str, group: &str) -> wire::Remedy {
+    Line::of_queue("message-retry", "Retry all now", queue).all(group)
+}
+
+pub(crate) fn retry_all_jobs(router: &str, group: &str) -> wire::Remedy {
+    Line::of_router("message-retry", "Retry all now", router).all(group)
+}
+
 pub(crate) fn dead_letters_by_error(queue: &str) -> wire::Remedy {
     Line::of_queue("dlq-list", "Show dead letters", queue).flag("--by-error").0
 }
 
 pub(crate) fn dead_jobs_by_error(router: &str) -> wire::Remedy {
-    let line = Line::new("dlq-list", "Show dead jobs").with("", "router", router);
-    line.flag("--router").flag("--by-error").0
+    Line::of_router("dlq-list", "Show dead jobs", router).flag("--by-error").0
 }
 
 /// Ends the wait of a set. If its delay key cannot be typed, the command lists the delayed messages
@@ -156,7 +185,7 @@ pub(crate) fn filters(queue: &str) -> wire::Remedy {
 }
 
 pub(crate) fn resume_router(router: &str) -> wire::Remedy {
-    Line::new("queue-resume", "Resume all").with("", "router", router).flag("--router").0
+    Line::of_router("queue-resume", "Resume all", router).0
 }
 
 pub(crate) fn resume_group(queue: &str, group: &str) -> wire::Remedy {

@@ -210,6 +210,10 @@ fn message_claim<'a>(message: &'a wire::MessageName, claim: Claim<'a>) -> Claim<
     Claim { group: if_named(&message.group), ..claim }
 }
 
+fn retrying_claim<'a>(messages: &'a wire::RetryingMessages, claim: Claim<'a>) -> Claim<'a> {
+    Claim { group: if_named(&messages.group), ..claim }
+}
+
 fn if_named(group: &str) -> Option<&str> {
     (!group.is_empty()).then_some(group)
 }

@@ -29,6 +29,7 @@ use super::delivery::transit::Transits;
 use super::filters::Filters;
 use super::inspect::Cursors;
 use super::jobs::Jobs;
+use super::monitoring::failure_streaks::FailureStreaks;
 use super::publish::relations::Unique;
 use super::publish::rules::RuleTime;
 use super::records::eviction::Eviction;
@@ -74,6 +75,7 @@ pub(super) struct Leader {
     pub(super) clients: Clients,
     pub(super) holders: Holders,
     pub(super) failed_attempts: FailedAttempts,
+    pub(super) failure_streaks: FailureStreaks,
     pub(super) progress: Reports,
     pub(super) last_backup: LastBackup,
     pub(super) redrive_cursors: RedriveCursors,
@@ -117,6 +119,7 @@ impl Leader {
             clients: Clients::default(),
             holders: Holders::default(),
             failed_attempts: FailedAttempts::default(),
+            failure_streaks: FailureStreaks::default(),
             progress: Reports::default(),
             last_backup: LastBackup::default(),
             redrive_cursors: RedriveCursors::default(),

@@ -99,6 +99,11 @@ impl Shard {
             MessageReject(name) => {
                 self.committer(context).intervene(name, Intervention::Reject(&name.reason))
             },
+            RetryingByError(request) => {
+                self.start_read(requester, self.view().retrying_by_error(requester, request))
+            },
+            MessagesRetry(request) => self.retry_all(requester, request),
+            DelayedRun(name) => self.run_delayed(requester, name),
             SetRelease(request) => self.committer(context).release_set(request),
             MessageDrop(name) => self.committer(context).intervene(name, Intervention::Drop),
             DeadLettersByError(dead_letters) => {
@@ -199,7 +204,7 @@ impl Shard {
 
     /// Queues the frame for a handler's result: its reply under `opcode`, or an ERROR. Returns
     /// whether the handler succeeded with a reply.
-    fn respond(
+    pub(super) fn respond(
         &mut self,
         requester: Requester,
         opcode: Opcode,

@@ -11,6 +11,7 @@ use qwerq_core::{Body, Millis};
 
 use super::audit::denials::until_denials_due;
 use super::context::RequestContext;
+use super::delivery::failed_attempts::FailureReport;
 use super::records::SettleDetails;
 use super::waiting::Reason;
 use super::{Fault, Shard};
@@ -127,7 +128,7 @@ const TIMERS: &[Timer] = &[
         due: |shard| shard.leader.dispatch.next_deadline().map(Due::At),
         action: Action::Batch(|shard, now| {
             for proposal in shard.leader.dispatch.tick(&shard.state, now) {
-                shard.note_failure(&proposal, "");
+                shard.note_failure(&proposal, FailureReport::default());
                 shard.propose_with(now, proposal, SettleDetails::error("the lease ran out"));
             }
             Ok(())

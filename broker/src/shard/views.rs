@@ -27,6 +27,7 @@ macro_rules! view {
             clients: &$shard.leader.clients,
             holders: &$shard.leader.holders,
             failed_attempts: &$shard.leader.failed_attempts,
+            failure_streaks: &$shard.leader.failure_streaks,
             progress: &$shard.leader.progress,
         }
     };

@@ -125,6 +125,17 @@ macro_rules! opcode_table {
                     feature: Status("requests about single messages"),
                     needs: Right(Manage), queue: queue, also: message_claim, audit: "message.drop"
                 };
+                RetryingByError = 0xca, "RETRYING_BY_ERROR", client, RetryingMessages -> RetryingKinds {
+                    repeat: always, id: always, feature: V0_1_7("retrying messages by error"), needs: Right(Look), queue: queue
+                };
+                MessagesRetry = 0xcc, "MESSAGES_RETRY", client, RetryingMessages -> MessagesRetried {
+                    id: always, feature: V0_1_7("retrying all messages"),
+                    needs: Right(Manage), queue: queue, also: retrying_claim, audit: "messages.retry"
+                };
+                DelayedRun = 0xce, "DELAYED_RUN", client, CancelDelayed -> Done {
+                    id: always, feature: V0_1_7("running a delayed message now"),
+                    needs: Right(Manage), queue: queue, audit: "message.run"
+                };
                 Find = 0xd0, "FIND", client, Find -> Found
                     { repeat: always, id: always, feature: V0_1_1("`find`"), needs: Right(Look), queue: queue };
                 MessageStatus = 0xd2, "MESSAGE_STATUS", client, MessageStatus -> MessageStatusResponse
@@ -227,6 +238,8 @@ macro_rules! opcode_table {
                 MessageStates = 0xc1, "MESSAGE_STATES", broker, MessageStates;
                 MessageInfo = 0xc3, "MESSAGE_INFO", broker, MessageInfo;
                 DeadLetterKinds = 0xc9, "DEAD_LETTER_KINDS", broker, DeadLetterKinds;
+                RetryingKinds = 0xcb, "RETRYING_KINDS", broker, RetryingKinds;
+                MessagesRetried = 0xcd, "MESSAGES_RETRIED", broker, MessagesRetried;
                 Found = 0xd1, "FOUND", broker, Found;
                 MessageStatusResponse = 0xd3, "MESSAGE_STATUS_RESPONSE", broker, MessageStatusResponse;
                 Records = 0xd6, "RECORDS", broker, Records;

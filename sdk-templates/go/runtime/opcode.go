@@ -116,6 +116,11 @@ const (
 	opMessageDrop           opcode = 0xc6
 	opDeadLettersByError    opcode = 0xc8
 	opDeadLetterKinds       opcode = 0xc9
+	opRetryingByError       opcode = 0xca
+	opRetryingKinds         opcode = 0xcb
+	opMessagesRetry         opcode = 0xcc
+	opMessagesRetried       opcode = 0xcd
+	opDelayedRun            opcode = 0xce
 	opFind                  opcode = 0xd0
 	opFound                 opcode = 0xd1
 	opMessageStatus         opcode = 0xd2
@@ -245,6 +250,11 @@ var opcodeNames = map[opcode]string{
 	opMessageDrop:           "MESSAGE_DROP",
 	opDeadLettersByError:    "DEAD_LETTERS_BY_ERROR",
 	opDeadLetterKinds:       "DEAD_LETTER_KINDS",
+	opRetryingByError:       "RETRYING_BY_ERROR",
+	opRetryingKinds:         "RETRYING_KINDS",
+	opMessagesRetry:         "MESSAGES_RETRY",
+	opMessagesRetried:       "MESSAGES_RETRIED",
+	opDelayedRun:            "DELAYED_RUN",
 	opFind:                  "FIND",
 	opFound:                 "FOUND",
 	opMessageStatus:         "MESSAGE_STATUS",

@@ -14,6 +14,7 @@ const featureV012 = "0.1.2"
 const featureV013 = "0.1.3"
 const featureV014 = "0.1.4"
 const featureV015 = "0.1.5"
+const featureV017 = "0.1.7"
 
 var queueOptionFeatures = []optionFeature{
 	{fieldPath{37}, need{featureV014, "redrives for one group"}, []string{"stream"}},

@@ -981,6 +981,34 @@ type wireMessageInfo struct {
 	Message *wireDelivered      `wire:"1,message"`
 	States  []*wireMessageState `wire:"2,states"`
 	NextSeq *uint64             `wire:"3,next_seq"`
+	Stacks  map[string]string   `wire:"4,stacks"`
+}
+
+type wireRetryingMessages struct {
+	Queue string `wire:"1,queue"`
+	Group string `wire:"2,group"`
+}
+
+type wireRetryingKinds struct {
+	Kinds   []*wireRetryingKind `wire:"1,kinds"`
+	Others  uint64              `wire:"2,others"`
+	Unknown uint64              `wire:"3,unknown"`
+}
+
+type wireRetryingKind struct {
+	How     string `wire:"1,how"`
+	Error   string `wire:"2,error"`
+	Count   uint64 `wire:"3,count"`
+	FirstMS uint64 `wire:"4,first_ms"`
+	LastMS  uint64 `wire:"5,last_ms"`
+	Example string `wire:"6,example"`
+	Group   string `wire:"7,group"`
+	Seq     uint64 `wire:"8,seq"`
+	Stack   string `wire:"9,stack"`
+}
+
+type wireMessagesRetried struct {
+	Retried uint64 `wire:"1,retried"`
 }
 
 type wireRecordsInfo struct {

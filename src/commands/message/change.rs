@@ -1,13 +1,15 @@
 //! `qwer-q message retry`, `reject` and `drop`.
 
 use clap::Args;
-use qwerq::{Client, Explain};
+use qwerq::{Client, ErrorCode, Explain, StoredMessage};
 use serde_json::json;
 
-use super::{NameArgs, explained};
+use super::{NameArgs, explained, retrying, show, view};
 use crate::broker::BrokerArgs;
+use crate::commands::router::RouterArgs;
 use crate::failure::Failure;
 use crate::input::confirmation::ConfirmationArgs;
+use crate::input::message_option::parse_delay_key;
 use crate::output::Output;
 
 /// The `explain` causes that keep a due message from being delivered.
@@ -33,6 +35,22 @@ pub(super) struct ChangeArgs {
 }
 
 #[derive(Debug, Args)]
+#[command(mut_arg("json", |flag| flag.help("Print one JSON object: action, seq, notes; with --all, retried instead of seq")))]
+#[command(mut_arg("is_router", |flag| flag.conflicts_with_all(["seq", "id", "delay_key"])))]
+pub(super) struct RetryArgs {
+    /// All failed messages that are in backoff; the name may also be that of a job router
+    #[arg(long, group = "message")]
+    all: bool,
+    /// The delayed message with this delay key
+    #[arg(long, value_name = "KEY", group = "message", value_parser = parse_delay_key)]
+    delay_key: Option<String>,
+    #[command(flatten)]
+    router: RouterArgs,
+    #[command(flatten)]
+    change: ChangeArgs,
+}
+
+#[derive(Debug, Args)]
 pub(super) struct RejectArgs {
     /// Error to record on the dead letter [default: a note that an operator rejected it, with its
     /// last error]
@@ -50,24 +68,84 @@ pub(super) struct DropArgs {
     change: ChangeArgs,
 }
 
-pub(super) async fn retry(args: ChangeArgs) -> Result<(), Failure> {
-    let (client, seq) = args.find().await?;
-    let queue = &*args.name.target.queue;
-    let group = args.group();
-    args.check(&client, client.retry_message(queue, group, seq).await).await?;
-    // The retry has succeeded, so an error from this request must not fail the command.
-    let explain = Explain {
-        queue: queue.to_owned(),
-        group: group.to_owned(),
-        seq: Some(seq),
-        ..Explain::default()
+/// Where a named message is.
+enum Place {
+    Position(u64),
+    Delayed(Box<StoredMessage>),
+}
+
+pub(super) async fn retry(args: RetryArgs) -> Result<(), Failure> {
+    let RetryArgs { all, delay_key, router, change: args } = args;
+    let client = args.broker.connect().await?;
+    let target = &args.name.target;
+    if all {
+        return retrying::retry_all(&client, target, &router, args.json).await;
+    }
+
+    let place = match delay_key {
+        Some(key) => Place::Delayed(Box::new(show::delayed_by_key(&client, target, &key).await?)),
+        None => args.locate(&client).await?,
     };
+    let seq = match place {
+        Place::Position(seq) => seq,
+        Place::Delayed(delayed) => return run_delayed(&client, &args, &delayed).await,
+    };
+    args.check(&client, client.retry_message(&target.queue, args.group(), seq).await).await?;
+    let notes = obstacles(&client, &target.queue, args.group(), Some(seq)).await;
+    args.print("retry", Some(seq), &format!("{} is due now", args.words(seq)), &notes)
+}
+
+/// Explains why a message that is due now, or else its whole group, still has to wait.
+pub(super) async fn obstacles(
+    client: &Client,
+    queue: &str,
+    group: &str,
+    seq: Option<u64>,
+) -> Vec<String> {
+    let explain =
+        Explain { queue: queue.to_owned(), group: group.to_owned(), seq, ..Explain::default() };
+    // The retry has succeeded, so an error from this request must not fail the command.
     let explanations = client.explain(explain).await.unwrap_or_default().into_iter();
-    let notes: Vec<_> = explanations
-        .filter(|found| WAITS.contains(&found.cause.as_str()))
+    // Many retries at once always use up the consumers' credit.
+    let is_expected = |cause: &str| seq.is_none() && cause == "no-credit";
+    explanations
+        .filter(|found| WAITS.contains(&found.cause.as_str()) && !is_expected(&found.cause))
         .map(|found| found.text)
-        .collect();
-    args.print("retry", seq, &format!("{} is due now", args.words(seq)), &notes)
+        .collect()
+}
+
+async fn run_delayed(
+    client: &Client,
+    args: &ChangeArgs,
+    delayed: &StoredMessage,
+) -> Result<(), Failure> {
+    let queue = &args.name.target.queue;
+    let id = delayed.message.id;
+    if !args.group().is_empty() {
+        let info = explained(client.queue_info(queue).await, client, &args.name.target).await?;
+        if info.groups.iter().any(|group| group.name != args.group()) {
+            return Err(is_delayed(queue, delayed).next_step(
+                "a delay applies to all groups; omit -g to run it now for all of them",
+            ));
+        }
+    }
+
+    match client.run_delayed(queue, id).await {
+        Err(error) if error.code() == Some(ErrorCode::Unsupported) => {
+            return Err(
+                is_delayed(queue, delayed).next_step("upgrade the broker to run it earlier")
+            );
+        }
+        outcome => args.check(client, outcome).await?,
+    }
+    args.print("retry", None, &format!("the delayed message {id} of {queue} is due now"), &[])
+}
+
+/// Returns the failure of a command that does not apply to a delayed message.
+fn is_delayed(queue: &str, delayed: &StoredMessage) -> Failure {
+    let state = view::delayed_sentence(delayed).unwrap_or_else(|| "delayed".to_owned());
+    let id = delayed.message.id;
+    Failure::failed(format!("wrong-message-state: message {id} of `{queue}` is {state}"))
 }
 
 pub(super) async fn reject(RejectArgs { change: args, reason }: RejectArgs) -> Result<(), Failure> {
@@ -79,7 +157,7 @@ pub(super) async fn reject(RejectArgs { change: args, reason }: RejectArgs) -> R
             .await,
     )
     .await?;
-    args.print("reject", seq, &format!("{} is a dead letter now", args.words(seq)), &[])
+    args.print("reject", Some(seq), &format!("{} is a dead letter now", args.words(seq)), &[])
 }
 
 pub(super) async fn drop(DropArgs { change: args, confirmation }: DropArgs) -> Result<(), Failure> {
@@ -87,7 +165,7 @@ pub(super) async fn drop(DropArgs { change: args, confirmation }: DropArgs) -> R
     confirmation.ask_if_interactive(&format!("drop {} unhandled", args.words(seq)))?;
     args.check(&client, client.drop_message(&args.name.target.queue, args.group(), seq).await)
         .await?;
-    args.print("drop", seq, &format!("dropped {}", args.words(seq)), &[])
+    args.print("drop", Some(seq), &format!("dropped {}", args.words(seq)), &[])
 }
 
 impl ChangeArgs {
@@ -99,16 +177,30 @@ impl ChangeArgs {
     /// Connects, and finds the position of the message.
     async fn find(&self) -> Result<(Client, u64), Failure> {
         let client = self.broker.connect().await?;
-        let seq = match self.name.seq {
-            Some(seq) => seq,
-            None => {
-                explained(self.name.get(&client).await, &client, &self.name.target)
-                    .await?
-                    .message
-                    .seq
+        match self.locate(&client).await? {
+            Place::Position(seq) => Ok((client, seq)),
+            Place::Delayed(delayed) => {
+                let queue = &self.name.target.queue;
+                let id = delayed.message.id;
+                Err(is_delayed(queue, &delayed)
+                    .next_step(format!("`qwer-q cancel {queue} --id {id}` removes it")))
             }
-        };
-        Ok((client, seq))
+        }
+    }
+
+    async fn locate(&self, client: &Client) -> Result<Place, Failure> {
+        if let Some(seq) = self.name.seq {
+            return Ok(Place::Position(seq));
+        }
+        let target = &self.name.target;
+        let found = self.name.get(client).await;
+        if let (Err(error), Some(id)) = (&found, self.name.id)
+            && error.code() == Some(ErrorCode::MessageNotFound)
+            && let Some(delayed) = show::delayed_by_id(client, target, id).await?
+        {
+            return Ok(Place::Delayed(Box::new(delayed)));
+        }
+        Ok(Place::Position(explained(found, client, target).await?.message.seq))
     }
 
     async fn check(
@@ -130,7 +222,13 @@ impl ChangeArgs {
         format!("message {seq} of {}{group}", self.name.target.queue)
     }
 
-    fn print(&self, action: &str, seq: u64, done: &str, notes: &[String]) -> Result<(), Failure> {
+    fn print(
+        &self,
+        action: &str,
+        seq: Option<u64>,
+        done: &str,
+        notes: &[String],
+    ) -> Result<(), Failure> {
         let mut output = Output::stdout();
         if self.json {
             output.json(&json!({"action": action, "seq": seq, "notes": notes}))?;

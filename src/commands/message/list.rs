@@ -8,11 +8,12 @@ use qwerq_proto::tracked::outcome;
 use qwerq_proto::wire;
 use serde::Serialize;
 
-use super::{explained, view};
+use super::{explained, retrying, view};
 use crate::broker::records::RecordPages;
 use crate::broker::{BrokerArgs, suggestion};
 use crate::commands::dlq::choice::{ChoiceArgs, DeadLetters};
 use crate::commands::dlq::dead_letter;
+use crate::commands::router::RouterArgs;
 use crate::failure::Failure;
 use crate::input::queue_arg::{QueueAndGroupArgs, group_help};
 use crate::input::{filter, setting};
@@ -39,6 +40,7 @@ const FINISHED: u32 = 100;
         "Only messages of this consumer group; delayed messages are the same for all groups"
     )
 ))]
+#[command(mut_arg("is_router", |flag| flag.requires("by_error")))]
 pub(super) struct ListArgs {
     #[command(flatten)]
     target: QueueAndGroupArgs,
@@ -56,6 +58,12 @@ pub(super) struct ListArgs {
     /// 100 finished ones]
     #[arg(short = 'n', long, value_name = "N", value_parser = setting::count::<u32>)]
     count: Option<u32>,
+    /// Count the retrying messages by error, with a stack trace for each; the name may also be that
+    /// of a job router
+    #[arg(long, conflicts_with_all = ["filter", "outcome", "count"])]
+    by_error: bool,
+    #[command(flatten)]
+    router: RouterArgs,
     /// Print one JSON object per line
     #[arg(long)]
     json: bool,
@@ -112,7 +120,17 @@ pub(super) async fn run(args: ListArgs) -> Result<(), Failure> {
             "add `--state finished`; `qwer-q peek` and `qwer-q dlq list` search the other messages",
         ));
     }
+    if args.by_error && args.state.as_deref().is_some_and(|state| state != "retrying") {
+        return Err(Failure::usage("--by-error counts retrying messages").next_step(
+            "use `--state retrying`, or `qwer-q dlq list --by-error` for dead letters",
+        ));
+    }
+
     let client = args.broker.connect().await?;
+    if args.by_error {
+        let ListArgs { target, router, broker, json, .. } = &args;
+        return retrying::list_by_error(&client, target, router, broker, *json).await;
+    }
     match args.state.as_deref().unwrap_or_default() {
         "delayed" => delayed(&client, &args).await,
         "waiting" => waiting(&client, &args).await,

@@ -1,10 +1,12 @@
 //! `qwer-q message`: lists, shows and changes individual messages in any state.
 //!
 //! `change.rs` has the three subcommands that change a message, and `view.rs` prints its state.
+//! `retrying.rs` counts and retries all failed messages of a queue or a router.
 
 mod change;
 mod list;
 mod release;
+mod retrying;
 mod show;
 pub(super) mod view;
 
@@ -21,7 +23,8 @@ pub(super) const EXAMPLES: &str = "\
 Examples:
   qwer-q message list orders -g billing --state retrying
   qwer-q message show orders -g billing --seq 1200
-  qwer-q message reject orders -g billing --seq 1200";
+  qwer-q message reject orders -g billing --seq 1200
+  qwer-q message retry orders -g billing --all";
 
 #[derive(Debug, Args)]
 pub(crate) struct MessageArgs {
@@ -35,24 +38,28 @@ enum MessageCommand {
     /// finished
     #[command(
         after_help = "Times are in UTC.\n\nExamples:\n  qwer-q message list orders -g billing \
-            --state in-flight\n  qwer-q message list orders --state waiting -n 20\n  qwer-q \
+            --state in-flight\n  qwer-q message list orders --state retrying --by-error\n  \
+            qwer-q message list orders --state waiting -n 20\n  qwer-q \
             message list orders --state dead\n  qwer-q message list orders --state finished \
             --where 'total_cents > 10000'\n  qwer-q message list orders --state retrying --json | \
             jq -r .last_error"
     )]
     List(list::ListArgs),
-    /// Show one message in any state, with its payload, its failed attempts and its result
+    /// Show one message in any state, with its payload, its failed attempts, its last stack trace
+    /// and its result
     #[command(after_help = "Examples:\n  qwer-q message show orders -g billing --seq 1200\n  \
         qwer-q message show orders --id 01KBM2Q8ZC3F8H4T0V5W6X7Y8Z --json | jq .body\n  \
         qwer-q message show reminders --delay-key order-17")]
     Show(show::ShowArgs),
-    /// Retry a message now. It remains first in line for its ordering key
+    /// Retry a message now, or all messages that are in backoff, or run a delayed message now
     #[command(
-        after_help = "An attempt in progress is aborted and counts as an attempt. The broker \
-            cannot stop its handler.\n\nExamples:\n  qwer-q message retry orders -g billing --seq \
-            1200"
+        after_help = "A message remains first in line for its ordering key. Retrying one message \
+            aborts its attempt in progress, which counts as an attempt; the broker cannot stop its \
+            handler. --all leaves running attempts and snoozed messages alone.\n\nExamples:\n  \
+            qwer-q message retry orders -g billing --seq 1200\n  qwer-q message retry orders \
+            --all\n  qwer-q message retry reminders --delay-key order-17"
     )]
-    Retry(change::ChangeArgs),
+    Retry(change::RetryArgs),
     /// Dead-letter a message for one group. This unblocks the next message with its ordering key
     #[command(after_help = "Examples:\n  qwer-q message reject orders -g billing --seq 1200\n  \
         qwer-q message reject orders -g billing --seq 7 --reason 'no such customer'")]

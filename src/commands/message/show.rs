@@ -1,6 +1,8 @@
 //! `qwer-q message show`. It looks among the stored messages, the dead letters, the records, and
 //! the delayed messages.
 
+use std::collections::BTreeMap;
+
 use clap::Args;
 use qwerq::{Client, ErrorCode, MessageId, MessageInfo, MessageState, StoredMessage};
 use qwerq_json::{self as json, Findings, Letter, TrackedMessage};
@@ -50,6 +52,8 @@ struct Shown {
     /// A description of the delay, if the message is delayed.
     delay: Option<String>,
     groups: Vec<MessageState>,
+    /// The stack trace of the last failed attempt, by group.
+    stacks: BTreeMap<String, String>,
     dead_letters: Vec<Letter>,
     records: Vec<(wire::Tracked, TrackedMessage)>,
 }
@@ -57,15 +61,22 @@ struct Shown {
 pub(super) async fn run(args: ShowArgs) -> Result<(), Failure> {
     let client = args.broker.connect().await?;
     let mut output = Output::stdout();
-    let Shown { line, delay, groups, dead_letters, records } = match &args.delay_key {
-        Some(key) => by_delay_key(&client, &args.name.target, key).await?,
+    let Shown { line, delay, groups, mut stacks, dead_letters, records } = match &args.delay_key {
+        Some(key) => {
+            let delayed = delayed_by_key(&client, &args.name.target, key).await?;
+            shown_delayed(&client, &args.name.target.queue, &delayed).await?
+        }
         None => find(&client, &args.name).await?,
     };
     if args.json {
         // The line is not parsed again, because a body may be nested deeper than a JSON parser
         // reads.
         let fields = line.strip_suffix('}').expect("a message is an object");
-        let groups = json!(groups.into_iter().map(json::MessageState::from).collect::<Vec<_>>());
+        let with_stack = |state: MessageState| json::MessageState {
+            stack: stacks.remove(&state.group),
+            ..state.into()
+        };
+        let groups = json!(groups.into_iter().map(with_stack).collect::<Vec<_>>());
         let dead_letters: Value = dead_letters.iter().map(dead_letter::json).collect();
         let records: Vec<_> = records.iter().map(|(_, object)| object).collect();
         let records =
@@ -77,9 +88,14 @@ pub(super) async fn run(args: ShowArgs) -> Result<(), Failure> {
     }
 
     output.line(&line)?;
-    for sentence in delay.into_iter().chain(dead_letters.iter().map(view::dead_sentence)) {
+    if let Some(sentence) = delay {
         output.line("")?;
         output.line(sentence)?;
+    }
+    for letter in &dead_letters {
+        output.line("")?;
+        output.line(view::dead_sentence(letter))?;
+        view::print_stack(&mut output, letter.stack.as_deref().unwrap_or_default())?;
     }
 
     let is_dead_in =
@@ -108,6 +124,10 @@ pub(super) async fn run(args: ShowArgs) -> Result<(), Failure> {
         if !state.failures.is_empty() {
             view::failures(&state.failures).print(&mut output)?;
         }
+        if let Some(stack) = stacks.get(&state.group) {
+            output.line("stack trace of the last failure:")?;
+            view::print_stack(&mut output, stack)?;
+        }
     }
     output.flush()
 }
@@ -116,7 +136,7 @@ async fn find(client: &Client, name: &NameArgs) -> Result<Shown, Failure> {
     let target = &name.target;
     let mut lines = MessageLines::default();
     let error = match name.get(client).await {
-        Ok(MessageInfo { message, states, .. }) => {
+        Ok(MessageInfo { message, states, stacks, .. }) => {
             // Dead-lettering a message also settles it for that group.
             let is_settled = states.iter().any(|state| state.state == "settled");
             let dead = if is_settled {
@@ -134,6 +154,7 @@ async fn find(client: &Client, name: &NameArgs) -> Result<Shown, Failure> {
                 line,
                 delay: None,
                 groups: states,
+                stacks,
                 dead_letters: dead.iter().map(DeadLetter::letter).collect(),
                 records,
             });
@@ -317,7 +338,7 @@ async fn dead_letters(
     Ok(found)
 }
 
-async fn delayed_by_id(
+pub(super) async fn delayed_by_id(
     client: &Client,
     target: &QueueAndGroupArgs,
     id: MessageId,
@@ -338,13 +359,13 @@ async fn delayed_by_id(
     }
 }
 
-async fn by_delay_key(
+pub(super) async fn delayed_by_key(
     client: &Client,
     target: &QueueAndGroupArgs,
     key: &str,
-) -> Result<Shown, Failure> {
+) -> Result<StoredMessage, Failure> {
     match explained(client.peek_delay_key(&target.queue, key).await, client, target).await? {
-        Some(found) => shown_delayed(client, &target.queue, &found).await,
+        Some(found) => Ok(found),
         None => Err(not_found(
             &target.queue,
             &format!("delayed message with the delay key `{key}`"),

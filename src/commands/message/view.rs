@@ -5,7 +5,9 @@ use qwerq_json::{DelayedMessage, Event, Letter, Progress, cause_of, id_text};
 use qwerq_proto::wire::Tracked;
 use qwerq_text::quantity;
 
+use crate::failure::Failure;
 use crate::input::time;
+use crate::output::Output;
 use crate::output::table::{Overflow, Table};
 
 /// Maximum characters of an error in a table row.
@@ -213,6 +215,11 @@ pub(super) fn sentence(state: &MessageState) -> String {
         ),
         (None, None) => format!("group {group}: {}", state.state),
     }
+}
+
+/// Prints a stack trace behind a margin, so that none of its lines passes for our own output.
+pub(super) fn print_stack(output: &mut Output, stack: &str) -> Result<(), Failure> {
+    stack.lines().try_for_each(|line| output.line(format!("  | {}", line.replace('\t', "    "))))
 }
 
 pub(super) fn failures(failures: &[FailedAttempt]) -> Table {

@@ -160,7 +160,14 @@ const SLOW: &[(Slow, &[&str])] = &[
             "gen::init::toolchains::",
         ],
     ),
-    (Slow::Waits, &["http::routers::a_stopped_worker"]),
+    (
+        Slow::Waits,
+        &[
+            "http::bad_deploy::the_failing_job_types",
+            "http::bad_deploy::the_whole_incident",
+            "http::routers::a_stopped_worker",
+        ],
+    ),
     (
         Slow::Database,
         &[

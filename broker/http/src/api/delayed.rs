@@ -1,8 +1,9 @@
-//! /api/v1/queues/{queue}/delayed: the messages that are not due yet, and cancelling or releasing
-//! one.
+//! /api/v1/queues/{queue}/delayed: the messages that are not due yet, and cancelling, running or
+//! releasing one.
 
 use axum::Json;
 use axum::extract::State;
+use axum::http::StatusCode;
 use qwerq_json::{Cancelled, DelayedMessage, Released, non_empty};
 use qwerq_proto::{op, wire};
 use qwerq_web::stored_types::StoredTypes;
@@ -20,6 +21,7 @@ pub(super) fn routes() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new()
         .routes(routes!(list_delayed))
         .routes(routes!(cancel_delayed))
+        .routes(routes!(run_delayed))
         .routes(routes!(release_set))
 }
 
@@ -78,7 +80,7 @@ pub(crate) async fn list_delayed(
     Ok(Json(DelayedPage { messages, next: non_empty(page.next) }))
 }
 
-/// The message to cancel. Set either `delay_key` or `id`.
+/// A delayed message. Set either `delay_key` or `id`.
 #[derive(Debug, Default, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Cancel {
@@ -86,6 +88,13 @@ pub(crate) struct Cancel {
     delay_key: Option<String>,
     /// The message id. The broker has to scan for it, so a delay key is faster.
     id: Option<String>,
+}
+
+impl Cancel {
+    fn into_wire(self, queue: String) -> Result<wire::CancelDelayed, Problem> {
+        let id = self.id.as_deref().map(parse_id).transpose()?.unwrap_or_default();
+        Ok(wire::CancelDelayed { queue, delay_key: self.delay_key.unwrap_or_default(), id })
+    }
 }
 
 /// Cancel a delayed message
@@ -100,11 +109,24 @@ pub(crate) async fn cancel_delayed(
     Path(queue): Path<String>,
     JsonBody(cancel): JsonBody<Cancel>,
 ) -> Result<Json<Cancelled>, Problem> {
-    let id = cancel.id.as_deref().map(parse_id).transpose()?.unwrap_or_default();
-    let request =
-        wire::CancelDelayed { queue, delay_key: cancel.delay_key.unwrap_or_default(), id };
-    let cancelled = session.ask(op::CancelDelayed, &request).await?;
+    let cancelled = session.ask(op::CancelDelayed, &cancel.into_wire(queue)?).await?;
     Ok(Json(Cancelled { removed: cancelled.removed }))
+}
+
+/// Run a delayed message now
+#[utoipa::path(
+    post, path = "/api/v1/queues/{queue}/delayed/run", tag = "messages",
+    params(("queue" = String, Path, description = "Name of the queue")),
+    request_body = Cancel,
+    responses((status = 204, description = "The message is due for all groups"))
+)]
+pub(crate) async fn run_delayed(
+    Session(mut session): Session,
+    Path(queue): Path<String>,
+    JsonBody(name): JsonBody<Cancel>,
+) -> Result<StatusCode, Problem> {
+    session.ask(op::DelayedRun, &name.into_wire(queue)?).await?;
+    Ok(StatusCode::NO_CONTENT)
 }
 
 /// The set to release.

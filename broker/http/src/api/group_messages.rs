@@ -1,10 +1,10 @@
 //! /api/v1/queues/{queue}/groups/{group}/messages: the messages that are in flight or retrying, and
-//! retrying, rejecting or dropping one.
+//! retrying, rejecting or dropping them.
 
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
-use qwerq_json::{Message, MessageState, non_empty};
+use qwerq_json::{Message, MessageState, Retried, RetryingKinds, non_empty};
 use qwerq_proto::{ErrorCode, op, wire};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -20,6 +20,8 @@ use super::pauses::one_group;
 pub(super) fn routes() -> OpenApiRouter<HttpState> {
     let reading = OpenApiRouter::new().routes(routes!(list_messages)).routes(routes!(show_message));
     reading
+        .routes(routes!(retrying_by_error))
+        .routes(routes!(retry_all_messages))
         .routes(routes!(retry_message))
         .routes(routes!(reject_message))
         .routes(routes!(drop_message))
@@ -116,12 +118,61 @@ pub(crate) async fn show_message(
     let message = decode_all(&mut session, &state.contracts, &name.queue, info.message.as_slice())
         .await
         .pop();
-    let found = message
-        .zip(info.states.pop())
-        .map(|(message, state)| Json(MessageInGroup { state: state.into(), message }));
+    let stack = info.stacks.remove(&name.group);
+    let state = info.states.pop().map(|state| MessageState { stack, ..state.into() });
+    let found = message.zip(state).map(|(message, state)| Json(MessageInGroup { state, message }));
     found.ok_or_else(|| {
         Problem::new(ErrorCode::Internal, "the broker's reply does not contain the message")
     })
+}
+
+/// One group of a queue.
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Path)]
+pub(crate) struct GroupPath {
+    /// The queue.
+    queue: String,
+    /// The group.
+    group: String,
+}
+
+impl GroupPath {
+    fn into_wire(self) -> Result<wire::RetryingMessages, Problem> {
+        Ok(wire::RetryingMessages { queue: self.queue, group: one_group(self.group)? })
+    }
+}
+
+/// Count the retrying messages by error
+///
+/// A message counts with its last error, also while its next attempt runs. Snoozed messages are
+/// left out.
+#[utoipa::path(
+    get, path = "/api/v1/queues/{queue}/groups/{group}/messages/by-error", tag = "groups", params(GroupPath),
+    responses((status = 200, description = "Their kinds, the most frequent first", body = RetryingKinds))
+)]
+pub(crate) async fn retrying_by_error(
+    Session(mut session): Session,
+    Path(path): Path<GroupPath>,
+) -> Result<Json<RetryingKinds>, Problem> {
+    Ok(Json(session.ask(op::RetryingByError, &path.into_wire()?).await?.into()))
+}
+
+/// Retry all messages that are in backoff
+///
+/// Each of them becomes due once. Snoozed messages and running attempts are not affected, and
+/// ordering keys, pauses and limits still apply.
+#[utoipa::path(
+    post, path = "/api/v1/queues/{queue}/groups/{group}/messages/retry", tag = "groups", params(GroupPath),
+    request_body = Nothing, responses((status = 200, description = "Their next attempts are due", body = Retried))
+)]
+pub(crate) async fn retry_all_messages(
+    Session(mut session): Session,
+    Path(path): Path<GroupPath>,
+    NoBody: NoBody,
+) -> Result<Json<Retried>, Problem> {
+    let wire::MessagesRetried { retried } =
+        session.ask(op::MessagesRetry, &path.into_wire()?).await?;
+    Ok(Json(Retried { retried }))
 }
 
 /// Retry a message now

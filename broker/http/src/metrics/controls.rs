@@ -1,5 +1,5 @@
-//! Metric families for the pauses, limits, filters and gaps of groups. No family has a label for
-//! lanes, because clients choose their names.
+//! Metric families for the pauses, limits, failures, filters and gaps of groups. No family has a
+//! label for lanes, because clients choose their names.
 //!
 //! `families.rs` decides whether each group gets its own series.
 
@@ -17,7 +17,7 @@ type OfGroup = fn(&GroupStats) -> Option<String>;
 /// not aggregated.
 type Sum = Option<fn(&QueueStats) -> u64>;
 
-const FAMILIES: [(&str, &str, OfGroup, Sum); 7] = [
+const FAMILIES: [(&str, &str, OfGroup, Sum); 8] = [
     (
         "qwerq_group_paused",
         "1: an operator has paused the group or its queue.",
@@ -29,6 +29,12 @@ const FAMILIES: [(&str, &str, OfGroup, Sum); 7] = [
         "1: a limit or the pause of a lane keeps messages from the group's consumers.",
         |group| Some(u8::from(group.is_at_limit).to_string()),
         Some(|queue| queue.limited_groups),
+    ),
+    (
+        "qwerq_group_all_failing",
+        "1: at least 10 messages of the group are failing, and none has succeeded for 30 s.",
+        |group| Some(u8::from(group.is_all_failing).to_string()),
+        Some(|queue| queue.failing_groups.len() as u64),
     ),
     (
         "qwerq_group_in_flight",

@@ -7,7 +7,7 @@
 use qwerq_contracts::Contract;
 use qwerq_core::dispatch::{GroupKey, Inapplicable, Intervention};
 use qwerq_core::schedule::{Key, Run};
-use qwerq_core::{Body, DelayedKey, DelayedMessage, QueueId, Seq, SessionId, State};
+use qwerq_core::{Body, DelayedKey, DelayedMessage, Proposal, QueueId, Seq, SessionId, State};
 use qwerq_proto::{COMMAND_LINE, ErrorCode, wire};
 
 use super::{Admin, Planner};
@@ -76,8 +76,8 @@ impl Committer<'_> {
         self.shard.audit_log(self.context).push_record(record);
     }
 
-    pub(super) fn note_attempt(&mut self, key: GroupKey, seq: Seq, how: &str, error: &str) {
-        self.shard.note_attempt(key, seq, how, error);
+    pub(super) fn note_interruption(&mut self, key: GroupKey, seq: Seq) {
+        self.shard.note_interruption(key, seq);
     }
 
     /// Makes the batch durable, applies it, and sends the replies that waited for it.
@@ -105,13 +105,28 @@ impl Committer<'_> {
         let now = self.clock().now();
         let proposed =
             self.shard.leader.dispatch.intervene(&self.shard.state, now, key, seq, intervention);
-        let outcome = proposed.map(|proposal| {
+        let outcome = proposed.map(|mut proposal| {
+            if let Proposal::DeadLetter(dead_letter) = &mut proposal {
+                let stack = self.shard.leader.failed_attempts.stack_of(key, seq);
+                stack.unwrap_or_default().clone_into(&mut dead_letter.stack);
+            }
             self.shard.propose_with(now, proposal, SettleDetails::error("dropped by an operator"))
         });
         // The entry must directly precede its audit record, or a full batch could separate them.
         self.shard.write_endings()?;
         self.shard.write_dead_letters()?;
         Ok(outcome)
+    }
+
+    /// Adds the entry that ends the backoff of a message, and returns whether it did. The batch
+    /// must hold only such entries, and the caller commits it at once.
+    pub(super) fn end_backoff(&mut self, key: GroupKey, seq: Seq) -> bool {
+        let Shard { leader, state, log, clock, .. } = &mut *self.shard;
+        let now = clock.now();
+        let proposed = leader.dispatch.intervene(state, now, key, seq, Intervention::Retry);
+
+        // Bypass `Shard::propose`, which would count it as a failure.
+        proposed.map(|proposal| log.propose(now, proposal)).is_ok()
     }
 
     /// Adds the run of a schedule to an empty batch, unless its queue refuses the message.

@@ -10,7 +10,7 @@ pub(super) mod tokens;
 pub(super) mod contracts;
 pub(super) mod dead_letters;
 mod groups;
-mod messages;
+pub(super) mod messages;
 pub(super) mod queues;
 pub(super) mod schedules;
 

@@ -38,7 +38,8 @@ impl Shard {
     ) {
         match &proposal {
             Proposal::Settle { group, ending: Ending::Acked, .. } => {
-                self.activities.of(group.queue).acked += 1
+                self.activities.of(group.queue).acked += 1;
+                self.leader.failure_streaks.succeeded(*group);
             }
             Proposal::Settle { group, ending: Ending::Dropped, .. } => {
                 self.deps.metrics.dropped.add(1);
@@ -243,6 +244,7 @@ impl Shard {
         self.leader.stuck_sets.applied(&self.state, applied);
         self.leader.agenda.applied(&self.state, applied);
         self.leader.failed_attempts.applied(&self.state, applied);
+        self.leader.failure_streaks.applied(&self.state, applied);
         self.leader.filters.groups.applied(&self.state, applied);
     }
 

@@ -15,6 +15,7 @@ use super::records::SettleDetails;
 use super::{Fault, Shard};
 use crate::config::Durability;
 use crate::runtime;
+use crate::shard::delivery::failed_attempts::FailureReport;
 use reply::{ItemReply, PendingOriginal, PublishReply, Reply, ResultFlag};
 
 impl Shard {
@@ -149,7 +150,7 @@ impl Shard {
         self.leader.filters.tails.closed(session);
         self.leader.misreads.closed(session);
         for proposal in self.leader.dispatch.disconnect(&self.state, now, session, graceful) {
-            self.note_failure(&proposal, "");
+            self.note_failure(&proposal, FailureReport::default());
             self.propose_with(
                 now,
                 proposal,

@@ -1,5 +1,5 @@
 //! Keeps the recent failed attempts of unsettled messages in the leader's memory: time, consumer,
-//! cause and error.
+//! cause and error, and the stack trace of the last one.
 //!
 //! At the memory limit, the queue that uses the most memory drops the attempts of its newest
 //! messages, because the oldest messages are the ones that block others. A queue without failures
@@ -12,6 +12,7 @@ use qwerq_core::entry::{Cause, Origin, Rerouted};
 use qwerq_core::{Applied, Group, GroupId, Proposal, QueueId, Seq, State};
 use qwerq_proto::{Excerpt, wire};
 
+use super::stack_traces::{StackTraces, TraceId};
 use crate::shard::Shard;
 
 /// The maximum number of failed attempts kept per message.
@@ -26,6 +27,9 @@ const ATTEMPT_BYTES: usize = 256;
 /// The maximum length of a consumer's reason, in bytes.
 const ERROR_BYTES_MAX: usize = 512;
 
+/// The `how` of an attempt that an operator's retry has ended.
+pub(in crate::shard) const OPERATOR: &str = "operator";
+
 /// The failed attempts of all queues.
 #[derive(Debug, Default)]
 pub(in crate::shard) struct FailedAttempts {
@@ -37,8 +41,18 @@ pub(in crate::shard) struct FailedAttempts {
 
 #[derive(Debug, Default)]
 struct QueueAttempts {
-    messages: BTreeMap<(Seq, GroupId), Vec<wire::FailedAttempt>>,
-    bytes: usize,
+    messages: BTreeMap<(Seq, GroupId), MessageAttempts>,
+    /// The memory of `messages`.
+    message_bytes: usize,
+    traces: StackTraces,
+}
+
+#[derive(Debug, Default)]
+struct MessageAttempts {
+    /// Oldest first.
+    attempts: Vec<wire::FailedAttempt>,
+    /// The trace of the last attempt that was not ended by an operator.
+    trace: Option<TraceId>,
 }
 
 /// Returns the approximate memory use of `attempts`.
@@ -50,23 +64,41 @@ fn bytes_of(attempts: &[wire::FailedAttempt]) -> usize {
 }
 
 impl QueueAttempts {
+    /// Returns the approximate memory use. The traces are freed together with the last message.
+    fn bytes(&self) -> usize {
+        if self.messages.is_empty() { 0 } else { self.message_bytes + self.traces.bytes() }
+    }
+
     /// Adds an attempt, and drops the message's oldest one if it has too many.
-    fn add(&mut self, message: (Seq, GroupId), attempt: wire::FailedAttempt) {
-        let attempts = self.messages.entry(message).or_default();
-        self.bytes -= bytes_of(attempts);
+    fn add(&mut self, message: (Seq, GroupId), attempt: wire::FailedAttempt, stack: &str) {
+        let MessageAttempts { attempts, trace } = self.messages.entry(message).or_default();
+        if attempt.how != OPERATOR {
+            *trace = self.traces.add(stack);
+        }
+
+        self.message_bytes -= bytes_of(attempts);
         if attempts.len() == PER_MESSAGE_MAX {
             attempts.remove(0);
         }
         attempts.reserve_exact(1);
         attempts.push(attempt);
-        self.bytes += bytes_of(attempts);
+        self.message_bytes += bytes_of(attempts);
+    }
+
+    /// Drops the oldest trace or the newest message, so that neither crowds out the other.
+    fn evict(&mut self) {
+        if self.traces.bytes() > self.message_bytes {
+            self.traces.drop_oldest();
+        } else if let Some((_, newest)) = self.messages.pop_last() {
+            self.message_bytes -= bytes_of(&newest.attempts);
+        }
     }
 
     /// Forgets the messages from `first` through `last` that have ended for their group.
     fn forget(&mut self, first: Seq, last: Seq, has_ended: impl Fn(Seq, GroupId) -> bool) {
         let range = (first, GroupId(0))..=(last, GroupId(u32::MAX));
         let gone = self.messages.extract_if(range, |(seq, group), _| has_ended(*seq, *group));
-        self.bytes -= gone.map(|(_, attempts)| bytes_of(&attempts)).sum::<usize>();
+        self.message_bytes -= gone.map(|(_, gone)| bytes_of(&gone.attempts)).sum::<usize>();
     }
 }
 
@@ -76,37 +108,50 @@ impl FailedAttempts {
         self.queues
             .get(&key.queue)
             .and_then(|queue| queue.messages.get(&(seq, key.group)))
-            .map_or(&[], Vec::as_slice)
+            .map_or(&[], |message| &message.attempts)
+    }
+
+    /// Returns the last failed attempt of a message that was not ended by an operator.
+    pub(in crate::shard) fn last_of(
+        &self,
+        key: GroupKey,
+        seq: Seq,
+    ) -> Option<&wire::FailedAttempt> {
+        self.of(key, seq).iter().rfind(|attempt| attempt.how != OPERATOR)
+    }
+
+    /// Returns the stack trace of that attempt, if its consumer sent one and it is still kept.
+    pub(in crate::shard) fn stack_of(&self, key: GroupKey, seq: Seq) -> Option<&str> {
+        let queue = self.queues.get(&key.queue)?;
+        queue.traces.get(queue.messages.get(&(seq, key.group))?.trace?)
     }
 
     /// Adds an attempt, and evicts others if that exceeds the memory limit.
-    fn add(&mut self, key: GroupKey, seq: Seq, attempt: wire::FailedAttempt) {
+    fn add(&mut self, key: GroupKey, seq: Seq, attempt: wire::FailedAttempt, stack: &str) {
         self.queues.entry(key.queue).or_default();
-        self.change(key.queue, |queue| queue.add((seq, key.group), attempt));
+        self.change(key.queue, |queue| queue.add((seq, key.group), attempt, stack));
         while self.bytes > BYTES_MAX
             && let Some(&(_, largest)) = self.by_size.last()
         {
-            self.change(largest, |queue| {
-                queue.bytes -=
-                    queue.messages.pop_last().map_or(0, |(_, attempts)| bytes_of(&attempts))
-            });
+            self.change(largest, QueueAttempts::evict);
         }
     }
 
     /// Modifies the attempts of a queue, if it has any, and updates the memory totals.
     fn change(&mut self, id: QueueId, change: impl FnOnce(&mut QueueAttempts)) {
         let Some(queue) = self.queues.get_mut(&id) else { return };
-        let before = queue.bytes;
+        let before = queue.bytes();
         change(queue);
-        if queue.bytes == before {
+        let after = queue.bytes();
+        if after == before {
             return;
         }
-        self.bytes = self.bytes - before + queue.bytes;
+        self.bytes = self.bytes - before + after;
         self.by_size.remove(&(before, id));
-        if queue.bytes == 0 {
+        if after == 0 {
             self.queues.remove(&id);
         } else {
-            self.by_size.insert((queue.bytes, id));
+            self.by_size.insert((after, id));
         }
     }
 
@@ -160,39 +205,68 @@ impl FailedAttempts {
     }
 }
 
+/// What a consumer has reported about an attempt.
+#[derive(Debug, Clone, Copy, Default)]
+pub(in crate::shard) struct FailureReport<'a> {
+    pub(in crate::shard) error: &'a str,
+    pub(in crate::shard) stack: &'a str,
+    /// Whether the handler has just failed. It is `false` if the handler has decided what happens
+    /// next, by a rejection or a delay of its own.
+    pub(in crate::shard) is_unexpected: bool,
+}
+
 impl Shard {
-    /// Records the failed attempt that a proposal ends, if its message will be retried. `error` is
-    /// the consumer's reason.
+    /// Records the failed attempt that a proposal ends, if its message will be retried.
     #[inline]
-    pub(in crate::shard) fn note_failure(&mut self, proposal: &Proposal, error: &str) {
-        if let Proposal::AttemptEnded { group, ended } = proposal {
-            let how = match ended.cause {
-                Cause::Nack => "nack",
-                Cause::Expired => "timeout",
-                Cause::Disconnected => "disconnect",
-            };
-            self.note_attempt(*group, ended.seq, how, error);
+    pub(in crate::shard) fn note_failure(
+        &mut self,
+        proposal: &Proposal,
+        report: FailureReport<'_>,
+    ) {
+        let Proposal::AttemptEnded { group, ended } = proposal else { return };
+        let (how, is_unexpected) = match ended.cause {
+            Cause::Nack => ("nack", report.is_unexpected),
+            Cause::Expired => ("timeout", true),
+            // A deploy or a lost machine cuts off all running jobs once, through no fault of theirs.
+            Cause::Disconnected => ("disconnect", ended.attempts > 1),
+        };
+        let Some(attempt) = self.current_attempt(*group, ended.seq, how, report.error) else {
+            return;
+        };
+
+        if is_unexpected {
+            let now = self.clock.now();
+            self.leader.failure_streaks.failed(&self.state, now, *group, ended.seq, &attempt);
+        } else {
+            self.leader.failure_streaks.excuse(*group, ended.seq);
+        }
+        self.leader.failed_attempts.add(*group, ended.seq, attempt, report.stack);
+    }
+
+    /// Records that an operator has ended the current attempt of a message, if it has one.
+    pub(in crate::shard) fn note_interruption(&mut self, key: GroupKey, seq: Seq) {
+        if let Some(attempt) = self.current_attempt(key, seq, OPERATOR, "") {
+            self.leader.failed_attempts.add(key, seq, attempt, "");
         }
     }
 
-    /// Records the current attempt of a message as failed. The lease lasts until its end is
+    /// Describes the current attempt of a message as failed. The lease lasts until its end is
     /// durable, so it still identifies the consumer.
-    pub(in crate::shard) fn note_attempt(
-        &mut self,
+    fn current_attempt(
+        &self,
         key: GroupKey,
         seq: Seq,
         how: &str,
         error: &str,
-    ) {
-        let Some(holding) = self.leader.dispatch.holding(key, seq) else { return };
-        let attempt = wire::FailedAttempt {
+    ) -> Option<wire::FailedAttempt> {
+        let holding = self.leader.dispatch.holding(key, seq)?;
+        Some(wire::FailedAttempt {
             attempt: holding.attempt,
             at_ms: self.clock.wall(),
             consumer: self.view().holder_name(&holding).to_owned(),
             how: how.to_owned(),
             error: Excerpt::<ERROR_BYTES_MAX>::from(error).into(),
-        };
-        self.leader.failed_attempts.add(key, seq, attempt);
+        })
     }
 }
 
@@ -218,7 +292,7 @@ mod tests {
     #[test]
     fn a_message_keeps_its_last_attempts() {
         let mut failed = FailedAttempts::default();
-        (1..=25).for_each(|number| failed.add(key(0), 7, attempt(number)));
+        (1..=25).for_each(|number| failed.add(key(0), 7, attempt(number), ""));
         assert!(failed.of(key(0), 7).iter().map(|kept| kept.attempt).eq(16..=25));
         assert_eq!(failed.bytes, bytes_of(failed.of(key(0), 7)));
     }
@@ -226,13 +300,41 @@ mod tests {
     #[test]
     fn memory_limit_evicts_the_newest_attempts_of_the_largest_queue() {
         let mut failed = FailedAttempts::default();
-        failed.add(key(0), 5, attempt(1));
-        (0..30_000).for_each(|seq| failed.add(key(1), seq, attempt(1)));
-        (0..100).for_each(|seq| failed.add(key(2), seq, attempt(1)));
+        failed.add(key(0), 5, attempt(1), "");
+        (0..30_000).for_each(|seq| failed.add(key(1), seq, attempt(1), ""));
+        (0..100).for_each(|seq| failed.add(key(2), seq, attempt(1), ""));
         assert!(failed.bytes <= BYTES_MAX && failed.bytes > BYTES_MAX / 2);
         let kept = [(0, 5), (1, 0), (1, 29_999), (2, 0), (2, 99)]
             .map(|(queue, seq)| failed.of(key(queue), seq).len());
         assert_eq!(kept, [1, 1, 0, 1, 1]);
+    }
+
+    #[test]
+    fn messages_share_a_stack_trace_and_an_operator_does_not_erase_it() {
+        let mut failed = FailedAttempts::default();
+        let stack = "s".repeat(4_096);
+        (0..10_000).for_each(|seq| failed.add(key(0), seq, attempt(1), &stack));
+        assert_eq!(failed.stack_of(key(0), 9_999), Some(&*stack));
+
+        failed.add(key(0), 0, wire::FailedAttempt { how: OPERATOR.to_owned(), ..attempt(2) }, "");
+        failed.add(key(0), 1, attempt(2), "");
+        assert_eq!([0, 1].map(|seq| failed.stack_of(key(0), seq)), [Some(&*stack), None]);
+        assert_eq!(failed.last_of(key(0), 0).unwrap().attempt, 1);
+    }
+
+    #[test]
+    fn unique_stack_traces_stay_within_the_limit_and_evict_no_errors() {
+        let mut failed = FailedAttempts::default();
+        for queue in 0..40 {
+            for seq in 0..100 {
+                failed.add(key(queue), seq, attempt(1), &format!("{seq:4096}"));
+                assert!(failed.bytes <= BYTES_MAX);
+            }
+        }
+        for queue in 0..40 {
+            assert_eq!(failed.queues[&QueueId(queue)].messages.len(), 100);
+            assert!(failed.stack_of(key(queue), 99).is_some());
+        }
     }
 
     #[test]
@@ -241,7 +343,7 @@ mod tests {
         let mut failed = FailedAttempts::default();
         state.apply(Entry { now: 1, body: state.create_queue("q", QueueOptions::default()) });
         state.apply(Entry { now: 1, body: state.create_group(QueueId(0), "g", 0) });
-        (0..2).for_each(|queue| failed.add(key(queue), 0, attempt(1)));
+        (0..2).for_each(|queue| failed.add(key(queue), 0, attempt(1), ""));
         failed.applied(&state, &Applied::Queue(QueueId(0)));
         assert_eq!(failed.queues.len(), 2, "new options end nothing");
         failed.applied(&state, &Applied::Sought(QueueId(0), GroupId(0)));

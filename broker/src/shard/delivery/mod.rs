@@ -26,6 +26,7 @@ pub(super) mod receipts;
 mod results;
 mod serve;
 mod settle;
+mod stack_traces;
 pub(super) mod transit;
 
 use std::collections::BTreeMap;

@@ -25,6 +25,7 @@ use crate::limits::VISIBILITY_TIMEOUT_MS_MAX;
 use crate::session::Requester;
 use crate::session::local::{ReceivedFields, Redeem};
 use crate::shard::connections::reply::{self, Reply};
+use crate::shard::delivery::failed_attempts::FailureReport;
 use crate::shard::lookup::queue_of;
 use crate::shard::{Fault, Shard, WithReceipts};
 
@@ -101,7 +102,7 @@ impl Shard {
                     is_stored = self.propose_leases(now, proposal, answer.session);
                 } else {
                     has_ended = true;
-                    self.note_failure(&proposal, "");
+                    self.note_failure(&proposal, FailureReport::default());
                     self.propose(now, proposal);
                 }
             }
@@ -288,7 +289,7 @@ impl Shard {
             }
             (Some(proposal), _) if was_leased => {
                 self.deps.metrics.nacked.add(1);
-                self.note_failure(&proposal, "");
+                self.note_failure(&proposal, FailureReport::default());
                 self.propose(now, proposal);
             }
             // Only the time of the retry changes, so no failure is counted.

@@ -13,6 +13,7 @@ use crate::session::Requester;
 use crate::shard::Shard;
 use crate::shard::connections::reply;
 use crate::shard::dead_letters::postponed::not_written_yet;
+use crate::shard::delivery::failed_attempts::FailureReport;
 use crate::shard::records::SettleDetails;
 
 /// The values that all leases of one request share.
@@ -47,6 +48,12 @@ impl<'a> Settlement<'a> {
             is_snooze: opcode == Opcode::Nack && request.snooze,
             is_limited,
         }
+    }
+
+    #[inline]
+    fn failure_report(&self) -> FailureReport<'a> {
+        let is_unexpected = self.opcode == Opcode::Nack && self.request.delay_ms.is_none();
+        FailureReport { error: self.reason, stack: self.stack, is_unexpected }
     }
 }
 
@@ -161,7 +168,7 @@ impl Shard {
         }
 
         let postponed = self.leader.postponed.len();
-        self.note_failure(&proposal, settlement.reason);
+        self.note_failure(&proposal, settlement.failure_report());
         self.propose_with(settlement.now, proposal, SettleDetails::error(settlement.reason));
         if self.leader.postponed.len() > postponed { Err(not_written_yet()) } else { Ok(true) }
     }

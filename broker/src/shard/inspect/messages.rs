@@ -18,6 +18,9 @@ use crate::shard::lookup::{group_of, queue_of};
 /// The default number of messages that MESSAGE_LIST returns.
 const LISTED_DEFAULT: usize = 100;
 
+/// The maximum number of groups whose stack traces MESSAGE_GET returns.
+const STACKS_MAX: usize = 100;
+
 /// The state of a message that its group has settled. The other states are those of `find`.
 pub(in crate::shard) const SETTLED: &str = "settled";
 
@@ -34,7 +37,7 @@ fn state_of(tried: &Attempt, now: Millis) -> &'static str {
 }
 
 /// Returns the queue and the groups that a request selects, sorted by name.
-fn groups_of<'a>(
+pub(super) fn groups_of<'a>(
     state: &'a qwerq_core::State,
     queue: &str,
     group: &str,
@@ -144,9 +147,14 @@ impl Reader<'_> {
             ordering_key: message.ordering_key.clone(),
             ..self.view.message_state(GroupKey { queue, group }, seq, usize::MAX)
         };
-        let states = groups.into_iter().map(state).collect();
+        let states: Vec<_> = groups.iter().copied().map(state).collect();
+        let stacks = groups.iter().zip(&states).filter_map(|(&group, state)| {
+            let stack = self.view.failed_attempts.stack_of(GroupKey { queue, group }, seq)?;
+            Some((state.group.clone(), stack.to_owned()))
+        });
         Ok(wire::MessageInfo {
             message: Some(wire::Delivered { seq, ..message }),
+            stacks: stacks.take(STACKS_MAX).collect(),
             states,
             next_seq: None,
         })

@@ -19,6 +19,7 @@ pub(super) mod messages;
 pub(super) mod owners;
 pub(super) mod queues;
 pub(super) mod records;
+pub(super) mod retrying;
 pub(super) mod schedules;
 mod seek_warnings;
 pub(super) mod stats;
@@ -40,6 +41,7 @@ use super::filters::Filters;
 use super::filters::search::Search;
 use super::jobs::budget::Budget;
 use super::monitoring::activity::Activities;
+use super::monitoring::failure_streaks::FailureStreaks;
 use super::schedules::encodings::Encodings;
 use super::storage::payloads::Payloads;
 use super::{Fault, ShardDeps};
@@ -63,6 +65,7 @@ pub(super) struct View<'a> {
     pub(super) clients: &'a Clients,
     pub(super) holders: &'a Holders,
     pub(super) failed_attempts: &'a FailedAttempts,
+    pub(super) failure_streaks: &'a FailureStreaks,
     pub(super) progress: &'a Reports,
 }
 

@@ -140,6 +140,8 @@ impl View<'_> {
                     .into_iter()
                     .map(|symptom| (group.id, symptom)),
             );
+            let failing = self.failure_streaks.problem(queue, group, now);
+            stats.failing_groups.extend(failing);
             stats.behind_ms = stats.behind_ms.max(of_group.behind_ms());
             stats.paused_groups += u64::from(of_group.is_paused);
             stats.limited_groups += u64::from(of_group.is_at_limit);
@@ -151,7 +153,12 @@ impl View<'_> {
             stats.ready = stats.ready.max(of_group.lag.saturating_sub(busy));
             largest_lag = largest_lag.max(of_group.lag);
             if list_groups {
-                stats.groups.push(GroupStats { name: group.name.clone(), ..of_group });
+                let is_all_failing = failing.is_some();
+                stats.groups.push(GroupStats {
+                    name: group.name.clone(),
+                    is_all_failing,
+                    ..of_group
+                });
             }
         }
 
@@ -202,7 +209,7 @@ impl View<'_> {
         since.map(|since| now.saturating_sub(since))
     }
 
-    /// Computes a group's statistics, without its name.
+    /// Computes a group's statistics, without its name and its failures.
     fn group_stats(&self, queue: &Queue, group: &Group, now: Millis) -> GroupStats {
         let is_paused = queue.rules(group).pause().holds(now);
         let stats = self.dispatch.group_stats(GroupKey { queue: queue.id, group: group.id });
@@ -218,6 +225,7 @@ impl View<'_> {
             waiting_ms: waiting_since.map_or(0, |since| now.saturating_sub(since)),
             is_paused,
             is_at_limit: !is_paused && self.dispatch.is_at_limit(queue, group, now),
+            is_all_failing: false,
             limits: queue.rules(group).limits(),
             settlements: stats.settlements,
             settlement_ms: stats.settlement_ms,

@@ -6,9 +6,11 @@
 //! the requests whose client asks for each step.
 
 pub(super) mod budget;
+pub(super) mod delayed_search;
 mod earlier_copies;
 pub(super) mod pages;
 pub(super) mod reads;
+mod retries;
 #[cfg(test)]
 mod tests;
 

@@ -8,6 +8,7 @@ use crate::shard::inspect::Step;
 use crate::shard::inspect::diagnosis::explain::ExplainJob;
 use crate::shard::inspect::find::scan::FindJob;
 use crate::shard::inspect::lanes::LaneListJob;
+use crate::shard::inspect::retrying::RetryingCount;
 use crate::shard::inspect::stored_impact::ImpactJob;
 use crate::shard::inspect::version_counts::CountJob;
 use crate::shard::{Fault, Shard};
@@ -29,6 +30,13 @@ impl Job for FindJob {
 impl Job for CountJob {
     fn step(self: Box<Self>, shard: &mut Shard, meter: &mut Meter) -> Result<Remainder, Fault> {
         let step = shard.reader().count_step(self, meter)?;
+        Ok(finish_step(step, &mut shard.leader.replies))
+    }
+}
+
+impl Job for RetryingCount {
+    fn step(self: Box<Self>, shard: &mut Shard, meter: &mut Meter) -> Result<Remainder, Fault> {
+        let step = shard.view().retrying_step(self, meter);
         Ok(finish_step(step, &mut shard.leader.replies))
     }
 }

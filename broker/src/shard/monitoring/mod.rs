@@ -2,6 +2,7 @@
 //! `crate::traces`.
 
 pub(super) mod activity;
+pub(super) mod failure_streaks;
 pub(super) mod latencies;
 mod stats;
 pub(super) mod traces;

@@ -5,13 +5,13 @@
 //! durable.
 
 use qwerq_core::entry::Cancelled;
-use qwerq_core::stored::Fields;
-use qwerq_core::{Body, DelayedKey, QueueId, Space};
-use qwerq_proto::{DELAY_KEY_BYTES_MAX, ErrorCode, MESSAGE_ID_BYTES, Opcode, wire};
+use qwerq_core::{Body, DelayedKey, QueueId};
+use qwerq_proto::{MESSAGE_ID_BYTES, Opcode, wire};
 
 use crate::session::Requester;
 use crate::shard::connections::reply;
 use crate::shard::jobs::budget::Meter;
+use crate::shard::jobs::delayed_search::{DelayedSearch, Stop, check_name};
 use crate::shard::jobs::{Job, Remainder};
 use crate::shard::lookup::queue_of;
 use crate::shard::{Fault, Shard};
@@ -19,37 +19,21 @@ use crate::shard::{Fault, Shard};
 /// The search for a delayed message by its id.
 struct CancelById {
     requester: Requester,
-    queue: QueueId,
-    id: [u8; MESSAGE_ID_BYTES],
-    /// Messages from this number on were published after the cancel.
-    end: u64,
-    /// The last message that the search examined.
-    after: Option<DelayedKey>,
+    search: DelayedSearch,
 }
 
 impl Job for CancelById {
     fn step(mut self: Box<Self>, shard: &mut Shard, meter: &mut Meter) -> Result<Remainder, Fault> {
-        while let Some(key) =
-            shard.state.queue(self.queue).and_then(|queue| queue.delayed().after(self.after))
-        {
-            self.after = Some(key);
-            let read = |stored: &[u8]| (stored.len(), Fields::of(stored).id());
-            let found = if key.number < self.end {
-                shard.payloads.with_in((self.queue, Space::Delayed), key.number, read)?
-            } else {
-                None
-            };
-            let (bytes, id) = found.unwrap_or_default();
-            if id == Some(self.id) && shard.cancel_at(&self, key)? {
-                return Ok(None);
+        match self.search.resume(shard, meter)? {
+            Stop::Found(key) if shard.cancel_at(self.requester, self.search.queue, key)? => {
+                Ok(None)
             }
-            meter.count(bytes);
-            if meter.should_yield() {
-                return Ok(Some(self));
+            Stop::Found(_) | Stop::Yield => Ok(Some(self)),
+            Stop::End => {
+                shard.answer_cancel(self.requester, false);
+                Ok(None)
             }
         }
-        shard.answer_cancel(self.requester, false);
-        Ok(None)
     }
 }
 
@@ -60,7 +44,8 @@ impl Shard {
         requester: Requester,
         cancel: &wire::CancelDelayed,
     ) -> Result<(), Fault> {
-        let found = check(cancel).and_then(|()| Ok(queue_of(&self.state, &cancel.queue)?.id));
+        let found = check_name(cancel, "cancel")
+            .and_then(|()| Ok(queue_of(&self.state, &cancel.queue)?.id));
         match (found, <[u8; MESSAGE_ID_BYTES]>::try_from(cancel.id.as_ref())) {
             (Err(error), _) => self.leader.replies.push(reply::error(requester, &error)),
             (Ok(queue), Err(_)) => self.cancel_by_key(requester, queue, &cancel.delay_key),
@@ -69,8 +54,7 @@ impl Shard {
                 self.commit()?;
                 let found =
                     self.state.queue(queue).expect("no batch deletes a queue beside other entries");
-                let job =
-                    CancelById { requester, queue, id, end: found.next_delayed(), after: None };
+                let job = CancelById { requester, search: DelayedSearch::new(found, id) };
                 self.start_job(requester.session, Box::new(job))?;
             }
         }
@@ -99,23 +83,28 @@ impl Shard {
 
     /// Removes the message that the search found, unless it is due or gone by now. Returns whether
     /// the cancel has been answered.
-    fn cancel_at(&mut self, search: &CancelById, key: DelayedKey) -> Result<bool, Fault> {
+    fn cancel_at(
+        &mut self,
+        requester: Requester,
+        queue: QueueId,
+        key: DelayedKey,
+    ) -> Result<bool, Fault> {
         // A pending entry may remove it.
         self.commit()?;
         let now = self.clock.now();
         if key.due <= now
-            || self.state.queue(search.queue).is_none_or(|queue| queue.delayed().get(key).is_none())
+            || self.state.queue(queue).is_none_or(|queue| queue.delayed().get(key).is_none())
         {
             return Ok(false);
         }
 
-        if let Err(error) = self.formats(search.requester.into()).check_flow_control("a cancel") {
-            self.leader.replies.push(reply::error(search.requester, &error));
+        if let Err(error) = self.formats(requester.into()).check_flow_control("a cancel") {
+            self.leader.replies.push(reply::error(requester, &error));
             return Ok(true);
         }
         // Admission does not account for this entry, so commit it at once.
-        self.log.push(now, Body::Cancelled { queue: search.queue, which: Cancelled::At(key) });
-        self.answer_cancel(search.requester, true);
+        self.log.push(now, Body::Cancelled { queue, which: Cancelled::At(key) });
+        self.answer_cancel(requester, true);
         self.commit()?;
         Ok(true)
     }
@@ -128,19 +117,4 @@ impl Shard {
             &wire::DelayedCancelled { removed },
         ));
     }
-}
-
-/// Checks that a cancel names exactly one valid delay key or id.
-fn check(cancel: &wire::CancelDelayed) -> Result<(), wire::Error> {
-    let text = match (cancel.delay_key.len(), cancel.id.len()) {
-        (1..=DELAY_KEY_BYTES_MAX, 0) | (0, MESSAGE_ID_BYTES) => return Ok(()),
-        (0, 0) | (1.., 1..) => {
-            "name the message to cancel either by its delay key or by its id".to_owned()
-        }
-        (0, bytes) => format!("a message id has {MESSAGE_ID_BYTES} bytes, this one {bytes}"),
-        (bytes, 0) => {
-            format!("delay_key has {bytes} bytes, at most {DELAY_KEY_BYTES_MAX} are allowed")
-        }
-    };
-    Err(ErrorCode::InvalidArgument.with(text))
 }

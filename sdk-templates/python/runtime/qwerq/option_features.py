@@ -19,6 +19,7 @@ V0_1_2 = "0.1.2"
 V0_1_3 = "0.1.3"
 V0_1_4 = "0.1.4"
 V0_1_5 = "0.1.5"
+V0_1_7 = "0.1.7"
 
 QUEUE: Table = [
     (["redrive_scope"], (V0_1_4, "redrives for one group"), ["stream"]),

@@ -15,6 +15,7 @@ export const V0_1_2 = "0.1.2";
 export const V0_1_3 = "0.1.3";
 export const V0_1_4 = "0.1.4";
 export const V0_1_5 = "0.1.5";
+export const V0_1_7 = "0.1.7";
 
 export const QUEUE: Table = [
   [["redriveScope"], [V0_1_4, "redrives for one group"], ["stream"]],

@@ -72,7 +72,7 @@ impl Committer<'_> {
         }
 
         if asked == Intervention::Retry {
-            self.note_attempt(key, seq, "operator", "");
+            self.note_interruption(key, seq);
         }
         let mut values =
             vec![value("seq", "", seq), value("id", "", id), value("state", &before.state, after)];
@@ -97,9 +97,21 @@ impl Committer<'_> {
 impl Planner<'_> {
     fn target_of(&self, name: &wire::MessageName) -> Result<(GroupKey, Seq), wire::Error> {
         check_id(name)?;
-        let queue = queue_of(self.view.state, &name.queue)?;
+        let key = self.one_group(&name.queue, &name.group)?;
+        let seq = name.seq.ok_or_else(|| {
+            ErrorCode::InvalidArgument.with(
+                "name the message by its position; MESSAGE_GET returns the position for an \
+                    id",
+            )
+        })?;
+        Ok((key, seq))
+    }
+
+    /// Returns the named group, or the queue's only group if `group` is empty.
+    pub(super) fn one_group(&self, queue: &str, group: &str) -> Result<GroupKey, wire::Error> {
+        let queue = queue_of(self.view.state, queue)?;
         let group = match queue.groups().keys().next() {
-            _ if !name.group.is_empty() => group_of(self.view.state, &name.queue, &name.group)?.1,
+            _ if !group.is_empty() => group_of(self.view.state, &queue.name, group)?.1,
             Some(only) if queue.groups().len() == 1 => *only,
             _ => {
                 let name = &queue.name;
@@ -117,13 +129,7 @@ impl Planner<'_> {
                 return Err(ErrorCode::GroupRequired.with(text).detail("queue", name));
             }
         };
-        let seq = name.seq.ok_or_else(|| {
-            ErrorCode::InvalidArgument.with(
-                "name the message by its position; MESSAGE_GET returns the position for an \
-                    id",
-            )
-        })?;
-        Ok((GroupKey { queue: queue.id, group }, seq))
+        Ok(GroupKey { queue: queue.id, group })
     }
 }
 

@@ -1,5 +1,6 @@
-//! Operator actions on messages: retry, reject, drop, purge, and releasing a set.
+//! Operator actions on messages: retry, reject, drop, purge, and ending a delay.
 
+pub(in crate::shard) mod bulk_retry;
 pub(super) mod interventions;
 
 mod purge;

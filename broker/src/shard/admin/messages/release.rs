@@ -1,6 +1,8 @@
-//! SET_RELEASE: an operator ends the wait of a set, as its deadline would. The move and its audit
-//! record are one batch.
+//! SET_RELEASE and DELAYED_RUN: an operator ends the wait of a set or of a delayed message, as its
+//! deadline would. The move and its audit record are one batch.
 
+use qwerq_core::stored::Fields;
+use qwerq_core::{DelayedKey, MessageId, QueueId, Space};
 use qwerq_proto::{ErrorCode, excerpt, wire};
 
 use crate::session::Action;
@@ -44,5 +46,35 @@ impl Committer<'_> {
         });
         self.commit()?;
         Ok(wire_parts(&set))
+    }
+
+    /// Makes a delayed message due now. Returns `false` if it is no longer delayed.
+    pub(in crate::shard) fn run_delayed(&mut self, id: QueueId, key: DelayedKey) -> Handled<bool> {
+        // A pending entry may remove it.
+        self.commit()?;
+        let Some(queue) = self.state().queue(id) else { return Ok(false) };
+        let Some(message) = queue.delayed().get(key) else { return Ok(false) };
+        let name = queue.name.to_string();
+        if queue.relations().set(key).is_some() {
+            let text = format!(
+                "this message of `{name}` waits for its parts; `qwer-q message release` runs it \
+                 without them"
+            );
+            let error = ErrorCode::WrongMessageState.with(text);
+            return Err(error.detail("queue", name).detail("state", "delayed").into());
+        }
+
+        let read_id = |stored: &[u8]| Fields::of(stored).id().map(MessageId);
+        let read = self.reader().read_message((id, Space::Delayed), key.number, read_id)?;
+        let Some(message_id) = read.flatten() else { return Ok(false) };
+        self.push_due(id, key, message)?;
+        self.push_record(wire::AuditRecord {
+            action: Action::DelayedRun.name().to_owned(),
+            queue: name,
+            values: vec![value("id", "", message_id), value("state", "delayed", "due")],
+            ..wire::AuditRecord::default()
+        });
+        self.commit()?;
+        Ok(true)
     }
 }

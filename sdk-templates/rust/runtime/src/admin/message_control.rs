@@ -3,6 +3,8 @@
 //! Inspecting a message does not lease it. A change is never sent twice, because a second retry
 //! would end the attempt that the first one has started.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use prost::Message as _;
 use qwerq_proto::{op, wire};
@@ -23,6 +25,8 @@ pub struct MessageInfo {
     pub message: Peeked,
     /// The message's state and recent failed attempts in each requested group.
     pub states: Vec<MessageState>,
+    /// The stack trace of the last failed attempt, by group. Brokers before 0.1.7 report none.
+    pub stacks: BTreeMap<String, String>,
 }
 
 fn named(queue: &str, group: &str, seq: Option<u64>) -> wire::MessageName {
@@ -32,6 +36,10 @@ fn named(queue: &str, group: &str, seq: Option<u64>) -> wire::MessageName {
         seq,
         ..wire::MessageName::default()
     }
+}
+
+fn retrying(queue: &str, group: &str) -> wire::RetryingMessages {
+    wire::RetryingMessages { queue: queue.to_owned(), group: group.to_owned() }
 }
 
 impl Client {
@@ -76,11 +84,12 @@ impl Client {
     async fn find_message(&self, mut name: wire::MessageName) -> Result<MessageInfo, Error> {
         loop {
             match self.ask(op::MessageGet, &name).await? {
-                wire::MessageInfo { message: Some(message), states, .. } => {
+                wire::MessageInfo { message: Some(message), states, stacks, .. } => {
                     let encoded = Bytes::from(message.encode_to_vec());
                     return Ok(MessageInfo {
                         message: Peeked::new(Arrival::decode(&encoded, &encoded)?),
                         states,
+                        stacks: stacks.into_iter().collect(),
                     });
                 }
                 wire::MessageInfo { next_seq: Some(next), .. } if next > name.from_seq => {
@@ -105,6 +114,44 @@ impl Client {
     /// change may or may not have been applied; [`Client::message`] shows which.
     pub async fn retry_message(&self, queue: &str, group: &str, seq: u64) -> Result<(), Error> {
         self.ask(op::MessageRetry, &named(queue, group, Some(seq))).await.map(drop)
+    }
+
+    /// Counts the failed messages that will be retried by their last error, in one group or in all
+    /// groups.
+    ///
+    /// # Errors
+    /// See [`Client::list_messages`].
+    pub async fn retrying_by_error(
+        &self,
+        queue: &str,
+        group: Option<&str>,
+    ) -> Result<wire::RetryingKinds, Error> {
+        self.ask(op::RetryingByError, &retrying(queue, group.unwrap_or_default())).await
+    }
+
+    /// Ends the backoff of all failed messages of a group, and returns their number. Snoozed
+    /// messages and running attempts are not affected. `group` may be empty if the queue has only
+    /// one group.
+    ///
+    /// # Errors
+    /// Fails with `group-required`, or any error of [`Client::list_messages`]. After
+    /// [`Error::Disconnected`], only some messages may have been retried.
+    pub async fn retry_all_messages(&self, queue: &str, group: &str) -> Result<u64, Error> {
+        Ok(self.ask(op::MessagesRetry, &retrying(queue, group)).await?.retried)
+    }
+
+    /// Makes the delayed message with this id due now, for all groups.
+    ///
+    /// # Errors
+    /// Fails with `message-not-found` if there is no such delayed message, `wrong-message-state` if
+    /// it waits for parts, or any error of [`Client::list_messages`].
+    pub async fn run_delayed(&self, queue: &str, id: MessageId) -> Result<(), Error> {
+        let name = wire::CancelDelayed {
+            queue: queue.to_owned(),
+            delay_key: String::new(),
+            id: Bytes::copy_from_slice(id.as_bytes()),
+        };
+        self.ask(op::DelayedRun, &name).await.map(drop)
     }
 
     /// Makes a message a dead letter of one group, whatever the queue's `on_failure` is. `reason`

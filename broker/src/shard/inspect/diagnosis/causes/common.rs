@@ -60,6 +60,11 @@ impl Reader<'_> {
                     SymptomKind::Hanging { .. } => None,
                 }
             }
+            // One deploy breaks all job types, although their errors may differ.
+            Problem::AllFailing(failing) => {
+                let group = queue.groups().get(&failing.group);
+                group.and_then(|group| router_cause(router, &group.name))
+            }
             Problem::DeadLetters { .. } if router.is_some() => {
                 let Some(dlq) = self.view.state.queue_named(&queue.dlq_name()) else {
                     return Ok(None);

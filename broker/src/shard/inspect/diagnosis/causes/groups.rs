@@ -4,6 +4,7 @@
 use qwerq_core::dispatch::{GroupKey, Obstacle, Scope, Symptom, SymptomKind};
 use qwerq_core::stored::Fields;
 use qwerq_core::{Group, GroupId, Queue, QueueId, Seq, Space};
+use qwerq_proto::wire;
 
 use super::arrival;
 use crate::problems::{Report, remedy};
@@ -11,6 +12,7 @@ use crate::quantity::{age, counted};
 use crate::shard::Fault;
 use crate::shard::clients::seen::Role;
 use crate::shard::inspect::{Reader, View};
+use crate::shard::monitoring::failure_streaks::is_failing;
 
 impl Reader<'_> {
     pub(super) fn symptom(
@@ -63,11 +65,8 @@ impl Reader<'_> {
                 }
             }
             SymptomKind::Failing { seq } => {
-                let failed = group
-                    .attempts()
-                    .values()
-                    .filter(|tried| tried.ended > 0 && !tried.snoozed)
-                    .count() as u64;
+                let failed =
+                    group.attempts().values().filter(|tried| is_failing(tried)).count() as u64;
                 report
                     .text(" has been retrying a message for ")
                     .highlight(age(age_ms))
@@ -211,12 +210,7 @@ impl View<'_> {
             report
                 .text(if attempts == 1 { " in " } else { ", the last in " })
                 .client(&last.consumer);
-            match (last.how.as_str(), last.error.as_str()) {
-                ("timeout", "") => report.text(", whose lease expired"),
-                ("disconnect", "") => report.text(", whose connection ended"),
-                (_, "") => report.text(", with no error message"),
-                (_, error) => report.text(" with ").quote(error),
-            };
+            describe_ending(report, last);
         }
 
         report.text(".");
@@ -224,6 +218,16 @@ impl View<'_> {
             report.remedy(remedy::message(verb, &queue.name, &group.name, seq));
         }
     }
+}
+
+/// Says how an attempt has ended, after the name of its consumer.
+pub(super) fn describe_ending(report: &mut Report, failure: &wire::FailedAttempt) {
+    match (failure.how.as_str(), failure.error.as_str()) {
+        ("timeout", "") => report.text(", whose lease expired"),
+        ("disconnect", "") => report.text(", whose connection ended"),
+        (_, "") => report.text(", with no error message"),
+        (_, error) => report.text(" with ").quote(error),
+    };
 }
 
 fn at_limit(report: &mut Report, queue: &Queue, group: &Group, obstacle: Obstacle, lane: &str) {

@@ -1,11 +1,12 @@
 //! Adds causes and remedies to the problems that `crate::problems` detects, using details such as
 //! lease holders and last errors.
 //!
-//! The work per problem is bounded. `groups.rs` and `lateness.rs` cover groups, `filters.rs`
-//! filters, `sets.rs` fan-in sets, `handlers.rs` dead letter handlers, and `queues.rs` the rest.
-//! `next_step.rs` adds them to EXPLAIN. `common.rs` finds the causes by which problems are
-//! merged.
+//! The work per problem is bounded. `groups.rs`, `all_failing.rs` and `lateness.rs` cover groups,
+//! `filters.rs` filters, `sets.rs` fan-in sets, `handlers.rs` dead letter handlers, and `queues.rs`
+//! the rest. `next_step.rs` adds them to EXPLAIN. `common.rs` finds the causes by which problems
+//! are merged.
 
+mod all_failing;
 mod common;
 mod filters;
 mod groups;
@@ -59,6 +60,10 @@ impl Reader<'_> {
             | Problem::InvalidMessages(_) => self.view.publishers(&mut report, queue, problem),
             Problem::Unmatched(_) => self.view.unmatched(&mut report, queue),
             Problem::Unevaluated(_) => self.view.unevaluated(&mut report, queue),
+            Problem::AllFailing(failing) => {
+                let described = self.view.all_failing(&mut report, queue, failing);
+                return Ok(described.map(|()| report.finish()));
+            }
             Problem::Handler(backlog) => {
                 let described = self.view.handler_is_behind(&mut report, queue, backlog);
                 return Ok(described.map(|()| report.finish()));

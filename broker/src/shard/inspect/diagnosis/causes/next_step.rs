@@ -6,6 +6,7 @@ use qwerq_core::dispatch::{Head, Obstacle, SymptomKind};
 use qwerq_core::{QueueId, Seq};
 use qwerq_proto::wire;
 
+use crate::metrics::FailingGroup;
 use crate::problems::{self, Problem, Surroundings, remedy};
 use crate::shard::Fault;
 use crate::shard::inspect::Reader;
@@ -40,7 +41,9 @@ impl Reader<'_> {
         let of_sets = of_sets.map(|problem| self.cause(id, *problem)).transpose()?.flatten();
         let mut of_groups = BTreeMap::<String, Vec<Problem>>::new();
         for problem in found {
-            if let Problem::Group(group, _) = problem {
+            if let Problem::Group(group, _) | Problem::AllFailing(FailingGroup { group, .. }) =
+                problem
+            {
                 of_groups
                     .entry(self.view.affected_queue(id).groups()[&group].name.clone())
                     .or_default()
@@ -130,7 +133,12 @@ fn root(head: &Head) -> (Option<Seq>, &Obstacle) {
 
 /// Whether a group's problem is the reason for an obstacle in that group.
 fn explains(problem: Problem, head: &Head) -> bool {
-    let (Problem::Group(_, symptom), (of, obstacle)) = (problem, root(head)) else { return false };
+    let (of, obstacle) = root(head);
+    let symptom = match problem {
+        Problem::Group(_, symptom) => symptom,
+        Problem::AllFailing(_) => return matches!(obstacle, Obstacle::BackingOff { .. }),
+        _ => return false,
+    };
     let are_busy = matches!(
         obstacle,
         Obstacle::NoCredit(_)
