@@ -96,12 +96,7 @@ class Run:
 
     async def patient_beside_timeout(self) -> None:
         """Like `patient`, but one call of another caller times out while it waits."""
-
-        async def time_out() -> None:
-            await asyncio.sleep(WARM_UP_SECONDS / 2)
-            await self.call("short", 0.25, timeout=0.1)
-
-        await asyncio.gather(self.patient(), time_out())
+        await asyncio.gather(self.patient(), self.time_out_once())
 
     async def patient_nested(self) -> None:
         """Like `patient`, but the calls that wait are nested."""
@@ -112,6 +107,65 @@ class Run:
 
         await self.client.service("gateway").serve(forward, concurrency=96).ready()
         await self.patient("gateway")
+
+    async def slow_parents(self, page_queue: str = "page") -> None:
+        """Pages and reports make the same nested call. Reports then work for 2 s, and keep a wait
+        of 0.5 s in its line. The load is open reports per slot."""
+
+        async def look_up(request: qwerq.Request[bytes]) -> bytes:
+            await self.client.service("work").call(b"0.1")
+            return await sleep_as_asked(request)
+
+        await self.serve(concurrency=2)
+        for queue in {page_queue, "report"}:
+            await self.client.service(queue).serve(look_up, concurrency=96).ready()
+        self.keep_open(2, lambda _: self.call("reports", 2, timeout=30, queue="report"))
+        self.offer(3, lambda _: self.call("pages", 0, timeout=1.5, queue=page_queue))
+        await asyncio.gather(self.measure(), self.time_out_once())
+        self.report_own_share("pages")
+        self.report_own_share("reports")
+
+    async def slow_parents_of_one_method(self) -> None:
+        await self.slow_parents("report")
+
+    async def background(self) -> None:
+        """Beside a backfill, a handler replies at once, and leaves a task that makes a call."""
+
+        async def save(request: qwerq.Request[bytes]) -> bytes:
+            self.tasks.append(asyncio.ensure_future(self.call("background", 0.2, timeout=4)))
+            return await sleep_as_asked(request)
+
+        await self.serve(concurrency=4)
+        await self.client.service("save").serve(save).ready()
+        self.keep_open(4, lambda _: self.call("bulk", 0.2, timeout=30))
+        self.offer(5, lambda _: self.call("saves", 0.02, timeout=1, queue="save"))
+        await asyncio.gather(self.measure(), self.time_out_once())
+        self.report_own_share("background")
+
+    async def abandoned(self) -> None:
+        """A caller cancels all of its calls. The load is open calls per slot."""
+        starts = 0
+
+        async def render(request: qwerq.Request[bytes]) -> bytes:
+            nonlocal starts
+            starts += 1
+            return await sleep_as_asked(request)
+
+        await self.client.service("work").serve(render, concurrency=8).ready()
+        count = round(8 * self.load)
+        calls = asyncio.gather(*(self.call("script", 0.5, timeout=60) for _ in range(count)))
+        await asyncio.sleep(1.25)
+        calls.cancel()
+        waiting = count - starts
+
+        await self.call("other", 0, timeout=MEASURED_SECONDS)
+        never_started = count - starts + self.successes["other"]
+        report(name="waiting, % never started", percent=round(100 * never_started / waiting))
+        self.report_own_share("other")
+
+    async def time_out_once(self) -> None:
+        await asyncio.sleep(WARM_UP_SECONDS / 2)
+        await self.call("short", 0.25, timeout=0.1)
 
     async def measure_beside_pages(self, capacity: float) -> None:
         def page(number: int) -> Awaitable[None]:

@@ -4,6 +4,10 @@
 calls `search` with a short deadline, `export` makes one call that never gets a reply, and
 `reports` makes one slow call after another. `backups` steadily makes calls that are too slow for a
 stop, and `invoices` fetches jobs that make a call. Their leases end with the connection.
+
+`catalog` is a fast method and `quotes` a slower one. `browse` and `compare` call them with the
+default timeout, but give up much earlier. `rush` makes 250 calls a second, and `scripts` makes each
+call on a connection of its own, which does not reconnect.
 """
 
 import asyncio
@@ -63,6 +67,37 @@ class Shop:
 
         await self.client.service("search").serve(answer, concurrency=128).ready()
 
+    async def catalog(self) -> None:
+        await self.serve_after("catalog", 0.005)
+
+    async def quotes(self) -> None:
+        await self.serve_after("quotes", 0.25)
+
+    async def serve_after(self, queue: str, seconds: float) -> None:
+        async def answer(request: qwerq.Request[bytes]) -> bytes:
+            report(started=int(request.body), handler=queue)
+            await asyncio.sleep(seconds)
+            return b""
+
+        await self.client.service(queue).serve(answer).ready()
+
+    async def browse(self) -> None:
+        await steadily(lambda id: self.call("catalog", id, timeout=30, patience=0.5))
+
+    async def compare(self) -> None:
+        await steadily(lambda id: self.call("quotes", id, timeout=30, patience=1.1))
+
+    async def rush(self) -> None:
+        await steadily(lambda id: self.call("catalog", id, timeout=30), interval=1 / 250)
+
+    async def scripts(self) -> None:
+        async def connect_and_call(id: int) -> None:
+            addresses = os.environ["QWERQ_BROKER"].split(",")
+            async with qwerq.connect(addresses, reconnect=qwerq.Reconnect(attempts=0)) as client:
+                await client.service("catalog").call(str(id).encode())
+
+        await steadily(lambda id: report_call(id, connect_and_call(id)))
+
     async def web(self) -> None:
         await steadily(lambda id: self.call("checkout", id, timeout=20))
 
@@ -118,33 +153,53 @@ class Shop:
 
         await asyncio.gather(steadily(publish), consume())
 
-    async def call(self, queue: str, id: int, timeout: float) -> None:
-        report(called=id)
-        try:
-            await self.client.service(queue).call(str(id).encode(), timeout=timeout)
-        except qwerq.QwerqError:
-            report(ended=id, has_failed=True)
-        else:
-            report(ended=id, has_failed=False)
+    async def call(
+        self, queue: str, id: int, timeout: float, patience: float | None = None
+    ) -> None:
+        """Makes a call. The broker learns its `timeout`, but not the caller's `patience`."""
+        calling = self.client.service(queue).call(str(id).encode(), timeout=timeout)
+        await report_call(id, asyncio.wait_for(calling, patience))
 
 
-async def steadily(send: Callable[[int], Awaitable[None]]) -> None:
+async def report_call(id: int, calling: Awaitable[object]) -> None:
+    report(called=id)
+    try:
+        await calling
+    except (qwerq.QwerqError, asyncio.TimeoutError):
+        report(ended=id, has_failed=True)
+    else:
+        report(ended=id, has_failed=False)
+
+
+async def steadily(
+    send: Callable[[int], Awaitable[None]], interval: float = INTERVAL_SECONDS
+) -> None:
     """Starts `send` at a fixed rate, however long it takes."""
     running: set[asyncio.Future[None]] = set()
     for id in itertools.count():
         task = asyncio.ensure_future(send(id))
         running.add(task)
         task.add_done_callback(running.discard)
-        await asyncio.sleep(INTERVAL_SECONDS)
+        await asyncio.sleep(interval)
 
 
 async def main() -> None:
     async with queues.connect(os.environ["QWERQ_BROKER"]) as q:
         shop = Shop(q.client)
-        responders = {"payment": shop.payment, "checkout": shop.checkout, "search": shop.search}
+        responders = {
+            "payment": shop.payment,
+            "checkout": shop.checkout,
+            "search": shop.search,
+            "catalog": shop.catalog,
+            "quotes": shop.quotes,
+        }
         others = {
             "web": shop.web,
             "pages": shop.pages,
+            "browse": shop.browse,
+            "compare": shop.compare,
+            "rush": shop.rush,
+            "scripts": shop.scripts,
             "export": shop.export,
             "reports": shop.reports,
             "backups": shop.backups,

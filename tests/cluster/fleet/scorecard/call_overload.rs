@@ -31,6 +31,15 @@ pub(super) fn rows() -> Vec<Row> {
             Some(100),
         ),
         row("calls/overload, a patient backfill, nested", "patient_nested", "8", Some(100)),
+        row("calls/overload, fast and slow parents", "slow_parents", "25", Some(100)),
+        row(
+            "calls/overload, fast and slow parents of one method",
+            "slow_parents_of_one_method",
+            "25",
+            Some(100),
+        ),
+        row("calls/overload, calls that outlive their parent", "background", "8", Some(100)),
+        row("calls/overload, a caller that gives up", "abandoned", "50", Some(97)),
     ]
 }
 

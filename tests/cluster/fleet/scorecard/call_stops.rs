@@ -20,6 +20,15 @@ const BESIDE_SLOW_CALLS: Processes = &[&["search"], &["reports"], &["pages", "sh
 const BESIDE_FETCHED_JOBS: Processes = &[&["search"], &["pages", "shipping", "invoices"]];
 const FETCHED_JOBS_BESIDE_SLOW_CALLS: Processes =
     &[&["search", "backups"], &["pages", "shipping", "invoices"]];
+const FAST_BESIDE_SLOW: Processes = &[&["catalog", "search"], &["backups", "browse", "shipping"]];
+const FAST_BESIDE_SLOW_IN_ONE_PROCESS: Processes =
+    &[&["catalog", "search", "backups", "browse", "shipping"]];
+const MEDIUM_BESIDE_SLOW: Processes = &[&["quotes", "search"], &["backups", "compare", "shipping"]];
+const SCRIPTS_BESIDE_SLOW: Processes =
+    &[&["catalog", "search"], &["backups", "scripts", "shipping"]];
+
+/// The calls that a caller holds during a long restart. The line in the broker takes 1,000.
+const HELD_CALLS: usize = 1_500;
 
 /// The calls before and after the stop.
 const STEADY_CALLS: usize = 30;
@@ -40,6 +49,29 @@ pub(super) fn rows() -> Vec<Row> {
             Stop::Leader,
             FETCHED_JOBS_BESIDE_SLOW_CALLS,
         ),
+        row(
+            "calls/stop of the leader, a fast method beside a slow one",
+            Stop::Leader,
+            FAST_BESIDE_SLOW,
+        ),
+        row("calls/transfer, a fast method beside a slow one", Stop::Transfer, FAST_BESIDE_SLOW),
+        row(
+            "calls/stop of the leader, a fast method beside a slow one, one process",
+            Stop::Leader,
+            FAST_BESIDE_SLOW_IN_ONE_PROCESS,
+        ),
+        row(
+            "calls/stop of the leader, a 250 ms method beside a slow one",
+            Stop::Leader,
+            MEDIUM_BESIDE_SLOW,
+        ),
+        row(
+            "calls/stop of the leader, scripts beside a slow method",
+            Stop::Leader,
+            SCRIPTS_BESIDE_SLOW,
+        ),
+        Row::new("calls/long restart, more held calls than a line takes", measure_long_restart)
+            .with_mixed_versions(),
         // In the column "old client", only the responders are old.
         Row::new("calls/stop of the leader, caller of the broker's version", |versions| {
             let callers = Versions { client: versions.broker, ..*versions };
@@ -92,7 +124,8 @@ fn measure(
     let (addresses, mut inject) = start_brokers(versions.broker, stop);
     let mut services = versions.deploy(addresses.clone());
     let mut front = callers.deploy(addresses);
-    for queue in ["checkout", "payment", "search", "receipts", "shipping", "invoices"] {
+    let methods = ["checkout", "payment", "search", "catalog", "quotes"];
+    for queue in methods.into_iter().chain(["receipts", "shipping", "invoices"]) {
         services.run(&["queue", "create", queue]);
     }
 
@@ -107,16 +140,45 @@ fn measure(
     }
 
     inject();
-    let called = front.records().reports::<Called>().last().map_or(0, |last| last.called);
-    let counted = called + STEADY_CALLS;
-    until("the calls have ended", || {
-        let ended = front.records().reports::<Ended>();
-        ended.iter().filter(|call| call.ended < counted).count() == counted
-    });
+    await_later_calls(&front);
 
     // Calls are not paused for as long as fetched jobs take, so the handover may cut the running ones.
-    let failures_max = if caller.contains(&"invoices") { None } else { Some(0) };
-    figures(&services, &front, stop, failures_max)
+    // A script fails if it is connected at the handover.
+    let may_fail = caller.contains(&"invoices") || caller.contains(&"scripts");
+    figures(&services, &front, stop, if may_fail { None } else { Some(0) })
+}
+
+/// Keeps a single broker down until its caller holds [`HELD_CALLS`].
+fn measure_long_restart(versions: &Versions<'_>) -> Vec<Figure> {
+    let mut broker = SingleBroker::start(versions.broker);
+    let mut programs = versions.deploy(broker.address());
+    programs.run(&["queue", "create", "catalog"]);
+    let _running = [["catalog"], ["rush"]].map(|roles| programs.spawn("shop.py", &roles));
+    until("calls are steady", || last_call(&programs) >= STEADY_CALLS);
+
+    assert!(broker.process.terminate().success(), "the broker handles SIGTERM");
+    let stopped_at = last_call(&programs);
+    until("the caller holds calls", || last_call(&programs) >= stopped_at + HELD_CALLS);
+    broker.start_again();
+    await_later_calls(&programs);
+
+    let ended = programs.records().reports::<Ended>();
+    let failed = ended.iter().filter(|call| call.has_failed).count();
+    // The count depends on when the two clients reconnect.
+    vec![Figure::new("failed calls", failed, HELD_CALLS / 3).with_target(0)]
+}
+
+fn last_call(callers: &Programs) -> usize {
+    callers.records().reports::<Called>().last().map_or(0, |last| last.called)
+}
+
+/// Waits until all calls so far have ended, and some later ones.
+fn await_later_calls(callers: &Programs) {
+    let counted = last_call(callers) + STEADY_CALLS;
+    until("the calls have ended", || {
+        let ended = callers.records().reports::<Ended>();
+        ended.iter().filter(|call| call.ended < counted).count() == counted
+    });
 }
 
 fn figures(
