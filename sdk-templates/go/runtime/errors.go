@@ -106,7 +106,14 @@ type DisconnectedError struct {
 	MaybeStored bool
 }
 
+// errCallDisconnected is the error of a sent call whose connection ended. Unlike a publish, a call
+// has no key.
+var errCallDisconnected = &DisconnectedError{MaybeStored: true}
+
 func (e *DisconnectedError) Error() string {
+	if e == errCallDisconnected {
+		return "qwerq: the connection ended before the reply arrived; the call may have run"
+	}
 	if e.MaybeStored {
 		return "qwerq: the connection was lost before the broker replied; the request may have been carried out " +
 			"(publish with an idempotency key to have the client retry automatically)"

@@ -490,10 +490,13 @@ func (s *session) lost() {
 				continue
 			}
 			unconfirmed = true
-			if r.op == opCall && s.agreed.cluster {
-				r.answer(answer{err: callLost()})
-			} else {
+			switch {
+			case r.op != opCall:
 				r.answer(answer{err: &DisconnectedError{MaybeStored: true}})
+			case s.agreed.cluster:
+				r.answer(answer{err: callLost()})
+			default:
+				r.answer(answer{err: errCallDisconnected})
 			}
 		}
 	}

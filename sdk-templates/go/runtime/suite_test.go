@@ -117,6 +117,7 @@ type options struct {
 	RetryKeys       bool   `json:"retry_keys"`
 	RustRetryKeys   bool   `json:"rust_retry_keys"`
 	SilentAddress   bool   `json:"silent_address"`
+	NoReconnect     bool   `json:"no_reconnect"`
 	RustSucceeds    bool   `json:"rust_succeeds"`
 	CheckWhen       string `json:"check_when"`
 	DeadLetters     bool   `json:"dead_letters"`
@@ -393,6 +394,12 @@ func (p *player) run(s *step) (any, error) {
 	case "call":
 		reply, err := p.client.Call(ctx, o.Queue, []byte(o.Payload))
 		return string(reply.Payload), err
+	case "lost_call":
+		_, err := p.client.Call(ctx, o.Queue, []byte(o.Payload))
+		if text := fmt.Sprint(err); !strings.Contains(text, "may have run") || strings.Contains(text, "key") {
+			return nil, fmt.Errorf("the error misleads: %v", err)
+		}
+		return nil, err
 	case "call_error":
 		_, err := p.client.Call(ctx, o.Queue, []byte(o.Payload))
 		failed, ok := err.(*qwerq.Error)
@@ -564,6 +571,8 @@ func (p *player) connect(ctx context.Context, o *options) (err error) {
 		}
 		p.t.Cleanup(func() { silent.Close() })
 		dialling = append(dialling, qwerq.WithAddress(silent.Addr().String()), qwerq.WithConnectTimeout(time.Hour))
+	} else if o.NoReconnect {
+		dialling = append(dialling, qwerq.WithReconnect(qwerq.Reconnect{Attempts: -1}))
 	} else {
 		dialling = append(dialling, qwerq.WithReconnect(qwerq.Reconnect{First: time.Millisecond, Max: 20 * time.Millisecond}))
 	}

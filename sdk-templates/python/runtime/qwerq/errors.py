@@ -381,3 +381,11 @@ def call_lost() -> UnavailableError:
         "responder-lost",
         "the connection to the leader was lost during the call, which may or may not have run",
     )
+
+
+def call_disconnected() -> DisconnectedError:
+    """Returns the error for a sent call whose connection ended. Unlike a publish, it has no key."""
+    error = DisconnectedError(True)
+    error.message = "the connection ended before the reply arrived; the call may have run"
+    error.args = (error.message,)
+    return error

@@ -11,7 +11,7 @@ from . import opcode
 from .codec import encode
 from .delivery_decoder import Deliver
 from .durations import milliseconds
-from .errors import DisconnectedError, ProtocolError, QwerqError, call_lost
+from .errors import DisconnectedError, ProtocolError, QwerqError, call_disconnected, call_lost
 from .frame import Frame
 from .lease import Leases
 from .option_features import Need
@@ -243,8 +243,12 @@ class Request:
             self.fail(
                 call_lost()
                 if session.agreed.is_cluster and self.opcode == opcode.CALL
-                else DisconnectedError(True)
+                else self.disconnected_error()
             )
+
+    def disconnected_error(self) -> DisconnectedError:
+        """Returns the error for a connection that ends after this request was sent."""
+        return call_disconnected() if self.opcode == opcode.CALL else DisconnectedError(True)
 
 
 class CallRequest(Request):
@@ -257,6 +261,11 @@ class CallRequest(Request):
         self._call = call
         self._made_at = monotonic()
         self._timeout = timeout
+
+    def forgo_resending(self) -> None:
+        """Asks a stopping broker to serve the call, because the client will not reach the next."""
+        self._call.can_resend = False
+        self.payload = encode(self._call)
 
     def refresh(self, connected_at: float) -> None:
         """Sets the timeout to the time left, if the call has waited for a broker."""

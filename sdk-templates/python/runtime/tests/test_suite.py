@@ -180,6 +180,8 @@ class Player:
             silent = self.cleanup.enter_context(socket.create_server(("127.0.0.1", 0)))
             addresses.append(f"127.0.0.1:{silent.getsockname()[1]}")
             options["connect_timeout"] = 3600
+        elif o.get("no_reconnect"):
+            options["reconnect"] = qwerq.Reconnect(attempts=0)
         else:
             options["reconnect"] = qwerq.Reconnect(first=0.001, longest=0.02)
         self.client = await qwerq.connect(addresses, **options)
@@ -441,6 +443,12 @@ class Player:
             o["payload"].encode(), timeout=o.get("timeout_ms", 30_000) / 1000
         )
         return reply.decode()
+
+    async def do_lost_call(self, o: dict[str, Any], step: dict[str, Any]) -> None:
+        with pytest.raises(qwerq.QwerqError, match="may have run") as raised:
+            await self.do_call(o, step)
+        assert "key" not in str(raised.value)
+        raise raised.value
 
     async def do_call_error(self, o: dict[str, Any], step: dict[str, Any]) -> str:
         with pytest.raises(qwerq.QwerqError) as raised:

@@ -56,7 +56,7 @@ pub enum Error {
 fn disconnected(maybe_stored: bool) -> &'static str {
     if maybe_stored {
         "the connection was lost before the broker replied; the request may have been carried out \
-         (publish with an idempotency key and the client retries it automatically)"
+         (if it was a call, its handler may have run)"
     } else {
         "the connection was lost before the request was sent; send it again"
     }

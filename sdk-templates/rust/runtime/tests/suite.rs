@@ -309,6 +309,14 @@ impl Player {
                     .map_err(name_of)?;
                 return Ok(String::from_utf8_lossy(&replied.payload).into());
             }
+            "lost_call" => {
+                let message = Message::new(text(&what["payload"]));
+                let called = self.client().call(&text(&what["queue"]), message, WAIT_TIMEOUT).await;
+                let error = called.unwrap_err();
+                let said = error.to_string();
+                assert!(said.contains("may have run") && !said.contains("key"), "{said}");
+                return Err(name_of(error));
+            }
             "call_error" => return Ok(self.call_error(what).await.into()),
             "state" => {
                 let wanted = match word.as_str() {
@@ -353,6 +361,8 @@ impl Player {
         let mut builder = if options["silent_address"] == true {
             let addresses = format!("{},{}", self.address, self.silent.local_addr().unwrap());
             Client::builder(&addresses).connect_timeout(Duration::from_secs(3600))
+        } else if options["no_reconnect"] == true {
+            Client::builder(&self.address).reconnect(Reconnect::never())
         } else {
             Client::builder(&self.address).reconnect(often)
         };

@@ -122,13 +122,13 @@ export class DisconnectedError extends QwerqError {
   /** The request had been sent, so the broker may have carried it out. */
   readonly maybeStored: boolean;
 
-  constructor(maybeStored: boolean) {
-    super(
-      "disconnected",
-      maybeStored
-        ? "maybe stored: the connection was lost before the broker replied (with an idempotencyKey the client publishes again)"
-        : "not sent: the connection was lost before; send it again",
-    );
+  constructor(
+    maybeStored: boolean,
+    message: string = maybeStored
+      ? "maybe stored: the connection was lost before the broker replied (with an idempotencyKey the client publishes again)"
+      : "not sent: the connection was lost before; send it again",
+  ) {
+    super("disconnected", message);
     this.maybeStored = maybeStored;
   }
 
@@ -234,6 +234,11 @@ export function fromWire(error: WireError): QwerqError {
 export function callLost(): UnavailableError {
   const message = "the leader was lost with the call; whether it ran is not known";
   return new UnavailableError("responder-lost", message, { number: 2005 });
+}
+
+/** Returns the error for a sent call whose connection ended. Unlike a publish, it has no key. */
+export function callDisconnected(): DisconnectedError {
+  return new DisconnectedError(true, "the connection ended before the reply arrived; the call may have run");
 }
 
 /** The lease ended with its connection, its subscription or its time. */

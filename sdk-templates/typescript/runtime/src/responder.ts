@@ -4,7 +4,7 @@ import { onAbort } from "./abort.js";
 import { type Decode, headerMap, optional } from "./delivery.js";
 import type { Connection } from "./connection.js";
 import { atOnce, checkWellFormed, encode } from "./encode.js";
-import { APPLICATION_ERROR, ClosedError, DecodeError, QwerqError } from "./errors.js";
+import { APPLICATION_ERROR, ClosedError, DecodeError, QwerqError, UnavailableError } from "./errors.js";
 import { reasonOf } from "./failure.js";
 import { handleCall } from "./handled_call.js";
 import { STUCK_MS } from "./handlers.js";
@@ -207,6 +207,9 @@ export class Responder<I> implements AsyncDisposable {
         await turns.next();
       }
       waiting.signal.throwIfAborted();
+      if (performance.now() >= until) {
+        throw new UnavailableError("timeout", "the caller has stopped waiting", { number: 2003 });
+      }
       timer = setTimeout(expire, Math.max(0, Math.min(until - performance.now(), TIMER_MS_MAX)));
       const request = this.#decode(call.payload, `the request (queue ${this.queue})`);
       isDecoded = true;
@@ -244,7 +247,10 @@ export class Responder<I> implements AsyncDisposable {
   /** A call is over, or its caller is gone: there is a handler for the next one. */
   #giveUpPlace(): void {
     this.#wanted -= 1;
-    const next = this.#line.shift();
+    let next = this.#line.shift();
+    while (next !== undefined && next.until <= performance.now()) {
+      next = this.#line.shift();
+    }
     if (next !== undefined) {
       void this.#called(next);
     }

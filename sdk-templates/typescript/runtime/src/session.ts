@@ -6,7 +6,7 @@
 
 import { decodeFetched } from "./delivery_decoder.js";
 import { encode } from "./encode.js";
-import { ClosedError, DisconnectedError, ProtocolError, type QwerqError, callLost, fromWire, staleLease } from "./errors.js";
+import { ClosedError, DisconnectedError, ProtocolError, type QwerqError, callDisconnected, callLost, fromWire, staleLease } from "./errors.js";
 import { type Agreed, Exchange, FORGOTTEN, OVERLOADED_PAUSE_MS, OVERLOADED_RETRIES_MAX, type What, decode, expect, tooLarge } from "./exchange.js";
 import { lacks, unsupported } from "./features.js";
 import { type Frame, type FrameDecoder, encodeFrame } from "./frame.js";
@@ -320,7 +320,7 @@ export class Session {
       // What may wait for others is not waited for.
       if (what.kind === "request" && what.request.mayWait) {
         this.cancel(what.request);
-        what.request.reject(new DisconnectedError(true));
+        what.request.reject(what.request.opcode === Opcode.Call ? callDisconnected() : new DisconnectedError(true));
       }
     }
     if (this.isBusy || requests.size > 0 || batchers.length > 0) {
@@ -599,8 +599,10 @@ export class Session {
         case "request":
           if (!maybe || what.request.safe) {
             requests.push(what.request);
+          } else if (what.request.opcode === Opcode.Call) {
+            what.request.reject(this.agreed.cluster ? callLost() : callDisconnected());
           } else {
-            what.request.reject(this.agreed.cluster && what.request.opcode === Opcode.Call ? callLost() : error);
+            what.request.reject(error);
           }
           break;
         case "unsubscribe":

@@ -182,9 +182,30 @@ test("a_request_that_is_no_message_is_refused_and_a_handler_learns_that_nobody_w
   const subscription = await agree(peer);
   peer.send(Opcode.Call, CallSchema, { payload: Uint8Array.of(0x0a, 9), timeoutMs: 60_000n, callId: Uint8Array.of(1), subscription });
   assert.equal((await peer.expect(Opcode.CallResponse, CallResponseSchema)).message.error?.name, "invalid-argument");
-  peer.send(Opcode.Call, CallSchema, { timeoutMs: 1n, callId: Uint8Array.of(2), subscription });
+  peer.send(Opcode.Call, CallSchema, { timeoutMs: 1_000n, callId: Uint8Array.of(2), subscription });
   await peer.expect(Opcode.CallResponse, CallResponseSchema);
   assert.match(String(reason), /stopped waiting/);
+});
+
+test("no_handler_starts_after_its_deadline", async (t) => {
+  // The second call waits for a slot, or for the event loop.
+  for (const concurrency of [1, 2]) {
+    const { client, peer } = await scene(t);
+    const started: number[] = [];
+    const handler = (payload: Uint8Array): Uint8Array => {
+      started.push(payload[0] ?? 0);
+      block(payload[0] === 1 ? 100 : 0);
+      return payload;
+    };
+    client.serve("q", handler, { concurrency });
+    const subscription = await agree(peer);
+    for (const [id, timeoutMs] of [[1, 60_000n], [2, 50n], [3, 60_000n]] as const) {
+      peer.send(Opcode.Call, CallSchema, { payload: Uint8Array.of(id), timeoutMs, callId: Uint8Array.of(id), subscription });
+    }
+
+    while ((await peer.expect(Opcode.CallResponse, CallResponseSchema)).message.callId[0] !== 3);
+    assert.deepEqual(started, [1, 3]);
+  }
 });
 
 test("a_call_that_waited_for_a_connection_carries_the_time_that_is_left", async (t) => {

@@ -46,6 +46,7 @@ interface Options {
   check_when?: string;
   retry_keys?: boolean;
   silent_address?: boolean;
+  no_reconnect?: boolean;
   key?: string;
   lane?: string;
   priority?: number;
@@ -348,6 +349,12 @@ class Player {
         const timeout = options.timeout_ms === undefined ? {} : { timeoutMs: options.timeout_ms };
         return text((await this.#ready.call(options.queue ?? "", bytes(options.payload ?? ""), timeout)).payload);
       }
+      case "lost_call":
+        return this.#ready.call(options.queue ?? "", bytes(options.payload ?? "")).catch((error: Error) => {
+          assert.match(error.message, /may have run/);
+          assert.doesNotMatch(error.message, /key/i);
+          throw error;
+        });
       case "call_error":
         return makeService(this.#ready, StringValueSchema, StringValueSchema, this.#typed(options).contract)({ value: options.payload }).then(
           () => assert.fail("the call has succeeded"),
@@ -390,9 +397,9 @@ class Player {
     return makeQueue(this.#ready, StringValueSchema, { queue, version: 0, fingerprint: "" });
   }
 
-  async #connect({ wait_ms: waitMs, grace_ms: graceMs, max_lease_ms: maxLeaseMs, name, silent_address: hasSilent }: Options): Promise<void> {
+  async #connect({ wait_ms: waitMs, grace_ms: graceMs, max_lease_ms: maxLeaseMs, name, silent_address: hasSilent, no_reconnect: noReconnect }: Options): Promise<void> {
     this.#client = await connectClient(hasSilent ? [this.#address, await silentAddress()] : this.#address, {
-      ...(hasSilent ? { connectTimeoutMs: 3_600_000 } : { reconnect: { firstMs: 1, maxMs: 20 } }),
+      ...(hasSilent ? { connectTimeoutMs: 3_600_000 } : { reconnect: noReconnect ? { attempts: 0 } : { firstMs: 1, maxMs: 20 } }),
       logger: { warn: (line) => this.#log.push(line) },
       ...(waitMs === undefined ? {} : { waitMs }),
       ...(graceMs === undefined ? {} : { graceMs }),

@@ -334,9 +334,10 @@ impl Session {
                         self.resumable.publish_queues.push_back(publish_queue);
                     }
                 }
-                Deferred::Request(mut request) => {
-                    request.deduct_wait(now);
-                    self.resumable.requests.insert(request.id, request);
+                Deferred::Request(request) => {
+                    if let Some(request) = request.deduct_wait(now) {
+                        self.resumable.requests.insert(request.id, request);
+                    }
                 }
                 Deferred::Consume(number) => self.send_consume(number),
             }
@@ -458,7 +459,7 @@ impl Session {
         }
     }
 
-    fn send_request(&mut self, mut request: Request) {
+    fn send_request(&mut self, request: Request) {
         if request.reply.is_closed() {
             return;
         }
@@ -480,7 +481,7 @@ impl Session {
             let _ = request.reply.send(Err(Error::local(ErrorCode::FrameTooLarge, text)));
             return;
         }
-        request.deduct_wait(self.connected_at);
+        let Some(request) = request.deduct_wait(self.connected_at) else { return };
         self.put_payload(request.opcode, Some(request.id), &request.payload);
         self.remember(request.id, InFlight::Request(request));
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message as _;
 use qwerq_proto::op::Operation;
-use qwerq_proto::{Opcode, wire};
+use qwerq_proto::{ErrorCode, Opcode, wire};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -57,17 +57,24 @@ pub(crate) struct Request {
 }
 
 impl Request {
-    /// Shortens the timeout of a call by the time that it has waited until `sent_at`.
-    pub(crate) fn deduct_wait(&mut self, sent_at: Instant) {
+    /// Shortens the timeout of a call by the time that it has waited until `sent_at`. If no time is
+    /// left, it fails the call and returns `None`.
+    pub(crate) fn deduct_wait(mut self, sent_at: Instant) -> Option<Request> {
         if self.opcode != Opcode::Call || sent_at <= self.encoded_at {
-            return;
+            return Some(self);
         }
         let mut call = wire::Call::decode(self.payload.as_slice()).expect("this client encoded it");
-        let waited_ms = millis(sent_at - self.encoded_at);
-        // Zero would select the broker's default timeout.
-        call.timeout_ms = call.timeout_ms.saturating_sub(waited_ms).max(1);
+        call.timeout_ms = call.timeout_ms.saturating_sub(millis(sent_at - self.encoded_at));
+        if call.timeout_ms == 0 {
+            let text = format!("no broker took the call to queue {} in time", call.queue);
+            // The caller may have stopped waiting.
+            drop(self.reply.send(Err(Error::local(ErrorCode::Timeout, text))));
+            return None;
+        }
+
         self.payload = call.encode_to_vec();
         self.encoded_at = sent_at;
+        Some(self)
     }
 
     /// Returns whether the reply depends on another client and may take long.
