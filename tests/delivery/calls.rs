@@ -322,12 +322,12 @@ fn calls_of_a_disconnected_responder_fail_at_once_without_a_retry() {
     let call: wire::Call = second.expect(Opcode::Call);
     assert_eq!(call.payload, "next");
 
-    // When a caller disconnects, its responder is free for new calls.
+    // When a caller disconnects, its responder is free for new calls once it has replied.
     drop(caller);
     let mut caller = Raw::hello(broker.address);
     ask(&mut caller, 1, "q", b"after", 60_000);
-    let after: wire::Call = second.expect(Opcode::Call);
     answer(&mut second, &call, b"to nobody");
+    let after: wire::Call = second.expect(Opcode::Call);
     answer(&mut second, &after, b"fine");
     assert_eq!(outcome(&mut caller, 1).expect("a reply"), "fine");
 }
@@ -382,6 +382,29 @@ fn the_responder_receives_the_remaining_timeout() {
     answer(&mut responder, &second, b"2");
     assert_eq!(outcome(&mut caller, 1).expect("a reply"), "1");
     assert_eq!(outcome(&mut caller, 2).expect("a reply"), "2");
+}
+
+#[test]
+fn a_running_call_whose_caller_gave_up_lets_no_abandoned_call_start() {
+    let broker = Broker::start(&[]);
+    let mut caller = Raw::hello(broker.address);
+    let mut responder = Raw::hello(broker.address);
+    serve(&mut responder, 1, "q", 1);
+    for request_id in 1..=3 {
+        ask(&mut caller, request_id, "q", b"abandoned", 600_000);
+    }
+    let running: wire::Call = responder.expect(Opcode::Call);
+    for request_id in 1..=3 {
+        caller.send(Opcode::Cancel, None, &wire::Cancel { request_id });
+        refused(&mut caller, request_id, "cancelled");
+    }
+
+    ask(&mut caller, 1, "q", b"wanted", 600_000);
+    answer(&mut responder, &running, b"too late");
+    let next: wire::Call = responder.expect(Opcode::Call);
+    assert_eq!(next.payload, "wanted");
+    answer(&mut responder, &next, b"in time");
+    assert_eq!(outcome(&mut caller, 1).expect("a reply"), "in time");
 }
 
 #[test]
@@ -801,6 +824,24 @@ fn after_a_restart_calls_wait_for_the_responder_of_an_undeclared_queue() {
         client.send(Opcode::Consume, Some(2), &consume_serve(1, "undeclared", 1));
         let opcodes = [(); 2].map(|()| client.next().expect("the connection is open").opcode);
         opcodes.contains(&(Opcode::Call as u8))
+    });
+}
+
+#[test]
+fn after_a_restart_a_call_without_room_may_be_resent() {
+    let mut broker = Broker::start(&[]);
+    // A busy machine may miss the second for which a line may stand still.
+    until("a refusal permits a resend", || {
+        broker.kill();
+        broker.restart();
+        let mut client = Raw::hello(broker.address);
+        serve(&mut client, 1, "q", 1);
+        let mut caller = Raw::hello(broker.address);
+        let call = wire::Call { queue: "q".to_owned(), can_resend: true, ..wire::Call::default() };
+        for request_id in 1..=1_002 {
+            caller.send(Opcode::Call, Some(request_id), &call);
+        }
+        refused(&mut caller, 1_002, "overloaded").call_not_started
     });
 }
 

@@ -1,7 +1,7 @@
 //! Builds the errors for calls that end without a reply, and classifies each call's outcome for
 //! metrics.
 
-use qwerq_core::calls::{End, NotTaken};
+use qwerq_core::calls::{End, NotTaken, RESEND_AFTER_MS};
 use qwerq_proto::{APPLICATION_ERROR, Class, ErrorCode, wire};
 
 use crate::metrics::CallOutcome;
@@ -42,6 +42,12 @@ pub(super) fn not_taken(queue: &str, not_taken: NotTaken, timeout_ms: u64) -> wi
             .retry_after_ms(FULL_LINE_RETRY_MS)
             .detail("waiting", calls)
             .detail("waiting_bytes", bytes),
+        NotTaken::CatchingUp => {
+            let error = ErrorCode::Overloaded
+                .with(format!("queue `{queue}`: {not_taken}; call again"))
+                .retry_after_ms(RESEND_AFTER_MS);
+            wire::Error { call_not_started: true, ..error }
+        }
         NotTaken::RequestIdInUse => ErrorCode::InvalidArgument
             .with(format!("queue `{queue}`: {not_taken}; reuse a request id only after its reply")),
         NotTaken::Paused => return turned_away(queue, timeout_ms),

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use qwerq_core::calls::Pause;
+use qwerq_core::calls::{Pause, PauseLimits};
 use qwerq_core::{Calls as Machine, Millis, SessionId};
 use qwerq_proto::{ANSWERS_CALLS_DETAIL, wire};
 use rustc_hash::FxHashMap;
@@ -18,7 +18,8 @@ use crate::limits::{CALL_GRACE, FINISH_CALLS};
 
 use super::{Calls, State};
 
-/// How long after a start or an election calls wait for a known responder to reconnect.
+/// How long after a start or an election calls wait for a known responder to reconnect, and for room
+/// in their line.
 const RECONNECT_MS: u64 = 10_000;
 
 /// Like [`RECONNECT_MS`], for a queue without a contract. The broker may have no record of its
@@ -76,19 +77,18 @@ impl HandoverGuard<'_> {
     /// The earlier steps end in time for the last one to finish by `leave_at`.
     pub(crate) async fn pause_and_wait(&self, leave_at: Instant) {
         let calls = self.0;
-        let grace_ms = u64::try_from(CALL_GRACE.as_millis()).expect("about a second");
         for step in [Pause::ExceptShort, Pause::Lenient, Pause::Strict] {
-            let reserved = if step == Pause::Strict { Duration::ZERO } else { CALL_GRACE };
-            let available = leave_at.saturating_duration_since(Instant::now() + reserved);
-            let accepted = calls.with_state(|state, now| {
-                state.machine.pause(now, step);
+            let remaining = leave_at.saturating_duration_since(Instant::now());
+            calls.with_state(|state, now| {
+                let until = now + whole_ms(remaining.min(CALL_GRACE));
+                let limits = PauseLimits { grace_ms: whole_ms(CALL_GRACE), until };
+                state.machine.pause(now, step, limits);
                 calls.send_events(state, None);
-                state.machine.accepted()
             });
-            let is_done = |machine: &Machine, now: Millis| {
-                !machine.has_recent_call(accepted, now.saturating_sub(grace_ms))
-            };
-            calls.wait_up_to(available.min(CALL_GRACE), is_done).await;
+
+            let reserved = if step == Pause::Strict { Duration::ZERO } else { CALL_GRACE };
+            let available = remaining.saturating_sub(reserved).min(CALL_GRACE);
+            calls.wait_up_to(available, |machine, now| !machine.continue_pause(now)).await;
         }
     }
 }
@@ -172,11 +172,19 @@ impl Calls {
         }
     }
 
-    async fn wait_up_to(&self, limit: Duration, is_done: impl Fn(&Machine, Millis) -> bool) {
+    async fn wait_up_to(&self, limit: Duration, is_done: impl Fn(&mut Machine, Millis) -> bool) {
+        let check = |state: &mut State, now: Millis| {
+            let is_done = is_done(&mut state.machine, now);
+            self.send_events(state, None);
+            is_done
+        };
         let until = Instant::now() + limit;
-        while Instant::now() < until && !self.with_state(|state, now| is_done(&state.machine, now))
-        {
+        while Instant::now() < until && !self.with_state(check) {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
+}
+
+fn whole_ms(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }

@@ -9,18 +9,18 @@ impl Calls {
     pub fn check_invariants(&self) {
         for (counter, call) in self.calls.iter().collect::<BTreeMap<_, _>>() {
             assert_eq!(
-                self.callers.get(&call.caller),
-                Some(counter),
-                "a call and its caller know each other"
+                self.callers.get(&call.caller) == Some(counter),
+                !matches!(call.stage, Stage::Abandoned { .. }),
+                "a call and its caller know each other until the caller has gone"
             );
             assert!(
                 self.deadlines.contains(&(call.expires_at, *counter)),
                 "every call has a deadline"
             );
 
-            let there = match call.stage {
-                Stage::Waiting { .. } => self.lines[&call.queue].waiting.contains_key(counter),
-                Stage::Handed { by, .. } => self.responders[&by].calls.contains(counter),
+            let there = match call.stage.responder() {
+                None => self.lines[&call.queue].waiting.contains_key(counter),
+                Some(number) => self.responders[&number].calls.contains(counter),
             };
             assert!(
                 there,
@@ -28,11 +28,19 @@ impl Calls {
             );
         }
 
+        let wanted =
+            self.calls.values().filter(|call| !matches!(call.stage, Stage::Abandoned { .. }));
         assert_eq!(
             (self.callers.len(), self.deadlines.len()),
-            (self.calls.len(), self.calls.len()),
+            (wanted.count(), self.calls.len()),
             "nothing outlives its call"
         );
+
+        let links = self
+            .calls
+            .iter()
+            .filter_map(|(counter, call)| Some((call.parent.as_ref()?.counter, *counter)));
+        assert_eq!(links.collect::<BTreeSet<_>>(), self.nested, "nested calls are indexed");
 
         let kept = self
             .calls

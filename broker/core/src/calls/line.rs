@@ -7,8 +7,11 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
+use super::nested::Parent;
 use super::pace::{Elapsed, Pace};
+use super::recovery::Progress;
 use super::responder::Rank;
 use super::timing::Timing;
 use crate::ids::Millis;
@@ -20,11 +23,22 @@ pub const LINE_CALLS_MAX: usize = 1_000;
 pub const LINE_BYTES_MAX: u64 = 16 << 20;
 
 /// A call in the line.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug)]
 pub(super) struct Waiting {
     pub(super) timing: Timing,
-    /// The deadline of the call whose handler has made it.
-    pub(super) parent_deadline: Option<Millis>,
+    pub(super) parent: Option<Parent>,
+}
+
+impl Waiting {
+    /// Returns the call's deadline, or its parent's if that is earlier.
+    fn useful_until(&self) -> Millis {
+        let deadline = self.timing.deadline;
+        self.parent.as_ref().map_or(deadline, |parent| deadline.min(parent.timing.deadline))
+    }
+
+    fn has_expired_parent(&self, now: Millis) -> bool {
+        self.parent.as_ref().is_some_and(|parent| parent.timing.deadline <= now)
+    }
 }
 
 #[derive(Debug, Default)]
@@ -38,7 +52,8 @@ pub(super) struct Line {
     pub(super) waiting_bytes: u64,
     /// Until this time, calls wait for the line's first responder.
     pub(super) awaited_until: Millis,
-    pace: Pace,
+    pub(super) progress: Progress,
+    pub(super) pace: Pace,
     /// Whether a call or its parent has run out of time since the line was last empty.
     is_timing_out: bool,
 }
@@ -52,27 +67,46 @@ impl Line {
 
     /// Returns the waiting call that the next free responder receives.
     pub(super) fn next(&self, now: Millis) -> Option<u64> {
-        let (&counter, oldest) = self.waiting.first_key_value()?;
+        let (&oldest, _) = self.waiting.first_key_value()?;
         if !self.is_timing_out {
-            return Some(counter);
+            return Some(oldest);
         }
 
-        // One slow call can raise the estimate beyond a short timeout. Calls with long timeouts
-        // must not overtake then, or they would starve the short ones.
-        let timeout_ms = oldest.timing.timeout_ms();
-        let is_short = self.pace.call_needs_ms() > timeout_ms / 2;
-        let latest = if is_short { now + timeout_ms } else { Millis::MAX };
-        let candidates = || self.waiting.iter().filter(|(_, call)| call.timing.deadline <= latest);
-
+        let latest = self.latest_deadline(now);
+        let candidates = || self.waiting.iter().filter(|(_, call)| call.useful_until() <= latest);
         let in_time = candidates().find(|(_, call)| self.can_succeed(now, call));
-        let most_time_left = || candidates().min_by_key(|(_, call)| Reverse(call.timing.deadline));
+        let most_time_left = || candidates().min_by_key(|(_, call)| Reverse(call.useful_until()));
         in_time.or_else(most_time_left).map(|(counter, _)| *counter)
     }
 
+    /// Returns the latest deadline with which a call may overtake the oldest one.
+    ///
+    /// Slow calls can raise an estimate beyond a short timeout. Calls with long timeouts must not
+    /// overtake then, or they would starve the short ones.
+    fn latest_deadline(&self, now: Millis) -> Millis {
+        let Some(oldest) = self.waiting.values().find(|call| !call.has_expired_parent(now)) else {
+            return Millis::MAX;
+        };
+
+        let mut latest = Millis::MAX;
+        for (timing, needs_ms) in self.needs(oldest) {
+            if needs_ms > timing.timeout_ms() / 2 {
+                latest = latest.min(now + timing.timeout_ms());
+            }
+        }
+        latest
+    }
+
     fn can_succeed(&self, now: Millis, call: &Waiting) -> bool {
-        let parent_done_at = now + self.pace.parent_needs_ms();
-        call.timing.deadline >= now + self.pace.call_needs_ms()
-            && call.parent_deadline.is_none_or(|deadline| deadline >= parent_done_at)
+        self.needs(call).all(|(timing, needs_ms)| timing.deadline >= now + needs_ms)
+    }
+
+    /// Returns the timings of a call and of its parent, each with the time that it should have left
+    /// when the call starts.
+    fn needs(&self, call: &Waiting) -> impl Iterator<Item = (Timing, u64)> {
+        let own = (call.timing, self.pace.call_needs_ms());
+        let of_parent = |parent: &Parent| (parent.timing, self.pace.parent_needs_ms(&parent.queue));
+        std::iter::once(own).chain(call.parent.as_ref().map(of_parent))
     }
 
     /// Records the end of a call. A call that was still waiting has run for 0 ms.
@@ -81,16 +115,17 @@ impl Line {
         self.pace.note_call(elapsed);
     }
 
-    /// Records the end of a call whose nested call has waited in this line. `elapsed` counts from
-    /// the end of that wait.
-    pub(super) fn note_parent(&mut self, elapsed: Elapsed) {
+    /// Records the end of a call to `queue` whose nested call has waited in this line. `elapsed`
+    /// counts from the end of that wait.
+    pub(super) fn note_parent(&mut self, queue: &Arc<str>, elapsed: Elapsed) {
         self.is_timing_out |= matches!(elapsed, Elapsed::TimedOut(_));
-        self.pace.note_parent(elapsed);
+        self.pace.note_parent(queue, elapsed);
     }
 
-    pub(super) fn wait(&mut self, counter: u64, call: Waiting, bytes: u64) {
+    pub(super) fn wait(&mut self, now: Millis, counter: u64, call: Waiting, bytes: u64) {
         if self.waiting.is_empty() {
             self.is_timing_out = false;
+            self.progress.begin(now);
         }
         self.waiting.insert(counter, call);
         self.waiting_bytes += bytes;

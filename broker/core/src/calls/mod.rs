@@ -4,14 +4,17 @@
 //! A call goes to one responder of its queue, or waits in a bounded line while all are busy. It
 //! ends exactly once: by its reply, its deadline, a cancellation, or the loss of either side.
 //! Messages for clients leave as [`Event`]s, in order. This module never reads a contract or a
-//! payload, and knows queues only by name. See `line.rs`, `responder.rs` and `pause.rs`.
+//! payload, and knows queues only by name. See `line.rs`, `responder.rs`, `nested.rs`, `pause.rs` and
+//! `recovery.rs`.
 
 mod call_id;
 mod invariants;
 mod line;
+mod nested;
 mod outcome;
 mod pace;
 mod pause;
+mod recovery;
 mod responder;
 mod timing;
 
@@ -27,10 +30,12 @@ use crate::ids::{Millis, SessionId, SubscriptionKey};
 pub use call_id::CallId;
 pub use line::{LINE_BYTES_MAX, LINE_CALLS_MAX};
 use line::{Line, Waiting};
+use nested::Parent;
 pub use outcome::{End, Event, NotTaken};
 use pace::Elapsed;
 use pause::Pausing;
-pub use pause::{Origin, Pause};
+pub use pause::{Origin, Pause, PauseLimits};
+pub use recovery::RESEND_AFTER_MS;
 pub use responder::{CallerContract, FRAME_BYTES, Serve, Serving};
 use responder::{Responder, ResponderNumber};
 pub use timing::Timing;
@@ -88,8 +93,8 @@ struct Call {
     /// The size of the request.
     bytes: u64,
     stage: Stage,
-    /// The deadline of its parent, if that was running when this call arrived.
-    parent_deadline: Option<Millis>,
+    /// Its parent, if that was running when this call arrived and has not replied since.
+    parent: Option<Parent>,
     /// The queue of its latest nested call that had to wait, and the end of that wait.
     nested_wait: Option<(Arc<str>, Millis)>,
 }
@@ -97,15 +102,13 @@ struct Call {
 impl Call {
     /// Returns the call's entry for its queue's line.
     fn waiting(&self) -> Waiting {
-        Waiting { timing: self.timing, parent_deadline: self.parent_deadline }
+        Waiting { timing: self.timing, parent: self.parent.clone() }
     }
 
-    /// Returns the milliseconds since a responder received the call, or 0 if none has yet.
-    fn handling_ms(&self, now: Millis) -> u64 {
-        match self.stage {
-            Stage::Waiting { .. } => 0,
-            Stage::Handed { at, .. } => now.saturating_sub(at),
-        }
+    /// Returns the event that reports the call's end to its caller.
+    fn ended(&self, end: End) -> Event {
+        let queue = Arc::clone(&self.queue);
+        Event::Ended { caller: self.caller, queue, end, timing: self.timing }
     }
 }
 
@@ -120,6 +123,22 @@ enum Stage {
         /// The request, in case the responder gives the call back.
         kept: Option<Arc<Vec<u8>>>,
     },
+    /// The call has ended for its caller, but its handler still runs. It keeps its slot until the
+    /// reply or the deadline. Otherwise the responder would receive calls that it cannot start yet,
+    /// and would start them after their callers have gone too.
+    Abandoned {
+        by: ResponderNumber,
+    },
+}
+
+impl Stage {
+    /// Returns the responder that has the call.
+    fn responder(&self) -> Option<ResponderNumber> {
+        match *self {
+            Stage::Waiting { .. } => None,
+            Stage::Handed { by, .. } | Stage::Abandoned { by } => Some(by),
+        }
+    }
 }
 
 /// The calls in flight and their responders.
@@ -130,7 +149,10 @@ pub struct Calls {
     next_call: u64,
     next_responder: ResponderNumber,
     calls: FxHashMap<u64, Call>,
+    /// The calls that a caller waits for.
     callers: BTreeMap<Caller, u64>,
+    /// The numbers of the calls that have a parent, each after that of its parent.
+    nested: BTreeSet<(u64, u64)>,
     deadlines: BTreeSet<(Millis, u64)>,
     /// The queues that have responders, or whose first responder was awaited.
     lines: BTreeMap<Arc<str>, Line>,
@@ -143,6 +165,8 @@ pub struct Calls {
     /// The bytes of the requests that are retained while responders handle them.
     kept_bytes: u64,
     pause: Option<Pausing>,
+    /// The end of the recovery from a restart or failover.
+    recovers_until: Millis,
 }
 
 impl Calls {
@@ -155,6 +179,7 @@ impl Calls {
             next_responder: 1,
             calls: FxHashMap::default(),
             callers: BTreeMap::new(),
+            nested: BTreeSet::new(),
             deadlines: BTreeSet::new(),
             lines: BTreeMap::new(),
             responders: FxHashMap::default(),
@@ -163,6 +188,7 @@ impl Calls {
             events: VecDeque::new(),
             kept_bytes: 0,
             pause: None,
+            recovers_until: 0,
         }
     }
 
@@ -216,25 +242,6 @@ impl Calls {
         self.calls.get(&id.counter).map(|call| call.timing)
     }
 
-    /// Lets the calls of `queues` wait for a first responder until `until`, instead of refusing
-    /// them.
-    pub fn await_responders(&mut self, queues: Vec<Arc<str>>, until: Millis) {
-        self.lines.retain(|_, line| line.responders > 0 || !line.waiting.is_empty());
-        for queue in queues {
-            self.lines.entry(queue).or_default().awaited_until = until;
-        }
-    }
-
-    /// Like [`Calls::await_responders`], for one more queue. Returns whether the queue was neither
-    /// served nor awaited.
-    pub fn await_responder(&mut self, queue: &str, until: Millis) -> bool {
-        if self.lines.contains_key(queue) {
-            return false;
-        }
-        self.lines.entry(queue.into()).or_default().awaited_until = until;
-        true
-    }
-
     /// Opens a responder.
     ///
     /// # Errors
@@ -256,6 +263,7 @@ impl Calls {
         };
         let line = self.lines.entry(Arc::clone(&queue)).or_default();
         if line.responders == 0 {
+            line.progress.begin(now);
             // The calls that awaited this responder get their full time back.
             for (&counter, waiting) in &line.waiting {
                 let deadline = waiting.timing.deadline;
@@ -308,7 +316,8 @@ impl Calls {
             return Err(NotTaken::RequestIdInUse);
         }
         let timing = Timing { arrived_at: now, deadline: call.deadline };
-        if !self.admits(call.caller.session, call.origin, timing) {
+        let ends_within_pause = call.origin.can_resend && self.ends_within_pause(now, call.queue);
+        if !ends_within_pause && !self.admits(call.caller.session, call.origin, timing) {
             return Err(NotTaken::Paused);
         }
         let (queue, line) = match self.lines.get_key_value(call.queue) {
@@ -320,23 +329,24 @@ impl Calls {
         let mut expires_at = call.deadline;
         if line.responders == 0 {
             expires_at = line.awaited_until.min(timing.last_refusal());
-            if expires_at <= now || !line.has_room(bytes) {
+            if expires_at <= now {
                 return Err(NotTaken::NoResponders);
             }
         }
         if line.free.is_empty() && !line.has_room(bytes) {
-            return Err(NotTaken::LineFull {
-                calls: line.waiting.len(),
-                bytes: line.waiting_bytes,
-            });
+            return Err(self.refusal_of_full(line, call.origin, timing));
         }
 
         let counter = self.next_call;
         self.next_call += 1;
         self.callers.insert(call.caller, counter);
         self.deadlines.insert((expires_at, counter));
+        if ends_within_pause {
+            self.await_in_pause(counter);
+        }
+
         let stage = Stage::Waiting { request: Arc::new(call.request) };
-        let parent_deadline = self.running_parent(call.origin).map(|parent| parent.timing.deadline);
+        let parent = self.link_to_parent(counter, call.origin);
         self.calls.insert(
             counter,
             Call {
@@ -348,12 +358,12 @@ impl Calls {
                 expires_at,
                 bytes,
                 stage,
-                parent_deadline,
+                parent,
                 nested_wait: None,
             },
         );
         let waiting = self.calls[&counter].waiting();
-        self.lines.get_mut(&queue).expect("found above").wait(counter, waiting, bytes);
+        self.lines.get_mut(&queue).expect("found above").wait(now, counter, waiting, bytes);
         self.fill(now, &queue);
         Ok(())
     }
@@ -361,31 +371,35 @@ impl Calls {
     /// Ends a caller's call. Returns whether it was in flight.
     pub fn cancel(&mut self, now: Millis, caller: Caller) -> bool {
         let Some(&counter) = self.callers.get(&caller) else { return false };
-        self.abandon(now, counter, |_| End::Cancelled);
+        self.abandon(now, counter, End::Cancelled);
         true
     }
 
-    /// Describes the responder that is handling a call, if it belongs to `session`.
+    /// Describes the responder that is handling a call, if it belongs to `session` and the caller
+    /// still waits.
     #[must_use]
     pub fn serving(&self, session: SessionId, id: CallId) -> Option<Serving<'_>> {
         let responder = self.responder_of(session, id)?;
         let call = self.calls.get(&id.counter)?;
-        Some(responder.serving(call.caller.session, call.contract))
+        matches!(call.stage, Stage::Handed { .. })
+            .then(|| responder.serving(call.caller.session, call.contract))
     }
 
     /// Completes a call and returns its caller. Returns `None` if the call has ended, is unknown,
     /// or belongs to another connection.
     pub fn reply(&mut self, now: Millis, session: SessionId, id: CallId) -> Option<Caller> {
-        let Some(number) = self.responder_of(session, id).map(|responder| responder.number) else {
+        if self.responder_of(session, id).is_none() {
             self.late_reply_arrived(now, session);
             return None;
-        };
+        }
         let is_late = self.calls[&id.counter].timing.is_out_of_time(now);
         self.note_pace(now, id.counter, if is_late { Elapsed::TimedOut } else { Elapsed::Replied });
+        if !is_late {
+            self.unlink_nested_calls(id.counter);
+        }
         let call = self.end(id.counter, |responder, _| responder.clear_late_calls());
-        debug_assert!(matches!(call.stage, Stage::Handed { by, .. } if by == number));
         self.fill(now, &call.queue);
-        Some(call.caller)
+        matches!(call.stage, Stage::Handed { .. }).then_some(call.caller)
     }
 
     /// Requeues a call that its responder has not begun. That responder gets no further calls until
@@ -405,7 +419,7 @@ impl Calls {
         };
 
         call.stage = Stage::Waiting { request };
-        line.wait(id.counter, call.waiting(), bytes);
+        line.wait(now, id.counter, call.waiting(), bytes);
         self.kept_bytes -= bytes;
         self.change(number, |responder| {
             responder.release(id.counter, bytes);
@@ -425,7 +439,7 @@ impl Calls {
             if deadline < self.calls[&counter].timing.deadline {
                 self.end_without_reply(counter, |_| End::NotReconnected);
             } else {
-                self.abandon(now, counter, |handed| End::TimedOut { handed });
+                self.time_out(now, counter, |handed| End::TimedOut { handed });
             }
         }
     }
@@ -445,9 +459,12 @@ impl Calls {
         let queues: Vec<_> = open.into_iter().map(|number| self.close(number)).collect();
         let first = Caller { session, request_id: 0 };
         let last = Caller { session, request_id: u32::MAX };
-        let made: Vec<_> = self.callers.range(first..=last).map(|(_, counter)| *counter).collect();
+        let mut made: Vec<_> =
+            self.callers.range(first..=last).map(|(_, counter)| *counter).collect();
+        // The waiting calls end first, so that none of them takes the slot of another.
+        made.sort_by_key(|counter| self.calls[counter].stage.responder().is_some());
         for counter in made {
-            self.abandon(now, counter, |_| End::CallerLost);
+            self.abandon(now, counter, End::CallerLost);
         }
 
         for number in gone {
@@ -473,6 +490,7 @@ impl Calls {
             }
 
             line.leave(counter, call.bytes);
+            line.progress.note_start(call.bytes);
             let Stage::Waiting { request } = &call.stage else {
                 unreachable!("a call in the line waits")
             };
@@ -483,9 +501,8 @@ impl Calls {
             self.kept_bytes += if kept.is_some() { bytes } else { 0 };
             call.stage = Stage::Handed { by: number, at: now, kept };
             if now > call.timing.arrived_at
-                && call.parent_deadline.is_some()
-                && let Some(parent) = call.origin.parent
-                && let Some(parent) = self.calls.get_mut(&parent.counter)
+                && let Some(parent) = call.parent.as_ref().map(|parent| parent.counter)
+                && let Some(parent) = self.calls.get_mut(&parent)
             {
                 parent.nested_wait = Some((Arc::clone(queue), now));
             }
@@ -501,11 +518,26 @@ impl Calls {
         }
     }
 
-    /// Ends a call without a reply, and assigns the next waiting call.
-    fn abandon(&mut self, now: Millis, counter: u64, why: impl FnOnce(bool) -> End) {
-        if self.calls[&counter].timing.is_out_of_time(now) {
-            self.note_pace(now, counter, Elapsed::TimedOut);
+    /// Ends a call whose caller no longer waits. A running call keeps its slot.
+    fn abandon(&mut self, now: Millis, counter: u64, end: End) {
+        let call = self.calls.get_mut(&counter).expect("the call is in flight");
+        if call.timing.is_out_of_time(now) {
+            return self.time_out(now, counter, |_| end);
         }
+        let Stage::Handed { by, ref kept, .. } = call.stage else {
+            self.end_without_reply(counter, |_| end);
+            return;
+        };
+
+        self.kept_bytes -= if kept.is_some() { call.bytes } else { 0 };
+        call.stage = Stage::Abandoned { by };
+        self.callers.remove(&call.caller);
+        self.events.push_back(call.ended(end));
+    }
+
+    /// Ends a call that has used up its time, and assigns the next waiting call.
+    fn time_out(&mut self, now: Millis, counter: u64, why: impl FnOnce(bool) -> End) {
+        self.note_pace(now, counter, Elapsed::TimedOut);
         let queue = self.end_without_reply(counter, why);
         self.fill(now, &queue);
     }
@@ -513,58 +545,60 @@ impl Calls {
     /// Reports the end of a call to its own line, and to the line in which its nested call waited.
     fn note_pace(&mut self, now: Millis, counter: u64, elapsed: fn(u64) -> Elapsed) {
         let call = &self.calls[&counter];
+        let handling_ms = match call.stage {
+            Stage::Waiting { .. } => 0,
+            Stage::Handed { at, .. } => now.saturating_sub(at),
+            // No caller has waited for this call, so its deadline is no sign of an overload.
+            Stage::Abandoned { .. } => return,
+        };
         if let Some(line) = self.lines.get_mut(&call.queue) {
-            line.note_call(elapsed(call.handling_ms(now)));
+            line.note_call(elapsed(handling_ms));
         }
         if let Some((queue, handed_at)) = &call.nested_wait
             && let Some(line) = self.lines.get_mut(queue)
         {
-            line.note_parent(elapsed(now.saturating_sub(*handed_at)));
+            line.note_parent(&call.queue, elapsed(now.saturating_sub(*handed_at)));
         }
     }
 
-    /// Returns the call whose handler has made a call, unless it has ended.
-    fn running_parent(&self, origin: Origin) -> Option<&Call> {
-        let parent = origin.parent?;
-        let is_ours = parent == CallId::new(parent.counter, self.secret);
-        self.calls.get(&parent.counter).filter(|_| is_ours)
-    }
-
-    /// Ends a call with an event for its caller. Returns its queue.
+    /// Ends a call, with an event for its caller unless that has gone. Returns its queue.
     fn end_without_reply(&mut self, counter: u64, why: impl FnOnce(bool) -> End) -> Arc<str> {
         // The responder may still be working on the call, so it ranks behind others until it
         // replies.
         let call = self.end(counter, Responder::miss);
-        let end = why(matches!(call.stage, Stage::Handed { .. }));
-        let queue = Arc::clone(&call.queue);
-        self.events.push_back(Event::Ended {
-            caller: call.caller,
-            queue: call.queue,
-            end,
-            timing: call.timing,
-        });
-        queue
+        match call.stage {
+            Stage::Waiting { .. } => self.events.push_back(call.ended(why(false))),
+            Stage::Handed { .. } => self.events.push_back(call.ended(why(true))),
+            Stage::Abandoned { .. } => {}
+        }
+        call.queue
     }
 
     /// Removes a call from all indexes. If a responder had the call, `note` is called with that
     /// responder and the size of the request.
     fn end(&mut self, counter: u64, note: impl FnOnce(&mut Responder, u64)) -> Call {
         let call = self.calls.remove(&counter).expect("the call is in flight");
-        self.callers.remove(&call.caller);
+        // The caller of an abandoned call may already have reused its request id.
+        if !matches!(call.stage, Stage::Abandoned { .. }) {
+            self.callers.remove(&call.caller);
+        }
         self.deadlines.remove(&(call.expires_at, counter));
-        match call.stage {
-            Stage::Waiting { .. } => {
-                let line = self.lines.get_mut(&call.queue).expect("a call waits in a line");
-                line.leave(counter, call.bytes);
-            }
-            Stage::Handed { by, ref kept, .. } => {
-                self.kept_bytes -= if kept.is_some() { call.bytes } else { 0 };
-                self.change(by, |responder| {
-                    responder.release(counter, call.bytes);
-                    note(responder, call.bytes);
-                });
-                self.forget_if_done(by);
-            }
+        if let Some(parent) = &call.parent {
+            self.nested.remove(&(parent.counter, counter));
+        }
+        if let Stage::Handed { kept: Some(_), .. } = call.stage {
+            self.kept_bytes -= call.bytes;
+        }
+
+        if let Some(number) = call.stage.responder() {
+            self.change(number, |responder| {
+                responder.release(counter, call.bytes);
+                note(responder, call.bytes);
+            });
+            self.forget_if_done(number);
+        } else {
+            let line = self.lines.get_mut(&call.queue).expect("a call waits in a line");
+            line.leave(counter, call.bytes);
         }
         call
     }
@@ -607,9 +641,8 @@ impl Calls {
     }
 
     fn responder_of(&self, session: SessionId, id: CallId) -> Option<&Responder> {
-        let call = self.calls.get(&id.counter)?;
-        let Stage::Handed { by, .. } = call.stage else { return None };
-        let responder = &self.responders[&by];
+        let number = self.calls.get(&id.counter)?.stage.responder()?;
+        let responder = &self.responders[&number];
         (id == CallId::new(id.counter, self.secret) && responder.key.session == session)
             .then_some(responder)
     }

@@ -69,6 +69,10 @@ pub enum NotTaken {
         /// The total size of their requests, in bytes.
         bytes: u64,
     },
+    /// The line is full of calls that waited for a restart or a failover, and will have room soon.
+    /// The caller sends the call again.
+    #[error("its responders are catching up after a restart or failover")]
+    CatchingUp,
     /// The connection has another call in flight with the same request id.
     #[error("a call with the same request id is still waiting for its reply")]
     RequestIdInUse,

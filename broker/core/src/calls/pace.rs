@@ -1,5 +1,12 @@
 //! Estimates how much time a queue's calls need once a responder has received them.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The maximum number of methods whose calls are tracked as parents. The estimates start anew when
+/// there are more, so that the names of deleted queues do not accumulate.
+const PARENT_METHODS_MAX: usize = 256;
+
 /// The allowance for jitter in an estimate.
 const JITTER_MS: u64 = 10;
 
@@ -30,20 +37,27 @@ impl Elapsed {
 pub(super) struct Pace {
     /// The time until the reply, for the slowest of the recent calls.
     handling_ms: u64,
-    /// The mean time until the reply of a nested call's parent. The maximum would let a few slow
-    /// parents abandon the calls of all others.
-    parent_ms: u64,
+    /// Whether a call has been answered in time. Until then `handling_ms` says nothing.
+    is_measured: bool,
+    /// The mean time until the reply of a nested call's parent, by the parent's queue. The maximum
+    /// would let a few slow parents abandon the calls of all others.
+    parent_ms: BTreeMap<Arc<str>, u64>,
 }
 
 impl Pace {
     /// Records the end of a call.
     pub(super) fn note_call(&mut self, elapsed: Elapsed) {
         self.handling_ms = elapsed.sample_ms(self.handling_ms).max(self.handling_ms * 63 / 64);
+        self.is_measured |= matches!(elapsed, Elapsed::Replied(_));
     }
 
-    /// Records the end of a nested call's parent.
-    pub(super) fn note_parent(&mut self, elapsed: Elapsed) {
-        self.parent_ms = (7 * self.parent_ms + elapsed.sample_ms(self.parent_ms)) / 8;
+    /// Records the end of a nested call's parent, which was a call to `queue`.
+    pub(super) fn note_parent(&mut self, queue: &Arc<str>, elapsed: Elapsed) {
+        if self.parent_ms.len() == PARENT_METHODS_MAX && !self.parent_ms.contains_key(queue) {
+            self.parent_ms.clear();
+        }
+        let mean_ms = self.parent_ms.entry(Arc::clone(queue)).or_default();
+        *mean_ms = (7 * *mean_ms + elapsed.sample_ms(*mean_ms)) / 8;
     }
 
     /// Returns the time that a call should have left when it starts.
@@ -51,9 +65,14 @@ impl Pace {
         with_margin(self.handling_ms)
     }
 
-    /// Returns the time that a nested call's parent should have left when that call starts.
-    pub(super) fn parent_needs_ms(&self) -> u64 {
-        with_margin(self.parent_ms)
+    /// Like [`Pace::call_needs_ms`], but returns `None` before the first reply.
+    pub(super) fn measured_ms(&self) -> Option<u64> {
+        self.is_measured.then(|| self.call_needs_ms())
+    }
+
+    /// Returns the time that a call to `queue` should have left when its nested call starts.
+    pub(super) fn parent_needs_ms(&self, queue: &str) -> u64 {
+        with_margin(self.parent_ms.get(queue).copied().unwrap_or(0))
     }
 }
 

@@ -4,6 +4,11 @@
 //! admit the calls that running handlers make, or those could not finish. It also admits calls that
 //! their callers cannot resend: turning these away would fail more of them than the handover does.
 //! For the same reason it admits a call once it has lasted for half of that call's timeout.
+//!
+//! A slow method must not pause the fast ones, whose callers may give up long before their timeout.
+//! So a pause also admits a call that, at its method's pace, ends before a running call does.
+
+use std::collections::BTreeSet;
 
 use super::{Call, CallId, Calls, End, ResponderNumber, Stage, Timing};
 use crate::ids::{Millis, SessionId};
@@ -47,10 +52,26 @@ fn is_short(timing: Timing) -> bool {
     timing.timeout_ms() <= SHORT_TIMEOUT_MS
 }
 
-/// A pause in progress.
+/// How long a step of a pause waits for running calls.
 #[derive(Debug, Clone, Copy)]
+pub struct PauseLimits {
+    /// The time that each call gets, from the moment at which its responder received it.
+    pub grace_ms: u64,
+    /// The time by which the calls that the step admits should have ended.
+    pub until: Millis,
+}
+
+/// A pause in progress.
+#[derive(Debug)]
 pub(super) struct Pausing {
     step: Pause,
+    limits: PauseLimits,
+    /// The calls that it waits for: those that were open when a step began, and those that it has
+    /// admitted because they end in time. It does not wait for calls that cannot be resent, or cannot
+    /// outlast the pause, because it does not stop their arrival.
+    awaited: BTreeSet<u64>,
+    /// When the last of the awaited calls is expected to end.
+    busy_until: Millis,
     /// When it began for calls with long timeouts.
     since: Millis,
     /// When it began for short calls.
@@ -60,29 +81,99 @@ pub(super) struct Pausing {
 impl Pausing {
     /// Whether a call arrives after the pause has lasted for half of its timeout. Such calls would
     /// expire one after another while they are paused, whereas a handover cuts only the running ones.
-    fn is_too_long_for(self, timing: Timing) -> bool {
+    fn is_too_long_for(&self, timing: Timing) -> bool {
         let since = if is_short(timing) { self.short_since } else { self.since };
         timing.arrived_at >= since + timing.timeout_ms() / 2
     }
 }
 
 impl Calls {
-    /// Begins or changes a pause, and turns away the waiting calls that it does not admit.
-    pub fn pause(&mut self, now: Millis, step: Pause) {
-        let pause = self.pause.get_or_insert(Pausing { step, since: now, short_since: now });
+    /// Begins a step of a pause, and turns away the waiting calls that it does not admit.
+    pub fn pause(&mut self, now: Millis, step: Pause, limits: PauseLimits) {
+        let pause = self.pause.get_or_insert(Pausing {
+            step,
+            limits,
+            awaited: BTreeSet::new(),
+            busy_until: now,
+            since: now,
+            short_since: now,
+        });
         if pause.step == Pause::ExceptShort {
             pause.short_since = now;
         }
         pause.step = step;
+        pause.limits = limits;
+
+        for counter in self.callers.values() {
+            let call = &self.calls[counter];
+            if call.origin.can_resend && !pause.is_too_long_for(call.timing) {
+                pause.awaited.insert(*counter);
+            }
+        }
+        self.continue_pause(now);
+    }
+
+    /// Updates the pause for the calls that have ended, and turns away the waiting calls that it no
+    /// longer admits. Returns whether its current step still waits for a running call.
+    pub fn continue_pause(&mut self, now: Millis) -> bool {
+        let Some(mut pause) = self.pause.take() else { return false };
+        pause.awaited.retain(|counter| self.calls.contains_key(counter));
+        pause.busy_until = now;
+        let mut is_waiting = false;
+        for counter in &pause.awaited {
+            let call = &self.calls[counter];
+            if let Some(end) = self.expected_end(now, call, pause.limits.grace_ms) {
+                pause.busy_until = pause.busy_until.max(end);
+                is_waiting |= pause.step.waits_for(call.timing);
+            }
+        }
+        self.pause = Some(pause);
 
         let waiting: Vec<u64> =
             self.lines.values().flat_map(|line| line.waiting.keys().copied()).collect();
         for counter in waiting {
             let call = &self.calls[&counter];
-            if !self.admits(call.caller.session, call.origin, call.timing) {
+            if !self.admits(call.caller.session, call.origin, call.timing)
+                && !self.ends_within_pause(now, &call.queue)
+            {
                 self.end_without_reply(counter, |_| End::TurnedAway);
             }
         }
+        is_waiting
+    }
+
+    /// Returns when a running call will have replied or used up its grace. Returns `None` if a pause
+    /// need not wait for it. A nested call counts as a part of its running parent.
+    fn expected_end(&self, now: Millis, call: &Call, grace_ms: u64) -> Option<Millis> {
+        let Stage::Handed { at, .. } = call.stage else { return None };
+        if at + grace_ms < now || self.running_parent(call.origin).is_some() {
+            return None;
+        }
+
+        let needs_ms = match self.measured_ms(&call.queue) {
+            Some(measured_ms) if now < at + measured_ms => measured_ms.min(grace_ms),
+            // Nothing is known about the method, or this call is already slower than its others.
+            _ => grace_ms,
+        };
+        Some(call.timing.deadline.min(at + needs_ms))
+    }
+
+    /// Whether there is a pause, and a call to `queue` that starts now would not prolong it.
+    pub(super) fn ends_within_pause(&self, now: Millis, queue: &str) -> bool {
+        let Some(pause) = &self.pause else { return false };
+        let latest = pause.busy_until.min(pause.limits.until);
+        self.measured_ms(queue).is_some_and(|measured_ms| now + measured_ms < latest)
+    }
+
+    /// Makes the pause wait for a call that [ends within it](Calls::ends_within_pause).
+    pub(super) fn await_in_pause(&mut self, counter: u64) {
+        if let Some(pause) = &mut self.pause {
+            pause.awaited.insert(counter);
+        }
+    }
+
+    fn measured_ms(&self, queue: &str) -> Option<u64> {
+        self.lines.get(queue)?.pace.measured_ms()
     }
 
     /// Ends the pause.
@@ -102,26 +193,9 @@ impl Calls {
         self.callers.values().all(|counter| *counter > accepted)
     }
 
-    /// Whether the pause should wait for one of the first `accepted` calls, because its responder
-    /// received it at `since` or later. A nested call counts as a part of its running parent. Calls
-    /// that cannot be resent, or cannot outlast the pause, do not count, because it does not stop
-    /// their arrival.
-    #[must_use]
-    pub fn has_recent_call(&self, accepted: u64, since: Millis) -> bool {
-        let Some(pause) = self.pause else { return false };
-        let is_recent = |call: &Call| {
-            call.origin.can_resend
-                && pause.step.waits_for(call.timing)
-                && !pause.is_too_long_for(call.timing)
-                && matches!(call.stage, Stage::Handed { at, .. } if at >= since)
-                && self.running_parent(call.origin).is_none()
-        };
-        self.callers.values().any(|counter| *counter <= accepted && is_recent(&self.calls[counter]))
-    }
-
-    /// Whether a call from `session` may go to a responder.
+    /// Whether a call from `session` may go to a responder, however long it takes.
     pub(super) fn admits(&self, session: SessionId, origin: Origin, timing: Timing) -> bool {
-        let Some(pause) = self.pause else { return true };
+        let Some(pause) = &self.pause else { return true };
         let is_nested = self.running_parent(origin).is_some();
         if !origin.can_resend || is_nested || pause.is_too_long_for(timing) {
             return true;

@@ -63,7 +63,7 @@ pub(super) struct Responder {
     pub(super) calls: BTreeSet<u64>,
     /// The total size of their requests.
     pub(super) bytes: u64,
-    /// Calls that timed out or were cancelled since its last reply. They take no credit, but count
+    /// Calls that timed out since its last reply. They take no credit, but count
     /// in its rank: a stuck responder would otherwise look idle and attract all calls.
     late: u32,
     /// The bytes of those requests. They may still be in its socket, so they count against its

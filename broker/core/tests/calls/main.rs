@@ -6,5 +6,6 @@ mod overload;
 mod pause;
 #[path = "../support/random.rs"]
 mod random;
+mod recovery;
 mod rules;
 mod seeds;

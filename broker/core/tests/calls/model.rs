@@ -28,6 +28,8 @@ struct Call {
     with: Option<usize>,
     /// Whether its request is still stored.
     kept: bool,
+    /// Whether its caller has gone while a responder holds it.
+    is_abandoned: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -71,6 +73,11 @@ impl Model {
         self.calls.iter().filter(move |call| call.with == Some(responder))
     }
 
+    /// Returns the calls that a caller waits for.
+    fn wanted(&self) -> impl Iterator<Item = &Call> {
+        self.calls.iter().filter(|call| !call.is_abandoned)
+    }
+
     fn waiting(&self, queue: &str) -> impl Iterator<Item = &Call> {
         self.calls.iter().filter(move |call| call.with.is_none() && call.queue == queue)
     }
@@ -96,6 +103,9 @@ impl Model {
     }
 
     fn note_end(&mut self, now: u64, call: &Call, is_reply: bool) {
+        if call.is_abandoned {
+            return;
+        }
         let pace = self.paces.entry(call.queue).or_default();
         let took = call.with.map_or(0, |_| now - call.handed_at);
         let timing = Timing { arrived_at: call.arrived_at, deadline: call.deadline };
@@ -164,7 +174,9 @@ impl Model {
             self.responders[with].late += 1;
             self.responders[with].late_bytes += call.bytes + FRAME_BYTES;
         }
-        self.expected.push(Expected::Ended { caller: call.caller, end });
+        if !call.is_abandoned {
+            self.expected.push(Expected::Ended { caller: call.caller, end });
+        }
     }
 
     fn end_deserted(&mut self, queue: &'static str) {
@@ -234,7 +246,7 @@ impl Model {
         deadline: u64,
         bytes: u64,
     ) -> Result<u64, NotTaken> {
-        if self.calls.iter().any(|call| call.caller == caller) {
+        if self.wanted().any(|call| call.caller == caller) {
             return Err(NotTaken::RequestIdInUse);
         }
         if !self.served(queue) {
@@ -260,21 +272,29 @@ impl Model {
             bytes,
             with: None,
             kept: false,
+            is_abandoned: false,
         });
         self.fill(now, queue);
         Ok(self.taken)
     }
 
     fn abandon(&mut self, now: u64, number: u64, end: End) {
-        let call = self.calls.iter().find(|call| call.number == number).expect("in flight").clone();
+        let call = self.calls.iter_mut().find(|call| call.number == number).expect("in flight");
+        let timing = Timing { arrived_at: call.arrived_at, deadline: call.deadline };
+        if call.with.is_some() && !timing.is_out_of_time(now) {
+            (call.is_abandoned, call.kept) = (true, false);
+            self.expected.push(Expected::Ended { caller: call.caller, end });
+            return;
+        }
+
+        let call = call.clone();
         self.note_end(now, &call, false);
         self.end(number, end);
         self.fill(now, call.queue);
     }
 
     pub(crate) fn cancel(&mut self, now: u64, caller: Caller) -> bool {
-        let Some(number) =
-            self.calls.iter().find(|call| call.caller == caller).map(|call| call.number)
+        let Some(number) = self.wanted().find(|call| call.caller == caller).map(|call| call.number)
         else {
             return false;
         };
@@ -304,7 +324,7 @@ impl Model {
         self.calls.retain(|other| other.number != number);
         self.heard(call.with.expect("found so"));
         self.fill(now, call.queue);
-        Some(call.caller)
+        (!call.is_abandoned).then_some(call.caller)
     }
 
     pub(crate) fn give_back(&mut self, now: u64, number: u64) -> bool {
@@ -352,8 +372,8 @@ impl Model {
             self.responders[*at].open = false;
         }
         let mut made: Vec<_> =
-            self.calls.iter().filter(|call| call.caller.session == session).cloned().collect();
-        made.sort_by_key(|call| call.caller);
+            self.wanted().filter(|call| call.caller.session == session).cloned().collect();
+        made.sort_by_key(|call| (call.with.is_some(), call.caller));
         for call in made {
             self.abandon(now, call.number, End::CallerLost);
         }

@@ -10,8 +10,11 @@ use super::random::Random;
 
 const RESPONDER: SubscriptionKey = SubscriptionKey { session: SessionId(1), number: 1 };
 
-/// The responder whose handlers make the nested calls.
-const PARENTS: SubscriptionKey = SubscriptionKey { session: SessionId(1), number: 2 };
+/// The methods whose handlers make the nested calls. They share the connection of [`RESPONDER`].
+const PARENT_METHODS: [&str; 2] = ["page", "report"];
+
+/// The timeout of a nested call that its handler does not wait for.
+const BACKGROUND_TIMEOUT_MS: u64 = 10_000;
 
 /// Calls that end in these 30 s are counted.
 const MEASURED_FROM_MS: u64 = 10_000;
@@ -43,12 +46,24 @@ struct Traffic {
     has_slow_tail: bool,
     /// For nested calls, the time that the parent needs after the reply.
     parent_ms: Option<u64>,
+    /// The method of that parent.
+    parent_method: &'static str,
+    /// Whether the parent replies at once instead. The nested calls are then the counted ones.
+    outlives_parent: bool,
 }
 
 impl Traffic {
     fn new(arrivals: Arrivals, timeout_ms: u64, work_ms: u64) -> Traffic {
         let work_ms = (work_ms - work_ms / 10, work_ms + work_ms / 10);
-        Traffic { arrivals, timeout_ms, work_ms, has_slow_tail: false, parent_ms: None }
+        Traffic {
+            arrivals,
+            timeout_ms,
+            work_ms,
+            has_slow_tail: false,
+            parent_ms: None,
+            parent_method: "page",
+            outlives_parent: false,
+        }
     }
 }
 
@@ -70,6 +85,8 @@ struct Simulation<'a> {
     running: Vec<(u64, CallId, bool)>,
     /// The parent of each open nested call, and the time that it needs after the reply.
     parents: BTreeMap<Caller, (CallId, u64)>,
+    /// The index of the traffic to which each open call belongs that outlives its parent.
+    background: BTreeMap<Caller, usize>,
     outcomes: Vec<Outcomes>,
 }
 
@@ -78,7 +95,10 @@ fn simulate(concurrency: u32, timer: Timer, traffic: &[Traffic]) -> Vec<Outcomes
     let bounds = Bounds { messages: concurrency, bytes: u64::MAX };
     calls.serve(0, RESPONDER, &Serve { queue: "q", bounds, contract: None }).expect("it is new");
     let bounds = Bounds { messages: 1_000, bytes: u64::MAX };
-    calls.serve(0, PARENTS, &Serve { queue: "parent", bounds, contract: None }).expect("it is new");
+    for (number, queue) in (2..).zip(PARENT_METHODS) {
+        let key = SubscriptionKey { number, ..RESPONDER };
+        calls.serve(0, key, &Serve { queue, bounds, contract: None }).expect("it is new");
+    }
     let mut simulation = Simulation {
         calls,
         traffic,
@@ -87,6 +107,7 @@ fn simulate(concurrency: u32, timer: Timer, traffic: &[Traffic]) -> Vec<Outcomes
         open: vec![BTreeMap::new(); traffic.len()],
         running: Vec::new(),
         parents: BTreeMap::new(),
+        background: BTreeMap::new(),
         outcomes: vec![Outcomes::default(); traffic.len()],
     };
 
@@ -122,7 +143,7 @@ impl Simulation<'_> {
 
         let request_id = u32::try_from(now).expect("the test is short");
         let deadline = now + traffic.timeout_ms;
-        let queue = if traffic.parent_ms.is_some() { "parent" } else { "q" };
+        let queue = if traffic.parent_ms.is_some() { traffic.parent_method } else { "q" };
         let request = vec![u8::try_from(index).expect("a few callers")];
         self.call(now, Caller { session, request_id }, queue, deadline, request, None);
         self.open[index].insert(request_id, deadline);
@@ -153,12 +174,8 @@ impl Simulation<'_> {
 
         while let Some(event) = self.calls.next_event() {
             match event {
-                Event::Handed { to: PARENTS, call, request, remaining_ms } => {
-                    let request_id = u32::try_from(call.counter).expect("the test is short");
-                    let caller = Caller { session: PARENTS.session, request_id };
-                    let parent_ms = self.traffic[usize::from(request[0])].parent_ms;
-                    self.parents.insert(caller, (call, parent_ms.expect("its calls are nested")));
-                    self.call(now, caller, "q", now + remaining_ms, request.to_vec(), Some(call));
+                Event::Handed { to, call, request, remaining_ms } if to != RESPONDER => {
+                    self.run_parent(now, call, request.to_vec(), remaining_ms);
                 }
                 Event::Handed { call, request, remaining_ms, .. } => {
                     let work_ms = self.work_ms(self.traffic[usize::from(request[0])], call);
@@ -171,15 +188,40 @@ impl Simulation<'_> {
         }
     }
 
+    fn run_parent(&mut self, now: u64, call: CallId, request: Vec<u8>, remaining_ms: u64) {
+        let index = usize::from(request[0]);
+        let traffic = self.traffic[index];
+        let parent_ms = traffic.parent_ms.expect("its calls are nested");
+        let request_id = u32::try_from(call.counter).expect("the test is short");
+        let caller = Caller { session: RESPONDER.session, request_id };
+        if traffic.outlives_parent {
+            self.background.insert(caller, index);
+            self.running.push((now + parent_ms, call, false));
+            self.call(now, caller, "q", now + BACKGROUND_TIMEOUT_MS, request, Some(call));
+        } else {
+            self.parents.insert(caller, (call, parent_ms));
+            self.call(now, caller, "q", now + remaining_ms, request, Some(call));
+        }
+    }
+
     /// Counts a call that has ended, or lets its parent continue.
     fn end(&mut self, now: u64, caller: Caller, has_reply: bool) {
+        if let Some(index) = self.background.remove(&caller) {
+            return self.count(now, index, has_reply);
+        }
         match self.parents.remove(&caller) {
             Some((parent, parent_ms)) if has_reply => {
                 self.running.push((now + parent_ms, parent, false));
             }
             // The parent has the same deadline, so it has timed out too.
             Some(_) => {}
-            None => self.count(now, caller, has_reply),
+            None => {
+                let index = usize::try_from(caller.session.0 - 2).expect("a few callers");
+                assert!(self.open[index].remove(&caller.request_id).is_some(), "a call ends once");
+                if !self.traffic[index].outlives_parent {
+                    self.count(now, index, has_reply);
+                }
+            }
         }
     }
 
@@ -190,9 +232,7 @@ impl Simulation<'_> {
         self.random.within(traffic.work_ms.0, traffic.work_ms.1)
     }
 
-    fn count(&mut self, now: u64, caller: Caller, has_reply: bool) {
-        let index = usize::try_from(caller.session.0 - 2).expect("a few callers");
-        assert!(self.open[index].remove(&caller.request_id).is_some(), "a call ends once");
+    fn count(&mut self, now: u64, index: usize, has_reply: bool) {
         if now < MEASURED_FROM_MS {
             return;
         }
@@ -268,4 +308,36 @@ fn calls_that_wait_for_most_of_their_time_all_succeed() {
         assert!(outcomes[1].failures > 0, "{parent_ms:?}: {outcomes:?}");
         assert_eq!(outcomes[0].failures, 0, "{parent_ms:?}, beside timeouts: {outcomes:?}");
     }
+}
+
+/// A caller whose calls all time out while they wait.
+fn impatient() -> Traffic {
+    Traffic::new(Arrivals::EveryMs(6_000), 50, 100)
+}
+
+#[test]
+fn slow_parents_do_not_starve_the_nested_calls_of_fast_ones() {
+    // The reports keep a wait of about 0.5 s in the line, whatever their own time.
+    for (report_ms, open) in [(300, 18), (800, 28), (2_000, 52)] {
+        for parent_method in PARENT_METHODS {
+            let report = Traffic::new(Arrivals::Open(open), 30_000, 100);
+            let report = Traffic { parent_ms: Some(report_ms), parent_method, ..report };
+            let page = Traffic::new(Arrivals::EveryMs(333), 1_500, 100);
+            let page = Traffic { parent_ms: Some(1), ..page };
+            let outcomes = simulate(2, Timer::Broker, &[page, report, impatient()]);
+            let failures = (outcomes[0].failures, outcomes[1].failures);
+            assert_eq!(failures, (0, 0), "{parent_method} of {report_ms} ms: {outcomes:?}");
+            assert!(outcomes[2].failures > 0);
+        }
+    }
+}
+
+#[test]
+fn a_call_that_outlives_its_parent_has_only_its_own_deadline() {
+    let save = Traffic::new(Arrivals::EveryMs(220), 1_000, 200);
+    let save = Traffic { parent_ms: Some(20), outlives_parent: true, ..save };
+    let backfill = Traffic::new(Arrivals::Open(32), 30_000, 200);
+    let outcomes = simulate(4, Timer::Broker, &[save, backfill, impatient()]);
+    assert!(outcomes[0].successes > 100 && outcomes[2].failures > 0, "{outcomes:?}");
+    assert_eq!((outcomes[0].failures, outcomes[1].failures), (0, 0), "{outcomes:?}");
 }

@@ -290,7 +290,7 @@ fn call_beyond_the_kept_bytes_limit_cannot_be_given_back() {
 }
 
 #[test]
-fn a_cancelled_call_ends_once_and_frees_its_credit() {
+fn a_cancelled_call_ends_once_and_keeps_its_slot_until_the_reply() {
     let mut calls = served_by(&[1]);
     call(&mut calls, 0, 1, 100).unwrap();
     call(&mut calls, 0, 2, 100).unwrap();
@@ -298,9 +298,53 @@ fn a_cancelled_call_ends_once_and_frees_its_credit() {
     let caller = Caller { session: SessionId(CALLER), request_id: 1 };
     assert!(calls.cancel(1, caller));
     assert_eq!(ended(&mut calls), (1, End::Cancelled));
-    assert_eq!(handed(&mut calls).0, 1, "the next one takes its place");
+    assert_eq!(calls.next_event(), None, "its handler still runs");
     assert!(!calls.cancel(1, caller));
+
+    // The old call's reply does not answer a new call with the same request id.
+    call(&mut calls, 1, 1, 100).unwrap();
     assert_eq!(calls.reply(2, SessionId(1), id), None);
+    for request_id in [2, 1] {
+        let (_, id) = handed(&mut calls);
+        assert_eq!(calls.reply(3, SessionId(1), id).unwrap().request_id, request_id);
+    }
+    calls.check_invariants();
+}
+
+#[test]
+fn a_cancelled_call_that_gets_no_reply_frees_its_slot_at_its_deadline() {
+    let mut calls = served_by(&[1]);
+    call(&mut calls, 0, 1, 100).unwrap();
+    call(&mut calls, 0, 2, 1_000).unwrap();
+    handed(&mut calls);
+    calls.cancel(1, Caller { session: SessionId(CALLER), request_id: 1 });
+    assert_eq!(ended(&mut calls), (1, End::Cancelled));
+
+    calls.expire(100);
+    handed(&mut calls);
+    assert_eq!(calls.next_event(), None);
+}
+
+#[test]
+fn no_waiting_call_starts_after_its_caller_has_disconnected() {
+    // The running calls may be far from their deadline, or just before it.
+    for now in [1, 999] {
+        let mut calls = served_by(&[8]);
+        for request in 0..400 {
+            call(&mut calls, 0, request, 1_000).unwrap();
+        }
+        let running: Vec<_> = (0..8).map(|_| handed(&mut calls).1).collect();
+
+        calls.disconnect(now, SessionId(CALLER));
+        for id in running {
+            assert_eq!(calls.reply(now, SessionId(1), id), None);
+        }
+        for _ in 0..400 {
+            assert_eq!(ended(&mut calls).1, End::CallerLost);
+        }
+        assert_eq!(calls.next_event(), None);
+        calls.check_invariants();
+    }
 }
 
 #[test]
