@@ -36,10 +36,44 @@ fn a_repeated_idempotency_key_is_reported_as_a_duplicate_and_not_stored() {
 
     let said = run_ok(&broker, &["publish", "-q", "q", "--body", "c", "--idempotency-key", "k-1"]);
     contains_all(&said, &["was published before", "position 0", "idempotency key"]);
-    let lines =
-        with_stdin(&broker, &["publish", "-q", "q", "--idempotency-key", "k-2"], "a\nb\nc\n");
-    assert_eq!(stdout(&lines), "published 3 messages, 2 of them known by the idempotency key\n");
-    assert_eq!(info(&broker, "q")["depth"], 2);
+    assert_eq!(info(&broker, "q")["depth"], 1);
+}
+
+#[test]
+fn an_import_with_one_idempotency_key_stores_each_line_once() {
+    let broker = Broker::start(&[]);
+    for (queue, flags) in [("lines", &[][..]), ("atomic", &["--atomic"])] {
+        let import = |key: &str, input: &str| {
+            let args = [&["publish", queue, "--idempotency-key", key], flags].concat();
+            stdout(&with_stdin(&broker, &args, input))
+        };
+        assert_eq!(import("k", "a\nb\nc\n"), "published 3 messages\n");
+        assert_eq!(
+            import("k", "a\r\nb\r\nc\r\nd"),
+            "published 4 messages, 3 of them known by the idempotency key\n"
+        );
+        // The clients use the same keys for a batch.
+        let third = run_ok(&broker, &["publish", queue, "c", "--idempotency-key", "k#2"]);
+        contains_all(&third, &["was published before (position 2"]);
+        for _ in 0..2 {
+            assert_eq!(import("", "x\ny\n"), "published 2 messages\n");
+        }
+        let stored = texts(&json_lines(&broker, &["peek", queue]));
+        assert_eq!(stored, ["a", "b", "c", "d", "x", "y", "x", "y"]);
+    }
+}
+
+#[test]
+fn a_repeated_import_adds_only_the_line_that_was_corrected() {
+    let broker = Broker::start(&[]);
+    crate::support::project::register(&broker, "orders", "", &[]);
+    for (second, exit) in [("nonsense", 1), (r#"{"id": "b"}"#, 0)] {
+        let input = format!("{{\"id\": \"a\"}}\n{second}\n{{\"id\": \"c\"}}\n");
+        let import = with_stdin(&broker, &["publish", "orders", "--idempotency-key", "k"], &input);
+        assert_eq!(import.status.code(), Some(exit), "{}", stderr(&import));
+    }
+    let stored = json_lines(&broker, &["peek", "orders"]);
+    assert_eq!(stored.iter().map(|it| &it["body"]["id"]).collect::<Vec<_>>(), ["a", "c", "b"]);
 }
 
 #[test]

@@ -55,6 +55,7 @@ Examples:
   qwer-q publish orders < orders.jsonl              # a message a line
   qwer-q publish orders --atomic < orders.jsonl     # all or none
   qwer-q publish orders '{\"id\": \"o-1\"}' --idempotency-key o-1
+  qwer-q publish orders --idempotency-key import-42 < orders.jsonl
   qwer-q publish orders '{\"id\": \"o-1\"}' --delay 10m --ttl 1h
   qwer-q publish mails '{\"to\": \"ada\"}' --lane acme --priority 9
   qwer-q publish reminders '{\"id\": \"o-1\"}' --delay 24h --delay-key o-1
@@ -93,7 +94,8 @@ pub(crate) struct PublishArgs {
     #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = parse_priority)]
     priority: Option<u8>,
     /// Idempotency key. If the queue has had a message with this key within its dedup window, the
-    /// message is not stored again
+    /// message is not stored again. Messages from stdin get KEY, KEY#1, KEY#2 and so on, so the same
+    /// input can be repeated. Other input, such as a restarted pipe, needs a new key
     #[arg(long, value_name = "KEY")]
     idempotency_key: Option<String>,
     /// Deliver after this time
@@ -269,7 +271,7 @@ async fn send_lines(
     publisher: &Publisher,
     args: &PublishArgs,
 ) {
-    let mut index = 0_u32;
+    let mut index = 0_u64;
     let mut detector = Detector::default();
     while let Some(Line { number, text, permit }) = lines.recv().await {
         let (payload, kind) = encoder.line(text, &mut detector);
@@ -280,9 +282,9 @@ async fn send_lines(
                 .map_or_else(Submitted::Refused, Submitted::Sent),
             Err(failure) => Submitted::Invalid(failure),
         };
-        // A refused line still uses up its index, so that the part indexes stay the same once that
-        // line is corrected.
-        index = index.saturating_add(1);
+        // A refused line still uses up its index, so that the idempotency keys and part indexes stay
+        // the same once that line is corrected.
+        index += 1;
         if attempts.send(Attempt { line: number, kind, submitted, permit }).await.is_err() {
             // Reporting stopped early, so stop publishing.
             return;
@@ -494,11 +496,7 @@ async fn publish_all_or_none(client: &Client, args: &PublishArgs) -> Result<(), 
                 }
 
                 places.push(number);
-                messages.push(message(
-                    args,
-                    payload,
-                    u32::try_from(messages.len()).expect("it was compared with the limit"),
-                ));
+                messages.push(message(args, payload, messages.len() as u64));
             }
             Err(failure) => {
                 if let Some(report) = refusals.add(number, &failure) {
@@ -626,11 +624,11 @@ impl Encoder {
 }
 
 /// Builds the message at `index` in the input.
-fn message(args: &PublishArgs, payload: Vec<u8>, index: u32) -> Message {
+fn message(args: &PublishArgs, payload: Vec<u8>, index: u64) -> Message {
     let mut options = PublishOptions {
         headers: args.headers.iter().map(|(name, value)| (name, value)).collect(),
         ordering_key: args.key.clone(),
-        idempotency_key: args.idempotency_key.clone(),
+        idempotency_key: args.idempotency_key.as_deref().map(|key| numbered_key(key, index)),
         delay: args.delay,
         deliver_at: args.deliver_at,
         ttl: args.ttl,
@@ -647,6 +645,12 @@ fn message(args: &PublishArgs, payload: Vec<u8>, index: u32) -> Message {
         options = options.delay_key(key);
     }
     Message::new(payload).with(args.relations.add_to(options, index))
+}
+
+/// Returns the idempotency key of the message at `index`, numbered as the clients number a batch.
+/// An empty key means no key.
+fn numbered_key(key: &str, index: u64) -> String {
+    if index == 0 || key.is_empty() { key.to_owned() } else { format!("{key}#{index}") }
 }
 
 #[cfg(test)]

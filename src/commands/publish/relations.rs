@@ -55,7 +55,7 @@ impl RelationArgs {
     }
 
     /// Applies the flags to the options of the message at `index` in the input.
-    pub(super) fn add_to(&self, mut options: PublishOptions, index: u32) -> PublishOptions {
+    pub(super) fn add_to(&self, mut options: PublishOptions, index: u64) -> PublishOptions {
         if let Some(delay) = self.max_delay {
             options = options.max_delay(delay);
         }
@@ -75,6 +75,7 @@ impl RelationArgs {
 
         match &self.part_of {
             Some((queue, key)) => {
+                let index = u32::try_from(index).unwrap_or(u32::MAX);
                 options.part_of(queue, key, self.part.unwrap_or(0).saturating_add(index), None)
             }
             None => options,
