@@ -8,7 +8,7 @@ use qwerq_proto::parts::{ACKNOWLEDGED_HEADER, COUNT_HEADER, FAILED_HEADER, MISSI
 use qwerq_proto::wire::{self, PublishItem};
 
 use crate::support::broker::Broker;
-use crate::support::cli::run_ok;
+use crate::support::cli::{json_lines, payload, run_ok};
 use crate::support::patience::until;
 use crate::support::raw::{Raw, header};
 
@@ -244,6 +244,44 @@ fn a_duplicate_by_unique_key_passes_on_its_later_expiry_and_higher_priority() {
     );
     raw.consume("jobs", "index", 1);
     assert_eq!(raw.take_one().payload, "c");
+}
+
+#[test]
+fn raised_and_new_messages_get_their_positions_in_the_order_of_the_request() {
+    let mut broker = Broker::start(&[]);
+    let mut raw = Raw::hello(broker.address);
+    let step = |number: usize, priority| PublishItem {
+        priority: Some(priority),
+        ordering_key: "account-7".to_owned(),
+        payload: number.to_string().into(),
+        ..unique(&format!("step-{number}"))
+    };
+    let queues = [("all", 1, false), ("mixed", 3, false), ("atomic", 2, true)];
+    for (queue, stored_every, atomic) in queues {
+        publish(&mut raw, queue, (0..12).step_by(stored_every).map(|at| step(at, 4)).collect());
+        // The last item repeats a step, and must not move it again.
+        let items = (0..12).chain([0]).map(|at| step(at, 9)).collect();
+        let request =
+            wire::Publish { queue: queue.to_owned(), items, atomic, ..Default::default() };
+        let reply: wire::PublishAck = raw.ask(Opcode::Publish, &request, Opcode::PublishAck);
+        let first = 12 / stored_every as u64;
+        let positions: Vec<_> = reply.results.iter().map(|result| result.seq).collect();
+        let expected: Vec<_> = (first..first + 12).chain([first]).map(Some).collect();
+        assert_eq!(positions, expected, "{queue}");
+    }
+
+    // The originals are in the same request.
+    let both = [4, 9].into_iter().flat_map(|priority| (0..12).map(move |at| step(at, priority)));
+    publish(&mut raw, "together", both.collect());
+
+    broker.kill();
+    broker.restart();
+    for queue in ["all", "mixed", "atomic", "together"] {
+        let lines = json_lines(&broker, &["consume", queue, "-n", "12"]);
+        let expected: Vec<_> = (0..12).map(|at| at.to_string().into_bytes()).collect();
+        assert_eq!(lines.iter().map(payload).collect::<Vec<_>>(), expected, "{queue}");
+        assert_eq!(run_ok(&broker, &["peek", queue]), "", "{queue}");
+    }
 }
 
 #[test]

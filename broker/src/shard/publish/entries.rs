@@ -58,10 +58,16 @@ impl Shard {
         let items = &command.publish.items;
         let mut replies = Vec::with_capacity(items.len());
         let mut invalid = Vec::new();
+        let mut raises = plan.raises.iter().copied().peekable();
+        let may_exceed_batch = plan.may_exceed_batch || !plan.raises.is_empty();
 
-        for start in (0..items.len()).step_by(MESSAGES_PER_ENTRY_MAX) {
-            let end = items.len().min(start + MESSAGES_PER_ENTRY_MAX);
-            if plan.may_exceed_batch && !command.publish.atomic {
+        while replies.len() < items.len() {
+            // An entry ends early at an item that moves a stored message, which needs its own entry.
+            let start = replies.len();
+            let limit = items.len().min(start + MESSAGES_PER_ENTRY_MAX);
+            let raise = raises.next_if(|position| *position < limit);
+            let end = raise.map_or(limit, |position| position + 1);
+            if may_exceed_batch && !command.publish.atomic {
                 self.make_room(batch_bytes((start..end).map(|position| items.get(position))))?;
             }
 
@@ -81,6 +87,9 @@ impl Shard {
             self.write_valid_items(plan, &mut entry, command, end, &mut replies);
             self.log.end_publish(now, queue, entry.writer, entry.payload_at);
             self.log.note_unique_keys(entry.unique_keys);
+            if let Some(position) = raise {
+                self.raise_original(now, queue, items.get(position), &mut replies[position])?;
+            }
         }
         Ok(Written { replies, invalid })
     }

@@ -50,6 +50,8 @@ struct PublishPlan {
     may_exceed_batch: bool,
     /// Whether any item uses the options in `relations.rs`.
     has_relations: bool,
+    /// The indexes of the items that move a stored message by raising its priority, ascending.
+    raises: Vec<usize>,
     /// The time at which an atomic publish is both checked and stored. With two different times, a
     /// message that it replaces could fall due in between.
     atomic_at: Option<Millis>,
@@ -94,6 +96,10 @@ impl Shard {
         if plan.has_relations {
             self.upgrade_originals(context, queue, &command.publish.items, &mut replies)?;
         }
+        if !plan.raises.is_empty() {
+            // No delivery may happen between reading a message and moving it.
+            self.apply_pending()?;
+        }
         self.reply_publish(&mut command, replies);
         Ok(())
     }
@@ -134,6 +140,11 @@ impl Shard {
         let target = self.state.queue(queue).expect("just found or created");
         let find_field = FindField::if_hashing(&self.deps, target);
 
+        let has_relations =
+            command.publish.items.with_options().any(|(_, item)| relations::are_used(item));
+        let raises =
+            if has_relations { self.find_raises(queue, &command.publish)? } else { Vec::new() };
+
         let bytes = batch_bytes(command.publish.items.iter());
         self.reserve_memory(queue, command, bytes)?;
         let mut may_exceed_batch = !self.log.has_room(bytes);
@@ -142,14 +153,20 @@ impl Shard {
             may_exceed_batch = !self.log.has_room(bytes);
         }
 
-        let has_relations =
-            command.publish.items.with_options().any(|(_, item)| relations::are_used(item));
         if has_relations {
             self.review_parts(queue, command)?;
         }
 
         let atomic_at = command.publish.atomic.then(|| self.clock.now());
-        Ok(PublishPlan { context, queue, find_field, may_exceed_batch, has_relations, atomic_at })
+        Ok(PublishPlan {
+            context,
+            queue,
+            find_field,
+            may_exceed_batch,
+            has_relations,
+            raises,
+            atomic_at,
+        })
     }
 
     /// Discards an atomic publish that has been written and turns out not to fit into one batch.

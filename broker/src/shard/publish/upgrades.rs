@@ -3,8 +3,11 @@
 //!
 //! The message keeps its id and payload. A later expiry is changed in place. A higher priority
 //! moves the message to a new position, because groups have already sorted it by its old one.
+//!
+//! Messages get their positions in the order of the request. So a stored message moves while the
+//! items are written, between the new ones. All other upgrades follow the last item.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use qwerq_core::dispatch::UniqueKey;
 use qwerq_core::entry::{ItemHead, Origin};
@@ -12,12 +15,13 @@ use qwerq_core::{
     Body, Format, MessageId, MessageMeta, Millis, Priority, Properties, QueueId, Seq, stored,
 };
 
-use super::due_and_expiry;
 use super::relations::UniqueItem;
+use super::{batch_bytes, due_and_expiry};
 use crate::limits::BATCH_ITEM_BYTES;
 use crate::replay::MovedMessage;
-use crate::session::Items;
 use crate::session::item::priority_of;
+use crate::session::publish::Publish;
+use crate::session::{Item, Items};
 use crate::shard::connections::reply::{ItemReply, PendingOriginal};
 use crate::shard::context::RequestContext;
 use crate::shard::{Fault, Shard};
@@ -46,7 +50,81 @@ fn is_significant(before: Properties, after: Properties, now: Millis) -> bool {
     lives_longer || after.priority != before.priority
 }
 
+/// Returns the reply to a duplicate whose original may move. Its position is looked up after the
+/// commit.
+fn reply_after_upgrade(queue: QueueId, key: UniqueKey, id: MessageId) -> ItemReply {
+    let original = PendingOriginal { queue, key: String::new(), unique: Some(key) };
+    ItemReply::DuplicateOfPending { id, original: Box::new(original) }
+}
+
+/// The combined effect of a request's duplicates on one message.
+#[derive(Clone, Copy)]
+struct Upgrade {
+    wanted: Properties,
+    /// The index of the item that decides the message's new position.
+    item: usize,
+}
+
 impl Shard {
+    /// Returns the indexes of the items that raise the priority of a message from an earlier
+    /// request, one for each message. If there are any, the batch is applied first, because moving
+    /// a message needs its current state.
+    #[cold]
+    pub(super) fn find_raises(
+        &mut self,
+        queue: QueueId,
+        publish: &Publish,
+    ) -> Result<Vec<usize>, Fault> {
+        let mut keys = BTreeSet::new();
+        let mut raises = Vec::new();
+        for (index, item) in publish.items.with_options() {
+            let Some(key) = self.leader.unique.key_of(item) else { continue };
+            let Some((_, before)) = self.pending_or_stored_original(queue, key) else { continue };
+            if priority_of(item.priority) > before.priority && keys.insert(key) {
+                raises.push(index);
+            }
+        }
+        if raises.is_empty() {
+            return Ok(raises);
+        }
+
+        self.apply_pending()?;
+        if publish.atomic {
+            // The new messages must stay in one batch. If the moves do not fit between them, they
+            // follow the last item.
+            let mut bytes = batch_bytes(publish.items.iter());
+            for key in keys {
+                let Some((_, seq, _)) = self.original(queue, key) else { continue };
+                let stored_bytes = self.payloads.with(queue, seq, <[u8]>::len)?;
+                bytes += stored_bytes.unwrap_or(0) + 2 * BATCH_ITEM_BYTES;
+            }
+            if !self.log.has_room(bytes) {
+                raises.clear();
+            }
+        }
+        Ok(raises)
+    }
+
+    /// Moves the stored message whose priority `item` raises, unless the item was refused. The
+    /// caller must apply the batch before the next delivery.
+    #[cold]
+    pub(super) fn raise_original(
+        &mut self,
+        now: Millis,
+        queue: QueueId,
+        item: Item<'_>,
+        reply: &mut ItemReply,
+    ) -> Result<(), Fault> {
+        let ItemReply::Duplicate { id, .. } = *reply else { return Ok(()) };
+        let Some(key) = self.leader.unique.key_of(item) else { return Ok(()) };
+        let original = self.original(queue, key).filter(|(first, ..)| *first == id);
+        let Some((_, _, facts)) = original else { return Ok(()) };
+
+        let wanted = self.upgraded_by(queue, item, facts.properties, now);
+        *reply = reply_after_upgrade(queue, key, id);
+        self.upgrade(now, queue, key, wanted, false)
+    }
+
     /// Upgrades the messages of which `items` are duplicates by unique key. `replies` has the
     /// result of each item.
     #[cold]
@@ -58,9 +136,9 @@ impl Shard {
         replies: &mut [ItemReply],
     ) -> Result<(), Fault> {
         let now = self.clock.now();
-        let mut upgrades = BTreeMap::<UniqueKey, Properties>::new();
+        let mut upgrades = BTreeMap::<UniqueKey, Upgrade>::new();
         let mut is_urgent = false;
-        for (item, reply) in items.iter().zip(replies) {
+        for (index, (item, reply)) in items.iter().zip(replies).enumerate() {
             let (ItemReply::Duplicate { id, .. } | ItemReply::DuplicateOfPending { id, .. }) =
                 *reply
             else {
@@ -68,26 +146,20 @@ impl Shard {
             };
 
             let Some(key) = self.leader.unique.key_of(item) else { continue };
-            let pending = self.leader.pending.unique(queue, key);
-            let original = pending
-                .or_else(|| self.original(queue, key).map(|(id, _, facts)| (id, facts.properties)));
+            let original = self.pending_or_stored_original(queue, key);
             let Some((_, before)) = original.filter(|(first, _)| *first == id) else { continue };
 
-            let options = &self.state.queue(queue).expect("just found or created").options;
-            let (_, expires_at) = due_and_expiry(options, item, now, Some(now));
-            let after = upgraded(
-                upgrades.get(&key).copied().unwrap_or(before),
-                expires_at,
-                priority_of(item.priority),
-            );
+            let earlier =
+                upgrades.get(&key).copied().unwrap_or(Upgrade { wanted: before, item: index });
+            let after = self.upgraded_by(queue, item, earlier.wanted, now);
             if is_significant(before, after, now) {
-                upgrades.insert(key, after);
-                is_urgent |= pending.is_some()
+                let is_raised = after.priority != earlier.wanted.priority;
+                let item = if is_raised { index } else { earlier.item };
+                upgrades.insert(key, Upgrade { wanted: after, item });
+                is_urgent |= self.leader.pending.unique(queue, key).is_some()
                     || after.priority != before.priority
                     || before.expires_at < now + URGENT_MS;
-                // This form of the reply looks up the position after the commit.
-                let original = PendingOriginal { queue, key: String::new(), unique: Some(key) };
-                *reply = ItemReply::DuplicateOfPending { id, original: Box::new(original) };
+                *reply = reply_after_upgrade(queue, key, id);
             }
         }
 
@@ -103,7 +175,10 @@ impl Shard {
             self.apply_pending()?;
         }
 
-        for (key, wanted) in upgrades {
+        // The keys are hashes, so the order of the map is random.
+        let mut upgrades = Vec::from_iter(upgrades);
+        upgrades.sort_unstable_by_key(|(_, upgrade)| upgrade.item);
+        for (key, Upgrade { wanted, .. }) in upgrades {
             self.upgrade(now, queue, key, wanted, in_place)?;
         }
         if is_exclusive { self.apply_pending() } else { Ok(()) }
@@ -120,6 +195,10 @@ impl Shard {
     ) -> Result<(), Fault> {
         let Some((id, seq, facts)) = self.original(queue, key) else { return Ok(()) };
         let properties = upgraded(facts.properties, wanted.expires_at, wanted.priority);
+        if !is_significant(facts.properties, properties, now) {
+            return Ok(());
+        }
+
         let keeps_priority = properties.priority == facts.properties.priority;
         if keeps_priority && in_place {
             self.make_room(BATCH_ITEM_BYTES)?;
@@ -141,6 +220,29 @@ impl Shard {
         self.log.push_moved(now, origin, vec![MovedMessage { head, stored }]);
         self.log.note_unique_keys(vec![UniqueItem { key, id, at: 0 }]);
         Ok(())
+    }
+
+    /// Returns the properties of a message after its duplicate `item` was published at `now`.
+    fn upgraded_by(
+        &self,
+        queue: QueueId,
+        item: Item<'_>,
+        before: Properties,
+        now: Millis,
+    ) -> Properties {
+        let options = &self.state.queue(queue).expect("just found or created").options;
+        let (_, expires_at) = due_and_expiry(options, item, now, Some(now));
+        upgraded(before, expires_at, priority_of(item.priority))
+    }
+
+    /// Returns the message that holds a unique key, even if its batch has not been applied.
+    fn pending_or_stored_original(
+        &self,
+        queue: QueueId,
+        key: UniqueKey,
+    ) -> Option<(MessageId, Properties)> {
+        let stored = || self.original(queue, key).map(|(id, _, facts)| (id, facts.properties));
+        self.leader.pending.unique(queue, key).or_else(stored)
     }
 
     /// Returns the stored message that holds a unique key. Admission found it unexpired, so the
