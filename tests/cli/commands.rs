@@ -433,6 +433,20 @@ fn a_second_broker_on_the_same_directory_is_refused_and_an_injected_port_only_wa
     run_ok(&broker, &["publish", "-q", "still", "--body", "x"]);
 }
 
+#[test]
+fn the_log_names_the_data_directory_and_the_key_that_a_variable_overrides() {
+    let broker = Broker::start(&[]);
+    // The directory is in use, so this broker exits after it has logged its settings.
+    let second = Command::new(binary())
+        .args(["serve", "--port", "0", "--metrics-port", "0", "--config"])
+        .arg(settings_file(&broker, "data_dir = 'mounted'\n"))
+        .env("QWERQ_DATA_DIR", broker.data())
+        .env_remove("RUST_LOG")
+        .finish();
+    let in_use = format!("using the data directory path={}", broker.data().display());
+    contains_all(&stderr(&second), &["`data_dir` in ", "variable QWERQ_DATA_DIR", &in_use]);
+}
+
 fn settings_file(broker: &Broker, text: &str) -> std::path::PathBuf {
     let file = broker.data().with_file_name("qwerq.toml");
     fs::write(&file, text).expect("the directory is ours");

@@ -121,6 +121,9 @@ pub(crate) fn run(args: ServeArgs) -> Result<(), Failure> {
         tracing::warn!("{warning}");
     }
     warn_if_cluster_is_open(&settings);
+    let data_dir = std::path::absolute(&settings.data_dir);
+    let data_dir = data_dir.as_ref().unwrap_or(&settings.data_dir);
+    tracing::info!(path = %data_dir.display(), "using the data directory");
     start(settings, &log)
 }
 

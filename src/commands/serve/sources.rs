@@ -123,12 +123,15 @@ impl Sources {
 
         for setting in BROKER_SETTINGS {
             self.apply(setting, &mut settings)?;
+            self.warn_if_overridden(setting, &settings);
         }
         for option in queue_default_settings() {
             self.apply(option, &mut settings.queue_defaults)?;
+            self.warn_if_overridden(option, &settings.queue_defaults);
         }
 
         self.choose_token(&mut settings)?;
+        self.warn_if_token_is_overridden(&settings);
         self.warnings
             .extend(settings.auth_token.as_ref().and_then(admin_token::warning).map(str::to_owned));
         settings.tokens.clone_from(&self.tokens);
@@ -164,6 +167,57 @@ impl Sources {
         })
     }
 
+    /// Warns if a variable has replaced a different value of the file. An image or a unit may set
+    /// variables that the operator does not know about. `applied` has the value in force.
+    fn warn_if_overridden<S>(&mut self, setting: &S, applied: &S::Target)
+    where
+        S: Setting<Target: Clone + PartialEq>,
+    {
+        let Some((Source::Environment, _)) = self.find(setting) else { return };
+        let Some(text) = self.file.get(&setting.key()) else { return };
+        // Compare the parsed values, because `60s` is the same as `1m`.
+        let mut from_file = applied.clone();
+        if setting.set(&mut from_file, text).is_err() || from_file != *applied {
+            self.warn_of_override(&setting.variable(), &setting.key());
+        }
+    }
+
+    /// Warns if one of the two token settings, given as a variable, has replaced the other one in
+    /// the file.
+    fn warn_if_token_is_overridden(&mut self, settings: &Settings) {
+        let (variable, key, ignored) =
+            match (self.source_of("auth-token"), self.source_of("auth-token-file")) {
+                (Some(Source::Environment), Some(Source::File)) => {
+                    let path = settings.auth_token_file.as_deref();
+                    let token = path.and_then(|path| token_file::read(path).ok());
+                    ("QWERQ_AUTH_TOKEN", "auth_token_file", token)
+                }
+                (Some(Source::File), Some(Source::Environment)) => {
+                    let token = self.file.get("auth_token").map(|text| text.as_str().into());
+                    ("QWERQ_AUTH_TOKEN_FILE", "auth_token", token)
+                }
+                _ => return,
+            };
+        if ignored != settings.auth_token {
+            self.warn_of_override(variable, key);
+        }
+    }
+
+    /// The warning quotes neither value, because they may be secrets.
+    fn warn_of_override(&mut self, variable: &str, key: &str) {
+        self.warnings.push(format!(
+            "`{key}` in {} is ignored, because the variable {variable} has a different value. \
+             Remove the key, or set the variable to an empty string to use the file's value",
+            self.file_name
+        ));
+    }
+
+    /// Returns the source of a broker setting's value, if it has one.
+    fn source_of(&self, flag: &str) -> Option<Source> {
+        let setting = BROKER_SETTINGS.iter().find(|setting| setting.flag() == flag)?;
+        self.find(setting).map(|(source, _)| source)
+    }
+
     /// Returns the value with the highest precedence. An empty variable counts as unset, because
     /// Compose passes unset variables that way.
     fn find(&self, setting: &impl Setting) -> Option<(Source, &str)> {
@@ -190,12 +244,8 @@ impl Sources {
     /// Chooses between a token and a token file by precedence. Setting both in the same source is
     /// an error.
     fn choose_token(&self, settings: &mut Settings) -> Result<(), Failure> {
-        let strength = |flag| {
-            let setting = BROKER_SETTINGS.iter().find(|setting| setting.flag() == flag);
-            setting.and_then(|setting| self.find(setting)).map(|(source, _)| source)
-        };
-        let token = strength("auth-token");
-        let file = strength("auth-token-file");
+        let token = self.source_of("auth-token");
+        let file = self.source_of("auth-token-file");
         if token.is_some() && token == file {
             return Err(Failure::usage("both auth-token and auth-token-file are set")
                 .next_step("keep one of them"));
@@ -260,6 +310,37 @@ mod tests {
         assert_eq!(settings.durability, DurabilityMode::None);
         assert_eq!(settings.schema_mode, SchemaMode::Permissive);
         assert_eq!(settings.queue_defaults.max_messages, Some(3));
+    }
+
+    #[test]
+    fn only_a_variable_that_replaces_a_different_value_of_the_file_causes_a_warning() {
+        const LONG: &str = "0123456789abcdef0123456789abcdef";
+        for (variable, value, file, ignored) in [
+            ("QWERQ_DATA_DIR", "/data", "data_dir = '/mnt'", Some("data_dir")),
+            ("QWERQ_DATA_DIR", "/data", "data_dir = '/data/'", None),
+            ("QWERQ_DATA_DIR", "", "data_dir = '/mnt'", None),
+            ("QWERQ_DATA_DIR", "/data", "", None),
+            ("QWERQ_DEFAULT_DATA_DIR", "/data", "data_dir = '/mnt'", None),
+            ("QWERQ_BIND", "0.0.0.0", "bind = 'localhost'", Some("bind")),
+            ("QWERQ_BIND", "0.0.0.0", "bind = 'nonsense'", Some("bind")),
+            ("QWERQ_VISIBILITY_TIMEOUT", "60s", "visibility_timeout = '1m'", None),
+            ("QWERQ_MAX_MESSAGES", "77", "max_messages = 8", Some("max_messages")),
+            ("QWERQ_AUTH_TOKEN", LONG, "auth_token = 'hunter2'", Some("auth_token")),
+            ("QWERQ_AUTH_TOKEN", LONG, "auth_token_file = '/missing'", Some("auth_token_file")),
+        ] {
+            let mut sources = sources(&[], &[(variable, value)], file);
+            sources.settings().expect("good values");
+            let text = sources.warnings.join("\n");
+            assert_eq!(sources.warnings.len(), usize::from(ignored.is_some()), "{file}: {text}");
+            if let Some(key) = ignored {
+                assert!(text.contains(&format!("`{key}`")) && text.contains(variable), "{text}");
+                assert!(!text.contains(value) && !text.contains("hunter2"), "{text}");
+            }
+        }
+
+        let mut with_flag = sources(&[("port", "3")], &[("QWERQ_PORT", "2")], "port = 1");
+        with_flag.settings().expect("good values");
+        assert_eq!(with_flag.warnings, [""; 0]);
     }
 
     #[test]
