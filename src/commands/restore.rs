@@ -14,6 +14,7 @@ use qwerq_text::quantity::counted;
 use qwerq_text::timestamp::format_ms;
 
 use super::backup::summary;
+use super::status::format_clause;
 use crate::failure::Failure;
 use crate::output::{self, Output};
 
@@ -92,10 +93,8 @@ pub(crate) fn run(args: RestoreArgs) -> Result<(), Failure> {
         .map_or_else(|| "a single broker".to_owned(), |id| format!("cluster {id}"));
     let at = format_ms(manifest.created_at_ms);
     let version = &manifest.broker_version;
-    output.line(format!(
-        "backup of {source}, made at {at} by version {version}, format {}",
-        manifest.format
-    ))?;
+    let data = format_clause(contents.data_format.0.into(), contents.data_format.oldest_release());
+    output.line(format!("backup of {source}, made at {at} by version {version}{data}"))?;
     output.line(format!(
         "{}, {}",
         summary::counts(manifest),

@@ -447,6 +447,25 @@ fn the_log_names_the_data_directory_and_the_key_that_a_variable_overrides() {
     contains_all(&stderr(&second), &["`data_dir` in ", "variable QWERQ_DATA_DIR", &in_use]);
 }
 
+#[test]
+fn the_backlog_of_a_stream_is_that_of_its_slowest_group() {
+    let broker = Broker::start(&[]);
+    run_ok(&broker, &["queue", "create", "events", "--mode", "stream"]);
+    for group in ["fast", "slow"] {
+        run_ok(&broker, &["group", "create", group, "-q", "events"]);
+    }
+    with_stdin(&broker, &["publish", "events"], "a\nb\nc\nd\ne\n");
+    run_ok(&broker, &["consume", "events", "-g", "fast", "-n", "5"]);
+    run_ok(&broker, &["consume", "events", "-g", "slow", "-n", "3"]);
+
+    let words =
+        |args: &[&str]| run_ok(&broker, args).split_whitespace().collect::<Vec<_>>().join(" ");
+    let list = words(&["queue", "list"]);
+    assert!(list.contains("STORED events stream 2 ") && list.ends_with(" 5"), "{list}");
+    contains_all(&words(&["queue", "info", "events"]), &["backlog 2 stored 5 "]);
+    assert_eq!(json_lines(&broker, &["queue", "list", "--json"])[0]["depth"], 5);
+}
+
 fn settings_file(broker: &Broker, text: &str) -> std::path::PathBuf {
     let file = broker.data().with_file_name("qwerq.toml");
     fs::write(&file, text).expect("the directory is ours");

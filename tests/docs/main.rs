@@ -17,6 +17,8 @@ mod guides;
 mod pages;
 // Runs the pods of the chart without Kubernetes.
 mod pods;
+// The container and the commands of production.md.
+mod production;
 // The program of clustering.md that uses two clusters.
 mod several_clusters;
 // The shop in three languages, with PostgreSQL.

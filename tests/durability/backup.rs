@@ -200,9 +200,12 @@ fn a_backup_file_is_atomic_and_private_and_its_timestamp_survives_a_restart() {
     );
     assert_eq!(fs::metadata(&file).expect("it is there").permissions().mode() & 0o777, 0o600);
 
+    let status = run_ok(&broker, &["status"]);
+    let at_format = status.find("; data: format ").expect("`status` prints the format");
+    let data_format = status[at_format..].lines().next().expect("a line");
     contains_all(
         &run_ok(&broker, &["restore", "--from", text(&file), "--check"]),
-        &["1 message", "0 messages will expire", "is intact"],
+        &["1 message", "0 messages will expire", "is intact", data_format],
     );
     let at = broker.metric(LAST_BACKUP);
     let whole = fs::read(&file).expect("it is there");

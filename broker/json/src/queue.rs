@@ -16,9 +16,10 @@ pub struct Queue {
     /// The `owner` of the qwerq.toml that declares it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub owner: Option<String>,
-    /// Its backlog: the messages that not all groups have settled, delayed ones included.
+    /// Its backlog: the messages that not all groups have settled, delayed ones included. For a
+    /// stream, it is the number of stored messages, and each group's `lag` is its backlog.
     pub depth: u64,
-    /// The total size of the backlog.
+    /// The total size of the messages in `depth`.
     pub bytes: u64,
     /// Messages that could be delivered now.
     pub ready: u64,

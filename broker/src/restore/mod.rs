@@ -65,6 +65,8 @@ pub enum RestoreError {
 pub struct Contents {
     /// Its metadata.
     pub manifest: Manifest,
+    /// The format of the data, which decides the releases that can restore it.
+    pub data_format: qwerq_core::Format,
     /// The length of the file.
     pub file_bytes: u64,
     /// The disk usage of the restored data directory.
@@ -234,6 +236,7 @@ fn read(
     let now = logical_now(&state);
     let contents = Contents {
         manifest,
+        data_format: state.format(),
         file_bytes,
         disk_bytes: footprint.bytes() + BASE_BYTES,
         due_schedules: amendments::due(&state, now_ms()),

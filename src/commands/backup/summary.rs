@@ -43,10 +43,19 @@ pub(in crate::commands) fn damaged(contents: &Contents) -> impl Iterator<Item = 
 }
 
 pub(in crate::commands) fn json(contents: &Contents) -> Value {
-    let Contents { manifest, file_bytes, disk_bytes, due_schedules, tokens, expiring, damaged } =
-        contents;
+    let Contents {
+        manifest,
+        data_format,
+        file_bytes,
+        disk_bytes,
+        due_schedules,
+        tokens,
+        expiring,
+        damaged,
+    } = contents;
     json!({
         "format": manifest.format,
+        "data_format": data_format.0,
         "created_at": format_ms(manifest.created_at_ms),
         "broker_version": manifest.broker_version,
         "cluster_id": manifest.cluster_id,

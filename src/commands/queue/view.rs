@@ -11,9 +11,10 @@ use crate::input::{queue_option, time};
 use crate::output::Output;
 use crate::output::table::{Overflow, Table, age};
 
-/// Formats queues as a table. It has a column for pauses only if a queue is paused.
+/// Formats queues as a table. It has a column for stored messages only if there is a stream, and
+/// one for pauses only if a queue is paused.
 pub(crate) fn table(queues: &[(QueueInfo, Controls)]) -> Table {
-    let overflow = [
+    let mut overflow = vec![
         ("CONTRACT", Overflow::KeepEnd(16)),
         ("BYTES", Overflow::Hide),
         ("DELAYED", Overflow::Hide),
@@ -22,7 +23,7 @@ pub(crate) fn table(queues: &[(QueueInfo, Controls)]) -> Table {
         ("MODE", Overflow::Hide),
         ("CONTRACT", Overflow::Hide),
     ];
-    let columns = [
+    let mut columns = vec![
         "QUEUE",
         "MODE",
         ">BACKLOG",
@@ -33,17 +34,22 @@ pub(crate) fn table(queues: &[(QueueInfo, Controls)]) -> Table {
         "CONTRACT",
         ">CONSUMERS",
         ">OLDEST WAIT",
-        "PAUSED",
     ];
-    let shown =
-        columns.len() - usize::from(queues.iter().all(|(_, controls)| controls.pause.is_none()));
-    let mut table = Table::new(&columns[..shown]).with_overflow(&overflow);
+    let has_streams = queues.iter().any(|(queue, _)| is_stream(queue));
+    let has_pauses = queues.iter().any(|(_, controls)| controls.pause.is_some());
+    if has_streams {
+        columns.push(">STORED");
+        overflow.insert(2, ("STORED", Overflow::Hide));
+    }
+    columns.extend(has_pauses.then_some("PAUSED"));
+
+    let mut table = Table::new(&columns).with_overflow(&overflow);
     for (queue, controls) in queues {
         let mode = queue.options.as_ref().and_then(|options| options.mode.clone());
-        let cells = [
+        let mut cells = vec![
             queue.name.clone(),
             mode.unwrap_or_default(),
-            queue.depth.to_string(),
+            backlog(queue).to_string(),
             queue.bytes.to_string(),
             queue.in_flight.to_string(),
             queue.delayed.to_string(),
@@ -51,11 +57,26 @@ pub(crate) fn table(queues: &[(QueueInfo, Controls)]) -> Table {
             queue.contract.as_ref().map(contract_words).unwrap_or_else(|| "-".to_owned()),
             consumers(queue).to_string(),
             queue.oldest_wait_ms.map_or_else(|| "-".to_owned(), age),
-            control::pauses_cell(controls.pause.as_slice(), "", ""),
         ];
-        table.row(cells[..shown].to_vec());
+        cells.extend(has_streams.then(|| queue.depth.to_string()));
+        cells.extend(has_pauses.then(|| control::pauses_cell(controls.pause.as_slice(), "", "")));
+        table.row(cells);
     }
     table
+}
+
+fn is_stream(queue: &QueueInfo) -> bool {
+    queue.options.as_ref().is_some_and(|options| options.mode() == "stream")
+}
+
+/// Returns the number of unsettled messages. A stream also stores settled ones, so its backlog is
+/// that of its slowest group.
+fn backlog(queue: &QueueInfo) -> u64 {
+    if is_stream(queue) {
+        queue.groups.iter().map(|group| group.lag).max().unwrap_or(0)
+    } else {
+        queue.depth
+    }
 }
 
 /// Prints a queue's details and options, then its groups.
@@ -80,7 +101,7 @@ pub(crate) fn print(
                 .as_ref()
                 .map_or_else(|| "no".to_owned(), |pause| timestamp::until(pause.until_ms)),
         ),
-        ("backlog", queue.depth.to_string()),
+        ("backlog", backlog(queue).to_string()),
         ("bytes", size::format(queue.bytes)),
         ("ready", queue.ready.to_string()),
         ("delayed", queue.delayed.to_string()),
@@ -91,6 +112,9 @@ pub(crate) fn print(
         ("first_position", queue.first_seq.to_string()),
         ("next_position", queue.next_seq.to_string()),
     ];
+    if is_stream(queue) {
+        facts.insert(5, ("stored", queue.depth.to_string()));
+    }
     if !queue.owner.is_empty() {
         facts.insert(1, ("owner", queue.owner.clone()));
     }
