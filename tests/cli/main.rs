@@ -42,6 +42,7 @@ mod migrating;
 // Dumps and loads, and listing and cancelling delayed messages.
 mod moving;
 // Managing queues, groups and dead letters.
+mod numbers;
 mod operator;
 // Long-running commands during a broker outage.
 mod outages;

@@ -6,6 +6,7 @@ import { agreedRate, confirmed, withRate } from "./confirm.js";
 import { regainFocus } from "./focus.js";
 import { done, fetched, say, write } from "./page.js";
 import { redrive } from "./redrive.js";
+import * as units from "./units.js";
 
 export function startDeadLetters() {
   document.addEventListener("click", clicked);
@@ -119,7 +120,7 @@ function edited(scope, entry) {
   if (area.dataset.form === "base64") return { payload_base64: area.value.trim() };
   if (area.dataset.form === "text") return { payload_text: area.value };
   try {
-    return { body: JSON.parse(area.value) };
+    return { body: units.json(area.value) };
   } catch (error) {
     throw new Error(`this is not JSON: ${error.message}`);
   }

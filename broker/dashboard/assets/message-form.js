@@ -4,6 +4,7 @@
 // It is independent of queues and the API, which publish.js handles.
 
 import { write } from "./page.js";
+import { json, numberText } from "./units.js";
 
 const RANGES = {
   int32: [-(2n ** 31n), 2n ** 31n - 1n],
@@ -230,12 +231,10 @@ function readValue(value) {
       return text === "true";
     case "float":
     case "double":
-      if (["NaN", "Infinity", "-Infinity"].includes(text.trim())) return text.trim();
-      if (text.trim() === "" || Number.isNaN(Number(text))) throw new Unfit(control, `${JSON.stringify(text)} is not a number`);
-      return Number(text);
+      return float(control, text.trim());
     case "json":
       try {
-        return JSON.parse(text);
+        return json(text);
       } catch (error) {
         throw new Unfit(control, `this is not JSON: ${error.message}`);
       }
@@ -255,10 +254,30 @@ function integer(control, kind, text) {
   return kind.endsWith("64") ? text : Number(text);
 }
 
+/**
+ * Returns a floating-point number as it is written, if that is valid JSON.
+ * @param {HTMLElement} control
+ * @param {string} text
+ */
+function float(control, text) {
+  if (["NaN", "Infinity", "-Infinity"].includes(text)) return text;
+  if (text === "" || !Number.isFinite(Number(text))) throw new Unfit(control, `${JSON.stringify(text)} is not a number`);
+  try {
+    return json(text);
+  } catch {
+    return Number(text);
+  }
+}
+
 // Writing
 
+/** @param {unknown} value */
+function isObject(value) {
+  return typeof value === "object" && value !== null && !Array.isArray(value) && numberText(value) === undefined;
+}
+
 function writeMessage(body, message, path) {
-  if (typeof message !== "object" || message === null || Array.isArray(message)) throw new Error(`${path || "the message"} is not an object`);
+  if (!isObject(message)) throw new Error(`${path || "the message"} is not an object`);
   for (const [name, value] of Object.entries(message)) {
     const field = fieldNamed(body, name);
     const here = path === "" ? name : `${path}.${name}`;
@@ -276,7 +295,7 @@ function writeField(field, value, path) {
       value.forEach((one, index) => writeValue(add(field).querySelector(":scope > .value"), one, `${path}[${index}]`));
       break;
     case "map":
-      if (typeof value !== "object") throw new Error(`${path} is not an object`);
+      if (!isObject(value)) throw new Error(`${path} is not an object`);
       for (const [key, one] of Object.entries(value)) {
         const item = add(field);
         controlOf(item.querySelector(":scope > .key")).value = key;
@@ -292,10 +311,22 @@ function writeValue(value, content, path) {
   const kind = value.dataset.kind;
   if (kind === "message") return writeMessage(open(value), content, path);
   const control = controlOf(value);
+  const single = singleValue(content, kind);
   if (kind === "json") control.value = JSON.stringify(content);
-  else if (kind === "enum") writeEnum(control, content, path);
-  else if (typeof content === "object") throw new Error(`${path} is not a single value`);
-  else control.value = String(content);
+  else if (kind === "enum") writeEnum(control, single, path);
+  else if (typeof single === "object") throw new Error(`${path} is not a single value`);
+  else control.value = String(single);
+}
+
+/**
+ * Unwraps a preserved number. An integer field takes only digits, so `1e3` becomes 1000 there.
+ * @param {unknown} content
+ * @param {string} kind
+ */
+function singleValue(content, kind) {
+  const text = numberText(content);
+  if (text === undefined) return content;
+  return (kind in RANGES || kind === "enum") && Number.isSafeInteger(Number(text)) ? Number(text) : text;
 }
 
 function writeEnum(control, content, path) {

@@ -56,7 +56,7 @@ class Publishing {
       this.#json.value = JSON.stringify(read.value, null, 2);
     } else {
       try {
-        this.#form.write(JSON.parse(this.#json.value || "{}"));
+        this.#form.write(units.json(this.#json.value || "{}"));
       } catch (error) {
         back();
         return this.#say(`The form cannot show this: ${error.message}.`, "bad");
@@ -75,7 +75,7 @@ class Publishing {
     }
     this.#json.removeAttribute("aria-invalid");
     try {
-      return JSON.parse(this.#json.value);
+      return units.json(this.#json.value);
     } catch (error) {
       this.#json.setAttribute("aria-invalid", "true");
       this.#json.focus();
@@ -100,8 +100,9 @@ class Publishing {
     const content = this.#content();
     if (content === undefined) return;
     this.#showCommand(content);
-    await this.#validated(content);
-    this.#say(this.#form ? "The contract accepts it. Nothing was sent." : "There is no contract to check it against. Nothing was sent.");
+    const warnings = await this.#validated(content);
+    const verdict = this.#form ? "The contract accepts it." : "There is no contract to check it against.";
+    this.#say(`${verdict} Nothing was sent.${warnings}`, warnings === "" ? "good" : "bad");
   }
 
   async #publish() {
@@ -109,9 +110,9 @@ class Publishing {
     if (content === undefined) return;
     const message = { ...content, ...this.#envelope() };
     this.#showCommand(message);
-    await this.#validated(content);
+    const warnings = await this.#validated(content);
     const answer = await send("POST", `/api/v1/queues/${this.#queue}/messages`, message);
-    this.#say(receipt(answer), answer.dead_lettered ? "bad" : "good");
+    this.#say(receipt(answer) + warnings, answer.dead_lettered || warnings !== "" ? "bad" : "good");
   }
 
   #showCommand({ body, payload_text, headers = {} }) {
@@ -128,8 +129,11 @@ class Publishing {
     return { payload_text: this.#json.value };
   }
 
+  /** Throws if the contract refuses the content. Returns the broker's warnings as sentences. */
   async #validated(content) {
-    if (this.#form) await send("POST", `/api/v1/schemas/${this.#queue}/validate`, content);
+    if (!this.#form) return "";
+    const { warnings = [] } = await send("POST", `/api/v1/schemas/${this.#queue}/validate`, content);
+    return warnings.map((warning) => ` Warning: ${warning}.`).join("");
   }
 
   #envelope() {

@@ -29,7 +29,7 @@ export function size(text) {
   if (number === undefined || factor === undefined) {
     throw new Error(`${JSON.stringify(text)} is written as 64KiB, 1MiB, 10GiB, plain bytes or none`);
   }
-  return Number(number) * factor;
+  return integer(BigInt(number) * BigInt(factor));
 }
 
 /** Parses a count. */
@@ -38,7 +38,15 @@ export function number(text) {
   if (written === "none") return 0;
   if (written === "auto") return written;
   if (!/^\d+$/.test(written)) throw new Error(`${JSON.stringify(text)} is not a number`);
-  return Number(written);
+  return integer(BigInt(written));
+}
+
+/**
+ * Returns a value that serializes as exactly this integer.
+ * @param {bigint} value
+ */
+function integer(value) {
+  return Number.isSafeInteger(Number(value)) ? Number(value) : json(String(value));
 }
 
 /** Parses a message priority. */
@@ -55,6 +63,15 @@ export function json(text) {
     if (Number.isInteger(value) && !Number.isSafeInteger(value)) throw new Error("put a number as large as this into quotes");
     return value;
   });
+}
+
+/**
+ * Returns the text of a number that `json` has preserved, or undefined for any other value.
+ * @param {unknown} value
+ * @returns {string | undefined}
+ */
+export function numberText(value) {
+  return JSON.isRawJSON?.(value) ? value.rawJSON : undefined;
 }
 
 /** Checks the syntax of a rate such as `10/s`. The broker validates its numbers. */

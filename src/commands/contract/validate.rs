@@ -81,7 +81,7 @@ pub(super) async fn run(args: ValidateArgs) -> Result<(), Failure> {
         Message::Json(json) => {
             let contract =
                 contract::JsonContract::new(set, &version.message_type).map_err(Failure::failed)?;
-            contract.encode(json).map_err(Failure::failed)?
+            contract.encode_input(json).map_err(Failure::failed)?
         }
         Message::Bytes(bytes) => bytes,
     };

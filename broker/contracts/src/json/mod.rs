@@ -13,6 +13,7 @@ mod error;
 mod field;
 mod field_mask;
 mod omitted;
+mod rounding;
 mod scalar;
 pub mod schema;
 pub(crate) mod time;
@@ -26,8 +27,13 @@ use bytes::Bytes;
 use prost_reflect::MessageDescriptor;
 
 pub use self::{
-    added_fields::can_replace, error::JsonError, omitted::omitted, transcode::Transcoder,
-    tree::Json, zero_enums::name_zero_enums,
+    added_fields::can_replace,
+    error::JsonError,
+    omitted::omitted,
+    rounding::{Rounded, first_rounded},
+    transcode::Transcoder,
+    tree::Json,
+    zero_enums::name_zero_enums,
 };
 
 /// Converts JSON text to a payload.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::sync::Once;
 use std::time::Duration;
 
 use qwerq::{Client, Error, ErrorCode, SchemaVersion};
@@ -78,9 +79,10 @@ impl Contracts {
         let mut first_error = None;
         for fingerprint in self.candidates(created_at_ms) {
             let encoder = &self.encoders[&fingerprint];
-            let encoded = encoder.encode(body).or_else(|error| {
-                encoder.encode(&coercion::body(encoder.descriptor(), body).ok_or(error)?)
-            });
+            let encoded =
+                encoder.encode(body).inspect(|_| warn_if_rounded(encoder, body)).or_else(|error| {
+                    encoder.encode(&coercion::body(encoder.descriptor(), body).ok_or(error)?)
+                });
             match encoded {
                 Ok(payload) => return Ok((payload, Some(fingerprint))),
                 Err(error) => first_error = first_error.or(Some(error)),
@@ -160,4 +162,14 @@ async fn fetch_encoder(
     JsonContract::new(&schema.descriptor_set, &schema.version.message_type).map_err(|why| {
         ErrorCode::SchemaInvalid.with(format!("cannot read the contract: {why}")).into()
     })
+}
+
+/// Logs the first number that loses digits in its payload.
+fn warn_if_rounded(encoder: &JsonContract, body: &str) {
+    static WARNING: Once = Once::new();
+    if !WARNING.is_completed()
+        && let Some(rounded) = encoder.first_rounded(body)
+    {
+        WARNING.call_once(|| tracing::warn!(message_type = encoder.message_type(), "{rounded}"));
+    }
 }
