@@ -7,7 +7,7 @@ use qwerq_proto::wire;
 use serde_json::{Value, json};
 
 use crate::support::broker::Broker;
-use crate::support::cli::{json_lines, run_ok};
+use crate::support::cli::{contains_all, json_lines, run_ok};
 use crate::support::http::ask;
 use crate::support::page::Page;
 use crate::support::raw::Raw;
@@ -206,4 +206,44 @@ fn each_message_is_counted_listed_and_found_in_its_state() {
     assert!(
         broker.get("/queues/refunds?about=seq&which=1").1.contains("Why are messages waiting?")
     );
+}
+
+#[test]
+fn the_payload_viewer_shows_zeros_and_the_fields_beside_an_unknown_any() {
+    let broker = Broker::start(&[]);
+    let proto = r#"syntax = "proto3";
+        import "google/protobuf/any.proto";
+        import "google/protobuf/timestamp.proto";
+        enum Level { LOW = 0; HIGH = 1; }
+        message Line { int32 units = 1; }
+        message Job {
+          string name = 1; bool paid = 2; int64 cents = 3; Level level = 4; optional int32 tries = 5;
+          repeated Line lines = 6; google.protobuf.Any detail = 7; google.protobuf.Timestamp at = 8;
+          oneof payment { bool cash = 9; }
+        }"#;
+    let contract = json!({"files": {"job.proto": proto}, "message_type": "Job"}).to_string();
+    ask(broker.http, "POST", "/api/v1/schemas/jobs", &[JSON], contract.as_bytes()).ok();
+    run_ok(&broker, &["publish", "jobs", r#"{"name": "plain", "lines": [{}]}"#]);
+    // The name `odd`, an `Any` of the type `x/Gone` with the bytes `hi`, and a time after 9999.
+    let odd = "0a036f6464 3a0c0a06782f476f6e6512026869 42080880808080808001".replace(' ', "");
+    run_ok(&broker, &["publish", "jobs", "--hex", &odd]);
+    // An unknown field.
+    run_ok(&broker, &["publish", "jobs", "--hex", "7801"]);
+
+    let page = |query: &str| broker.get(&format!("/queues/jobs?{query}")).1.replace("&#34;", "\"");
+    let plain = r#"{"name":"plain","paid":false,"cents":"0","level":"LOW","lines":[{"units":0}]}"#;
+    let odd =
+        [r#""name": "odd""#, r#""typeUrl": "x/Gone""#, r#""value": "aGk=""#, r#""seconds": "#];
+    contains_all(&page("state=waiting"), &[plain]);
+    contains_all(&page("state=waiting"), &odd);
+    contains_all(&page("q=text:%22paid%22:false"), &[plain]);
+    let peeked = json_lines(&broker, &["peek", "jobs"]);
+    assert_eq!(peeked[0]["body"], json!({"name": "plain", "lines": [{}]}));
+    assert!(peeked[1]["body"].is_null(), "{peeked:?}");
+
+    // The editor must keep the bytes that JSON cannot express.
+    run_ok(&broker, &["consume", "jobs", "-n", "3", "--reject", "no"]);
+    contains_all(&page("state=dead"), &odd);
+    contains_all(&page("state=dead"), &["Payload, in base64", r#""paid": false"#]);
+    contains_all(&page("state=dead"), &["field 15 of Job. A redrive as edited removes"]);
 }

@@ -15,7 +15,7 @@ use qwerq_web::stored_types::StoredTypes;
 use serde::Serialize;
 
 use qwerq_contracts::Unknown;
-use qwerq_contracts::json;
+use qwerq_contracts::json::{self, Displayed};
 use qwerq_contracts::registry::ContractVersion;
 
 use super::time::Time;
@@ -58,7 +58,8 @@ pub(super) struct MessageView {
     pub(super) headers: Vec<(String, String)>,
     pub(super) glimpse: String,
     pub(super) body: String,
-    /// The format of `body`: `json`, `text`, or `bytes` for a hex dump.
+    /// The format of `body`: `json`, `text`, `bytes` for a hex dump, or `readable` for JSON that
+    /// cannot be converted back to the payload.
     pub(super) form: &'static str,
     pub(super) violation: Option<ViolationView>,
     pub(super) note: Option<String>,
@@ -223,24 +224,38 @@ fn body(payload: &[u8], stated: u32, loaded: Option<&LoadedContract>) -> Body {
         );
     };
 
-    match json::encode(message, payload) {
-        Ok(value) => Body {
-            brief: serde_json::to_string(&value).expect("a JSON value serialises"),
-            text: pretty(&value),
-            form: "json",
+    match json::display(message, payload) {
+        Ok(Displayed { json, unmapped }) => Body {
+            brief: json.to_string(),
+            text: pretty(&json),
+            form: if unmapped.is_some() { "readable" } else { "json" },
             violation: None,
-            note: None,
+            note: match unmapped {
+                Some(error) => Some(format!("A value is shown as it is stored: {error}")),
+                None => omission_note(message, payload),
+            },
         },
         Err(error) => raw(None, Some(format!("It cannot be represented as JSON: {error}"))),
     }
+}
+
+/// Returns a note if the payload has data that its JSON lacks, which an edit would remove.
+fn omission_note(descriptor: &MessageDescriptor, payload: &[u8]) -> Option<String> {
+    let omitted = json::omitted(descriptor, payload);
+    Some(format!(
+        "The JSON omits data that the contract does not define, such as {}.",
+        omitted.first()?
+    ))
 }
 
 /// Returns the text that a search matches against: the payload's JSON if the contract decodes it,
 /// and otherwise its bytes as text.
 pub(super) fn searched(payload: &[u8], loaded: Option<&LoadedContract>) -> String {
     let descriptor = loaded.and_then(|loaded| loaded.message.as_ref());
-    match descriptor.and_then(|descriptor| json::encode(descriptor, payload).ok()) {
-        Some(value) => serde_json::to_string(&value).expect("a JSON value serialises"),
+    match descriptor.and_then(|descriptor| json::display(descriptor, payload).ok()) {
+        Some(Displayed { json, unmapped: None }) => json.to_string(),
+        // Text inside an unknown `Any` appears only in the bytes.
+        Some(Displayed { json, .. }) => format!("{json}\n{}", String::from_utf8_lossy(payload)),
         None => String::from_utf8_lossy(payload).into_owned(),
     }
 }

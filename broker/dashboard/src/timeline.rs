@@ -1,7 +1,9 @@
 //! Renders the timeline of a message in one group, for search results and the list of finished
 //! messages.
 
+use prost_reflect::MessageDescriptor;
 use qwerq_broker::quantity;
+use qwerq_contracts::json;
 use qwerq_json::{Event, Payload};
 use qwerq_proto::wire;
 
@@ -48,7 +50,7 @@ pub(super) async fn view(
         duration: last_attempt.map(|(from, to)| handler_time(Some(to.saturating_sub(from)))),
         events: Event::all(&tracked).into_iter().map(EventView::from).collect(),
         last: Event::last(&tracked).into(),
-        result: tracked.result.map(|result| Payload::new(&result, result_type.as_ref()).words()),
+        result: tracked.result.map(|result| result_text(&result, result_type.as_ref())),
         group: tracked.group,
     };
     let mut message = contracts.view(visit, tracked.message.unwrap_or_default()).await;
@@ -66,4 +68,12 @@ pub(super) async fn view(
         };
     }
     (message, timeline)
+}
+
+/// Returns a job's result as JSON if its type decodes it, and otherwise as text or base64.
+fn result_text(result: &[u8], descriptor: Option<&MessageDescriptor>) -> String {
+    match descriptor.and_then(|descriptor| json::display(descriptor, result).ok()) {
+        Some(displayed) => displayed.json.to_string(),
+        None => Payload::new(result, None).words(),
+    }
 }

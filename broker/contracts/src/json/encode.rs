@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use prost_reflect::{DynamicMessage, Kind, MapKey, MessageDescriptor, ReflectMessage as _, Value};
 
 use super::decode::any_type;
+use super::display::Viewer;
 use super::error::JsonError;
 use super::field::{Field, Shape};
 use super::time::Time;
@@ -16,42 +17,79 @@ use super::{field_mask, scalar};
 /// another payload.
 pub(super) const DEPTH_MAX: usize = 200;
 
+/// The place of a message within a conversion.
+#[derive(Clone, Copy)]
+pub(super) struct Level<'a> {
+    /// The nesting depth, which is 1 for the root.
+    depth: usize,
+    /// Set if the JSON is for a person, and need not follow the mapping.
+    viewer: Option<&'a Viewer>,
+}
+
+impl<'a> Level<'a> {
+    pub(super) fn root(viewer: Option<&'a Viewer>) -> Level<'a> {
+        Level { depth: 1, viewer }
+    }
+
+    fn deeper(self) -> Level<'a> {
+        Level { depth: self.depth + 1, ..self }
+    }
+}
+
 pub(super) fn payload(
     descriptor: &MessageDescriptor,
     payload: &[u8],
-    depth: usize,
+    level: Level<'_>,
 ) -> Result<Json, JsonError> {
     let decoded = DynamicMessage::decode(descriptor.clone(), payload);
     message(
         &decoded.map_err(|error| {
             JsonError::new(format!("not a {}: {error}", descriptor.full_name()))
         })?,
-        depth,
+        level,
     )
 }
 
-/// Converts a message at nesting level `depth`. The root is at level 1.
-fn message(message: &DynamicMessage, depth: usize) -> Result<Json, JsonError> {
-    if depth > DEPTH_MAX {
+fn message(message: &DynamicMessage, level: Level<'_>) -> Result<Json, JsonError> {
+    if level.depth > DEPTH_MAX {
         return Err(JsonError::new(format!(
             "messages are nested more than {DEPTH_MAX} levels deep"
         )));
     }
-    match WellKnown::of(&message.descriptor()) {
-        None => Ok(Json::Object(entries(message, depth)?)),
-        Some(WellKnown::Any) => any(message, depth),
-        Some(WellKnown::Timestamp) => time(message).timestamp_text().map(Json::String),
-        Some(WellKnown::Duration) => time(message).duration_text().map(Json::String),
-        Some(WellKnown::FieldMask) => mask(message),
-        Some(WellKnown::Struct) => structure(message, depth),
-        Some(WellKnown::ListValue) => list_value(message, depth),
-        Some(WellKnown::Value) => value(message, depth),
-        Some(WellKnown::Wrapper) => Ok(wrapper(message)),
+    let Some(known) = WellKnown::of(&message.descriptor()) else {
+        return Ok(Json::Object(entries(message, level)?));
+    };
+    match (well_known(known, message, level), level.viewer) {
+        // A `Struct` or `ListValue` fails only if it is nested too deeply.
+        (Err(error), Some(viewer))
+            if !matches!(known, WellKnown::Struct | WellKnown::ListValue) =>
+        {
+            viewer.note_unmapped(error);
+            Ok(Json::Object(entries(message, Level { viewer: None, ..level })?))
+        }
+        (json, _) => json,
+    }
+}
+
+fn well_known(
+    known: WellKnown,
+    message: &DynamicMessage,
+    level: Level<'_>,
+) -> Result<Json, JsonError> {
+    match known {
+        WellKnown::Any => any(message, level),
+        WellKnown::Timestamp => time(message).timestamp_text().map(Json::String),
+        WellKnown::Duration => time(message).duration_text().map(Json::String),
+        WellKnown::FieldMask => mask(message),
+        WellKnown::Struct => structure(message, level),
+        WellKnown::ListValue => list_value(message, level),
+        WellKnown::Value => value(message, level),
+        WellKnown::Wrapper => Ok(wrapper(message)),
     }
 }
 
 /// Returns the fields that are set, with their JSON names.
-fn entries(message: &DynamicMessage, depth: usize) -> Result<Vec<(String, Json)>, JsonError> {
+fn entries(message: &DynamicMessage, level: Level<'_>) -> Result<Vec<(String, Json)>, JsonError> {
     let descriptor = message.descriptor();
     let mut numbered = Vec::new();
     let fields = message.fields().map(|(field, value)| (Field::of(&field), value));
@@ -59,7 +97,7 @@ fn entries(message: &DynamicMessage, depth: usize) -> Result<Vec<(String, Json)>
         message.extensions().map(|(extension, value)| (Field::of_extension(&extension), value));
     for (field, value) in fields.chain(extensions) {
         let json =
-            field_json(&field, value, depth).map_err(|error| error.under(&field.json_name))?;
+            field_json(&field, value, level).map_err(|error| error.under(&field.json_name))?;
         if let Some(json) = json {
             numbered.push((field.number, (field.json_name, json)));
         }
@@ -78,30 +116,38 @@ fn entries(message: &DynamicMessage, depth: usize) -> Result<Vec<(String, Json)>
             numbered.push((field.number(), (field.json_name().to_owned(), json)));
         }
     }
-    numbered.sort_unstable_by_key(|(number, _)| *number);
+    if let Some(viewer) = level.viewer {
+        for (field, json) in viewer.zeros(message) {
+            numbered.push((field.number(), (field.json_name().to_owned(), json)));
+        }
+    }
+
+    // Minus zero can appear twice.
+    numbered.sort_by_key(|(number, _)| *number);
+    numbered.dedup_by_key(|(number, _)| *number);
     Ok(numbered.into_iter().map(|(_, entry)| entry).collect())
 }
 
 /// Converts a field. Returns `None` if it has no known value, such as a number that a closed enum
 /// does not define.
-fn field_json(field: &Field, value: &Value, depth: usize) -> Result<Option<Json>, JsonError> {
+fn field_json(field: &Field, value: &Value, level: Level<'_>) -> Result<Option<Json>, JsonError> {
     match (value, field.shape) {
-        (Value::Map(entries), _) => map(field, entries, depth),
+        (Value::Map(entries), _) => map(field, entries, level),
         (Value::List(elements), Shape::List { .. }) => {
             let mut list = Vec::with_capacity(elements.len());
             for (index, element) in elements.iter().enumerate() {
-                list.extend(one(&field.kind, element, depth).map_err(|error| error.at(index))?);
+                list.extend(one(&field.kind, element, level).map_err(|error| error.at(index))?);
             }
             Ok(Some(Json::Array(list)).filter(|list| *list != Json::Array(Vec::new())))
         }
-        (single, _) => one(&field.kind, single, depth),
+        (single, _) => one(&field.kind, single, level),
     }
 }
 
 fn map(
     field: &Field,
     entries: &HashMap<MapKey, Value>,
-    depth: usize,
+    level: Level<'_>,
 ) -> Result<Option<Json>, JsonError> {
     let Kind::Message(entry) = &field.kind else { return Ok(None) };
     let kind = entry.map_entry_value_field().kind();
@@ -109,16 +155,16 @@ fn map(
     let mut object = Vec::with_capacity(sorted.len());
     for (key, value) in sorted {
         let key = scalar::shown_map_key(key);
-        if let Some(json) = one(&kind, value, depth).map_err(|error| error.at(&key))? {
+        if let Some(json) = one(&kind, value, level).map_err(|error| error.at(&key))? {
             object.push((key, json));
         }
     }
     Ok((!object.is_empty()).then_some(Json::Object(object)))
 }
 
-fn one(kind: &Kind, value: &Value, depth: usize) -> Result<Option<Json>, JsonError> {
+fn one(kind: &Kind, value: &Value, level: Level<'_>) -> Result<Option<Json>, JsonError> {
     match value {
-        Value::Message(inner) => message(inner, depth + 1).map(Some),
+        Value::Message(inner) => message(inner, level.deeper()).map(Some),
         scalar => Ok(scalar::json(kind, scalar)),
     }
 }
@@ -141,7 +187,7 @@ fn mask(message: &DynamicMessage) -> Result<Json, JsonError> {
     Ok(Json::String(camel.join(",")))
 }
 
-fn any(message: &DynamicMessage, depth: usize) -> Result<Json, JsonError> {
+fn any(message: &DynamicMessage, level: Level<'_>) -> Result<Json, JsonError> {
     let type_url = message.get_field_by_number(1);
     let type_url = type_url.as_ref().and_then(|value| value.as_str()).unwrap_or_default();
     let content = message.get_field_by_number(2);
@@ -151,14 +197,14 @@ fn any(message: &DynamicMessage, depth: usize) -> Result<Json, JsonError> {
     }
     let inner = any_type(&message.descriptor(), type_url)?;
     let mut object = vec![("@type".to_owned(), Json::string(type_url))];
-    match (payload(&inner, &content, depth + 1)?, WellKnown::of(&inner)) {
+    match (payload(&inner, &content, level.deeper())?, WellKnown::of(&inner)) {
         (Json::Object(fields), None) => object.extend(fields),
         (value, _) => object.push(("value".to_owned(), value)),
     }
     Ok(Json::Object(object))
 }
 
-fn structure(message: &DynamicMessage, depth: usize) -> Result<Json, JsonError> {
+fn structure(message: &DynamicMessage, level: Level<'_>) -> Result<Json, JsonError> {
     let fields = message.get_field_by_number(1);
     let Some(entries) = fields.as_ref().and_then(|value| value.as_map()) else {
         return Ok(Json::Object(Vec::new()));
@@ -167,23 +213,32 @@ fn structure(message: &DynamicMessage, depth: usize) -> Result<Json, JsonError> 
     let mut object = Vec::with_capacity(sorted.len());
     for (key, inner) in sorted {
         let (Some(key), Some(inner)) = (key.as_str(), inner.as_message()) else { continue };
-        object.push((key.to_owned(), value(inner, depth + 1).map_err(|error| error.under(key))?));
+        object.push((
+            key.to_owned(),
+            member(inner, level.deeper()).map_err(|error| error.under(key))?,
+        ));
     }
     Ok(Json::Object(object))
 }
 
-fn list_value(message: &DynamicMessage, depth: usize) -> Result<Json, JsonError> {
+fn list_value(message: &DynamicMessage, level: Level<'_>) -> Result<Json, JsonError> {
     let values = message.get_field_by_number(1);
     let values = values.as_ref().and_then(|value| value.as_list()).unwrap_or_default();
     let elements = values.iter().filter_map(Value::as_message).enumerate();
     elements
-        .map(|(index, element)| value(element, depth + 1).map_err(|error| error.at(index)))
+        .map(|(index, element)| member(element, level.deeper()).map_err(|error| error.at(index)))
         .collect::<Result<_, _>>()
         .map(Json::Array)
 }
 
+/// Converts a member of a `Struct` or `ListValue`. A viewer shows one that has no JSON form as an
+/// ordinary message.
+fn member(message: &DynamicMessage, level: Level<'_>) -> Result<Json, JsonError> {
+    if level.viewer.is_some() { self::message(message, level) } else { value(message, level) }
+}
+
 /// Converts a `google.protobuf.Value`. One with no member set becomes null.
-fn value(message: &DynamicMessage, depth: usize) -> Result<Json, JsonError> {
+fn value(message: &DynamicMessage, level: Level<'_>) -> Result<Json, JsonError> {
     let Some((_, set)) = message.fields().next() else { return Ok(Json::Null) };
     Ok(match set {
         Value::F64(number) => Json::finite(*number).ok_or_else(|| {
@@ -193,7 +248,7 @@ fn value(message: &DynamicMessage, depth: usize) -> Result<Json, JsonError> {
         })?,
         Value::String(text) => Json::string(text.as_str()),
         Value::Bool(value) => Json::Bool(*value),
-        Value::Message(inner) => self::message(inner, depth + 1)?,
+        Value::Message(inner) => self::message(inner, level.deeper())?,
         _ => Json::Null,
     })
 }

@@ -8,6 +8,7 @@
 
 mod added_fields;
 mod decode;
+mod display;
 mod encode;
 mod error;
 mod field;
@@ -28,6 +29,7 @@ use prost_reflect::MessageDescriptor;
 
 pub use self::{
     added_fields::can_replace,
+    display::{Displayed, display},
     error::JsonError,
     omitted::omitted,
     rounding::{Rounded, first_rounded},
@@ -60,5 +62,5 @@ pub fn decode_tree(descriptor: &MessageDescriptor, json: &Json) -> Result<Bytes,
 /// outside the years 1 to 9999, an `Any` of a type that the contract lacks, a field mask that is
 /// not in snake_case, or NaN in a `Value`.
 pub fn encode(descriptor: &MessageDescriptor, payload: &[u8]) -> Result<Json, JsonError> {
-    encode::payload(descriptor, payload, 1)
+    encode::payload(descriptor, payload, encode::Level::root(None))
 }
