@@ -4,7 +4,7 @@
 
 use std::io::{self, IsTerminal};
 
-use qwerq::{Client, ErrorCode};
+use qwerq::{Client, Error, ErrorCode};
 
 use super::router;
 use crate::broker::suggestion;
@@ -24,6 +24,11 @@ impl NewQueue {
     pub(super) async fn lookup(client: &Client, name: &str) -> Option<NewQueue> {
         // Unlike `queue_info`, this request does not need the `look` permission.
         let error = client.schema(name, None).await.err()?;
+        NewQueue::from_error(client, name, &error).await
+    }
+
+    /// Like [`NewQueue::lookup`], for a caller whose own request for the contract has failed.
+    pub(super) async fn from_error(client: &Client, name: &str, error: &Error) -> Option<NewQueue> {
         if error.code() != Some(ErrorCode::QueueNotFound) {
             return None;
         }

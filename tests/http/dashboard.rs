@@ -7,9 +7,10 @@ use qwerq_proto::wire;
 use serde_json::{Value, json};
 
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, json_lines, run_ok};
+use crate::support::cli::{contains_all, json_lines, run_ok, stderr};
 use crate::support::http::ask;
 use crate::support::page::Page;
+use crate::support::patience::until;
 use crate::support::raw::Raw;
 use crate::support::{browser, tool};
 
@@ -128,8 +129,23 @@ fn a_queue_that_is_only_called_shows_its_responders_and_offers_no_publish() {
     let (_, overview) = broker.get("/");
     assert!(overview.contains("data-live=\"workers\">1<"), "{overview}");
 
-    run_ok(&broker, &["publish", "quotes", "also a message"]);
+    // The responder never answers.
+    assert!(!broker.run(&["call", "quotes", "x", "--timeout", "50ms"]).status.success());
+    let page = || broker.get("/queues/quotes").1;
+    until("the call is counted", || page().contains("<dt>Total</dt><dd>1</dd>"));
+    contains_all(&page(), &[">Calls</a>", "Calls per minute"]);
+    assert!(!page().contains("id=\"states\"") && !page().contains("Backlog"), "{}", page());
+
+    const WARNING: &str = "responders do not receive published messages";
+    let publish = || stderr(&broker.run(&["publish", "quotes", "also a message"]));
+    contains_all(&broker.get("/queues/quotes/publish").1, &[WARNING]);
+    contains_all(&publish(), &[WARNING, "qwer-q call quotes"]);
     assert!(offers_publish());
+    contains_all(&page(), &["id=\"states\"", "<dt>Total</dt><dd>1</dd>"]);
+
+    run_ok(&broker, &["group", "create", "audit", "-q", "quotes"]);
+    assert_eq!(publish(), "");
+    assert!(!broker.get("/queues/quotes/publish").1.contains(WARNING));
 }
 
 #[test]

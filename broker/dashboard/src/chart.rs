@@ -111,6 +111,12 @@ impl History {
         Ok(History { spans, ..History::new(&history, queue.is_empty()) })
     }
 
+    /// Returns the history of a queue's calls in the last hour.
+    pub(super) fn of_calls(visit: &Visit, queue: &str) -> History {
+        let metrics = visit.broker().metrics();
+        History::new(&metrics.queue_calls.history(queue, metrics.uptime()), false)
+    }
+
     /// Builds the points and markers. The chart starts at the first sample, so that a short history
     /// still fills its width.
     fn new(history: &wire::HistoryResponse, names_queues: bool) -> History {
@@ -189,6 +195,15 @@ impl History {
         self.chart("Messages /s", &series, round_up, rate)
     }
 
+    /// Returns the chart of a history of calls.
+    pub(super) fn calls(&self) -> Chart {
+        let series: [Series; 2] = [
+            ("all", "accent", |point| point.published * 60.0),
+            ("failed", "bad", |point| point.failed * 60.0),
+        ];
+        self.chart("Calls per minute", &series, round_up, |calls| count(whole(calls)))
+    }
+
     pub(super) fn backlog(&self) -> Chart {
         self.chart("Backlog", &[("", "accent", |point| point.backlog)], round_up, |messages| {
             count(whole(messages))
@@ -210,10 +225,15 @@ impl History {
 
     /// Returns the handler time chart, or `None` if no attempt ended in this time range.
     pub(super) fn handler_time(&self) -> Option<Chart> {
+        self.durations("Handler time")
+    }
+
+    /// Returns the chart of the mean duration of attempts or calls, if any have ended.
+    pub(super) fn durations(&self, title: &'static str) -> Option<Chart> {
         let words = |ms: f64| handler_time((!ms.is_nan()).then(|| whole(ms)));
         let has_times = self.runs.iter().flatten().any(|point| !point.handler_ms.is_nan());
         has_times.then(|| {
-            self.chart("Handler time", &[("", "accent", |point| point.handler_ms)], round_up, words)
+            self.chart(title, &[("", "accent", |point| point.handler_ms)], round_up, words)
         })
     }
 

@@ -17,6 +17,8 @@ use super::visit::Visit;
 struct PublishPage {
     frame: Frame,
     head: QueueHead,
+    /// Whether the queue accepts calls, and no group would receive a message.
+    has_only_responders: bool,
     /// The message type. Empty if the queue has no contract.
     root_type: String,
     contract: String,
@@ -61,6 +63,7 @@ pub(super) async fn publish(
             format!("Publish to {name}"),
             if head.is_stream { Section::Streams } else { Section::Queues },
         ),
+        has_only_responders: head.responders.is_some() && queue.groups.is_empty(),
         head,
         root_type,
         contract,

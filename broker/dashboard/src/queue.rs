@@ -247,6 +247,10 @@ async fn show(
 ) -> Result<Response, ErrorPage> {
     let queue = visit.queue(&name).await?;
     let head = QueueHead::of(&mut visit, &queue, Tab::Messages).await?;
+    if head.is_only_called && of_path.is_none() && params.state.is_empty() && params.q.is_empty() {
+        return calls::show(visit, head).await;
+    }
+
     let counts = Counts::of(&mut visit, &queue, &head).await;
     let contract = visit.broker().contracts().get(&name);
     let active = contract.as_ref().and_then(|contract| contract.active());

@@ -45,6 +45,8 @@ pub(super) struct QueueHead {
     pub(super) troubles: Option<Vec<ProblemView>>,
     /// The number of responders, or `None` if the queue does not accept calls.
     pub(super) responders: Option<u64>,
+    /// Whether the queue accepts calls, and has no messages, groups or schedules.
+    pub(super) is_only_called: bool,
     pub(super) tabs: Vec<TabView>,
     /// Links to the pages that add messages.
     pub(super) buttons: Vec<TabView>,
@@ -83,17 +85,17 @@ impl QueueHead {
                 is_current: of == tab,
             })
         };
-        let tabs = [
-            link(Tab::Messages, "Messages", "", true),
-            link(Tab::Consumers, "Consumers", "/consumers", may(Right::Look)),
-            link(Tab::Contract, "Contract", "/contract", !is_dlq && may(Right::Look)),
-            link(Tab::Options, "Options", "/options", may(Right::Manage)),
-        ];
         // A responder never receives what is published to its queue.
         let is_only_called = checked.responders.is_some()
             && stats.first().is_some_and(|stats| {
                 stats.has_no_messages() && stats.group_count == 0 && stats.schedules == 0
             });
+        let tabs = [
+            link(Tab::Messages, if is_only_called { "Calls" } else { "Messages" }, "", true),
+            link(Tab::Consumers, "Consumers", "/consumers", may(Right::Look)),
+            link(Tab::Contract, "Contract", "/contract", !is_dlq && may(Right::Look)),
+            link(Tab::Options, "Options", "/options", may(Right::Manage)),
+        ];
         let takes_messages = !is_dlq && !is_only_called;
         let buttons = [
             link(Tab::Schedules, "Schedules", "/schedules", takes_messages && may(Right::Look)),
@@ -110,6 +112,7 @@ impl QueueHead {
             troubles: (tab != Tab::Messages)
                 .then(|| checked.kinds().map(ProblemView::from).collect()),
             responders: checked.responders,
+            is_only_called,
             tabs: tabs.into_iter().flatten().collect(),
             buttons: buttons.into_iter().flatten().collect(),
             dead,

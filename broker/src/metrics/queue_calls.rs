@@ -1,4 +1,4 @@
-//! Counts calls by queue: their outcomes, their durations and their recent faults.
+//! Counts calls by queue: their outcomes, their durations, their recent faults and their last hour.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -7,10 +7,15 @@ use qwerq_proto::{Excerpt, excerpt, wire};
 use rustc_hash::FxHashMap;
 
 use super::error_counts::{DELETED_QUEUES, OTHER, QUEUES_MAX};
-use super::{CallOutcome, Histogram};
+use super::{CallOutcome, Histogram, now_ms};
 
 /// For how many minutes a fault counts as recent.
 pub(crate) const RECENT_MINUTES: u64 = 5;
+
+/// For how many minutes the counts of a minute are kept.
+const HISTORY_MINUTES: u64 = 60;
+
+const MINUTE_MS: u64 = 60_000;
 
 const DURATION_MS: &[u64] =
     &[1, 2, 5, 10, 25, 50, 100, 250, 500, 1_000, 2_500, 5_000, 10_000, 30_000, 60_000];
@@ -106,12 +111,21 @@ struct Minute {
     number: u64,
     calls: u64,
     faults: u64,
+    /// The number of accepted calls, and the sum of their durations.
+    accepted: u64,
+    duration_ms: u64,
+}
+
+impl Minute {
+    fn mean_ms(&self) -> Option<u64> {
+        self.duration_ms.checked_div(self.accepted)
+    }
 }
 
 #[derive(Debug, Default)]
 struct Entry {
     totals: CallTotals,
-    /// The recent minutes that had calls, oldest first.
+    /// The minutes of the last hour that had calls, oldest first.
     minutes: Vec<Minute>,
     last_fault: Option<(CallOutcome, Excerpt)>,
 }
@@ -126,11 +140,13 @@ impl Entry {
 
         let number = uptime.as_secs() / 60;
         if self.minutes.last().is_none_or(|last| last.number < number) {
-            self.forget_old_minutes(uptime);
+            self.minutes.retain(|minute| minute.number + HISTORY_MINUTES > number);
             self.minutes.push(Minute { number, ..Minute::default() });
         }
         let minute = self.minutes.last_mut().expect("the current minute was added");
         minute.calls += 1;
+        minute.accepted += u64::from(call.duration_ms.is_some());
+        minute.duration_ms += call.duration_ms.unwrap_or(0);
         if call.outcome.is_fault() {
             minute.faults += 1;
             let message = call.error.map_or("", |error| &error.message);
@@ -138,8 +154,9 @@ impl Entry {
         }
     }
 
-    fn forget_old_minutes(&mut self, uptime: Duration) {
-        self.minutes.retain(|minute| minute.number + RECENT_MINUTES > uptime.as_secs() / 60);
+    fn recent_minutes(&self, uptime: Duration) -> impl Iterator<Item = &Minute> {
+        let now = uptime.as_secs() / 60;
+        self.minutes.iter().rev().take_while(move |minute| minute.number + RECENT_MINUTES > now)
     }
 }
 
@@ -185,17 +202,53 @@ impl QueueCalls {
         self.lock().get(queue).map(|entry| entry.totals.to_wire())
     }
 
+    /// Returns a queue's calls of the last hour, in steps of a minute. `published` counts all calls,
+    /// `failed` the faults, and `acked` the others. The last step ends now, so it includes a share
+    /// of the previous minute.
+    #[must_use]
+    pub fn history(&self, queue: &str, uptime: Duration) -> wire::HistoryResponse {
+        let now = now_ms();
+        let started_ms = now.saturating_sub(u64::try_from(uptime.as_millis()).unwrap_or(u64::MAX));
+        let last = uptime.as_secs() / 60;
+        let queues = self.lock();
+        let minutes = queues.get(queue).map_or(&[][..], |entry| &entry.minutes);
+
+        let mut steps = Vec::new();
+        if last < HISTORY_MINUTES {
+            steps.push(wire::HistoryStep { at_ms: started_ms, ..wire::HistoryStep::default() });
+        }
+        let idle = Minute::default();
+        for number in (last + 1).saturating_sub(HISTORY_MINUTES)..=last {
+            let of =
+                |number| minutes.iter().find(|minute| minute.number == number).unwrap_or(&idle);
+            let minute = of(number);
+            let previous = number.checked_sub(1).map_or(&idle, of);
+            // Without this share, steady traffic would seem to stop at the start of each minute.
+            let missing_secs = if number == last { 60 - uptime.as_secs() % 60 } else { 0 };
+            let calls = minute.calls + previous.calls * missing_secs / 60;
+            let faults = minute.faults + previous.faults * missing_secs / 60;
+            steps.push(wire::HistoryStep {
+                at_ms: now.min(started_ms + (number + 1) * MINUTE_MS),
+                published: calls,
+                acked: calls - faults,
+                failed: faults,
+                handler_ms: minute.mean_ms().or_else(|| previous.mean_ms()),
+                ..wire::HistoryStep::default()
+            });
+        }
+        wire::HistoryResponse { step_ms: MINUTE_MS, steps, marks: Vec::new() }
+    }
+
     /// Lists the queues with recent faults, in no particular order.
     pub(crate) fn faults(&self, uptime: Duration) -> Vec<CallFaults> {
         let mut found = Vec::new();
-        for (queue, entry) in self.lock().iter_mut() {
-            entry.forget_old_minutes(uptime);
-            let faults = entry.minutes.iter().map(|minute| minute.faults).sum::<u64>();
+        for (queue, entry) in self.lock().iter() {
+            let faults = entry.recent_minutes(uptime).map(|minute| minute.faults).sum::<u64>();
             if faults > 0
                 && queue != OTHER
                 && let Some((last_outcome, last_error)) = entry.last_fault.clone()
             {
-                let calls = entry.minutes.iter().map(|minute| minute.calls).sum();
+                let calls = entry.recent_minutes(uptime).map(|minute| minute.calls).sum();
                 found.push(CallFaults {
                     queue: queue.clone(),
                     calls,
@@ -219,5 +272,29 @@ impl QueueCalls {
     fn lock(&self) -> MutexGuard<'_, FxHashMap<String, Entry>> {
         // A panic cannot leave a count half written.
         self.queues.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn steady_calls_make_a_flat_history_and_only_recent_faults_count() {
+        let calls = QueueCalls::default();
+        for second in 0..=4_215 {
+            let is_fault = (3_600..3_610).contains(&second);
+            let outcome = CallOutcome::ALL.into_iter().find(|it| it.is_fault() == is_fault);
+            let outcome = outcome.expect("both kinds exist");
+            let call = EndedCall { queue: "q", outcome, duration_ms: Some(7), error: None };
+            calls.add(Duration::from_secs(second), call, || true);
+        }
+
+        let uptime = Duration::from_secs(4_216);
+        let steps = calls.history("q", uptime).steps;
+        assert_eq!(steps.len(), 60);
+        assert!(steps.iter().all(|step| step.published == 60 && step.handler_ms == Some(7)));
+        assert_eq!(steps.iter().map(|step| step.failed).sum::<u64>(), 10);
+        assert!(calls.faults(uptime).is_empty());
     }
 }

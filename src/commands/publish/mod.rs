@@ -4,6 +4,7 @@
 //! not stop the others. The command reconnects if the broker restarts. `broker/contract.rs` encodes
 //! payloads, and `receipt.rs` formats results.
 
+mod call_queue;
 mod envelopes;
 mod receipt;
 mod refusals;
@@ -173,9 +174,14 @@ async fn publish(args: PublishArgs) -> Result<(), Failure> {
         Reconnect::never()
     };
     let client = args.broker.builder().reconnect(reconnect).connect().await?;
-    let new_queue = NewQueue::lookup(&client, &args.target.queue).await;
-    if let Some(new_queue) = &new_queue {
-        new_queue.refuse_router()?;
+    let queue = &args.target.queue;
+    let (has_reply_type, new_queue) = match client.schema(queue, None).await {
+        Ok(schema) => (!schema.version.reply_type.is_empty(), None),
+        Err(error) => (false, NewQueue::from_error(&client, queue, &error).await),
+    };
+    match &new_queue {
+        Some(new_queue) => new_queue.refuse_router()?,
+        None => call_queue::warn_if_unread(&client, &args.broker, queue, has_reply_type).await,
     }
 
     let outcome = match (one, body) {
