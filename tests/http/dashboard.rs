@@ -60,6 +60,13 @@ fn logins_searches_options_and_focus_work_in_daily_use() {
 }
 
 #[test]
+fn forms_keep_numbers_exact_in_a_browser() {
+    if browser::is_ready() {
+        browser::run(&Broker::start(&[]), "numbers.test.js", "", &[]);
+    }
+}
+
+#[test]
 fn the_problems_of_the_demo_are_shown_and_fixed_in_a_browser() {
     if browser::is_ready() {
         browser::run(&Broker::demo(&[]), "demo.test.js", "", &[]);

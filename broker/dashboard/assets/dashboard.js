@@ -72,3 +72,9 @@ startPublishing();
 startDeadLetters();
 startCandidates();
 startSearch();
+
+// On a phone, the current tab may be beyond the edge of its row.
+for (const tab of document.querySelectorAll(":is(.nav, .tabs) > [aria-current]")) {
+  const row = tab.parentElement;
+  row.scrollLeft += Math.max(0, tab.getBoundingClientRect().right - row.getBoundingClientRect().right);
+}

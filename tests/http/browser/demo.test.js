@@ -91,6 +91,26 @@ test("a call queue shows its traffic and its responder, and offers no Publish", 
   });
   await page.goto("/queues/pricing.get_quote");
   assert.equal(await page.getByRole("link", { name: "Publish", exact: true }).count(), 0);
+  assert.match(await page.locator("#publishers").innerText(), /^Called by \S+.* Served by \S+/);
+  assert.match(await page.locator("#history").innerText(), /Calls per minute[^]*Mean duration/);
+  assert.equal(await page.locator("#states").count(), 0);
+});
+
+test("on a phone, the overview shows dead letters, and tabs take one line", async (t) => {
+  const page = await visit(t, "/");
+  const lines = (row) => page.locator(`${row} > a`).evaluateAll((tabs) => new Set(tabs.map((tab) => tab.offsetTop)).size);
+  for (const width of [320, 390, 600]) {
+    await page.setViewportSize({ width, height: 800 });
+    await page.goto("/");
+    const dead = page.locator('tr[data-queue="refunds"] [data-live=dead_letters]');
+    assert.ok((await dead.isVisible()) && Number(await dead.innerText()) > 0, `${width} px`);
+    assert.equal(await lines(".nav"), 1, `${width} px`);
+    await page.goto("/queues/refunds/options");
+    assert.equal(await lines(".tabs"), 1, `${width} px`);
+    await page.goto("/settings");
+    const current = await page.locator(".nav > [aria-current]").boundingBox();
+    assert.ok(current.x + current.width <= width && (await sidewaysScroll(page)) <= 0, `${width} px`);
+  }
 });
 
 const PAGES = {
@@ -105,6 +125,7 @@ const PAGES = {
   finished: "/queues/orders?state=finished",
   progress: "/queues/invoices?state=in-flight",
   publish: "/queues/orders/publish",
+  calls: "/queues/pricing.get_quote",
   services: "/connections",
 };
 
