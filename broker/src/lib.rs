@@ -3,6 +3,9 @@
 //! docs/contributing/architecture.md has the map; a message's life begins in `net/`. Other crates
 //! add protocols through [`front_end`].
 
+// The order of a hash map must not reach an entry or a client.
+#![cfg_attr(not(test), deny(clippy::iter_over_hash_type))]
+
 // The cluster simulation uses the simulated disk of the journal tests, which imports this crate by
 // its external name.
 #[cfg(test)]

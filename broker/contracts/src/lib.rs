@@ -25,6 +25,9 @@
 //! This crate has no networking, no storage and no .proto compiler, and it does not assign version
 //! numbers.
 
+// The order of a hash map must not reach an entry or a client.
+#![cfg_attr(not(test), deny(clippy::iter_over_hash_type))]
+
 mod answer;
 pub mod bundled;
 mod canonical;

@@ -4,6 +4,9 @@
 //! A handler queries the broker through `visit::Visit`, decides what to show, and fills a template
 //! from templates/. `qwerq-http` serves the routes and handles access control.
 
+// The order of a hash map must not reach an entry or a client.
+#![cfg_attr(not(test), deny(clippy::iter_over_hash_type))]
+
 mod action;
 mod asset;
 mod attempts;

@@ -9,6 +9,9 @@
 //! Each log line names its target, `qwerq_broker::http::MODULE`, because operators filter the
 //! broker's log by `RUST_LOG=qwerq_broker`.
 
+// The order of a hash map must not reach an entry or a client.
+#![cfg_attr(not(test), deny(clippy::iter_over_hash_type))]
+
 // It comes first, so that its macro is in scope in the other modules.
 #[macro_use]
 pub mod route;

@@ -83,6 +83,10 @@ impl Logins {
         known.retain(|_, login| login.is_valid());
         if known.len() >= LOGINS_MAX {
             let mut of_token: HashMap<String, Vec<(Instant, [u8; 32])>> = HashMap::new();
+            #[expect(
+                clippy::iter_over_hash_type,
+                reason = "the oldest login is the same in any order"
+            )]
             for (digest, login) in known.iter() {
                 of_token
                     .entry(login.principal.to_string())

@@ -5,6 +5,9 @@
 //! Released fields keep their names, types and meaning. A field that only an older broker leaves
 //! empty is an `Option` here, but not nullable in the schema. This crate sends no requests.
 
+// The order of a hash map must not reach an entry or a client.
+#![cfg_attr(not(test), deny(clippy::iter_over_hash_type))]
+
 mod audit;
 mod body;
 mod calls;

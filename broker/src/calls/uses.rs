@@ -58,6 +58,7 @@ impl Uses {
         select: impl Fn(&str) -> Option<K>,
     ) -> Vec<(SessionId, K, CallUse)> {
         let mut selected = Vec::new();
+        #[expect(clippy::iter_over_hash_type, reason = "the caller sorts the uses")]
         for (session, queues) in &self.of {
             for (queue, uses) in queues {
                 if let Some(key) = select(queue) {

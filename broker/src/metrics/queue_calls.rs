@@ -192,6 +192,7 @@ impl QueueCalls {
 
     /// Calls `each` with every queue and its totals, in no particular order. Calls wait meanwhile.
     pub fn each(&self, mut each: impl FnMut(&str, &CallTotals)) {
+        #[expect(clippy::iter_over_hash_type, reason = "callers sort or add up the totals")]
         for (queue, entry) in self.lock().iter() {
             each(queue, &entry.totals);
         }
@@ -242,6 +243,7 @@ impl QueueCalls {
     /// Lists the queues with recent faults, in no particular order.
     pub(crate) fn faults(&self, uptime: Duration) -> Vec<CallFaults> {
         let mut found = Vec::new();
+        #[expect(clippy::iter_over_hash_type, reason = "the caller sorts the queues")]
         for (queue, entry) in self.lock().iter() {
             let faults = entry.recent_minutes(uptime).map(|minute| minute.faults).sum::<u64>();
             if faults > 0

@@ -72,6 +72,7 @@ impl Tokens {
                 gone.remove(name);
                 known.set(name, Source::Store, Some(&Record::read(facts)));
             }
+            #[expect(clippy::iter_over_hash_type, reason = "the order of removals has no effect")]
             for name in &gone {
                 known.set(name, Source::Store, None);
             }

@@ -7,6 +7,9 @@
 //! Each log line names its target, `qwerq_broker::http::MODULE`, because operators filter the
 //! broker's log by `RUST_LOG=qwerq_broker`.
 
+// The order of a hash map must not reach an entry or a client.
+#![cfg_attr(not(test), deny(clippy::iter_over_hash_type))]
+
 pub mod body;
 mod connection;
 pub mod contracts;

@@ -48,6 +48,7 @@ fn search_value(kind: &Kind, value: &Value, depth: usize, found: &mut BTreeSet<S
         }
         (Value::Map(entries), Kind::Message(entry)) => {
             let kind = entry.map_entry_value_field().kind();
+            #[expect(clippy::iter_over_hash_type, reason = "the findings go into a sorted set")]
             for element in entries.values() {
                 search_value(&kind, element, depth, found);
             }

@@ -201,6 +201,7 @@ impl Clients {
     fn closed(&mut self, session: SessionId, calls: impl Iterator<Item = Use>, now: Millis) {
         let Some(mut client) = self.connected.remove(&session) else { return };
         client.uses.extend(calls.map(|what| (what, now)));
+        #[expect(clippy::iter_over_hash_type, reason = "the records are a sorted map")]
         for (what, last) in client.uses {
             let at = what.last_seen(last, now);
             let seen = Seen { at, token: client.token.as_ref(), is_connected: false };
@@ -224,6 +225,7 @@ impl Clients {
     /// Drops the expired records, and renews those of the connected clients, which may send nothing
     /// for days.
     pub(super) fn start_day(&mut self, now: Millis) {
+        #[expect(clippy::iter_over_hash_type, reason = "the records are a sorted map")]
         for client in self.connected.values() {
             for (what, last) in &client.uses {
                 let at = what.last_seen(*last, now);
@@ -253,6 +255,7 @@ impl Clients {
             let gone = records.filter_map(Sighting::gone);
             found.extend(gone.filter(|seen| !is_expired(seen.last_ms, now)));
         }
+        #[expect(clippy::iter_over_hash_type, reason = "callers sort the sightings")]
         for client in self.connected.values() {
             for (what, last) in client.uses.iter().filter(|(what, _)| queues.contains(&what.queue))
             {

@@ -79,6 +79,7 @@ pub(super) fn write(history: &History, file: impl Write) -> io::Result<()> {
     out.put_u32_le(VERSION);
     put_series(&mut out, &history.broker);
     put_count(&mut out, history.queues.len());
+    #[expect(clippy::iter_over_hash_type, reason = "the series are loaded into a map")]
     for (queue, series) in &history.queues {
         out.put_u32_le(queue.0);
         put_series(&mut out, series);

@@ -55,6 +55,7 @@ impl Observers {
 
     /// Closes all observers.
     pub(super) fn close(&mut self) {
+        #[expect(clippy::iter_over_hash_type, reason = "each connection closes on its own")]
         for (_, outbox) in self.outboxes.drain() {
             outbox.close();
         }

@@ -156,6 +156,7 @@ impl<'a> Comparison<'a> {
         }
 
         self.reading.always_misread = misreads[0];
+        #[expect(clippy::iter_over_hash_type, reason = "each check is updated on its own")]
         for check in self.reading.checks.0.values_mut() {
             if let Check::Message(inner) = *check
                 && let Some(difference) = misreads[inner]
