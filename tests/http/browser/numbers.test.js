@@ -12,7 +12,12 @@ message Ban { int64 user_id = 1; repeated uint64 others = 2; google.protobuf.Str
 const ID = "1712238412889623553";
 const WARNING = /Warning: meta\.id: the number \d+ loses digits/;
 
-/** Sends a request to the API, and returns the text of its response. */
+/**
+ * Sends a request to the API, and returns the text of its response.
+ * @param {string} method
+ * @param {string} path
+ * @param {unknown} [body]
+ */
 async function api(method, path, body) {
   const headers = { "content-type": "application/json" };
   const response = await fetch(`${broker.origin}/api/v1${path}`, {
@@ -25,7 +30,10 @@ async function api(method, path, body) {
   return text;
 }
 
-/** Creates a queue of bans, and returns a function that reads its newest body. */
+/**
+ * Creates a queue of bans, and returns a function that reads its newest body.
+ * @param {string} queue
+ */
 async function bans(queue) {
   await api("POST", `/schemas/${queue}`, { files: { "ban.proto": PROTO }, message_type: "Ban" });
   return async () => JSON.parse(await api("GET", `/queues/${queue}/messages`)).messages.at(-1).body;
@@ -35,6 +43,7 @@ test("Publish keeps every digit in the JSON view and in the form", async (t) => 
   const newest = await bans("published");
   const { page } = await newPage(t);
   await page.goto("/queues/published/publish");
+  /** @param {string | RegExp} said */
   const publish = async (said) => {
     await page.getByRole("button", { name: "Publish", exact: true }).click();
     await page.locator("output").getByText(said).waitFor();
