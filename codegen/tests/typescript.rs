@@ -86,6 +86,7 @@ const UNUSED_FIELDS: &[(&str, &[&str])] = &[
     ("SchemaRegister", &["rules"]),
     ("SchemaResponse", &["value_rules", "rules", "rule_warnings", "schema_mode"]),
     ("SchemaSelect", &["compatibility_for"]),
+    ("SchemaClients", &["forgot_clients"]),
     ("Explanation", &["next"]),
 ];
 

@@ -1074,6 +1074,10 @@ pub struct SchemaClients {
     /// Clients that are connected, and clients that the broker saw within the last 30 days.
     #[prost(message, repeated, tag = "1")]
     pub clients: ::prost::alloc::vec::Vec<SchemaClient>,
+    /// The broker had to forget clients within those 30 days, of this queue or of others, so the list
+    /// may be incomplete. Brokers before `0.1.7` do not report this.
+    #[prost(bool, tag = "2")]
+    pub forgot_clients: bool,
 }
 /// A client of a queue.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -7,6 +7,8 @@ mod apps;
 mod contract_break;
 // Every language talks to every language.
 mod conversation;
+// Python: the verdicts of `apply --check` against real deployments.
+mod deployments;
 // The failures that a worker in any language must survive.
 mod disturbances;
 // Contracts inferred from Rust, zod and pydantic types.

@@ -14,9 +14,9 @@ use crate::support::repository::{Repository, git};
 const ORDER: &str = "syntax = \"proto3\";\npackage shop.v1;\nmessage Order {\n  string id = 1;\n  \
     string note = 2;\n}\n";
 
-/// Returns the page's three jobs as scripts: for a pull request, after the merge, and for a
-/// consumer.
-fn jobs() -> [String; 3] {
+/// Returns the page's jobs as scripts: for a pull request, for a consumer, after the merge, and
+/// without a broker.
+fn jobs() -> [String; 4] {
     let script = |workflow: &str| {
         let commands = workflow.lines().filter_map(|line| line.split_once("run: qwer-q "));
         commands.map(|(_, command)| format!("qwer-q {command}\n")).collect::<String>()
@@ -26,7 +26,7 @@ fn jobs() -> [String; 3] {
         .iter()
         .map(|block| script(&block.text))
         .collect();
-    jobs.try_into().expect("the page has three jobs")
+    jobs.try_into().expect("the page has four jobs")
 }
 
 /// A shell with the binary on its path, in a folder.
@@ -59,7 +59,7 @@ fn register(folder: &Path, broker: &Broker, proto: &str) {
 
 #[test]
 fn a_pull_request_is_checked_by_one_job_that_asks_no_broker() {
-    let [check, ..] = &jobs();
+    let [.., check] = &jobs();
     let repository =
         Repository::new(&[("qwerq.toml", RUST_FROM_PROTO), ("proto/order.proto", ORDER)]);
     let mut broker = Broker::start(&[]);
@@ -126,16 +126,19 @@ fn the_lock_is_compared_with_the_broker() {
 
 #[test]
 fn contracts_of_the_repository_are_registered_after_the_merge() {
-    let [_, apply, _] = &jobs();
+    let [check, _, apply, _] = &jobs();
     let folder = tempfile::tempdir().expect("a folder");
     let config = "[[queue]]\nname = \"orders\"\nmessage = \"shop.v1.Order\"\n";
     fs::write(folder.path().join("qwerq.toml"), config).expect("the file can be written");
     fs::write(folder.path().join("order.proto"), ORDER).expect("the file can be written");
     let broker = Broker::start(&[]);
+    passes(folder.path(), &broker, &format!("qwer-q gen\n{check}"));
     passes(folder.path(), &broker, apply);
     passes(folder.path(), &broker, "qwer-q apply --dry-run");
     fs::write(folder.path().join("order.proto"), ORDER.replace("string note", "int32 note"))
         .expect("the file can be written");
+    let checked = shell(folder.path(), &broker, &format!("qwer-q gen\n{check}"));
+    contains_all(&stdout(&checked), &["::error file=", "break: shop.v1.Order.note:"]);
     let refused = shell(folder.path(), &broker, apply);
     assert_eq!(refused.status.code(), Some(1), "it breaks whoever reads orders");
     contains_all(&stdout(&refused), &["break: shop.v1.Order.note:"]);
@@ -151,7 +154,7 @@ fn all_jobs_pin_this_version() {
 
 #[test]
 fn a_consumers_job_fails_only_if_the_owner_breaks_its_code() {
-    let [.., consumer] = &jobs();
+    let [_, consumer, ..] = &jobs();
     let protos = tempfile::tempdir().expect("a folder");
     let broker = Broker::start(&[]);
     register(protos.path(), &broker, ORDER);

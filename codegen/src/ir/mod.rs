@@ -17,6 +17,7 @@ pub(crate) mod merge;
 pub(crate) mod naming;
 mod part;
 mod reconcile;
+pub mod removed_rpcs;
 mod retention;
 pub mod routers;
 mod rpc;
@@ -87,6 +88,8 @@ pub(crate) struct QueueContract {
     pub(crate) descriptors: Vec<u8>,
     /// The service RPC that this queue implements, if any.
     pub(crate) rpc: Option<Rpc>,
+    /// Whether the queue's rpc or job type was removed from its service.
+    pub(crate) is_removed: bool,
 }
 
 impl Model {
@@ -131,6 +134,7 @@ impl Model {
                 checks_rules: false,
                 descriptors: descriptors.remove(source.queue.as_str()).unwrap_or_default(),
                 rpc: methods.find(source),
+                is_removed: settings.removed_rpcs.contains(&source.queue),
             })
             .collect();
         let has_client = !request.contracts.is_empty() || request.types.is_none();

@@ -11,6 +11,7 @@ use prost_types::{MethodDescriptorProto, ServiceDescriptorProto, SourceCodeInfo}
 use super::comments;
 use super::locations::{FILE_SERVICE, SERVICE_METHOD, index};
 use crate::contract::ContractSource;
+use crate::descriptor::qualified;
 
 /// A FileDescriptorSet that decodes only the services.
 #[derive(Clone, PartialEq, Message)]
@@ -21,6 +22,8 @@ struct ServiceFiles {
 
 #[derive(Clone, PartialEq, Message)]
 struct ServiceFile {
+    #[prost(string, tag = "2")]
+    package: String,
     #[prost(message, repeated, tag = "6")]
     service: Vec<ServiceDescriptorProto>,
     /// An encoded SourceCodeInfo, which is decoded only if the file has a service.
@@ -40,10 +43,12 @@ pub(crate) struct Rpc {
 }
 
 /// A unary method of a descriptor set.
-struct Method {
+pub(super) struct Method {
     /// The name of its service, in snake case.
     service: String,
-    descriptor: MethodDescriptorProto,
+    /// The name of its service, with the package.
+    pub(super) full_service: String,
+    pub(super) descriptor: MethodDescriptorProto,
     comment: String,
 }
 
@@ -81,7 +86,7 @@ impl Methods {
     }
 }
 
-fn unary_methods(descriptor_set: &[u8]) -> Vec<Method> {
+pub(super) fn unary_methods(descriptor_set: &[u8]) -> Vec<Method> {
     let mut methods = Vec::new();
     for file in ServiceFiles::decode(descriptor_set).unwrap_or_default().file {
         if file.service.is_empty() {
@@ -91,9 +96,15 @@ fn unary_methods(descriptor_set: &[u8]) -> Vec<Method> {
         let mut comments = method_comments(&file.source_code_info);
         for (service_at, service) in file.service.into_iter().enumerate() {
             let name = service.name().to_snake_case();
+            let full_service = qualified(&file.package, service.name());
             for (at, descriptor) in service.method.into_iter().enumerate() {
                 let comment = comments.remove(&(index(service_at), index(at))).unwrap_or_default();
-                methods.push(Method { service: name.clone(), descriptor, comment });
+                methods.push(Method {
+                    service: name.clone(),
+                    full_service: full_service.clone(),
+                    descriptor,
+                    comment,
+                });
             }
         }
     }

@@ -393,7 +393,8 @@ type wireSchemaSelect struct {
 }
 
 type wireSchemaClients struct {
-	Clients []*wireSchemaClient `wire:"1,clients"`
+	Clients       []*wireSchemaClient `wire:"1,clients"`
+	ForgotClients bool                `wire:"2,forgot_clients"`
 }
 
 type wireSchemaClient struct {

@@ -66,6 +66,7 @@ impl StartFile {
             take_over: TakeOver::default(),
             has_token: false,
             is_dry: false,
+            is_check: false,
             prunes: false,
         };
         let mut report = Report::to_log(&self.path);

@@ -30,6 +30,7 @@ pub(crate) fn run(config: &Path, broker: &BrokerArgs) -> Result<(), Failure> {
             take_over: TakeOver(&names),
             has_token: false,
             is_dry: false,
+            is_check: false,
             prunes: true,
         };
         super::apply(&client, &run, &queues, &mut report).await

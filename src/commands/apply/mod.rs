@@ -2,9 +2,11 @@
 //!
 //! `wanted` parses the file's values. `plan` compares each queue with the broker and validates the
 //! final state, `report` prints the result, and `steps` changes the broker. Nothing changes until
-//! all validation has passed. `offline` runs the same validation without a broker.
+//! all validation has passed. `offline` runs the same validation without a broker, and `check` also
+//! looks for the clients and messages that a deployment would break.
 
 mod at_start;
+mod check;
 mod conversion;
 mod dead_letter_queues;
 mod drift;
@@ -30,6 +32,7 @@ use qwerq_codegen::config::CONFIG;
 use qwerq_proto::{name, size};
 
 pub(super) use self::at_start::StartFile;
+use self::check::Check;
 use self::mistakes::Mistakes;
 pub(super) use self::plan::BACKLOG_ADVICE;
 use self::plan::{Action, Kind, Plan, Run, TakeOver, Undeclared, callers, removed_jobs};
@@ -45,16 +48,18 @@ use crate::output::note;
 
 /// Text that `--help` prints after the flags.
 pub(super) const EXAMPLES: &str = "The whole file is validated before anything changes. Settings \
-    that are not in the file are listed, and left unchanged without --prune. No queue, group or \
-    message is deleted, and changes that erase records are reported.
+    that are not in the file are listed, and left unchanged without --prune. No queue or group \
+    is deleted. A lower limit or a new filter can remove messages or records, so run --dry-run \
+    first.
 
 Exit codes: 0 the broker matches the file, 1 failed or refused, 2 usage error or invalid file, 3 \
-    cannot reach the broker, 4 with --dry-run: something differs.
+    cannot reach the broker, 4 with --dry-run: something differs. With --check, 0 means that \
+    nothing would break, and 1 that something would.
 
 Examples:
   qwer-q apply
   qwer-q apply --dry-run                        # show what would change
-  qwer-q apply --dry-run --annotations github   # in a pull request
+  qwer-q apply --check --annotations github     # in a pull request
   qwer-q apply --prune                          # also reset undeclared options
   qwer-q apply --force orders                   # an intended break
   qwer-q apply --take-over orders               # become its owner";
@@ -70,6 +75,10 @@ pub(crate) struct ApplyArgs {
     /// Print the plan without applying it; exit with 4 if there are changes
     #[arg(long)]
     dry_run: bool,
+    /// Change nothing; exit with 1 if the broker would refuse the file, or if a known client or a
+    /// stored message would break. Needs only the `look` permission
+    #[arg(long, conflicts_with = "dry_run")]
+    check: bool,
     /// For declared queues, reset options and remove filters and schedules that are not in the file
     #[arg(long)]
     prune: bool,
@@ -94,14 +103,22 @@ pub(crate) struct ApplyArgs {
 
 pub(crate) fn run(args: &ApplyArgs) -> Result<(), Failure> {
     let mut report = Report::new(args);
-    inference::warn_of_drift(&args.config);
+    if !args.check {
+        inference::warn_of_drift(&args.config);
+    }
     let queues = read(&args.config, &mut report)?;
     if args.print_options {
         return print_options::run(&queues);
     }
 
-    args.force
-        .check(queues.iter().filter(|queue| queue.contract.is_some()).map(|queue| &queue.name))?;
+    // A check can also force a removed rpc, which only the broker knows.
+    let required = if args.check {
+        Some(inference::required_fields(&args.config)?)
+    } else {
+        let typed = queues.iter().filter(|queue| queue.contract.is_some());
+        args.force.check(typed.map(|queue| &queue.name))?;
+        None
+    };
     let take_over = TakeOver(&args.take_over);
     take_over.check(&queues)?;
 
@@ -113,9 +130,14 @@ pub(crate) fn run(args: &ApplyArgs) -> Result<(), Failure> {
             forced: &args.force.queues,
             take_over,
             has_token: args.broker.has_token(),
-            is_dry: args.dry_run,
+            is_dry: args.dry_run || args.check,
+            is_check: args.check,
             prunes: args.prune,
         };
+        if let Some(required) = &required {
+            let check = Check { client: &client, run: &run, queues: &queues, required };
+            return check.run(&args.force, &mut report).await;
+        }
         apply(&client, &run, &queues, &mut report).await
     })
 }
@@ -212,7 +234,8 @@ async fn apply(
 /// Returns the summary line for a run without changes.
 fn unchanged(file: &str, plans: &[Plan], others: &[String]) -> String {
     let mut undeclared = plans.iter().flat_map(|plan| &plan.undeclared).peekable();
-    if undeclared.peek().is_none() && others.is_empty() {
+    let has_kept = plans.iter().any(|plan| !plan.kept.is_empty());
+    if undeclared.peek().is_none() && others.is_empty() && !has_kept {
         return format!("the broker matches {file}; nothing to change");
     }
     let advice = if plans.iter().any(|plan| plan.skips_pruning) {

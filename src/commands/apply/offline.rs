@@ -101,6 +101,7 @@ fn dry_run(base: &[Queue]) -> Run<'_> {
         take_over: TakeOver::default(),
         has_token: false,
         is_dry: true,
+        is_check: false,
         prunes: false,
     }
 }

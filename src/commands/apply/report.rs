@@ -13,9 +13,10 @@ use qwerq_text::quantity::counted;
 use serde_json::{Value, json};
 
 use super::ApplyArgs;
+use super::check::harm::Harm;
 use super::plan::callers::Callers;
 use super::plan::removed_jobs::Leftover;
-use super::plan::{Action, Change, Kind, Plan, Undeclared};
+use super::plan::{Action, Change, Kept, Kind, Plan, Undeclared};
 use super::repeats::{self, PrintedDiffs, Shared};
 use crate::broker::BrokerArgs;
 use crate::broker::setup::Found;
@@ -163,6 +164,8 @@ impl Report {
             )?;
         }
 
+        self.kept_settings(plans)?;
+
         let others = &found.others;
         let shown = if self.is_json { others.len() } else { OTHERS_MAX };
         for queue in others.iter().take(shown) {
@@ -256,8 +259,61 @@ impl Report {
         Ok(())
     }
 
+    /// Prints each kept setting once, with the queues that have it.
+    fn kept_settings(&mut self, plans: &[Plan]) -> Result<(), Failure> {
+        let mut queues: BTreeMap<(&str, &str), Vec<&str>> = BTreeMap::new();
+        for plan in plans.iter().filter(|_| !self.is_json) {
+            for Kept { key, value } in &plan.kept {
+                queues.entry((key, value)).or_default().push(&plan.queue);
+            }
+        }
+
+        for ((key, value), queues) in queues {
+            let value = Excerpt::<1_024>::from(toml_keys::written(&value.into()));
+            let subject = match queues.len() - 1 {
+                0 => format!("queue {}", queues[0]),
+                more => format!("queue {} and {more} more", queues[0]),
+            };
+            self.line(format!(
+                "? {key} = {value} of {subject} is not in {}, and stays",
+                self.config
+            ))?;
+        }
+        Ok(())
+    }
+
+    /// Prints what `--check` has found.
+    pub(super) fn harms(&mut self, harms: &[Harm]) -> Result<(), Failure> {
+        for harm in harms {
+            if self.is_json {
+                self.output.json(&harm.json())?;
+                continue;
+            }
+            let text = harm.describe();
+            self.output.lines(&format!("break: {text}"))?;
+            if let Some(annotator) = &self.annotator {
+                let at = self.source_spot(&harm.source).unwrap_or_else(|| spot(&harm.place));
+                let title = format!("{} ({})", harm.rule, harm.queue);
+                self.output.line(annotator.line("error", Some(at), &title, &text))?;
+            }
+        }
+        self.output.flush()
+    }
+
+    /// Resolves a finding's place in a .proto file.
+    fn source_spot(&self, place: &str) -> Option<Spot> {
+        Spot::of_finding(place, |name| {
+            self.folders.iter().map(|folder| folder.join(name)).find(|path| path.is_file())
+        })
+    }
+
     /// Prints a warning about a place in the file. With `--json` it goes to stderr.
-    fn warning(&mut self, place: &Place, title: &str, text: &str) -> Result<(), Failure> {
+    pub(super) fn warning(
+        &mut self,
+        place: &Place,
+        title: &str,
+        text: &str,
+    ) -> Result<(), Failure> {
         if self.is_json {
             note(format!("warning: {text}"));
             return Ok(());
@@ -409,11 +465,7 @@ impl Report {
         let text = if lines.is_empty() { title.clone() } else { lines.join("\n") };
         self.output.line(annotator.line("notice", Some(spot(&change.place)), &title, &text))?;
         for finding in &change.findings {
-            let find = |name: &str| {
-                self.folders.iter().map(|folder| folder.join(name)).find(|path| path.is_file())
-            };
-            let at =
-                Spot::of_finding(&finding.new_place, find).unwrap_or_else(|| spot(&change.place));
+            let at = self.source_spot(&finding.new_place).unwrap_or_else(|| spot(&change.place));
             // This is only a warning, because an unforced break is also reported as a mistake.
             self.output.line(annotator.line(
                 "warning",

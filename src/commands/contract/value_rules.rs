@@ -35,7 +35,7 @@ pub(super) fn print(schema: &Schema, output: &mut Output) -> Result<(), Failure>
 
 /// Returns the value of `now` in rules for a message that arrives at this time. It is rounded up,
 /// as in the broker.
-pub(super) fn now_ms(arrival: SystemTime) -> u64 {
+pub(crate) fn now_ms(arrival: SystemTime) -> u64 {
     u64::try_from(arrival.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() + 1)
         .unwrap_or(u64::MAX)
 }

@@ -63,6 +63,7 @@ impl Choices {
         settings.groups.clone_from(groups);
         settings.without_records = plan.without_records(&contracts.routers);
         settings.routers.clone_from(&contracts.routers);
+        settings.removed_rpcs.clone_from(&contracts.removed_rpcs);
         Ok(Choices { imports, stable, settings })
     }
 }
@@ -84,6 +85,7 @@ impl Emission {
         let mut lock = Lock::new(contracts.contracts.clone());
         lock.groups = contracts.groups.clone();
         lock.routers.clone_from(&contracts.routers);
+        lock.removed_rpcs.clone_from(&contracts.removed_rpcs);
         for target in &plan.targets {
             let groups: Groups = contracts
                 .groups

@@ -134,6 +134,19 @@ pub(crate) enum Tables {
     WithModels,
 }
 
+/// The fields and oneofs without which a model refuses a message, by full name. Each has a text of
+/// the form `PROBLEM; REMEDY` about the messages that lack it.
+pub(crate) type RequiredFields = BTreeMap<String, &'static str>;
+
+/// Returns the fields that the project's models require. Fails if a .proto file is stale, because a
+/// verdict on it would say nothing about the changed model.
+pub(crate) fn required_fields(path: &Path) -> Result<RequiredFields, Failure> {
+    let mut drift = Drift::find(path, Tables::WithModels)?;
+    let required = std::mem::take(&mut drift.required);
+    drift.check()?;
+    Ok(required)
+}
+
 /// The differences between the models and their .proto files.
 #[derive(Debug, Default)]
 pub(crate) struct Drift {
@@ -142,6 +155,7 @@ pub(crate) struct Drift {
     changes: Vec<String>,
     /// The fields whose type `gen` leaves for the user to change.
     mismatches: Diagnostics,
+    required: RequiredFields,
 }
 
 impl Drift {
@@ -166,6 +180,7 @@ impl Drift {
                 drift.changes.extend(plan.changes);
             }
             drift.mismatches.0.extend(plan.mismatches.0);
+            drift.required.extend(plan.required);
         }
         Ok(drift)
     }

@@ -16,11 +16,11 @@ use qwerq_core::options::{Against, Compatibility, Direction, Level, SchemaMode};
 use qwerq_json::Finding;
 use qwerq_proto::wire::QueueOptions;
 
-use super::ConfigArgs;
 use super::contracts::sorted_fingerprint;
 use super::plan::{self, Plan};
 use super::routers::are_siblings;
 use super::skipped_version::{self, findings};
+use super::{ConfigArgs, removed_rpcs};
 use crate::broker::{self, BrokerArgs};
 use crate::commands::contract::print_findings;
 use crate::failure::Failure;
@@ -77,6 +77,8 @@ struct Checked {
     /// exist.
     locked: Option<u32>,
     active: Option<u32>,
+    /// The finding that the queue's rpc is gone from its service.
+    removed_rpc: Option<SchemaFinding>,
 }
 
 impl Checked {
@@ -88,6 +90,7 @@ impl Checked {
             findings: Vec::new(),
             locked: None,
             active: None,
+            removed_rpc: None,
         }
     }
 
@@ -101,8 +104,25 @@ impl Checked {
         }
     }
 
+    /// Notes that the queue's rpc is gone. A job type only gets a warning, because the workers that
+    /// drain its queue need the client.
+    fn note_removal(&mut self, is_call: bool) {
+        let (effect, instead) = if is_call {
+            self.standing = Standing::Breaking;
+            ("its calls fail", "stop calling it, and list only the remaining rpcs in `queues`")
+        } else {
+            ("nobody runs its jobs", "stop publishing it, and drain its queue")
+        };
+        self.what = format!("{}; its rpc was removed from the service", self.what);
+        self.removed_rpc = Some(SchemaFinding {
+            breaks_old_readers: is_call,
+            ..removed_rpcs::finding(&self.queue, effect, instead)
+        });
+    }
+
     fn json(&self) -> serde_json::Value {
-        let (breaks, warnings) = Finding::breaks_and_warnings(self.findings.clone());
+        let findings = self.findings.iter().chain(&self.removed_rpc).cloned().collect();
+        let (breaks, warnings) = Finding::breaks_and_warnings(findings);
         serde_json::json!({
             "queue": self.queue,
             "standing": self.standing.name(),
@@ -127,6 +147,10 @@ pub(super) fn run(args: &VerifyArgs) -> Result<(), Failure> {
         }
         output.line(format!("{}: {}", one.queue, one.what))?;
         print_findings(&one.findings, &mut output)?;
+        if let Some(finding) = &one.removed_rpc {
+            let heading = if is_break(finding) { "break" } else { "warning" };
+            output.lines(&format!("{heading}: {}", removed_rpcs::describe(finding)))?;
+        }
     }
 
     output.flush()?;
@@ -144,6 +168,13 @@ pub(super) fn run(args: &VerifyArgs) -> Result<(), Failure> {
         } else {
             "run `qwer-q gen`, and commit the result"
         })),
+        Standing::Breaking if worst.removed_rpc.as_ref().is_some_and(is_break) => {
+            Err(Failure::breaks(format!("the rpc of {} was removed from its service", worst.queue))
+                .next_step(
+                    "list only the rpcs that you still call in the output's `queues`, and run \
+                     `qwer-q gen`; its owner can also delete the queue",
+                ))
+        }
         Standing::Breaking => Err(Failure::breaks(
             "the broker's contracts break the code generated from qwerq.lock",
         )
@@ -159,12 +190,13 @@ pub(super) fn run(args: &VerifyArgs) -> Result<(), Failure> {
 async fn check_all(args: &VerifyArgs, plan: &Plan, lock: &Lock) -> Result<Vec<Checked>, Failure> {
     let locked = lock.contracts();
     let client = args.broker.connect().await?;
-    let active: BTreeMap<String, SchemaVersion> = client
-        .list_schemas()
-        .await?
-        .into_iter()
-        .map(|version| (version.queue.clone(), version))
-        .collect();
+    let versions = client.list_schemas().await?;
+    let is_selected = |queue: &str| {
+        lock.contract(queue).is_some() && plan.wants(queue) && plan.fetches(queue, lock)
+    };
+    let removed = removed_rpcs::find(&client, &versions, is_selected, &[]).await?;
+    let active: BTreeMap<String, SchemaVersion> =
+        versions.into_iter().map(|version| (version.queue.clone(), version)).collect();
     let mut checked = Vec::new();
     for contract in locked.iter().filter(|contract| !is_skipped(plan, lock, &contract.queue)) {
         checked.push(match active.get(&contract.queue) {
@@ -182,6 +214,9 @@ async fn check_all(args: &VerifyArgs, plan: &Plan, lock: &Lock) -> Result<Vec<Ch
         if let Some(change) = router_change(&one.queue, lock, &active) {
             one.standing = one.standing.max(Standing::Compatible);
             one.what = format!("{}; {change}", one.what);
+        }
+        if removed.contains(&one.queue) {
+            one.note_removal(!active[&one.queue].reply_type.is_empty());
         }
     }
 

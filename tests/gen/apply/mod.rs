@@ -5,6 +5,8 @@
 mod breaks;
 // Plans, repeated runs, flags, permissions, and many queues.
 mod changes;
+// `apply --check`, required fields, removed rpcs and reused numbers.
+mod check;
 // An auto-created queue that should have been a stream.
 mod conversion;
 // Queues that name each other for their dead letters.

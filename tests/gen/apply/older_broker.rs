@@ -6,15 +6,26 @@ use crate::support::child::Finish;
 use crate::support::cli::{contains_all, run_ok, stderr};
 use crate::support::report::skipped;
 
+#[test]
+fn the_check_and_the_refusal_of_a_reused_number_need_no_new_broker() {
+    let Some((older, _home)) = older_broker() else { return };
+    super::check::check_reused_number(&older, "", &["apply", "apply --dry-run", "apply --check"]);
+}
+
+/// Starts the older broker, and returns it with its directory. Returns `None` to skip the test.
+fn older_broker() -> Option<(Broker, tempfile::TempDir)> {
+    let Ok(older) = std::env::var("QWERQ_OLDER_BINARY") else {
+        skipped("QWERQ_OLDER_BINARY is not set; run `cargo xtask test gen --only compat`");
+        return None;
+    };
+    let home = tempfile::tempdir().expect("a temporary directory");
+    Some((Broker::start_via(other_binary(&older, ""), home.path().join("data")), home))
+}
+
 /// Brokers before 0.1.5 cannot re-encode the body, and refuse the contract.
 #[test]
 fn a_dry_run_predicts_whether_a_schedule_blocks_a_contract() {
-    let Ok(older) = std::env::var("QWERQ_OLDER_BINARY") else {
-        skipped("QWERQ_OLDER_BINARY is not set; run `cargo xtask test gen --only compat`");
-        return;
-    };
-    let home = tempfile::tempdir().expect("a temporary directory");
-    let older = Broker::start_via(other_binary(&older, ""), home.path().join("data"));
+    let Some((older, _home)) = older_broker() else { return };
     let current = Broker::start(&[]);
 
     let project = shop(&queue("orders", "shop.v1.Order"));

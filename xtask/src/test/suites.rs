@@ -128,6 +128,7 @@ const SLOW: &[(Slow, &[&str])] = &[
     (
         Slow::Exhaustive,
         &[
+            "clients::deployments::",
             "contracts::size::cyclic_types_",
             "contracts::size::queues_that_share_a_contract",
             "durability::damage::any_single_flipped_bit",

@@ -3,7 +3,7 @@
 
 use qwerq_proto::{ONEOF_MEMBER_RULE, wire};
 
-use super::is_advisory;
+use super::{REUSED_NUMBER_RULE, is_advisory};
 
 /// Describes the clients of a finding. Returns `None` if it has no known clients.
 pub(super) fn describe(finding: &wire::SchemaFinding) -> Option<String> {
@@ -22,8 +22,8 @@ pub(super) fn describe(finding: &wire::SchemaFinding) -> Option<String> {
         hit.sort_by_key(|client| (identity(client), !client.connected, client.unseen_ms));
         hit.dedup_by_key(|client| identity(client));
         let is_new_member = finding.rule == ONEOF_MEMBER_RULE;
-        let hit: Vec<String> =
-            hit.into_iter().map(|it| broken(it, !is_advisory(finding))).collect();
+        let with_reads = !is_advisory(finding) && finding.rule != REUSED_NUMBER_RULE;
+        let hit: Vec<String> = hit.into_iter().map(|it| broken(it, with_reads)).collect();
         parts.push(match is_new_member {
             true => format!("{}{further} cannot read it", hit.join(", ")),
             false => format!("breaks {}{further}", hit.join(", ")),
@@ -69,8 +69,9 @@ pub(super) fn listed(names: &[String]) -> String {
     }
 }
 
-/// Formats a duration in its largest unit.
-fn ago(ms: u64) -> String {
+/// Formats a duration in its largest unit, such as `2 h`.
+#[must_use]
+pub fn ago(ms: u64) -> String {
     const UNITS: [(u64, &str); 3] = [(24 * 60 * 60, "days"), (60 * 60, "h"), (60, "min")];
     let seconds = ms / 1_000;
     let unit = UNITS.iter().find(|(length, _)| seconds >= *length);

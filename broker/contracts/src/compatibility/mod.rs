@@ -9,7 +9,7 @@
 //! reference of the rules.
 //!
 //! `reading` decides whether one version misreads the payloads of another, and `stored` turns that
-//! into warnings about stored messages.
+//! into warnings about stored messages. `reused_numbers` finds the clients of a rolled back field.
 
 mod change;
 mod clients;
@@ -23,6 +23,7 @@ mod oneof;
 mod reading;
 mod reads;
 mod reserved;
+mod reused_numbers;
 mod rule;
 mod scalar;
 mod source_locations;
@@ -37,19 +38,22 @@ use bytes::Bytes;
 
 pub use self::{
     change::{Breaks, Change, Layer},
+    clients::ago,
     inherited::ALREADY_BROKEN_RULE,
-    reading::{Conversion, Difference, Effect, Reading},
+    reading::{Additions, Conversion, Difference, Effect, Reading},
     reads::Reader,
+    reused_numbers::{OtherVersion, REUSED_NUMBER_RULE, ReusedNumber},
     rule::Rule,
     source_locations::{SourceLocation, SourceLocations},
     stored::{VersionUsers, new_harms},
     verdict::{
-        Candidate, Verdict, allow_rollback, describe, is_advisory, is_break, is_stricter_rule,
+        Candidate, REQUIRED_FIELD_RULE, Verdict, allow_rollback, describe, is_advisory, is_break,
+        is_stricter_rule, rule_for_readers,
     },
 };
 use crate::descriptors::{find::find_message, link, schema::LinkedFiles, split};
 use crate::value_rules::stricter::RulesOfVersion;
-use crate::{Answer, SchemaError};
+use crate::{Answer, Contract, SchemaError};
 
 /// One version of a contract, ready to be compared with another.
 #[derive(Debug)]
@@ -119,6 +123,17 @@ impl Version {
 /// Returns [`SchemaError::LimitExceeded`] if there are too many pairs of types to compare.
 pub fn compare(old: &Version, new: &Version) -> Result<Vec<Change>, SchemaError> {
     walk::walk(old, new).map(|(changes, _)| changes)
+}
+
+impl Contract {
+    /// Returns the source location of a definition as `FILE:LINE:COLUMN`, or an empty string if it
+    /// is unknown. The contract must still have its files.
+    #[must_use]
+    pub fn place_of(&self, full_name: &str) -> String {
+        let files: Vec<Bytes> = self.files().iter().map(|file| file.content.clone()).collect();
+        let place = SourceLocations::read(&files).of(full_name);
+        place.map(|place| place.to_string()).unwrap_or_default()
+    }
 }
 
 impl Change {

@@ -8,13 +8,17 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use qwerq_proto::option_value::{Compatibility, Direction, Level};
+use qwerq_proto::option_value::{Against, Compatibility, Direction, Level};
 use qwerq_proto::{ONEOF_MEMBER_RULE, printable, wire};
 
 use super::inherited::{ALREADY_BROKEN_RULE, Active};
 use super::reads::{Read, Reader};
 use super::{Change, Rule, SourceLocation, Version, clients, field, walk};
 use crate::{Answer, Contract, SchemaError};
+
+/// The id of the finding that older messages lack a field which a project's model requires. Only
+/// the command line reports it, because a contract does not record this.
+pub const REQUIRED_FIELD_RULE: &str = "model-requires-field";
 
 /// A version as it is stored: raw files and the names of its types.
 #[derive(Debug, Clone)]
@@ -303,6 +307,21 @@ impl Finding {
     }
 }
 
+/// Returns the rule that `protect_readers` applies to a queue with this `rule`. Running readers need
+/// forward compatibility, even if the queue's own rule does not require it.
+#[must_use]
+pub fn rule_for_readers(rule: Compatibility) -> Compatibility {
+    match (rule.level, rule.direction) {
+        (Level::None, _) => Compatibility {
+            level: Level::WireJson,
+            direction: Direction::Full,
+            against: Against::Last,
+        },
+        (_, Direction::Backward) => Compatibility { direction: Direction::Full, ..rule },
+        _ => rule,
+    }
+}
+
 /// Whether a finding breaks any reader. Otherwise it is a warning.
 #[must_use]
 pub fn is_break(finding: &wire::SchemaFinding) -> bool {
@@ -355,6 +374,7 @@ pub fn describe(finding: &wire::SchemaFinding) -> String {
     let breaks = match (finding.breaks_new_readers, finding.breaks_old_readers) {
         _ if is_stricter_rule(finding) => "publishers, if the queue enforces its rules",
         _ if finding.rule == qwerq_proto::STORED_RULE => "new readers of stored messages",
+        _ if finding.rule == REQUIRED_FIELD_RULE => "new readers of old messages, if there are any",
         (true, true) => "new readers of old messages, old readers of new messages",
         (true, false) => "new readers of old messages",
         (false, true) => "old readers of new messages",

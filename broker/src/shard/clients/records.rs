@@ -128,6 +128,11 @@ impl Records {
         self.forgotten = self.forgotten.max(Some(at));
     }
 
+    /// Whether a client of the last 30 days may be missing.
+    pub(super) fn has_forgotten(&self, now: Millis) -> bool {
+        self.forgotten.is_some_and(|at| !is_expired(at, now))
+    }
+
     /// Drops expired records, or else superseded builds. Only if there are neither does it lose
     /// information.
     fn make_room(&mut self, now: Millis) {

@@ -356,7 +356,7 @@ impl SeenClient {
         self.connected || &*self.client.name != COMMAND_LINE
     }
 
-    pub(super) fn on_wire(self, clock: &Clock) -> wire::SchemaClient {
+    pub(in crate::shard) fn on_wire(self, clock: &Clock) -> wire::SchemaClient {
         wire::SchemaClient {
             client: self.client.name.to_string(),
             client_version: self.client.version.to_string(),
@@ -446,9 +446,11 @@ impl View<'_> {
     }
 
     pub(in crate::shard) fn schema_clients(&self, name: &str) -> Handled<wire::SchemaClients> {
-        let clients = self.clients_of(queue_of(self.state, name)?, self.clock.now());
+        let now = self.clock.now();
+        let clients = self.clients_of(queue_of(self.state, name)?, now);
         Ok(wire::SchemaClients {
             clients: clients.into_iter().map(|seen| seen.on_wire(self.clock)).collect(),
+            forgot_clients: self.clients.records.has_forgotten(now),
         })
     }
 }

@@ -13,7 +13,7 @@ use qwerq_core::{Body, ClientKey, Millis, Queue, QueueId, SessionId, State};
 use qwerq_proto::{duration, name, wire};
 use sha2::{Digest as _, Sha256};
 
-use super::records::{Build, REMEMBERED_MAX, Record, Records, is_expired, is_same_day};
+use super::records::{Build, REMEMBERED_MAX, Record, Records, is_same_day};
 use super::seen::{ClientName, Clients, READS_MAX, Role, Use};
 use super::tokens::{TOKENS_MAX, TokenNames, TokenRow};
 use crate::calls::CallUse;
@@ -294,8 +294,8 @@ impl View<'_> {
     pub(in crate::shard) fn incomplete_reason(&self, now: Millis) -> Option<String> {
         let enough = Millis::try_from(self.deps.config.clients_known_after.as_millis())
             .unwrap_or(Millis::MAX);
-        match (self.state.clients_watched_since(), self.clients.records.forgotten) {
-            (_, Some(at)) if !is_expired(at, now) => Some(format!(
+        match (self.state.clients_watched_since(), self.clients.records.has_forgotten(now)) {
+            (_, true) => Some(format!(
                 "there were more than {REMEMBERED_MAX} clients in the last 30 days, and the \
                  broker had to forget some"
             )),

@@ -1,5 +1,7 @@
 //! The messages, enums and services that a model needs, before their members have numbers.
 
+use std::collections::BTreeMap;
+
 use crate::diagnostic::Diagnostic;
 
 /// The result of reading a model.
@@ -23,6 +25,9 @@ pub(super) struct Draft {
     pub(super) open_objects: Option<Diagnostic>,
     /// Warnings about the fields whose type cannot hold the model's values.
     pub(super) mismatches: Vec<Diagnostic>,
+    /// The fields and oneofs without which the model refuses a message, such as `Order.note`, each
+    /// with the warning for adding it.
+    pub(super) required: BTreeMap<String, &'static str>,
 }
 
 /// A queue with the full names of its types.

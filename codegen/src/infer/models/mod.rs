@@ -19,6 +19,7 @@ mod rust;
 mod tables;
 mod text_file;
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use heck::ToSnakeCase;
@@ -76,6 +77,9 @@ pub struct Plan {
     pub types: Vec<String>,
     /// Whether the .proto file is missing, although the lock was made from it.
     pub is_rebuilt: bool,
+    /// The fields and oneofs without which the model refuses a message, by full name. Each has a
+    /// text of the form `PROBLEM; REMEDY` about the messages that lack it.
+    pub required: BTreeMap<String, &'static str>,
 }
 
 /// A file to create or replace.
@@ -228,7 +232,11 @@ impl<'a> Target<'a> {
             }
         }
         let is_rebuilt = !self.path().exists() && self.project.has_locked(self.path());
+        let required = draft.required.iter();
         Ok(Plan {
+            required: required
+                .map(|(path, why)| (qualified(&outline.package, path), *why))
+                .collect(),
             proto,
             updates,
             changes,

@@ -28,12 +28,7 @@ pub(in crate::commands::apply) struct Callers {
 impl Callers {
     /// Formats the names for a line of text.
     pub(in crate::commands::apply) fn list(&self) -> String {
-        let shown: Vec<_> =
-            self.names.iter().take(NAMES_MAX).map(|name| format!("`{}`", excerpt(name))).collect();
-        match self.names.len() - shown.len() {
-            0 => shown.join(", "),
-            more => format!("{} and {more} more", shown.join(", ")),
-        }
+        name_list(&self.names)
     }
 
     /// Returns the warning for a removed rpc.
@@ -52,25 +47,7 @@ pub(in crate::commands::apply) async fn find(
     queues: &[wanted::Queue],
     found: &Found,
 ) -> BTreeMap<String, Callers> {
-    let owner = queues.first().and_then(|queue| queue.owner.as_deref());
-    let declared: BTreeSet<_> = queues
-        .iter()
-        .filter(|queue| queue.contract.is_some() || queue.has_downloaded_contract)
-        .map(|queue| &queue.name)
-        .collect();
-
-    let mut rpcs = Vec::new();
-    for info in found.queues.values().map(|setup| &setup.info).chain(&found.other_rpcs) {
-        let is_foreign = owner.is_some() && is_another_owner(&info.owner, owner);
-        if is_foreign || declared.contains(&info.name) {
-            continue;
-        }
-        let removed_from = former_service(queues, found, info).cloned();
-        if removed_from.is_some() || is_rpc(info) {
-            rpcs.push((info, removed_from));
-        }
-    }
-
+    let rpcs = undeclared_rpcs(queues, found);
     let lists = pipelined(rpcs.iter().map(|(info, _)| client.schema_clients(&info.name))).await;
     let mut callers = BTreeMap::new();
     for ((info, removed_from), clients) in rpcs.into_iter().zip(lists) {
@@ -85,10 +62,47 @@ pub(in crate::commands::apply) async fn find(
             }
         }
         if !names.is_empty() {
-            callers.insert(info.name.clone(), Callers { names, removed_from });
+            callers
+                .insert(info.name.clone(), Callers { names, removed_from: removed_from.cloned() });
         }
     }
     callers
+}
+
+/// Formats client names for a line of text.
+pub(super) fn name_list(names: &BTreeSet<String>) -> String {
+    let shown: Vec<_> =
+        names.iter().take(NAMES_MAX).map(|name| format!("`{}`", excerpt(name))).collect();
+    match names.len() - shown.len() {
+        0 => shown.join(", "),
+        more => format!("{} and {more} more", shown.join(", ")),
+    }
+}
+
+/// Returns the rpcs that are neither in the file nor another owner's, each with its former service.
+pub(in crate::commands::apply) fn undeclared_rpcs<'a>(
+    queues: &'a [wanted::Queue],
+    found: &'a Found,
+) -> Vec<(&'a wire::QueueInfo, Option<&'a Place>)> {
+    let owner = queues.first().and_then(|queue| queue.owner.as_deref());
+    let declared: BTreeSet<_> = queues
+        .iter()
+        .filter(|queue| queue.contract.is_some() || queue.has_downloaded_contract)
+        .map(|queue| &queue.name)
+        .collect();
+
+    let mut rpcs = Vec::new();
+    for info in found.queues.values().map(|setup| &setup.info).chain(&found.other_rpcs) {
+        let is_foreign = owner.is_some() && is_another_owner(&info.owner, owner);
+        if is_foreign || declared.contains(&info.name) {
+            continue;
+        }
+        let removed_from = former_service(queues, found, info);
+        if removed_from.is_some() || is_rpc(info) {
+            rpcs.push((info, removed_from));
+        }
+    }
+    rpcs
 }
 
 /// Returns the location of the declared service or router that seems to have had this queue's rpc.

@@ -2,11 +2,14 @@
 
 use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeMap;
+use std::fmt;
 use std::rc::Rc;
 
 use bytes::Bytes;
 use qwerq::{SchemaFinding, SchemaVersion, SourceFile};
-use qwerq_contracts::compatibility::{Candidate, Verdict, is_break, is_stricter_rule};
+use qwerq_contracts::compatibility::{
+    Candidate, REUSED_NUMBER_RULE, Verdict, is_break, is_stricter_rule,
+};
 use qwerq_contracts::{Answer, Contract, proto_text};
 use qwerq_core::options::{Against, Level, Rules};
 use qwerq_proto::wire::SchemaRegister;
@@ -19,13 +22,14 @@ use toml::Value;
 use super::{Change, Kind, Planner, Run, differences};
 use crate::broker::contract::JsonContract;
 use crate::broker::predefined::{self, Predefined};
+use crate::broker::setup::Setup;
 use crate::commands::apply::registry::Stored;
 use crate::commands::apply::steps::{Phase, Step};
 use crate::commands::contract::file_diffs;
 
 /// A compiled contract.
-pub(super) struct Typed {
-    pub(super) contract: Contract,
+pub(in crate::commands::apply) struct Typed {
+    pub(in crate::commands::apply) contract: Contract,
     descriptor_set: Bytes,
     json: OnceCell<Result<JsonContract, String>>,
 }
@@ -38,8 +42,14 @@ impl Typed {
             .map_err(Clone::clone)
     }
 
-    pub(super) fn candidate(&self, version: u32) -> Candidate {
+    pub(in crate::commands::apply) fn candidate(&self, version: u32) -> Candidate {
         Candidate::of(version, &self.contract)
+    }
+}
+
+impl fmt::Debug for Typed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Typed").field("contract", &self.contract).finish_non_exhaustive()
     }
 }
 
@@ -218,7 +228,13 @@ impl Planner<'_> {
         let number = known.unwrap_or_else(|| {
             versions.iter().map(|version| version.version).max().unwrap_or(0) + 1
         });
+        self.plan.new_contract.clone_from(&self.contract);
+        self.plan.usage = self.usage(run, &versions, known).await?;
         let mut checked = self.ask_broker(run, new).await?;
+        if let (Some(checked), Some(_)) = (&mut checked, &self.plan.usage) {
+            // `judge_reused_numbers` finds these too, and knows the clients that have stopped.
+            checked.findings.retain(|finding| finding.rule != REUSED_NUMBER_RULE);
+        }
         let about_stored = match &mut checked {
             Some(checked) => checked.findings.extract_if(.., |it| it.rule == STORED_RULE).collect(),
             None => self.stored_findings(run, &versions).await?,
@@ -281,6 +297,7 @@ impl Planner<'_> {
         // that was added since. `apply` allows such a rollback, so its request must set `force`.
         let needs_force = known.is_some() && change.findings.iter().any(is_break);
         self.judge_breaks(run, &versions, known, &mut change).await?;
+        self.judge_reused_numbers(run, known.is_some(), &mut change);
 
         self.step(
             Phase::Contract,
@@ -298,7 +315,7 @@ impl Planner<'_> {
         run: &Run<'_>,
         new: &SchemaRegister,
     ) -> Result<Option<qwerq::Schema>, qwerq::Error> {
-        let Some(client) = run.broker.client() else { return Ok(None) };
+        let Some(client) = run.broker.client().filter(|_| !run.is_check) else { return Ok(None) };
         let rules = (self.options.rules != self.options_before.rules)
             .then(|| self.options.rules.to_string());
         let request =
@@ -314,6 +331,16 @@ impl Planner<'_> {
             }
             Err(error) => Err(error),
         }
+    }
+
+    /// Whether the queue or its dead letter queue has messages. The broker then also compares a new
+    /// version with those that were rolled back.
+    fn holds_messages(&self) -> bool {
+        let has_messages = |queue: &Setup| {
+            let is_stream = queue.options.mode() == "stream";
+            queue.info.depth > 0 || is_stream && queue.info.first_seq < queue.info.next_seq
+        };
+        self.found.into_iter().chain(self.dead_letters).any(has_messages)
     }
 
     fn has_invalid_rules(&self) -> bool {
@@ -343,6 +370,16 @@ impl Planner<'_> {
         };
         let mut counted: Vec<_> = versions.iter().rev().filter(counts).collect();
         counted.sort_by_key(|version| !version.active);
+        let numbers: Vec<u32> = counted.iter().map(|version| version.version).collect();
+        let mut rolled_back = Vec::new();
+        if run.is_check && known.is_none() && self.holds_messages() {
+            let newer = versions.iter().filter(|it| Some(&it.version) > numbers.first());
+            for version in newer.filter(|it| !it.retired && !numbers.contains(&it.version)) {
+                counted.push(version);
+                rolled_back.push(version.version);
+            }
+        }
+
         let mut bases = Vec::new();
         for version in counted {
             let schema = run.broker.get(&version.queue, version.version).await?;
@@ -352,12 +389,11 @@ impl Planner<'_> {
             );
         }
 
-        let numbers: Vec<u32> = bases.iter().map(|base| base.version).collect();
         let verdict =
             Verdict::check(&new.candidate(0), &bases, &[]).map_err(|error| error.to_string());
         let mut findings = self
             .readable(Some(verdict))
-            .map(|verdict| verdict.findings(&numbers, rule))
+            .map(|it| [it.reused_fields(&rolled_back, rule), it.findings(&numbers, rule)].concat())
             .unwrap_or_default();
         findings.retain(|finding| {
             !is_stricter_rule(finding) || Some(&finding.version) == numbers.first()

@@ -17,18 +17,21 @@ mod options;
 mod owners;
 mod readers;
 pub(super) mod removed_jobs;
+mod reused_numbers;
 mod router;
 mod schedules;
 mod sources;
 mod sqs;
 mod stored;
 mod undeclared;
+mod usage;
 
 use std::rc::Rc;
 
 use qwerq::SchemaFinding;
 use qwerq_codegen::diagnostic::Place;
 use qwerq_contracts::Unknown;
+use qwerq_contracts::compatibility::Conversion;
 use qwerq_core::QueueOptions;
 use qwerq_core::options::SchemaMode;
 use qwerq_proto::ErrorCode;
@@ -36,12 +39,13 @@ use qwerq_proto::name::DLQ_SUFFIX;
 use toml::Value;
 
 pub(crate) use self::breaks::BACKLOG_ADVICE;
-pub(super) use self::contract::Compiled;
-use self::contract::Typed;
+pub(super) use self::contract::{Compiled, Typed};
 pub(super) use self::options::on_wire;
 pub(super) use self::owners::TakeOver;
+pub(super) use self::readers::FORGOTTEN_CLIENTS;
 use self::undeclared::Pruning;
-pub(super) use self::undeclared::Undeclared;
+pub(super) use self::undeclared::{Kept, Undeclared};
+pub(super) use self::usage::Usage;
 use super::dead_letter_queues::Link;
 use super::mistakes::Mistakes;
 use super::registry::Registry;
@@ -145,6 +149,8 @@ pub(super) struct Plan {
     pub(super) steps: Vec<(Phase, Step)>,
     /// Settings that are not in the file and are left unchanged.
     pub(super) undeclared: Vec<Undeclared>,
+    /// Further such settings, which only the text output lists.
+    pub(super) kept: Vec<Kept>,
     /// Whether `--prune` skips some of them, because the queue may be another team's.
     pub(super) skips_pruning: bool,
     /// The work that is left in the queue, if its rpc was removed from a router.
@@ -170,6 +176,12 @@ pub(super) struct Plan {
     pub(super) losses: Vec<(Loss, String)>,
     /// For a rollback, the active version and the older version that replaces it.
     pub(super) rolls_back: Option<(u32, u32)>,
+    /// The file's contract, if it replaces another one or is the first of an existing queue.
+    pub(super) new_contract: Option<Rc<Typed>>,
+    /// The clients and messages that a new version of the contract meets.
+    pub(super) usage: Option<Usage>,
+    /// For `--check`: each schedule that keeps its body, and what the new contract does to it.
+    pub(super) kept_bodies: Vec<(String, Conversion)>,
     /// The queue's final options.
     pub(super) options: QueueOptions,
     pub(super) mistakes: Mistakes,
@@ -195,6 +207,9 @@ pub(super) struct Run<'a> {
     pub(super) has_token: bool,
     /// A dry run needs only the `look` permission.
     pub(super) is_dry: bool,
+    /// Whether this dry run is `--check`, which asks the broker for no verdict, and computes each
+    /// one itself.
+    pub(super) is_check: bool,
     /// Whether to reset or remove settings that the file does not declare.
     pub(super) prunes: bool,
 }
@@ -275,6 +290,9 @@ impl Run<'_> {
         };
         if let Err(error) = self.fill(&mut planner, broker).await {
             let help = match error.code() {
+                Some(ErrorCode::Forbidden) if self.is_check => {
+                    "use a token that has the `look` permission for every queue of the file"
+                }
                 Some(ErrorCode::Forbidden) => {
                     "use a token with that permission: `apply` needs look, manage and contract, \
                      and publish for schedules"
@@ -334,9 +352,14 @@ impl Run<'_> {
             planner.change_groups_together();
         }
         planner.plan_schedules();
+        if self.is_check {
+            planner.note_kept_bodies();
+        }
         if let Some(client) = self.broker.client().filter(|_| broker.has_0_1_3) {
             planner.plan_owners(client, self.is_dry).await?;
         }
+
+        planner.note_kept_settings(broker.defaults.as_ref());
 
         planner.plan.steps.sort_by_key(|(phase, _)| *phase);
         planner.plan.changes.sort_by_key(|change| change.kind);

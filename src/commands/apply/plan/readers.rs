@@ -4,13 +4,18 @@
 use std::collections::BTreeSet;
 
 use qwerq::SchemaFinding;
-use qwerq_contracts::compatibility::{ALREADY_BROKEN_RULE, is_advisory};
+use qwerq_contracts::compatibility::{ALREADY_BROKEN_RULE, REUSED_NUMBER_RULE, is_advisory};
 use qwerq_core::options::Level;
 use qwerq_proto::ErrorCode;
 use qwerq_proto::wire::SchemaRegister;
 
 use super::{Kind, Planner, Run};
 use crate::broker::setup::Found;
+
+/// The warning that the broker's list of clients is incomplete.
+pub(in crate::commands::apply) const FORGOTTEN_CLIENTS: &str = "the broker had to forget clients, \
+    because it saw over 10,000 uses of queues in the last 30 days, so a client that would break may \
+    be missing; give all replicas of a service one client name, rather than that of their pod";
 
 impl Planner<'_> {
     /// Refuses a new contract that breaks a client known to the broker, if the file asks for that.
@@ -23,7 +28,9 @@ impl Planner<'_> {
         let wanted = self.wanted;
         let queue = &wanted.name;
         let has_contract = self.found.is_some_and(|found| found.info.contract.is_some());
+        // `--check` finds the broken readers itself.
         let is_checked = wanted.protect_readers == Some(true)
+            && !run.is_check
             && has_contract
             && self.has_new_contract
             && !run.forced.contains(queue);
@@ -44,6 +51,10 @@ impl Planner<'_> {
             return Ok(());
         }
 
+        if self.plan.usage.as_ref().is_some_and(|usage| usage.forgot_clients) {
+            self.warn(&contract.place, FORGOTTEN_CLIENTS.to_owned());
+        }
+
         let request = SchemaRegister {
             dry_run: true,
             compatibility_for: if broker.has_0_1_3 { "readers" } else { "" }.to_owned(),
@@ -53,7 +64,7 @@ impl Planner<'_> {
             Err(error) if run.is_dry && error.code() == Some(ErrorCode::Forbidden) => {
                 let text = format!(
                     "the readers of `{queue}` are not checked, because that needs the permission \
-                     `contract`"
+                     `contract`; `qwer-q apply --check` does not"
                 );
                 self.warn(&contract.place, text);
                 return Ok(());
@@ -109,7 +120,8 @@ impl Planner<'_> {
 fn broken_readers(findings: &[SchemaFinding]) -> Option<String> {
     let mut clients = BTreeSet::new();
     let mut paths = BTreeSet::new();
-    for finding in findings.iter().filter(|finding| !is_advisory(finding)) {
+    // A reused number has an error of its own.
+    for finding in findings.iter().filter(|it| !is_advisory(it) && it.rule != REUSED_NUMBER_RULE) {
         for client in finding.clients.iter().filter(|client| client.breaks) {
             clients.insert(format!("`{}`", client.client));
             paths.insert(finding.path.as_str());

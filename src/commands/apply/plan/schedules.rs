@@ -58,6 +58,22 @@ impl Planner<'_> {
         }
     }
 
+    /// Records the schedules whose bodies the plan neither replaces nor deletes.
+    pub(super) fn note_kept_bodies(&mut self) {
+        let Some(found) = self.found.filter(|_| self.has_new_contract) else { return };
+        for (name, schedule) in &found.schedules {
+            let replaces_body = |change: &Change| {
+                let sets_body = change.values.iter().any(|it| matches!(&*it.key, "body" | "hex"));
+                (change.kind, &change.name) == (Kind::Schedule, name)
+                    && (sets_body || change.action == Action::Delete)
+            };
+            if !self.plan.changes.iter().any(replaces_body) {
+                let conversion = self.conversion_of(schedule.set.payload());
+                self.plan.kept_bodies.push((name.clone(), conversion));
+            }
+        }
+    }
+
     /// Returns what the broker does to a schedule's body when the file's contract becomes active.
     pub(super) fn conversion_of(&self, payload: &[u8]) -> Conversion {
         let (Some(new), Some(old)) = (&self.contract, &self.contract_before) else {

@@ -24,8 +24,10 @@ impl Planner<'_> {
         };
         // The contract itself is in place, so a refused refresh does not fail the run.
         let request = SchemaRegister { dry_run: true, force: true, ..new.clone() };
-        match client.register_contract(&request).await {
-            Ok(_) => {}
+        let checked =
+            if run.is_check { Ok(()) } else { client.register_contract(&request).await.map(drop) };
+        match checked {
+            Ok(()) => {}
             Err(error) if run.is_dry && error.code() == Some(ErrorCode::Forbidden) => {}
             Err(error) => {
                 let Some(refusal) = error.refusal() else { return Err(error) };

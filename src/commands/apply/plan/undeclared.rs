@@ -8,7 +8,7 @@ use std::time::SystemTime;
 use qwerq_core::QueueOptions;
 use qwerq_core::wire_options::merged;
 use qwerq_proto::queue_option::{QueueOption, ValueKind, given};
-use qwerq_proto::{change_effect, wire};
+use qwerq_proto::{change_effect, router, wire};
 use qwerq_sqs::declared::Declared;
 use toml::Value;
 
@@ -16,7 +16,7 @@ use super::options::{on_wire, overlay};
 use super::owners::is_another_owner;
 use super::{Kind, Planner};
 use crate::broker::setup::{Group, HOLDING_GROUP, Setup};
-use crate::commands::apply::wanted::{self, Given, GivenOption, ScheduleKey};
+use crate::commands::apply::wanted::{self, Extent, Given, GivenOption, ScheduleKey};
 use crate::commands::toml_keys;
 
 /// A setting that is not in the file and is left unchanged.
@@ -44,6 +44,13 @@ impl Undeclared {
     pub(in crate::commands::apply) fn can_be_pruned(&self) -> bool {
         !matches!(self.kind, Kind::Queue | Kind::Contract | Kind::Group) && !self.guards_messages
     }
+}
+
+/// A key of the queue that is not in the file, with the value that the broker keeps.
+#[derive(Debug)]
+pub(in crate::commands::apply) struct Kept {
+    pub(in crate::commands::apply) key: &'static str,
+    pub(in crate::commands::apply) value: String,
 }
 
 /// The flags that decide which settings the run resets.
@@ -106,6 +113,31 @@ pub(super) fn find(
 }
 
 impl Planner<'_> {
+    /// Lists the settings that make the queue a stream, a job type or a team's own, if the file no
+    /// longer has them. They are not options with a default to return to.
+    pub(super) fn note_kept_settings(&mut self, defaults: Option<&wire::QueueOptions>) {
+        let wanted = self.wanted;
+        // A table with nothing but groups refers to a queue that is declared elsewhere.
+        let Some(found) = self.found.filter(|_| wanted.extent == Extent::Queue) else { return };
+        let default_mode = defaults.map_or("queue", wire::QueueOptions::mode);
+        let mode = Some(found.options.mode()).filter(|mode| *mode != default_mode);
+        let router = found.labels.get(router::LABEL).filter(|_| wanted.contract.is_some());
+
+        let settings = [
+            ("mode", mode.filter(|_| wanted.place_of("mode").is_none())),
+            ("jobs", router.map(String::as_str).filter(|_| wanted.router.is_none())),
+            ("owner", Some(found.info.owner.as_str()).filter(|_| wanted.owner.is_none())),
+        ];
+        for (key, value) in settings {
+            let mut changed = self.plan.changes.iter().flat_map(|change| &change.values);
+            if let Some(value) = value.filter(|value| !value.is_empty())
+                && !changed.any(|difference| difference.key == key)
+            {
+                self.plan.kept.push(Kept { key, value: value.to_owned() });
+            }
+        }
+    }
+
     /// Lists the settings that `--prune` skips on a queue that may in fact belong to this file.
     pub(super) fn warn_of_spared_settings(&mut self, defaults: Option<&wire::QueueOptions>) {
         let wanted = self.wanted;

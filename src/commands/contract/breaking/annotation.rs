@@ -4,8 +4,9 @@ use qwerq_codegen::diagnostic::Diagnostics;
 use qwerq_contracts::compatibility::{describe, is_break};
 
 use super::contracts::Snapshot;
-use super::{Checked, Standing, by_finding, removed_rpcs};
+use super::{Checked, Standing, by_finding};
 use crate::commands::apply::annotation;
+use crate::commands::r#gen::removed_rpcs;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::output::annotation::{Annotator, Spot};

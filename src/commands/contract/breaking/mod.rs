@@ -9,9 +9,10 @@ mod annotation;
 mod approval;
 mod contracts;
 mod removed_rpcs;
+mod required_fields;
 mod revision;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::str::FromStr;
 
@@ -21,7 +22,7 @@ use qwerq_codegen::config::{CONFIG, Config, matches};
 use qwerq_codegen::contract::ContractSource;
 use qwerq_codegen::diagnostic::Diagnostics;
 use qwerq_codegen::lock::LOCK;
-use qwerq_contracts::compatibility::{Verdict, is_break};
+use qwerq_contracts::compatibility::{REQUIRED_FIELD_RULE, Verdict, is_break};
 use qwerq_core::QueueOptions;
 use qwerq_core::options::Compatibility;
 use qwerq_json::Finding;
@@ -33,7 +34,8 @@ use self::contracts::{Snapshot, Source, candidate};
 pub(crate) use self::revision::top as repository_top;
 use super::finding;
 use crate::commands::apply::offline::Declared;
-use crate::commands::r#gen::inference::{Drift, Tables};
+use crate::commands::r#gen::inference::{self, RequiredFields};
+use crate::commands::r#gen::removed_rpcs::describe as describe_removed_rpc;
 use crate::failure::Failure;
 use crate::output::annotation::Where;
 use crate::output::{Output, note_lines};
@@ -189,11 +191,17 @@ pub(super) async fn run(args: &BreakingArgs) -> Result<(), Failure> {
 /// Sums up a check that has passed.
 fn passing_verdict(checked: &[Checked]) -> String {
     let removed = checked.iter().filter(|one| one.removed_rpc.is_some()).count();
+    let findings = checked.iter().flat_map(|one| &one.findings);
+    let required: BTreeSet<_> =
+        findings.filter(|it| it.rule == REQUIRED_FIELD_RULE).map(|it| &it.path).collect();
     if removed > 0 {
         format!(
             "any remaining callers of {} break",
             counted(removed as u64, "removed rpc", "removed rpcs")
         )
+    } else if !required.is_empty() {
+        let fields = counted(required.len() as u64, "required field", "required fields");
+        format!("any older messages lack {fields}")
     } else if checked.iter().any(|one| one.standing == Standing::Approved) {
         "every break is approved".to_owned()
     } else {
@@ -202,10 +210,10 @@ fn passing_verdict(checked: &[Checked]) -> String {
 }
 
 fn compare(args: &BreakingArgs) -> Result<(Snapshot, against::Base, Vec<Checked>), Failure> {
-    // A verdict on stale .proto files would say nothing about the changed model.
-    if args.from.is_none() {
-        Drift::find(&args.config, Tables::WithModels)?.check()?;
-    }
+    let required = match args.from {
+        Some(_) => RequiredFields::new(),
+        None => inference::required_fields(&args.config)?,
+    };
 
     let (project, source) = match &args.from {
         Some(folder) => {
@@ -247,6 +255,11 @@ fn compare(args: &BreakingArgs) -> Result<(Snapshot, against::Base, Vec<Checked>
         }
         if let (Some(removed), None) = (&before, &after) {
             one.removed_rpc = removed_rpcs::finding(&base, removed);
+        }
+        if let (Some(before), Some(after)) = (&before, &after)
+            && one.standing != Standing::Same
+        {
+            one.findings.extend(required_fields::findings(&required, before, after));
         }
         checked.push(one);
     }
@@ -341,7 +354,7 @@ fn print(checked: &[Checked], output: &mut Output) -> Result<(), Failure> {
         ))?;
     }
     for finding in checked.iter().filter_map(|one| one.removed_rpc.as_ref()) {
-        output.lines(&format!("warning: {}", removed_rpcs::describe(finding)))?;
+        output.lines(&format!("warning: {}", describe_removed_rpc(finding)))?;
     }
     for one in checked {
         let Checked { queue, rule, .. } = one;

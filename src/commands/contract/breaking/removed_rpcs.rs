@@ -5,8 +5,7 @@ use qwerq::SchemaFinding;
 use qwerq_codegen::contract::ContractSource;
 
 use super::against::Base;
-
-const RULE: &str = "rpc-removed";
+use crate::commands::r#gen::removed_rpcs;
 
 /// Returns the warning for a contract that only `base` has, if it is one of the project's own rpcs.
 pub(super) fn finding(base: &Base, removed: &ContractSource) -> Option<SchemaFinding> {
@@ -23,20 +22,9 @@ pub(super) fn finding(base: &Base, removed: &ContractSource) -> Option<SchemaFin
         return None;
     };
 
-    Some(SchemaFinding {
-        rule: RULE.to_owned(),
-        path: queue.clone(),
-        what: format!("the rpc was removed or renamed, so {effect} once the old workers stop"),
-        instead: format!(
-            "keep the rpc until `qwer-q contract clients {queue}` shows that nobody uses it; a \
-             renamed service keeps its queues if `name` in qwerq.toml is their old prefix"
-        ),
-        ..SchemaFinding::default()
-    })
-}
-
-/// Formats the warning, which has no declarations to compare.
-pub(super) fn describe(finding: &SchemaFinding) -> String {
-    let SchemaFinding { path, what, rule, instead, .. } = finding;
-    format!("{path}: {what} [{rule}]\n    instead: {instead}")
+    let instead = format!(
+        "keep the rpc until `qwer-q contract clients {queue}` shows that nobody uses it; a \
+         renamed service keeps its queues if `name` in qwerq.toml is their old prefix"
+    );
+    Some(removed_rpcs::finding(queue, effect, &instead))
 }

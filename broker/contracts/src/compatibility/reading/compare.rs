@@ -15,7 +15,7 @@ use crate::validator::tables::{FieldKind, Tables};
 
 /// The maximum number of fields and enum values to visit, which take some tens of milliseconds.
 /// Two cycles of types can produce as many pairs as the product of their lengths.
-const VISITS_MAX: usize = 400_000;
+pub(super) const VISITS_MAX: usize = 400_000;
 
 /// The maximum number of differences to keep for each effect.
 const DIFFERENCES_MAX: usize = 100;

@@ -6,7 +6,9 @@
 //!
 //! `compare.rs` compares the types, and `narrowing.rs` quickly rules out single payloads.
 //! `changes.rs` compares a payload's values, and `convert.rs` re-encodes them for the reader.
+//! `additions.rs` compares three versions, to find reused numbers.
 
+mod additions;
 mod changes;
 mod compare;
 mod convert;
@@ -19,6 +21,7 @@ use std::fmt;
 use super::reads::Part;
 use crate::Contract;
 use crate::registry::Side;
+pub use additions::Additions;
 pub use convert::Conversion;
 use narrowing::PayloadChecks;
 use pair::Pair;
@@ -73,12 +76,8 @@ impl Contract {
     }
 
     /// Like [`Contract::reading`], for either messages or replies and results.
-    pub(crate) fn reading_of(
-        &self,
-        side: Side,
-        writer: &Contract,
-        fields: Option<&[String]>,
-    ) -> Reading {
+    #[must_use]
+    pub fn reading_of(&self, side: Side, writer: &Contract, fields: Option<&[String]>) -> Reading {
         let part = Part::of(fields);
         match Pair::root(writer, self, side, &part) {
             Some(root) if self.fingerprint() != writer.fingerprint() => {

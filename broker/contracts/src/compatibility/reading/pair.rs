@@ -106,6 +106,12 @@ impl<'a> Field<'a> {
         format!("{}.{}", excerpt(message), excerpt(self.name()))
     }
 
+    /// The full name of the field's oneof.
+    pub(super) fn oneof_path(self) -> Option<String> {
+        let message = self.tables.message_name(self.tables.message_of(self.index));
+        Some(format!("{}.{}", excerpt(message), excerpt(self.oneof_name()?)))
+    }
+
     pub(super) fn has_presence(self) -> bool {
         self.tables.declarations.has_presence(self.index)
     }

@@ -9,10 +9,10 @@ use std::collections::BTreeSet;
 
 use qwerq_contracts::Fingerprint;
 use qwerq_contracts::compatibility::{
-    Candidate, Reader, Verdict, describe, is_advisory, is_break, is_stricter_rule,
+    Candidate, Reader, Verdict, describe, is_advisory, is_break, is_stricter_rule, rule_for_readers,
 };
-use qwerq_core::options::{Against, Compatibility, Direction, Level, Rules};
-use qwerq_core::{Queue, QueueOptions};
+use qwerq_core::Queue;
+use qwerq_core::options::{Against, Compatibility, Level, Rules};
 use qwerq_proto::{ErrorCode, Excerpt, printable, wire};
 
 use crate::shard::admin::Planner;
@@ -73,7 +73,10 @@ impl Planner<'_> {
         check: &Check,
     ) -> Progress {
         let now = self.view.clock.now();
-        let rule = rule_for(queue, protected);
+        let rule = match protected {
+            Protected::Readers => rule_for_readers(queue.options.compatibility),
+            Protected::Everybody | Protected::KnownClients => queue.options.compatibility,
+        };
         let versions = base_versions(queue, known, rule);
         if versions.is_empty() {
             return Progress::Done(Checked::default());
@@ -150,19 +153,6 @@ impl Planner<'_> {
             result_type: record.result_type.clone(),
             files: self.view.schema_files(record),
         }
-    }
-}
-
-/// Returns the compatibility rule to check against. Running readers need forward compatibility,
-/// even if the queue's own rule does not require it.
-fn rule_for(queue: &Queue, protected: Protected) -> Compatibility {
-    let rule = queue.options.compatibility;
-    match (protected, rule.level, rule.direction) {
-        (Protected::Readers, Level::None, _) => QueueOptions::default().compatibility,
-        (Protected::Readers, _, Direction::Backward) => {
-            Compatibility { direction: Direction::Full, ..rule }
-        }
-        _ => rule,
     }
 }
 

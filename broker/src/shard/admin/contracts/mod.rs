@@ -3,5 +3,6 @@
 pub(in crate::shard) mod compatibility;
 pub(in crate::shard) mod impact;
 pub(super) mod register;
+mod reused_numbers;
 pub(super) mod value_rules;
 pub(super) mod versions;

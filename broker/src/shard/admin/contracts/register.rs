@@ -73,7 +73,7 @@ impl Committer<'_> {
             self.planner().check_dependents(queue, command, rules)?;
         }
 
-        let checked = match self.planner().check(
+        let mut checked = match self.planner().check(
             queue,
             known,
             fingerprint,
@@ -86,6 +86,11 @@ impl Committer<'_> {
                 return compare_first(wanted, Compare { candidate: None, bases, readers });
             }
         };
+        if known.is_none() {
+            let reused = self.planner().reused_numbers(queue, &command.contract);
+            checked.refused |= !reused.is_empty();
+            checked.findings.splice(0..0, reused);
+        }
         let clients = self.planner().clients_hit(
             queue,
             fingerprint,

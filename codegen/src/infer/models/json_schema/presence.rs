@@ -111,18 +111,25 @@ impl Presence<'_> {
 
     /// Returns the finding for a new field of type `ty` whose absence the model may refuse.
     pub(super) fn refused_absence(&self, ty: &FieldType) -> Option<&'static str> {
+        let is_required = self.is_required && self.default.is_none();
+        if is_required && self.is_nullable && !ty.is_collection() && ty.element.name() != VALUE {
+            return Some(NULL_IS_ABSENT);
+        }
+        self.unfilled(ty).filter(|_| self.has_older_messages && self.earlier.is_none())
+    }
+
+    /// Returns a warning if the model refuses the messages that lack this field of type `ty`.
+    pub(super) fn unfilled(&self, ty: &FieldType) -> Option<&'static str> {
         if !self.is_required || self.default.is_some() {
             return None;
         }
-
-        let is_added = self.has_older_messages && self.earlier.is_none();
         if ty.is_collection() {
-            return (is_added && self.refuses_zero).then_some(UNFILLED_COLLECTION);
+            return self.refuses_zero.then_some(UNFILLED_COLLECTION);
         }
         if self.is_nullable && ty.element.name() != VALUE {
-            return Some(NULL_IS_ABSENT);
+            return None;
         }
         let is_message = plain_scalar(ty.element.name()).is_none();
-        (is_added && (is_message || self.refuses_zero)).then_some(UNFILLED)
+        (is_message || self.refuses_zero).then_some(UNFILLED)
     }
 }

@@ -44,8 +44,8 @@ enum Unset {
 }
 
 impl<'a> Drafter<'a> {
-    /// Maps a field of a struct or variant. Also returns the finding to report if the field is new.
-    /// `earlier` are the fields that its message had before this run.
+    /// Maps a field of a struct or variant. Also returns a warning if messages that lack the field
+    /// cannot be decoded. `earlier` are the fields that its message had before this run.
     pub(super) fn struct_field_type(
         &mut self,
         place: Place<'a, '_>,
@@ -57,7 +57,7 @@ impl<'a> Drafter<'a> {
         let is_added = earlier.is_some() && old.is_none();
         if attributes.has("qwerq", "with") {
             let ty = self.field_type(item, &field.ty, attributes)?;
-            let finding = (is_added && ty.label == Label::Plain).then_some(UNFILLED_MODULE);
+            let finding = (ty.label == Label::Plain).then_some(UNFILLED_MODULE);
             return Ok((ty, finding));
         }
 
@@ -70,13 +70,13 @@ impl<'a> Drafter<'a> {
         };
         if attributes.has("prost", "tag") {
             let ty = self.field_type(item, &field.ty, attributes)?;
-            return Ok((ty, (is_added && needs_presence).then_some(UNFILLED_TAGGED)));
+            return Ok((ty, needs_presence.then_some(UNFILLED_TAGGED)));
         }
 
         // A wrapper changes the field's JSON, so it is added only for the sake of older messages.
         let ty = self.wrapped_type(place, &field.ty, old, is_added && needs_presence)?;
         if ty.label == Label::Plain && self.is_message(&ty.element) {
-            return Ok((ty, is_added.then_some(UNFILLED_MESSAGE)));
+            return Ok((ty, Some(UNFILLED_MESSAGE)));
         }
 
         let is_optional = match old {
@@ -87,7 +87,7 @@ impl<'a> Drafter<'a> {
             return Ok((ty.with_label(Label::Optional), None));
         }
 
-        let is_unfilled = is_added && ty.label == Label::Plain && unset == Unset::Undecodable;
+        let is_unfilled = ty.label == Label::Plain && unset == Unset::Undecodable;
         Ok((ty, is_unfilled.then_some(UNFILLED)))
     }
 

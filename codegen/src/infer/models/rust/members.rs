@@ -11,6 +11,9 @@ use crate::diagnostic::Diagnostic;
 use crate::infer::models::draft::{DraftType, Element, FieldType, Member, split_name};
 use crate::infer::models::outline::DeclaredMember;
 
+const UNFILLED_ONEOF: &str =
+    "older messages lack it, so they are undecodable; put it in an `Option`";
+
 impl<'a> Drafter<'a> {
     /// Drafts the fields of a struct or variant of `item`, for the message at `path`.
     pub(super) fn fields(
@@ -35,8 +38,10 @@ impl<'a> Drafter<'a> {
                 let is_added = earlier.as_ref().is_some_and(|earlier| {
                     variants.iter().all(|variant| !earlier.contains_key(&variant.name))
                 });
-                if is_added && option_content(&field.ty).is_none() {
-                    self.draft.findings.push(unfilled_oneof(path, name));
+                if option_content(&field.ty).is_none() {
+                    self.draft.required.insert(qualified(path, name), UNFILLED_ONEOF);
+                    let warning = Diagnostic::warning(format!("`{path}.{name}`: {UNFILLED_ONEOF}"));
+                    self.draft.findings.extend(is_added.then_some(warning));
                 }
                 members.extend(variants);
                 continue;
@@ -54,7 +59,11 @@ impl<'a> Drafter<'a> {
                 Err(unknown) => (Err(unknown), None),
             };
             let mut member = self.member(item, path, name, ty, &field.attributes);
-            member.findings.extend(finding);
+            if let Some(finding) = finding {
+                self.draft.required.insert(qualified(path, &member.name), finding);
+                let is_added = earlier.as_ref().is_some_and(|it| !it.contains_key(&member.name));
+                member.findings.extend(is_added.then_some(finding));
+            }
             members.push(member);
         }
         // `#[cfg]` can choose between two fields of one name.
@@ -222,11 +231,6 @@ fn tuple_field_name(index: i64, count: usize, declared: &[DeclaredMember]) -> St
             declared.iter().find(|old| old.number == index + 1).map_or(name, |old| old.name.clone())
         }
     }
-}
-
-fn unfilled_oneof(path: &str, name: &str) -> Diagnostic {
-    let reason = "older messages lack it, so they are undecodable; put it in an `Option`";
-    Diagnostic::warning(format!("`{path}.{name}`: {reason}"))
 }
 
 /// Adds a variant's attributes, such as `#[qwerq(string)]`, to those of its field.

@@ -512,9 +512,15 @@ impl Client {
     /// # Errors
     /// Fails with `queue-not-found`; see [`Error`].
     pub async fn schema_clients(&self, queue: &str) -> Result<Vec<SchemaClient>, Error> {
-        let request = wire::QueueName { name: queue.to_owned() };
-        let response = self.ask(op::SchemaClients, &request).await?;
-        Ok(response.clients)
+        Ok(self.known_clients(queue).await?.clients)
+    }
+
+    /// Like [`Client::schema_clients`], but also reports whether the broker had to forget clients.
+    ///
+    /// # Errors
+    /// Fails with `queue-not-found`; see [`Error`].
+    pub async fn known_clients(&self, queue: &str) -> Result<wire::SchemaClients, Error> {
+        self.ask(op::SchemaClients, &wire::QueueName { name: queue.to_owned() }).await
     }
 
     /// Like [`Client::schema_clients`], but also returns the names of the clients' tokens to an

@@ -1,0 +1,203 @@
+//! One thing that a deployment would break, with the clients and messages that it affects.
+
+use std::collections::BTreeMap;
+use std::time::SystemTime;
+
+use qwerq_codegen::diagnostic::Place;
+use qwerq_contracts::Contract;
+use qwerq_contracts::compatibility::{Difference, REQUIRED_FIELD_RULE, ago};
+use qwerq_proto::{printable, wire};
+use serde_json::{Value, json};
+
+use crate::commands::contract::now_ms;
+
+/// The maximum number of clients in the text of one harm. JSON lists them all.
+const CLIENTS_MAX: usize = 10;
+
+/// Why something breaks, and how to avoid it.
+#[derive(Debug, Clone)]
+pub(super) struct Cause {
+    pub(super) rule: String,
+    /// The full name of a field or type, or the queue of an rpc.
+    pub(super) path: String,
+    pub(super) what: String,
+    pub(super) instead: String,
+}
+
+impl Cause {
+    /// A value that its reader would get wrong.
+    pub(super) fn misread(difference: &Difference, instead: &str) -> Cause {
+        let Difference { path, written, read, .. } = difference;
+        let written =
+            if written.is_empty() { "nothing".to_owned() } else { format!("`{written}`") };
+        Cause {
+            rule: "misread".to_owned(),
+            path: path.clone(),
+            what: format!("{written} would be read as `{read}`"),
+            instead: instead.to_owned(),
+        }
+    }
+
+    /// A new field that the model requires. `reason` has the form `PROBLEM; REMEDY`.
+    pub(super) fn required(path: &str, reason: &str) -> Cause {
+        let (problem, remedy) = reason.split_once("; ").unwrap_or((reason, ""));
+        Cause {
+            rule: REQUIRED_FIELD_RULE.to_owned(),
+            path: path.to_owned(),
+            what: format!("the model requires this new field, but {problem}"),
+            instead: remedy.to_owned(),
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(in crate::commands::apply) struct Harm {
+    pub(in crate::commands::apply) queue: String,
+    pub(in crate::commands::apply) rule: String,
+    pub(super) path: String,
+    what: String,
+    instead: String,
+    /// The queue's place in qwerq.toml.
+    pub(in crate::commands::apply) place: Place,
+    /// The place in a .proto file as `FILE:LINE:COLUMN`, or an empty string.
+    pub(in crate::commands::apply) source: String,
+    pub(super) clients: Vec<wire::SchemaClient>,
+    pub(super) messages: Vec<wire::SchemaCount>,
+    pub(super) schedules: Vec<String>,
+}
+
+/// The harms of one queue's new contract.
+pub(super) struct Harms<'a> {
+    queue: &'a str,
+    place: &'a Place,
+    candidate: &'a Contract,
+    /// By path and rule.
+    found: BTreeMap<(String, String), Harm>,
+}
+
+impl<'a> Harms<'a> {
+    pub(super) fn new(queue: &'a str, place: &'a Place, candidate: &'a Contract) -> Harms<'a> {
+        Harms { queue, place, candidate, found: BTreeMap::new() }
+    }
+
+    /// Returns the harm with this cause, to which the caller adds what it affects.
+    pub(super) fn with(&mut self, cause: &Cause) -> &mut Harm {
+        self.found.entry((cause.path.clone(), cause.rule.clone())).or_insert_with(|| {
+            // A removed field has no place, but its message has.
+            let parent = cause.path.rsplit_once('.').map_or("", |(parent, _)| parent);
+            let mut source = self.candidate.place_of(&cause.path);
+            if source.is_empty() {
+                source = self.candidate.place_of(parent);
+            }
+            Harm { source, ..Harm::new(self.queue, self.place, cause.clone()) }
+        })
+    }
+
+    pub(super) fn into_list(self) -> Vec<Harm> {
+        self.found.into_values().collect()
+    }
+}
+
+impl Harm {
+    pub(super) fn new(queue: &str, place: &Place, cause: Cause) -> Harm {
+        let Cause { rule, path, what, instead } = cause;
+        Harm {
+            queue: queue.to_owned(),
+            rule,
+            path,
+            what,
+            instead,
+            place: place.clone(),
+            source: String::new(),
+            clients: Vec::new(),
+            messages: Vec::new(),
+            schedules: Vec::new(),
+        }
+    }
+
+    /// Adds a client, unless it was the last one added.
+    pub(super) fn add_client(&mut self, client: &wire::SchemaClient) {
+        if self.clients.last() != Some(client) {
+            self.clients.push(client.clone());
+        }
+    }
+
+    /// Formats it on several lines. Control characters in names are escaped.
+    pub(in crate::commands::apply) fn describe(&self) -> String {
+        let mut lines = vec![format!("{}: {} [{}]", self.path, self.what, self.rule)];
+
+        let now = now_ms(SystemTime::now());
+        let mut clients: Vec<_> = self.clients.iter().collect();
+        clients.sort_by_key(|it| (!it.connected, std::cmp::Reverse(it.last_seen_ms)));
+        lines.extend(clients.iter().take(CLIENTS_MAX).map(|it| self.describe_client(it, now)));
+        if clients.len() > CLIENTS_MAX {
+            lines.push(format!("and {} more clients", clients.len() - CLIENTS_MAX));
+        }
+
+        lines.extend(self.messages.iter().map(|count| self.describe_messages(count)));
+        lines.extend(self.schedules.iter().map(|it| format!("schedule: {it} of {}", self.queue)));
+        lines.push(format!("instead: {}", self.instead));
+        lines.iter().map(|line| printable::line(line)).collect::<Vec<_>>().join("\n    ")
+    }
+
+    fn describe_client(&self, client: &wire::SchemaClient, now: u64) -> String {
+        let verb = match client.role.as_str() {
+            "publish" => "publishes to",
+            "consume" => "consumes",
+            "call" => "calls",
+            _ => "serves",
+        };
+        let contract = match client.version {
+            0 => "no known contract version".to_owned(),
+            version => format!("contract version {version}"),
+        };
+        let seen = if client.connected {
+            "connected".to_owned()
+        } else {
+            format!("last seen {} ago", ago(now.saturating_sub(client.last_seen_ms)))
+        };
+        let name = format!("`{}` {}", client.client, client.client_version);
+        format!("client: {} {verb} {} ({contract}, {seen})", name.trim_end(), self.queue)
+    }
+
+    fn describe_messages(&self, count: &wire::SchemaCount) -> String {
+        let states = [(count.waiting, "waiting"), (count.delayed, "delayed"), (count.dead, "dead")];
+        let used = states.iter().filter(|(number, _)| *number > 0);
+        let mut parts: Vec<_> = used.map(|(number, state)| format!("{number} {state}")).collect();
+        if parts.is_empty() {
+            parts.push("an unknown number".to_owned());
+        }
+        let version = match count.version {
+            0 => String::new(),
+            version => format!(" (contract version {version})"),
+        };
+        format!("messages: {} in {}{version}", parts.join(", "), self.queue)
+    }
+
+    pub(in crate::commands::apply) fn json(&self) -> Value {
+        let client = |client: &wire::SchemaClient| {
+            qwerq_json::SchemaClient::from(wire::ClientUse {
+                queue: self.queue.clone(),
+                client: Some(client.clone()),
+                ..wire::ClientUse::default()
+            })
+        };
+        let messages = |it: &wire::SchemaCount| {
+            let wire::SchemaCount { version, waiting, delayed, dead } = it;
+            json!({"version": version, "waiting": waiting, "delayed": delayed, "dead": dead})
+        };
+        json!({
+            "action": "break",
+            "queue": self.queue,
+            "rule": self.rule,
+            "path": self.path,
+            "message": self.what,
+            "help": self.instead,
+            "file": self.place.file,
+            "line": self.place.line_column.map(|at| at.0),
+            "clients": self.clients.iter().map(client).collect::<Vec<_>>(),
+            "messages": self.messages.iter().map(messages).collect::<Vec<_>>(),
+            "schedules": self.schedules,
+        })
+    }
+}
