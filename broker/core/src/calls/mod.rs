@@ -334,7 +334,7 @@ impl Calls {
             }
         }
         if line.free.is_empty() && !line.has_room(bytes) {
-            return Err(self.refusal_of_full(line, call.origin, timing));
+            return Err(self.refusal_of_full(&queue, call.origin, timing));
         }
 
         let counter = self.next_call;

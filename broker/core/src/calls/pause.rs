@@ -10,7 +10,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Call, CallId, Calls, End, ResponderNumber, Stage, Timing};
+use super::{CallId, Calls, End, ResponderNumber, Stage, Timing};
 use crate::ids::{Millis, SessionId};
 
 /// The longest timeout of a short call: one that might expire while a pause waits for a slow call.
@@ -119,12 +119,22 @@ impl Calls {
         let Some(mut pause) = self.pause.take() else { return false };
         pause.awaited.retain(|counter| self.calls.contains_key(counter));
         pause.busy_until = now;
+        let grace_ms = pause.limits.grace_ms;
         let mut is_waiting = false;
+        // The oldest calls come first, so a method is listed before its recent calls are examined.
+        let mut overdue_methods = BTreeSet::new();
         for counter in &pause.awaited {
             let call = &self.calls[counter];
-            if let Some(end) = self.expected_end(now, call, pause.limits.grace_ms) {
-                pause.busy_until = pause.busy_until.max(end);
+            let Stage::Handed { at, .. } = call.stage else { continue };
+            if at + grace_ms < now {
+                overdue_methods.insert(&call.queue);
+            } else if self.running_parent(call.origin).is_none() {
+                // A nested call counts as a part of its running parent.
                 is_waiting |= pause.step.waits_for(call.timing);
+                let has_overdue_call = overdue_methods.contains(&call.queue);
+                let needs_ms = self.expected_ms(&call.queue, now - at, has_overdue_call);
+                let end = at + needs_ms.map_or(grace_ms, |needs_ms| needs_ms.min(grace_ms));
+                pause.busy_until = pause.busy_until.max(end.min(call.timing.deadline));
             }
         }
         self.pause = Some(pause);
@@ -142,20 +152,14 @@ impl Calls {
         is_waiting
     }
 
-    /// Returns when a running call will have replied or used up its grace. Returns `None` if a pause
-    /// need not wait for it. A nested call counts as a part of its running parent.
-    fn expected_end(&self, now: Millis, call: &Call, grace_ms: u64) -> Option<Millis> {
-        let Stage::Handed { at, .. } = call.stage else { return None };
-        if at + grace_ms < now || self.running_parent(call.origin).is_some() {
-            return None;
-        }
-
-        let needs_ms = match self.measured_ms(&call.queue) {
-            Some(measured_ms) if now < at + measured_ms => measured_ms.min(grace_ms),
-            // Nothing is known about the method, or this call is already slower than its others.
-            _ => grace_ms,
-        };
-        Some(call.timing.deadline.min(at + needs_ms))
+    /// Returns how long a call to `queue` takes that has run for `elapsed_ms`, or `None` if it will
+    /// probably use up its grace.
+    ///
+    /// A call that is slower than its method's pace is usually about to end. Admitting others because
+    /// of it would start more such calls, and prolong the pause. That changes if an older call of the
+    /// method has outlasted its grace.
+    fn expected_ms(&self, queue: &str, elapsed_ms: u64, has_overdue_call: bool) -> Option<u64> {
+        self.measured_ms(queue).filter(|measured_ms| elapsed_ms < *measured_ms || !has_overdue_call)
     }
 
     /// Whether there is a pause, and a call to `queue` that starts now would not prolong it.

@@ -198,8 +198,8 @@ fn start(calls: &mut Calls, now: u64, queue: &str) -> Option<CallId> {
 #[test]
 fn each_method_is_served_for_as_long_as_its_calls_end_before_a_running_one() {
     for step in [Pause::ExceptShort, Pause::Lenient, Pause::Strict] {
-        // The call lasts for its grace if the method is slow, unknown, or has just become slow.
-        for slow_ms in [Some(5_000), None, Some(5)] {
+        // The call lasts for its grace if the method is slow or unknown.
+        for slow_ms in [Some(5_000), None] {
             for (fast_ms, paused_after_ms) in [(5, 1_184), (400, 690)] {
                 let mut calls = with_methods(&[("slow", slow_ms), ("fast", Some(fast_ms))]);
                 start(&mut calls, PAUSED_AT, "slow").expect("there is no pause");
@@ -250,4 +250,18 @@ fn an_admitted_call_that_has_waited_too_long_for_a_slot_is_turned_away() {
 
     calls.continue_pause(now + 40);
     assert!(matches!(calls.next_event(), Some(Event::Ended { end: End::TurnedAway, .. })));
+}
+
+#[test]
+fn a_rare_slow_call_admits_others_only_if_an_earlier_one_has_outlasted_its_grace() {
+    for has_overdue_call in [false, true] {
+        let mut calls = with_methods(&[("mixed", Some(5)), ("fast", Some(5))]);
+        if has_overdue_call {
+            start(&mut calls, PAUSED_AT - 2_000, "mixed").expect("there is no pause");
+        }
+        start(&mut calls, PAUSED_AT - 100, "mixed").expect("there is no pause");
+        pause(&mut calls, PAUSED_AT, Pause::Strict);
+        assert!(calls.continue_pause(PAUSED_AT));
+        assert_eq!(start(&mut calls, PAUSED_AT, "fast").is_some(), has_overdue_call);
+    }
 }
