@@ -673,7 +673,8 @@ fn a_redrive_with_slow_rules_completes_in_steps() {
     let first: wire::Redriven = raw.ask(Opcode::Redrive, &redrive, Opcode::Redriven);
     assert_eq!(first.next_seq, Some(first.redriven), "{first:?}");
     expect_exit(&broker.run(&["dlq", "redrive", "slow"]), 0);
-    assert_eq!(raw.info("slow").depth, 200);
+    // The first connection sends no heartbeats, so a slow redrive may have outlasted it.
+    assert_eq!(Raw::hello(broker.address).info("slow").depth, 200);
 }
 
 #[test]
