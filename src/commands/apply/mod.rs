@@ -234,7 +234,7 @@ async fn apply(
 /// Returns the summary line for a run without changes.
 fn unchanged(file: &str, plans: &[Plan], others: &[String]) -> String {
     let mut undeclared = plans.iter().flat_map(|plan| &plan.undeclared).peekable();
-    let has_kept = plans.iter().any(|plan| !plan.kept.is_empty());
+    let has_kept = plans.iter().any(|plan| !plan.kept.is_empty() || plan.has_unnamed_mode);
     if undeclared.peek().is_none() && others.is_empty() && !has_kept {
         return format!("the broker matches {file}; nothing to change");
     }

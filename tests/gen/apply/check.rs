@@ -196,6 +196,41 @@ pub(super) fn check_reused_number(broker: &Broker, keys: &str, refusing: &[&str]
 }
 
 #[test]
+fn retiring_a_version_frees_its_numbers_from_a_consumer_that_has_stopped() {
+    let broker = Broker::start(&[]);
+    let tips = orders("", "int64 tip_cents = 2;");
+    apply(&broker, &orders("", ""), &[]);
+    apply(&broker, &tips, &[]);
+    let billing = consumer(&broker, "billing", &tips);
+    apply(&broker, &orders("", ""), &[]);
+    disconnect(&broker, billing, "orders");
+
+    let discounts = orders("", "int64 discount_cents = 2;");
+    contains_all(&exits_with(1, &broker, &discounts, &CHECK), &["[number-reused]"]);
+    run_ok(&broker, &words("contract retire orders --version 2"));
+    exits_with(0, &broker, &discounts, &CHECK);
+}
+
+#[test]
+fn a_rolled_back_timestamp_cannot_return_as_a_duration() {
+    let with_due = |kind: &str| {
+        let project = orders("", &format!("google.protobuf.{kind} due = 2;"));
+        let import = format!("import 'google/protobuf/{}.proto'; package", kind.to_lowercase());
+        project.edit("order.proto", "package", &import);
+        project
+    };
+    let broker = Broker::start(&[]);
+    let timestamp = with_due("Timestamp");
+    apply(&broker, &orders("", ""), &[]);
+    apply(&broker, &timestamp, &[]);
+    let _kiosk = publisher(&broker, &timestamp);
+    apply(&broker, &orders("", ""), &[]);
+
+    let said = exits_with(1, &broker, &with_due("Duration"), &CHECK);
+    contains_all(&said, &["[number-reused]", "`kiosk`"]);
+}
+
+#[test]
 fn the_check_fails_if_the_broker_would_refuse_a_number_because_of_messages() {
     let broker = Broker::start(&[]);
     for fields in ["", "int64 tip_cents = 2;", ""] {
@@ -342,6 +377,22 @@ fn a_renamed_or_deleted_service_fails_the_check_but_another_teams_does_not() {
 }
 
 #[test]
+fn an_unchanged_file_passes_beside_a_replica_in_its_prefix() {
+    let broker = Broker::start(&[]);
+    let project = wallet("service", "Charge");
+    apply(&broker, &project, &[]);
+    let register =
+        "contract register wallet.charge_berlin -p wallet.proto -m bank.M --reply bank.M";
+    exits_with(0, &broker, &project, &words(register));
+    let mut shop = connect(&broker, "shop");
+    let call = wire::Call { queue: "wallet.charge_berlin".to_owned(), ..wire::Call::default() };
+    shop.send(Opcode::Call, Some(1), &call);
+    shop.expect_error("no-responders");
+
+    exits_with(0, &broker, &project, &CHECK);
+}
+
+#[test]
 fn verify_fails_for_a_removed_call_and_warns_about_a_removed_job_type() {
     let verify = words("gen verify --allow-compatible");
     for (key, code) in [("service", 5), ("jobs", 0)] {
@@ -423,4 +474,9 @@ fn a_setting_without_a_default_is_listed_after_it_was_deleted_from_the_file() {
         assert!(!said.contains("matches"), "{said}");
     }
     assert_eq!(apply(&broker, &plain, &["--json"]), "");
+
+    // Without its only option, the table could also refer to another team's stream.
+    apply(&broker, &Project::new("[[queue]]\nname = 'events'\nmode = 'stream'\n"), &[]);
+    let said = apply(&broker, &Project::new("[[queue]]\nname = 'events'\n"), &[]);
+    contains_all(&said, &["nothing to change, but the broker has more"]);
 }

@@ -49,11 +49,13 @@ impl OtherVersion<'_> {
         active: &Contract,
         clients: &[wire::SchemaClient],
     ) -> Vec<ReusedNumber> {
-        let is_refused = |client: &wire::SchemaClient| {
-            self.is_retired && matches!(client.role.as_str(), "publish" | "call")
+        // Retiring a version states that its clients were replaced, and refuses its writers.
+        let is_gone = |client: &wire::SchemaClient| {
+            self.is_retired
+                && (!client.connected || matches!(client.role.as_str(), "publish" | "call"))
         };
         let mut users: Vec<_> =
-            clients.iter().filter(|it| it.version == self.version && !is_refused(it)).collect();
+            clients.iter().filter(|it| it.version == self.version && !is_gone(it)).collect();
         users.sort_by_key(|client| !client.connected);
         if users.is_empty() {
             return Vec::new();

@@ -26,9 +26,6 @@ impl Check<'_> {
             return Ok(Vec::new());
         }
 
-        let is_call = |info: &wire::QueueInfo| {
-            info.contract.as_ref().is_some_and(|contract| !contract.reply_type.is_empty())
-        };
         let wants = |queue: &str| removed.iter().any(|(it, _)| it.name == queue && is_call(it));
         let active = self.client.list_schemas().await?;
         let removed_earlier = removed_rpcs::find(self.client, &active, wants, &[]).await?;
@@ -80,22 +77,25 @@ impl Check<'_> {
         let kept: BTreeSet<String> = sets.into_iter().flat_map(|set| services(set)).collect();
         let deleted = self.deleted_services(found, plans, &kept).await?;
 
+        let adds_rpc =
+            self.queues.iter().any(|queue| queue.is_rpc && !found.queues.contains_key(&queue.name));
+
         let mut removed = Vec::new();
         for (info, former_service) in rpcs {
-            let is_sibling = |it: &wanted::Queue| it.is_rpc && scope(&it.name) == scope(&info.name);
-            if let Some(place) = former_service.filter(|_| self.queues.iter().any(is_sibling)) {
-                removed.push((info, place));
-                continue;
-            }
             let is_suspect = former_service.is_some() || !deleted.is_empty();
             let Some(version) = info.contract.as_ref().filter(|_| is_suspect) else { continue };
-
-            // A renamed service stays in its package. Another team's may only share a request type.
             let set = removed_rpcs::descriptors(self.client, version, &[]).await?;
             let names = services_of(&removed_rpcs::registered(version, &set));
-            let is_renamed = names.iter().any(|old| kept.iter().any(|it| scope(it) == scope(old)));
+
+            // Another repository's service, or a replica's queue, may only share the prefix.
+            let is_sibling = |it: &wanted::Queue| it.is_rpc && scope(&it.name) == scope(&info.name);
+            let is_ours = self.queues.iter().any(is_sibling)
+                && (!names.is_disjoint(&kept) || names.is_empty() && !is_call(info));
+            // A renamed service stays in its package. Another team's may only share a request type.
+            let is_renamed =
+                adds_rpc && names.iter().any(|old| kept.iter().any(|it| scope(it) == scope(old)));
             let deleted_from = names.iter().find_map(|name| deleted.get(name).copied());
-            let place = former_service.filter(|_| is_renamed).or(deleted_from);
+            let place = former_service.filter(|_| is_ours || is_renamed).or(deleted_from);
             removed.extend(place.map(|place| (info, place)));
         }
         Ok(removed)
@@ -119,6 +119,10 @@ impl Check<'_> {
         }
         Ok(deleted)
     }
+}
+
+fn is_call(info: &wire::QueueInfo) -> bool {
+    info.contract.as_ref().is_some_and(|contract| !contract.reply_type.is_empty())
 }
 
 /// Returns the prefix of a queue, or the package of a service.

@@ -151,6 +151,8 @@ pub(super) struct Plan {
     pub(super) undeclared: Vec<Undeclared>,
     /// Further such settings, which only the text output lists.
     pub(super) kept: Vec<Kept>,
+    /// Whether the file names at most the groups of a queue that does not have the default mode.
+    pub(super) has_unnamed_mode: bool,
     /// Whether `--prune` skips some of them, because the queue may be another team's.
     pub(super) skips_pruning: bool,
     /// The work that is left in the queue, if its rpc was removed from a router.

@@ -117,10 +117,15 @@ impl Planner<'_> {
     /// longer has them. They are not options with a default to return to.
     pub(super) fn note_kept_settings(&mut self, defaults: Option<&wire::QueueOptions>) {
         let wanted = self.wanted;
-        // A table with nothing but groups refers to a queue that is declared elsewhere.
-        let Some(found) = self.found.filter(|_| wanted.extent == Extent::Queue) else { return };
+        let Some(found) = self.found.filter(|_| wanted.extent != Extent::Foreign) else { return };
         let default_mode = defaults.map_or("queue", wire::QueueOptions::mode);
         let mode = Some(found.options.mode()).filter(|mode| *mode != default_mode);
+        // A table with nothing but groups may refer to a queue that is declared elsewhere.
+        if wanted.extent == Extent::Groups {
+            self.plan.has_unnamed_mode = mode.is_some();
+            return;
+        }
+
         let router = found.labels.get(router::LABEL).filter(|_| wanted.contract.is_some());
 
         let settings = [

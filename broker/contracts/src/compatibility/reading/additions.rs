@@ -11,7 +11,7 @@ use qwerq_proto::excerpt;
 
 use super::compare::VISITS_MAX;
 use super::narrowing::Integer;
-use super::pair::{Field, Pair, fields, numbered};
+use super::pair::{Field, Pair, confuses_time_and_duration, fields, numbered};
 use super::{Difference, Effect};
 use crate::Contract;
 use crate::compatibility::reads::Part;
@@ -166,6 +166,10 @@ impl<'a> Walk<'a> {
 /// Whether each of two fields can decode the values of the other, at least the small ones.
 fn has_same_encoding(one: Field<'_>, other: Field<'_>) -> bool {
     let [first, second] = [one, other].map(|field| field.info.kind);
+    if [first, second] == [FieldKind::Message; 2] && confuses_time_and_duration(one, other) {
+        return false;
+    }
+
     let is_text = |kind| matches!(kind, FieldKind::String | FieldKind::Bytes);
     let integers = Integer::from_kind(first).zip(Integer::from_kind(second));
     let is_same_kind = first == second
