@@ -31,7 +31,8 @@ fn orders(keys: &str, fields: &str) -> Project {
 /// Returns the fingerprint that a client generated from the project declares.
 fn fingerprint(project: &Project, queue: &str) -> bytes::Bytes {
     project.run_in("", 0, &["gen"]);
-    Lock::of_earlier_run(&project.path("")).contract(queue).unwrap().fingerprint.to_vec().into()
+    let lock = Lock::of_earlier_run(&project.path(""));
+    lock.contract(queue).expect("the project declares the queue").fingerprint.to_vec().into()
 }
 
 fn connect(broker: &Broker, name: &str) -> Raw {
