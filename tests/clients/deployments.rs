@@ -140,14 +140,19 @@ impl Service {
         let mut command = Command::new(python);
         command.args(["-B", "deployed.py"]).args(arguments.split_whitespace());
         command.current_dir(project.path("")).env("QWERQ_BROKER", broker.broker());
-        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-        let output = TimeoutReader::new("the service answers", child.stdout.take().unwrap());
+        let mut child =
+            command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("Python starts");
+        let output = TimeoutReader::new(
+            "the service answers",
+            child.stdout.take().expect("stdout is piped"),
+        );
         Service { child, lines: BufReader::new(output).lines() }
     }
 
     fn run(&mut self, command: &str) -> String {
-        writeln!(self.child.stdin.as_ref().unwrap(), "{command}").unwrap();
-        self.lines.next().expect("the service is running").unwrap()
+        let mut stdin = self.child.stdin.as_ref().expect("stdin is piped");
+        writeln!(stdin, "{command}").expect("the service reads commands");
+        self.lines.next().expect("the service is running").expect("it prints text")
     }
 }
 
@@ -171,7 +176,7 @@ fn deploy(python: &Path, user: User, history: &str) -> (Option<String>, Option<S
     let subset = if let Consumer(subset) = user { subset } else { "" };
 
     let versions: Vec<&str> = history.split('>').map(str::trim).collect();
-    let (change, deployed) = versions.split_last().unwrap();
+    let (change, deployed) = versions.split_last().expect("a row has versions");
     let used = deployed.iter().position(|version| version.starts_with('*')).unwrap_or(0);
     let projects: Vec<Project> = (deployed.iter())
         .map(|version| repository(python, version.trim_start_matches('*'), subset, None))
@@ -206,7 +211,7 @@ fn deploy(python: &Path, user: User, history: &str) -> (Option<String>, Option<S
     assert!(code == Some(0) || said.contains("not safe to deploy"), "{history}: {said}");
 
     // What the old service received before the change, it must still receive.
-    let received = start(projects.last().unwrap(), "probe").run("fields");
+    let received = start(projects.last().expect("a row has versions"), "probe").run("fields");
     let sent = old.run("fields");
     apply(&changed);
     drop(responder);
