@@ -160,12 +160,9 @@ pub(crate) fn summary(contracts: &[QueueContract]) -> String {
 }
 
 impl QueueContract {
-    /// Returns the comment of the queue's rpc, a notice if the rpc was removed, or an empty string.
-    /// It may have several lines, and must be escaped for the target language.
+    /// Returns the comment of the queue's rpc, or an empty string. It may have several lines, and
+    /// must be escaped for the target language.
     pub(crate) fn rpc_comment(&self) -> &str {
-        if self.is_removed {
-            return "This rpc was removed from its service, so only old workers still serve it.";
-        }
         self.rpc.as_ref().map_or("", |rpc| &rpc.comment)
     }
 

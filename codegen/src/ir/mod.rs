@@ -88,8 +88,6 @@ pub(crate) struct QueueContract {
     pub(crate) descriptors: Vec<u8>,
     /// The service RPC that this queue implements, if any.
     pub(crate) rpc: Option<Rpc>,
-    /// Whether the queue's rpc or job type was removed from its service.
-    pub(crate) is_removed: bool,
 }
 
 impl Model {
@@ -134,7 +132,6 @@ impl Model {
                 checks_rules: false,
                 descriptors: descriptors.remove(source.queue.as_str()).unwrap_or_default(),
                 rpc: methods.find(source),
-                is_removed: settings.removed_rpcs.contains(&source.queue),
             })
             .collect();
         let has_client = !request.contracts.is_empty() || request.types.is_none();

@@ -22,8 +22,6 @@ pub struct Settings {
     /// The job types, for which routers are generated. See
     /// [`Config::routers`](crate::config::Config::routers).
     pub routers: Routers,
-    /// The queues whose rpc was removed from its service, which their comments then say.
-    pub removed_rpcs: BTreeSet<String>,
     /// Whether the generated code checks value rules.
     pub validates: bool,
     /// Whether unknown keys, missing fields and undeclared groups are compile errors, as far as the

@@ -52,8 +52,6 @@ pub struct Lock {
     pub groups: DeclaredGroups,
     /// The job types of routers.
     pub routers: Routers,
-    /// The downloaded queues whose rpc was removed from its service.
-    pub removed_rpcs: BTreeSet<String>,
     /// The Go packages that are imported instead of generated, as (output, import path).
     pub go_imports: BTreeSet<(String, String)>,
     /// The Go outputs that have aliases for their imported packages.
@@ -309,7 +307,6 @@ impl Lock {
             file_paths: path_lines(text),
             groups: DeclaredGroups::read(text),
             routers: text.lines().filter_map(job).collect(),
-            removed_rpcs: text.lines().filter_map(removed_rpc).collect(),
             go_imports: text
                 .lines()
                 .filter_map(|line| parse_output_comment("# import ", line))
@@ -430,13 +427,6 @@ impl Lock {
         for (queue, service) in &self.routers {
             writeln!(text, "# job {queue} of service {service}")
                 .expect("writing to a String cannot fail");
-        }
-
-        if !self.removed_rpcs.is_empty() {
-            text.push_str("\n# Rpcs that were removed from their services:\n");
-        }
-        for queue in &self.removed_rpcs {
-            writeln!(text, "# removed {queue}").expect("writing to a String cannot fail");
         }
 
         if !self.go_imports.is_empty() {
@@ -569,11 +559,6 @@ fn quoted(text: &str) -> String {
 fn job(line: &str) -> Option<(String, String)> {
     let (queue, service) = line.trim().strip_prefix("# job ")?.split_once(" of service ")?;
     Some((queue.to_owned(), service.to_owned()))
-}
-
-/// Parses the comment that names the queue of a removed rpc.
-fn removed_rpc(line: &str) -> Option<String> {
-    Some(line.trim().strip_prefix("# removed ")?.to_owned())
 }
 
 /// Parses the comment that names a Go output with aliases.

@@ -20,7 +20,7 @@ use qwerq_contracts::{Answer, SchemaError, StoredFiles};
 use qwerq_proto::wire::{QueueListResponse, SchemaRegister};
 
 use super::repository::registration;
-use super::{failure, removed_rpcs, routers, warn};
+use super::{failure, routers, warn};
 use crate::broker::BrokerArgs;
 use crate::failure::Failure;
 use crate::output;
@@ -36,8 +36,6 @@ pub(super) struct Input {
     pub(super) sources: BTreeMap<String, Texts>,
     pub(super) groups: DeclaredGroups,
     pub(super) routers: Routers,
-    /// The downloaded queues whose rpc was removed from its service.
-    pub(super) removed_rpcs: BTreeSet<String>,
     /// The lock as it was before the run; empty where there is none.
     pub(super) before: Lock,
     /// When the broker registered each contract. Empty if no broker was asked.
@@ -54,7 +52,6 @@ impl Input {
             sources: BTreeMap::new(),
             groups: DeclaredGroups::default(),
             routers: Routers::new(),
-            removed_rpcs: BTreeSet::new(),
             before: Lock::default(),
             registered_at_ms: BTreeMap::new(),
             lost: Vec::new(),
@@ -104,8 +101,8 @@ pub(super) async fn of_broker(
     known: &Groups,
 ) -> Result<Input, Failure> {
     let client = broker.connect().await?;
-    let active = client.list_schemas().await?;
-    let versions: Vec<_> = active.iter().filter(|it| wants(&it.queue)).cloned().collect();
+    let mut versions = client.list_schemas().await?;
+    versions.retain(|version| wants(&version.queue));
     let QueueListResponse { queues, labels, .. } = client.list_queues_with_setup().await?;
     let routers = routers::of_broker(&versions, &labels);
     let registered_at_ms =
@@ -128,7 +125,6 @@ pub(super) async fn of_broker(
         });
     }
 
-    let removed_rpcs = removed_rpcs::find(&client, &active, &wants, &contracts).await?;
     client.close().await?;
     let mut of_broker = Groups::new();
     for (queue, groups) in known {
@@ -156,7 +152,6 @@ pub(super) async fn of_broker(
     Ok(Input {
         groups: DeclaredGroups { of_broker, ..DeclaredGroups::default() },
         routers,
-        removed_rpcs,
         registered_at_ms,
         ..Input::new(contracts)
     })
@@ -249,7 +244,6 @@ pub(super) fn of_lock(lock: &Lock) -> Result<Input, Failure> {
     Ok(Input {
         groups: lock.groups.clone(),
         routers: lock.routers.clone(),
-        removed_rpcs: lock.removed_rpcs.clone(),
         ..Input::new(lock.contracts().to_vec())
     })
 }

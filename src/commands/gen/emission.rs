@@ -63,7 +63,6 @@ impl Choices {
         settings.groups.clone_from(groups);
         settings.without_records = plan.without_records(&contracts.routers);
         settings.routers.clone_from(&contracts.routers);
-        settings.removed_rpcs.clone_from(&contracts.removed_rpcs);
         Ok(Choices { imports, stable, settings })
     }
 }
@@ -85,7 +84,6 @@ impl Emission {
         let mut lock = Lock::new(contracts.contracts.clone());
         lock.groups = contracts.groups.clone();
         lock.routers.clone_from(&contracts.routers);
-        lock.removed_rpcs.clone_from(&contracts.removed_rpcs);
         for target in &plan.targets {
             let groups: Groups = contracts
                 .groups

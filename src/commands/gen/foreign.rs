@@ -56,7 +56,6 @@ impl Foreign {
         input.contracts.extend(fetched.contracts);
         input.registered_at_ms = fetched.registered_at_ms;
         input.routers.extend(fetched.routers);
-        input.removed_rpcs.extend(fetched.removed_rpcs);
         // Only the groups of locked contracts can be restored offline.
         let mut groups = fetched.groups.of_broker;
         groups.retain(|queue, _| input.has_contract(queue));
@@ -85,7 +84,6 @@ impl Foreign {
                 input.groups.of_broker.extend(groups.map(|groups| (queue.clone(), groups)));
                 let service = lock.routers.get(queue).cloned();
                 input.routers.extend(service.map(|service| (queue.clone(), service)));
-                input.removed_rpcs.extend(lock.removed_rpcs.get(queue).cloned());
                 kept.push(queue.as_str());
             }
         }

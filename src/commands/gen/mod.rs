@@ -92,7 +92,7 @@ enum GenCommand {
     #[command(
         after_help = "Exit codes: 0 the same, 1 failed, 2 usage error, 3 cannot reach the broker, \
             4 they differ and are compatible, 5 they differ and break the code generated from the \
-            lock, or a selected rpc was removed.\n\nExamples:\n  qwer-q gen verify\n  qwer-q gen verify --allow-compatible   \
+            lock.\n\nExamples:\n  qwer-q gen verify\n  qwer-q gen verify --allow-compatible   \
             # for CI: fail only on a break\n  qwer-q gen verify --config web/qwerq.toml \
             --broker queue.example"
     )]

@@ -259,7 +259,6 @@ impl Plan {
         let mut input = self.input_from_lock(&earlier.lock)?;
         input.contracts.retain(|contract| wants(&contract.queue));
         input.routers.retain(|queue, _| wants(queue));
-        input.removed_rpcs.retain(|queue| wants(queue));
         input.groups.of_broker.retain(|queue, _| wants(queue));
         input.lost = earlier.lost.iter().filter(|queue| wants(queue)).cloned().collect();
         Ok(input)

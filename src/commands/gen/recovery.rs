@@ -185,5 +185,4 @@ fn copy_contract(from: &Lock, to: &mut Lock, queue: &str) {
     to.insert(contract.clone());
     to.groups.of_broker.extend(groups.map(|groups| (queue.to_owned(), groups)));
     to.routers.extend(service.map(|service| (queue.to_owned(), service)));
-    to.removed_rpcs.extend(from.removed_rpcs.get(queue).cloned());
 }

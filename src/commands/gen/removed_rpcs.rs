@@ -4,7 +4,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use qwerq::{Client, ErrorCode, SchemaFinding, SchemaVersion};
-use qwerq_codegen::contract::ContractSource;
 use qwerq_codegen::removed_rpcs::{self, Registered};
 use qwerq_proto::router;
 
@@ -30,13 +29,14 @@ pub(crate) fn describe(finding: &SchemaFinding) -> String {
     format!("{path}: {what} [{rule}]\n    instead: {instead}")
 }
 
-/// Returns the wanted queues whose rpc is gone. `active` are all contracts that the token can see,
-/// and `downloaded` those that the caller has just fetched.
+/// Returns the wanted queues whose rpc is gone. `active` are all contracts that the token can see.
+///
+/// This assumes that each service is registered as a whole, from one repository. Otherwise a live
+/// rpc can look removed.
 pub(crate) async fn find(
     client: &Client,
     active: &[SchemaVersion],
     wants: impl Fn(&str) -> bool,
-    downloaded: &[ContractSource],
 ) -> Result<BTreeSet<String>, qwerq::Error> {
     let mut by_prefix: BTreeMap<&str, Vec<&SchemaVersion>> = BTreeMap::new();
     for version in active {
@@ -52,7 +52,7 @@ pub(crate) async fn find(
             continue;
         }
 
-        let sets = pipelined(siblings.iter().map(|it| descriptors(client, it, downloaded))).await;
+        let sets = pipelined(siblings.iter().map(|it| descriptors(client, it))).await;
         let sets = sets.into_iter().collect::<Result<Vec<_>, _>>()?;
         let contracts = siblings.iter().zip(&sets).map(|(version, set)| registered(version, set));
         removed.extend(removed_rpcs::find(&contracts.collect::<Vec<_>>()));
@@ -74,13 +74,9 @@ pub(crate) fn registered<'a>(version: &'a SchemaVersion, set: &'a [u8]) -> Regis
 pub(crate) async fn descriptors(
     client: &Client,
     version: &SchemaVersion,
-    downloaded: &[ContractSource],
 ) -> Result<bytes::Bytes, qwerq::Error> {
     use ErrorCode::{Forbidden, QueueNotFound, SchemaNotFound};
 
-    if let Some(contract) = downloaded.iter().find(|it| it.queue == version.queue) {
-        return Ok(contract.descriptor_set.clone());
-    }
     match client.schema(&version.queue, Some(version.version)).await {
         Ok(schema) => Ok(schema.descriptor_set),
         Err(error) if matches!(error.code(), Some(Forbidden | QueueNotFound | SchemaNotFound)) => {

@@ -4,7 +4,7 @@
 //! The check runs locally. Generated code both publishes and consumes, so both directions are
 //! checked regardless of the queue's rule. It needs only the permissions of `gen`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
 use qwerq::{Client, ErrorCode, Schema, SchemaFinding, SchemaVersion};
@@ -42,6 +42,10 @@ pub(super) struct VerifyArgs {
     /// Exit with 0 instead of 4 if the contracts differ but are compatible
     #[arg(long)]
     allow_compatible: bool,
+    /// Also exit with 5 if a selected rpc was removed from its service, and warn about a removed
+    /// job type. Each service must be registered as a whole, from one repository
+    #[arg(long)]
+    removed_rpcs: bool,
     /// Print one JSON object per queue
     #[arg(long)]
     json: bool,
@@ -172,7 +176,7 @@ pub(super) fn run(args: &VerifyArgs) -> Result<(), Failure> {
             Err(Failure::breaks(format!("the rpc of {} was removed from its service", worst.queue))
                 .next_step(
                     "list only the rpcs that you still call in the output's `queues`, and run \
-                     `qwer-q gen`; its owner can also delete the queue",
+                     `qwer-q gen`",
                 ))
         }
         Standing::Breaking => Err(Failure::breaks(
@@ -194,7 +198,11 @@ async fn check_all(args: &VerifyArgs, plan: &Plan, lock: &Lock) -> Result<Vec<Ch
     let is_selected = |queue: &str| {
         lock.contract(queue).is_some() && plan.wants(queue) && plan.fetches(queue, lock)
     };
-    let removed = removed_rpcs::find(&client, &versions, is_selected, &[]).await?;
+    let removed = if args.removed_rpcs {
+        removed_rpcs::find(&client, &versions, is_selected).await?
+    } else {
+        BTreeSet::new()
+    };
     let active: BTreeMap<String, SchemaVersion> =
         versions.into_iter().map(|version| (version.queue.clone(), version)).collect();
     let mut checked = Vec::new();

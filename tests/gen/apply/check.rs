@@ -394,8 +394,40 @@ fn an_unchanged_file_passes_beside_a_replica_in_its_prefix() {
 }
 
 #[test]
-fn verify_fails_for_a_removed_call_and_warns_about_a_removed_job_type() {
-    let verify = words("gen verify --allow-compatible");
+fn a_new_rpc_passes_beside_another_repositorys_service_in_its_prefix() {
+    let broker = Broker::start(&[]);
+    let repository = |service: &str, rpcs: &str| {
+        let project = wallet("prefix = 'bank'\nservice", rpcs);
+        project.edit("qwerq.toml", "Wallet", service);
+        project.edit("wallet.proto", "Wallet", service);
+        project
+    };
+    apply(&broker, &repository("Cards", "Block"), &[]);
+    apply(&broker, &repository("Purse", "Charge"), &[]);
+    let mut shop = connect(&broker, "shop");
+    let call = wire::Call { queue: "bank.block".to_owned(), ..wire::Call::default() };
+    shop.send(Opcode::Call, Some(1), &call);
+    shop.expect_error("no-responders");
+
+    exits_with(0, &broker, &repository("Purse", "Charge Refund"), &CHECK);
+}
+
+#[test]
+fn an_rpc_that_was_registered_on_its_own_is_generated_and_verified_like_any_other() {
+    let broker = Broker::start(&[]);
+    apply(&broker, &wallet("service", "Charge"), &[]);
+    let register = "contract register wallet.refund -p wallet.proto -m bank.M --reply bank.M";
+    exits_with(0, &broker, &wallet("service", "Charge Refund"), &words(register));
+
+    let web = Project::new(&super::all_outputs().replace("out =", "queues = ['wallet.*']\nout ="));
+    exits_with(0, &broker, &web, &["gen"]);
+    assert!(!web.read("qwerq.lock").contains("removed"));
+    assert!(!exits_with(0, &broker, &web, &words("gen verify")).contains("removed"));
+}
+
+#[test]
+fn on_request_verify_fails_for_a_removed_call_and_warns_about_a_removed_job_type() {
+    let verify = words("gen verify --allow-compatible --removed-rpcs");
     for (key, code) in [("service", 5), ("jobs", 0)] {
         let broker = Broker::start(&[]);
         apply(&broker, &wallet(key, "Charge Notify"), &[]);
@@ -410,14 +442,7 @@ fn verify_fails_for_a_removed_call_and_warns_about_a_removed_job_type() {
         );
         exits_with(0, &broker, &web, &["gen"]);
         web.run_in("", 0, &words("gen --check"));
-        for language in ["go", "python", "rust", "typescript"] {
-            let folder = web.path(language).display().to_string();
-            let has_notice = |(path, text): &(String, Vec<u8>)| {
-                path.starts_with(&folder)
-                    && String::from_utf8_lossy(text).contains("rpc was removed")
-            };
-            assert!(web.files().iter().any(has_notice), "{key} {language}");
-        }
+        assert!(!exits_with(0, &broker, &web, &words("gen verify")).contains("removed"));
         contains_all(&exits_with(code, &broker, &web, &verify), &["[rpc-removed]"]);
 
         let config = web.read("qwerq.toml");

@@ -28,7 +28,7 @@ impl Check<'_> {
 
         let wants = |queue: &str| removed.iter().any(|(it, _)| it.name == queue && is_call(it));
         let active = self.client.list_schemas().await?;
-        let removed_earlier = removed_rpcs::find(self.client, &active, wants, &[]).await?;
+        let removed_earlier = removed_rpcs::find(self.client, &active, wants).await?;
 
         let mut harms = Vec::new();
         for (info, place) in removed.iter().filter(|(it, _)| !removed_earlier.contains(&it.name)) {
@@ -77,23 +77,26 @@ impl Check<'_> {
         let kept: BTreeSet<String> = sets.into_iter().flat_map(|set| services(set)).collect();
         let deleted = self.deleted_services(found, plans, &kept).await?;
 
-        let adds_rpc =
-            self.queues.iter().any(|queue| queue.is_rpc && !found.queues.contains_key(&queue.name));
+        let mut added_methods = BTreeSet::new();
+        for queue in self.queues.iter().filter(|it| !found.queues.contains_key(&it.name)) {
+            added_methods.extend(queue.is_rpc.then(|| method(&queue.name)));
+        }
 
         let mut removed = Vec::new();
         for (info, former_service) in rpcs {
             let is_suspect = former_service.is_some() || !deleted.is_empty();
             let Some(version) = info.contract.as_ref().filter(|_| is_suspect) else { continue };
-            let set = removed_rpcs::descriptors(self.client, version, &[]).await?;
+            let set = removed_rpcs::descriptors(self.client, version).await?;
             let names = services_of(&removed_rpcs::registered(version, &set));
 
             // Another repository's service, or a replica's queue, may only share the prefix.
             let is_sibling = |it: &wanted::Queue| it.is_rpc && scope(&it.name) == scope(&info.name);
             let is_ours = self.queues.iter().any(is_sibling)
                 && (!names.is_disjoint(&kept) || names.is_empty() && !is_call(info));
-            // A renamed service stays in its package. Another team's may only share a request type.
-            let is_renamed =
-                adds_rpc && names.iter().any(|old| kept.iter().any(|it| scope(it) == scope(old)));
+            // A renamed service keeps its package and its methods. Another team's may only share a
+            // request type.
+            let is_renamed = added_methods.contains(method(&info.name))
+                && names.iter().any(|old| kept.iter().any(|it| scope(it) == scope(old)));
             let deleted_from = names.iter().find_map(|name| deleted.get(name).copied());
             let place = former_service.filter(|_| is_ours || is_renamed).or(deleted_from);
             removed.extend(place.map(|place| (info, place)));
@@ -113,7 +116,7 @@ impl Check<'_> {
             let active = found.queues.get(&queue.name).and_then(|it| it.info.contract.as_ref());
             let is_changed = plan.refreshes_files || plan.new_contract.is_some();
             if let Some(active) = active.filter(|_| is_changed) {
-                let before = services(&removed_rpcs::descriptors(self.client, active, &[]).await?);
+                let before = services(&removed_rpcs::descriptors(self.client, active).await?);
                 deleted.extend(before.difference(kept).map(|name| (name.clone(), &queue.place)));
             }
         }
@@ -128,6 +131,11 @@ fn is_call(info: &wire::QueueInfo) -> bool {
 /// Returns the prefix of a queue, or the package of a service.
 fn scope(name: &str) -> &str {
     name.rsplit_once('.').map_or("", |(scope, _)| scope)
+}
+
+/// Returns the part of a queue's name after its prefix.
+fn method(queue: &str) -> &str {
+    queue.rsplit_once('.').map_or(queue, |(_, method)| method)
 }
 
 fn cause(queue: &str, is_call: bool) -> Cause {
