@@ -157,27 +157,35 @@ fn a_token_that_may_only_look_gets_the_same_verdicts() {
 }
 
 #[test]
-fn a_rolled_back_number_cannot_be_reused_while_its_client_is_connected() {
-    let refusing = ["apply", "apply --dry-run", "apply --check", "gen push --check"];
-    for keys in ["", "compatibility = 'wire'"] {
-        check_reused_number(&Broker::start(&[]), keys, &refusing);
+fn a_reused_number_fails_the_check_and_is_a_warning_elsewhere() {
+    for keys in ["", "compatibility = 'wire'", "protect_readers = true"] {
+        let broker = Broker::start(&[]);
+        let (discounts, _kiosk) = roll_back_tips(&broker, keys);
+        let register = words("contract register orders -p order.proto -m shop.v1.Order");
+        contains_all(&exits_with(0, &broker, &discounts, &register), &["[number-reused]", "kiosk"]);
+
+        check_reused_number(&Broker::start(&[]), keys);
     }
 }
 
-/// Rolls a field back, and checks that the `refusing` commands do not reuse its number.
-pub(super) fn check_reused_number(broker: &Broker, keys: &str, refusing: &[&str]) {
+/// Rolls back a field whose publisher stays connected. Returns a project that reuses its number.
+fn roll_back_tips(broker: &Broker, keys: &str) -> (Project, Raw) {
     let tips = orders(keys, "int64 tip_cents = 2;");
     apply(broker, &orders(keys, ""), &[]);
     apply(broker, &tips, &[]);
     let kiosk = publisher(broker, &tips);
     apply(broker, &orders(keys, ""), &[]);
+    (orders(keys, "int64 discount_cents = 2;"), kiosk)
+}
 
-    let discounts = orders(keys, "int64 discount_cents = 2;");
-    for args in refusing {
-        let said = exits_with(1, broker, &discounts, &words(args));
-        contains_all(&said, &["tip_cents", "`kiosk`", "contract retire orders --version 2"]);
+/// Checks what `apply` says about a number that is reused after a rollback.
+pub(super) fn check_reused_number(broker: &Broker, keys: &str) {
+    let (discounts, kiosk) = roll_back_tips(broker, keys);
+    for (args, code) in [("apply --check", 1), ("apply --dry-run", 4)] {
+        let said = exits_with(code, broker, &discounts, &words(args));
+        contains_all(&said, &["tip_cents", "kiosk", "contract retire orders --version 2"]);
     }
-    exits_with(4, broker, &discounts, &words("apply --dry-run --force orders"));
+    exits_with(0, broker, &discounts, &words("apply --check --force orders"));
     for fields in ["int64 tip_cents = 2;", "int64 tip_cents = 2; int64 discount_cents = 3;"] {
         exits_with(0, broker, &orders(keys, fields), &CHECK);
         exits_with(4, broker, &orders(keys, fields), &words("apply --dry-run"));
@@ -186,7 +194,7 @@ pub(super) fn check_reused_number(broker: &Broker, keys: &str, refusing: &[&str]
     // A later version does not make the number free.
     apply(broker, &orders(keys, "string note = 5;"), &[]);
     let later = orders(keys, "int64 discount_cents = 2; string note = 5;");
-    exits_with(1, broker, &later, &["apply"]);
+    exits_with(1, broker, &later, &CHECK);
 
     disconnect(broker, kiosk, "orders");
     contains_all(&exits_with(1, broker, &later, &CHECK), &["`kiosk` 1.4 publishes to orders"]);
@@ -194,6 +202,19 @@ pub(super) fn check_reused_number(broker: &Broker, keys: &str, refusing: &[&str]
     contains_all(&plan, &["warning: shop.v1.Order.discount_cents", "[number-reused]"]);
     run_ok(broker, &words("contract retire orders --version 2"));
     exits_with(0, broker, &later, &CHECK);
+}
+
+#[test]
+fn a_rolled_back_field_can_return_under_a_corrected_name() {
+    let broker = Broker::start(&[]);
+    let misspelled = orders("", "int64 tip_cnets = 2;");
+    apply(&broker, &orders("", ""), &[]);
+    apply(&broker, &misspelled, &[]);
+    let _billing = consumer(&broker, "billing", &misspelled);
+    apply(&broker, &orders("", ""), &[]);
+
+    let said = exits_with(0, &broker, &orders("", "int64 tip_cents = 2;"), &["apply"]);
+    assert_eq!(said.matches("[number-reused]").count(), 1, "{said}");
 }
 
 #[test]

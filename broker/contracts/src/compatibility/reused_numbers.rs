@@ -1,7 +1,8 @@
 //! Finds the clients to which a new field's number means something else, as after a rollback.
 //!
-//! The broker refuses such a version while one of them is connected. `apply` runs the same check,
-//! so that it also works with an older broker and with a token that may only look.
+//! This is only a warning, because the field may have returned under a corrected name. The broker
+//! warns while one of the clients is connected. `apply` runs the same check, so that it also works
+//! with an older broker and with a token that may only look.
 
 use std::collections::BTreeMap;
 
@@ -88,12 +89,6 @@ impl OtherVersion<'_> {
 }
 
 impl ReusedNumber {
-    /// Whether one of its clients is connected.
-    #[must_use]
-    pub fn is_in_use(&self) -> bool {
-        self.clients.iter().any(|client| client.connected)
-    }
-
     /// Lists the ways to resolve the conflict on `queue`.
     #[must_use]
     pub fn remedy(&self, queue: &str) -> String {
@@ -105,10 +100,9 @@ impl ReusedNumber {
         )
     }
 
-    /// Converts it to a finding, which is a break or else a warning. `now_ms` is the time since
-    /// 1970.
+    /// Describes it as a warning. `now_ms` is the time since 1970.
     #[must_use]
-    pub fn finding(&self, queue: &str, is_break: bool, now_ms: u64) -> wire::SchemaFinding {
+    pub fn warning(&self, queue: &str, now_ms: u64) -> wire::SchemaFinding {
         let named = self.clients.iter().take(NAMED_MAX).map(|client| wire::FindingClient {
             client: client.client.clone(),
             client_version: client.client_version.clone(),
@@ -129,10 +123,8 @@ impl ReusedNumber {
             path: self.difference.path.clone(),
             before: self.difference.written.clone(),
             after: self.difference.read.clone(),
-            breaks_new_readers: is_break,
-            breaks_old_readers: is_break,
             what: format!(
-                "Its number has another meaning for the clients of version {}.",
+                "Its number may have another meaning for the clients of version {}.",
                 self.version
             ),
             instead: self.remedy(queue),

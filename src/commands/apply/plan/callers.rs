@@ -28,7 +28,12 @@ pub(in crate::commands::apply) struct Callers {
 impl Callers {
     /// Formats the names for a line of text.
     pub(in crate::commands::apply) fn list(&self) -> String {
-        name_list(&self.names)
+        let shown: Vec<_> =
+            self.names.iter().take(NAMES_MAX).map(|name| format!("`{}`", excerpt(name))).collect();
+        match self.names.len() - shown.len() {
+            0 => shown.join(", "),
+            more => format!("{} and {more} more", shown.join(", ")),
+        }
     }
 
     /// Returns the warning for a removed rpc.
@@ -67,16 +72,6 @@ pub(in crate::commands::apply) async fn find(
         }
     }
     callers
-}
-
-/// Formats client names for a line of text.
-pub(super) fn name_list(names: &BTreeSet<String>) -> String {
-    let shown: Vec<_> =
-        names.iter().take(NAMES_MAX).map(|name| format!("`{}`", excerpt(name))).collect();
-    match names.len() - shown.len() {
-        0 => shown.join(", "),
-        more => format!("{} and {more} more", shown.join(", ")),
-    }
 }
 
 /// Returns the rpcs that are neither in the file nor another owner's, each with its former service.

@@ -232,7 +232,7 @@ impl Planner<'_> {
         self.plan.usage = self.usage(run, &versions, known).await?;
         let mut checked = self.ask_broker(run, new).await?;
         if let (Some(checked), Some(_)) = (&mut checked, &self.plan.usage) {
-            // `judge_reused_numbers` finds these too, and knows the clients that have stopped.
+            // `warn_of_reused_numbers` finds these too, and knows the clients that have stopped.
             checked.findings.retain(|finding| finding.rule != REUSED_NUMBER_RULE);
         }
         let about_stored = match &mut checked {
@@ -297,7 +297,7 @@ impl Planner<'_> {
         // that was added since. `apply` allows such a rollback, so its request must set `force`.
         let needs_force = known.is_some() && change.findings.iter().any(is_break);
         self.judge_breaks(run, &versions, known, &mut change).await?;
-        self.judge_reused_numbers(run, known.is_some(), &mut change);
+        self.warn_of_reused_numbers(&mut change);
 
         self.step(
             Phase::Contract,

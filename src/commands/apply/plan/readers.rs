@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use qwerq::SchemaFinding;
-use qwerq_contracts::compatibility::{ALREADY_BROKEN_RULE, REUSED_NUMBER_RULE, is_advisory};
+use qwerq_contracts::compatibility::{ALREADY_BROKEN_RULE, is_advisory};
 use qwerq_core::options::Level;
 use qwerq_proto::ErrorCode;
 use qwerq_proto::wire::SchemaRegister;
@@ -120,8 +120,7 @@ impl Planner<'_> {
 fn broken_readers(findings: &[SchemaFinding]) -> Option<String> {
     let mut clients = BTreeSet::new();
     let mut paths = BTreeSet::new();
-    // A reused number has an error of its own.
-    for finding in findings.iter().filter(|it| !is_advisory(it) && it.rule != REUSED_NUMBER_RULE) {
+    for finding in findings.iter().filter(|finding| !is_advisory(finding)) {
         for client in finding.clients.iter().filter(|client| client.breaks) {
             clients.insert(format!("`{}`", client.client));
             paths.insert(finding.path.as_str());

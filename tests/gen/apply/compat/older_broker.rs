@@ -7,13 +7,9 @@ use crate::support::cli::{contains_all, run_ok, stderr};
 use crate::support::report::skipped;
 
 #[test]
-fn the_check_and_the_refusal_of_a_reused_number_need_no_new_broker() {
+fn the_check_and_the_warning_about_a_reused_number_need_no_new_broker() {
     let Some((older, _home)) = older_broker() else { return };
-    crate::apply::check::check_reused_number(
-        &older,
-        "",
-        &["apply", "apply --dry-run", "apply --check"],
-    );
+    crate::apply::check::check_reused_number(&older, "");
 }
 
 /// Starts the older broker, and returns it with its directory. Returns `None` to skip the test.

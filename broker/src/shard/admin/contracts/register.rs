@@ -19,7 +19,7 @@ use crate::shard::Fault;
 use crate::shard::admin::Planner;
 use crate::shard::admin::committer::Committer;
 use crate::shard::admin::queues::field_options::{check_keeps_fields, missing_field_findings};
-use crate::shard::command::{Compare, RegisterCommand};
+use crate::shard::command::{Compare, Protected, RegisterCommand};
 use crate::shard::connections::reply::{Handled, NoReply};
 use crate::shard::inspect::contracts::{registered_by, version_on_wire};
 use crate::shard::lookup::{check_new_queue, version_with};
@@ -73,7 +73,7 @@ impl Committer<'_> {
             self.planner().check_dependents(queue, command, rules)?;
         }
 
-        let mut checked = match self.planner().check(
+        let checked = match self.planner().check(
             queue,
             known,
             fingerprint,
@@ -86,11 +86,6 @@ impl Committer<'_> {
                 return compare_first(wanted, Compare { candidate: None, bases, readers });
             }
         };
-        if known.is_none() {
-            let reused = self.planner().reused_numbers(queue, &command.contract);
-            checked.refused |= !reused.is_empty();
-            checked.findings.splice(0..0, reused);
-        }
         let clients = self.planner().clients_hit(
             queue,
             fingerprint,
@@ -100,12 +95,16 @@ impl Committer<'_> {
         );
         let refused = refusal(queue, &checked, command.protected, clients);
         let rule_warnings = Vec::from_iter(without_effect);
-        let response = wire::SchemaResponse {
+        let mut response = wire::SchemaResponse {
             existed: known.is_some(),
             rule_warnings,
             notes,
             ..checked.on_wire(queue)
         };
+        // Under `protect_readers`, `apply` refuses any finding that names a client.
+        if known.is_none() && command.protected != Protected::Readers {
+            response.findings.extend(self.planner().reused_numbers(queue, &command.contract));
+        }
         let response = with_rules(response, &command.contract, rules);
         if command.dry_run {
             let response = wire::SchemaResponse { refused: refused.is_some(), ..response };

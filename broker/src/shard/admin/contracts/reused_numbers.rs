@@ -1,4 +1,4 @@
-//! Refuses a new version that reuses a field number while a client of the old meaning is connected.
+//! Warns about a new version that reuses a field number while a client of the old field is connected.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use qwerq_proto::wire;
 use crate::shard::admin::Planner;
 
 impl Planner<'_> {
-    /// Returns a break for each number that `candidate` reuses.
+    /// Returns a warning for each number that `candidate` reuses.
     pub(super) fn reused_numbers(
         &self,
         queue: &Queue,
@@ -38,7 +38,7 @@ impl Planner<'_> {
             };
             for reused in other.reused_numbers(candidate, &active.contract, &clients) {
                 // The time matters only for clients that have left.
-                findings.push(reused.finding(&queue.name, true, 0));
+                findings.push(reused.warning(&queue.name, 0));
             }
         }
         findings
