@@ -79,7 +79,7 @@ func (c *Client) sendCall(ctx context.Context, to destination, payload []byte, h
 	}
 
 	encoded := encodeCall(to, payload, headers, time.Until(deadline))
-	encoded = appendOrigin(encoded, c.settings.reconnect.Attempts >= 0, handledCall(ctx))
+	encoded = appendOrigin(encoded, handledCall(ctx))
 	answered, err := c.awaitEncoded(ctx, &request{op: opCall, payload: encoded, deadline: deadline})
 	if err != nil {
 		if errors.Is(err, context.DeadlineExceeded) {

@@ -27,12 +27,10 @@ func encodeCall(to destination, payload []byte, headers Headers, timeout time.Du
 	return appendBytesField(buf, 5, to.contract)
 }
 
-// appendOrigin adds to an encoded call whether it can be resent, and the ID of its parent call.
-func appendOrigin(buf []byte, canResend bool, parent []byte) []byte {
-	if canResend {
-		buf = protowire.AppendTag(buf, 10, protowire.VarintType)
-		buf = protowire.AppendVarint(buf, 1)
-	}
+// appendOrigin adds to an encoded call that it can be resent, and the ID of its parent call.
+func appendOrigin(buf, parent []byte) []byte {
+	buf = protowire.AppendTag(buf, 10, protowire.VarintType)
+	buf = protowire.AppendVarint(buf, 1)
 	return appendBytesField(buf, 11, parent)
 }
 

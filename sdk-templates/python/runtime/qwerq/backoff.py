@@ -49,7 +49,6 @@ class Backoff:
         # Whether the program has left the delays to the client.
         self.is_default = policy is None
         self._policy = policy or Reconnect()
-        self.reconnects = self._policy.attempts != 0
         self._doublings = 0
         self._failures = 0
         self._has_hurried = False
@@ -61,7 +60,7 @@ class Backoff:
 
         Does nothing if that has just led to a short-lived connection.
         """
-        if not self._has_hurried and self.reconnects:
+        if not self._has_hurried and self._policy.attempts != 0:
             self._has_hurried = self._is_immediate = True
             self._failover_until = monotonic() + FAILOVER if is_failover else 0.0
 

@@ -27,7 +27,7 @@ from .option_features import V0_1_5
 from .probes import connect_with_probes
 from .publish_sent import fail_late, resolve_all
 from .report import FOLD_INTERVAL, flush, log, printable, warn
-from .request import CallRequest, Receiver, Request, Work
+from .request import Receiver, Request, Work
 from .session import Exit, Session
 from .time_limit import within
 
@@ -211,8 +211,6 @@ class Connection:
         self.check_loop()
         if request.opcode == opcode.FETCH and self.work.running.is_stopping:
             raise ClosedError()
-        if not self._backoff.reconnects and isinstance(request, CallRequest):
-            request.forgo_resending()
         self.work.requests[request] = None
         self.wake()
         try:

@@ -262,11 +262,6 @@ class CallRequest(Request):
         self._made_at = monotonic()
         self._timeout = timeout
 
-    def forgo_resending(self) -> None:
-        """Asks a stopping broker to serve the call, because the client will not reach the next."""
-        self._call.can_resend = False
-        self.payload = encode(self._call)
-
     def refresh(self, connected_at: float) -> None:
         """Sets the timeout to the time left, if the call has waited for a broker."""
         if self.id is not None or self._made_at < connected_at:

@@ -501,7 +501,7 @@ export class Client implements AsyncDisposable {
       headers: wireHeaders(options.headers),
       timeoutMs: BigInt(timeoutMs),
       contract,
-      canResend: this.#connection.reconnects,
+      canResend: true,
       parentCallId: handledCall(),
     });
     const until = performance.now() + timeoutMs;

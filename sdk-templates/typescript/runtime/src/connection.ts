@@ -70,8 +70,6 @@ export type ConnectionState =
 export class Connection {
   readonly work: Work;
   readonly unreported: UnreportedFailures = new UnreportedFailures();
-  /** Whether a lost connection is followed by another. */
-  readonly reconnects: boolean;
   readonly turns: Turns = new Turns(() => this.#session?.catchUp());
   readonly #options: ConnectionOptions;
   readonly #backoff: Backoff;
@@ -111,7 +109,6 @@ export class Connection {
     this.#options = options;
     this.#onClosed = onClosed;
     this.#backoff = new Backoff(options.reconnect);
-    this.reconnects = options.reconnect.attempts !== 0;
   }
 
   /** Connects for the first time, unless the signal ends that, and with it the client. */

@@ -114,7 +114,7 @@ impl Client {
             timeout_ms: millis(patience),
             contract: contract
                 .map_or_else(Bytes::new, |contract| Bytes::copy_from_slice(&contract)),
-            can_resend: self.shared().settings.reconnects(),
+            can_resend: true,
             parent_call_id: HANDLED_CALL.try_with(Bytes::clone).unwrap_or_default(),
             ..wire::Call::default()
         };

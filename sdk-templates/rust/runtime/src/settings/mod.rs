@@ -94,11 +94,6 @@ impl Reconnect {
 }
 
 impl ClientBuilder {
-    /// Whether a lost connection is followed by another.
-    pub(crate) fn reconnects(&self) -> bool {
-        self.reconnect.is_none_or(|policy| policy.attempts != Some(0))
-    }
-
     pub(crate) fn new(address: String) -> ClientBuilder {
         let builder = ClientBuilder {
             addresses: Seeds::default(),
