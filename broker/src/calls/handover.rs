@@ -74,20 +74,22 @@ pub(crate) struct HandoverGuard<'a>(&'a Calls);
 impl HandoverGuard<'_> {
     /// Pauses new calls, and waits until every running call has ended or has had [`CALL_GRACE`].
     /// Each step of the [`Pause`] may take that long, since it admits calls that need their own time.
-    /// The earlier steps end in time for the last one to finish by `leave_at`.
+    /// A fast method is served only while a whole grace remains until `leave_at`, because any of its
+    /// calls may turn out to be slow.
     pub(crate) async fn pause_and_wait(&self, leave_at: Instant) {
         let calls = self.0;
         for step in [Pause::ExceptShort, Pause::Lenient, Pause::Strict] {
             let remaining = leave_at.saturating_duration_since(Instant::now());
+            let spare = remaining.saturating_sub(CALL_GRACE).min(CALL_GRACE);
             calls.with_state(|state, now| {
-                let until = now + whole_ms(remaining.min(CALL_GRACE));
+                let until = now + whole_ms(spare);
                 let limits = PauseLimits { grace_ms: whole_ms(CALL_GRACE), until };
                 state.machine.pause(now, step, limits);
                 calls.send_events(state, None);
             });
 
-            let reserved = if step == Pause::Strict { Duration::ZERO } else { CALL_GRACE };
-            let available = remaining.saturating_sub(reserved).min(CALL_GRACE);
+            let available =
+                if step == Pause::Strict { remaining.min(spare + CALL_GRACE) } else { spare };
             calls.wait_up_to(available, |machine, now| !machine.continue_pause(now)).await;
         }
     }

@@ -143,8 +143,11 @@ fn measure(
     await_later_calls(&front);
 
     // Calls are not paused for as long as fetched jobs take, so the handover may cut the running ones.
-    // A script fails if it is connected at the handover.
-    let may_fail = caller.contains(&"invoices") || caller.contains(&"scripts");
+    // A script cannot resend a paused call. A process that calls its own slow method uses up the time
+    // in which its fast one could still be served.
+    let may_fail = caller.contains(&"invoices")
+        || caller.contains(&"scripts")
+        || processes == FAST_BESIDE_SLOW_IN_ONE_PROCESS;
     figures(&services, &front, stop, if may_fail { None } else { Some(0) })
 }
 
