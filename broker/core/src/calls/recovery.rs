@@ -84,6 +84,14 @@ impl Progress {
         self.started_ms += by_count.max(by_size);
     }
 
+    /// Whether the line, at its rate so far, turns over within `time_left_ms`. A call that would
+    /// expire in it is better refused now, while its caller has time for a fallback.
+    fn turns_over_within(&self, now: Millis, time_left_ms: u64) -> bool {
+        let elapsed_ms = now.saturating_sub(self.since);
+        elapsed_ms < STANDSTILL_MS
+            || TURNOVER_MS * elapsed_ms <= self.started_ms.saturating_mul(time_left_ms)
+    }
+
     /// Records that a call has found no room, and returns whether the line is catching up. It can
     /// begin to do so only during a recovery.
     fn note_overflow(&mut self, now: Millis, is_recovering: bool) -> bool {
@@ -135,7 +143,10 @@ impl Calls {
             return if can_come_back { NotTaken::CatchingUp } else { NotTaken::NoResponders };
         }
 
-        if can_come_back && line.progress.note_overflow(now, now < self.recovers_until) {
+        if can_come_back
+            && line.progress.note_overflow(now, now < self.recovers_until)
+            && line.progress.turns_over_within(now, timing.deadline - now)
+        {
             NotTaken::CatchingUp
         } else {
             NotTaken::LineFull { calls: line.waiting.len(), bytes: line.waiting_bytes }

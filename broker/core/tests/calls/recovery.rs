@@ -140,6 +140,21 @@ fn callers_resend_while_the_responder_is_awaited_and_when_it_has_just_arrived() 
 }
 
 #[test]
+fn a_call_that_would_expire_in_the_line_is_refused_while_patient_ones_come_back() {
+    let mut calls = restarted();
+    serve(&mut calls, 0);
+    // At 160 calls a second, the line turns over in about 6 s.
+    for now in (0..1_200).step_by(6) {
+        assert_eq!(overflow(&mut calls, now, RESENDS, TIMEOUT_MS), NotTaken::CatchingUp);
+        let Some(Event::Handed { call, .. }) = calls.next_event() else { panic!("none started") };
+        calls.reply(now, RESPONDER.session, call).expect("it is running");
+    }
+
+    assert_eq!(overflow(&mut calls, 1_200, RESENDS, 4_000), FULL);
+    assert_eq!(overflow(&mut calls, 1_200, RESENDS, 8_000), NotTaken::CatchingUp);
+}
+
+#[test]
 fn a_call_that_cannot_come_back_is_refused_at_once() {
     let mut calls = restarted();
     assert_eq!(overflow(&mut calls, 0, Origin::default(), TIMEOUT_MS), NotTaken::NoResponders);
