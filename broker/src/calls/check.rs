@@ -21,14 +21,22 @@ pub(super) struct Checker {
     pub(super) max_message_bytes: u32,
 }
 
+/// A valid request or reply.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Valid {
+    /// The contract version that it satisfies, or 0 without a contract.
+    pub(super) version: u32,
+    /// Whether its sender has declared a contract that the queue does not have.
+    has_unknown_contract: bool,
+}
+
 impl Checker {
-    /// Validates a request. Returns the contract version that it satisfies, or 0 without a
-    /// contract.
+    /// Validates a request.
     pub(super) fn request(
         &self,
         sender: Sender<'_>,
         call: &wire::Call,
-    ) -> Result<u32, wire::Error> {
+    ) -> Result<Valid, wire::Error> {
         check_queue(&call.queue)?;
         check_headers(&call.headers)?;
         self.check_size("request", &call.payload, &call.headers)?;
@@ -49,11 +57,25 @@ impl Checker {
         check_headers(&response.headers)?;
         self.check_size("reply", &response.payload, &response.headers)?;
         let declared = contract.as_ref().map_or(&[][..], |fingerprint| fingerprint);
-        self.check_payload(sender, queue, declared, Side::Reply, &response.payload)
+        let valid = self.check_payload(sender, queue, declared, Side::Reply, &response.payload)?;
+        self.note_accepted(sender, queue, valid, &response.payload);
+        Ok(valid.version)
     }
 
-    /// Validates a payload and records any rule warning. Returns the version that accepted it, or 0
-    /// without a contract.
+    /// Reports the sender of an accepted request or reply if its contract is unknown.
+    pub(super) fn note_accepted(
+        &self,
+        sender: Sender<'_>,
+        queue: &str,
+        valid: Valid,
+        payload: &[u8],
+    ) {
+        if valid.has_unknown_contract {
+            self.metrics.note_unknown_contract(self.sent(sender, queue), payload, 1);
+        }
+    }
+
+    /// Validates a payload and records any rule warning.
     fn check_payload(
         &self,
         sender: Sender<'_>,
@@ -61,7 +83,7 @@ impl Checker {
         declared: &[u8],
         side: Side,
         payload: &[u8],
-    ) -> Result<u32, wire::Error> {
+    ) -> Result<Valid, wire::Error> {
         let contract = self.registry.get(queue);
         let version = self.version(contract.as_deref(), queue, declared)?;
         if let (Some(contract), Some(version)) = (&contract, &version) {
@@ -87,10 +109,10 @@ impl Checker {
             version.contract.fingerprint() == declared
                 || version.contract.sorted_fingerprint() == declared
         });
-        if !declared.is_empty() && !is_declared {
-            self.metrics.note_unknown_contract(self.sent(sender, queue), payload, 1);
-        }
-        Ok(version.map_or(0, |version| version.version))
+        Ok(Valid {
+            version: version.map_or(0, |version| version.version),
+            has_unknown_contract: !declared.is_empty() && !is_declared,
+        })
     }
 
     /// Records a refused request or reply in the list of refusals.
