@@ -92,6 +92,15 @@ fn creating_a_queue_again_changes_nothing() {
 }
 
 #[test]
+fn the_refusal_of_a_large_message_has_the_words_that_applications_look_for() {
+    let (_broker, sqs) = start(&[]);
+    let queue = sqs.create("a", json!({"MaximumMessageSize": "1024"}));
+    let refusal = queue.call("SendMessage", json!({"MessageBody": "x".repeat(2_000)}));
+    assert_eq!(code(&refusal), "InvalidParameterValue");
+    assert!(refusal.text().contains("Message must be shorter than 1024 bytes"));
+}
+
+#[test]
 fn attributes_and_tags_survive_a_crash() {
     let (mut broker, sqs) = start(&[]);
     let attributes = json!({

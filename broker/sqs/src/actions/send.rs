@@ -196,9 +196,10 @@ impl Target<'_> {
         let bytes_max = self.settings.message_bytes_max();
         let body = required("MessageBody", message.message_body.take().map(|body| body.0))?;
         if bytes > bytes_max {
+            // Applications look for the first sentence, because the error's code is a general one.
             let text = format!(
-                "The message has {bytes} bytes, including its attributes. This queue accepts at \
-                 most {bytes_max}."
+                "Message must be shorter than {bytes_max} bytes. With its attributes it has \
+                 {bytes} bytes."
             );
             return Err(Kind::InvalidParameterValue.with(text));
         }
