@@ -77,7 +77,7 @@ fn an_editor_links_fields_to_their_declarations() {
 
     let editor = Command::new("node").arg("src/editor.cjs").current_dir(&folder).output();
     let editor = editor.expect("node runs");
-    assert_eq!(stdout(&editor), "28 fields, 0 errors\n", "{}", stderr(&editor));
+    assert_eq!(stdout(&editor), "26 fields, 0 errors\n", "{}", stderr(&editor));
 }
 
 #[test]

@@ -6,8 +6,7 @@
 
 import type { Message } from "@bufbuild/protobuf";
 
-import type { Scalar } from "./message_input.js";
-import type { HandlersOf } from "./router_handlers.js";
+import type { IsStruct, Scalar } from "./message_input.js";
 import type { Inferred } from "./strict_fields.js";
 
 /** An argument of type `V` for the message `M`. In a batch, it may be paired with options. */
@@ -20,22 +19,6 @@ export type Linked<V, M> = V extends unknown
 /** A handler's return type `V`, which is the message `M`, nothing, or a promise of either. */
 export type LinkedReturn<V, M> =
   V extends Promise<infer Value> ? Promise<Linked<Value, M>> : Linked<V, M>;
-
-/**
- * The handlers `H` of the strict queues or methods `Jobs`. If the compiler has fallen back to the
- * constraint, it stays as it is, so that an error shows its name.
- */
-export type LinkedHandlers<H, Jobs> =
-  HandlersOf<Jobs> extends H
-    ? H
-    : { [Name in keyof H]: Name extends keyof Jobs ? LinkedHandler<H[Name], Jobs[Name]> : H[Name] };
-
-type LinkedHandler<F, Q> = [F, Q] extends [
-  (...args: infer Args) => infer V,
-  { $types: { result: infer M } },
-]
-  ? (...args: Args) => LinkedReturn<V, M>
-  : F;
 
 type ItemLinks<V, M> = V extends readonly [infer First, unknown]
   ? { readonly 0: Links<First, M> }
@@ -55,7 +38,9 @@ type ObjectLinks<V, F> = [F] extends [Message]
     : [V, F] extends [{ case: infer Case; value: infer Value }, { case: unknown }]
       ? { value: Links<Value, CaseValue<F, Case>> }
       : number extends keyof F
-        ? { [K in keyof V]: Links<V[K], F[keyof F]> }
+        ? IsStruct<F> extends true
+          ? unknown
+          : { [K in keyof V]: Links<V[K], F[keyof F]> }
         : unknown;
 
 type CaseValue<F, Case> = F extends { case: Case; value: infer Value } ? Value : never;

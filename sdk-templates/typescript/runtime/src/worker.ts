@@ -35,7 +35,7 @@ import { TIMER_MS_MAX } from "./shutdown.js";
 import { closeOnSignals } from "./signals.js";
 import type { CheckResult, InGroup, StrictQueue, StrictResultQueue, StrictService, StrictTypes, Typed } from "./strict.js";
 import type { Input } from "./strict_fields.js";
-import type { LinkedHandlers, LinkedReturn } from "./strict_links.js";
+import type { LinkedReturn } from "./strict_links.js";
 import type { ConsumeOptions, Subscription } from "./subscription.js";
 import { checkReturned } from "./verdicts.js";
 
@@ -188,7 +188,7 @@ export class Worker {
   implement<Jobs, Group extends string, H extends HandlersOf<Jobs>, Chosen extends Group = Group>(
     this: CheckHandlers<H, Jobs>,
     router: RouterControls<Jobs, Group> | Jobs,
-    handlers: Jobs[keyof Jobs] extends Typed<unknown> ? LinkedHandlers<H, Jobs> : HandlersOf<Jobs>,
+    handlers: Jobs[keyof Jobs] extends Typed<unknown> ? H : HandlersOf<Jobs>,
     options?: ImplementOptions<Jobs, Chosen>,
   ): this;
   implement(router: RouterControls<AnyJobs> | AnyMethods, handlers: object, given: ImplementOptions<AnyJobs> = {}): this {

@@ -42,8 +42,6 @@ worker.serve(q.reorder, (line) => ({ ...order, /*?*/ id: line.article }));
 worker.serve(q.reorder, async () => ({ ...order, /*?*/ coupon: "c" }));
 q.orders.process(() => ({ /*?*/ taxCents: 1, dueAt }));
 worker.process(q.orders, async ({ body }) => ({ /*?*/ taxCents: body.amountCents, dueAt }));
-worker.implement(q.shop, { reorder: (line) => ({ ...order, /*?*/ id: line.article }) });
-worker.implement(q.office, { bill: async () => ({ /*?*/ taxCents: 1, dueAt }) });
 
 // Annotated values.
 export const typed: InputOf<Queues["orders"]> = { /*?*/ id: "o-1", amountCents: 990 };

@@ -1,5 +1,6 @@
 // Unusual but correct uses of a strict output, which must keep compiling.
 
+import type { JsonValue } from "@bufbuild/protobuf";
 import type { Timestamp } from "@bufbuild/protobuf/wkt";
 
 import type { HandlersOf, InputOf, Line, Order, Queues, ShopCalls } from "./queues/index.js";
@@ -104,6 +105,23 @@ worker.implement(q.shop, {
 });
 worker.implement(q.office, { bill: ({ body }) => (body.id === "" ? undefined : invoice) });
 worker.implement(q.office, { async bill() {} }, { concurrency: 2 });
+
+// Values whose type is a type parameter.
+export class Shop implements HandlersOf<ShopCalls> {
+  reorder({ article }: Line) {
+    return { ...order, id: article };
+  }
+  start(): void {
+    worker.implement(q.shop, this);
+  }
+}
+export function mount<H extends HandlersOf<ShopCalls>>(handlers: H): void {
+  worker.implement(q.shop, handlers);
+}
+export function audit<K extends string, V extends JsonValue>(kind: K, value: V): void {
+  void q.orders.publish({ ...order, details: { kind, value } });
+  q.reorder.serve(async () => ({ ...order, details: { kind } }));
+}
 
 // Fakes, and types that are derived from a method.
 const sent: (string | undefined)[] = [];
