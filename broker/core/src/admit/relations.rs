@@ -66,7 +66,7 @@ impl Queue {
         self.delayed.due(now).chain(early.filter_map(|key| Some((*key, self.delayed.get(*key)?))))
     }
 
-    /// Prepares a message from [`Queue::falling_due`] for its move. Returns the message as it will
+    /// Prepares a delayed message for its move, which may be early. Returns the message as it will
     /// be enqueued, and the outcomes of its parts if it waited for a set.
     pub fn fall_due(
         &self,
@@ -75,6 +75,12 @@ impl Queue {
         key: DelayedKey,
         mut message: DelayedMessage,
     ) -> (DelayedMessage, Option<PartTally>) {
+        // The time to live starts when the message becomes due.
+        let expires_at = &mut message.properties.expires_at;
+        if key.due > now && *expires_at != 0 {
+            *expires_at = expires_at.saturating_sub(key.due - now).max(1);
+        }
+
         let Some(tally) =
             self.relations.get(key).and_then(|relation| relation.set).map(|set| set.tally())
         else {
@@ -82,10 +88,6 @@ impl Queue {
         };
         message.size = message.size.saturating_sub(tally.bytes());
         if key.due > now {
-            // The time to live starts when the message becomes due.
-            let expires_at = &mut message.properties.expires_at;
-            *expires_at =
-                if *expires_at == 0 { 0 } else { expires_at.saturating_sub(key.due - now).max(1) };
             // The message leaves before its due time, so it must release its key explicitly. If a
             // pending entry has taken the key, the message does not move.
             let delay_key = self.delayed.delay_key(key);
