@@ -411,6 +411,10 @@ pub struct Consume {
     /// `contract`, and ignores it if it is malformed or exceeds 64 KiB. Brokers before `0.1.5` ignore it.
     #[prost(bytes = "bytes", tag = "26")]
     pub descriptors: ::prost::bytes::Bytes,
+    /// Only for `ROLE_SERVE`: the client runs at most `prefetch` handlers, and replies to every call.
+    /// A call whose caller has gone then still counts for `prefetch`. Brokers before `0.1.7` ignore it.
+    #[prost(bool, tag = "27")]
+    pub limits_handlers: bool,
 }
 /// The types of a client's contract, reduced to what determines how it decodes a payload.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2889,6 +2893,10 @@ pub struct Status {
     /// stopped. `limit` and `total` then count merged problems. Brokers before `0.1.2` ignore it.
     #[prost(bool, tag = "3")]
     pub merge: bool,
+    /// Report `all-failing` as a problem. Otherwise it is a note, because a handler may fail on purpose,
+    /// for example to poll. Brokers before `0.1.7` report neither.
+    #[prost(bool, tag = "4")]
+    pub counts_all_failing: bool,
 }
 /// STATUS_RESPONSE: the reply to STATUS.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2939,10 +2947,10 @@ pub struct StatusResponse {
     /// `troubled_queues`.
     #[prost(message, repeated, tag = "15")]
     pub notes: ::prost::alloc::vec::Vec<Trouble>,
-    /// When the certificate or one of its intermediates expires, whichever is first. Absent if the
-    /// broker has no certificate, or is older than `0.1.7`.
+    /// When the certificate or the intermediate that issued it expires, whichever is first. Absent if
+    /// the broker has no certificate, or is older than `0.1.7`.
     #[prost(uint64, optional, tag = "16")]
-    pub chain_until_ms: ::core::option::Option<u64>,
+    pub usable_until_ms: ::core::option::Option<u64>,
 }
 /// The memory that one queue holds.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -340,7 +340,9 @@ fn a_running_call_whose_caller_gave_up_lets_no_abandoned_call_start() {
     let broker = Broker::start(&[]);
     let mut caller = Raw::hello(broker.address);
     let mut responder = Raw::hello(broker.address);
-    serve(&mut responder, 1, "q", 1);
+    let consume = wire::Consume { limits_handlers: true, ..consume_serve(1, "q", 1) };
+    responder.send(Opcode::Consume, Some(1), &consume);
+    responder.expect::<wire::ConsumeAck>(Opcode::ConsumeAck);
     for request_id in 1..=3 {
         ask(&mut caller, request_id, "q", b"abandoned", 600_000);
     }
@@ -356,6 +358,21 @@ fn a_running_call_whose_caller_gave_up_lets_no_abandoned_call_start() {
     assert_eq!(next.payload, "wanted");
     answer(&mut responder, &next, b"in time");
     assert_eq!(outcome(&mut caller, 1).expect("a reply"), "in time");
+}
+
+#[test]
+fn a_cancelled_long_poll_frees_its_slot_unless_the_responder_limits_its_handlers() {
+    let broker = Broker::start(&[]);
+    let mut caller = Raw::hello(broker.address);
+    let mut responder = Raw::hello(broker.address);
+    serve(&mut responder, 1, "q", 1);
+    ask(&mut caller, 1, "q", b"poll", 600_000);
+    responder.expect::<wire::Call>(Opcode::Call);
+    caller.send(Opcode::Cancel, None, &wire::Cancel { request_id: 1 });
+    refused(&mut caller, 1, "cancelled");
+
+    ask(&mut caller, 2, "q", b"wanted", 600_000);
+    assert_eq!(responder.expect::<wire::Call>(Opcode::Call).payload, "wanted");
 }
 
 #[test]

@@ -443,7 +443,8 @@ impl Calls {
             // A connection that closed in the meantime serves nobody.
             if state.outboxes.contains_key(&key.session) {
                 state.uses.used(key.session, &consume.queue, true, &consume.contract);
-                let serve = Serve { queue: &consume.queue, bounds, contract };
+                let limits_handlers = consume.limits_handlers;
+                let serve = Serve { queue: &consume.queue, bounds, contract, limits_handlers };
                 state
                     .machine
                     .serve(now, key, &serve)

@@ -382,6 +382,7 @@ func (s *Subscription) toWire() *wireConsume {
 	switch {
 	case s.serve:
 		consume.Role = roleServe
+		consume.LimitsHandlers = true
 	case o.tail && !o.deadLetters:
 		consume.Role = roleTail
 	case o.deadLetters:

@@ -135,6 +135,7 @@ type wireConsume struct {
 	BatchSize           uint32       `wire:"21,batch_size"`
 	KeyRuns             bool         `wire:"22,key_runs"`
 	Descriptors         []byte       `wire:"26,descriptors"`
+	LimitsHandlers      bool         `wire:"27,limits_handlers"`
 }
 
 type wireDescriptors struct {
@@ -1116,9 +1117,10 @@ type wireRecords struct {
 }
 
 type wireStatus struct {
-	Queue string `wire:"1,queue"`
-	Limit uint32 `wire:"2,limit"`
-	Merge bool   `wire:"3,merge"`
+	Queue            string `wire:"1,queue"`
+	Limit            uint32 `wire:"2,limit"`
+	Merge            bool   `wire:"3,merge"`
+	CountsAllFailing bool   `wire:"4,counts_all_failing"`
 }
 
 type wireStatusResponse struct {
@@ -1137,7 +1139,7 @@ type wireStatusResponse struct {
 	MemoryUsedBytes    uint64             `wire:"13,memory_used_bytes"`
 	MemoryQueues       []*wireQueueMemory `wire:"14,memory_queues"`
 	Notes              []*wireTrouble     `wire:"15,notes"`
-	ChainUntilMS       *uint64            `wire:"16,chain_until_ms"`
+	UsableUntilMS      *uint64            `wire:"16,usable_until_ms"`
 }
 
 type wireQueueMemory struct {

@@ -518,7 +518,8 @@ impl Calls {
         }
     }
 
-    /// Ends a call whose caller no longer waits. A running call keeps its slot.
+    /// Ends a call whose caller no longer waits. A running call keeps its slot if its responder limits
+    /// its handlers. Any other responder may hold the call for long, as with a long poll.
     fn abandon(&mut self, now: Millis, counter: u64, end: End) {
         let call = self.calls.get_mut(&counter).expect("the call is in flight");
         if call.timing.is_out_of_time(now) {
@@ -528,6 +529,10 @@ impl Calls {
             self.end_without_reply(counter, |_| end);
             return;
         };
+        if !self.responders[&by].limits_handlers {
+            let queue = self.end_without_reply(counter, |_| end);
+            return self.fill(now, &queue);
+        }
 
         self.kept_bytes -= if kept.is_some() { call.bytes } else { 0 };
         call.stage = Stage::Abandoned { by };

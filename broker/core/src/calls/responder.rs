@@ -25,6 +25,8 @@ pub struct Serve<'a> {
     pub bounds: Bounds,
     /// The fingerprint of the contract that it was generated from, if it declared one.
     pub contract: Option<[u8; 32]>,
+    /// Whether it starts no more handlers than `bounds` allows, even if their callers have gone.
+    pub limits_handlers: bool,
 }
 
 /// The contract of a caller.
@@ -58,6 +60,7 @@ pub(super) struct Responder {
     pub(super) queue: Arc<str>,
     pub(super) bounds: Bounds,
     contract: Option<[u8; 32]>,
+    pub(super) limits_handlers: bool,
     pub(super) open: bool,
     /// The calls that it is handling.
     pub(super) calls: BTreeSet<u64>,
@@ -86,6 +89,7 @@ impl Responder {
             queue,
             bounds: serve.bounds,
             contract: serve.contract,
+            limits_handlers: serve.limits_handlers,
             open: true,
             calls: BTreeSet::new(),
             bytes: 0,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use qwerq_core::calls::{
-    End, FRAME_BYTES, KEPT_BYTES_MAX, LINE_BYTES_MAX, LINE_CALLS_MAX, NotTaken, Timing,
+    End, FRAME_BYTES, KEPT_BYTES_MAX, LINE_BYTES_MAX, LINE_CALLS_MAX, NotTaken, Serve, Timing,
 };
 use qwerq_core::dispatch::Bounds;
 use qwerq_core::{Caller, SessionId, SubscriptionKey};
@@ -37,6 +37,7 @@ struct Responder {
     key: SubscriptionKey,
     queue: &'static str,
     bounds: Bounds,
+    limits_handlers: bool,
     open: bool,
     late: u64,
     late_bytes: u64,
@@ -187,13 +188,8 @@ impl Model {
         }
     }
 
-    pub(crate) fn serve(
-        &mut self,
-        now: u64,
-        key: SubscriptionKey,
-        queue: &'static str,
-        bounds: Bounds,
-    ) -> bool {
+    pub(crate) fn serve(&mut self, now: u64, key: SubscriptionKey, serve: &Serve<'static>) -> bool {
+        let Serve { queue, bounds, limits_handlers, .. } = *serve;
         if self.open(key).is_some() {
             return false;
         }
@@ -204,6 +200,7 @@ impl Model {
             key,
             queue,
             bounds,
+            limits_handlers,
             open: true,
             late: 0,
             late_bytes: 0,
@@ -281,7 +278,8 @@ impl Model {
     fn abandon(&mut self, now: u64, number: u64, end: End) {
         let call = self.calls.iter_mut().find(|call| call.number == number).expect("in flight");
         let timing = Timing { arrived_at: call.arrived_at, deadline: call.deadline };
-        if call.with.is_some() && !timing.is_out_of_time(now) {
+        let keeps_slot = call.with.is_some_and(|index| self.responders[index].limits_handlers);
+        if keeps_slot && !timing.is_out_of_time(now) {
             (call.is_abandoned, call.kept) = (true, false);
             self.expected.push(Expected::Ended { caller: call.caller, end });
             return;

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use qwerq_core::calls::{CallerContract, Event, NewCall, Origin, Serve};
+use qwerq_core::calls::{CallerContract, Event, NewCall, Origin};
 use qwerq_core::dispatch::Bounds;
 use qwerq_core::{CallId, Caller, Calls, SessionId, SubscriptionKey};
 
 use super::random::Random;
+use super::responder;
 
 const RESPONDER: SubscriptionKey = SubscriptionKey { session: SessionId(1), number: 1 };
 
@@ -93,11 +94,11 @@ struct Simulation<'a> {
 fn simulate(concurrency: u32, timer: Timer, traffic: &[Traffic]) -> Vec<Outcomes> {
     let mut calls = Calls::new(7);
     let bounds = Bounds { messages: concurrency, bytes: u64::MAX };
-    calls.serve(0, RESPONDER, &Serve { queue: "q", bounds, contract: None }).expect("it is new");
+    calls.serve(0, RESPONDER, &responder("q", bounds)).expect("it is new");
     let bounds = Bounds { messages: 1_000, bytes: u64::MAX };
     for (number, queue) in (2..).zip(PARENT_METHODS) {
         let key = SubscriptionKey { number, ..RESPONDER };
-        calls.serve(0, key, &Serve { queue, bounds, contract: None }).expect("it is new");
+        calls.serve(0, key, &responder(queue, bounds)).expect("it is new");
     }
     let mut simulation = Simulation {
         calls,

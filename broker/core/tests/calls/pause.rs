@@ -1,10 +1,12 @@
 //! The pause before a shutdown or a handover: which calls it admits, and which it waits for.
 
 use qwerq_core::calls::{
-    CallerContract, End, Event, NewCall, NotTaken, Origin, Pause, PauseLimits, Serve,
+    CallerContract, End, Event, NewCall, NotTaken, Origin, Pause, PauseLimits,
 };
 use qwerq_core::dispatch::Bounds;
 use qwerq_core::{CallId, Caller, Calls, SessionId, SubscriptionKey};
+
+use super::responder;
 
 const RESPONDER: SessionId = SessionId(1);
 const WEB: SessionId = SessionId(2);
@@ -27,7 +29,7 @@ fn with_running_call(concurrency: u32) -> (Calls, CallId) {
     let mut calls = Calls::new(7);
     let key = SubscriptionKey { session: RESPONDER, number: 1 };
     let bounds = Bounds { messages: concurrency, bytes: u64::MAX };
-    calls.serve(0, key, &Serve { queue: "q", bounds, contract: None }).expect("a new responder");
+    calls.serve(0, key, &responder("q", bounds)).expect("a new responder");
     call(&mut calls, 0, WEB, RESENDS).expect("the responder is free");
     let running = handed(&mut calls);
     (calls, running)
@@ -179,7 +181,7 @@ fn with_methods(methods: &[(&str, Option<u64>)]) -> Calls {
     for (number, &(queue, handling_ms)) in (1..).zip(methods) {
         let key = SubscriptionKey { session: RESPONDER, number };
         let bounds = Bounds { messages: 2, bytes: u64::MAX };
-        calls.serve(0, key, &Serve { queue, bounds, contract: None }).expect("a new responder");
+        calls.serve(0, key, &responder(queue, bounds)).expect("a new responder");
         if let Some(handling_ms) = handling_ms {
             let call = start(&mut calls, 0, queue).expect("there is no pause");
             calls.reply(handling_ms, RESPONDER, call).expect("it is running");

@@ -4,10 +4,12 @@ use std::collections::VecDeque;
 
 use qwerq_core::calls::{
     CallerContract, Event, LINE_BYTES_MAX, LINE_CALLS_MAX, NewCall, NotTaken, Origin,
-    RESEND_AFTER_MS, Serve,
+    RESEND_AFTER_MS,
 };
 use qwerq_core::dispatch::Bounds;
 use qwerq_core::{Caller, Calls, SessionId, SubscriptionKey};
+
+use super::responder;
 
 const RESPONDER: SubscriptionKey = SubscriptionKey { session: SessionId(1), number: 1 };
 const RECOVERY_MS: u64 = 10_000;
@@ -25,7 +27,7 @@ fn restarted() -> Calls {
 
 fn serve(calls: &mut Calls, now: u64) {
     let bounds = Bounds { messages: 1, bytes: u64::MAX };
-    calls.serve(now, RESPONDER, &Serve { queue: "q", bounds, contract: None }).expect("it is new");
+    calls.serve(now, RESPONDER, &responder("q", bounds)).expect("it is new");
 }
 
 fn call(

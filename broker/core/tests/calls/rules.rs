@@ -2,10 +2,12 @@
 
 use qwerq_core::calls::{
     CallId, CallerContract, End, Event, FRAME_BYTES, KEPT_BYTES_MAX, LINE_BYTES_MAX,
-    LINE_CALLS_MAX, NewCall, NotTaken, Origin, Serve,
+    LINE_CALLS_MAX, NewCall, NotTaken, Origin,
 };
 use qwerq_core::dispatch::Bounds;
 use qwerq_core::{Caller, Calls, SessionId, SubscriptionKey};
+
+use super::responder;
 
 const CALLER: u64 = 100;
 
@@ -18,9 +20,7 @@ fn served_by(prefetches: &[u32]) -> Calls {
     let mut calls = Calls::new(7);
     for (session, prefetch) in (1..).zip(prefetches) {
         let bounds = Bounds { messages: *prefetch, bytes: u64::MAX };
-        calls
-            .serve(0, key(session), &Serve { queue: "q", bounds, contract: None })
-            .expect("the number is free");
+        calls.serve(0, key(session), &responder("q", bounds)).expect("the number is free");
     }
     calls
 }
@@ -132,7 +132,7 @@ fn timed_out_calls_count_toward_a_responders_load() {
 fn silent_responder_receives_no_more_than_its_byte_credit() {
     let mut calls = Calls::new(7);
     let bounds = Bounds { messages: 4, bytes: 10 * (10 + FRAME_BYTES) };
-    calls.serve(0, key(1), &Serve { queue: "q", bounds, contract: None }).unwrap();
+    calls.serve(0, key(1), &responder("q", bounds)).unwrap();
     let mut last = None;
     for request in 0..10 {
         let now = u64::from(request);
@@ -435,7 +435,7 @@ fn an_awaited_responder_restores_the_deadlines_and_is_not_awaited_again() {
     call(&mut calls, 0, 1, 30_000).unwrap();
     call(&mut calls, 0, 2, 30_000).unwrap();
     let bounds = Bounds { messages: 1, bytes: u64::MAX };
-    calls.serve(5, key(1), &Serve { queue: "q", bounds, contract: None }).unwrap();
+    calls.serve(5, key(1), &responder("q", bounds)).unwrap();
     assert_eq!((handed(&mut calls).0, calls.next_deadline()), (1, Some(30_000)));
     calls.check_invariants();
 

@@ -55,9 +55,10 @@ impl World {
                 let key = self.key();
                 let queue = self.queue();
                 let bounds = self.bounds();
-                let served =
-                    self.calls.serve(now, key, &Serve { queue, bounds, contract: None }).is_ok();
-                assert_eq!(served, self.model.serve(now, key, queue, bounds));
+                let limits_handlers = self.random.below(2) == 0;
+                let serve = Serve { queue, bounds, contract: None, limits_handlers };
+                let served = self.calls.serve(now, key, &serve).is_ok();
+                assert_eq!(served, self.model.serve(now, key, &serve));
             }
             2 => {
                 let key = self.key();

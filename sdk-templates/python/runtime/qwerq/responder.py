@@ -187,6 +187,7 @@ class Responder:
             prefetch=self._concurrency,
             concurrency=self._concurrency,
             role=ROLE_SERVE,
+            limits_handlers=True,
             contract=self._contract,
             descriptors=self._descriptors,
         )

@@ -234,6 +234,7 @@ class Consume:
     batch_size: int = 0
     key_runs: bool = False
     descriptors: bytes = field(default=b"", metadata={"number": 26})
+    limits_handlers: bool = False
 
 
 @dataclass

@@ -146,6 +146,7 @@ impl ConsumeOptions {
             batch_size: 0,
             key_runs: false,
             descriptors: Bytes::new(),
+            limits_handlers: false,
         }
     }
 }

@@ -153,6 +153,7 @@ export class Responder<I> implements AsyncDisposable {
           prefetch: this.#concurrency,
           concurrency: this.#concurrency,
           role: SERVE,
+          limitsHandlers: true,
           contract: this.#contract,
           descriptors: this.#contract.descriptors,
         }),

@@ -157,7 +157,7 @@ impl Client {
     /// # Errors
     /// Fails with `reply-type-missing`; in strict mode also `contract-required`; see [`Error`].
     pub async fn serve(&self, queue: &str, options: ServeOptions) -> Result<Responder, Error> {
-        Responder::open(self, queue, options, Declared::default()).await
+        Responder::open(self, queue, options, Declared::default(), Served::ByProgram).await
     }
 
     async fn open_serve(
@@ -182,6 +182,15 @@ impl Client {
     }
 }
 
+/// Who takes the calls of a [`Responder`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Served {
+    /// A loop of the program, which may hold any number of calls.
+    ByProgram,
+    /// This library, which runs at most [`ServeOptions::concurrency`] handlers.
+    ByHandlers,
+}
+
 /// A stream of incoming calls on a queue, created by [`Client::serve`].
 ///
 /// It resubscribes after a reconnect. Calls buffered from the lost connection are discarded, and
@@ -201,9 +210,10 @@ impl Responder {
         queue: &str,
         contract: &ContractInfo,
         options: ServeOptions,
+        served: Served,
     ) -> Result<Responder, Error> {
         let options = ServeOptions { contract: contract.known_fingerprint(), ..options };
-        Responder::open(client, queue, options, Declared::of(contract)).await
+        Responder::open(client, queue, options, Declared::of(contract), served).await
     }
 
     async fn open(
@@ -211,8 +221,11 @@ impl Responder {
         queue: &str,
         options: ServeOptions,
         declared: Declared,
+        served: Served,
     ) -> Result<Responder, Error> {
-        let buffer = Arc::new(SubscriptionBuffer::new(client.next_subscription(), queue.into()));
+        let mut buffer = SubscriptionBuffer::new(client.next_subscription(), queue.into());
+        buffer.limits_handlers = served == Served::ByHandlers;
+        let buffer = Arc::new(buffer);
         let mut responder = Responder {
             client: ConsumerHandle::new(client.clone(), buffer.number),
             buffer: Arc::clone(&buffer),

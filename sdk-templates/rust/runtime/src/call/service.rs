@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::call::serving::{Method, take_calls};
-use crate::call::{Responder, ServeOptions, TIMEOUT_DEFAULT};
+use crate::call::{Responder, ServeOptions, Served, TIMEOUT_DEFAULT};
 use crate::client::Client;
 use crate::contract::ContractInfo;
 use crate::contract::any::AnyCallContract;
@@ -222,13 +222,13 @@ where
         Rep: 'static,
     {
         let at_once = options.at_once();
-        let responder = self.responder(options).await?.inner;
         let omitted = self.omitted_from_reply;
         let mut method = Method::new("", self.contract, move |request, info| {
             let reply = handler(request, info);
             async move { whole_reply(reply.await, omitted) }
         });
         method.named.clone_from(&self.named);
+        let responder = method.open(&self.client, options).await?;
         let (mut running, ended) = take_calls(&method, responder, at_once, stop).await;
         while running.join_next().await.is_some() {}
         ended
@@ -243,7 +243,9 @@ where
         options: ServeOptions,
     ) -> Result<TypedResponder<Req, Rep>, Error> {
         let queue = self.queue_name();
-        let inner = Responder::typed(&self.client, queue, &self.contract, options).await?;
+        let inner =
+            Responder::typed(&self.client, queue, &self.contract, options, Served::ByProgram)
+                .await?;
         Ok(TypedResponder {
             inner,
             queue: queue.to_owned(),

@@ -12,7 +12,7 @@ use qwerq_proto::ErrorCode;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::call::{Responder, ServeOptions};
+use crate::call::{Responder, ServeOptions, Served};
 use crate::client::Client;
 use crate::contract::ContractInfo;
 use crate::error::Error;
@@ -109,7 +109,8 @@ impl Method {
         client: &Client,
         options: ServeOptions,
     ) -> Result<Responder, Error> {
-        Responder::typed(client, self.queue_name(), &self.contract, options).await
+        Responder::typed(client, self.queue_name(), &self.contract, options, Served::ByHandlers)
+            .await
     }
 
     /// Answers one request, and logs panics, `internal` errors and relayed failures.

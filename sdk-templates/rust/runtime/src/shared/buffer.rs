@@ -28,6 +28,8 @@ pub(crate) struct SubscriptionBuffer<T> {
     pub(crate) weight: u32,
     /// Its worker receives the queue's dead letters instead of its messages.
     pub(crate) handles_dead_letters: bool,
+    /// Its responder runs a limited number of handlers, rather than the program's own loop.
+    pub(crate) limits_handlers: bool,
     /// How its worker forms batches, if it does.
     pub(crate) batching: Option<Batching>,
     /// Leased messages of different priorities have come, so the holder must sort them.
@@ -80,6 +82,7 @@ impl<T> SubscriptionBuffer<T> {
             limit_size: 0,
             weight: 0,
             handles_dead_letters: false,
+            limits_handlers: false,
             batching: None,
             has_priorities: AtomicBool::new(false),
             state: Unpoisoned::new(state),

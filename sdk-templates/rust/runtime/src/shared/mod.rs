@@ -353,9 +353,10 @@ impl Open {
                 weight: buffer.weight,
                 ..self.options.to_wire(buffer.number, &buffer.queue, false, buffer.position())
             },
-            AnyBuffer::Calls(buffer) => {
-                self.options.to_wire(buffer.number, &buffer.queue, true, None)
-            }
+            AnyBuffer::Calls(buffer) => wire::Consume {
+                limits_handlers: buffer.limits_handlers,
+                ..self.options.to_wire(buffer.number, &buffer.queue, true, None)
+            },
         };
         if matches!(&self.buffer, AnyBuffer::Deliveries(buffer) if buffer.handles_dead_letters) {
             consume.set_role(wire::Role::DeadLetters);
