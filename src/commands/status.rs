@@ -8,7 +8,7 @@ use clap::Args;
 use qwerq::Client;
 use qwerq_json::Status;
 use qwerq_proto::report_text::sentence;
-use qwerq_proto::wire::{QueueMemory, StatusResponse, Trouble};
+use qwerq_proto::wire::{self, QueueMemory, StatusResponse, Trouble};
 use qwerq_text::quantity::{age, bytes, count, counted};
 
 use crate::broker::{self, BrokerArgs};
@@ -26,7 +26,7 @@ Examples:
   qwer-q status
   qwer-q status orders --watch
   qwer-q status photos --expand
-  qwer-q status --check
+  qwer-q status --check --all-failing
   qwer-q status --json | jq -r '.troubles[].text'";
 
 /// The refresh interval of `--watch`.
@@ -45,6 +45,10 @@ pub(crate) struct StatusArgs {
     /// Exit with 4 if there are problems
     #[arg(long, conflicts_with = "watch")]
     check: bool,
+    /// With --check, also exit with 4 if all messages of a group fail. Otherwise that is only a
+    /// note there, because a handler may fail on purpose
+    #[arg(long, requires = "check")]
+    all_failing: bool,
     /// Refresh every 2 seconds, until Ctrl-C
     #[arg(long)]
     watch: bool,
@@ -132,12 +136,13 @@ async fn without_leader(args: &StatusArgs) -> Option<StatusResponse> {
 
 /// Programs that read the JSON expect one entry for each queue and problem, so it is never merged.
 async fn request(args: &StatusArgs, client: &Client) -> Result<StatusResponse, qwerq::Error> {
-    let queue = args.queue.0.as_deref();
-    if args.json || args.expand {
-        client.status(queue, args.count).await
-    } else {
-        client.merged_status(queue, args.count).await
-    }
+    let request = wire::Status {
+        queue: args.queue.0.clone().unwrap_or_default(),
+        limit: args.count,
+        merge: !args.json && !args.expand,
+        counts_all_failing: !args.check || args.all_failing,
+    };
+    client.status_with(&request).await
 }
 
 fn print(args: &StatusArgs, status: &StatusResponse) -> Result<(), Failure> {
@@ -240,7 +245,7 @@ fn memory_line(status: &StatusResponse) -> String {
 
 fn broker_line(status: &StatusResponse) -> String {
     let cluster = if status.cluster.is_empty() { "none" } else { &status.cluster };
-    let certificate = status.chain_until_ms.or(status.certificate_until_ms).map_or_else(
+    let certificate = status.usable_until_ms.or(status.certificate_until_ms).map_or_else(
         || "none".to_owned(),
         |until| {
             until

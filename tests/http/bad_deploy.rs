@@ -213,6 +213,14 @@ fn retry_all_needs_a_group_if_there_are_several_and_obeys_a_pause() {
 }
 
 #[test]
+fn the_time_to_live_of_a_delayed_message_starts_when_it_is_run() {
+    let broker = Broker::start(&[]);
+    run(&broker, "publish orders a --delay 24h --ttl 1s --delay-key a");
+    run(&broker, "message retry orders --delay-key a");
+    until("the message has expired", || json(&broker, "queue info orders")[0]["depth"] == 0);
+}
+
+#[test]
 fn a_delayed_message_runs_now_and_only_once() {
     let mut broker = Broker::start(&[]);
     let publish = |key: &str| {
@@ -305,6 +313,11 @@ mod slow {
             &["10 x no module PIL in photos.job0", "10 x disk full"],
         );
         contains_all(&broker.get("/").1, &["/api/v1/queues/{queue}/groups/billing/messages/retry"]);
+
+        // A handler may poll by failing, so this fails a check only on request.
+        contains_all(&run(&broker, "status --check"), &["No problems", "note", retry]);
+        let checked = broker.run(&words("status --check --all-failing"));
+        assert_eq!(checked.status.code(), Some(4));
 
         // Only a token with `look` sees the error.
         let created = json(&broker, "token create ops --admin --yes");

@@ -168,7 +168,7 @@ fn protocol_answers(broker: &Broker, secret: &str) -> Vec<(String, String)> {
         raw.send(
             Opcode::Status,
             Some(1),
-            &wire::Status { queue: queue.to_owned(), limit: 0, merge: true },
+            &wire::Status { queue: queue.to_owned(), merge: true, ..wire::Status::default() },
         );
         names.push((format!("STATUS of `{queue}`"), frames_until_reply(&mut raw)));
     }

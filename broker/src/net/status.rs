@@ -12,7 +12,7 @@ use qwerq_proto::{ErrorCode, Opcode, excerpt, name, wire};
 use super::Shared;
 use crate::cluster::{Cluster, Role};
 use crate::metrics::{Gauge, GroupsOf, QueueStats, Stats, now_ms};
-use crate::problems::{self, Alert, Checked, Finding, Skipped, Surroundings};
+use crate::problems::{self, Alert, Checked, Finding, Problem, Skipped, Surroundings};
 use crate::session::{Caller, action_of};
 use crate::shard::queue_not_found;
 use crate::token::Right;
@@ -183,20 +183,14 @@ impl Shared {
         skipped.filter(|it| is_shown(&it.queue)).map(Skipped::problem).collect()
     }
 
-    /// Returns the problems of the queues, worst first. With `merge`, those with a common cause
-    /// form one alert, if `caller` may see their causes.
+    /// Sorts findings, worst first. With `merge`, those with a common cause form one alert, if
+    /// `caller` may see their causes.
     async fn alerts<'a>(
         &self,
         caller: &Caller,
-        queues: &'a [QueueStats],
-        checked: &[Checked],
+        mut findings: Vec<Finding<'a>>,
         merge: bool,
     ) -> Result<Vec<Alert<'a>>, wire::Error> {
-        let mut findings = Vec::new();
-        for (queue, checked) in queues.iter().zip(checked) {
-            findings.extend(checked.problems.iter().map(|&problem| Finding { queue, problem }));
-        }
-        findings.retain(|finding| !(merge && finding.is_part_of_outage()));
         // The sort is stable, so problems of equal weight stay sorted by queue name.
         findings.sort_by_key(|finding| Reverse(finding.problem.weight()));
 
@@ -219,30 +213,13 @@ impl Shared {
         Ok(Alert::group(findings.into_iter().zip(causes)))
     }
 
-    /// Builds the STATUS reply from the broker's own problems and the worst problems of the queues.
-    async fn describe(
+    /// Asks the shard for the causes of the alerts, and describes them.
+    async fn describe_alerts(
         &self,
         caller: &Caller,
-        stats: &Stats,
-        checked: &[Checked],
-        of_broker: Vec<wire::Trouble>,
-        request: &wire::Status,
-    ) -> Result<wire::StatusResponse, wire::Error> {
-        // A stopped shard returns empty statistics, which must not look like a healthy broker.
-        if stats.at_ms == 0 {
-            return Err(draining());
-        }
-
-        let limit = match request.limit as usize {
-            0 => LIMIT_DEFAULT,
-            limit => limit.min(LIMIT_MAX),
-        };
-        let mut alerts = self.alerts(caller, &stats.queues, checked, request.merge).await?;
-        let total = alerts.len() + of_broker.len();
-        alerts.truncate(limit);
-
-        let mut described = of_broker;
-        hide_causes(caller, &mut described);
+        alerts: &[Alert<'_>],
+    ) -> Result<Vec<wire::Trouble>, wire::Error> {
+        let mut described = Vec::new();
         for step in alerts.chunks(CAUSES_AT_ONCE) {
             let worst = step.iter().map(Alert::worst);
             let worst: Vec<_> =
@@ -263,7 +240,36 @@ impl Shared {
                 }
             }
         }
+        Ok(described)
+    }
 
+    /// Builds the STATUS reply from the broker's own problems and the worst problems of the queues.
+    async fn describe(
+        &self,
+        caller: &Caller,
+        stats: &Stats,
+        checked: &[Checked],
+        of_broker: Vec<wire::Trouble>,
+        request: &wire::Status,
+    ) -> Result<wire::StatusResponse, wire::Error> {
+        // A stopped shard returns empty statistics, which must not look like a healthy broker.
+        if stats.at_ms == 0 {
+            return Err(draining());
+        }
+
+        let limit = match request.limit as usize {
+            0 => LIMIT_DEFAULT,
+            limit => limit.min(LIMIT_MAX),
+        };
+        let (findings, noted) = problems_and_notes(&stats.queues, checked, request);
+        let troubled_queues: HashSet<&str> = findings.iter().map(|it| &*it.queue.name).collect();
+        let mut alerts = self.alerts(caller, findings, request.merge).await?;
+        let total = alerts.len() + of_broker.len();
+        alerts.truncate(limit);
+
+        let mut described = of_broker;
+        hide_causes(caller, &mut described);
+        described.extend(self.describe_alerts(caller, &alerts).await?);
         described.sort_by_key(|problem| problem.severity != "bad");
         described.truncate(limit);
 
@@ -271,8 +277,16 @@ impl Shared {
             request.queue.is_empty() && caller.principal.may(Right::Monitor, name)
         });
         notes.extend(problems::notes(stats, limit));
-        notes.truncate(limit);
+        if request.queue.is_empty() {
+            notes.extend(problems::chain_notes(&self.metrics, stats.at_ms));
+        }
         hide_causes(caller, &mut notes);
+
+        let mut noted = self.alerts(caller, noted, request.merge).await?;
+        noted.truncate(limit);
+        let noted = self.describe_alerts(caller, &noted).await?;
+        notes.splice(0..0, noted.into_iter().map(problems::as_note));
+        notes.truncate(limit);
 
         let earliest_ms = |times: &[Gauge]| {
             times.iter().map(|time| time.get().saturating_mul(1_000)).filter(|ms| *ms > 0).min()
@@ -282,8 +296,7 @@ impl Shared {
             notes,
             total: total as u64,
             queues: checked.iter().filter(|checked| !checked.is_part).count() as u64,
-            troubled_queues: checked.iter().filter(|checked| !checked.problems.is_empty()).count()
-                as u64,
+            troubled_queues: troubled_queues.len() as u64,
             at_ms: stats.at_ms,
             disk_free_bytes: stats.disk_free_bytes,
             cluster: self
@@ -294,7 +307,7 @@ impl Shared {
                 .map(problems::cluster_text)
                 .unwrap_or_default(),
             certificate_until_ms: earliest_ms(&self.metrics.tls_valid_until),
-            chain_until_ms: earliest_ms(&self.metrics.tls_chain_valid_until),
+            usable_until_ms: earliest_ms(&self.metrics.tls_usable_until),
             data_format: stats.data_format.into(),
             oldest_release: qwerq_core::Format(stats.data_format).oldest_release().to_owned(),
             last_backup_ms: Some(stats.last_backup_ms).filter(|at| *at > 0),
@@ -303,6 +316,23 @@ impl Shared {
             memory_queues: stats.largest_in_memory().into_iter().map(queue_memory).collect(),
         })
     }
+}
+
+/// Returns the findings that count as problems, and those that the request wants as notes.
+fn problems_and_notes<'a>(
+    queues: &'a [QueueStats],
+    checked: &[Checked],
+    request: &wire::Status,
+) -> (Vec<Finding<'a>>, Vec<Finding<'a>>) {
+    let mut findings = Vec::new();
+    for (queue, checked) in queues.iter().zip(checked) {
+        findings.extend(checked.problems.iter().map(|&problem| Finding { queue, problem }));
+    }
+    if !request.counts_all_failing {
+        return findings.into_iter().partition(|it| !matches!(it.problem, Problem::AllFailing(_)));
+    }
+    findings.retain(|finding| !(request.merge && finding.is_part_of_outage()));
+    (findings, Vec::new())
 }
 
 /// Causes quote keys and errors, so `monitor` is not enough to see them.

@@ -6,9 +6,10 @@ use qwerq_proto::wire;
 
 use super::clock_skew::clock_problems;
 use super::memory::memory_problem;
+use super::notes::NOTE;
 use super::{Report, remedy};
 use crate::cluster::{ClusterStatus, Member, Role};
-use crate::metrics::{Metrics, Stats};
+use crate::metrics::{Gauge, Metrics, Stats};
 use crate::quantity::{age, bytes, counted};
 
 const DAY_MS: u64 = 24 * 3_600_000;
@@ -34,11 +35,33 @@ pub(crate) fn of_broker(
             metrics.tls_valid_until[at].get().saturating_mul(1_000),
         );
         problems.extend(certificate_problem(peers, valid, stats.at_ms));
-        let chain_until = metrics.tls_chain_valid_until[at].get().saturating_mul(1_000);
-        problems.extend(intermediate_problem(peers, valid, chain_until, stats.at_ms));
+        let usable_until = metrics.tls_usable_until[at].get().saturating_mul(1_000);
+        problems.extend(intermediate_problem(peers, valid, usable_until, stats.at_ms));
     }
     problems.sort_by_key(|problem| problem.severity != "bad");
     problems
+}
+
+/// Returns a note for each chain in which a certificate beyond the issuer expires first. It is no
+/// problem, because the broker cannot know whether its clients need that certificate.
+pub(crate) fn chain_notes(metrics: &Metrics, now: u64) -> Vec<wire::Trouble> {
+    let mut notes = Vec::new();
+    for (at, peers) in ["clients", "nodes"].into_iter().enumerate() {
+        let ms = |gauges: &[Gauge; 2]| gauges[at].get().saturating_mul(1_000);
+        let chain_until = ms(&metrics.tls_chain_valid_until);
+        let lifetime_ms = ms(&metrics.tls_valid_until).saturating_sub(ms(&metrics.tls_valid_from));
+        let subject = format!("An intermediate of the broker's certificate for {peers}");
+        if chain_until < ms(&metrics.tls_usable_until)
+            && let Some(mut report) = expiry_report(&subject, NOTE, lifetime_ms, chain_until, now)
+        {
+            report.text(
+                "Replace it in the certificate file. If it is a cross-signed root that your \
+                 clients trust directly, remove it.",
+            );
+            notes.push(report.detail("intermediate", true).finish());
+        }
+    }
+    notes
 }
 
 /// Summarises the cluster's health in a few words.
@@ -212,20 +235,21 @@ fn certificate_problem(peers: &str, (from, until): (u64, u64), now: u64) -> Opti
     Some(report.remedy(remedy::help("cert", "How to make a certificate")).finish())
 }
 
-/// Reports an intermediate that expires before the certificate. It is only a warning, because the
+/// Reports the certificate's issuer if it expires first. It is only a warning, because the
 /// clients may trust that intermediate itself, or have a newer copy.
 fn intermediate_problem(
     peers: &str,
     (from, until): (u64, u64),
-    chain_until: u64,
+    issuer_until: u64,
     now: u64,
 ) -> Option<wire::Trouble> {
-    if chain_until >= until {
+    if issuer_until >= until {
         return None;
     }
     // The certificate's lifetime decides the notice, because a renewal also replaces the chain.
     let subject = format!("An intermediate of the broker's certificate for {peers}");
-    let mut report = expiry_report(&subject, "warn", until.saturating_sub(from), chain_until, now)?;
+    let mut report =
+        expiry_report(&subject, "warn", until.saturating_sub(from), issuer_until, now)?;
     report.text(
         "Clients refuse an expired chain. Put the CA's current intermediate into the certificate \
          file, or renew the certificate; the broker reloads the file automatically.",
@@ -291,11 +315,11 @@ mod tests {
     #[test]
     fn an_intermediate_is_a_warning_if_it_expires_soon_and_before_the_certificate() {
         let valid = (DAY_MS, 366 * DAY_MS);
-        for (chain_until_day, today, severity) in
+        for (issuer_until_day, today, severity) in
             [(100, 85, None), (100, 87, Some("warn")), (100, 101, Some("warn")), (366, 365, None)]
         {
             let problem =
-                intermediate_problem("clients", valid, chain_until_day * DAY_MS, today * DAY_MS);
+                intermediate_problem("clients", valid, issuer_until_day * DAY_MS, today * DAY_MS);
             assert_eq!(problem.as_ref().map(|problem| &*problem.severity), severity, "day {today}");
         }
         assert_eq!(intermediate_problem("clients", (0, 0), 0, DAY_MS), None);

@@ -22,12 +22,12 @@ mod summary;
 mod surroundings;
 
 pub(crate) use alert::{Alert, CommonCause, Finding};
-pub(crate) use broker::{cluster_text, of_broker};
+pub(crate) use broker::{chain_notes, cluster_text, of_broker};
 pub use check::{Checked, check};
 pub(crate) use check::{LATELY_MS, check_queue};
 pub(crate) use disk_health::of_disks;
 pub(crate) use failing_calls::failing_calls;
-pub(crate) use notes::notes;
+pub(crate) use notes::{as_note, notes};
 pub use problem::{Problem, worse_first};
 pub(crate) use publishers::describe_publishers;
 pub(crate) use report::Report;

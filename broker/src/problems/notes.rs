@@ -30,6 +30,11 @@ pub(crate) fn notes(stats: &Stats, limit: usize) -> Vec<wire::Trouble> {
     clock_step.into_iter().chain(misreads).chain(gaps).take(limit).collect()
 }
 
+/// Turns the description of a problem into a note.
+pub(crate) fn as_note(problem: wire::Trouble) -> wire::Trouble {
+    wire::Trouble { severity: NOTE.to_owned(), ..problem }
+}
+
 fn describe_clock_step(ClockStep { at_ms, forward_ms }: ClockStep) -> wire::Trouble {
     let (direction, effect) = if forward_ms > 0 { ("forward", "late") } else { ("back", "early") };
     Report::new("clock-step", NOTE)

@@ -19,9 +19,8 @@ impl Client {
         queue: Option<&str>,
         limit: u32,
     ) -> Result<wire::StatusResponse, Error> {
-        let request =
-            wire::Status { queue: queue.unwrap_or_default().to_owned(), limit, merge: false };
-        self.ask(op::Status, &request).await
+        let queue = queue.unwrap_or_default().to_owned();
+        self.status_with(&wire::Status { queue, limit, ..wire::Status::default() }).await
     }
 
     /// Like [`Client::status`], but reports problems with a common cause as one, such as all queues
@@ -34,8 +33,16 @@ impl Client {
         queue: Option<&str>,
         limit: u32,
     ) -> Result<wire::StatusResponse, Error> {
-        let request =
-            wire::Status { queue: queue.unwrap_or_default().to_owned(), limit, merge: true };
-        self.ask(op::Status, &request).await
+        let queue = queue.unwrap_or_default().to_owned();
+        self.status_with(&wire::Status { queue, limit, merge: true, ..wire::Status::default() })
+            .await
+    }
+
+    /// Like [`Client::status`], with all options of the request.
+    ///
+    /// # Errors
+    /// The same as [`Client::status`].
+    pub async fn status_with(&self, request: &wire::Status) -> Result<wire::StatusResponse, Error> {
+        self.ask(op::Status, request).await
     }
 }
