@@ -124,7 +124,8 @@ impl ReusedNumber {
             before: self.difference.written.clone(),
             after: self.difference.read.clone(),
             what: format!(
-                "Its number may have another meaning for the clients of version {}.",
+                "Its number may have another meaning for the clients of version {}. If you \
+                 have only corrected its name, ignore this.",
                 self.version
             ),
             instead: self.remedy(queue),

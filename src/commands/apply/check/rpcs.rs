@@ -77,9 +77,13 @@ impl Check<'_> {
         let kept: BTreeSet<String> = sets.into_iter().flat_map(|set| services(set)).collect();
         let deleted = self.deleted_services(found, plans, &kept).await?;
 
-        let mut added_methods = BTreeSet::new();
-        for queue in self.queues.iter().filter(|it| !found.queues.contains_key(&it.name)) {
-            added_methods.extend(queue.is_rpc.then(|| method(&queue.name)));
+        // The rpcs of a renamed service move to a prefix that the broker does not have yet.
+        let old_prefixes: BTreeSet<&str> = found.queues.keys().map(|name| scope(name)).collect();
+        let mut moved_methods = BTreeSet::new();
+        for queue in self.queues {
+            if queue.is_rpc && !old_prefixes.contains(scope(&queue.name)) {
+                moved_methods.insert(method(&queue.name));
+            }
         }
 
         let mut removed = Vec::new();
@@ -95,7 +99,7 @@ impl Check<'_> {
                 && (!names.is_disjoint(&kept) || names.is_empty() && !is_call(info));
             // A renamed service keeps its package and its methods. Another team's may only share a
             // request type.
-            let is_renamed = added_methods.contains(method(&info.name))
+            let is_renamed = moved_methods.contains(method(&info.name))
                 && names.iter().any(|old| kept.iter().any(|it| scope(it) == scope(old)));
             let deleted_from = names.iter().find_map(|name| deleted.get(name).copied());
             let place = former_service.filter(|_| is_ours || is_renamed).or(deleted_from);
