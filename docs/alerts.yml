@@ -213,7 +213,7 @@ groups:
           description: >-
             An intermediate of the certificate for {{ $labels.peers }} on {{ $labels.instance }}
             {{ if gt $value 0.0 }}expires in {{ $value | humanizeDuration }}{{ else }}has expired{{ end }}.
-            Put the CA's current intermediate into the certificate file, or renew the certificate.
+            Put the CA's current intermediate into the certificate file, or remove it if your clients trust it as a root.
       - alert: QwerqPublishSlow
         expr: >-
           histogram_quantile(0.99, sum by (instance, le) (rate(qwerq_publish_seconds_bucket[5m]))) > 0.1

@@ -2947,10 +2947,6 @@ pub struct StatusResponse {
     /// `troubled_queues`.
     #[prost(message, repeated, tag = "15")]
     pub notes: ::prost::alloc::vec::Vec<Trouble>,
-    /// When the certificate or the intermediate that issued it expires, whichever is first. Absent if
-    /// the broker has no certificate, or is older than `0.1.7`.
-    #[prost(uint64, optional, tag = "16")]
-    pub usable_until_ms: ::core::option::Option<u64>,
 }
 /// The memory that one queue holds.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

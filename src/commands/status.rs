@@ -245,7 +245,7 @@ fn memory_line(status: &StatusResponse) -> String {
 
 fn broker_line(status: &StatusResponse) -> String {
     let cluster = if status.cluster.is_empty() { "none" } else { &status.cluster };
-    let certificate = status.usable_until_ms.or(status.certificate_until_ms).map_or_else(
+    let certificate = status.certificate_until_ms.map_or_else(
         || "none".to_owned(),
         |until| {
             until

@@ -354,7 +354,7 @@ tests:
           - exp_labels: { severity: warning, instance: b, peers: clients }
             exp_annotations:
               summary: "An intermediate certificate of QWER-Q expires"
-              description: "An intermediate of the certificate for clients on b expires in 5d 0h 0m 0s. Put the CA's current intermediate into the certificate file, or renew the certificate."
+              description: "An intermediate of the certificate for clients on b expires in 5d 0h 0m 0s. Put the CA's current intermediate into the certificate file, or remove it if your clients trust it as a root."
 
   - name: clients that are told to come back later
     interval: 1m

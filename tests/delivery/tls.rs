@@ -13,7 +13,7 @@ use rustix::process::Signal;
 use crate::support::broker::{Broker, binary};
 use crate::support::certificates::Certificates;
 use crate::support::child::Finish;
-use crate::support::cli::{contains_all, stderr, stdout};
+use crate::support::cli::{contains_all, run_ok, stderr, stdout};
 use crate::support::http::ask;
 use crate::support::patience::{TimeoutReader, connect, until};
 use crate::support::raw::Raw;
@@ -196,36 +196,30 @@ fn new_connections_get_a_renewed_certificate_and_a_bad_one_changes_nothing() {
     assert_eq!(shown(), second);
 }
 
-fn valid_until(name: &str, year: i32) -> rcgen::CertificateParams {
-    let mut params = rcgen::CertificateParams::new([name.to_owned()]).expect("a name");
-    params.distinguished_name.push(rcgen::DnType::CommonName, name);
-    params.not_after = rcgen::date_time_ymd(year, 1, 1);
-    params
-}
-
 #[test]
 fn status_and_metrics_report_an_expired_intermediate_until_it_is_replaced() {
     let [root_key, issuer_key, key] = [(); 3].map(|()| rcgen::KeyPair::generate().expect("a key"));
-    let root = rcgen::Issuer::new(valid_until("root", 2120), &root_key);
-    let issuer = rcgen::Issuer::new(valid_until("issuer", 2120), &issuer_key);
+    let params = |name: &str, until| {
+        let mut params = rcgen::CertificateParams::new([name.to_owned()]).expect("a name");
+        params.distinguished_name.push(rcgen::DnType::CommonName, name);
+        params.not_after = rcgen::date_time_ymd(until, 1, 1);
+        params
+    };
+    let root = rcgen::Issuer::new(params("root", 2120), &root_key);
+    let issuer = rcgen::Issuer::new(params("issuer", 2120), &issuer_key);
     let intermediate =
-        |until| valid_until("issuer", until).signed_by(&issuer_key, &root).expect("signed").pem();
-    let leaf = valid_until("localhost", 2100).signed_by(&key, &issuer).expect("signed").pem();
+        |until| params("issuer", until).signed_by(&issuer_key, &root).expect("signed").pem();
+    let leaf = params("localhost", 2100).signed_by(&key, &issuer).expect("signed").pem();
     let folder = tempfile::tempdir().expect("a temporary directory");
     let path = folder.path().join("fullchain.pem");
     let chain = leaf + &intermediate(2021) + &key.serialize_pem();
     fs::write(&path, &chain).expect("a written file");
 
     let broker = Broker::start(&["--tls-cert", path.to_str().expect("ASCII"), "--tls", "optional"]);
-    let status = || stdout(&broker.run(&["status"]));
+    // The clients may trust that intermediate as a root, so the check passes.
+    let status = || run_ok(&broker, &["status", "--check"]);
     let metrics = || ask(broker.http, "GET", "/metrics", &[], b"").text().to_owned();
-    contains_all(
-        &status(),
-        &[
-            "An intermediate of the broker's certificate for clients expired",
-            "certificate: expired",
-        ],
-    );
+    contains_all(&status(), &["An intermediate of the broker's certificate for clients expired"]);
     contains_all(
         &metrics(),
         &[
@@ -235,33 +229,8 @@ fn status_and_metrics_report_an_expired_intermediate_until_it_is_replaced() {
     );
 
     fs::write(&path, chain + &intermediate(2120)).expect("a written file");
-    until("the replacement ends the problem", || !status().contains("intermediate"));
+    until("the replacement ends the note", || !status().contains("intermediate"));
     contains_all(&metrics(), &["chain_expiry_timestamp_seconds{peers=\"clients\"} 4102444800"]);
-}
-
-#[test]
-fn an_expired_cross_signature_of_the_root_is_only_a_note() {
-    let [old_key, root_key, issuer_key, key] =
-        [(); 4].map(|()| rcgen::KeyPair::generate().expect("a key"));
-    let signed = |name, until, key: &rcgen::KeyPair, by, by_key: &rcgen::KeyPair| {
-        let issuer = rcgen::Issuer::new(valid_until(by, 2120), by_key);
-        valid_until(name, until).signed_by(key, &issuer).expect("signed").pem()
-    };
-    let chain = [
-        signed("localhost", 2100, &key, "issuer", &issuer_key),
-        signed("issuer", 2120, &issuer_key, "root", &root_key),
-        signed("root", 2021, &root_key, "old-root", &old_key),
-        key.serialize_pem(),
-    ];
-    let folder = tempfile::tempdir().expect("a temporary directory");
-    let path = folder.path().join("fullchain.pem");
-    fs::write(&path, chain.concat()).expect("a written file");
-
-    let broker = Broker::start(&["--tls-cert", path.to_str().expect("ASCII"), "--tls", "optional"]);
-    let checked = broker.run(&["status", "--check"]);
-    assert!(checked.status.success(), "{checked:?}");
-    contains_all(&stdout(&checked), &["note", "cross-signed root"]);
-    assert!(!stdout(&checked).contains("certificate: expired"));
 }
 
 #[test]

@@ -159,7 +159,7 @@ fn machine(status: &wire::StatusResponse) -> Vec<Dated> {
             words(format!("The broker uses {used} of its {limit} of memory."))
         }),
         (!status.cluster.is_empty()).then(|| words(format!("Cluster: {}.", status.cluster))),
-        status.usable_until_ms.map(|ms| dated("The certificate is valid until ", ms)),
+        status.certificate_until_ms.map(|ms| dated("The certificate is valid until ", ms)),
         status.last_backup_ms.map(|ms| dated("The last backup was at ", ms)),
     ];
     facts.into_iter().flatten().collect()

@@ -134,8 +134,6 @@ pub struct Metrics {
     pub tls_valid_until: [Gauge; 2],
     /// When they became valid, likewise.
     pub tls_valid_from: [Gauge; 2],
-    /// When they or their issuers expire, whichever is first.
-    pub tls_usable_until: [Gauge; 2],
     /// When they or one of their intermediates expire, whichever is first.
     pub tls_chain_valid_until: [Gauge; 2],
     /// Entries in each journal batch; its count is the number of batches.
@@ -209,7 +207,6 @@ impl Default for Metrics {
             tls_reloads_failed: Counter::default(),
             tls_valid_until: Default::default(),
             tls_valid_from: Default::default(),
-            tls_usable_until: Default::default(),
             tls_chain_valid_until: Default::default(),
             denials: Denials::default(),
             publish_us: Histogram::new(PUBLISH_US),

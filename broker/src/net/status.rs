@@ -11,7 +11,7 @@ use qwerq_proto::{ErrorCode, Opcode, excerpt, name, wire};
 
 use super::Shared;
 use crate::cluster::{Cluster, Role};
-use crate::metrics::{Gauge, GroupsOf, QueueStats, Stats, now_ms};
+use crate::metrics::{GroupsOf, QueueStats, Stats, now_ms};
 use crate::problems::{self, Alert, Checked, Finding, Problem, Skipped, Surroundings};
 use crate::session::{Caller, action_of};
 use crate::shard::queue_not_found;
@@ -285,12 +285,11 @@ impl Shared {
         let mut noted = self.alerts(caller, noted, request.merge).await?;
         noted.truncate(limit);
         let noted = self.describe_alerts(caller, &noted).await?;
-        notes.splice(0..0, noted.into_iter().map(problems::as_note));
+        notes.extend(noted.into_iter().map(problems::as_note));
         notes.truncate(limit);
 
-        let earliest_ms = |times: &[Gauge]| {
-            times.iter().map(|time| time.get().saturating_mul(1_000)).filter(|ms| *ms > 0).min()
-        };
+        let certificates =
+            self.metrics.tls_valid_until.iter().map(|until| until.get().saturating_mul(1_000));
         Ok(wire::StatusResponse {
             troubles: described,
             notes,
@@ -306,8 +305,7 @@ impl Shared {
                 .as_ref()
                 .map(problems::cluster_text)
                 .unwrap_or_default(),
-            certificate_until_ms: earliest_ms(&self.metrics.tls_valid_until),
-            usable_until_ms: earliest_ms(&self.metrics.tls_usable_until),
+            certificate_until_ms: certificates.filter(|until| *until > 0).min(),
             data_format: stats.data_format.into(),
             oldest_release: qwerq_core::Format(stats.data_format).oldest_release().to_owned(),
             last_backup_ms: Some(stats.last_backup_ms).filter(|at| *at > 0),

@@ -9,7 +9,7 @@ use super::memory::memory_problem;
 use super::notes::NOTE;
 use super::{Report, remedy};
 use crate::cluster::{ClusterStatus, Member, Role};
-use crate::metrics::{Gauge, Metrics, Stats};
+use crate::metrics::{Metrics, Stats};
 use crate::quantity::{age, bytes, counted};
 
 const DAY_MS: u64 = 24 * 3_600_000;
@@ -17,6 +17,9 @@ const DAY_MS: u64 = 24 * 3_600_000;
 /// A certificate is reported in its last two weeks. Short-lived certificates are renewed later, so
 /// they are reported in the last quarter of their lifetime.
 const CERTIFICATE_NOTICE_MS: u64 = 14 * DAY_MS;
+
+/// Whom each certificate is for, in the order of the gauges.
+const PEERS: [&str; 2] = ["clients", "nodes"];
 
 /// Returns the problems of the broker itself, worst first.
 pub(crate) fn of_broker(
@@ -29,39 +32,27 @@ pub(crate) fn of_broker(
     problems.extend(disk_problem(stats));
     problems.extend(memory_problem(stats));
     problems.extend(eviction_problem(stats));
-    for (at, peers) in ["clients", "nodes"].into_iter().enumerate() {
-        let valid = (
-            metrics.tls_valid_from[at].get().saturating_mul(1_000),
-            metrics.tls_valid_until[at].get().saturating_mul(1_000),
-        );
-        problems.extend(certificate_problem(peers, valid, stats.at_ms));
-        let usable_until = metrics.tls_usable_until[at].get().saturating_mul(1_000);
-        problems.extend(intermediate_problem(peers, valid, usable_until, stats.at_ms));
+    for (at, peers) in PEERS.into_iter().enumerate() {
+        problems.extend(certificate_problem(peers, validity(metrics, at), stats.at_ms));
     }
     problems.sort_by_key(|problem| problem.severity != "bad");
     problems
 }
 
-/// Returns a note for each chain in which a certificate beyond the issuer expires first. It is no
-/// problem, because the broker cannot know whether its clients need that certificate.
+/// Returns a note for each certificate that has an intermediate which expires before it.
 pub(crate) fn chain_notes(metrics: &Metrics, now: u64) -> Vec<wire::Trouble> {
     let mut notes = Vec::new();
-    for (at, peers) in ["clients", "nodes"].into_iter().enumerate() {
-        let ms = |gauges: &[Gauge; 2]| gauges[at].get().saturating_mul(1_000);
-        let chain_until = ms(&metrics.tls_chain_valid_until);
-        let lifetime_ms = ms(&metrics.tls_valid_until).saturating_sub(ms(&metrics.tls_valid_from));
-        let subject = format!("An intermediate of the broker's certificate for {peers}");
-        if chain_until < ms(&metrics.tls_usable_until)
-            && let Some(mut report) = expiry_report(&subject, NOTE, lifetime_ms, chain_until, now)
-        {
-            report.text(
-                "Replace it in the certificate file. If it is a cross-signed root that your \
-                 clients trust directly, remove it.",
-            );
-            notes.push(report.detail("intermediate", true).finish());
-        }
+    for (at, peers) in PEERS.into_iter().enumerate() {
+        let chain_until = metrics.tls_chain_valid_until[at].get().saturating_mul(1_000);
+        notes.extend(intermediate_note(peers, validity(metrics, at), chain_until, now));
     }
     notes
+}
+
+/// Returns when a certificate's validity begins and ends, in milliseconds since 1970.
+fn validity(metrics: &Metrics, at: usize) -> (u64, u64) {
+    let [from, until] = [&metrics.tls_valid_from[at], &metrics.tls_valid_until[at]];
+    (from.get().saturating_mul(1_000), until.get().saturating_mul(1_000))
 }
 
 /// Summarises the cluster's health in a few words.
@@ -235,24 +226,23 @@ fn certificate_problem(peers: &str, (from, until): (u64, u64), now: u64) -> Opti
     Some(report.remedy(remedy::help("cert", "How to make a certificate")).finish())
 }
 
-/// Reports the certificate's issuer if it expires first. It is only a warning, because the
-/// clients may trust that intermediate itself, or have a newer copy.
-fn intermediate_problem(
+/// Reports an intermediate that expires before the certificate. It is only a note, because the clients
+/// may trust that intermediate itself, as with a cross-signed root, or have a newer copy.
+fn intermediate_note(
     peers: &str,
     (from, until): (u64, u64),
-    issuer_until: u64,
+    chain_until: u64,
     now: u64,
 ) -> Option<wire::Trouble> {
-    if issuer_until >= until {
+    if chain_until >= until {
         return None;
     }
     // The certificate's lifetime decides the notice, because a renewal also replaces the chain.
     let subject = format!("An intermediate of the broker's certificate for {peers}");
-    let mut report =
-        expiry_report(&subject, "warn", until.saturating_sub(from), issuer_until, now)?;
+    let mut report = expiry_report(&subject, NOTE, until.saturating_sub(from), chain_until, now)?;
     report.text(
-        "Clients refuse an expired chain. Put the CA's current intermediate into the certificate \
-         file, or renew the certificate; the broker reloads the file automatically.",
+        "Clients that need it refuse the broker once it has expired. Put the CA's current \
+         intermediate into the certificate file, or remove it if your clients trust it as a root.",
     );
     Some(report.detail("intermediate", true).finish())
 }
@@ -313,16 +303,16 @@ mod tests {
     }
 
     #[test]
-    fn an_intermediate_is_a_warning_if_it_expires_soon_and_before_the_certificate() {
+    fn an_intermediate_is_a_note_if_it_expires_soon_and_before_the_certificate() {
         let valid = (DAY_MS, 366 * DAY_MS);
-        for (issuer_until_day, today, severity) in
-            [(100, 85, None), (100, 87, Some("warn")), (100, 101, Some("warn")), (366, 365, None)]
+        for (chain_until_day, today, severity) in
+            [(100, 85, None), (100, 87, Some(NOTE)), (100, 101, Some(NOTE)), (366, 365, None)]
         {
             let problem =
-                intermediate_problem("clients", valid, issuer_until_day * DAY_MS, today * DAY_MS);
+                intermediate_note("clients", valid, chain_until_day * DAY_MS, today * DAY_MS);
             assert_eq!(problem.as_ref().map(|problem| &*problem.severity), severity, "day {today}");
         }
-        assert_eq!(intermediate_problem("clients", (0, 0), 0, DAY_MS), None);
+        assert_eq!(intermediate_note("clients", (0, 0), 0, DAY_MS), None);
     }
 
     #[test]

@@ -243,7 +243,6 @@ impl Tls {
         for (gauges, time) in [
             (&self.metrics.tls_valid_from, facts.map(|facts| facts.not_before)),
             (&self.metrics.tls_valid_until, facts.map(|facts| facts.not_after)),
-            (&self.metrics.tls_usable_until, identity.usable_until()),
             (&self.metrics.tls_chain_valid_until, identity.chain_expiry()),
         ] {
             let since_epoch = time.and_then(|time| time.duration_since(UNIX_EPOCH).ok());

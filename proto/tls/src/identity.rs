@@ -14,7 +14,7 @@ use crate::certificate::{Facts, day};
 use crate::file::{self, FileError};
 use crate::provider;
 use crate::refusal::flaw;
-use crate::validity::{Lapse, intermediate_expiries};
+use crate::validity::{Lapse, chain_expiry};
 
 /// A certificate chain and its matching private key.
 #[derive(Debug)]
@@ -118,21 +118,8 @@ impl Identity {
     /// intermediate does not count if the file also contains its replacement.
     #[must_use]
     pub fn chain_expiry(&self) -> Option<SystemTime> {
-        self.expiries().into_iter().min()
-    }
-
-    /// Like [`Identity::chain_expiry`], but only for the certificate and its issuer. Clients may not
-    /// need the later ones, such as a root that an older root has cross-signed.
-    #[must_use]
-    pub fn usable_until(&self) -> Option<SystemTime> {
-        self.expiries().into_iter().take(2).min()
-    }
-
-    /// Returns when the certificate expires, and then each of its intermediates.
-    fn expiries(&self) -> Vec<SystemTime> {
-        let Some(leaf) = &self.facts else { return Vec::new() };
         let others = self.chain[1..].iter().filter_map(Facts::of).collect();
-        [vec![leaf.not_after], intermediate_expiries(leaf, others, SystemTime::now())].concat()
+        Some(chain_expiry(self.facts.as_ref()?, others, SystemTime::now()))
     }
 
     /// Returns a [`Lapse`] if the certificate or an intermediate has expired or is not yet valid.

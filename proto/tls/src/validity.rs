@@ -82,26 +82,22 @@ impl Lapse {
     }
 }
 
-/// Returns when each intermediate from `leaf` to a root expires, starting with the leaf's issuer.
+/// Returns the first expiry of `leaf` and the intermediates that lead from it to a root.
 ///
 /// `others` is the rest of the file. Roots do not count, because clients have their own copy.
 /// Neither do unrelated certificates, or those that have a replacement in the file.
-pub(crate) fn intermediate_expiries(
-    leaf: &Facts,
-    mut others: Vec<Facts>,
-    now: SystemTime,
-) -> Vec<SystemTime> {
+pub(crate) fn chain_expiry(leaf: &Facts, mut others: Vec<Facts>, now: SystemTime) -> SystemTime {
     others.sort_by_key(|facts| facts.not_before);
-    let mut expiries = Vec::new();
+    let mut expiry = leaf.not_after;
     let mut signed = leaf.clone();
     while let Some(at) = longest_lived_issuer(&signed, &others, now) {
         signed = others.remove(at);
         if signed.is_self_signed() {
             break;
         }
-        expiries.push(signed.not_after);
+        expiry = expiry.min(signed.not_after);
     }
-    expiries
+    expiry
 }
 
 /// Returns the index of the issuer of `signed` that expires last. A replacement that is not valid

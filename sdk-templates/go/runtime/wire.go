@@ -1139,7 +1139,6 @@ type wireStatusResponse struct {
 	MemoryUsedBytes    uint64             `wire:"13,memory_used_bytes"`
 	MemoryQueues       []*wireQueueMemory `wire:"14,memory_queues"`
 	Notes              []*wireTrouble     `wire:"15,notes"`
-	UsableUntilMS      *uint64            `wire:"16,usable_until_ms"`
 }
 
 type wireQueueMemory struct {

@@ -9,7 +9,8 @@ use crate::error::Error;
 impl Client {
     /// Returns the `limit` most severe current problems, with their start times, causes and
     /// remedies. `limit` defaults to 20 if 0 and is at most 1,000. If `queue` is `None`, checks the
-    /// broker and all queues visible to the token.
+    /// broker and all queues visible to the token. A group whose messages all fail is among the
+    /// `notes`; see [`Client::status_with`].
     ///
     /// # Errors
     /// Fails with `unsupported` if the broker is too old; `forbidden` and `queue-not-found` for a
@@ -38,7 +39,7 @@ impl Client {
             .await
     }
 
-    /// Like [`Client::status`], with all options of the request.
+    /// Like [`Client::status`], with all options of the request, such as `counts_all_failing`.
     ///
     /// # Errors
     /// The same as [`Client::status`].
