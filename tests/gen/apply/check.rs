@@ -418,7 +418,7 @@ fn an_unchanged_file_passes_beside_a_replica_in_its_prefix() {
 fn a_new_rpc_passes_beside_another_repositorys_service_in_its_prefix() {
     let broker = Broker::start(&[]);
     let repository = |service: &str, rpcs: &str| {
-        let project = wallet("prefix = 'bank'\nservice", rpcs);
+        let project = wallet("name = 'bank'\nservice", rpcs);
         project.edit("qwerq.toml", "Wallet", service);
         project.edit("wallet.proto", "Wallet", service);
         project
