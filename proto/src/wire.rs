@@ -411,8 +411,9 @@ pub struct Consume {
     /// `contract`, and ignores it if it is malformed or exceeds 64 KiB. Brokers before `0.1.5` ignore it.
     #[prost(bytes = "bytes", tag = "26")]
     pub descriptors: ::prost::bytes::Bytes,
-    /// Only for `ROLE_SERVE`: the client runs at most `prefetch` handlers, and replies to every call.
-    /// A call whose caller has gone then still counts for `prefetch`. Brokers before `0.1.7` ignore it.
+    /// Only for `ROLE_SERVE`: the client makes further calls wait while `prefetch` handlers run, even
+    /// if their callers have gone. Such a call then still counts for `prefetch`. Brokers before `0.1.7`
+    /// ignore it.
     #[prost(bool, tag = "27")]
     pub limits_handlers: bool,
 }

@@ -77,6 +77,15 @@ impl HandoverGuard<'_> {
     /// A fast method is served only while a whole grace remains until `leave_at`, because any of its
     /// calls may turn out to be slow.
     pub(crate) async fn pause_and_wait(&self, leave_at: Instant) {
+        self.pause_in_steps(CALL_GRACE, leave_at).await;
+    }
+
+    /// Like [`HandoverGuard::pause_and_wait`], but only the last step waits.
+    pub(crate) async fn pause_briefly(&self, leave_at: Instant) {
+        self.pause_in_steps(Duration::ZERO, leave_at).await;
+    }
+
+    async fn pause_in_steps(&self, early_step_max: Duration, leave_at: Instant) {
         let calls = self.0;
         for step in [Pause::ExceptShort, Pause::Lenient, Pause::Strict] {
             let remaining = leave_at.saturating_duration_since(Instant::now());
@@ -88,8 +97,10 @@ impl HandoverGuard<'_> {
                 calls.send_events(state, None);
             });
 
-            let available =
-                if step == Pause::Strict { remaining.min(spare + CALL_GRACE) } else { spare };
+            let available = match step {
+                Pause::Strict => remaining.min(spare + CALL_GRACE),
+                _ => spare.min(early_step_max),
+            };
             calls.wait_up_to(available, |machine, now| !machine.continue_pause(now)).await;
         }
     }

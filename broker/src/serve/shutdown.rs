@@ -12,9 +12,8 @@ use crate::calls::HandoverGuard;
 use crate::files::Reserve;
 use crate::front_end::Threads;
 use crate::limits::{
-    CALL_GRACE, DRAIN, DRAIN_MIN, FINISH_JOBS, FINISH_JOBS_IN_CLUSTER, FINISH_WORK,
-    FINISH_WORK_IN_CLUSTER, FRONT_END_DRAIN, HAND_OVER, LAST_ANSWERS, LAST_FRAMES, LEAVE_CLUSTER,
-    PAUSE_FOR_JOBS,
+    DRAIN, DRAIN_MIN, FINISH_JOBS, FINISH_JOBS_IN_CLUSTER, FINISH_WORK, FINISH_WORK_IN_CLUSTER,
+    FRONT_END_DRAIN, HAND_OVER, LAST_ANSWERS, LAST_FRAMES, LEAVE_CLUSTER, PAUSE_FOR_JOBS,
 };
 use crate::net::{Phase, Shared};
 use crate::shard::{Command, Fault, Unsaved};
@@ -97,8 +96,8 @@ async fn send_clients_away(
     shared.lifecycle.advance_to(Phase::Draining);
     let draining_since = Instant::now();
     let handover = drain_jobs(shared, handover, draining_since + finish_jobs).await;
-    // Calls may have started meanwhile. They get only one grace, because no job is delivered now.
-    handover.pause_and_wait(leave_at.min(Instant::now() + CALL_GRACE)).await;
+    // Calls may have started meanwhile. This pause is brief, because no job is delivered now.
+    handover.pause_briefly(leave_at).await;
 
     let close_at = match &shared.cluster {
         Some(cluster) => {

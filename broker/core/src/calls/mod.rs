@@ -316,6 +316,9 @@ impl Calls {
             return Err(NotTaken::RequestIdInUse);
         }
         let timing = Timing { arrived_at: now, deadline: call.deadline };
+        if let Some(pause) = self.pause.as_mut().filter(|_| call.origin.can_resend) {
+            pause.note_timeout(timing);
+        }
         let ends_within_pause = call.origin.can_resend && self.ends_within_pause(now, call.queue);
         if !ends_within_pause && !self.admits(call.caller.session, call.origin, timing) {
             return Err(NotTaken::Paused);

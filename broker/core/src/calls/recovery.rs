@@ -33,7 +33,7 @@ const ROUNDS_MAX: u64 = 30;
 pub(super) struct Progress {
     /// Since when calls have been waiting for a busy responder.
     since: Millis,
-    /// The share of [`TURNOVER_MS`] that all started calls have made up.
+    /// The share of [`TURNOVER_MS`] that the calls started since then have made up.
     started_ms: u64,
     overflow: Option<Overflow>,
     is_overloaded: bool,
@@ -75,6 +75,7 @@ impl Progress {
     /// Records that calls begin to wait for a responder that is connected.
     pub(super) fn begin(&mut self, now: Millis) {
         self.since = now;
+        self.started_ms = 0;
     }
 
     /// Records that a responder has received a request of this size.
@@ -85,10 +86,11 @@ impl Progress {
     }
 
     /// Whether the line, at its rate so far, turns over within `time_left_ms`. A call that would
-    /// expire in it is better refused now, while its caller has time for a fallback.
+    /// expire in it is better refused now, while its caller has time for a fallback. So the call
+    /// spends at most a tenth of that time waiting for the rate to show.
     fn turns_over_within(&self, now: Millis, time_left_ms: u64) -> bool {
         let elapsed_ms = now.saturating_sub(self.since);
-        elapsed_ms < STANDSTILL_MS
+        elapsed_ms < time_left_ms / 10
             || TURNOVER_MS * elapsed_ms <= self.started_ms.saturating_mul(time_left_ms)
     }
 

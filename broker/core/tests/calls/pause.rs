@@ -217,6 +217,18 @@ fn each_method_is_served_for_as_long_as_its_calls_end_before_a_running_one() {
 }
 
 #[test]
+fn a_fast_method_is_served_only_while_every_caller_could_wait_for_a_slow_call_of_it() {
+    let mut calls = with_methods(&[("slow", Some(900)), ("fast", Some(5))]);
+    start(&mut calls, PAUSED_AT, "slow").expect("there is no pause");
+    pause(&mut calls, PAUSED_AT, Pause::Strict);
+    let impatient = call_queue(&mut calls, PAUSED_AT, "slow", WEB, RESENDS, PAUSED_AT + 3_000);
+    assert_eq!(impatient, Err(NotTaken::Paused));
+
+    assert!(start(&mut calls, PAUSED_AT + 300, "fast").is_some());
+    assert_eq!(start(&mut calls, PAUSED_AT + 301, "fast"), None);
+}
+
+#[test]
 fn a_pause_admits_no_call_of_the_slowest_method_or_of_one_that_has_never_replied() {
     let mut calls = with_methods(&[("slow", Some(800)), ("new", None)]);
     start(&mut calls, PAUSED_AT, "slow").expect("there is no pause");

@@ -146,14 +146,16 @@ fn a_call_that_would_expire_in_the_line_is_refused_while_patient_ones_come_back(
     let mut calls = restarted();
     serve(&mut calls, 0);
     // At 160 calls a second, the line turns over in about 6 s.
-    for now in (0..1_200).step_by(6) {
+    for now in (0..300).step_by(6) {
         assert_eq!(overflow(&mut calls, now, RESENDS, TIMEOUT_MS), NotTaken::CatchingUp);
         let Some(Event::Handed { call, .. }) = calls.next_event() else { panic!("none started") };
         calls.reply(now, RESPONDER.session, call).expect("it is running");
     }
 
-    assert_eq!(overflow(&mut calls, 1_200, RESENDS, 4_000), FULL);
-    assert_eq!(overflow(&mut calls, 1_200, RESENDS, 8_000), NotTaken::CatchingUp);
+    assert_eq!(overflow(&mut calls, 300, RESENDS, 2_000), FULL);
+    assert_eq!(overflow(&mut calls, 300, RESENDS, 4_000), NotTaken::CatchingUp);
+    assert_eq!(overflow(&mut calls, 400, RESENDS, 4_000), FULL);
+    assert_eq!(overflow(&mut calls, 400, RESENDS, 10_000), NotTaken::CatchingUp);
 }
 
 #[test]
