@@ -316,9 +316,6 @@ impl Calls {
             return Err(NotTaken::RequestIdInUse);
         }
         let timing = Timing { arrived_at: now, deadline: call.deadline };
-        if let Some(pause) = self.pause.as_mut().filter(|_| call.origin.can_resend) {
-            pause.note_timeout(timing);
-        }
         let ends_within_pause = call.origin.can_resend && self.ends_within_pause(now, call.queue);
         if !ends_within_pause && !self.admits(call.caller.session, call.origin, timing) {
             return Err(NotTaken::Paused);
@@ -561,6 +558,7 @@ impl Calls {
         };
         if let Some(line) = self.lines.get_mut(&call.queue) {
             line.note_call(elapsed(handling_ms));
+            line.pace.note_duration(now, handling_ms);
         }
         if let Some((queue, handed_at)) = &call.nested_wait
             && let Some(line) = self.lines.get_mut(queue)

@@ -3,12 +3,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::ids::Millis;
+
 /// The maximum number of methods whose calls are tracked as parents. The estimates start anew when
 /// there are more, so that the names of deleted queues do not accumulate.
 const PARENT_METHODS_MAX: usize = 256;
 
 /// The allowance for jitter in an estimate.
 const JITTER_MS: u64 = 10;
+
+/// A method's slowest call is remembered for one to two periods of this length.
+const PERIOD_MS: u64 = 300_000;
 
 /// How long a call has run until it ended.
 #[derive(Debug, Clone, Copy)]
@@ -39,6 +44,10 @@ pub(super) struct Pace {
     handling_ms: u64,
     /// Whether a call has been answered in time. Until then `handling_ms` says nothing.
     is_measured: bool,
+    /// The number of the period in which the last call ended.
+    period: u64,
+    /// The slowest call of that period, and of the previous one that had calls.
+    slowest_ms: [u64; 2],
     /// The mean time until the reply of a nested call's parent, by the parent's queue. The maximum
     /// would let a few slow parents abandon the calls of all others.
     parent_ms: BTreeMap<Arc<str>, u64>,
@@ -49,6 +58,15 @@ impl Pace {
     pub(super) fn note_call(&mut self, elapsed: Elapsed) {
         self.handling_ms = elapsed.sample_ms(self.handling_ms).max(self.handling_ms * 63 / 64);
         self.is_measured |= matches!(elapsed, Elapsed::Replied(_));
+    }
+
+    /// Remembers a call's duration for [`Pace::worst_case_ms`].
+    pub(super) fn note_duration(&mut self, now: Millis, handling_ms: u64) {
+        if now / PERIOD_MS != self.period {
+            self.period = now / PERIOD_MS;
+            self.slowest_ms = [0, self.slowest_ms[0]];
+        }
+        self.slowest_ms[0] = self.slowest_ms[0].max(handling_ms);
     }
 
     /// Records the end of a nested call's parent, which was a call to `queue`.
@@ -68,6 +86,11 @@ impl Pace {
     /// Like [`Pace::call_needs_ms`], but returns `None` before the first reply.
     pub(super) fn measured_ms(&self) -> Option<u64> {
         self.is_measured.then(|| self.call_needs_ms())
+    }
+
+    /// Like [`Pace::measured_ms`], but for the slowest call of the last minutes, such as a cache miss.
+    pub(super) fn worst_case_ms(&self) -> Option<u64> {
+        self.is_measured.then(|| with_margin(self.slowest_ms[0].max(self.slowest_ms[1])))
     }
 
     /// Returns the time that a call to `queue` should have left when its nested call starts.

@@ -6,8 +6,8 @@
 //! For the same reason it admits a call once it has lasted for half of that call's timeout.
 //!
 //! A slow method must not pause the fast ones, whose callers may give up long before their timeout.
-//! So a pause also admits a call that, at its method's pace, ends before a running call does. That
-//! call may turn out slow and prolong the pause, so every caller must be able to wait for it.
+//! So a pause also admits a call that, even if it is as slow as any of its method lately, ends
+//! before a running call does.
 
 use std::collections::BTreeSet;
 
@@ -77,16 +77,9 @@ pub(super) struct Pausing {
     since: Millis,
     /// When it began for short calls.
     short_since: Millis,
-    /// The shortest timeout of the resendable calls that it has seen.
-    shortest_timeout_ms: u64,
 }
 
 impl Pausing {
-    /// Records the timeout of a call that can be resent.
-    pub(super) fn note_timeout(&mut self, timing: Timing) {
-        self.shortest_timeout_ms = self.shortest_timeout_ms.min(timing.timeout_ms());
-    }
-
     /// Whether a call arrives after the pause has lasted for half of its timeout. Such calls would
     /// expire one after another while they are paused, whereas a handover cuts only the running ones.
     fn is_too_long_for(&self, timing: Timing) -> bool {
@@ -105,7 +98,6 @@ impl Calls {
             busy_until: now,
             since: now,
             short_since: now,
-            shortest_timeout_ms: u64::MAX,
         });
         if pause.step == Pause::ExceptShort {
             pause.short_since = now;
@@ -117,7 +109,6 @@ impl Calls {
             let call = &self.calls[counter];
             if call.origin.can_resend && !pause.is_too_long_for(call.timing) {
                 pause.awaited.insert(*counter);
-                pause.note_timeout(call.timing);
             }
         }
         self.continue_pause(now);
@@ -169,18 +160,16 @@ impl Calls {
     /// of it would start more such calls, and prolong the pause. That changes if an older call of the
     /// method has outlasted its grace.
     fn expected_ms(&self, queue: &str, elapsed_ms: u64, has_overdue_call: bool) -> Option<u64> {
-        self.measured_ms(queue).filter(|measured_ms| elapsed_ms < *measured_ms || !has_overdue_call)
+        let measured_ms = self.lines.get(queue)?.pace.measured_ms();
+        measured_ms.filter(|measured_ms| elapsed_ms < *measured_ms || !has_overdue_call)
     }
 
     /// Whether there is a pause, and a call to `queue` that starts now would not prolong it.
     pub(super) fn ends_within_pause(&self, now: Millis, queue: &str) -> bool {
         let Some(pause) = &self.pause else { return false };
-        // If it took its whole grace, impatient calls would be admitted meanwhile, and then cut.
-        if now + pause.limits.grace_ms > pause.since + pause.shortest_timeout_ms / 2 {
-            return false;
-        }
         let latest = pause.busy_until.min(pause.limits.until);
-        self.measured_ms(queue).is_some_and(|measured_ms| now + measured_ms < latest)
+        let needs_ms = self.lines.get(queue).and_then(|line| line.pace.worst_case_ms());
+        needs_ms.is_some_and(|needs_ms| now + needs_ms < latest)
     }
 
     /// Makes the pause wait for a call that [ends within it](Calls::ends_within_pause).
@@ -188,10 +177,6 @@ impl Calls {
         if let Some(pause) = &mut self.pause {
             pause.awaited.insert(counter);
         }
-    }
-
-    fn measured_ms(&self, queue: &str) -> Option<u64> {
-        self.lines.get(queue)?.pace.measured_ms()
     }
 
     /// Ends the pause.

@@ -217,15 +217,19 @@ fn each_method_is_served_for_as_long_as_its_calls_end_before_a_running_one() {
 }
 
 #[test]
-fn a_fast_method_is_served_only_while_every_caller_could_wait_for_a_slow_call_of_it() {
-    let mut calls = with_methods(&[("slow", Some(900)), ("fast", Some(5))]);
-    start(&mut calls, PAUSED_AT, "slow").expect("there is no pause");
-    pause(&mut calls, PAUSED_AT, Pause::Strict);
-    let impatient = call_queue(&mut calls, PAUSED_AT, "slow", WEB, RESENDS, PAUSED_AT + 3_000);
-    assert_eq!(impatient, Err(NotTaken::Paused));
+fn a_method_is_paused_like_a_slow_one_for_some_minutes_after_one_slow_call() {
+    for (minutes, is_served) in [(1, false), (6, false), (11, true)] {
+        let mut calls = with_methods(&[("slow", Some(900)), ("lookup", Some(900))]);
+        let paused_at = minutes * 60_000;
+        for now in (1_000..paused_at).step_by(100) {
+            let lookup = start(&mut calls, now, "lookup").expect("there is no pause");
+            calls.reply(now + 2, RESPONDER, lookup).expect("it is running");
+        }
 
-    assert!(start(&mut calls, PAUSED_AT + 300, "fast").is_some());
-    assert_eq!(start(&mut calls, PAUSED_AT + 301, "fast"), None);
+        start(&mut calls, paused_at, "slow").expect("there is no pause");
+        pause(&mut calls, paused_at, Pause::Strict);
+        assert_eq!(start(&mut calls, paused_at, "lookup").is_some(), is_served, "{minutes} min");
+    }
 }
 
 #[test]
