@@ -259,6 +259,9 @@ class Responder:
                 self._begin(session, call, until)
         self._connection.work.running.end()
         self._connection.work.calls -= 1
+        if not self._connection.work.calls:
+            # After a GOAWAY, the session may have waited only for this call.
+            self._connection.wake()
 
     async def _answer(self, session: Session, call: Call, until: float) -> None:
         """The handler runs in this task, and its reply is noted before another task runs."""

@@ -13,7 +13,7 @@ import pytest
 from support import Playing, broker
 
 import qwerq
-from qwerq import testing
+from qwerq import session, testing
 
 Run = Callable[[Coroutine[Any, Any, Any]], Any]
 
@@ -99,6 +99,41 @@ def test_each_call_is_answered_and_the_connection_stays(
             responder = client.service("prices").serve(handler)
             assert await asyncio.to_thread(address.told) == "done"
             await responder.stop()
+
+    with broker(tmp_path, steps) as address:
+        run(main(address))
+
+
+def test_a_responder_leaves_a_stopping_broker_after_its_last_reply(
+    run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(session, "DRAIN_LIMIT", 3600.0)
+    steps: list[dict[str, Any]] = [
+        {"accept": {"ack": {"claims": True, "heartbeat_ms": 600_000}}},
+        {"expect": "CONSUME"},
+        {"answer": "CONSUME_ACK"},
+        {"send": "CALL", "with": {"queue": "prices", "call_id": "a", "timeout_ms": 600_000}},
+        {"send": "GOAWAY"},
+        {"quiet_for_ms": 50},
+        {"tell": "stopping"},
+        {"expect": "CALL_RESPONSE"},
+        {"gone": {}},
+        {"accept": {}},
+        {"tell": "back"},
+    ]
+
+    async def main(address: Playing) -> None:
+        is_stopping = asyncio.Event()
+
+        async def handler(request: qwerq.Request[bytes]) -> bytes:
+            await is_stopping.wait()
+            return request.body
+
+        async with qwerq.connect(address) as client:
+            client.service("prices").serve(handler)
+            assert await asyncio.to_thread(address.told) == "stopping"
+            is_stopping.set()
+            assert await asyncio.to_thread(address.told) == "back"
 
     with broker(tmp_path, steps) as address:
         run(main(address))
