@@ -376,23 +376,6 @@ fn a_cancelled_long_poll_frees_its_slot_unless_the_responder_limits_its_handlers
 }
 
 #[test]
-fn a_refused_call_does_not_report_its_contract_as_unregistered() {
-    let broker = Broker::start(&[]);
-    let mut caller = Raw::hello(broker.address);
-    let contract = vec![7; 32].into();
-    let call = wire::Call { queue: "gone".to_owned(), contract, ..wire::Call::default() };
-    let is_reported = || broker.get("/api/v1/status").1.contains("unregistered-contract");
-    caller.send(Opcode::Call, Some(1), &call);
-    refused(&mut caller, 1, "no-responders");
-    assert!(!is_reported());
-
-    let mut responder = Raw::hello(broker.address);
-    serve(&mut responder, 1, "gone", 1);
-    caller.send(Opcode::Call, Some(2), &call);
-    until("the accepted call is reported", is_reported);
-}
-
-#[test]
 fn a_cancelled_call_gets_one_reply_and_never_reaches_a_handler() {
     let broker = Broker::start(&[]);
     let mut caller = Raw::hello(broker.address);

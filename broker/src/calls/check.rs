@@ -21,22 +21,14 @@ pub(super) struct Checker {
     pub(super) max_message_bytes: u32,
 }
 
-/// A valid request or reply.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Valid {
-    /// The contract version that it satisfies, or 0 without a contract.
-    pub(super) version: u32,
-    /// Whether its sender has declared a contract that the queue does not have.
-    has_unknown_contract: bool,
-}
-
 impl Checker {
-    /// Validates a request.
+    /// Validates a request. Returns the contract version that it satisfies, or 0 without a
+    /// contract.
     pub(super) fn request(
         &self,
         sender: Sender<'_>,
         call: &wire::Call,
-    ) -> Result<Valid, wire::Error> {
+    ) -> Result<u32, wire::Error> {
         check_queue(&call.queue)?;
         check_headers(&call.headers)?;
         self.check_size("request", &call.payload, &call.headers)?;
@@ -57,25 +49,11 @@ impl Checker {
         check_headers(&response.headers)?;
         self.check_size("reply", &response.payload, &response.headers)?;
         let declared = contract.as_ref().map_or(&[][..], |fingerprint| fingerprint);
-        let valid = self.check_payload(sender, queue, declared, Side::Reply, &response.payload)?;
-        self.note_accepted(sender, queue, valid, &response.payload);
-        Ok(valid.version)
+        self.check_payload(sender, queue, declared, Side::Reply, &response.payload)
     }
 
-    /// Reports the sender of an accepted request or reply if its contract is unknown.
-    pub(super) fn note_accepted(
-        &self,
-        sender: Sender<'_>,
-        queue: &str,
-        valid: Valid,
-        payload: &[u8],
-    ) {
-        if valid.has_unknown_contract {
-            self.metrics.note_unknown_contract(self.sent(sender, queue), payload, 1);
-        }
-    }
-
-    /// Validates a payload and records any rule warning.
+    /// Validates a payload and records any rule warning. Returns the version that accepted it, or 0
+    /// without a contract.
     fn check_payload(
         &self,
         sender: Sender<'_>,
@@ -83,7 +61,7 @@ impl Checker {
         declared: &[u8],
         side: Side,
         payload: &[u8],
-    ) -> Result<Valid, wire::Error> {
+    ) -> Result<u32, wire::Error> {
         let contract = self.registry.get(queue);
         let version = self.version(contract.as_deref(), queue, declared)?;
         if let (Some(contract), Some(version)) = (&contract, &version) {
@@ -109,10 +87,10 @@ impl Checker {
             version.contract.fingerprint() == declared
                 || version.contract.sorted_fingerprint() == declared
         });
-        Ok(Valid {
-            version: version.map_or(0, |version| version.version),
-            has_unknown_contract: !declared.is_empty() && !is_declared,
-        })
+        if !declared.is_empty() && !is_declared {
+            self.metrics.note_unknown_contract(self.sent(sender, queue), payload, 1);
+        }
+        Ok(version.map_or(0, |version| version.version))
     }
 
     /// Records a refused request or reply in the list of refusals.

@@ -181,17 +181,15 @@ impl Calls {
         let parent = CallId::from_bytes(&call.parent_call_id);
         let origin = Origin { can_resend: call.can_resend, parent };
         let wire::Call { queue, payload, headers, timeout_ms, contract, .. } = call;
-        let taken = checked.and_then(|valid| {
+        let taken = checked.and_then(|schema_version| {
             let request = wire::Call {
                 queue: queue.clone(),
                 payload: payload.clone(),
                 headers,
-                schema_version: valid.version,
+                schema_version,
                 ..wire::Call::default()
             };
-            self.start_call(caller, origin, &contract, timeout_ms, &request)?;
-            self.check.note_accepted(sender, &queue, valid, &payload);
-            Ok(())
+            self.start_call(caller, origin, &contract, timeout_ms, &request)
         });
         let Err(error) = taken else { return };
         // A call that its caller sends again has not failed.
