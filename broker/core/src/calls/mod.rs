@@ -525,10 +525,14 @@ impl Calls {
         if call.timing.is_out_of_time(now) {
             return self.time_out(now, counter, |_| end);
         }
-        let Stage::Handed { by, ref kept, .. } = call.stage else {
+        let Stage::Handed { by, at, ref kept } = call.stage else {
             self.end_without_reply(counter, |_| end);
             return;
         };
+        // The call takes at least this long, although no reply will show it.
+        if let Some(line) = self.lines.get_mut(&call.queue) {
+            line.pace.note_duration(now, now.saturating_sub(at));
+        }
         if !self.responders[&by].limits_handlers {
             let queue = self.end_without_reply(counter, |_| end);
             return self.fill(now, &queue);

@@ -233,6 +233,19 @@ fn a_method_is_paused_like_a_slow_one_for_some_minutes_after_one_slow_call() {
 }
 
 #[test]
+fn a_slow_call_also_counts_if_its_caller_has_cancelled_it() {
+    let mut calls = with_methods(&[("slow", Some(900)), ("lookup", Some(2))]);
+    let caller = Caller { session: WEB, request_id: u32::try_from(calls.accepted() + 1).unwrap() };
+    start(&mut calls, 1_000, "lookup").expect("there is no pause");
+    assert!(calls.cancel(2_300, caller));
+    assert!(matches!(calls.next_event(), Some(Event::Ended { end: End::Cancelled, .. })));
+
+    start(&mut calls, PAUSED_AT, "slow").expect("there is no pause");
+    pause(&mut calls, PAUSED_AT, Pause::Strict);
+    assert_eq!(start(&mut calls, PAUSED_AT, "lookup"), None);
+}
+
+#[test]
 fn a_pause_admits_no_call_of_the_slowest_method_or_of_one_that_has_never_replied() {
     let mut calls = with_methods(&[("slow", Some(800)), ("new", None)]);
     start(&mut calls, PAUSED_AT, "slow").expect("there is no pause");

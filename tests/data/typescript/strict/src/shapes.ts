@@ -107,7 +107,7 @@ worker.implement(q.office, { bill: ({ body }) => (body.id === "" ? undefined : i
 worker.implement(q.office, { async bill() {} }, { concurrency: 2 });
 
 // Values whose type is a type parameter.
-export class Shop implements HandlersOf<ShopCalls> {
+export class SelfMounting implements HandlersOf<ShopCalls> {
   reorder({ article }: Line) {
     return { ...order, id: article };
   }
