@@ -226,8 +226,8 @@ fn certificate_problem(peers: &str, (from, until): (u64, u64), now: u64) -> Opti
     Some(report.remedy(remedy::help("cert", "How to make a certificate")).finish())
 }
 
-/// Reports an intermediate that expires before the certificate. It is only a note, because the clients
-/// may trust that intermediate itself, as with a cross-signed root, or have a newer copy.
+/// Reports an intermediate that expires before the certificate. It is only a note, because clients
+/// may not need it: they may have a newer copy, or trust it directly, as with a cross-signed root.
 fn intermediate_note(
     peers: &str,
     (from, until): (u64, u64),

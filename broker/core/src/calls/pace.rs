@@ -44,9 +44,9 @@ pub(super) struct Pace {
     handling_ms: u64,
     /// Whether a call has been answered in time. Until then `handling_ms` says nothing.
     is_measured: bool,
-    /// The number of the period in which the last call ended.
+    /// When the last call ended, divided by [`PERIOD_MS`].
     period: u64,
-    /// The slowest call of that period, and of the previous one that had calls.
+    /// The duration of the slowest call in `period`, and in the last period before it that had calls.
     slowest_ms: [u64; 2],
     /// The mean time until the reply of a nested call's parent, by the parent's queue. The maximum
     /// would let a few slow parents abandon the calls of all others.

@@ -101,7 +101,8 @@ impl Committer<'_> {
             notes,
             ..checked.on_wire(queue)
         };
-        // Under `protect_readers`, `apply` refuses any finding that names a client.
+        // The check for `protect_readers` omits this warning, because `apply` would take it for a
+        // broken reader and refuse the contract.
         if known.is_none() && command.protected != Protected::Readers {
             response.findings.extend(self.planner().reused_numbers(queue, &command.contract));
         }

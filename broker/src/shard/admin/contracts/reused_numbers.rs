@@ -11,7 +11,8 @@ use qwerq_proto::wire;
 use crate::shard::admin::Planner;
 
 impl Planner<'_> {
-    /// Returns a warning for each number that `candidate` reuses.
+    /// Returns a warning for each field number that `candidate` adds, but that a connected client
+    /// knows as another field from its own version.
     pub(super) fn reused_numbers(
         &self,
         queue: &Queue,
