@@ -45,8 +45,13 @@ pub use frame::{
 };
 pub use opcode::Opcode;
 
-/// The protocol version that this crate speaks.
-pub const PROTOCOL_VERSION: u32 = 1;
+/// The protocol version that this crate speaks. A client refuses a broker with a lower one, because
+/// that broker would ignore the fields that it does not know.
+pub const PROTOCOL_VERSION: u32 = 2;
+
+/// The lowest protocol version that the broker serves. A client also offers it in HELLO, so that an
+/// older broker replies with its own version, which the client's refusal names.
+pub const PROTOCOL_VERSION_MIN: u32 = 1;
 
 /// Default port of the broker's TCP protocol.
 pub const BROKER_PORT: u16 = 9876;

@@ -2,7 +2,7 @@
 
 use qwerq_core::SessionId;
 use qwerq_proto::feature::Feature;
-use qwerq_proto::{ErrorCode, MAX_FRAME_BYTES, PROTOCOL_VERSION, wire};
+use qwerq_proto::{ErrorCode, MAX_FRAME_BYTES, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, wire};
 
 use crate::cluster::{ANY_NODE, Role};
 use crate::limits::{HEARTBEAT, PUBLISH_WINDOW_BYTES, PUBLISH_WINDOW_REQUESTS};
@@ -44,11 +44,12 @@ pub(super) fn check(
         return Err(ErrorCode::Unauthorized.with(text));
     };
 
-    if hello.min_protocol > PROTOCOL_VERSION || hello.max_protocol < PROTOCOL_VERSION {
+    let protocol = hello.max_protocol.min(PROTOCOL_VERSION);
+    if protocol < hello.min_protocol.max(PROTOCOL_VERSION_MIN) {
         return Err(ErrorCode::VersionUnsupported
             .with(format!(
-                "the client speaks protocol {} to {}, the broker {PROTOCOL_VERSION}; update the \
-                 older one",
+                "the client speaks protocol {} to {}, the broker {PROTOCOL_VERSION_MIN} to \
+                 {PROTOCOL_VERSION}; update the older one",
                 hello.min_protocol, hello.max_protocol
             ))
             .detail("broker_protocol", PROTOCOL_VERSION));
@@ -69,7 +70,7 @@ pub(super) fn check(
     }
 
     let ack = wire::HelloAck {
-        protocol: PROTOCOL_VERSION,
+        protocol,
         features: granted(shared, &hello.features),
         max_frame_bytes: MAX_FRAME_BYTES,
         max_message_bytes: shared.config.queue_defaults.max_message_bytes,

@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/jackc/pgx/v5 v5.13.0
-	github.com/jonas/qwer-q/sdk-templates/go/runtime v0.1.7
+	github.com/jonas/qwer-q/sdk-templates/go/runtime v0.2.0
 	google.golang.org/protobuf v1.36.12
 )
 

@@ -3,7 +3,7 @@ module github.com/jonas/qwer-q/sdk-templates/go/otel
 go 1.24
 
 require (
-	github.com/jonas/qwer-q/sdk-templates/go/runtime v0.1.7
+	github.com/jonas/qwer-q/sdk-templates/go/runtime v0.2.0
 	go.opentelemetry.io/otel v1.38.0
 	go.opentelemetry.io/otel/metric v1.38.0
 	go.opentelemetry.io/otel/sdk v1.38.0

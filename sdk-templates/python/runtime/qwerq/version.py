@@ -4,7 +4,7 @@ from __future__ import annotations
 
 __all__ = ["VERSION", "require_runtime"]
 
-VERSION = "0.1.7"
+VERSION = "0.2.0"
 
 INTERFACE = (0, 1)
 """The interface version for generated code. The first number changes on a breaking change."""

@@ -53,7 +53,7 @@ import {
 } from "./wire_pb.js";
 
 /** The version of this runtime, which the broker shows. */
-export const VERSION: string = "0.1.7";
+export const VERSION: string = "0.2.0";
 
 /** How long a call waits when nothing is said. */
 const CALL_TIMEOUT_MS = 30_000;
