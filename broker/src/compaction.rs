@@ -1,18 +1,13 @@
-//! `qwer-q compact`: rewrites a stopped broker's data at its minimum size, in the oldest format
-//! that can hold it.
+//! `qwer-q compact`: rewrites a stopped broker's data at its minimum size.
 //!
 //! A single broker's journal is first checkpointed into the store. A cluster node keeps its log,
 //! because only the cluster knows which entries are committed, but its messages are also copied
 //! into the store. `store/compaction.rs` makes the copy. For repairs, see `doctor/`.
 
-use std::cmp::Reverse;
-use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use qwerq_core::{Format, Unpacker};
 use serde::Serialize;
 
 use crate::clock::logical_now;
@@ -23,8 +18,7 @@ use crate::replay::checkpoint::{JournalPayloads, checkpoint_of};
 use crate::replay::locations::Locations;
 use crate::replay::{CLUSTER_KINDS, check_store_exists, load, replay};
 use crate::store::{
-    Checkpoint, FILE, NoJournal, Replacement, RowChange, Store, StoreError, StoreOptions,
-    is_missing_or_empty,
+    FILE, NoJournal, Replacement, Store, StoreError, StoreOptions, is_missing_or_empty,
 };
 
 pub use crate::store::CompactionProgress;
@@ -50,19 +44,8 @@ pub struct Compacted {
     pub bytes_before: u64,
     /// Their disk usage afterwards.
     pub bytes_after: u64,
-    /// The new data format. Absent for a cluster node, whose log is left unchanged.
+    /// The data format. Absent for a cluster node, whose log may need a newer one than its store.
     pub format: Option<u8>,
-    /// The data that needs a later format than the first, latest format first.
-    pub needs: Vec<Need>,
-}
-
-/// Something in the data that an older version cannot read.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Need {
-    /// The format that it needs.
-    pub format: u8,
-    /// A description for the operator.
-    pub what: String,
 }
 
 /// Compacts a data directory that no broker is using, and reports progress to `on_step`.
@@ -85,12 +68,13 @@ pub fn compact(
     let bytes_before = disk_bytes(data_dir);
     let store = Store::open(&data_dir.join("store"), StoreOptions::default())?;
     let is_node = cluster::has_node_files(data_dir) || AppliedState::of(&store)?.is_some();
-    let mut needs = Vec::new();
-    let format = match if is_node { None } else { take_over_journal(data_dir, &store, &mut needs)? }
-    {
-        Some((journal, format)) => store
-            .compact(data_dir, JournalPayloads(journal.reader()), false, on_step)
-            .map(|()| Some(format.0))?,
+    let journal = if is_node { None } else { take_over_journal(data_dir, &store)? };
+    let format = match journal {
+        Some(journal) => {
+            let format = store.format()?;
+            store.compact(data_dir, JournalPayloads(journal.reader()), false, on_step)?;
+            Some(format.0)
+        }
         None if store.pinned_segments()?.is_empty() => {
             store.compact(data_dir, NoJournal, true, on_step).map(|()| None)?
         }
@@ -100,7 +84,7 @@ pub fn compact(
             store.compact(data_dir, JournalPayloads(log.reader()), true, on_step).map(|()| None)?
         }
     };
-    Ok(Compacted { bytes_before, bytes_after: disk_bytes(data_dir), format, needs })
+    Ok(Compacted { bytes_before, bytes_after: disk_bytes(data_dir), format })
 }
 
 /// Opens the journal of a store. `replay` gets the records after its checkpoint.
@@ -121,14 +105,13 @@ fn open_journal(
     Ok(Journal::open(files, options, store.applied()?, replay)?)
 }
 
-/// Checkpoints the whole journal into the store, and returns the journal and the format that the
-/// data needs. Returns `None` if the journal turns out to be the log of a cluster node that has had
+/// Checkpoints the whole journal into the store, and returns the journal.
+/// Returns `None` if the journal turns out to be the log of a cluster node that has had
 /// no checkpoint yet, and whose votes are stored elsewhere.
 fn take_over_journal(
     data_dir: &Path,
     store: &Store,
-    needs: &mut Vec<Need>,
-) -> Result<Option<(Journal<DiskFiles>, Format)>, CompactionError> {
+) -> Result<Option<Journal<DiskFiles>>, CompactionError> {
     let mut state = load(store)?;
     let mut locations = Locations::default();
     let mut is_log = false;
@@ -141,7 +124,6 @@ fn take_over_journal(
     }
 
     let now = logical_now(&state);
-    state.forget_ended_pauses(now);
     while state.evict_keys(now) {}
     for stream in state.forget_unused_records() {
         locations.drop_queue(stream);
@@ -150,37 +132,7 @@ fn take_over_journal(
         checkpoint_of(&mut state, &mut locations, journal.last()),
         &JournalPayloads(journal.reader()),
     )?;
-
-    let change_rows = |rows| {
-        let checkpoint = Checkpoint { rows, applied: journal.last(), ..Checkpoint::default() };
-        store.checkpoint(checkpoint, &JournalPayloads(journal.reader()))
-    };
-    if state.packs_rows() {
-        let mut unpacker = Unpacker::new(&state, now);
-        store.load(|key, value| unpacker.add(key, value))?;
-        change_rows(unpacker.finish())?;
-    }
-
-    let mut found = BTreeSet::new();
-    store.load(|key, value| {
-        let format = Format::of_row(key, value);
-        if format > Format::FIRST {
-            found.insert((Reverse(format), state.subject_of_row(key, format)));
-        }
-        Ok::<_, Infallible>(())
-    })?;
-    let format = found.first().map_or(Format::FIRST, |(Reverse(format), _)| *format);
-    needs.extend(found.into_iter().map(|(Reverse(format), what)| Need { format: format.0, what }));
-    if format < state.format() {
-        let key = Format::ROW.to_vec();
-        let rows = vec![if format < Format::FLOW_CONTROL {
-            RowChange::Delete { key }
-        } else {
-            RowChange::Put { key, value: vec![format.0] }
-        }];
-        change_rows(rows)?;
-    }
-    Ok(Some((journal, format)))
+    Ok(Some(journal))
 }
 
 /// Returns the disk usage of the store and the journal, in bytes.

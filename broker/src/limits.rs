@@ -373,8 +373,8 @@ pub(crate) const ELECTION_MIN: Duration = Duration::from_millis(500);
 /// The shortest election timeout that can be set.
 pub(crate) const ELECTION_TIMEOUT_MIN: Duration = Duration::from_millis(200);
 
-/// The default and longest election timeout. It must not change: restarted nodes and nodes before
-/// 0.1.4 refuse to vote for this long, and leaders of all versions rely on that.
+/// The default and longest election timeout. It must not change: a restarted node refuses to vote
+/// for this long, and leaders of all versions rely on that.
 pub(crate) const ELECTION_MAX: Duration = Duration::from_millis(1_000);
 
 /// The longest leader lease. It is shorter than [`ELECTION_MAX`] by a margin for clock drift.

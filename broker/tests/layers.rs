@@ -85,7 +85,7 @@ fn administration_reaches_the_shard_only_through_the_committer() {
 
 #[test]
 fn inspection_cannot_change_the_shard_or_schedule_work() {
-    let forbidden = ["Shard", "Leader", "Log", "AuditLog", "FormatGate", "Job", "Command"];
+    let forbidden = ["Shard", "Leader", "Log", "AuditLog", "Job", "Command"];
     let files = files_naming("inspect", &forbidden);
     assert!(files.is_empty(), "{files:?} must not use any of {forbidden:?}");
 }

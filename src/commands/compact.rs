@@ -1,12 +1,12 @@
-//! `qwer-q compact`: reclaims the unused disk space of a stopped broker, and writes the oldest
-//! format that can hold the data.
+//! `qwer-q compact`: reclaims the unused disk space of a stopped broker.
 
 use std::path::PathBuf;
 
 use clap::Args;
 use indicatif::HumanBytes;
-use qwerq_broker::compaction::{self, Compacted, CompactionProgress, Need};
+use qwerq_broker::compaction::{self, Compacted, CompactionProgress};
 use qwerq_core::Format;
+use serde_json::{Value, json};
 
 use crate::failure::Failure;
 use crate::output::{Output, progress};
@@ -17,10 +17,7 @@ pub(super) const EXAMPLES: &str = "Requires enough free disk space for a copy of
 
 Examples:
   qwer-q compact --data-dir /var/lib/qwerq
-  qwer-q compact --json | jq .format";
-
-/// Maximum number of reasons for a newer format to list, except with `--json`.
-const NAMED_MAX: usize = 50;
+  qwer-q compact --json | jq .bytes_after";
 
 #[derive(Debug, Args)]
 pub(crate) struct CompactArgs {
@@ -45,23 +42,24 @@ pub(crate) fn run(args: &CompactArgs) -> Result<(), Failure> {
     let compacted = compacted.map_err(|error| Failure::failed(error.to_string()))?;
     let mut output = Output::stdout();
     if args.json {
-        output.json(&compacted)?;
+        output.json(&json_of(&compacted))?;
     } else {
         output.line(summary(&compacted))?;
-        for Need { format, what } in compacted.needs.iter().take(NAMED_MAX) {
-            output.line(format!("format {format} is needed by {what}"))?;
-        }
-        if compacted.needs.len() > NAMED_MAX {
-            output.line(format!(
-                "and {} more, which --json lists",
-                compacted.needs.len() - NAMED_MAX
-            ))?;
-        }
     }
     output.flush()
 }
 
-fn summary(&Compacted { bytes_before, bytes_after, format, .. }: &Compacted) -> String {
+fn json_of(&Compacted { bytes_before, bytes_after, format }: &Compacted) -> Value {
+    let needs = Vec::from_iter(format.map(|format| json!({"format": format, "what": "all data"})));
+    json!({
+        "bytes_before": bytes_before,
+        "bytes_after": bytes_after,
+        "format": format,
+        "needs": needs,
+    })
+}
+
+fn summary(&Compacted { bytes_before, bytes_after, format }: &Compacted) -> String {
     let format = match format {
         None => "The node keeps its identity, its vote and its log".to_owned(),
         Some(format) => format!(

@@ -171,7 +171,7 @@ pub(crate) enum Command {
     /// Find and repair damage in the data of a stopped broker
     #[command(after_help = doctor::EXAMPLES)]
     Doctor(doctor::DoctorArgs),
-    /// Compact a stopped broker's data into the oldest usable format
+    /// Reclaim the unused disk space of a stopped broker
     #[command(after_help = compact::EXAMPLES)]
     Compact(compact::CompactArgs),
     /// Print a shell completion script

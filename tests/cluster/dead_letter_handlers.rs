@@ -2,7 +2,6 @@
 
 use qwerq_proto::{Opcode, wire};
 
-use crate::formats::restart_without_the_third;
 use crate::support::handlers::{fail, handle, handler, subscribed, unsubscribe, waiting};
 use crate::support::nodes::Nodes;
 use crate::support::patience::until;
@@ -10,15 +9,6 @@ use crate::support::raw::Raw;
 
 fn at_leader(nodes: &Nodes) -> Raw {
     Raw::hello(nodes.client(nodes.leader()))
-}
-
-/// Subscribes a handler, and returns the leader's refusal if there is one.
-fn refusal_of_a_handler(nodes: &Nodes) -> Option<wire::Error> {
-    let mut raw = at_leader(nodes);
-    raw.send(Opcode::Consume, None, &handler("q", "g"));
-    let frame = raw.next().expect("the leader answers");
-    let is_error = frame.opcode == Opcode::Error as u8;
-    is_error.then(|| prost::Message::decode(frame.payload).expect("an ERROR"))
 }
 
 #[test]
@@ -57,15 +47,4 @@ fn reports_survive_a_failover_and_a_snapshot() {
     let mut reports = subscribed(nodes.client(nodes.leader()), "q", "g");
     assert_eq!(handle(&mut reports, 1), ["in the snapshot"]);
     assert_eq!(waiting(&mut at_leader(&nodes), "q", "g"), 0);
-}
-
-#[test]
-fn the_first_handler_needs_every_member_to_read_its_format() {
-    let mut nodes = Nodes::formed(3);
-    restart_without_the_third(&mut nodes);
-    let refusal = refusal_of_a_handler(&nodes).expect("it is refused");
-    assert_eq!((refusal.name.as_str(), refusal.details["node"].as_str()), ("unsupported", "3"));
-
-    nodes.start(3);
-    until("the leader has heard from node 3", || refusal_of_a_handler(&nodes).is_none());
 }

@@ -678,7 +678,7 @@ fn a_redrive_with_slow_rules_completes_in_steps() {
 }
 
 #[test]
-fn contracts_of_an_older_version_load_as_before_and_only_enforce_needs_a_new_format() {
+fn contracts_of_an_older_version_load_as_before() {
     let home = tempfile::tempdir().expect("a temporary directory");
     let archive =
         Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/contracts/stored-by-a5a4c78.tar.xz");
@@ -694,15 +694,6 @@ fn contracts_of_an_older_version_load_as_before_and_only_enforce_needs_a_new_for
     );
 
     let mut broker = Broker::start_via(Vec::new(), home.path().to_owned());
-    let format = |broker: &mut Broker| {
-        broker.kill();
-        let compacted = Command::new(binary())
-            .args(["compact", "--json", "--data-dir"])
-            .arg(home.path())
-            .finish();
-        broker.restart();
-        serde_json::from_str::<Value>(&stdout(&compacted)).expect("JSON")["format"].clone()
-    };
     for queue in ["wrong-type", "pattern", "cel", "sound", "reserved"] {
         run_ok(&broker, &["queue", "create", queue]);
         run_ok(&broker, &["publish", queue, "{}"]);
@@ -721,12 +712,15 @@ fn contracts_of_an_older_version_load_as_before_and_only_enforce_needs_a_new_for
     }
 
     run_ok(&broker, &["queue", "create", "new"]);
-    assert_eq!((format(&mut broker), rules_of(&broker, "new")), (json!(1), "warn".to_owned()));
+    assert_eq!(rules_of(&broker, "new"), "warn");
     run_ok(&broker, &["queue", "update", "reserved", "--rules", "enforce", "--max-in-flight", "5"]);
-    assert_eq!(format(&mut broker), 5);
+    broker.kill();
+    broker.restart();
     contains_all(&fails(&broker, 1, &["publish", "reserved", "{}"]), &["string.min_len"]);
     run_ok(&broker, &["queue", "update", "reserved", "--rules", "warn"]);
-    assert_eq!((format(&mut broker), rules_of(&broker, "reserved")), (json!(4), "warn".to_owned()));
+    broker.kill();
+    broker.restart();
+    assert_eq!(rules_of(&broker, "reserved"), "warn");
 }
 
 #[test]

@@ -155,7 +155,7 @@ fn find_returns_one_entry_per_group() {
 }
 
 #[test]
-fn find_by_id_and_ordering_key_needs_no_option_or_new_format() {
+fn find_by_id_and_ordering_key_needs_no_option() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     let keyed =
@@ -177,9 +177,6 @@ fn find_by_id_and_ordering_key_needs_no_option_or_new_format() {
         &find(&mut raw, "q", "nothing").notes.concat(),
         &["keeps no records", "qwer-q queue update q --keep-finished 7d"],
     );
-    let status: wire::StatusResponse =
-        raw.ask(Opcode::Status, &wire::Status::default(), Opcode::StatusResponse);
-    assert!(status.data_format < 9, "{status:?}");
 }
 
 #[test]

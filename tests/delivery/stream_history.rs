@@ -99,7 +99,6 @@ fn without_the_option_a_redrive_warns_and_adds_no_headers() {
 
     let stored = raw.stored("orders");
     assert_eq!(stored[1].headers, stored[0].headers);
-    assert!(get(&broker, "/api/v1/status")["data_format"].as_u64().unwrap() < 12);
 }
 
 #[test]

@@ -1,5 +1,4 @@
-//! Reclaiming disk space: while the broker runs, at startup, and with `qwer-q compact`, which also
-//! writes the oldest possible format.
+//! Reclaiming disk space: while the broker runs, at startup, and with `qwer-q compact`.
 
 use std::fs;
 use std::path::Path;
@@ -12,8 +11,8 @@ use qwerq_proto::{Opcode, wire};
 use serde_json::Value;
 
 use crate::damage::{doctor, findings};
-use crate::stored::{OLDER, snapshot, use_everything};
-use crate::support::broker::{Broker, binary, other_binary};
+use crate::stored::{snapshot, use_everything};
+use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
 use crate::support::cli::{contains_all, run_ok, stderr, stdout};
 use crate::support::compaction::{has_compacted, killed_at};
@@ -76,37 +75,6 @@ fn a_kill_at_any_step_of_a_compaction_loses_nothing() {
 /// Returns a snapshot of all queues except `scans`, whose messages are slow to fetch as JSON.
 fn small_queues(broker: &Broker) -> String {
     snapshot(broker, |name| name != "scans")
-}
-
-#[test]
-fn a_compaction_writes_the_oldest_format_that_holds_the_data() {
-    const SECRET: &str = "a secret of the admin";
-    let mut broker = Broker::start(&["--auth-token", SECRET]);
-    let as_admin = |broker: &Broker, args: &[&str]| {
-        assert!(broker.command(args).env("QWERQ_AUTH_TOKEN", SECRET).finish().status.success())
-    };
-    as_admin(&broker, &["token", "create", "shop", "--publish", "orders"]);
-    broker.kill();
-    let compacted = compact(broker.data());
-    assert_eq!(
-        (&compacted["format"], &compacted["needs"][0]["what"]),
-        (&Value::from(2), &Value::from("token shop"))
-    );
-
-    broker.restart();
-    as_admin(&broker, &["token", "revoke", "shop", "--yes"]);
-    broker.kill();
-
-    let data = broker.data().to_owned();
-    let mut open = Broker::start_via(Vec::new(), data.clone());
-    use_everything(&open);
-    let stored = snapshot(&open, |_| true);
-    open.kill();
-    assert_eq!(compact(&data)["format"], 1);
-
-    // `cargo xtask older` names a released binary.
-    let older = std::env::var(OLDER).map(|older| other_binary(&older, "")).unwrap_or_default();
-    assert_eq!(snapshot(&Broker::start_via(older, data), |_| true), stored);
 }
 
 #[test]

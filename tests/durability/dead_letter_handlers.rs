@@ -1,5 +1,4 @@
-//! Dead letter handlers and their reports survive a kill, a backup, a compaction and a repair. The
-//! data needs format 11 only while a handler is registered.
+//! Dead letter handlers and their reports survive a kill, a backup, a compaction and a repair.
 
 use std::process::Command;
 
@@ -59,13 +58,9 @@ fn reports_survive_a_kill_a_backup_and_a_compaction() {
 
     broker.kill();
     doctor(broker.data(), &[], 0);
-    assert_eq!(compact(broker.data())["format"], 11);
+    compact(broker.data());
     broker.restart();
     check(&broker, &["one", "two"]);
-
-    run_ok(&broker, &words("group delete q -g g:dead-letters"));
-    broker.kill();
-    assert_eq!(compact(broker.data())["format"], 1);
 }
 
 #[test]

@@ -1,5 +1,4 @@
-//! The option `--dead-letter-queue` survives a kill, a backup, a compaction and a repair. The data
-//! needs format 8 only while a queue uses it.
+//! The option `--dead-letter-queue` survives a kill, a backup, a compaction and a repair.
 
 use std::process::Command;
 
@@ -18,7 +17,7 @@ fn check(broker: &Broker) {
 }
 
 #[test]
-fn a_named_dead_letter_queue_is_durable_and_needs_format_8_only_while_set() {
+fn a_named_dead_letter_queue_is_durable() {
     let mut broker = Broker::start(&[]);
     let home = tempfile::tempdir().expect("a temporary directory");
     run_ok(&broker, &["queue", "create", "failed"]);
@@ -41,7 +40,7 @@ fn a_named_dead_letter_queue_is_durable_and_needs_format_8_only_while_set() {
     check(&Broker::start_via(Vec::new(), data));
 
     broker.kill();
-    assert_eq!(compact(broker.data())["format"], 8);
+    compact(broker.data());
     let (file, at) = find_in_files(&broker.data().join("store"), b"gets damaged").remove(0);
     flip_bits(&file, at as u64, 0xff);
     doctor(broker.data(), &["--repair"], 0);
@@ -52,8 +51,4 @@ fn a_named_dead_letter_queue_is_durable_and_needs_format_8_only_while_set() {
         (raw.info("orders").depth, header(&raw.stored("failed")[0], "qwerq-reason")),
         (0, Some("damaged"))
     );
-
-    run_ok(&broker, &["queue", "update", "orders", "--dead-letter-queue", "none"]);
-    broker.kill();
-    assert_eq!(compact(broker.data())["format"], 1);
 }

@@ -1,5 +1,4 @@
-//! Group filters survive a kill, a backup, a compaction and a repair. Only data with a filter needs
-//! format 5.
+//! Group filters survive a kill, a backup, a compaction and a repair.
 
 use std::path::Path;
 use std::process::Command;
@@ -53,7 +52,7 @@ fn a_filter_survives_a_checkpoint_a_backup_and_a_compaction() {
     let data = home.path().join("data");
     run_ok(&broker, &["backup", "--to", backup.to_str().expect("a plain name")]);
     broker.kill();
-    assert_eq!(compact(broker.data())["format"], 5);
+    compact(broker.data());
 
     has_the_filter(broker.data());
     let restored = Command::new(binary())
@@ -64,14 +63,6 @@ fn a_filter_survives_a_checkpoint_a_backup_and_a_compaction() {
         .finish();
     assert!(restored.status.success(), "{restored:?}");
     has_the_filter(&data);
-}
-
-#[test]
-fn removing_all_filters_allows_format_1_again() {
-    let mut broker = populated_broker();
-    run_ok(&broker, &["group", "update", "eu", "-q", "orders", "--where", "none"]);
-    broker.kill();
-    assert_eq!(compact(broker.data())["format"], 1);
 }
 
 /// Damages the first occurrence of `bytes` in the store, repairs the directory, and returns the

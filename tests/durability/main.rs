@@ -15,29 +15,31 @@ mod damage;
 mod damage_after_ack;
 // Delay keys and cancellations through kills, checkpoints, backups and repairs.
 mod delay_keys;
-// The filters of groups in stored data, and format 5.
+// The filters of groups in stored data.
 mod filters;
+// The mark of the data format, and what the last release does with it.
+mod format;
 // Dead letters, startup and purges on a full disk.
 mod full_disk;
-// Lanes, priorities and limits in stored data, and format 4.
+// Lanes, priorities and limits in stored data.
 mod flow_control;
-// Dead letter handlers in stored data, and format 11.
+// Dead letter handlers in stored data.
 mod dead_letter_handlers;
-// A named dead letter queue in stored data, and format 8.
+// A named dead letter queue in stored data.
 mod dead_letter_queues;
-// Declared groups and tokens for one group in stored data, and format 6.
+// Declared groups and tokens for one group in stored data.
 mod groups;
 // kill -9 at random moments under load.
 mod kill;
 // Large messages, which stay in the journal.
 mod large;
-// Many idempotency keys and delays, and their migration to format 10.
+// Many idempotency keys and delays in packed rows.
 mod packed_rows;
 // Fan-in sets and maximum delays through kills, backups and repairs.
 mod parts;
 // Power cuts under the same load, on a file system of its own.
 mod power;
-// Records of finished messages in stored data, and format 9.
+// Records of finished messages in stored data.
 mod records;
 // A repair keeps intact messages, and keeps authentication on.
 mod repair;
@@ -47,7 +49,7 @@ mod repair_delays;
 mod schedules;
 // SIGTERM during recovery, on a full disk, and with clients that stay connected.
 mod stops;
-// Compatibility of stored data with released versions, in both directions.
+// Compatibility of stored data with released versions.
 mod stored;
 
 // Clients that generate load and check the results.

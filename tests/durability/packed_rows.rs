@@ -1,5 +1,4 @@
-//! Format 10 stores many idempotency keys or delays in one row. They survive the migration, a kill
-//! during it, a backup, a repair and a downgrade.
+//! Many idempotency keys or delays share one row. They survive a kill, a backup and a repair.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -10,14 +9,10 @@ use qwerq_proto::{Opcode, wire};
 
 use crate::compaction::compact;
 use crate::damage::{doctor, find_in_files, flip_bits};
-use crate::stored::OLDER;
-use crate::support::broker::{Broker, binary, other_binary};
+use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
 use crate::support::cli::{contains_all, run_ok};
 use crate::support::raw::Raw;
-
-/// Just enough keys for the next publish to start the migration.
-const KEYS: u64 = 10_001;
 
 /// The due time of the first delayed message, in the year 2096.
 const DUE_MS: u64 = 4_000_000_000_000;
@@ -97,21 +92,12 @@ fn count_rows(data: &Path) -> u64 {
 }
 
 #[test]
-fn keys_and_delays_of_an_older_version_survive_migration_and_rollback() {
+fn many_keys_and_delays_take_few_rows_and_survive_a_kill_a_backup_and_a_compaction() {
     let home = tempfile::tempdir().expect("a temporary directory");
     let data = home.path().join("data");
-    // Up to this number of keys, this version writes the same rows.
-    let older = std::env::var(OLDER).map(|older| other_binary(&older, "")).unwrap_or_default();
-    let mut broker = Broker::start_via(older.clone(), data.clone());
-    run_ok(&broker, &["queue", "create", "payments", "--dedup-window", "1d"]);
-    let mut first = publish(&broker, 0..KEYS);
-    broker.kill();
-    assert_eq!(compact(&data)["format"], 1);
-    assert!(count_rows(&data) > KEYS);
-
-    // The kill comes between the entry that starts the migration and its checkpoint.
     let mut broker = Broker::start_via(Vec::new(), data.clone());
-    first.extend(publish(&broker, KEYS..KEYS + 100));
+    run_ok(&broker, &["queue", "create", "payments", "--dedup-window", "1d"]);
+    let first = publish(&broker, 0..10_000);
     broker.kill();
     broker.restart();
     back_up(&broker, &home.path().join("backup"));
@@ -123,8 +109,8 @@ fn keys_and_delays_of_an_older_version_survive_migration_and_rollback() {
     check_keys(&broker, &first);
     check_status(&broker, &first);
 
-    assert_eq!(compact(&data)["format"], 1);
-    check_keys(&Broker::start_via(older, data), &first);
+    compact(&data);
+    check_keys(&Broker::start_via(Vec::new(), data), &first);
 }
 
 #[test]

@@ -52,7 +52,7 @@ fn damage(folder: &Path, text: &str) {
 }
 
 #[test]
-fn records_are_durable_and_need_format_9_only_while_kept() {
+fn records_are_durable_until_they_are_turned_off() {
     let (mut broker, mut raw) = with_records();
     let home = tempfile::tempdir().expect("a temporary directory");
     let before = records(&mut raw, "q");
@@ -76,7 +76,7 @@ fn records_are_durable_and_need_format_9_only_while_kept() {
     finish(&mut Raw::hello(broker.address), "q", b"the fourth order", Opcode::Ack);
     broker.kill();
     assert!(findings(&doctor(broker.data(), &[], 0)).is_empty());
-    assert_eq!(compact(broker.data())["format"], 9);
+    compact(broker.data());
 
     let mut raw = restarted(&mut broker);
     let after = records(&mut raw, "q");
@@ -85,7 +85,7 @@ fn records_are_durable_and_need_format_9_only_while_kept() {
         (&before[..], &b"the fourth order"[..])
     );
 
-    // The dead letter was created while the option was set, so it needs format 9 too.
+    // The dead letter has a copy of a payload, too.
     run_ok(&broker, &["queue", "purge", "q.dlq", "--yes"]);
     let off = wire::QueueOptions { keep_finished_ms: Some(0), ..wire::QueueOptions::default() };
     let update = wire::QueueUpdate {
@@ -95,7 +95,7 @@ fn records_are_durable_and_need_format_9_only_while_kept() {
     };
     let _: wire::QueueInfo = raw.ask(Opcode::QueueUpdate, &update, Opcode::QueueInfoResponse);
     broker.kill();
-    assert_eq!(compact(broker.data())["format"], 1);
+    compact(broker.data());
     assert_eq!(find_in_files(&broker.data().join("store"), b"the first order"), []);
     assert_eq!(restarted(&mut broker).info("q").records, None);
 }

@@ -308,39 +308,3 @@ fn optional_data_of_a_later_format_is_skipped_and_its_rows_are_kept() {
     );
     assert_eq!(optional_rows(&data), OPTIONAL_ROWS);
 }
-
-mod compat {
-    use super::*;
-
-    #[test]
-    fn an_older_version_opens_data_that_uses_only_its_features() {
-        let Ok(older) = std::env::var(OLDER) else {
-            crate::support::report::skipped(
-                "QWERQ_OLDER_BINARY is not set; run `cargo xtask test durability --only compat`",
-            );
-            return;
-        };
-        for kill in [false, true] {
-            let home = tempfile::tempdir().expect("a temporary directory");
-            let data = home.path().join("data");
-            let mut broker = Broker::start_via(Vec::new(), data.clone());
-            use_everything(&broker);
-            let stored = snapshot(&broker, |_| true);
-            if kill {
-                broker.kill();
-            } else {
-                assert_eq!(broker.terminate().code(), Some(0));
-            }
-
-            let mut broker = Broker::start_via(other_binary(&older, ""), data.clone());
-            assert_eq!(snapshot(&broker, |_| true), stored, "killed: {kill}");
-            assert_eq!(broker.terminate().code(), Some(0));
-            // Upgrade again.
-            assert_eq!(
-                snapshot(&Broker::start_via(Vec::new(), data), |_| true),
-                stored,
-                "killed: {kill}, and back"
-            );
-        }
-    }
-}

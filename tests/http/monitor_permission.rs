@@ -312,23 +312,13 @@ fn a_search_skips_the_queues_that_the_token_may_only_monitor() {
 }
 
 #[test]
-fn only_creating_a_monitoring_token_starts_format_13() {
+fn a_monitoring_token_survives_a_kill() {
     let mut broker = crate::rights::start();
-    let format = |broker: &Broker| {
-        request(broker, ADMIN, "GET", "/api/v1/status", &Value::Null).ok()["data_format"].clone()
-    };
-    let shop = token(&broker, "shop", &[("publish", "orders"), ("look", "*")]);
     let message = json!({"payload_text": "x"});
-    request(&broker, &shop, "POST", "/api/v1/queues/orders/messages", &message).ok();
-    // A graceful stop stores the client with the name of its token.
-    broker.terminate();
-    broker.restart();
-    assert_eq!(format(&broker), 2);
-
+    request(&broker, ADMIN, "POST", "/api/v1/queues/orders/messages", &message).ok();
     let secret = token(&broker, "prometheus", &[("monitor", "*")]);
     broker.kill();
     broker.restart();
-    assert_eq!(format(&broker), 13);
     let metrics = request(&broker, &secret, "GET", "/metrics", &Value::Null);
     contains_all(metrics.text(), &["queue=\"orders\""]);
 }

@@ -1,4 +1,4 @@
-//! The two features of format 6: a queue whose groups must be declared, and a token for one group.
+//! A queue whose groups must be declared, and a token for one group.
 
 use std::net::SocketAddr;
 

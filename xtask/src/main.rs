@@ -27,7 +27,6 @@ mod kubernetes;
 mod last_release;
 mod notices;
 mod npm;
-mod older;
 mod openapi;
 mod peers;
 mod pyright;
@@ -92,8 +91,6 @@ enum Task {
     /// Measures QWER-Q beside Redis, NATS and RabbitMQ, and renews the table and the chart of
     /// docs/operations/performance.md.
     Peers(peers::Args),
-    /// Checks that an older binary opens the data that the current broker has stored.
-    Older(older::Args),
     /// Builds and tests the container image without a container engine.
     Image(image::Args),
     /// Packs the binary for archives, npm and PyPI, and publishes a release.
@@ -117,7 +114,6 @@ fn main() -> ExitCode {
         Task::Takeover(args) => takeover::run(&args),
         Task::Crashes(args) => crashes::run(&args),
         Task::Peers(args) => peers::run(&args),
-        Task::Older(args) => older::run(&args),
         Task::Image(args) => image::run_task(&args),
         Task::Release(args) => release::run(&args),
     };

@@ -40,7 +40,6 @@ pub use encoding::codec::DecodeError;
 pub use encoding::format::Format;
 pub use encoding::row::RowChange;
 pub use encoding::stored;
-pub use encoding::unpack::Unpacker;
 pub use entry::{Applied, Body, Entry};
 pub use fan_in::relation::{NewRelation, Part, PartTally, Relation, Relations, Set};
 pub use fan_in::roster::PartIdentity;

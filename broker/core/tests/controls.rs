@@ -6,7 +6,7 @@ mod rows;
 use std::collections::BTreeMap;
 
 use qwerq_core::controls::{Control, Controls, GroupOptions, LaneException, OwnLimits, Pause};
-use qwerq_core::{Body, Entry, Format, GroupId, Millis, QueueId, QueueOptions, Rate, State};
+use qwerq_core::{Body, Entry, GroupId, Millis, QueueId, QueueOptions, Rate, State};
 
 const QUEUE: QueueId = QueueId(0);
 const GROUP: GroupId = GroupId(0);
@@ -94,30 +94,15 @@ fn controlled() -> Stored {
 #[test]
 fn the_rows_of_controls_are_pinned() {
     let stored = controlled();
-    let of_queue = [4, 100, 0, 0, 0, 0, 0, 0, 0, 0];
+    let of_queue = [13, 100, 0, 0, 0, 0, 0, 0, 0, 0];
     let limits = [1, 5, 1, 3, 100];
     let lane_limits = [1, 0, 1, 0, 0];
     let retries = [1, 9, 1, 1, 2, 0];
     let lanes = [1, 1, b'a', 1, 7, 0, 50];
     assert_eq!(
         stored.control_rows(),
-        [&of_queue[..], &[&[4, 0][..], &limits, &lane_limits, &retries, &lanes].concat()]
+        [&of_queue[..], &[&[13, 0][..], &limits, &lane_limits, &retries, &lanes].concat()]
     );
-    assert_eq!(stored.state.format(), Format::FLOW_CONTROL);
-}
-
-#[test]
-fn only_a_rate_below_one_a_minute_needs_format_12() {
-    for (count, format) in [(60, Format::FLOW_CONTROL), (59, Format::V0_1_4)] {
-        let rate = Some(Some(Rate { count, span_ms: 3_600_000 }));
-        let limits = OwnLimits { max_in_flight: None, rate, burst: None };
-        let options = GroupOptions { limits, ..GroupOptions::default() };
-        let mut stored = Stored::with_group();
-        stored.control(1, Some(GROUP), Control::Options(options));
-        stored.restart();
-        assert_eq!(stored.controls(Some(GROUP)).options, options);
-        assert_eq!(stored.state.format(), format);
-    }
 }
 
 #[test]

@@ -134,7 +134,6 @@ fn an_open_set_takes_at_most_200_bytes_beside_its_key_and_bits() {
 #[test]
 fn an_idempotency_key_takes_at_most_60_bytes_and_none_once_it_has_expired() {
     let mut state = with_queue();
-    state.apply(Entry { now: 1, body: Body::RowsPacked });
     let before = HELD.get();
     for number in 0..COUNT {
         let key = ItemKey::Own(Box::new((format!("{number:036}"), ID)));
@@ -188,7 +187,6 @@ fn the_estimate_of_a_queue_is_near_its_allocations_and_falls_with_a_purge() {
 
     for (kind, item) in kinds.into_iter().enumerate() {
         let mut state = with_queue();
-        state.apply(Entry { now: 1, body: Body::RowsPacked });
         let before = HELD.get();
         (0..COUNT).for_each(|number| publish(&mut state, item(number)));
         drop(state.take_changes());

@@ -41,7 +41,7 @@ pub(crate) struct NodeFlags {
     pub(crate) serving: AtomicU64,
     /// The index after the last entry that the shard has applied.
     pub(crate) applied: AtomicU64,
-    /// The format that the shard's state needs.
+    /// The format in which the shard writes.
     pub(crate) format: AtomicU8,
     /// It is about to transfer the leadership, and waits for its shard to drain.
     pub(crate) draining: AtomicBool,
@@ -254,6 +254,11 @@ impl<F: Files> Link<F> {
     /// Records the term in which the shard serves.
     pub(crate) fn set_serving(&self, term: Option<u64>) {
         self.flags.serving.store(term.unwrap_or(0), Ordering::Release);
+    }
+
+    /// Returns the format that a new node must read.
+    pub(crate) fn format(&self) -> Format {
+        Format(self.flags.format.load(Ordering::Acquire))
     }
 
     /// Records the format that a new node must read.

@@ -173,6 +173,8 @@ pub(crate) struct Opened {
     pub(crate) journal: Journal<DiskFiles>,
     /// The term and index of the journal's last entry, if the store does not include it.
     pub(crate) last: Option<(u64, u64)>,
+    /// The format in which the shard writes.
+    pub(crate) format: Format,
 }
 
 /// The source of the node's status. It outlives a restart of Raft.
@@ -433,7 +435,7 @@ impl Node {
         opened: Opened,
         wake: impl Fn() + Send + Sync + 'static,
     ) -> Result<Link, MemberError> {
-        let Opened { store, journal, last } = opened;
+        let Opened { store, journal, last, format } = opened;
         let applied_state = AppliedState::of(&store)
             .map_err(|error| MemberError::HardState(Box::new(error)))?
             .unwrap_or_default();
@@ -448,12 +450,6 @@ impl Node {
             );
         }
 
-        if let Some(known) =
-            KnownMembers::of(&self.data_dir).filter(|it| it.belongs_to(&hard_state))
-        {
-            self.identity.formats.restore(&known.formats);
-        }
-
         self.identity.time.restore(hard_state.wall_offset);
         let applied = next(applied_state.last);
         let name = hard_state.cluster_id.clone().unwrap_or_default();
@@ -461,6 +457,7 @@ impl Node {
         let log = Log::start(journal, self.files.clone(), hard_state, last, applied).map_err(io)?;
         let flags = Arc::new(NodeFlags::new(&log.hard_state()));
         flags.applied.store(applied, Ordering::Release);
+        flags.format.store(format.0, Ordering::Release);
         let lease = Arc::new(Lease::new(self.config.node_id, self.config.election_timeout));
         let queue = ApplyQueue::new(wake);
         let task = Task {
@@ -786,7 +783,7 @@ impl View {
             applied_index,
             announced: flags.announced(),
             is_current: serves || flags.readiness.is_current(),
-            data_format: Format(flags.format.load(Ordering::Acquire)).max(Format::FIRST),
+            data_format: Format(flags.format.load(Ordering::Acquire)),
             snapshot_index: metrics.snapshot.map_or(0, |last| last.index + 1),
             purged_index: metrics.purged.map_or(0, |last| last.index + 1),
             healing: hard_state.healing.is_some(),

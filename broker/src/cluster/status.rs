@@ -77,7 +77,7 @@ pub struct ClusterStatus {
     pub(crate) announced: Announced,
     /// It has applied all that was committed a moment ago.
     pub is_current: bool,
-    /// The format that the data of the cluster needs.
+    /// The format in which the cluster writes, as far as this node has applied its log.
     pub data_format: qwerq_core::Format,
     /// The last entry that its store includes.
     pub snapshot_index: u64,
@@ -202,23 +202,13 @@ impl ClusterStatus {
         )))
     }
 
-    /// Refuses a feature whose format not every node reads. `what` names it for the user.
-    pub(crate) fn check_format(&self, needed: u8, what: &str) -> Result<(), wire::Error> {
-        let Some(older) =
-            self.members.iter().find(|member| member.format.is_none_or(|format| format < needed))
-        else {
-            return Ok(());
-        };
-        let why = match older.format {
-            Some(_) => "runs an older version, which cannot read it; update that node first",
-            None => {
-                "has not yet reported whether it can read it; start that node, or remove it from \
-                 the cluster"
-            }
-        };
-        Err(ErrorCode::Unsupported
-            .with(format!("{what} needs a newer data format, and node {} {why}", older.id))
-            .detail("node", older.id))
+    /// Whether every member is running a version that reads `format`. Only the leader knows. A
+    /// member that is down does not count, because it may come back with an older version.
+    pub(crate) fn all_read(&self, format: qwerq_core::Format) -> bool {
+        self.members.iter().all(|member| {
+            let is_running = member.id == self.node_id || member.answers();
+            is_running && member.format >= Some(format.0)
+        })
     }
 
     /// The candidates for a leadership transfer: the voters that answer, by rising lag. Those with
@@ -502,26 +492,22 @@ mod tests {
     }
 
     #[test]
-    fn format_that_a_node_cannot_read_is_refused_and_names_the_node() {
+    fn all_members_read_a_format_only_if_each_is_running_and_has_announced_it() {
         let mut status = status(Some(1), "");
-        assert!(status.check_format(1, "the option").is_ok());
-        status.members[0].format = Some(2);
-        let older = status.check_format(2, "the option").unwrap_err();
-        assert_eq!(
-            (older.known_code(), older.details["node"].as_str()),
-            (Some(ErrorCode::Unsupported), "2")
-        );
-
-        status.members[1].format = None;
-        assert!(
-            status
-                .check_format(2, "the option")
-                .unwrap_err()
-                .message
-                .contains("node 2 has not yet reported")
-        );
-        status.members[1].format = Some(3);
-        assert!(status.check_format(2, "the option").is_ok());
+        status.node_id = status.members[0].id;
+        status.members[0].format = Some(14);
+        for (format, last_contact_ms, expected) in [
+            (Some(14), Some(20), true),
+            (Some(13), Some(20), false),
+            (None, Some(20), false),
+            (Some(14), Some(60_000), false),
+        ] {
+            for member in &mut status.members[1..] {
+                member.format = format;
+                member.last_contact_ms = last_contact_ms;
+            }
+            assert_eq!(status.all_read(qwerq_core::Format(14)), expected, "{format:?}");
+        }
     }
 
     #[test]

@@ -8,7 +8,7 @@ use std::io;
 
 use qwerq_core::dispatch::Reason;
 use qwerq_core::entry::ItemHead;
-use qwerq_core::{DelayedKey, Format, QueueId, Space};
+use qwerq_core::{DelayedKey, QueueId, Space};
 
 use super::examination::Examination;
 use super::report::Finding;
@@ -44,7 +44,6 @@ impl Examination {
     /// Reports the losses, and keeps only those whose messages are to become dead letters.
     pub(super) fn plan_lost_delays(&mut self, choice: LostDelays) {
         let index = Index::of(&self.state);
-        let can_require_success = self.state.format() >= Format::V0_1_2;
         let mut counts = BTreeMap::<_, usize>::new();
         for ((id, number), suspected) in std::mem::take(&mut self.delay_losses) {
             let Some((queue, key)) = self.state.queue(id).zip(index.delayed(id, number)) else {
@@ -58,7 +57,7 @@ impl Examination {
             let has_due_time = !self.lost_due_times.contains(&(id, number));
             let has_delay_key = !has_due_time || !queue.delayed().delay_key(key).is_empty();
             let loss = match suspected {
-                DelayLoss::Set if can_require_success && has_delay_key => DelayLoss::Set,
+                DelayLoss::Set if has_delay_key => DelayLoss::Set,
                 _ if has_due_time => continue,
                 _ => DelayLoss::DueTime,
             };

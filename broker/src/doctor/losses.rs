@@ -6,7 +6,7 @@ use std::path::Path;
 
 use prost::Message as _;
 use qwerq_contracts::Contract;
-use qwerq_core::{Body, Format, Queue, QueueId, SchemaRecord, Space};
+use qwerq_core::{Body, Queue, QueueId, SchemaRecord, Space};
 use qwerq_proto::{excerpt, wire};
 
 use super::DoctorError;
@@ -212,9 +212,6 @@ impl Examination {
     /// and a filter needs its contract. Both decide which messages a group receives, and which are
     /// deleted.
     fn check_filters(&mut self) {
-        if self.state.format() < Format::VALUES {
-            return;
-        }
         let mut findings = Vec::new();
         for queue in self.state.queues() {
             let owner = self.state.queue_named(queue.source_name().unwrap_or(&queue.name));

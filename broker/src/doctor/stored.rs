@@ -13,8 +13,7 @@ use prost::Message as _;
 use qwerq_core::record::Record;
 use qwerq_core::stored::key_hash;
 use qwerq_core::{
-    Body, DecodeError, DelayedKey, Format, MessageMeta, Millis, Priority, Properties, QueueId,
-    Space, State,
+    Body, DecodeError, DelayedKey, MessageMeta, Millis, Priority, Properties, QueueId, Space, State,
 };
 use qwerq_proto::wire;
 
@@ -158,8 +157,7 @@ impl Examination {
                 self.state.adopt_queue(now(), queue);
             }
             match self.state.load(key, value) {
-                // The row that notes the format may be lost.
-                Ok(()) => self.state.uses(Format::of_row(key, value)),
+                Ok(()) => {}
                 Err(DecodeError::Newer { .. }) => {
                     return Err(DoctorError::Newer(data_dir.to_owned()));
                 }

@@ -59,7 +59,7 @@ impl Broker {
     /// which requires a token as usual.
     ///
     /// # Errors
-    /// `Unsupported` if the leader's version or settings do not allow it. Other errors may be
+    /// `Unsupported` if the leader's settings do not allow it. Other errors may be
     /// temporary.
     pub async fn connect_for_setup(&self) -> io::Result<Box<dyn Stream>> {
         if let Some(status) = self.cluster_status().filter(|status| status.role != Role::Leader) {

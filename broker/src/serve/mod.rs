@@ -11,6 +11,9 @@ use std::future::Future;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
+
+use qwerq_core::Format;
 
 use crate::config::Config;
 use crate::front_end::{Broker, FrontEnd};
@@ -19,6 +22,9 @@ use crate::net::{self, Phase};
 pub use error::ServeError;
 use error::failed;
 use startup::Ports;
+
+/// How often a node checks its cluster's data format while its setup waits for the newest one.
+const FORMAT_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Where a running broker listens.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -62,7 +68,8 @@ pub async fn serve(
 /// gracefully.
 ///
 /// A cluster node calls `on_ready` before the setup, because the setup needs a leader, and the
-/// other nodes may start only after that call.
+/// other nodes may start only after that call. During a rolling upgrade it is also ready before the
+/// setup, which runs once all nodes are upgraded.
 ///
 /// # Errors
 /// As [`serve`].
@@ -179,6 +186,7 @@ async fn become_ready(
         if let Some(open) = open.take_if(|_| shared.cluster.is_some()) {
             open();
         }
+        await_newest_format(shared).await;
         if !setup(Broker::new(Arc::clone(shared))).await {
             return false;
         }
@@ -188,4 +196,23 @@ async fn become_ready(
         open();
     }
     true
+}
+
+/// Waits until the cluster writes the newest data format, which the setup may need.
+///
+/// During a rolling upgrade the node is ready meanwhile. Otherwise the upgrade would wait for this
+/// node, while this node waits for the upgrade.
+async fn await_newest_format(shared: &net::Shared) {
+    let Some(cluster) = &shared.cluster else { return };
+    loop {
+        let status = cluster.status();
+        if status.data_format == Format::NEWEST {
+            return;
+        }
+        if status.is_current && shared.lifecycle.phase() == Phase::Starting {
+            tracing::info!("--apply waits until every node of the cluster is upgraded");
+            shared.lifecycle.advance_to(Phase::Ready);
+        }
+        tokio::time::sleep(FORMAT_POLL_INTERVAL).await;
+    }
 }

@@ -143,7 +143,7 @@ macro_rules! requests {
             match opcode {
                 $($(Opcode::$request => $action.to_owned(),)?)*
                 $($(Opcode::$operation => $op_action.to_owned(),)?)*
-                // The same command and route sent SCHEMA_CLIENTS before 0.1.5.
+                // Both requests list clients, and share one name in the audit trail.
                 Opcode::ClientList => action_of(Opcode::SchemaClients),
                 _ => opcode.name().to_lowercase().replace('_', "."),
             }

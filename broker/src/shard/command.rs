@@ -324,8 +324,6 @@ pub enum Command {
     Checkpointed(Result<Checkpointed, StoreError>),
     /// The thread for expensive filters has evaluated a message of this queue.
     FilterEvaluated(qwerq_core::QueueId),
-    /// The store has recorded this format, or has failed to.
-    FormatNoted(qwerq_core::Format),
     /// These stored messages of a queue can be read without waiting for the disk.
     Prefetched(qwerq_core::QueueId, super::storage::prefetch::Prefetched),
     /// The cluster has committed an entry, or the sync of a batch in flight has finished.
@@ -370,7 +368,6 @@ impl Command {
             | Command::Query(_)
             | Command::Spare(_)
             | Command::Synced(..)
-            | Command::FormatNoted(_)
             | Command::FilterEvaluated(_)
             | Command::Checkpointed(_)
             | Command::Prefetched(..)

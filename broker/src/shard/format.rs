@@ -1,149 +1,73 @@
-//! Gates the first use of a new data format, and records it in the store. In a cluster, every node
-//! must be able to read the format.
-//!
-//! After the first use the format is part of the state, so later leaders do not need to check every
-//! node again.
+//! Raises the data to the newest format. A single broker does so when it starts. A cluster has one
+//! gate: an entry that the leader proposes once every member reads that format. Until then it
+//! writes only what the last release reads, so that a node can still be rolled back.
 
-use std::sync::Arc;
-use std::thread::{self, JoinHandle};
+use qwerq_core::{Body, Format, Millis, State};
 
-use qwerq_core::{Format, QueueOptions, State};
-use qwerq_proto::wire;
+use super::Shard;
+use crate::store::{Store, StoreError};
 
-use super::connections::sessions::Sessions;
-use super::context::RequestContext;
-use super::inspect::View;
-use super::{Command, Shard, ShardDeps};
-use crate::store::Store;
+/// How often a leader checks whether it may pass the gate, in milliseconds.
+const CHECK_INTERVAL_MS: Millis = 200;
+
+/// The entry of the gate.
+pub(super) const RAISE_FORMAT: Body = Body::FormatRaised { format: Format::NEWEST };
+
+/// Returns the format in which a shard with this state writes.
+pub(super) fn written_format(state: &State) -> Format {
+    state.format().max(Format::PREVIOUS)
+}
+
+/// Marks the store with the newest format, so that older versions refuse the directory before they
+/// change anything in it.
+pub(super) fn mark_newest(store: &Store) -> Result<(), StoreError> {
+    let found = store.format()?;
+    if found == Format::NEWEST {
+        return Ok(());
+    }
+    let is_new = !store.has_journal()?;
+    store.raise_format(Format::NEWEST)?;
+    if !is_new {
+        tracing::info!(
+            "upgraded the data directory from format {} to {}; going back to an older version \
+             needs a backup from before this upgrade",
+            found.0,
+            Format::NEWEST.0
+        );
+    }
+    Ok(())
+}
 
 impl Shard {
-    /// Reports the format that the state needs to the store and the cluster. The reply to a
-    /// format's first use waits for the store: the doctor of an older version would mistake the
-    /// entry for damage, unless the store is marked as too new.
-    pub(super) fn note_format(&mut self) {
-        let format = self.state.format();
-        if let Some(in_cluster) = &self.in_cluster {
-            in_cluster.link.set_format(if self.state.tokens().len() > 0 {
-                format.max(Format::TOKENS)
-            } else {
-                format
-            });
-        }
+    /// Returns when the leader next checks whether it may pass the gate.
+    pub(super) fn gate_check_due(&self) -> Option<Millis> {
+        self.leader.next_gate_check.filter(|_| self.state.format() < Format::NEWEST)
+    }
 
-        if format <= self.format_note.format {
+    /// Adds the gate's entry to the batch if every member is running a version that reads it.
+    pub(super) fn check_gate(&mut self, now: Millis) {
+        if self.gate_check_due().is_none_or(|due| now < due) {
             return;
         }
-        self.format_note.format = format;
-        if self.store.format().is_ok_and(|noted| noted >= format) {
-            return self.sessions.format_noted(format);
-        }
-
-        self.sessions.await_format(format);
-        #[cfg(test)]
-        if self.checkpoints.are_simulated() {
-            write_note(&self.store, format);
-            return self.format_noted(format);
-        }
-
-        let store = Arc::clone(&self.store);
-        let to_shard = self.deps.to_shard.clone();
-        let work = move || {
-            write_note(&store, format);
-            drop(to_shard.send(Command::FormatNoted(format)));
-        };
-        match thread::Builder::new().name("format note".to_owned()).spawn(work) {
-            Ok(thread) => self.format_note.threads.push(thread),
-            Err(_) => {
-                write_note(&self.store, format);
-                self.format_noted(format);
-            }
+        let cluster = self.deps.cluster.as_ref();
+        if cluster.is_none_or(|cluster| cluster.status().all_read(Format::NEWEST)) {
+            self.log.push(now, RAISE_FORMAT);
+            self.leader.next_gate_check = None;
+        } else {
+            self.leader.next_gate_check = Some(now + CHECK_INTERVAL_MS);
         }
     }
 
-    /// Waits for the notes that are being written, and sends the replies that wait for them.
-    #[cfg(test)]
-    pub(super) fn await_format_notes(&mut self) {
-        if !self.format_note.threads.is_empty() {
-            self.format_note
-                .threads
-                .drain(..)
-                .for_each(|thread| thread.join().expect("it does not panic"));
-            self.format_noted(self.format_note.format);
-            self.sessions.flush();
+    /// Marks a node's store and updates its status, once it has applied the gate's entry.
+    pub(super) fn follow_format(&mut self) {
+        let Some(in_cluster) = &self.in_cluster else { return };
+        if self.state.format() < Format::NEWEST || in_cluster.link.format() == Format::NEWEST {
+            return;
         }
-    }
-
-    /// Called when the store has recorded `format`. The replies that waited for it are sent at the
-    /// end of the turn.
-    pub(super) fn format_noted(&mut self, format: Format) {
-        self.sessions.format_noted(format);
-    }
-}
-
-/// The progress of recording the data format in the store.
-#[derive(Default)]
-pub(super) struct Note {
-    /// The newest format that the store was asked to record.
-    format: Format,
-    /// The threads that record a format, at most one per format. They are needed because a
-    /// checkpoint may hold the store's write lock.
-    threads: Vec<JoinHandle<()>>,
-}
-
-impl Drop for Note {
-    fn drop(&mut self) {
-        // The threads hold the store, which the next shard opens. A panic has already been logged.
-        for thread in self.threads.drain(..) {
-            drop(thread.join());
+        if let Err(error) = mark_newest(&self.store) {
+            tracing::warn!(%error, "the store cannot record its new format until the next \
+                checkpoint; do not run an older version on it");
         }
-    }
-}
-
-fn write_note(store: &Store, format: Format) {
-    if let Err(error) = store.note_format(format) {
-        tracing::warn!(%error, "the store cannot record its new format until the next checkpoint; \
-            do not run an older version on it");
-    }
-}
-
-/// Decides whether a request may store data in a given format.
-#[derive(Clone, Copy)]
-pub(super) struct FormatGate<'a> {
-    deps: &'a ShardDeps,
-    state: &'a State,
-    sessions: &'a Sessions,
-    context: RequestContext,
-}
-
-impl<'a> FormatGate<'a> {
-    #[inline]
-    pub(super) fn new(view: View<'a>, context: RequestContext) -> Self {
-        FormatGate { deps: view.deps, state: view.state, sessions: view.sessions, context }
-    }
-
-    /// Rejects a flow control feature that some node cannot read.
-    pub(super) fn check_flow_control(self, feature: &str) -> Result<(), wire::Error> {
-        self.check(Format::FLOW_CONTROL, feature)
-    }
-
-    /// Rejects options that some node cannot read.
-    pub(super) fn check_options(self, options: &QueueOptions) -> Result<(), wire::Error> {
-        self.check(options.format(), "one of these options")
-    }
-
-    /// Rejects a format that some node cannot read. `feature` is named in the error.
-    ///
-    /// Also marks the requesting session as a user of the format, so that its replies wait while
-    /// the store records the format's first use.
-    pub(super) fn check(self, format: Format, feature: &str) -> Result<(), wire::Error> {
-        if let Some(session) = self.context.session.and_then(|id| self.sessions.get(id)) {
-            session.format.set(session.format.get().max(format));
-        }
-        match &self.deps.cluster {
-            Some(cluster) if format > self.state.format() => {
-                cluster.status().check_format(format.0, feature)
-            }
-            _ => Ok(()),
-        }
+        in_cluster.link.set_format(Format::NEWEST);
     }
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::time::Instant;
 
 use qwerq_core::schedule::Agenda;
-use qwerq_core::{Dispatch, IdCache, Pending, QueueId, SetRetries, State, StuckSets};
+use qwerq_core::{Dispatch, IdCache, Millis, Pending, QueueId, SetRetries, State, StuckSets};
 
 use super::admin::dead_letters::redrive_cursors::RedriveCursors;
 use super::audit::backups::LastBackup;
@@ -67,6 +67,8 @@ pub(super) struct Leader {
     pub(super) postponed: Postponed,
     /// Whether more delayed messages are due than the last turn moved.
     pub(super) more_due: bool,
+    /// When to check whether the data format can be raised, or `None` once that is proposed.
+    pub(super) next_gate_check: Option<Millis>,
     pub(super) rule_time: RuleTime,
     pub(super) cursors: Cursors,
     pub(super) id_cache: IdCache,
@@ -111,6 +113,7 @@ impl Leader {
             filters: Filters::default(),
             postponed: Postponed::default(),
             more_due: false,
+            next_gate_check: Some(0),
             rule_time: RuleTime::default(),
             cursors: Cursors::default(),
             id_cache: IdCache::default(),

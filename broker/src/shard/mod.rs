@@ -129,7 +129,6 @@ pub struct Shard {
     history: Recorder,
     traces: Traces,
     token_mark: TokenMark,
-    format_note: format::Note,
     stopping: bool,
     /// The replication state, or `None` on a single broker.
     in_cluster: Option<Box<InCluster>>,
@@ -397,7 +396,6 @@ impl Shard {
             }
             Command::Synced(outcome, checkpoint) => self.synced(outcome?, checkpoint),
             Command::FilterEvaluated(queue) => self.leader.dispatch.payloads_ready(queue),
-            Command::FormatNoted(format) => self.format_noted(format),
             Command::Checkpointed(outcome) => self.checkpointed(outcome?)?,
             Command::Prefetched(queue, done) => {
                 self.payloads.prefetched(queue, done);

@@ -51,7 +51,7 @@ impl Shard {
             RecordGet(name) => self.reader().record_get(name),
             RecordsPurge(queue) => self.committer(context).records_purge(requester, &queue.name),
             QueueList(list) => self.view().queue_list(requester, list),
-            GroupCreate(group) => self.planner(context).group_create(group, context.created_group),
+            GroupCreate(group) => self.planner().group_create(group, context.created_group),
             Control(control) => self.committer(context).control(control),
             ControlsGet(queue) => self.view().controls_get(requester, &queue.name),
             LaneList(list) => {

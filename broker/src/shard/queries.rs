@@ -9,7 +9,6 @@ use qwerq_core::LeaseId;
 use qwerq_proto::wire;
 use tokio::sync::oneshot;
 
-use super::context::RequestContext;
 use super::{Command, Fault, Shard};
 use crate::metrics::QueueStats;
 use crate::policies::QueueView;
@@ -101,7 +100,7 @@ impl Shard {
 
     /// The filters of the groups that use the contract of a queue.
     pub(crate) fn filters_of(&self, queue: &str) -> Vec<Arc<str>> {
-        self.planner(RequestContext::BROKER).filters_of(queue)
+        self.planner().filters_of(queue)
     }
 
     /// Returns the name of a lease's queue, or `None` if the lease is stale.

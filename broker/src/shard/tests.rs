@@ -123,7 +123,6 @@ impl Stepped {
     /// Runs one turn without waiting. Returns whether more work is pending.
     pub(super) fn turn(&mut self) -> bool {
         self.shard.turn(false).expect("no fault");
-        self.shard.await_format_notes();
         self.shard.next_timeout() == Timeout::Busy
     }
 

@@ -187,6 +187,12 @@ const TIMERS: &[Timer] = &[
         due: |shard| shard.next_schedule().map(Due::At),
         action: Action::Batch(|shard, _| Ok(shard.run_schedules())),
     },
+    // The leader checks whether every member reads the newest data format.
+    Timer {
+        due: |shard| shard.gate_check_due().map(Due::At),
+        action: Action::Batch(|shard, now| Ok(shard.check_gate(now))),
+    },
+    Timer { due: |_| None, action: Action::End(|shard| Ok(shard.follow_format())) },
     // A backup may send its next part, or has to end.
     Timer {
         due: |shard| shard.leader.backups.until_due().map(Due::In),

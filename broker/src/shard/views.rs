@@ -5,7 +5,6 @@ use super::Shard;
 use super::admin::{Admin, Planner};
 use super::audit::AuditLog;
 use super::context::RequestContext;
-use super::format::FormatGate;
 use super::inspect::{Cursors, Reader, View};
 
 /// Borrows the fields of a [`View`]. Unlike a method, it leaves the other fields free to be
@@ -54,17 +53,12 @@ impl Shard {
         (reader, &mut self.leader.cursors)
     }
 
-    #[inline]
-    pub(super) fn formats(&self, context: RequestContext) -> FormatGate<'_> {
-        FormatGate::new(self.view(), context)
-    }
-
     pub(super) fn audit_log(&mut self, context: RequestContext) -> AuditLog<'_> {
         AuditLog { view: view!(self), log: &mut self.log, context }
     }
 
-    pub(super) fn planner(&self, context: RequestContext) -> Planner<'_> {
-        Planner { view: self.view(), formats: self.formats(context) }
+    pub(super) fn planner(&self) -> Planner<'_> {
+        Planner { view: self.view() }
     }
 
     pub(super) fn admin(&mut self, context: RequestContext) -> Admin<'_> {

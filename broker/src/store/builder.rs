@@ -130,7 +130,7 @@ impl Builder {
         }
         if let Some(applied) = applied {
             environment.put_applied(&mut txn, applied)?;
-            environment.put_oldest_format(&mut txn)?;
+            environment.follow_format_row(&mut txn)?;
         }
         self.pending_bytes = 0;
         environment.commit(txn)

@@ -119,7 +119,7 @@ pub(super) fn write(
     }
     environment.unfinished.clear(&mut txn).map_err(|error| environment.fail(error))?;
     environment.put_applied(&mut txn, checkpoint.applied)?;
-    environment.put_oldest_format(&mut txn)?;
+    environment.follow_format_row(&mut txn)?;
     environment.commit(txn)?;
     match environment.unpin_sparse(
         checkpoint.open_segment.unwrap_or_default(),

@@ -152,12 +152,6 @@ impl Checkpointer {
         }
     }
 
-    /// Whether a simulation runs it, which has no threads.
-    #[cfg(test)]
-    pub(crate) fn is_simulated(&self) -> bool {
-        self.thread.is_none()
-    }
-
     /// Returns whether the running checkpoint is waiting for disk space.
     pub fn waits_for_room(&self) -> bool {
         self.waits_for_room.load(Ordering::Relaxed)

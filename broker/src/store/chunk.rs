@@ -7,7 +7,7 @@
 //! |---|---|
 //! | a row | `0`, key length u32, value length u32, key, value |
 //! | a message | `1`, [`MessageKey`] (13 bytes), length u32, the message |
-//! | a damaged message | `2`, then the same. Only a backup has these: older nodes refuse them |
+//! | a damaged message | `2`, then the same. Only a backup has these |
 //!
 //! This module knows neither checksums nor the meaning of a row.
 

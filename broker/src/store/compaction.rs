@@ -7,8 +7,6 @@
 use std::fs;
 use std::path::Path;
 
-use qwerq_core::Format;
-
 use super::free_pages::allocated;
 use super::{Builder, FILE, Payloads, Piece, Purpose, Replacement, Store, StoreError};
 use crate::limits::SEGMENT_BYTES;
@@ -55,8 +53,8 @@ impl Store {
         Ok(taken.saturating_sub(self.room()?.map_used) >= copy.max(FREED_BYTES_MIN))
     }
 
-    /// Replaces this store, which belongs to `data_dir`, with a compact copy in the first table
-    /// format. With `keeps_journal`, the copy continues the old journal. Otherwise this store must
+    /// Replaces this store, which belongs to `data_dir`, with a compact copy.
+    /// With `keeps_journal`, the copy continues the old journal. Otherwise this store must
     /// include the whole journal, which is replaced by an empty one.
     ///
     /// Afterwards, even after an error, drop this store, call [`Replacement::settle`], and reopen
@@ -108,9 +106,7 @@ impl Store {
             Ok(())
         })?;
         let store = builder.finish(snapshot.applied()?)?;
-        if keeps_journal && self.format()? >= Format::FLOW_CONTROL {
-            store.note_format(self.format()?)?;
-        }
+        store.raise_format(self.format()?)?;
 
         on_step(CompactionProgress::Built);
         if !keeps_journal {

@@ -4,8 +4,8 @@
 //!
 //! | table | key | value |
 //! |---|---|---|
-//! | `meta` | `format` | u32: the [`Format`] of these tables, 1 or 3; from format 4 on that of the whole directory |
-//! | | `format-besides` | u32, only while a node leaves messages in the journal: what `format` would be without [`Format::KEPT_BY_NODE`] |
+//! | `meta` | `format` | u32: the [`Format`] of the whole directory |
+//! | | `format-besides` | u32: a second format number of a node, up to format 13. It is deleted when the format is raised |
 //! | | `store-id` | 16 random bytes, made at creation |
 //! | | `applied` | term u64, index u64, journal checksum u32 |
 //! | | `journal` | nothing: there has been a journal. Stores of the first release get it at their next start |
@@ -40,15 +40,7 @@ use crate::files::wait;
 pub(crate) const FILE: &str = "data.mdb";
 
 /// The newest format that this program reads, as `meta` stores it.
-pub(super) const NEWEST_FORMAT: u32 = if Format::NEWEST.0 > Format::KEPT_BY_NODE.0 {
-    Format::NEWEST.0
-} else {
-    Format::KEPT_BY_NODE.0
-} as u32;
-
-/// The key of a row that only the store of a cluster's node has. The core's rows begin with other
-/// letters.
-pub(crate) const NODE_ROW: &[u8] = b"C";
+pub(super) const NEWEST_FORMAT: u32 = Format::NEWEST.0 as u32;
 
 pub(super) type Table = Database<'static, Bytes, Bytes>;
 
@@ -133,7 +125,7 @@ impl Environment {
             if meta.get(txn, FORMAT_KEY)?.is_none() {
                 sync_dirs(dir)?;
                 let id: [u8; 16] = rand::random();
-                put_sealed(meta, txn, FORMAT_KEY, &u32::from(Format::FIRST.0).to_le_bytes())?;
+                put_sealed(meta, txn, FORMAT_KEY, &u32::from(Format::PREVIOUS.0).to_le_bytes())?;
                 put_sealed(meta, txn, STORE_ID_KEY, &id)?;
                 put_sealed(meta, txn, APPLIED_KEY, &applied_bytes(Applied::default()))?;
             }
@@ -212,67 +204,33 @@ impl Environment {
         Ok(())
     }
 
-    /// The format of the data, apart from [`Format::KEPT_BY_NODE`].
-    pub(super) fn format(&self, txn: &RoTxn<'_>) -> Result<u32, StoreError> {
-        self.meta(txn, if self.has_format_besides(txn)? { FORMAT_BESIDES_KEY } else { FORMAT_KEY })
-            .map(u32::from_le_bytes)
+    /// Reads the format of the directory.
+    pub(super) fn format(&self, txn: &RoTxn<'_>) -> Result<Format, StoreError> {
+        let number = u32::from_le_bytes(self.meta(txn, FORMAT_KEY)?);
+        Ok(u8::try_from(number).map_or(Format::NEWEST, Format))
     }
 
-    fn has_format_besides(&self, txn: &RoTxn<'_>) -> Result<bool, StoreError> {
-        self.meta
-            .get(txn, FORMAT_BESIDES_KEY)
-            .map(|row| row.is_some())
-            .map_err(|error| self.fail(error))
-    }
-
-    /// Whether this is the store of a cluster's node, and has messages in the journal.
-    fn is_kept_by_node(&self, txn: &RoTxn<'_>) -> Result<bool, StoreError> {
-        let fail = |error| self.fail(error);
-        Ok(!self.kept.is_empty(txn).map_err(fail)?
-            && self.rows.get(txn, NODE_ROW).map_err(fail)?.is_some())
-    }
-
-    /// Stores the oldest format that holds the data, so that older versions can read it. From
-    /// format 4 on the number never falls, because it also covers the journal.
-    pub(super) fn put_oldest_format(&self, txn: &mut RwTxn<'_>) -> Result<(), StoreError> {
-        let fail = |error| self.fail(error);
-        let of_tables = if self.kept.is_empty(txn).map_err(fail)? {
-            Format::FIRST
-        } else {
-            Format::KEPT_MESSAGES
-        };
-        let row = self
-            .rows
-            .get(txn, Format::ROW)
-            .map_err(fail)?
-            .and_then(|sealed| unseal(Format::ROW, sealed));
-        let oldest = u32::from(
-            row.and_then(<[u8]>::first).map_or(of_tables.0, |of_rows| of_tables.0.max(*of_rows)),
-        );
-        let found = self.format(txn)?;
-        if oldest > found || oldest < found && found < u32::from(Format::FLOW_CONTROL.0) {
-            self.put_format(txn, oldest)?;
-        } else if self.is_kept_by_node(txn)? != self.has_format_besides(txn)? {
-            self.put_format(txn, found)?;
-        }
-        Ok(())
-    }
-
-    /// Stores a format. While a node leaves messages in the journal, older programs find
-    /// [`Format::KEPT_BY_NODE`] instead.
-    pub(super) fn put_format(
+    /// Stores the format of the directory, unless it has a newer one.
+    pub(super) fn raise_format(
         &self,
         txn: &mut RwTxn<'_>,
-        mut format: u32,
+        format: Format,
     ) -> Result<(), StoreError> {
-        let fail = |error| self.fail(error);
-        if self.is_kept_by_node(txn)? {
-            put_sealed(self.meta, txn, FORMAT_BESIDES_KEY, &format.to_le_bytes()).map_err(fail)?;
-            format = format.max(Format::KEPT_BY_NODE.0.into());
-        } else {
-            self.meta.delete(txn, FORMAT_BESIDES_KEY).map_err(fail)?;
+        if format <= self.format(txn)? {
+            return Ok(());
         }
-        put_sealed(self.meta, txn, FORMAT_KEY, &format.to_le_bytes()).map_err(fail)
+        let fail = |error| self.fail(error);
+        self.meta.delete(txn, FORMAT_BESIDES_KEY).map_err(fail)?;
+        put_sealed(self.meta, txn, FORMAT_KEY, &u32::from(format.0).to_le_bytes()).map_err(fail)
+    }
+
+    /// Raises the format of the directory to that of its rows.
+    pub(super) fn follow_format_row(&self, txn: &mut RwTxn<'_>) -> Result<(), StoreError> {
+        let sealed = self.rows.get(txn, Format::ROW).map_err(|error| self.fail(error))?;
+        match sealed.and_then(|sealed| unseal(Format::ROW, sealed)) {
+            Some(&[number]) => self.raise_format(txn, Format(number)),
+            _ => Ok(()),
+        }
     }
 
     /// All tables.

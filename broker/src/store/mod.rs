@@ -57,7 +57,7 @@ pub use self::checkpoint::{Checkpoint, Checkpointed, MessageRange, RemovedRange}
 pub use self::checkpointer::{CheckpointPending, Checkpointer, WhenDone};
 pub use self::chunk::{BrokenChunk, Chunk};
 pub use self::compaction::CompactionProgress;
-pub(crate) use self::environment::{FILE, NODE_ROW, is_missing_or_empty};
+pub(crate) use self::environment::{FILE, is_missing_or_empty};
 pub use self::error::StoreError;
 pub use self::footprint::Footprint;
 pub use self::location::Location;
@@ -188,43 +188,29 @@ impl Store {
         self.environment.commit(txn)
     }
 
-    /// Notes that the journal beside the store has entries of this format. From then on older
-    /// versions refuse the directory, and so do their doctors. If the store has an older number,
-    /// the call waits for the running transaction of a checkpoint.
+    /// Marks the directory with a format, unless it has a newer one. From then on older versions
+    /// refuse it. If the format changes, the call waits for the running transaction of a
+    /// checkpoint.
     ///
     /// # Errors
     /// When LMDB fails.
-    pub fn note_format(&self, format: Format) -> Result<(), StoreError> {
+    pub fn raise_format(&self, format: Format) -> Result<(), StoreError> {
         if self.format()? >= format {
             return Ok(());
         }
         with_room(&self.reserve, || {
             let mut txn = self.environment.write()?;
-            let found = self.environment.format(&txn)?;
-            self.environment.put_format(&mut txn, found.max(format.0.into()))?;
+            self.environment.raise_format(&mut txn, format)?;
             self.environment.commit(txn)
         })
     }
 
-    /// The format that an older version finds when it opens the store.
-    ///
-    /// # Errors
-    /// When LMDB fails.
-    pub fn stored_format(&self) -> Result<Format, StoreError> {
-        let number = u32::from_le_bytes(
-            self.environment.meta(&*self.environment.read()?, environment::FORMAT_KEY)?,
-        );
-        Ok(u8::try_from(number).map_or(Format::NEWEST, Format))
-    }
-
-    /// Returns the format of the data. It ignores [`Format::KEPT_BY_NODE`], which applies only
-    /// while a node has pinned messages.
+    /// Returns the format of the directory.
     ///
     /// # Errors
     /// Fails if the format row is corrupt.
     pub fn format(&self) -> Result<Format, StoreError> {
-        let number = self.environment.format(&*self.environment.read()?)?;
-        Ok(u8::try_from(number).map_or(Format::NEWEST, Format))
+        self.environment.format(&*self.environment.read()?)
     }
 
     /// Returns the numbers of the pinned segments, which the journal must keep.

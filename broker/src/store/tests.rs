@@ -307,17 +307,17 @@ fn a_checkpoint_rewrites_a_bounded_part_of_a_backlog_that_is_sparse_everywhere()
 }
 
 #[test]
-fn the_flow_control_format_is_lowered_only_by_a_copy_without_its_row() {
-    use qwerq_core::Format;
+fn the_format_never_falls_and_a_copy_takes_it_from_its_row() {
     let dir = tempfile::tempdir().unwrap();
-    let store = open(&dir.path().join("noted"));
-    store.note_format(Format::FLOW_CONTROL).unwrap();
-    store.note_format(Format::FIRST).unwrap();
+    let store = open(&dir.path().join("marked"));
+    store.raise_format(Format::NEWEST).unwrap();
+    store.raise_format(Format::PREVIOUS).unwrap();
     store.checkpoint(Checkpoint::default(), &Segment::default()).unwrap();
-    assert_eq!(store.format().unwrap(), Format::FLOW_CONTROL);
-    for (key, format) in [(Format::ROW, Format::FLOW_CONTROL), (b"S", Format::FIRST)] {
-        let mut builder = Builder::begin(&dir.path().join(format.0.to_string())).unwrap();
-        builder.add(Piece::Row(key, &[4])).unwrap();
+    assert_eq!(store.format().unwrap(), Format::NEWEST);
+
+    for (row, format) in [(Format::NEWEST, Format::NEWEST), (Format(4), Format::PREVIOUS)] {
+        let mut builder = Builder::begin(&dir.path().join(row.0.to_string())).unwrap();
+        builder.add(Piece::Row(Format::ROW, &[row.0])).unwrap();
         assert_eq!(builder.finish(Applied::default()).unwrap().format().unwrap(), format);
     }
 }
@@ -510,7 +510,7 @@ fn a_newer_format_is_refused_untouched() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     let mut txn = store.environment.write().unwrap();
-    store.environment.put_format(&mut txn, environment::NEWEST_FORMAT + 1).unwrap();
+    store.environment.raise_format(&mut txn, Format(Format::NEWEST.0 + 1)).unwrap();
     txn.commit().unwrap();
     drop(store);
     let error = Store::open(dir.path(), StoreOptions::default()).unwrap_err().to_string();

@@ -4,7 +4,6 @@
 //! Both patterns are one text, `orders:billing`. No name has a `:`, so a version that knows no
 //! groups matches no queue with it.
 
-use qwerq_core::Format;
 use qwerq_proto::name::{self, DLQ_SUFFIX};
 use qwerq_proto::{ErrorCode, excerpt, wire};
 
@@ -36,16 +35,6 @@ impl Grant {
     /// queue.
     fn covers_queues(&self, right: Right) -> bool {
         self.right.includes(right) && (self.groups.is_none() || right.only_views())
-    }
-
-    /// The oldest format that holds it.
-    fn format(&self) -> Format {
-        match (&self.groups, self.right) {
-            (_, Right::Monitor) => Format::V0_1_5,
-            (None, _) => Format::TOKENS,
-            (Some(_), Right::Manage) => Format::V0_1_3,
-            (Some(_), _) => Format::GROUPS,
-        }
     }
 
     fn to_wire(&self) -> wire::TokenRight {
@@ -154,11 +143,6 @@ impl Grants {
     /// Whether one of them is limited to groups.
     pub(super) fn name_groups(&self) -> bool {
         self.0.iter().any(|grant| grant.groups.is_some())
-    }
-
-    /// The oldest format that holds them.
-    pub(super) fn format(&self) -> Format {
-        self.0.iter().map(Grant::format).fold(Format::TOKENS, Format::max)
     }
 
     /// Returns whether they grant `right` for a whole queue. Dead letters belong to their source
@@ -310,12 +294,10 @@ mod tests {
             }
             assert!(!monitor.allow_any(queue));
         }
-        assert_eq!(monitor.format(), Format::V0_1_5);
 
         for wider in [right("look", "orders"), right("manage", "orders:billing")] {
             let grants = Grants::parse(&[wider]).expect("a right");
             assert!(grants.allow(Right::Monitor, "orders.dlq"));
-            assert!(grants.format() < Format::V0_1_5);
         }
     }
 

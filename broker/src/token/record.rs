@@ -1,5 +1,5 @@
-//! The stored form of a token, and updates to it. The core keeps these bytes by the token's name
-//! and reads only their format.
+//! The stored form of a token, and updates to it. The core keeps these bytes by the token's
+//! name, and does not read them.
 
 use std::time::Duration;
 
@@ -42,20 +42,18 @@ impl Record {
     /// the broker keeps requiring one.
     #[must_use]
     pub fn read(facts: &[u8]) -> Record {
-        let (format, content) = Format::of_token(facts);
+        // Format 2 has no prefix. No protobuf message begins with a 0.
+        let (format, content) = match facts {
+            [0, format, content @ ..] => (Format(*format), content),
+            content => (Format::FIRST, content),
+        };
         Record::decode(content).ok().filter(|_| format <= Format::NEWEST).unwrap_or_default()
     }
 
-    /// The bytes that are stored.
+    /// The bytes that are stored: a 0, the format, and the encoded record.
     #[must_use]
     pub fn stored(&self) -> Vec<u8> {
-        [self.format().token_prefix(), self.encode_to_vec()].concat()
-    }
-
-    /// The oldest format that holds it.
-    #[must_use]
-    pub fn format(&self) -> Format {
-        Grants::stored(&self.rights).format()
+        [vec![0, Format::PREVIOUS.0], self.encode_to_vec()].concat()
     }
 
     /// Creates a new token.
@@ -243,16 +241,10 @@ mod tests {
     }
 
     #[test]
-    fn only_a_token_for_a_group_is_stored_so_that_older_versions_cannot_read_it() {
-        let plain = Record::create(&create("billing"), String::new()).expect("a token");
-        assert_eq!(plain.stored(), plain.encode_to_vec());
-        let rights = vec![wire::TokenRight {
-            right: "consume".to_owned(),
-            queues: "orders:billing".to_owned(),
-        }];
-        let limited = Record { rights, ..plain };
-        assert!(Record::decode(&*limited.stored()).is_err());
-        assert_eq!(Record::read(&limited.stored()), limited);
+    fn a_token_is_read_with_and_without_its_format() {
+        let record = Record::create(&create("billing"), String::new()).expect("a token");
+        assert_eq!(Record::read(&record.stored()), record);
+        assert_eq!(Record::read(&record.encode_to_vec()), record);
     }
 
     #[test]

@@ -189,11 +189,7 @@ async fn with_low_rate_queues(launch: &Launch, sizes: Sizes) -> Result<Vec<Stall
     let measure = async {
         let low_rate = during("low_rate", &target, checkpoint(&target)).await?;
         let backup = during("backup", &target, back_up(&target)).await?;
-        use_queues(&target, 0..sizes.trickling).await?;
-        // The backup starts a checkpoint, and the first message with a priority arrives during it.
-        let first_use =
-            async { tokio::try_join!(back_up(&target), first_priority(&client)).map(drop) };
-        Ok(vec![low_rate, backup, during("new_format", &target, first_use).await?])
+        Ok(vec![low_rate, backup])
     };
     tokio::select! {
         stalls = measure => stalls,
@@ -225,12 +221,6 @@ async fn back_up(target: &Target) -> Result<(), Failure> {
             return Ok(client.close().await?);
         }
     }
-}
-
-async fn first_priority(client: &Client) -> Result<(), Failure> {
-    pause(Duration::from_millis(10)).await?;
-    client.publisher(&name(0)).publish(Message::new("x").priority(9)).await?;
-    Ok(())
 }
 
 async fn pause(time: Duration) -> Result<(), Failure> {

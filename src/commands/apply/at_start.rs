@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use qwerq::{Client, Dial, Reconnect};
-use qwerq_broker::front_end::Broker;
+use qwerq_broker::front_end::{Broker, Phase};
 use qwerq_broker::problems::Skipped;
 use qwerq_proto::{COMMAND_LINE, ErrorCode};
 use qwerq_text::quantity::counted;
@@ -54,7 +54,17 @@ impl StartFile {
             sleep(RETRY_DELAY).await;
             outcome = self.run(&broker).await;
         }
-        outcome.map_err(|failure| stopped(failure, &self.path))
+        match outcome {
+            // All nodes get here at the end of a rolling upgrade, and must not stop together.
+            Err(failure) if broker.phase() == Phase::Ready => {
+                let cause = failure.sentence();
+                tracing::error!(
+                    "--apply failed: {cause}; correct the file, and run `qwer-q apply`"
+                );
+                Ok(())
+            }
+            outcome => outcome.map_err(|failure| stopped(failure, &self.path)),
+        }
     }
 
     async fn run(&self, broker: &Broker) -> Result<(), Failure> {
@@ -195,10 +205,7 @@ async fn connect(broker: &Broker) -> Result<Client, Failure> {
                     "this node cannot connect to its leader: {}",
                     error.source
                 ));
-                return Err(failure.next_step(
-                    "upgrade all nodes before you add --apply, and give \
-                    them the same settings for TLS",
-                ));
+                return Err(failure.next_step("give all nodes the same settings for TLS"));
             }
             Err(error) if broker.cluster_status().is_none() => return Err(error.into()),
             Err(error) if failures % LOGGED_EVERY == 0 => {

@@ -55,7 +55,6 @@ fn the_stalls_scenario_reports_latency_during_each_operation() {
         "deletion",
         "low_rate",
         "backup",
-        "new_format",
     ] {
         let worst = value(&format!("stalls.{during}.worst_ms"));
         let p99 = value(&format!("stalls.{during}.p99_ms"));

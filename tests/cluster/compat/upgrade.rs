@@ -1,12 +1,16 @@
-//! A rolling upgrade and a rollback under load.
+//! A rolling upgrade under load, with a rollback before the gate and a kill on either side of it.
 //!
 //! `QWERQ_OLDER_BINARY` names the older `qwer-q`. `cargo xtask test --only compat` sets it to the
 //! last release.
 
+use std::process::{Command, Output};
+
 use crate::checker::Load;
 use crate::support::broker::binary;
+use crate::support::child::Finish;
 use crate::support::cli::{stderr, stdout};
 use crate::support::nodes::Nodes;
+use crate::support::patience::until;
 use crate::support::report::skipped;
 
 const ALL: [u64; 3] = [1, 2, 3];
@@ -17,16 +21,34 @@ struct Rollout {
     nodes: Nodes,
     load: Load,
     backlog: Vec<String>,
+    /// The last release, which also serves as the client.
+    older: String,
 }
 
 impl Rollout {
+    /// Runs a command of the last release against the cluster.
+    fn run(&self, args: &[&str]) -> Output {
+        Command::new(&self.older).args(args).args(["--broker", &self.nodes.seeds()]).finish()
+    }
+
+    /// Returns the data formats that the running nodes report.
+    fn formats(&self) -> Vec<u32> {
+        let statuses = ALL.into_iter().filter_map(|id| self.nodes.status(id));
+        statuses.map(|status| status.data_format).collect()
+    }
+
+    fn has_declared_queue(&self) -> bool {
+        self.run(&["queue", "info", "declared"]).status.success()
+    }
+
     /// Starts a stopped node with another binary, and checks it first as a follower and then as the
     /// leader.
-    fn start_with(&mut self, id: u64, binary: &str) {
+    fn start_with(&mut self, id: u64, binary: &str, flags: &[&str]) {
         self.load.nodes(self.nodes.clients());
         self.publish_and_check();
         self.nodes.use_binary(id, binary);
-        self.nodes.start(id);
+        self.nodes.start_with(id, flags);
+        self.nodes.until("the node is ready", |nodes| nodes.get(id, "/readyz").status == 200);
         self.load.nodes(self.nodes.clients());
         self.nodes.until_members_are(&ALL);
         self.publish_and_check();
@@ -43,12 +65,11 @@ impl Rollout {
     fn publish_and_check(&mut self) {
         self.load.wait_for_acks(100);
         let text = format!("message-{}", self.backlog.len());
-        let published =
-            self.nodes.run_anywhere(&["publish", "backlog", &text, "--idempotency-key", &text]);
+        let published = self.run(&["publish", "backlog", &text, "--idempotency-key", &text]);
         assert!(published.status.success(), "{}", stderr(&published));
         self.backlog.push(text);
 
-        let peeked = self.nodes.run_anywhere(&["peek", "backlog", "--count", "100"]);
+        let peeked = self.run(&["peek", "backlog", "--count", "100"]);
         let lines = stdout(&peeked);
         let is_stored = |(line, text): (&str, &String)| line.contains(&format!("\"{text}\""));
         let is_whole = lines.lines().count() == self.backlog.len()
@@ -68,26 +89,43 @@ fn a_rolling_upgrade_and_a_rollback_lose_nothing() {
         nodes.use_binary(id, &older);
     }
     nodes.form();
-    let mut rollout = Rollout { load: Load::begin(nodes.clients()), nodes, backlog: Vec::new() };
+    let load = Load::begin(nodes.clients());
+    let mut rollout = Rollout { load, nodes, backlog: Vec::new(), older: older.clone() };
     rollout.publish_and_check();
 
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let file = folder.path().join("qwerq.toml").display().to_string();
+    std::fs::write(&file, "[[queue]]\nname = 'declared'\n").expect("it is writable");
+    let apply = ["--apply", &file];
+
     // Upgrade the followers first, as docs/operations/clustering.md recommends.
-    let leader = rollout.nodes.leader();
-    for id in rollout.nodes.followers(leader).into_iter().chain([leader]) {
+    let last = rollout.nodes.leader();
+    let [first, second] = rollout.nodes.followers(last)[..] else { panic!("two followers") };
+    for id in [first, second] {
         rollout.nodes.stop(id);
-        rollout.start_with(id, binary());
+        rollout.start_with(id, binary(), &apply);
     }
 
-    // A rollback may follow a crash, so the older version also recovers a journal that this one has
-    // not closed.
-    let leader = rollout.nodes.leader();
-    let followers = rollout.nodes.followers(leader);
-    rollout.nodes.kill(leader);
-    rollout.start_with(leader, &older);
-    for id in followers {
-        rollout.nodes.stop(id);
-        rollout.start_with(id, &older);
-    }
+    // A rollback may follow a crash, so the last release also recovers a journal that this version
+    // has written as the leader, and has not closed.
+    rollout.nodes.kill(second);
+    rollout.start_with(second, &older, &[]);
+    rollout.nodes.stop(last);
+    rollout.start_with(last, binary(), &apply);
+
+    // The gate stays closed while the only older member is down.
+    rollout.nodes.kill(second);
+    rollout.publish_and_check();
+    assert_eq!((rollout.formats(), rollout.has_declared_queue()), (vec![13, 13], false));
+
+    rollout.start_with(second, binary(), &apply);
+    until("all nodes have passed the gate", || rollout.formats() == [14, 14, 14]);
+    until("a node has applied its file", || rollout.has_declared_queue());
+
+    rollout.nodes.kill(second);
+    rollout.nodes.use_binary(second, &older);
+    rollout.nodes.refuses_to_start(second, "newer version");
+    rollout.start_with(second, binary(), &apply);
 
     let acknowledged = rollout.load.acknowledged();
     let gap = rollout.load.check();

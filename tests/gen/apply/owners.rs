@@ -126,7 +126,7 @@ fn a_file_without_an_owner_is_warned_and_can_release_the_queue() {
 }
 
 #[test]
-fn owners_are_shown_and_exported_and_need_no_new_format() {
+fn owners_are_shown_and_exported() {
     let broker = Broker::start(&[]);
     apply(&broker, &orders("owner = 'team-a'", "group = [{ name = 'audit' }]"), &[]);
 
@@ -137,7 +137,6 @@ fn owners_are_shown_and_exported_and_need_no_new_format() {
         contains_all(&broker.get(page).1, &["team-a"]);
     }
     contains_all(&export_and_compare(&broker).0.read("qwerq.toml"), &["owner = \"team-a\""]);
-    contains_all(&run_ok(&broker, &["status"]), &["data: format 8"]);
 
     run_ok(&broker, &words("group delete audit -q orders"));
     run_ok(&broker, &words("group create audit -q orders"));
@@ -192,7 +191,6 @@ fn a_token_for_one_group_applies_that_group_and_nothing_else() {
     let consumer = Project::new(&format!("owner = 'billing'\n{CONSUMER}"));
     exits_with(0, &broker, &consumer, &words(&with_token("apply")));
     apply(&broker, &orders("owner = 'shop'", "group = [{ name = 'audit' }]"), &[]);
-    contains_all(&run_ok(&broker, &["status"]), &["data: format 11, for release 0.1.3"]);
 
     let before = exported(&broker);
     for command in [

@@ -55,8 +55,7 @@ impl Test {
         } else {
             Step::new(&name, &executable, &arguments)
         };
-        // Only the suite `compat` gets the last release. The tests of `cargo xtask older` read the
-        // same variable, but some of them need a much older binary.
+        // Only the suite `compat` gets the last release.
         self.binary.configure(step).env_remove("QWERQ_OLDER_BINARY")
     }
 }

@@ -11,10 +11,8 @@ use crate::state::State;
 /// other queues never keep a queue below that number.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum KeyMemory {
-    /// The default is a fixed limit, because an older release may have to hold the same keys.
-    #[default]
-    Unmanaged,
     /// Queues may exceed the default.
+    #[default]
     Ample,
     /// All keys together have used up their budget, so queues may not exceed the default.
     Low,
@@ -24,11 +22,7 @@ impl State {
     /// Compares the memory of all idempotency keys with a budget in bytes.
     #[must_use]
     pub fn key_memory(&self, budget: u64) -> KeyMemory {
-        match self.key_bytes() {
-            _ if !self.packs_rows() => KeyMemory::Unmanaged,
-            used if used >= budget => KeyMemory::Low,
-            _ => KeyMemory::Ample,
-        }
+        if self.key_bytes() < budget { KeyMemory::Ample } else { KeyMemory::Low }
     }
 }
 
@@ -39,15 +33,16 @@ impl Queue {
         let more = || pending.of(self.id).map(|pending| pending.keys.len() as u64).sum::<u64>();
         let is_full = || self.dedup.is_full(now, more(), max);
 
-        let memory = if max == DEDUP_MAX_KEYS { pending.key_memory } else { KeyMemory::Unmanaged };
-        match memory {
-            KeyMemory::Ample => Ok(()),
-            KeyMemory::Unmanaged | KeyMemory::Low if !is_full() => Ok(()),
-            KeyMemory::Unmanaged => Err(Rejection::DedupFull { queue: self.name.to_string(), max }),
-            KeyMemory::Low => Err(Rejection::KeyMemoryFull {
-                queue: self.name.to_string(),
-                keys: self.dedup.usage().keys,
-            }),
+        let is_auto = max == DEDUP_MAX_KEYS;
+        if is_auto && pending.key_memory == KeyMemory::Ample || !is_full() {
+            return Ok(());
+        }
+
+        let queue = self.name.to_string();
+        if is_auto {
+            Err(Rejection::KeyMemoryFull { queue, keys: self.dedup.usage().keys })
+        } else {
+            Err(Rejection::DedupFull { queue, max })
         }
     }
 }

@@ -23,11 +23,6 @@ fn option<'a, T>(
 const HAS_BURST: u8 = 2;
 
 impl OwnLimits {
-    fn format(self) -> Format {
-        let burst = if self.burst.is_some() { Format::V0_1_1 } else { Format::FLOW_CONTROL };
-        burst.max(Rate::format(self.rate.flatten()))
-    }
-
     fn encode(self, out: &mut Vec<u8>) {
         out.push(
             u8::from(self.max_in_flight.is_some())
@@ -52,12 +47,6 @@ impl OwnLimits {
 }
 
 impl GroupOptions {
-    /// Returns the oldest format that can store these options.
-    #[must_use]
-    pub fn format(self) -> Format {
-        self.limits.format().max(self.lane_limits.format())
-    }
-
     fn encode(self, out: &mut Vec<u8>) {
         let GroupOptions {
             limits,
@@ -101,15 +90,6 @@ impl LaneException {
 }
 
 impl Control {
-    /// Returns the oldest format that can store this change.
-    pub(crate) fn format(&self) -> Format {
-        match self {
-            Control::Pause(_) => Format::FLOW_CONTROL,
-            Control::Options(options) => options.format(),
-            Control::Lane(lane) => lane.limits.format(),
-        }
-    }
-
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         match self {
             Control::Pause(pause) => {
@@ -139,13 +119,7 @@ impl Control {
 
 impl Controls {
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
-        out.push(
-            self.lanes
-                .values()
-                .map(|lane| lane.limits.format())
-                .fold(self.options.format(), Format::max)
-                .0,
-        );
+        out.push(Format::PREVIOUS.0);
         put_varint(out, self.pause.0);
         self.options.encode(out);
         put_varint(out, self.lanes.len() as u64);

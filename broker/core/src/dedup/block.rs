@@ -91,11 +91,8 @@ pub(super) struct Block {
     pub(super) first_expiry: Millis,
     /// A range that contains the positions of all its messages.
     pub(super) seqs: Range<Seq>,
-    /// The changes that its packed rows do not have yet. Until rows are packed, this holds the text
-    /// of every key.
+    /// The changes that its packed rows do not have yet.
     pub(super) unsaved: BlockChange,
-    /// The slots that are stored in single rows.
-    pub(super) single_rows: Presence,
     slots: Vec<Slot>,
     /// The expiry offsets are a separate column, because eviction scans them.
     untils: Vec<u32>,

@@ -153,8 +153,8 @@ impl Dedup {
             (self.open_block(self.next_number, base), relative)
         });
 
-        // While rows are packed, a block with unsaved keys is dirty already.
-        if self.has_single_rows || self.blocks[block].unsaved.segment().is_empty() {
+        // A block with unsaved keys is dirty already.
+        if self.blocks[block].unsaved.segment().is_empty() {
             self.dirty.insert(block);
         }
         self.blocks[block].encode(key, relative);

@@ -1,5 +1,5 @@
-//! Saves and loads idempotency keys, as [packed rows](crate::encoding::packed_rows) or as the
-//! single rows of older formats.
+//! Saves and loads idempotency keys as [packed rows](crate::encoding::packed_rows). It also loads
+//! the single rows of older formats, which the next checkpoint replaces.
 
 use super::block::{Base, Block, decode_key};
 use super::{Address, Dedup, Remembered};
@@ -25,7 +25,6 @@ impl Dedup {
     pub(crate) fn take_packed_rows(&mut self, queue: QueueId, rows: &mut Vec<RowChange>) {
         if std::mem::take(&mut self.has_single_rows) {
             rows.push(row::delete_all(queue, QueueRow::IdempotencyKey));
-            self.dirty.extend(self.expiries.iter().map(|(_, block)| block));
         }
 
         for at in &self.dirty {
@@ -37,33 +36,6 @@ impl Dedup {
             let removed = || block.removed(self.open == Some(*at));
             change.write(queue, QueueRow::KeyBlock, block.number, removed, rows);
         }
-        self.recycle_empty_blocks();
-    }
-
-    /// Appends the changes since the last checkpoint as one row for each key.
-    pub(crate) fn take_single_rows(&mut self, queue: QueueId, rows: &mut Vec<RowChange>) {
-        const ENCODED: &str = "`Block::encode` has written it";
-
-        // A key may have moved to another slot, so all deletions come first.
-        let mut puts = Vec::new();
-        for at in &self.dirty {
-            let block = &self.blocks[*at];
-            let mut from = Decoder::new(block.unsaved.segment());
-            Base::decode(&mut from).expect(ENCODED);
-            let keys = std::iter::from_fn(|| {
-                (!from.is_empty()).then(|| decode_key(&mut from).expect(ENCODED).0)
-            });
-            for (slot, key) in keys.enumerate() {
-                match (block.get(slot), block.single_rows.has(slot)) {
-                    (known @ Some(_), false) => puts.push(row::dedup(queue, key, known)),
-                    (None, true) => rows.push(row::dedup(queue, key, None)),
-                    (Some(_), true) | (None, false) => {}
-                }
-            }
-        }
-        rows.append(&mut puts);
-
-        self.mark_single_rows();
         self.recycle_empty_blocks();
     }
 
@@ -124,17 +96,7 @@ impl Dedup {
         for (key, remembered) in keys {
             self.record(&key, remembered, next_seq);
         }
-        self.mark_single_rows();
-    }
-
-    /// Records that exactly the remembered keys of the dirty blocks have single rows.
-    fn mark_single_rows(&mut self) {
         self.has_single_rows = true;
-        for at in &self.dirty {
-            let block = &mut self.blocks[*at];
-            block.single_rows =
-                (0..block.len()).filter(|slot| block.get(*slot).is_some()).collect();
-        }
     }
 
     fn recycle_empty_blocks(&mut self) {

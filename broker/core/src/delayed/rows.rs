@@ -211,7 +211,7 @@ impl Delayed {
 }
 
 /// Calls `each` with the key and the encoding of every message that has no tombstone.
-pub(crate) fn read_segment(
+fn read_segment(
     segment: &Segment,
     from: &mut Decoder<'_>,
     mut each: impl FnMut(DelayedKey, &[u8]) -> Result<(), DecodeError>,

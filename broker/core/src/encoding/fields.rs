@@ -6,14 +6,6 @@ use super::format::Format;
 
 /// The type of a stored field.
 pub(crate) trait Field: Sized {
-    /// Returns whether the value differs from the one that formats without the field imply.
-    fn is_set(&self) -> bool;
-
-    /// Returns the oldest format that allows this value, for a type whose range has grown.
-    fn oldest_format(&self) -> Format {
-        Format::FIRST
-    }
-
     fn write(&self, out: &mut Vec<u8>);
 
     fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError>;
@@ -21,8 +13,6 @@ pub(crate) trait Field: Sized {
 
 /// What to do with each field of a value.
 pub(crate) enum Codec<'a, 'bytes> {
-    /// Raises the format until it has every field that is set.
-    Measure(&'a mut Format),
     /// Appends the fields that this format has.
     Write(Format, &'a mut Vec<u8>),
     /// Reads the fields that this format has, and leaves the others unchanged.
@@ -37,9 +27,6 @@ impl Codec<'_, '_> {
         value: &mut T,
     ) -> Result<(), DecodeError> {
         match self {
-            Codec::Measure(needed) if value.is_set() => {
-                **needed = since.max(value.oldest_format()).max(**needed);
-            }
             Codec::Write(format, out) if since <= *format => value.write(out),
             Codec::Read(format, from) if since <= *format => *value = T::read(from)?,
             _ => {}
@@ -76,10 +63,6 @@ impl Codec<'_, '_> {
 }
 
 impl Field for u64 {
-    fn is_set(&self) -> bool {
-        *self != 0
-    }
-
     fn write(&self, out: &mut Vec<u8>) {
         put_varint(out, *self);
     }
@@ -90,10 +73,6 @@ impl Field for u64 {
 }
 
 impl Field for u32 {
-    fn is_set(&self) -> bool {
-        *self != 0
-    }
-
     fn write(&self, out: &mut Vec<u8>) {
         put_varint(out, u64::from(*self));
     }
@@ -104,10 +83,6 @@ impl Field for u32 {
 }
 
 impl Field for usize {
-    fn is_set(&self) -> bool {
-        *self != 0
-    }
-
     fn write(&self, out: &mut Vec<u8>) {
         put_varint(out, *self as u64);
     }
@@ -118,10 +93,6 @@ impl Field for usize {
 }
 
 impl Field for bool {
-    fn is_set(&self) -> bool {
-        *self
-    }
-
     fn write(&self, out: &mut Vec<u8>) {
         put_varint(out, u64::from(*self));
     }
@@ -132,10 +103,6 @@ impl Field for bool {
 }
 
 impl Field for String {
-    fn is_set(&self) -> bool {
-        !self.is_empty()
-    }
-
     fn write(&self, out: &mut Vec<u8>) {
         put_bytes(out, self.as_bytes());
     }
@@ -146,10 +113,6 @@ impl Field for String {
 }
 
 impl Field for (String, String) {
-    fn is_set(&self) -> bool {
-        true
-    }
-
     fn write(&self, out: &mut Vec<u8>) {
         self.0.write(out);
         self.1.write(out);
@@ -161,10 +124,6 @@ impl Field for (String, String) {
 }
 
 impl Field for [u8; 16] {
-    fn is_set(&self) -> bool {
-        true
-    }
-
     fn write(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(self);
     }

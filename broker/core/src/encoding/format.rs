@@ -1,14 +1,15 @@
 //! The data format version, which is shared by entries, rows and the store.
 //!
-//! A value is written in the oldest format that can hold it, and every format up to the newest is
-//! read. So an older version opens the directory, and an older node follows the log, as long as no
-//! newer feature is used. docs/adr/storage/0027 explains the design.
+//! Every format up to [`Format::NEWEST`] is read. Data is written in [`Format::PREVIOUS`] until the
+//! entry [`Body::FormatRaised`](crate::Body::FormatRaised) is applied, which a cluster's leader
+//! proposes once all members can read it. So a writer may use what only the newest format has if
+//! [`State::format`](crate::State::format) is that format. docs/adr/storage/0027 explains the
+//! design.
 //!
 //! # Optional kinds
 //!
 //! A reader refuses an entry or a row of a kind that it does not know, unless the kind is in one of
-//! the ranges below. It skips those. Commits a5a4c78 and ab5d279 refuse them too. So only format 4
-//! and later may write them, and this version writes none.
+//! the ranges below. It skips those. This version writes none.
 //!
 //! Use an optional kind only for data that may be lost or stale, such as a history. Data that
 //! changes a delivery, such as a priority or a schedule, needs a required kind and a new format: a
@@ -16,8 +17,8 @@
 //!
 //! # Data in older fields
 //!
-//! This data is stored in fields that were made for something else, so that older releases still
-//! open it. **The list is closed.** New data gets an optional kind or a new format.
+//! This data is stored in fields that were made for something else. **The list is closed.** New
+//! data gets a field or a kind of its own.
 //!
 //! | data | stored as | defined in |
 //! |---|---|---|
@@ -54,61 +55,41 @@ pub(crate) const OPTIONAL_QUEUE_ROWS: RangeInclusive<u8> = 128..=255;
 pub struct Format(pub u8);
 
 impl Format {
-    /// The format of commit a5a4c78.
+    /// The first format.
     pub const FIRST: Format = Format(1);
 
-    /// Tokens with permissions, since commit 41785c0. An older version would accept every client,
-    /// so it must not open data with tokens.
-    pub const TOKENS: Format = Format(2);
+    /// Adds lanes, priorities, limits, pauses, delay keys and schedules.
+    pub(crate) const FLOW_CONTROL: Format = Format(4);
 
-    /// A store that leaves large messages in the journal, since commit e17614b3.
-    ///
-    /// Only a node's own store has this format. No entry, row or snapshot does, so a leader never
-    /// demands it of another node. It must not: commit ab5d279 reads this format but announces 2.
-    pub const KEPT_MESSAGES: Format = Format(3);
+    /// Adds enforced value rules, and the filters of groups.
+    pub(crate) const VALUES: Format = Format(5);
 
-    /// Lanes, priorities, limits, pauses, delay keys and schedules.
-    ///
-    /// The state records its first use in [`Format::ROW`]. The store repeats the number in the
-    /// place that older versions check before they open it.
-    pub const FLOW_CONTROL: Format = Format(4);
+    /// Adds declared groups.
+    pub(crate) const GROUPS: Format = Format(6);
 
-    /// Value rules that a queue enforces, and filters of groups.
-    pub const VALUES: Format = Format(5);
+    /// Adds named dead letter queues, labels and receipts.
+    pub(crate) const RECEIPTS: Format = Format(8);
 
-    /// Queues whose groups must be declared, and tokens that are limited to a group.
-    pub const GROUPS: Format = Format(6);
+    /// Adds records, fan-in, bursts, and stored leases with receipts.
+    pub(crate) const RECORDS: Format = Format(9);
 
-    /// The store of a cluster's node that leaves large messages in the journal. An older node would
-    /// reuse their segments.
-    ///
-    /// As with [`Format::KEPT_MESSAGES`], no entry, row or snapshot has this format, and no node
-    /// demands it of another one.
-    pub const KEPT_BY_NODE: Format = Format(7);
+    /// Adds stored leases that a client can claim, and packed rows.
+    pub(crate) const CLAIMS: Format = Format(10);
 
-    /// Queues that name their dead letter queue, have labels, or have issued receipts.
-    pub const RECEIPTS: Format = Format(8);
+    /// Adds dead letter handlers.
+    pub(crate) const HANDLERS: Format = Format(11);
 
-    /// Everything that version 0.1.1 adds; see docs/operations/upgrading.md.
-    pub const V0_1_1: Format = Format(9);
+    /// Adds the options `redrive_scope` and `on_incompatible`.
+    pub(crate) const MISREADS: Format = Format(12);
 
-    /// Everything that version 0.1.2 adds; see docs/operations/upgrading.md.
-    pub const V0_1_2: Format = Format(10);
+    /// The newest format that the last release reads. A cluster writes it during a rolling upgrade.
+    pub const PREVIOUS: Format = Format(13);
 
-    /// Everything that version 0.1.3 adds; see docs/operations/upgrading.md.
-    pub const V0_1_3: Format = Format(11);
+    /// The format of this version. A node announces it to the other nodes.
+    pub const NEWEST: Format = Format(14);
 
-    /// Everything that version 0.1.4 adds; see docs/operations/upgrading.md.
-    pub const V0_1_4: Format = Format(12);
-
-    /// Tokens with the permission `monitor`, since version 0.1.5.
-    pub const V0_1_5: Format = Format(13);
-
-    /// The newest format of entries and rows that this version reads. A node announces it to the
-    /// other nodes.
-    pub const NEWEST: Format = Format::V0_1_5;
-
-    /// Returns the oldest release that reads this format, as the changelog names it.
+    /// Returns the oldest release that reads this format. The first three are named by their
+    /// commits.
     #[must_use]
     pub fn oldest_release(self) -> &'static str {
         match self.0 {
@@ -119,25 +100,9 @@ impl Format {
             10 => "0.1.2",
             11 => "0.1.3",
             12 => "0.1.4",
-            13.. => "0.1.5",
+            13 => "0.1.5",
+            14.. => "0.2.0",
         }
-    }
-
-    /// Splits a stored token into its format and its content. From format 6 on, it starts with a 0
-    /// and the format. No protobuf message begins with a 0, so an older version could not read such
-    /// a token even if it opened the data.
-    #[must_use]
-    pub fn of_token(facts: &[u8]) -> (Format, &[u8]) {
-        match facts {
-            [0, format, content @ ..] => (Format(*format), content),
-            content => (Format::TOKENS, content),
-        }
-    }
-
-    /// Returns the prefix of a stored token of this format. [`Format::of_token`] parses it.
-    #[must_use]
-    pub fn token_prefix(self) -> Vec<u8> {
-        if self > Format::TOKENS { vec![0, self.0] } else { Vec::new() }
     }
 }
 
@@ -147,10 +112,9 @@ impl Default for Format {
     }
 }
 
-/// Declares an enum of stored kinds from a table. Each line has a kind, its byte, and the format
-/// that introduced it.
+/// Declares an enum of stored kinds from a table. Each line has a kind and its byte.
 macro_rules! stored_kinds {
-    ($(#[$doc:meta])* $vis:vis enum $name:ident { $($kind:ident = $byte:literal, since $format:ident;)+ }) => {
+    ($(#[$doc:meta])* $vis:vis enum $name:ident { $($kind:ident = $byte:literal,)+ }) => {
         $(#[$doc])*
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         #[repr(u8)]
@@ -173,14 +137,6 @@ macro_rules! stored_kinds {
                     _ => None,
                 }
             }
-
-            /// Returns the oldest format that has this kind.
-            #[must_use]
-            $vis fn format(self) -> $crate::Format {
-                match self {
-                    $($name::$kind => $crate::Format::$format,)+
-                }
-            }
         }
     };
 }
@@ -194,7 +150,7 @@ pub(crate) fn format(from: &mut Decoder<'_>, what: &'static str) -> Result<Forma
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Applied, Body, Entry, QueueOptions, State};
+    use crate::{Applied, Body, Entry, QueueOptions, RowChange, State};
 
     /// Returns a state with queue 0 and no unsaved changes.
     fn with_a_queue() -> State {
@@ -242,6 +198,24 @@ mod tests {
             assert_eq!(with_a_queue().load(&[kind], b""), Err(newer("row type", kind)));
         }
         assert_eq!(with_a_queue().load(b"Q\0\0\0\0\x7f", b""), Err(newer("queue row", 127)));
+    }
+
+    #[test]
+    fn a_checkpoint_has_the_previous_format_until_it_is_raised() {
+        let stored_format = |state: &mut State| {
+            let mut loaded = State::default();
+            for row in state.take_changes().rows {
+                if let RowChange::Put { key, value } = row {
+                    loaded.load(&key, &value).unwrap();
+                }
+            }
+            loaded.format()
+        };
+        let mut state = State::default();
+        assert_eq!(stored_format(&mut state), Format::PREVIOUS);
+
+        state.apply(Entry { now: 1, body: Body::FormatRaised { format: Format::NEWEST } });
+        assert_eq!(stored_format(&mut state), Format::NEWEST);
     }
 
     #[test]

@@ -8,6 +8,4 @@ pub(crate) mod fields;
 pub(crate) mod format;
 pub(crate) mod packed_rows;
 pub(crate) mod row;
-pub(crate) mod row_subject;
 pub mod stored;
-pub(crate) mod unpack;

@@ -1,4 +1,4 @@
-//! The append-only row layout that idempotency keys and delayed messages share from format 10 on.
+//! The append-only row layout that idempotency keys and delayed messages share.
 //!
 //! Items are numbered in order of arrival, and 1,024 consecutive ones form a block. A checkpoint
 //! adds one *segment* row with the new items of a block. One *tombstone* row per block has a bit

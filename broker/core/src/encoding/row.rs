@@ -3,21 +3,21 @@
 //!
 //! | key | value |
 //! |---|---|
-//! | `A` | the format, from the first use of format 4 on; an older version refuses this row before it reads another |
+//! | `A` | the format, which is absent before format 4. It sorts first, so a version refuses newer data before it reads any |
 //! | `S` | shard: clock, epoch, next queue id, next group id, a 0 that was a count |
 //! | `F` hash | a descriptor file |
-//! | `F` 32 zeros | the steps of the wall clock; commit a5a4c78 takes them for a file that no contract refers to |
-//! | `F` 11 zeros, 1, client, day | what is known of a client that was seen on that day; commit a5a4c78 takes it for such a file as well |
-//! | `F` 11 zeros, 2 or 3, time, number | a record of the audit trail, of a change or a refusal; the same is true of it |
-//! | `F` 11 zeros, 4, queue | the stored messages that a group has handled; releases before 0.1.2 take it for such a file |
+//! | `F` 32 zeros | the steps of the wall clock |
+//! | `F` 11 zeros, 1, client, day | what is known of a client that was seen on that day |
+//! | `F` 11 zeros, 2 or 3, time, number | a record of the audit trail, of a change or a refusal |
+//! | `F` 11 zeros, 4, queue | the stored messages that a group has handled |
 //! | `F` 11 zeros, 9, 20 zeros | the broker id; the core treats it as a file that no contract refers to |
 //! | `Q` queue `0` | queue: name, options, next_seq, active schema version; from format 11 on, the dead letter handler whose reports it holds |
 //! | `Q` queue `1` version | a schema version |
 //! | `Q` queue `2` group | group: filter, floor, settled intervals, attempts; from format 9 on, the leases with receipts |
 //! | `Q` queue `3` chunk | sizes, times and properties of 1,024 sequences |
-//! | `Q` queue `4` key | an idempotency key, until rows are packed |
+//! | `Q` queue `4` key | an idempotency key. It is only read: the next checkpoint packs it |
 //! | `Q` queue `30` | contract: retired versions, how many were deleted |
-//! | `Q` queue `5` due number | a delayed message: size, properties, delay key; until rows are packed |
+//! | `Q` queue `5` due number | a delayed message: size, properties, delay key; until the queue's rows are packed |
 //! | `Q` queue `6` client | publishes that a client may send again |
 //! | `Q` queue `7` group | controls of a group, or without one of the queue: pause, own options, exceptions for lanes |
 //! | `Q` queue `10` name | a schedule: its times, its message, whether it is paused |
@@ -29,11 +29,11 @@
 //! | `Q` queue `15` block | tombstones for a block of 1,024 delayed messages |
 //! | `Q` queue `15` block slot | delayed messages of that block, starting with the one in this slot |
 //! | `Q` queue `16` | the positions of redriven copies, in a stream with `redrive_scope = group` |
-//! | `T` name | a token: its format from format 6 on, a hash of its secret, and what it may do |
+//! | `T` name | a token: its format, a hash of its secret, and what it may do |
 //! | `a` to `z`; `Q` queue `128` to `255` | optional rows of later formats, which this version skips: see `format.rs` |
 //!
 //! The records of a queue have the rows `0` and `3`, under the queue's number with the highest bit
-//! set. They need format 9.
+//! set.
 //!
 //! Numbers in keys are big-endian, so that a queue's rows are neighbours and load in this order.
 
@@ -54,7 +54,6 @@ use crate::history::audit;
 use crate::history::seen_clients;
 use crate::history::wall_clock::WallClock;
 use crate::ids::{GroupId, MessageId, QueueId};
-use crate::messages::Messages;
 use crate::queue::Queue;
 use crate::queue::handled::{self, Handled};
 use crate::queue::schema::{SchemaFile, SchemaRecord};
@@ -66,34 +65,33 @@ const VERSION: u8 = 1;
 stored_kinds! {
     /// The kind of a row: the first byte of its key.
     pub(crate) enum RowKind {
-        Format = b'A', since FIRST;
-        File = b'F', since FIRST;
-        Queue = b'Q', since FIRST;
-        Shard = b'S', since FIRST;
-        Token = b'T', since TOKENS;
+        Format = b'A',
+        File = b'F',
+        Queue = b'Q',
+        Shard = b'S',
+        Token = b'T',
     }
 }
 
 stored_kinds! {
-    /// The kind of a queue's row: the byte after the queue's id. The content of a row may need a
-    /// later format than its kind.
+    /// The kind of a queue's row: the byte after the queue's id.
     pub(crate) enum QueueRow {
-        Queue = 0, since FIRST;
-        SchemaVersion = 1, since FIRST;
-        Group = 2, since FIRST;
-        Chunk = 3, since FIRST;
-        IdempotencyKey = 4, since FIRST;
-        Delayed = 5, since FIRST;
-        Retries = 6, since FIRST;
-        Controls = 7, since FLOW_CONTROL;
-        Schedule = 10, since FLOW_CONTROL;
-        ScheduleProgress = 11, since FLOW_CONTROL;
-        Relation = 12, since V0_1_1;
-        Member = 13, since V0_1_2;
-        KeyBlock = 14, since V0_1_2;
-        DelayedBlock = 15, since V0_1_2;
-        HiddenCopies = 16, since V0_1_4;
-        SchemaMarks = 30, since FIRST;
+        Queue = 0,
+        SchemaVersion = 1,
+        Group = 2,
+        Chunk = 3,
+        IdempotencyKey = 4,
+        Delayed = 5,
+        Retries = 6,
+        Controls = 7,
+        Schedule = 10,
+        ScheduleProgress = 11,
+        Relation = 12,
+        Member = 13,
+        KeyBlock = 14,
+        DelayedBlock = 15,
+        HiddenCopies = 16,
+        SchemaMarks = 30,
     }
 }
 
@@ -224,33 +222,6 @@ pub(crate) fn chunk(queue: &Queue, number: u64) -> RowChange {
     }
 }
 
-/// Returns the row key for an idempotency key. LMDB keys are limited to 511 bytes, so a long key is
-/// shortened to a prefix and a hash.
-fn dedup_key(id: QueueId, text: &str) -> Vec<u8> {
-    const PLAIN_BYTES_MAX: usize = 400;
-    if text.len() <= PLAIN_BYTES_MAX {
-        return keyed(id, QueueRow::IdempotencyKey, text.as_bytes());
-    }
-    let mut key = keyed(id, QueueRow::IdempotencyKey, &text.as_bytes()[..PLAIN_BYTES_MAX]);
-    key.extend_from_slice(&crate::stored::key_hash(text).to_be_bytes());
-    key.extend_from_slice(&(text.len() as u64).to_be_bytes());
-    key
-}
-
-pub(crate) fn dedup(id: QueueId, text: &str, remembered: Option<Remembered>) -> RowChange {
-    let key = dedup_key(id, text);
-    match remembered {
-        Some(remembered) => put(key, |out| {
-            out.push(VERSION);
-            out.extend_from_slice(&remembered.id.0);
-            put_varint(out, remembered.seq.map_or(0, |seq| seq + 1));
-            put_varint(out, remembered.until);
-            out.extend_from_slice(text.as_bytes());
-        }),
-        None => RowChange::Delete { key },
-    }
-}
-
 pub(crate) fn retries(queue: &Queue, client: ClientId) -> RowChange {
     let key = keyed(queue.id, QueueRow::Retries, &client);
     let mut value = Vec::new();
@@ -274,11 +245,6 @@ pub(crate) fn delayed(queue: &Queue, at: DelayedKey) -> RowChange {
     } else {
         RowChange::Delete { key }
     }
-}
-
-/// Returns the single row of a delayed message from a packed row.
-pub(crate) fn encoded_delayed(id: QueueId, at: DelayedKey, message: &[u8]) -> RowChange {
-    RowChange::Put { key: delayed_key(id, at), value: [&[VERSION], message].concat() }
 }
 
 pub(crate) fn delayed_through(queue: &Queue, last: DelayedKey) -> RowChange {
@@ -369,68 +335,8 @@ pub(crate) fn file(hash: [u8; 32], file: Option<&SchemaFile>) -> RowChange {
 }
 
 impl Format {
-    /// The key of the row that records the first use of a format from [`Format::FLOW_CONTROL`] on.
-    /// Its value is the format's number.
+    /// The key of the row whose value is the number of the data's format.
     pub const ROW: &'static [u8] = &[RowKind::Format.byte()];
-
-    /// Returns the oldest format that can store a row. An unknown kind of row counts as the newest
-    /// format. [`Format::ROW`] itself counts as the first.
-    #[must_use]
-    pub fn of_row(key: &[u8], value: &[u8]) -> Format {
-        match (
-            key.first().copied().and_then(RowKind::from_byte),
-            key.get(5).copied().and_then(QueueRow::from_byte),
-        ) {
-            (Some(RowKind::Token), _) => Format::of_token(value).0,
-            (Some(RowKind::Queue), Some(_))
-                if QueueId(u32::from_be_bytes([key[1], key[2], key[3], key[4]])).is_records() =>
-            {
-                Format::V0_1_1
-            }
-            (Some(RowKind::Queue), Some(part)) => {
-                format_of_part(part, &mut Decoder::new(value)).unwrap_or(Format::NEWEST)
-            }
-            (Some(RowKind::Queue) | None, _) => Format::NEWEST,
-            (Some(kind), _) => kind.format(),
-        }
-    }
-}
-
-/// Returns the oldest format that can store a row of a queue.
-fn format_of_part(part: QueueRow, from: &mut Decoder<'_>) -> Result<Format, DecodeError> {
-    let first_if = |is_plain| if is_plain { Format::FIRST } else { Format::FLOW_CONTROL };
-    Ok(match part {
-        QueueRow::Queue => Queue::decode(QueueId(0), from)?.format(),
-        QueueRow::Chunk => {
-            let mut messages = Messages::default();
-            messages.decode_chunk(0, from)?;
-            if messages.has_find_hashes() {
-                Format::V0_1_1
-            } else {
-                first_if(messages.plain_from() == 0)
-            }
-        }
-        QueueRow::Delayed => {
-            let version = from.byte()?;
-            let _size = from.varint()?;
-            let _key = from.array::<8>()?;
-            let _expiry = from.varint()?;
-            if from.is_empty() {
-                return Ok(first_if(version == VERSION));
-            }
-            let _lane = from.array::<8>()?;
-            let _priority = from.byte()?;
-            let _delay_key = if from.is_empty() { "" } else { from.text()? };
-            // Any remaining bytes are extensions.
-            if from.is_empty() { Format::FLOW_CONTROL } else { Format::V0_1_1 }
-        }
-        QueueRow::SchemaVersion => SchemaRecord::decode(from)?.format(),
-        QueueRow::Group => format::format(from, "group version")?,
-        QueueRow::Controls => format::format(from, "controls version")?,
-        QueueRow::Schedule => schedule::Schedule::decode(from)?.definition.format(),
-        QueueRow::Relation => Relation::from_row(from)?.format(),
-        _ => part.format(),
-    })
 }
 
 impl State {
@@ -516,8 +422,6 @@ impl State {
         at: &mut Decoder<'_>,
         from: &mut Decoder<'_>,
     ) -> Result<(), DecodeError> {
-        // A damaged store may have lost the row with its format.
-        self.uses(kind.format());
         let queue = self.queues.get_mut(&id).expect("the caller has found it");
         match (kind, self.packed_reader.read(id, kind, at, from)?) {
             (QueueRow::KeyBlock, PackedRow::Tombstones { block }) => {

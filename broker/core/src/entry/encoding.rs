@@ -8,7 +8,7 @@ use super::{
 };
 use crate::controls::Control;
 use crate::encoding::codec::{DecodeError, Decoder, put_bytes, put_varint};
-use crate::encoding::format::{Format, OPTIONAL_ENTRIES};
+use crate::encoding::format::{self, Format, OPTIONAL_ENTRIES};
 use crate::group::stored_leases::StoredLease;
 use crate::history::{audit, seen_clients};
 use crate::ids::{GroupId, Millis, QueueId, Seq};
@@ -19,8 +19,8 @@ use crate::schedule;
 /// The newest format of an entry's payload.
 const VERSION: u8 = 1;
 
-/// A flag in the cause byte of an ended delivery: its start time follows. Only queues of
-/// [`Format::RECEIPTS`](crate::Format::RECEIPTS) have such deliveries.
+/// A flag in the cause byte of an ended delivery: its start time follows. Only deliveries with
+/// receipts have it.
 const ENDED_HAS_BEGINNING: u8 = 0x80;
 
 /// Appends the version and the time, with which every entry starts.
@@ -95,12 +95,12 @@ impl Entry {
             Body::Leased(Leased { queue, group, leases }) => {
                 put_varint(out, u64::from(queue.0));
                 put_varint(out, u64::from(group.0));
-                StoredLease::encode_all(leases.iter().copied(), Format::V0_1_1, out);
+                StoredLease::encode_all(leases.iter().copied(), Format::RECORDS, out);
             }
             Body::Claimable(Claimable { queue, group, stored, released }) => {
                 put_varint(out, u64::from(queue.0));
                 put_varint(out, u64::from(group.0));
-                StoredLease::encode_all(stored.iter().copied(), Format::V0_1_2, out);
+                StoredLease::encode_all(stored.iter().copied(), Format::CLAIMS, out);
                 put_varint(out, released.len() as u64);
                 for seq in released {
                     put_varint(out, *seq);
@@ -113,6 +113,7 @@ impl Entry {
                     out.extend_from_slice(&id.0);
                 }
             }
+            Body::FormatRaised { format } => out.push(format.0),
             Body::RowsPacked => {}
             Body::HandlerAdded { queue, group, reports } => {
                 put_varint(out, u64::from(queue.0));
@@ -255,12 +256,12 @@ impl Body {
             EntryKind::Leased => Body::Leased(Leased {
                 queue: queue(from)?,
                 group: group(from)?,
-                leases: StoredLease::decode_all(Format::V0_1_1, from)?,
+                leases: StoredLease::decode_all(Format::RECORDS, from)?,
             }),
             EntryKind::Claimable => Body::Claimable(Claimable {
                 queue: queue(from)?,
                 group: group(from)?,
-                stored: StoredLease::decode_all(Format::V0_1_2, from)?,
+                stored: StoredLease::decode_all(Format::CLAIMS, from)?,
                 released: (0..from.count("released leases")?)
                     .map(|_| from.varint())
                     .collect::<Result<_, _>>()?,
@@ -271,6 +272,9 @@ impl Body {
                     .map(|_| from.array().map(crate::MessageId))
                     .collect::<Result<_, _>>()?,
             },
+            EntryKind::FormatRaised => {
+                Body::FormatRaised { format: format::format(from, "format")? }
+            }
             EntryKind::RowsPacked => Body::RowsPacked,
             EntryKind::HandlerAdded => Body::HandlerAdded {
                 queue: queue(from)?,
@@ -485,6 +489,7 @@ mod tests {
             }),
             Body::DelayedKeysForgotten { queue: QueueId(1), ids: vec![crate::MessageId([7; 16])] },
             Body::TtlExtended { queue: QueueId(1), ttl_ms: 60_000 },
+            Body::FormatRaised { format: Format::NEWEST },
             Body::RowsPacked,
             Body::HandlerAdded { queue: QueueId(1), group: GroupId(2), reports: QueueId(3) },
             Body::ExpiryPostponed { queue: QueueId(1), seq: 7, expires_at: 60_000 },

@@ -1,49 +1,49 @@
-//! The kinds of entries, each with its byte in the journal and the format that introduced it.
+//! The kinds of entries, each with its byte in the journal.
 
 use super::Body;
 use crate::encoding::format::stored_kinds;
 
 stored_kinds! {
-    /// The kind of an entry's record. Bytes are never reused. The content of an entry may need a
-    /// later format than its kind.
+    /// The kind of an entry's record. Bytes are never reused.
     pub enum EntryKind {
-        Epoch = 1, since FIRST;
-        Publish = 2, since FIRST;
-        Settle = 3, since FIRST;
-        AttemptEnded = 4, since FIRST;
-        Floor = 5, since FIRST;
-        QueueCreated = 6, since FIRST;
-        QueueUpdated = 7, since FIRST;
-        QueueDeleted = 8, since FIRST;
-        GroupCreated = 9, since FIRST;
-        GroupDeleted = 10, since FIRST;
-        SchemaFile = 11, since FIRST;
-        SchemaVersion = 12, since FIRST;
-        SchemaActive = 13, since FIRST;
-        Moved = 14, since FIRST;
-        Removed = 15, since FIRST;
-        Purged = 16, since FIRST;
-        Sought = 17, since FIRST;
-        SettledThrough = 18, since FIRST;
-        CopiesHidden = 24, since V0_1_4;
-        HandlerAdded = 25, since V0_1_3;
-        Claimable = 26, since V0_1_2;
-        DelayedKeysForgotten = 27, since V0_1_1;
-        RowsPacked = 28, since V0_1_2;
-        ExpiryPostponed = 29, since V0_1_2;
-        SchemaRetired = 30, since FIRST;
-        SchemaDeleted = 31, since FIRST;
-        SchemaRefreshed = 32, since FIRST;
-        Token = 33, since TOKENS;
-        Controlled = 34, since FLOW_CONTROL;
-        Cancelled = 35, since FLOW_CONTROL;
-        Schedule = 38, since FLOW_CONTROL;
-        FilterSet = 42, since VALUES;
-        FilteredOut = 43, since VALUES;
-        Rerouted = 44, since V0_1_1;
-        Leased = 45, since V0_1_1;
-        TtlExtended = 46, since V0_1_1;
-        Finished = 47, since V0_1_1;
+        Epoch = 1,
+        Publish = 2,
+        Settle = 3,
+        AttemptEnded = 4,
+        Floor = 5,
+        QueueCreated = 6,
+        QueueUpdated = 7,
+        QueueDeleted = 8,
+        GroupCreated = 9,
+        GroupDeleted = 10,
+        SchemaFile = 11,
+        SchemaVersion = 12,
+        SchemaActive = 13,
+        Moved = 14,
+        Removed = 15,
+        Purged = 16,
+        Sought = 17,
+        SettledThrough = 18,
+        FormatRaised = 23,
+        CopiesHidden = 24,
+        HandlerAdded = 25,
+        Claimable = 26,
+        DelayedKeysForgotten = 27,
+        RowsPacked = 28,
+        ExpiryPostponed = 29,
+        SchemaRetired = 30,
+        SchemaDeleted = 31,
+        SchemaRefreshed = 32,
+        Token = 33,
+        Controlled = 34,
+        Cancelled = 35,
+        Schedule = 38,
+        FilterSet = 42,
+        FilteredOut = 43,
+        Rerouted = 44,
+        Leased = 45,
+        TtlExtended = 46,
+        Finished = 47,
     }
 }
 
@@ -59,6 +59,7 @@ impl Body {
     pub fn kind(&self) -> u8 {
         let kind = match self {
             Body::Epoch { .. } => EntryKind::Epoch,
+            Body::FormatRaised { .. } => EntryKind::FormatRaised,
             Body::RowsPacked => EntryKind::RowsPacked,
             Body::Publish(_) => EntryKind::Publish,
             Body::Settle(_) | Body::KeysForgotten { .. } | Body::WallClock { .. } => {

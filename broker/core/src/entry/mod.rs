@@ -15,6 +15,7 @@ mod pseudo_settlements;
 mod rerouted;
 
 use crate::controls::Control;
+use crate::encoding::format::Format;
 use crate::group::stored_leases::StoredLease;
 use crate::history::audit::Audited;
 use crate::history::seen_clients::ClientKey;
@@ -70,7 +71,13 @@ pub enum Body {
         /// The minimum time to live, counted from when a message became due.
         ttl_ms: u64,
     },
-    /// Raises the format to 10, so that checkpoints store many keys or delays in one row.
+    /// Raises the data format. No version that reads only an older one can apply it.
+    FormatRaised {
+        /// The format of all later entries and rows.
+        format: Format,
+    },
+    /// Makes a node of the last release store many keys or delays in one row, as this version
+    /// always does.
     RowsPacked,
     /// Registers the dead letter handler of a group. Deleting its queue of reports removes it.
     HandlerAdded {

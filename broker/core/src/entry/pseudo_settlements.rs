@@ -1,6 +1,4 @@
-//! Two entries that are written as settlements of a group that no queue has. Commit a5a4c78 reads
-//! such a settlement and ignores it, so it can still open the directory and be a node of the
-//! cluster.
+//! Two entries that are written as settlements of a group that no queue has.
 //!
 //! Add no entry here. A new entry that a reader may skip gets an optional kind: see `format.rs`.
 

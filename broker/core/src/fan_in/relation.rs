@@ -10,7 +10,6 @@ use std::collections::BTreeSet;
 use crate::delayed::DelayedKey;
 use crate::delayed::packed::Packed;
 use crate::encoding::codec::{DecodeError, Decoder, put_bytes, put_varint};
-use crate::encoding::format::Format;
 use crate::fan_in::roster::PartIdentity;
 use crate::ids::{MessageId, Millis, QueueId, Seq};
 
@@ -68,8 +67,7 @@ pub struct Set {
     /// The group whose settlement ends a part. If it is empty, the oldest group of the part's queue
     /// is used.
     pub group: Box<str>,
-    /// The state records each published part. Sets from version 0.1.1 or from a dump have no
-    /// roster.
+    /// The state records each published part. Sets of format 9 or from a dump have no roster.
     pub has_roster: bool,
     /// The message becomes a dead letter unless all parts were acknowledged.
     pub requires_success: bool,
@@ -221,13 +219,6 @@ impl<Waiting> Relation<Waiting> {
     #[must_use]
     pub fn is_none(&self) -> bool {
         self.latest == 0 && self.set.is_none() && self.part.is_none()
-    }
-
-    /// Returns the oldest format that can store it.
-    pub(crate) fn format(&self) -> Format {
-        let has_newer_set =
-            self.set.as_ref().is_some_and(|set| set.has_roster || set.requires_success);
-        if has_newer_set || self.identity().is_some() { Format::V0_1_2 } else { Format::V0_1_1 }
     }
 
     pub(crate) fn identity(&self) -> Option<PartIdentity> {

@@ -224,12 +224,8 @@ impl Group {
     }
 
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
-        if self.leases.is_empty() {
-            out.push(if self.filter.is_some() { Format::VALUES } else { Format::FIRST }.0);
-        } else {
-            out.extend([self.leases.format().0, u8::from(self.filter.is_some())]);
-            self.leases.encode(out);
-        }
+        out.extend([Format::PREVIOUS.0, u8::from(self.filter.is_some())]);
+        self.leases.encode(out);
 
         if let Some(filter) = &self.filter {
             put_bytes(out, filter.expression.as_bytes());
@@ -245,13 +241,13 @@ impl Group {
             last = interval.end;
         }
 
-        // The skipped gaps follow as zero-length intervals, which released versions ignore.
+        // The skipped gaps follow as zero-length intervals.
         for value in self.skipped.iter().flat_map(|(last, count)| [*last, *count]) {
             put_varint(out, value);
             put_varint(out, 0);
         }
 
-        // A snoozed message is written twice. Released versions just read the same attempt again.
+        // A snoozed message is written twice.
         let attempts = || {
             self.attempts.iter().chain(self.attempts.iter().filter(|(_, attempt)| attempt.snoozed))
         };
@@ -267,7 +263,7 @@ impl Group {
 
     pub(crate) fn decode(id: GroupId, from: &mut Decoder<'_>) -> Result<Group, DecodeError> {
         let (has_filter, leases) = match format::format(from, "group version")? {
-            format if format >= Format::V0_1_1 => {
+            format if format >= Format::RECORDS => {
                 (from.byte()? != 0, StoredLeases::decode(format, from)?)
             }
             format => (format >= Format::VALUES, StoredLeases::default()),

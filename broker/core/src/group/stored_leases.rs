@@ -62,7 +62,7 @@ pub(crate) struct StoredLeases {
 }
 
 impl StoredLease {
-    /// Appends leases with the positions of their messages. Formats before 0.1.2 have no claims.
+    /// Appends leases with the positions of their messages. Older formats have no claims.
     pub(crate) fn encode_all(
         leases: impl ExactSizeIterator<Item = (Seq, StoredLease)>,
         format: Format,
@@ -73,7 +73,7 @@ impl StoredLease {
             for number in [seq, id.0, id.1, attempt.into(), granted_at, deadline] {
                 put_varint(out, number);
             }
-            if format >= Format::V0_1_2 {
+            if format >= Format::CLAIMS {
                 out.push(u8::from(claim.is_some()));
                 if let Some(Claim { secret, length_ms }) = claim {
                     put_varint(out, secret);
@@ -98,7 +98,7 @@ impl StoredLease {
                     attempt: from.u32("attempt")?,
                     granted_at: from.varint()?,
                     deadline: from.varint()?,
-                    claim: if format >= Format::V0_1_2 && from.byte()? != 0 {
+                    claim: if format >= Format::CLAIMS && from.byte()? != 0 {
                         Some(Claim { secret: from.varint()?, length_ms: from.varint()? })
                     } else {
                         None
@@ -111,10 +111,6 @@ impl StoredLease {
 }
 
 impl StoredLeases {
-    pub(crate) fn is_empty(&self) -> bool {
-        self.running.is_empty() && self.dead_lettered.is_empty()
-    }
-
     /// Whether a message has a lease.
     #[inline]
     pub(crate) fn has(&self, seq: Seq) -> bool {
@@ -141,15 +137,9 @@ impl StoredLeases {
         }
     }
 
-    /// Returns the oldest format that can store these leases.
-    pub(crate) fn format(&self) -> Format {
-        let has_claims = self.running.values().any(|lease| lease.claim.is_some());
-        if has_claims { Format::V0_1_2 } else { Format::V0_1_1 }
-    }
-
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         let running = self.running.iter().map(|(seq, lease)| (*seq, *lease));
-        StoredLease::encode_all(running, self.format(), out);
+        StoredLease::encode_all(running, Format::PREVIOUS, out);
         put_varint(out, self.dead_lettered.len() as u64);
         for (&source, &DeadLettered { lease, arrived_at, moved_at, queue, seq }) in
             &self.dead_lettered

@@ -5,8 +5,8 @@
 //! Records are numbered in the order of their arrival. If a list is full, the principal with the
 //! most records loses the oldest ones (docs/adr/security/0038).
 //!
-//! Commit a5a4c78 reads these entries and rows as descriptor files that no contract refers to, as
-//! it does with `seen_clients.rs`.
+//! The entries and rows are stored as descriptor files under pseudo hashes, like those of
+//! `seen_clients.rs`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

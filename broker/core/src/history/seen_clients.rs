@@ -1,8 +1,8 @@
 //! Records which clients were seen on each day. The data survives a restart and a failover. The
 //! record of a client is opaque bytes here.
 //!
-//! Commit a5a4c78 reads these entries and rows as descriptor files that no contract refers to. It
-//! records no clients. A gap in the epochs reveals that, and tracking then starts again.
+//! The entries and rows are stored as descriptor files under pseudo hashes. A gap in the epochs
+//! reveals a run that recorded no clients, and tracking then starts again.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

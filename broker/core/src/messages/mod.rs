@@ -209,11 +209,6 @@ impl Messages {
         self.chunk(chunk).map(|chunk| chunk.present).unwrap_or_default()
     }
 
-    /// Whether any stored message has hashes for `find`. It scans all chunks.
-    pub(crate) fn has_find_hashes(&self) -> bool {
-        self.chunks.iter().any(Chunk::has_find_hashes)
-    }
-
     /// Returns the lane of each stored message in `seqs` that has one.
     pub(crate) fn lanes(&self, seqs: Range<Seq>) -> impl Iterator<Item = u64> {
         let first = self.index(seqs.start / CHUNK).unwrap_or_else(|next| next);

@@ -4,9 +4,9 @@
 //! A group's own progress does not distinguish an ack from a filter's verdict or a seek.
 //! `dispatch/filter/unmatched.rs` needs the distinction, and `state/handled.rs` maintains it.
 //!
-//! The row is stored as a descriptor file under a pseudo hash, so every release opens the data.
-//! Releases before 0.1.2 keep the row without updating it. It therefore carries a fingerprint of
-//! the groups' progress, and is discarded when that no longer matches.
+//! The row is stored as a descriptor file under a pseudo hash. A repair or a run of an old release
+//! may have left it stale. It therefore carries a fingerprint of the groups' progress, and is
+//! discarded when that no longer matches.
 
 use crate::collections::interval::IntervalSet;
 use crate::encoding::codec::{DecodeError, Decoder, put_varint};

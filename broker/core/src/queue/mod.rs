@@ -37,7 +37,7 @@ use crate::queue::schema::Schemas;
 const VERSION: u8 = 1;
 
 /// The version of a row that ends with a [`Handler`].
-const HANDLER_VERSION: u8 = Format::V0_1_3.0;
+const HANDLER_VERSION: u8 = Format::HANDLERS.0;
 
 /// The suffix of the name of a queue's own dead letter queue.
 const DLQ_SUFFIX: &str = ".dlq";
@@ -283,11 +283,6 @@ impl Queue {
             }
         }
         (true, seq..end)
-    }
-
-    /// Returns the oldest format that can store its own row.
-    pub(crate) fn format(&self) -> Format {
-        if self.handler.is_some() { Format::V0_1_3 } else { self.options.format() }
     }
 
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {

@@ -81,7 +81,7 @@ impl Queue {
     }
 
     pub(crate) fn encode_hidden_copies(&self, out: &mut Vec<u8>) {
-        out.push(Format::V0_1_4.0);
+        out.push(Format::MISREADS.0);
         put_varint(out, self.hidden_copies.len() as u64);
         let mut last = 0;
         for copies in self.hidden_copies.iter() {

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::encoding::codec::{DecodeError, Decoder, put_bytes, put_varint};
-use crate::encoding::format::Format;
 use crate::ids::Millis;
 
 const VERSION: u8 = 1;
@@ -43,12 +42,6 @@ impl SchemaRecord {
     /// Returns the hashes of all files and source texts that it refers to.
     pub fn contents(&self) -> impl Iterator<Item = &[u8; 32]> {
         self.files.iter().chain(self.sources.iter().map(|(_, text)| text))
-    }
-
-    /// Returns the oldest format that can store it.
-    #[must_use]
-    pub fn format(&self) -> Format {
-        if self.result_type.is_some() { Format::V0_1_1 } else { Format::FIRST }
     }
 
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {

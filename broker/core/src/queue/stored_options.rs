@@ -4,22 +4,21 @@
 use std::mem;
 
 use super::options::{
-    Against, Direction, Groups, KEEP_FINISHED_BYTES, Level, Mode, OnExpiry, OnFailure, OnFull,
-    OnIncompatible, OnInvalid, OnUnmatched, QueueOptions, RedriveScope, Rules, SchemaMode,
+    Against, Direction, Groups, Level, Mode, OnExpiry, OnFailure, OnFull, OnIncompatible,
+    OnInvalid, OnUnmatched, QueueOptions, RedriveScope, Rules, SchemaMode,
 };
 use super::rate::Rate;
 use crate::encoding::codec::{DecodeError, Decoder, put_varint};
 use crate::encoding::fields::{Codec, Field};
 use crate::encoding::format::{self, Format};
 
-/// Passes each field to `codec`, in stored order and with the format that introduced it. Encoding,
-/// decoding and the choice of the format all follow from this list.
+/// Passes each field to `codec`, in stored order and with the format that introduced it. Encoding
+/// and decoding both follow from this list.
 ///
 /// A new field needs a new format. Released lines must not move or change.
 fn layout(options: &mut QueueOptions, codec: &mut Codec<'_, '_>) -> Result<(), DecodeError> {
     let mut mode = MarkedMode { mode: options.mode, warns: options.rules == Rules::Warn };
     let mut rules = if mode.warns { Rules::Off } else { options.rules };
-    let mut record_bytes = RecordBytes(options.keep_finished_bytes);
     let mut has_dead_letter_queue = !options.dead_letter_queue.is_empty();
     let mut has_receipt_key = options.receipt_key.is_some();
     let mut has_find_by = !options.find_by.is_empty();
@@ -59,38 +58,29 @@ fn layout(options: &mut QueueOptions, codec: &mut Codec<'_, '_>) -> Result<(), D
     codec.field(Format::RECEIPTS, &mut has_dead_letter_queue)?;
     codec.field(Format::RECEIPTS, &mut has_receipt_key)?;
     codec.field(Format::RECEIPTS, &mut label_count)?;
-    codec.field(Format::V0_1_1, &mut options.on_unmatched)?;
-    codec.field(Format::V0_1_1, &mut options.keep_finished_ms)?;
-    codec.field(Format::V0_1_1, &mut record_bytes)?;
-    codec.field(Format::V0_1_1, &mut options.burst)?;
-    codec.field(Format::V0_1_1, &mut options.lane_burst)?;
-    codec.field(Format::V0_1_1, &mut has_find_by)?;
-    codec.field(Format::V0_1_4, &mut options.redrive_scope)?;
-    codec.field(Format::V0_1_4, &mut options.on_incompatible)?;
+    codec.field(Format::RECORDS, &mut options.on_unmatched)?;
+    codec.field(Format::RECORDS, &mut options.keep_finished_ms)?;
+    codec.field(Format::RECORDS, &mut options.keep_finished_bytes)?;
+    codec.field(Format::RECORDS, &mut options.burst)?;
+    codec.field(Format::RECORDS, &mut options.lane_burst)?;
+    codec.field(Format::RECORDS, &mut has_find_by)?;
+    codec.field(Format::MISREADS, &mut options.redrive_scope)?;
+    codec.field(Format::MISREADS, &mut options.on_incompatible)?;
     codec.field(Format::FLOW_CONTROL, &mut options.lane_by)?;
     codec.field(Format::RECEIPTS, &mut options.dead_letter_queue)?;
     codec.optional(Format::RECEIPTS, &mut options.receipt_key, has_receipt_key)?;
     codec.list(Format::RECEIPTS, &mut labels, label_count)?;
-    codec.field(Format::V0_1_1, &mut options.find_by)?;
+    codec.field(Format::RECORDS, &mut options.find_by)?;
 
     options.mode = mode.mode;
     options.rules = if rules == Rules::Off && mode.warns { Rules::Warn } else { rules };
-    options.keep_finished_bytes = record_bytes.0;
     options.labels = labels.into_iter().collect();
     Ok(())
 }
 
 impl QueueOptions {
-    /// Returns the oldest format that can store these options.
-    #[must_use]
-    pub fn format(&self) -> Format {
-        let mut needed = Format::FIRST;
-        layout(&mut self.clone(), &mut Codec::Measure(&mut needed)).expect("only reading fails");
-        needed
-    }
-
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
-        let format = self.format();
+        let format = Format::PREVIOUS;
         out.push(format.0);
         layout(&mut self.clone(), &mut Codec::Write(format, out)).expect("only reading fails");
     }
@@ -125,10 +115,6 @@ macro_rules! stored_values {
         }
 
         impl Field for $name {
-            fn is_set(&self) -> bool {
-                self.number() != 0
-            }
-
             fn write(&self, out: &mut Vec<u8>) {
                 put_varint(out, self.number());
             }
@@ -158,18 +144,14 @@ stored_values! {
     Against, "compatibility base" { Last = 0, All = 1 }
 }
 
-/// The queue's mode, and whether `rules` is `warn`. That value must not need a new format, so it is
-/// stored as a redundant second byte in the mode's varint. See docs/adr/contracts/0052.
+/// The queue's mode, and whether `rules` is `warn`. That value is stored as a redundant second
+/// byte in the mode's varint.
 struct MarkedMode {
     mode: Mode,
     warns: bool,
 }
 
 impl Field for MarkedMode {
-    fn is_set(&self) -> bool {
-        self.mode.is_set()
-    }
-
     fn write(&self, out: &mut Vec<u8>) {
         let start = out.len();
         self.mode.write(out);
@@ -186,28 +168,7 @@ impl Field for MarkedMode {
     }
 }
 
-/// `keep_finished_bytes`, for which older formats imply the default instead of 0.
-struct RecordBytes(u64);
-
-impl Field for RecordBytes {
-    fn is_set(&self) -> bool {
-        self.0 != KEEP_FINISHED_BYTES
-    }
-
-    fn write(&self, out: &mut Vec<u8>) {
-        put_varint(out, self.0);
-    }
-
-    fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
-        from.varint().map(RecordBytes)
-    }
-}
-
 impl Field for Option<SchemaMode> {
-    fn is_set(&self) -> bool {
-        self.is_some()
-    }
-
     fn write(&self, out: &mut Vec<u8>) {
         match self {
             None => put_varint(out, 0),
@@ -224,14 +185,6 @@ impl Field for Option<SchemaMode> {
 }
 
 impl Field for Option<Rate> {
-    fn is_set(&self) -> bool {
-        self.is_some()
-    }
-
-    fn oldest_format(&self) -> Format {
-        Rate::format(*self)
-    }
-
     fn write(&self, out: &mut Vec<u8>) {
         for number in Rate::numbers(*self) {
             put_varint(out, number);
@@ -250,146 +203,38 @@ mod tests {
 
     #[test]
     fn options_round_trip() {
-        let options = QueueOptions {
-            schema_mode: Some(SchemaMode::Strict),
-            mode: Mode::Stream,
-            ..QueueOptions::default()
-        };
-        let mut bytes = Vec::new();
-        options.encode(&mut bytes);
-        assert_eq!(
-            (options.format(), bytes[0]),
-            (Format::FIRST, 1),
-            "commit a5a4c78 knows all of them"
-        );
-        let mut from = Decoder::new(&bytes);
-        assert_eq!(QueueOptions::decode(&mut from).unwrap(), options);
-        from.finish().unwrap();
-    }
-
-    #[test]
-    fn flow_control_options_need_format_4_and_round_trip() {
-        let plain = QueueOptions::default;
-        let rate = Some(Rate { count: 3, span_ms: 10_000 });
-        for options in [
-            QueueOptions { lane_by: "customer.id".to_owned(), ..plain() },
-            QueueOptions { lane_max_messages: 1, ..plain() },
-            QueueOptions { max_in_flight: 2, ..plain() },
-            QueueOptions { lane_max_in_flight: 3, ..plain() },
-            QueueOptions { rate, ..plain() },
-            QueueOptions { lane_rate: rate, ..plain() },
-        ] {
-            let mut bytes = Vec::new();
-            options.encode(&mut bytes);
-            assert_eq!(options.format(), Format::FLOW_CONTROL);
-            let mut from = Decoder::new(&bytes);
-            assert_eq!(QueueOptions::decode(&mut from).unwrap(), options);
-            from.finish().unwrap();
-        }
-    }
-
-    #[test]
-    fn only_enforced_rules_need_a_new_format() {
-        for (rules, lane_by, begins) in [
-            (Rules::Off, "", [1, 1, 0xb0]),
-            (Rules::Warn, "", [1, 0x81, 0]),
-            (Rules::Warn, "customer", [4, 0x81, 0]),
-            (Rules::Enforce, "", [5, 1, 0xb0]),
-            (Rules::Enforce, "customer", [5, 1, 0xb0]),
-        ] {
-            let options = QueueOptions {
+        for rules in [Rules::Off, Rules::Warn, Rules::Enforce] {
+            let full = QueueOptions {
                 mode: Mode::Stream,
+                schema_mode: Some(SchemaMode::Strict),
                 rules,
-                lane_by: lane_by.to_owned(),
-                ..QueueOptions::default()
-            };
-            let mut bytes = vec![0xff];
-            options.encode(&mut bytes);
-            assert_eq!(bytes[1..4], begins, "{rules}");
-            let mut from = Decoder::new(&bytes[1..]);
-            assert_eq!(QueueOptions::decode(&mut from).unwrap(), options);
-            from.finish().unwrap();
-        }
-    }
-
-    #[test]
-    fn declared_groups_need_format_6_and_round_trip_with_other_options() {
-        for (rules, lane_by) in
-            [(Rules::Off, ""), (Rules::Warn, "customer"), (Rules::Enforce, "customer")]
-        {
-            let options = QueueOptions {
+                lane_by: "customer.id".to_owned(),
+                lane_max_messages: 1,
+                max_in_flight: 2,
+                lane_max_in_flight: 3,
+                rate: Some(Rate { count: 3, span_ms: 10_000 }),
+                lane_rate: Some(Rate { count: 59, span_ms: 3_600_000 }),
                 groups: Groups::Declared,
-                rules,
-                lane_by: lane_by.to_owned(),
+                dead_letter_queue: "failed".to_owned(),
+                labels: Labels::from([
+                    ("team".to_owned(), "shop".to_owned()),
+                    ("empty".to_owned(), String::new()),
+                ]),
+                receipt_key: Some([0; 16]),
+                on_unmatched: OnUnmatched::Dlq,
+                keep_finished_bytes: 0,
+                find_by: "id".to_owned(),
+                redrive_scope: RedriveScope::Group,
+                on_incompatible: OnIncompatible::Dlq,
                 ..QueueOptions::default()
             };
-            let mut bytes = Vec::new();
-            options.encode(&mut bytes);
-            assert_eq!((options.format(), bytes[0]), (Format::GROUPS, 6));
-            let mut from = Decoder::new(&bytes);
-            assert_eq!(QueueOptions::decode(&mut from).unwrap(), options);
-            from.finish().unwrap();
+            for options in [QueueOptions { rules, ..QueueOptions::default() }, full] {
+                let mut bytes = vec![0xff];
+                options.encode(&mut bytes);
+                let mut from = Decoder::new(&bytes[1..]);
+                assert_eq!(QueueOptions::decode(&mut from).unwrap(), options);
+                from.finish().unwrap();
+            }
         }
-    }
-
-    #[test]
-    fn dead_letter_queue_labels_and_receipt_key_need_format_8_and_round_trip() {
-        let plain = || QueueOptions { lane_by: "customer".to_owned(), ..QueueOptions::default() };
-        let labels = Labels::from([
-            ("team".to_owned(), "shop".to_owned()),
-            ("empty".to_owned(), String::new()),
-        ]);
-        for options in [
-            QueueOptions { dead_letter_queue: "failed".to_owned(), ..plain() },
-            QueueOptions { labels: labels.clone(), ..plain() },
-            QueueOptions { receipt_key: Some([7; 16]), ..plain() },
-            QueueOptions {
-                dead_letter_queue: "failed".to_owned(),
-                labels,
-                receipt_key: Some([0; 16]),
-                ..QueueOptions::default()
-            },
-        ] {
-            let mut bytes = Vec::new();
-            options.encode(&mut bytes);
-            assert_eq!((options.format(), bytes[0]), (Format::RECEIPTS, 8));
-            let mut from = Decoder::new(&bytes);
-            assert_eq!(QueueOptions::decode(&mut from).unwrap(), options);
-            from.finish().unwrap();
-        }
-    }
-
-    #[test]
-    fn the_options_of_0_1_4_need_format_12_and_round_trip() {
-        let plain = || QueueOptions { find_by: "id".to_owned(), ..QueueOptions::default() };
-        for options in [
-            QueueOptions { redrive_scope: RedriveScope::Group, ..plain() },
-            QueueOptions { on_incompatible: OnIncompatible::Dlq, ..plain() },
-            QueueOptions { rate: Some(Rate { count: 1, span_ms: 60_001 }), ..plain() },
-            QueueOptions { lane_rate: Some(Rate { count: 59, span_ms: 3_600_000 }), ..plain() },
-        ] {
-            let mut bytes = Vec::new();
-            options.encode(&mut bytes);
-            assert_eq!((options.format(), bytes[0]), (Format::V0_1_4, 12));
-            assert_eq!(QueueOptions::decode(&mut Decoder::new(&bytes)).unwrap(), options);
-        }
-    }
-
-    #[test]
-    fn on_unmatched_dlq_needs_format_9_and_round_trips() {
-        let lane_by = "customer".to_owned();
-        let dead_letter_queue = "failed".to_owned();
-        let options = QueueOptions {
-            on_unmatched: OnUnmatched::Dlq,
-            lane_by,
-            dead_letter_queue,
-            ..QueueOptions::default()
-        };
-        let mut bytes = Vec::new();
-        options.encode(&mut bytes);
-        assert_eq!((options.format(), bytes[0]), (Format::V0_1_1, 9));
-        let mut from = Decoder::new(&bytes);
-        assert_eq!(QueueOptions::decode(&mut from).unwrap(), options);
-        from.finish().unwrap();
     }
 }

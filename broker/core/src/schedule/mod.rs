@@ -11,7 +11,6 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use crate::encoding::format::Format;
 use crate::ids::{Millis, QueueId, Seq};
 use crate::messages::properties::Priority;
 use crate::stored::key_hash;
@@ -144,20 +143,6 @@ pub struct Definition {
     pub message: Template,
     /// Whether an application manages it, so that `apply --prune` keeps it.
     pub is_from_code: bool,
-}
-
-impl Definition {
-    /// Returns the oldest format that can store it.
-    #[must_use]
-    pub fn format(&self) -> Format {
-        if self.is_from_code {
-            Format::V0_1_2
-        } else if self.jitter.max_ms > 0 {
-            Format::V0_1_1
-        } else {
-            Format::FLOW_CONTROL
-        }
-    }
 }
 
 /// The reason why runs were missed.

@@ -5,7 +5,6 @@
 
 use super::{Dirty, Space, State};
 use crate::delayed::{DelayedKey, DelayedMessage};
-use crate::encoding::format::Format;
 use crate::entry::{Applied, Cancelled, Item};
 use crate::ids::{MessageId, Millis, QueueId};
 use crate::options::QueueOptions;
@@ -21,7 +20,6 @@ impl State {
 
     /// Deletes the idempotency keys of the delayed messages with these ids.
     pub(super) fn delayed_keys_forgotten(&mut self, id: QueueId, ids: Vec<MessageId>) -> Applied {
-        self.uses(Format::V0_1_1);
         let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
         for id in ids {
             queue.dedup.forget_delayed(Some(id));
@@ -54,7 +52,6 @@ impl State {
 
     /// Removes a cancelled delayed message, if it is still there.
     pub(super) fn cancelled(&mut self, id: QueueId, which: Cancelled) -> Applied {
-        self.uses(Format::FLOW_CONTROL);
         let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
         let key = match which {
             // The client is told that the message was removed, so remove it even if it has become

@@ -5,7 +5,6 @@
 
 use super::State;
 use crate::collections::interval::IntervalSet;
-use crate::encoding::format::Format;
 use crate::entry::{Applied, Endings, Finished, Moved, Origin, Settle};
 use crate::ids::{Millis, QueueId, Seq};
 use crate::record::Outcome;
@@ -52,7 +51,6 @@ impl State {
 
     /// Stores the records and the outcomes of parts, then settles, moves or removes the messages.
     pub(super) fn finished(&mut self, now: Millis, finished: Finished) -> Applied {
-        self.uses(Format::V0_1_1);
         let ending = self.ending_now(&finished.endings);
         self.ended(now, &finished, &ending);
         let Finished { endings: Endings { queue, group, outcome, seqs }, dead_letters, records: _ } =

@@ -7,7 +7,6 @@
 use std::ops::Bound;
 
 use super::State;
-use crate::encoding::format::Format;
 use crate::entry::{Applied, Rerouted, Settle};
 use crate::group::GroupFilter;
 use crate::ids::{GroupId, QueueId, Seq};
@@ -23,7 +22,6 @@ impl State {
         found.filter = (!expression.is_empty())
             .then(|| GroupFilter { expression: expression.into(), filtered });
         self.dirty.groups.insert((id, group));
-        self.uses(Format::VALUES);
         Applied::FilterSet(id, group)
     }
 
@@ -51,7 +49,6 @@ impl State {
     /// Settles messages for one group, and reopens them for others. They are kept even if all
     /// groups have then settled them. A message that an earlier entry removed is not restored.
     pub(super) fn rerouted(&mut self, Rerouted { from, mut to }: Rerouted) -> Applied {
-        self.uses(Format::V0_1_1);
         let seqs = self.settle_by_filter(&from).unwrap_or_default();
         let Some(queue) = self.queues.get_mut(&from.queue) else { return Applied::Nothing };
         to.retain(|id| queue.groups.contains_key(id));

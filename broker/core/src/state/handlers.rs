@@ -13,7 +13,6 @@ use std::ops::Range;
 use qwerq_proto::name::HANDLER_SUFFIX;
 
 use super::State;
-use crate::encoding::format::Format;
 use crate::entry::{Applied, Body, Origin};
 use crate::group::Group;
 use crate::ids::{GroupId, Millis, QueueId, Seq};
@@ -85,7 +84,6 @@ impl State {
         group: GroupId,
         id: QueueId,
     ) -> Applied {
-        self.uses(Format::V0_1_3);
         let mut handler = Handler::new(source, group);
         let is_new = self.reports(source, group).is_none();
         let Some((queue, group)) = self.source_of(&handler).filter(|_| is_new) else {

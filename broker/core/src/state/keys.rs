@@ -15,7 +15,6 @@ const BLOCK_COST: usize = 16;
 /// The sum of each queue's [`Usage`].
 #[derive(Debug, Clone, Default)]
 pub(super) struct KeyTotals {
-    pub(super) keys: u64,
     bytes: u64,
     expiries: BTreeSet<(Millis, QueueId)>,
 }
@@ -23,7 +22,6 @@ pub(super) struct KeyTotals {
 impl KeyTotals {
     /// Replaces a queue's share of the totals.
     pub(super) fn update(&mut self, id: QueueId, before: Usage, after: Usage) {
-        self.keys = self.keys - before.keys + after.keys;
         self.bytes = self.bytes - before.bytes + after.bytes;
         if before.first_expiry != after.first_expiry {
             if let Some(at) = before.first_expiry {

@@ -1,49 +1,31 @@
-//! Chooses the row layout of idempotency keys and delayed messages.
+//! Writes idempotency keys and delayed messages as [packed rows](crate::encoding::packed_rows), and
+//! migrates the single rows of older formats.
 //!
-//! They have one row each until the state uses format 10, and [packed
-//! rows](crate::encoding::packed_rows) from then on. A queue migrates in the next checkpoint that
-//! changes these rows. A checkpoint's rows are one transaction, so a crash leaves either layout
-//! complete. It also means that a queue cannot migrate in parts: its delayed messages keep their
-//! single rows until there is enough memory to pack all of them.
+//! A queue migrates in the next checkpoint that changes these rows. A checkpoint's rows are one
+//! transaction, so a crash leaves either layout complete. It also means that a queue cannot migrate
+//! in parts: its delayed messages keep their single rows until there is enough memory to pack all
+//! of them.
 
 use std::collections::BTreeSet;
 
 use super::{Dirty, State};
 use crate::delayed::DelayedKey;
-use crate::encoding::format::Format;
 use crate::encoding::row::{self, RowChange};
 use crate::ids::QueueId;
 use crate::queue::Queue;
 
 impl State {
-    /// Whether checkpoints write packed rows.
-    #[must_use]
-    #[inline]
-    pub fn packs_rows(&self) -> bool {
-        self.format >= Format::V0_1_2
-    }
-
-    /// Whether all keys, or the delayed messages of `queue`, take more than `max` single rows.
-    #[must_use]
-    #[inline]
-    pub fn exceeds_single_rows(&self, queue: &Queue, max: u64) -> bool {
-        !self.packs_rows() && self.key_totals.keys.max(queue.delayed.count()) > max
-    }
-
     /// Limits the memory that one checkpoint uses to migrate delayed messages. Replicas need not
     /// agree on it, because both layouts load as the same state.
     pub fn limit_packing(&mut self, bytes: u64) {
         self.packing_bytes_max = Some(bytes);
     }
 
-    /// Appends the changed rows of idempotency keys, in the current layout.
+    /// Appends the changed rows of idempotency keys.
     pub(super) fn take_key_rows(&mut self, dirty: &Dirty, rows: &mut Vec<RowChange>) {
-        let packs_rows = self.packs_rows();
         for id in &dirty.dedup {
-            match self.queues.get_mut(id) {
-                Some(queue) if packs_rows => queue.dedup.take_packed_rows(*id, rows),
-                Some(queue) => queue.dedup.take_single_rows(*id, rows),
-                None => {}
+            if let Some(queue) = self.queues.get_mut(id) {
+                queue.dedup.take_packed_rows(*id, rows);
             }
         }
     }
@@ -67,10 +49,6 @@ impl State {
     /// Returns the changed queues whose delayed messages this checkpoint writes as packed rows.
     fn queues_to_pack(&self, dirty: &Dirty) -> BTreeSet<QueueId> {
         let mut packed = BTreeSet::new();
-        if !self.packs_rows() {
-            return packed;
-        }
-
         let mut budget = self.packing_bytes_max.unwrap_or(u64::MAX);
         for &id in &dirty.delayed_queues {
             let Some(Queue { delayed, .. }) = self.queues.get(&id) else { continue };

@@ -4,7 +4,6 @@
 //! A settlement or an ended attempt removes a lease. `group/stored_leases.rs` has the data.
 
 use super::State;
-use crate::encoding::format::Format;
 use crate::entry::{Applied, Claimable, Leased, Origin};
 use crate::group::stored_leases::{DeadLettered, StoredLease};
 use crate::ids::{Millis, QueueId, Seq};
@@ -24,7 +23,6 @@ impl State {
         now: Millis,
         Leased { queue, group: id, leases }: Leased,
     ) -> Applied {
-        self.uses(Format::V0_1_1);
         let Some(group) = self.queues.get_mut(&queue).and_then(|queue| queue.groups.get_mut(&id))
         else {
             return Applied::Nothing;
@@ -42,7 +40,6 @@ impl State {
     /// Removes the released leases from a group, and stores the new claimable ones.
     pub(super) fn claimable(&mut self, now: Millis, claimable: Claimable) -> Applied {
         let Claimable { queue, group: id, stored, released } = claimable;
-        self.uses(Format::V0_1_2);
         if let Some(group) = self.queues.get_mut(&queue).and_then(|queue| queue.groups.get_mut(&id))
         {
             for seq in &released {

@@ -129,7 +129,6 @@ struct Dirty {
     stale_handled: Vec<QueueId>,
     tokens: BTreeSet<Arc<str>>,
     wall: bool,
-    format: bool,
 }
 
 /// The numbering by which a queue's payload is looked up.
@@ -165,32 +164,11 @@ impl State {
         self.epoch
     }
 
-    /// Returns the newest format that an entry has used, or [`Format::FIRST`] if that is older than
-    /// [`Format::FLOW_CONTROL`]. All nodes of a cluster can read it, because the leader checked
-    /// that before it wrote the entry.
+    /// Returns the format of the data that was loaded, or the one that an entry has raised it to.
+    /// Data of the formats 2 and 3 does not record its format, and counts as the first.
     #[must_use]
     pub fn format(&self) -> Format {
         self.format
-    }
-
-    /// Records that data is stored in this format. Formats before [`Format::FLOW_CONTROL`] are not
-    /// recorded.
-    pub fn uses(&mut self, format: Format) {
-        if format > self.format && format >= Format::FLOW_CONTROL {
-            self.format = format;
-            self.dirty.format = true;
-        }
-    }
-
-    /// Records the format that the messages of an entry need.
-    fn uses_items(&mut self, items: &[Item]) {
-        if self.format < Format::FLOW_CONTROL
-            && items
-                .iter()
-                .any(|item| item.properties.has_lane_or_priority() || item.delay_key.is_some())
-        {
-            self.uses(Format::FLOW_CONTROL);
-        }
     }
 
     /// Returns each change of the wall clock's offset: its logical time, and how many milliseconds
@@ -370,8 +348,8 @@ impl State {
             }
             Body::DelayedKeysForgotten { queue, ids } => self.delayed_keys_forgotten(queue, ids),
             Body::KeysForgotten { queue, seqs } => self.keys_forgotten(queue, seqs),
-            Body::RowsPacked => {
-                self.uses(Format::V0_1_2);
+            Body::FormatRaised { format } => {
+                self.format = self.format.max(format);
                 Applied::Nothing
             }
             Body::WallClock { ahead_ms } => {
@@ -391,7 +369,6 @@ impl State {
                 let name: Arc<str> = name.into();
                 match facts {
                     Some(facts) => {
-                        self.uses(Format::of_token(&facts).0);
                         self.tokens.insert(Arc::clone(&name), facts.into());
                     }
                     None => {
@@ -405,13 +382,12 @@ impl State {
                 self.audit.add(now, what, number, record);
                 Applied::Nothing
             }
-            Body::Skipped { .. } => Applied::Nothing,
+            Body::RowsPacked | Body::Skipped { .. } => Applied::Nothing,
         }
     }
 
     /// Appends or delays each published message, and records its relation and idempotency key.
     fn publish(&mut self, now: Millis, publish: Publish) -> Applied {
-        self.uses_items(&publish.items);
         let id = publish.queue;
         let Some(mut queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
         let first = queue.next_seq;
@@ -601,7 +577,6 @@ impl State {
         if let Some(existing) = self.names.get(name) {
             return Applied::Queue(*existing);
         }
-        self.uses(options.format());
         let id = QueueId(id.0.max(self.next_queue));
         self.next_queue = id.0 + 1;
         let name: Arc<str> = name.into();
@@ -621,7 +596,6 @@ impl State {
 
     /// Replaces a queue's options, and updates the indexes that depend on them.
     fn queue_updated(&mut self, now: Millis, id: QueueId, options: QueueOptions) -> Applied {
-        self.uses(options.format());
         self.unlist_dead_letter_source(id);
         let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
         queue.options = options;
@@ -727,7 +701,6 @@ impl State {
 
     /// Adds and activates a contract version. A known fingerprint activates the existing version.
     fn schema_version(&mut self, id: QueueId, mut record: SchemaRecord) -> Applied {
-        self.uses(record.format());
         let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
         let known = queue.schemas.by_fingerprint(&record.fingerprint).map(|known| known.version);
         if let Some(version) = known {
@@ -794,7 +767,7 @@ impl State {
         dirty.chunks.extend(dirty.gone.chunks());
         let mut rows = std::mem::take(&mut dirty.staged);
         rows.push(row::shard(self));
-        rows.extend(dirty.format.then(|| row::format(self.format)));
+        rows.push(row::format(self.format.max(Format::PREVIOUS)));
         rows.extend(dirty.wall.then(|| row::wall_clock(&self.wall)));
         rows.extend(
             self.seen_clients

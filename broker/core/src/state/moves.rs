@@ -29,7 +29,6 @@ impl State {
             return Applied::Nothing;
         }
 
-        self.uses_items(&items);
         let to = self.destination(now, &origin);
         let queue = self.queues.get_mut(&to).expect("the destination was just looked up");
         let first = queue.next_seq;

@@ -33,7 +33,6 @@ impl State {
         place: DelayedKey,
         new: &NewRelation,
     ) {
-        self.uses(new.format());
         let part = new.part.as_ref().and_then(|part| {
             let waiting = self.queue(part.queue)?.delayed.holder(&part.waiting, now)?;
             Some(Part {

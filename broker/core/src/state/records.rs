@@ -34,8 +34,8 @@ impl State {
         named.flatten().chain(self.all_reports())
     }
 
-    /// Deletes the streams of the queues that no longer keep records, so that no row needs format 9
-    /// for them, and returns their ids. It changes the state without an entry, so it may be called
+    /// Deletes the streams of the queues that no longer keep records, so that a compaction erases
+    /// them, and returns their ids. It changes the state without an entry, so it may be called
     /// only on the data of a stopped single broker.
     pub fn forget_unused_records(&mut self) -> Vec<QueueId> {
         let unused =

@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use super::State;
 use crate::delayed::{DelayedKey, DelayedMessage};
-use crate::encoding::format::Format;
 use crate::ids::{Millis, QueueId, Seq};
 use crate::messages::MessageMeta;
 use crate::options::{Mode, QueueOptions};
@@ -55,7 +54,6 @@ impl State {
             owner.options.keep_finished_bytes = 0;
             self.dirty.queues.insert(id);
         }
-        self.uses(Format::V0_1_1);
         self.make_records(now, id);
     }
 
@@ -144,12 +142,10 @@ impl State {
     }
 
     /// Adjusts the metadata of a recovered message. A `.dlq` ignores the lane and priority in a
-    /// dead letter's stored form. In other queues they require their format.
-    fn adopt_meta(&mut self, id: QueueId, meta: &mut MessageMeta) {
+    /// dead letter's stored form.
+    fn adopt_meta(&self, id: QueueId, meta: &mut MessageMeta) {
         if self.queue(id).is_some_and(Queue::is_dlq) {
             meta.properties = meta.properties.of_dead_letter();
-        } else if meta.properties.has_lane_or_priority() {
-            self.uses(Format::FLOW_CONTROL);
         }
     }
 

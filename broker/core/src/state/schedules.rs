@@ -3,7 +3,6 @@
 
 use super::State;
 use crate::encoding::codec::{DecodeError, Decoder};
-use crate::encoding::format::Format;
 use crate::encoding::row::QueueRow;
 use crate::entry::Applied;
 use crate::ids::QueueId;
@@ -72,11 +71,9 @@ impl State {
             (Change::Delete, Some(_)) => None,
         };
         if let Some(schedule) = changed {
-            self.uses(schedule.definition.format());
             self.schedules.insert(key.clone(), schedule);
         }
 
-        self.uses(Format::FLOW_CONTROL);
         self.dirty.schedules.insert(key.clone());
         self.dirty.schedule_progress.insert(key.clone());
         Applied::Schedule(key)

@@ -2,7 +2,6 @@
 //! expired message.
 
 use super::State;
-use crate::encoding::format::Format;
 use crate::entry::Applied;
 use crate::ids::{Millis, QueueId, Seq};
 
@@ -10,7 +9,6 @@ impl State {
     /// Extends the time to live of all unexpired messages. Dispatch need not be notified, because a
     /// sweep that finds nothing schedules the next expiry.
     pub(super) fn ttl_extended(&mut self, now: Millis, id: QueueId, ttl_ms: u64) -> Applied {
-        self.uses(Format::V0_1_1);
         let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
         let extended = |due: Millis, expires_at: Millis| {
             if expires_at > now { expires_at.max(due.saturating_add(ttl_ms)) } else { expires_at }
@@ -32,7 +30,6 @@ impl State {
         seq: Seq,
         expires_at: Millis,
     ) -> Applied {
-        self.uses(Format::V0_1_2);
         let chunk = self
             .queues
             .get_mut(&id)

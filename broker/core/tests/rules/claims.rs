@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use qwerq_core::dispatch::{Batching, Bounds, GroupKey, SharedLimit, Subscribe};
 use qwerq_core::entry::{AttemptEnded, Cause, Ended, ItemHead, ItemWriter, PUBLISH_KIND, Settle};
 use qwerq_core::{
-    Body, Delivery, Dispatch, Entry, Format, Millis, Properties, Proposal, QueueId, QueueOptions,
+    Body, Delivery, Dispatch, Entry, Millis, Properties, Proposal, QueueId, QueueOptions,
     SessionId, State, SubscriptionKey,
 };
 
@@ -13,6 +13,8 @@ const QUEUE: QueueId = QueueId(0);
 
 /// A leader with one queue and one group.
 struct Leader {
+    /// The number of entries that have stored or released a lease.
+    claimable_entries: usize,
     state: State,
     dispatch: Dispatch,
     group: GroupKey,
@@ -42,6 +44,7 @@ impl Leader {
         let group = state.queue(QUEUE).and_then(|queue| queue.group("g")).expect("just created").id;
         let dispatch = Dispatch::new(&state, 1);
         Leader {
+            claimable_entries: 0,
             state,
             dispatch,
             group: GroupKey { queue: QUEUE, group },
@@ -121,7 +124,8 @@ impl Leader {
         self.now += ms;
         let proposals = self.dispatch.tick(&self.state, self.now);
         self.propose(proposals);
-        let entries = self.dispatch.take_claimable(self.now, true);
+        let entries = self.dispatch.take_claimable(self.now);
+        self.claimable_entries += entries.len();
         self.uncommitted.extend(entries.into_iter().map(Body::Claimable));
     }
 
@@ -170,7 +174,7 @@ fn short_jobs_store_nothing_even_if_they_wait_in_a_prefetch() {
         leader.pass(0);
     }
     leader.pass(1_000);
-    assert_eq!((leader.state.format(), leader.dispatch.claimable_due()), (Format::FIRST, None));
+    assert_eq!((leader.claimable_entries, leader.dispatch.claimable_due()), (0, None));
 }
 
 #[test]

@@ -1,11 +1,11 @@
-//! Thousands of idempotency keys and delays in both row layouts, compared with plain maps.
+//! Thousands of idempotency keys and delays in packed rows and in the single rows of older formats, compared with plain maps.
 
 use std::collections::BTreeMap;
 
 use qwerq_core::entry::{Cancelled, Item, ItemKey, Moved, Origin, Publish};
 use qwerq_core::{
-    Admission, Body, DelayedKey, Entry, Format, KeyMemory, MessageId, Millis, NewMessage, Pending,
-    Properties, Queue, QueueId, QueueOptions, Rejection, RowChange, Seq, State, Unpacker,
+    Admission, Body, DelayedKey, Entry, KeyMemory, MessageId, Millis, NewMessage, Pending,
+    Properties, Queue, QueueId, QueueOptions, Rejection, RowChange, Seq, State,
 };
 
 use crate::random::Random;
@@ -37,6 +37,14 @@ fn item(due: Millis, key: Option<(String, MessageId)>) -> Item {
         delay_key: None,
         relation: None,
     }
+}
+
+fn encode_varint(mut number: u64, out: &mut Vec<u8>) {
+    while number >= 0x80 {
+        out.push(number.to_le_bytes()[0] | 0x80);
+        number >>= 7;
+    }
+    out.push(number.to_le_bytes()[0]);
 }
 
 impl World {
@@ -143,16 +151,23 @@ impl World {
         }
     }
 
+    /// Replaces the packed rows with the single rows that formats before 10 have.
     fn unpack(&mut self) {
         self.checkpoint();
-        let mut unpacker = Unpacker::new(&self.state, self.now);
-        for (key, value) in &self.rows {
-            unpacker.add(key, value).expect("it was written");
+        self.rows.retain(|key, _| !(key[0] == b'Q' && [4, 5, 14, 15].contains(&key[5])));
+        for (text, (id, seq, until)) in self.keys.iter().filter(|(_, known)| known.2 > self.now) {
+            let mut value = [&[1][..], &id.0].concat();
+            encode_varint(seq.map_or(0, |seq| seq + 1), &mut value);
+            encode_varint(*until, &mut value);
+            value.extend(text.bytes());
+            self.rows.insert([b"Q\0\0\0\0\x04", text.as_bytes()].concat(), value);
         }
-        crate::rows::write(&mut self.rows, unpacker.finish());
-        self.rows.remove(Format::ROW);
+        for at in self.delayed.keys() {
+            let key = [&b"Q\0\0\0\0\x05"[..], &at.due.to_be_bytes(), &at.number.to_be_bytes()];
+            // The version and the size are 1. There is no ordering key and no expiry.
+            self.rows.insert(key.concat(), [&[1, 1][..], &[0; 9]].concat());
+        }
         self.restart();
-        assert!(!self.state.packs_rows());
     }
 
     fn check(&self, context: &str) {
@@ -173,7 +188,7 @@ impl World {
 }
 
 #[test]
-fn keys_and_delays_survive_restarts_and_migrations_in_both_directions() {
+fn keys_and_delays_survive_restarts_and_migrations() {
     for seed in 0..6 {
         let mut dice = Random::new(seed);
         let mut world = World::new();
@@ -191,12 +206,11 @@ fn keys_and_delays_survive_restarts_and_migrations_in_both_directions() {
                     let options = QueueOptions { dedup_window_ms, ..QueueOptions::default() };
                     world.apply(Body::QueueUpdated { queue: QUEUE, options });
                 }
-                10..14 => {
+                10..16 => {
                     world.state.limit_packing(if step % 3 == 0 { u64::MAX } else { 0 });
                     world.checkpoint();
                 }
-                14..17 => world.apply(Body::RowsPacked),
-                17 => world.unpack(),
+                16..18 => world.unpack(),
                 _ => {
                     world.check(&format!("seed {seed}, before the restart in step {step}"));
                     world.restart();
@@ -218,9 +232,8 @@ fn a_checkpoint_appends_a_few_rows_and_expiry_deletes_all_of_them() {
         (0..2_000).for_each(|_| world.publish(dice.next(), Some(dice.within(1, 100_000))));
     };
     publish(&mut world);
-    assert!(world.checkpoint() > 4_000);
+    world.unpack();
 
-    world.apply(Body::RowsPacked);
     for _ in 0..2 {
         publish(&mut world);
         assert!(world.checkpoint() < 12);
@@ -244,8 +257,7 @@ fn delayed_messages_keep_single_rows_until_there_is_memory_to_pack_them() {
     for key in 0..100 {
         world.publish(key, Some(1_000 + key));
     }
-    world.checkpoint();
-    world.apply(Body::RowsPacked);
+    world.unpack();
 
     for (key, bytes, is_packed) in [(100, 1_000, false), (101, 100_000, true), (102, 0, true)] {
         world.state.limit_packing(bytes);
@@ -264,8 +276,6 @@ fn delayed_messages_keep_single_rows_until_there_is_memory_to_pack_them() {
 fn the_key_budget_refuses_no_queue_below_its_dedup_max_keys() {
     let mut world = World::new();
     (0..100).for_each(|key| world.publish(key, None));
-    assert_eq!(world.state.key_memory(1), KeyMemory::Unmanaged);
-    world.apply(Body::RowsPacked);
     let used = world.state.key_bytes();
     let levels = [used + 1, used].map(|budget| world.state.key_memory(budget));
     assert_eq!(levels, [KeyMemory::Ample, KeyMemory::Low]);

@@ -5,7 +5,6 @@
 //! | `filters g=ab h=c` | several groups get their filters in one step |
 //! | `version` | another version of the contract becomes active |
 //! | `dropped` | shows how many messages were counted as unmatched and dropped |
-//! | `old nodes` | some node of the cluster cannot read a handover |
 //! | `downgrade`, `upgrade` | a release before 0.1.2 takes the steps in between |
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -126,7 +125,6 @@ fn widened_filter_takes_over_messages_that_lose_their_last_group() {
         "a; b; no letters",
     );
     check(&format!("{routed}; lease 30s; filters g=ab h=c; ack b; ack a; depth"), "b; a; depth 1");
-    check(&format!("{routed}; old nodes; filters g=ab h=c; letters"), A);
     check(&format!("{routed}; crash; filters g=ab h=c; letters"), A);
 }
 

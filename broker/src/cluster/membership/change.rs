@@ -351,7 +351,7 @@ impl MembershipManager {
         }
     }
 
-    /// Saves the voters and formats to `members.json`, once their entry is synced.
+    /// Saves the voters to `members.json`, once their entry is synced.
     async fn note_members(&self) {
         let membership = Arc::clone(&self.raft.metrics().borrow().membership_config);
         if self.log.at_most_synced(*membership.log_id()) != *membership.log_id() {
@@ -365,9 +365,7 @@ impl MembershipManager {
     async fn save_voters(&self, voters: BTreeSet<u64>) -> io::Result<()> {
         let hard_state = self.log.hard_state();
         let Some(cluster_id) = hard_state.cluster_id else { return Ok(()) };
-        let others = self.lease.members().into_keys().filter(|id| *id != hard_state.node_id);
-        let formats = self.identity.formats.among(others);
-        let now = KnownMembers { node_id: hard_state.node_id, cluster_id, voters, formats };
+        let now = KnownMembers { node_id: hard_state.node_id, cluster_id, voters };
         let mut known = self.known.lock().await;
         if known.as_ref() != Some(&now) {
             let data_dir = self.data_dir.clone();

@@ -1,8 +1,4 @@
-//! The newest data format that each node reads, from its last handshake. The leader proposes
-//! nothing that a node cannot read.
-//!
-//! The leader passes the formats on to its followers, and every node saves them in `members.json`.
-//! So any majority knows the format of a member that is down.
+//! The newest data format that each node reads, from its last handshake with this one.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -20,16 +16,20 @@ impl Formats {
         Format::FIRST.0
     }
 
-    pub(crate) fn note(&self, node: u64, format: u8) {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner).insert(node, format);
+    /// Refuses a node that is older than the last release. It could not read this version's log.
+    pub(crate) fn check(node: u64, format: u8) -> Result<(), String> {
+        if format >= Format::PREVIOUS.0 {
+            return Ok(());
+        }
+        Err(format!(
+            "node {node} reads only data format {format}, and is too old for a rolling upgrade to \
+             {}; upgrade the cluster to 0.1.7 first, or stop all nodes and upgrade them at once",
+            env!("CARGO_PKG_VERSION")
+        ))
     }
 
-    /// Adds saved formats for the nodes that have not reported one since startup.
-    pub(crate) fn restore(&self, saved: &BTreeMap<u64, u8>) {
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
-        for (node, format) in saved {
-            known.entry(*node).or_insert(*format);
-        }
+    pub(crate) fn note(&self, node: u64, format: u8) {
+        self.known.lock().unwrap_or_else(PoisonError::into_inner).insert(node, format);
     }
 
     /// The known formats of these nodes.
@@ -37,8 +37,7 @@ impl Formats {
         nodes.filter_map(|node| Some((node, self.of(node)?))).collect()
     }
 
-    /// Returns a node's format, or `None` if neither this node nor any of its leaders has had a
-    /// handshake with it.
+    /// Returns a node's format, or `None` if this node has had no handshake with it.
     pub(crate) fn of(&self, node: u64) -> Option<u8> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner).get(&node).copied()
     }

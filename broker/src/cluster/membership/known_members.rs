@@ -5,7 +5,7 @@
 //! It is written before another node becomes a voter, so it never wrongly lists this node as the
 //! only one.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fs;
 use std::io::{self, Write as _};
 use std::path::Path;
@@ -22,9 +22,6 @@ pub(crate) struct KnownMembers {
     pub(crate) node_id: u64,
     pub(crate) cluster_id: String,
     pub(crate) voters: BTreeSet<u64>,
-    /// The newest data format that each other member reads. See `formats.rs`.
-    #[serde(default)]
-    pub(crate) formats: BTreeMap<u64, u8>,
 }
 
 impl KnownMembers {
@@ -34,7 +31,6 @@ impl KnownMembers {
             node_id: hard_state.node_id,
             cluster_id: hard_state.cluster_id.clone().unwrap_or_default(),
             voters: [hard_state.node_id].into(),
-            formats: BTreeMap::new(),
         }
     }
 

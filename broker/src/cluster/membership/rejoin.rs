@@ -6,8 +6,7 @@
 //! term, and follows no leader of an earlier one. It needs answers from a majority of them, which
 //! overlaps with the majority that has elected any such leader.
 //!
-//! The query is a RequestVote for term 0. No node grants it, and older versions answer it in the
-//! same way.
+//! The query is a RequestVote for term 0. No node grants it.
 
 use std::collections::BTreeSet;
 
@@ -33,7 +32,7 @@ pub(crate) fn is_term_query(request: &VoteRequest<u64>) -> bool {
 }
 
 /// Learns the lowest term in which this node may follow a leader. `led` comes from the leader's
-/// handshake; older versions do not send it. `asked` sends the query to a node, and returns `None`
+/// handshake. `asked` sends the query to a node, and returns `None`
 /// if there is no answer.
 ///
 /// # Errors

@@ -65,7 +65,7 @@ pub(crate) struct Delegation {
     pub(crate) claimed: BTreeMap<u64, Address>,
 }
 
-/// The answer to APPEND. Older nodes send and expect only `response`.
+/// The answer to APPEND.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Appended {
     pub(super) response: AppendEntriesResponse<u64>,
@@ -85,27 +85,12 @@ pub(super) struct Appended {
     pub(super) clock: Option<ClockReport>,
 }
 
-impl Appended {
-    pub(super) fn read(body: &[u8]) -> io::Result<Appended> {
-        json(body).or_else(|_| {
-            Ok(Appended {
-                response: json(body)?,
-                is_low: false,
-                shortage: Shortage::default(),
-                missing_bytes: 0,
-                disk: None,
-                clock: None,
-            })
-        })
-    }
-}
-
 /// Announces a snapshot.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct SnapshotHead {
     pub(super) vote: Vote,
     pub(super) meta: openraft::SnapshotMeta<u64, Address>,
-    /// The approximate size of the store in bytes, or 0 from an older leader.
+    /// The approximate size of the store in bytes.
     #[serde(default)]
     pub(super) bytes: u64,
 }
@@ -305,7 +290,7 @@ mod tests {
     #[test]
     fn append_reply_of_an_older_node_decodes_without_disk_state() {
         let read = |answer: &[u8]| {
-            Appended::read(answer).map(|appended| (appended.response, appended.is_low)).unwrap()
+            json::<Appended>(answer).map(|appended| (appended.response, appended.is_low)).unwrap()
         };
         assert_eq!(read(br#""Conflict""#), (AppendEntriesResponse::Conflict, false));
         let appended = Appended {

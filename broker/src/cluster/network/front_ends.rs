@@ -1,7 +1,7 @@
 //! Connects a follower to a front end of the leader, to forward requests from clients that do not
 //! follow redirects.
 //!
-//! A node announces its ports in WELCOME, so nothing is stored, and older nodes ignore it. It also
+//! A node announces its ports in WELCOME, so nothing is stored. It also
 //! announces the hash of its certificate for clients: the follower may know neither the CA nor the
 //! names of that certificate. This module is independent of the front end's protocol.
 

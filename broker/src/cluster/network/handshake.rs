@@ -28,10 +28,10 @@ pub(crate) struct Hello {
     /// The newest format of stored data that it reads.
     #[serde(default = "Formats::when_omitted")]
     pub(super) format: u8,
-    /// Set by a leader that replicates its log. Older versions do not send it.
+    /// Set by a leader that replicates its log.
     #[serde(default)]
     pub(crate) leads: Option<LeaderInfo>,
-    /// Its advertised addresses. Older versions do not send them.
+    /// Its advertised addresses.
     #[serde(default)]
     pub(crate) address: Option<Address>,
 }
@@ -48,10 +48,10 @@ pub(crate) struct Welcome {
     /// It is in no cluster, and has `--cluster-bootstrap`.
     #[serde(default)]
     pub(crate) begins: bool,
-    /// Its front ends. Older versions do not send them.
+    /// Its front ends.
     #[serde(default)]
     pub(crate) front_ends: Offer,
-    /// Its clocks. Only a node that reports them understands TIME frames.
+    /// Its clocks.
     #[serde(default)]
     pub(crate) clock: Option<ClockReport>,
 }
@@ -119,6 +119,7 @@ impl Identity {
             return Err(format!("{versions}; update the older one"));
         }
 
+        Formats::check(hello.from, hello.format)?;
         if hello.to != node_id {
             return Err(format!(
                 "this is node {node_id}, not {}; check --cluster-peers and the addresses in \
@@ -143,9 +144,6 @@ impl Identity {
         begins: bool,
         wire: &mut Wire,
     ) -> io::Result<()> {
-        for (node, format) in hello.leads.iter().flat_map(|leader| &leader.formats) {
-            self.formats.note(*node, *format);
-        }
         self.formats.note(hello.from, hello.format);
         let address = self.address.clone();
         let front_ends = self.front_ends.offer();
@@ -184,10 +182,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn handshake_of_an_older_node_decodes_with_defaults() {
+    fn handshake_of_an_old_node_decodes_so_that_it_can_be_refused() {
         let hello: Hello =
             json(br#"{"version":1,"from":2,"to":1,"cluster":null,"token":"","probe":false}"#)
-                .expect("a HELLO of a5a4c78");
+                .expect("a HELLO");
         let welcome: Welcome =
             json(br#"{"node_id":2,"cluster":null,"address":{"raft":"a","client":"b","http":"c"}}"#)
                 .expect("a WELCOME");
@@ -195,6 +193,7 @@ mod tests {
             (hello.format, hello.leads, welcome.format, welcome.begins),
             (1, None, 1, false)
         );
+        assert!(Formats::check(2, hello.format).unwrap_err().contains("to 0.1.7 first"));
     }
 
     #[test]

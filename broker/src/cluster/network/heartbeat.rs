@@ -14,7 +14,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use super::append;
-use super::frames::{Appended, kind};
+use super::frames::{Appended, json, kind};
 use super::identity::Identity;
 use super::peer::replication_wire;
 use crate::cluster::raft::lease::Lease;
@@ -78,15 +78,9 @@ impl<F: Files> Heartbeats<F> {
     }
 
     /// Sends pipelined heartbeats on one connection, until that breaks or this node stops leading.
-    /// It also ends when a member's format changes, so that the next handshake passes that on.
     async fn converse(&self, node: u64, address: &str) -> io::Result<()> {
-        let known_formats = || self.identity.formats.among(self.lease.members().into_keys());
-        let mut formats = known_formats();
         let mut wire =
             replication_wire(&self.identity, &self.log, &self.lease, node, address).await?;
-        // This handshake may have changed the entry for `node`, which that node does not need.
-        formats.extend(self.identity.formats.of(node).map(|format| (node, format)));
-        let wants_time = self.identity.time.is_kept_by(node);
         let mut unanswered: VecDeque<(Vote, Moment)> = VecDeque::new();
         let mut due = interval(self.lease.heartbeat_interval());
         due.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -94,7 +88,7 @@ impl<F: Files> Heartbeats<F> {
             tokio::select! {
                 answer = wire.expect(kind::APPENDED) => {
                     let Appended { response, shortage, missing_bytes, disk, clock, .. } =
-                        Appended::read(&answer?)?;
+                        json::<Appended>(&answer?)?;
                     self.identity.time.note(node, clock);
                     let is_stalled = disk.as_ref().is_some_and(|disk| disk.is_stalled);
                     if let Some(disk) = disk {
@@ -107,18 +101,13 @@ impl<F: Files> Heartbeats<F> {
                     if self.vote() == Some(vote) && !is_stalled {
                         rpc::appended(&self.lease, vote.leader_id.term, node, sent, &response);
                     }
-                    if formats != known_formats() {
-                        return Ok(());
-                    }
                 }
                 _ = due.tick() => {
                     let Some(vote) = self.vote() else { return Ok(()) };
                     if unanswered.front().is_some_and(|(_, sent)| Moment::now().since(*sent) > HEARTBEAT_ANSWER_TIMEOUT) {
                         return Err(io::ErrorKind::TimedOut.into());
                     }
-                    if wants_time {
-                        wire.send_json(kind::TIME, &self.identity.time.report()).await?;
-                    }
+                    wire.send_json(kind::TIME, &self.identity.time.report()).await?;
                     let request = rpc::heartbeat(vote);
                     unanswered.push_back((vote, Moment::now()));
                     wire.send(kind::APPEND, &append::encode(&request).concat()).await?;

@@ -29,6 +29,7 @@ use super::frames::{
 };
 use super::handshake::{Hello, Refused, Welcome};
 use super::identity::Identity;
+use crate::cluster::membership::formats::Formats;
 use crate::cluster::membership::rejoin;
 use crate::cluster::raft::lease::{LeaderInfo, Lease};
 use crate::cluster::raft::log::{Log, next};
@@ -175,6 +176,7 @@ pub(super) async fn dial(
         }
 
         let welcome: Welcome = json(&answer?)?;
+        Formats::check(to, welcome.format).map_err(io::Error::other)?;
         identity.formats.note(to, welcome.format);
         if to != identity.node_id {
             identity.time.note(to, welcome.clock);
@@ -246,7 +248,6 @@ impl Transport for Members {
     async fn notify(self, to: u64, notice: Notice) -> Option<bool> {
         let mut wire = self.dial(to).await.ok()?;
         wire.send_json(kind::TRANSFER, &notice).await.ok()?;
-        // An older node closes the connection.
         json(&wire.expect(kind::TRANSFER_NOTED).await.ok()?).ok()
     }
 
@@ -439,7 +440,7 @@ impl<F: Files> RaftNetwork<Raft> for Peer<F> {
 
         self.matched = None;
         let (sent, Appended { response, is_low, shortage, missing_bytes, .. }) = answered
-            .and_then(|(sent, body)| Ok((sent, Appended::read(&body)?)))
+            .and_then(|(sent, body)| Ok((sent, json::<Appended>(&body)?)))
             .map_err(|error| failure(self.target, &error))?;
         if response == AppendEntriesResponse::Success {
             self.matched = Some((request.vote, last.or(request.prev_log_id)));

@@ -56,7 +56,7 @@ async fn pass_on(identity: &Identity, status: ClusterStatus) {
         wire.expect(kind::REFUSALS_TAKEN).await
     };
     if !matches!(timeout(INTERVAL, sent).await, Ok(Ok(_))) {
-        // The leader is gone, or runs an older version. The counts are kept for the next attempt.
+        // The leader is gone. The counts are kept for the next attempt.
         identity.metrics.denials.merge(sums.records);
     }
 }

@@ -8,7 +8,6 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use openraft::raft::AppendEntriesResponse;
-use qwerq_core::Format;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -226,8 +225,6 @@ impl<F: Files> Server<F> {
                 }
                 let is_heartbeat = rpc::is_heartbeat(&request);
                 let disk = is_heartbeat.then(|| self.identity.metrics.disk.report());
-                let is_older = hello.format < Format::V0_1_2.0;
-                self.flags.rivals.has_older_leader.store(is_older, Ordering::Release);
                 let timeout =
                     hello.leads.as_ref().map(LeaderInfo::election_timeout).unwrap_or_default();
                 let response = rpc::append(&self.raft, &self.log, &self.flags, request, timeout)
@@ -237,19 +234,11 @@ impl<F: Files> Server<F> {
                     self.flags.missing_bytes.store(0, Ordering::Release);
                 }
 
-                match hello.leads {
-                    Some(_) => {
-                        let is_low = self.flags.low.load(Ordering::Acquire);
-                        let missing_bytes = self.flags.missing_bytes.load(Ordering::Acquire);
-                        let clock = is_heartbeat.then(|| self.identity.time.report());
-                        wire.send_json(
-                            kind::APPENDED,
-                            &Appended { response, is_low, shortage, missing_bytes, disk, clock },
-                        )
-                        .await
-                    }
-                    None => wire.send_json(kind::APPENDED, &response).await,
-                }
+                let is_low = self.flags.low.load(Ordering::Acquire);
+                let missing_bytes = self.flags.missing_bytes.load(Ordering::Acquire);
+                let clock = is_heartbeat.then(|| self.identity.time.report());
+                let appended = Appended { response, is_low, shortage, missing_bytes, disk, clock };
+                wire.send_json(kind::APPENDED, &appended).await
             }
             kind::TIME => {
                 self.identity.time.follow(json(&body)?);

@@ -8,7 +8,10 @@ use serde::{Deserialize, Serialize};
 use super::record::{self, InvalidEntry};
 use super::types::{LogId, StoredMembership};
 use crate::journal::{Applied, Record};
-use crate::store::{NODE_ROW, RowChange, Snapshot, Store, StoreError};
+use crate::store::{RowChange, Snapshot, Store, StoreError};
+
+/// The key of the row that only the store of a node has. The core's rows begin with other letters.
+const NODE_ROW: &[u8] = b"C";
 
 /// Whether a row is the cluster's, and not the core's.
 pub(crate) fn is_cluster_row(key: &[u8]) -> bool {

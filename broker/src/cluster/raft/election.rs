@@ -12,7 +12,7 @@
 //! backs off for a random time that grows.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -62,9 +62,6 @@ const DISK_HANG_TIMEOUT: Duration = Duration::from_secs(3);
 pub(crate) struct Rivals {
     /// When this node last granted a pre-vote to a node with a lower id.
     preferred: Mutex<Option<Instant>>,
-    /// The last leader is older than 0.1.2. It transfers its leadership by falling silent, so its
-    /// silence may mean that it has chosen a successor.
-    pub(crate) has_older_leader: AtomicBool,
 }
 
 impl Rivals {
@@ -76,7 +73,6 @@ impl Rivals {
     fn go_first(&self, waited: Duration) -> bool {
         let preferred = *self.preferred.lock().unwrap_or_else(PoisonError::into_inner);
         waited < EAGER_PHASE && preferred.is_some_and(|at| since(at) < ELECTION_MIN)
-            || waited < ELECTION_MIN && self.has_older_leader.load(Ordering::Acquire)
     }
 }
 

@@ -46,7 +46,7 @@ pub(crate) struct HardState {
     /// again.
     #[serde(default)]
     pub(crate) is_recovering: bool,
-    /// The offset of this node's wall clock from the cluster's time. Older versions ignore it.
+    /// The offset of this node's wall clock from the cluster's time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) wall_offset: Option<WallOffset>,
 }

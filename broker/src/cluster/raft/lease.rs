@@ -59,13 +59,13 @@ struct Inner {
 #[derive(Debug, Default)]
 struct Disk {
     is_low: bool,
-    /// The kinds of writes that have no space. Older nodes do not report it.
+    /// The kinds of writes that have no space.
     shortage: Shortage,
     /// The bytes that it needs to catch up.
     missing_bytes: u64,
     /// When it was last low.
     was_low: Option<Moment>,
-    /// Its last health report, and when that arrived. Older nodes send none.
+    /// Its last health report, and when that arrived.
     health: Option<(DiskReport, Moment)>,
 }
 
@@ -82,10 +82,10 @@ pub(crate) struct LeaderInfo {
     /// How long ago it was elected, in milliseconds.
     #[serde(default)]
     pub(crate) for_ms: u64,
-    /// The newest data format that each member reads. Older versions do not send it.
+    /// The newest data format that each member reads. Only the last release uses it.
     #[serde(default)]
     pub(crate) formats: BTreeMap<u64, u8>,
-    /// Its election timeout. Versions before 0.1.4 neither send nor read it.
+    /// Its election timeout.
     #[serde(default)]
     pub(crate) election_timeout_ms: Option<u64>,
 }

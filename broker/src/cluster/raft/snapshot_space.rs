@@ -24,8 +24,8 @@ pub(crate) enum Fit {
     Lacks(u64),
 }
 
-/// A lower bound from snapshots that did not fit. Older leaders do not announce the size of a
-/// snapshot.
+/// A lower bound from snapshots that did not fit. The size that a leader announces is only an
+/// estimate.
 #[derive(Debug, Default)]
 pub(crate) struct SnapshotSpace {
     /// The bytes that were free when the last one began.

@@ -3,7 +3,7 @@
 //! The leader stops serving, waits until its successor has the whole log, and resigns: it ends its
 //! lease for the rest of the term. Only then does it release the voters from their promise
 //! (`promise.rs`) and tell the successor to campaign. If any later step fails, an ordinary election
-//! follows. Nodes before 0.1.2 cannot be released, so if one is needed, the leader waits instead.
+//! follows. If too few voters can be released, the leader waits until their promises have expired.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -86,7 +86,7 @@ pub(crate) fn receive<F: Files>(log: &Log<F>, flags: &NodeFlags, notice: Notice)
 
 /// Sends the requests of a transfer, over the real or the simulated network.
 pub(crate) trait Transport: Clone + Send + Sync + 'static {
-    /// Returns the node's result of [`receive`], or `None` if it is unreachable or too old.
+    /// Returns the node's result of [`receive`], or `None` if it is unreachable.
     fn notify(self, to: u64, notice: Notice)
     -> impl Future<Output = Option<bool>> + Send + 'static;
 

@@ -70,7 +70,7 @@ pub(crate) struct Address {
     pub(crate) client: String,
     /// The address for HTTP.
     pub(crate) http: String,
-    /// The node's name, if it has one. Older versions ignore it.
+    /// The node's name, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) name: Option<String>,
 }

@@ -111,18 +111,13 @@ impl ClusterTime {
         self.lock().report(Moment::now(), wall_clock())
     }
 
-    /// Records a peer's report. Nodes older than 0.1.3 send `None`.
+    /// Records a peer's report, or forgets its last one.
     pub(crate) fn note(&self, peer: u64, report: Option<ClockReport>) {
         let mut inner = self.lock();
         match report {
             Some(report) => inner.peers.insert(peer, (report, Moment::now())),
             None => inner.peers.remove(&peer),
         };
-    }
-
-    /// Returns whether a peer's last handshake or heartbeat had a report.
-    pub(crate) fn is_kept_by(&self, peer: u64) -> bool {
-        self.lock().peers.contains_key(&peer)
     }
 
     /// Adopts the time that came with a leader's heartbeat.

@@ -15,7 +15,6 @@ use crate::clock::Clock;
 use crate::metrics::Outcome;
 use crate::shard::connections::reply::Handled;
 use crate::shard::context::RequestContext;
-use crate::shard::format::FormatGate;
 use crate::shard::inspect::{Reader, View};
 use crate::shard::records::SettleDetails;
 use crate::shard::schedules::encodings::Writer;
@@ -56,15 +55,11 @@ impl Committer<'_> {
     }
 
     pub(super) fn planner(&self) -> Planner<'_> {
-        self.shard.planner(self.context)
+        self.shard.planner()
     }
 
     pub(super) fn admin(&mut self) -> Admin<'_> {
         self.shard.admin(self.context)
-    }
-
-    pub(super) fn formats(&self) -> FormatGate<'_> {
-        self.shard.formats(self.context)
     }
 
     /// Adds a change and its audit record to the batch.
@@ -174,7 +169,7 @@ impl Committer<'_> {
 
     /// Whether the first use of a queue may create it.
     pub(super) fn may_create_queue(&self, name: &str) -> Result<(), wire::Error> {
-        self.shard.may_create(self.context, name)
+        self.shard.may_create(name)
     }
 
     /// Adds a new queue to the batch. The shard runs `command` again after the commit.

@@ -21,7 +21,6 @@ use qwerq_proto::wire;
 use super::commit::log::Log;
 use super::connections::reply::Reply;
 use super::context::RequestContext;
-use super::format::FormatGate;
 use super::inspect::{Reader, View};
 use crate::replay::MovedMessage;
 use dead_letters::redrive_cursors::RedriveCursors;
@@ -29,7 +28,6 @@ use dead_letters::redrive_cursors::RedriveCursors;
 /// Validates a request and plans its entries, without changing the state or the batch.
 pub(super) struct Planner<'a> {
     pub(super) view: View<'a>,
-    pub(super) formats: FormatGate<'a>,
 }
 
 /// Lets admin handlers read messages, add entries to the batch and queue replies. It cannot commit.
@@ -45,7 +43,7 @@ pub(super) struct Admin<'a> {
 
 impl<'a> Admin<'a> {
     fn planner(&self) -> Planner<'a> {
-        Planner { view: self.view, formats: FormatGate::new(self.view, self.context) }
+        Planner { view: self.view }
     }
 }
 

@@ -1,7 +1,7 @@
 //! Creates, rotates and revokes tokens, and updates the shared table in which connections look them
 //! up. `crate::token` defines their stored form.
 
-use qwerq_core::{Body, Format};
+use qwerq_core::Body;
 use qwerq_proto::{ErrorCode, Opcode, encode_frame, wire};
 
 use super::committer::Committer;
@@ -89,14 +89,6 @@ impl Planner<'_> {
                 "the first token must be an admin token, because from then on the broker refuses \
                  everybody without one; or start the broker with --auth-token",
             ));
-        }
-
-        if record.format() == Format::V0_1_5 {
-            self.formats.check(record.format(), "the permission `monitor`")?;
-        } else if record.format() > Format::TOKENS {
-            self.formats.check(record.format(), "a token for one group")?;
-        } else if let Some(cluster) = &self.view.deps.cluster {
-            cluster.status().check_format(Format::TOKENS.0, "a token with rights")?;
         }
         Ok(record)
     }

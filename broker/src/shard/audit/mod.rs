@@ -165,7 +165,7 @@ impl AuditLog<'_> {
     /// Puts a complete record into the batch.
     pub(in crate::shard) fn push_audited(&mut self, what: Audited, record: wire::AuditRecord) {
         for record in bounded(record) {
-            // Each record gets its own number, even for an older version that reads the entry.
+            // The number is part of the row's key, so each record of a batch needs its own.
             let number = self.view.state.next_audited() + self.log.len() as u64;
             self.log.push(
                 self.view.clock.now(),
@@ -279,6 +279,7 @@ impl AuditLog<'_> {
             | Body::TtlExtended { .. }
             | Body::ExpiryPostponed { .. }
             | Body::WallClock { .. }
+            | Body::FormatRaised { .. }
             | Body::RowsPacked
             | Body::ClientSeen { .. }
             | Body::ClientsWatched

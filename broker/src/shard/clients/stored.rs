@@ -66,10 +66,8 @@ struct ClientRow {
     reads: Option<wire::Reads>,
     #[prost(uint64, tag = "8")]
     last: u64,
-    /// Versions before 0.1.5 skip this field, and drop it when they rewrite the row.
     #[prost(message, repeated, tag = "9")]
     tokens: Vec<TokenRow>,
-    /// Versions before 0.1.6 skip this field.
     #[prost(string, tag = "10")]
     application: String,
 }
@@ -118,8 +116,8 @@ impl ClientRow {
         (what, who)
     }
 
-    /// The key that earlier releases use for this row, and rewrite after a rollback. It depends on
-    /// everything but the time and the tokens.
+    /// The key that this row gets if it is free. It depends on everything but
+    /// the time and the tokens.
     fn preferred_key(&self) -> ClientKey {
         let hash = Sha256::digest(
             ClientRow { last: 0, tokens: Vec::new(), ..self.clone() }.encode_to_vec(),

@@ -145,7 +145,6 @@ impl Shard {
         self.syncs.deferred_at.get_or_insert_with(runtime::now);
         self.apply(committed);
         self.leader.first_seqs.clear();
-        self.note_format();
         Ok(())
     }
 

@@ -21,7 +21,6 @@ use reply::{ItemReply, PendingOriginal, PublishReply, Reply, ResultFlag};
 impl Shard {
     /// Sends the replies that waited for the commit.
     pub(super) fn send_replies(&mut self) -> Result<(), Fault> {
-        self.note_format();
         let mut replies = std::mem::take(&mut self.leader.replies);
         self.leader.replies_sent += replies.len();
         let now = runtime::now();

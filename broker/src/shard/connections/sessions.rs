@@ -2,10 +2,9 @@
 //! are held until the leader's lease is checked again, because another node may lead by the end of
 //! the turn.
 
-use std::cell::Cell;
 use std::sync::Arc;
 
-use qwerq_core::{Format, SessionId};
+use qwerq_core::SessionId;
 use qwerq_proto::Excerpt;
 use rustc_hash::FxHashMap;
 
@@ -28,10 +27,6 @@ pub(in crate::shard) struct Session {
     /// The number of its replies that wait for batches in flight.
     pub(in crate::shard) awaited: usize,
     pub(in crate::shard) transit: Transit,
-    /// The newest format that its requests have needed.
-    pub(in crate::shard) format: Cell<Format>,
-    /// Whether its frames are held until the store has recorded that format.
-    awaits_note: bool,
 }
 
 /// All open connections.
@@ -41,22 +36,12 @@ pub(in crate::shard) struct Sessions {
     touched: Vec<SessionId>,
     /// Whether frames are held until [`Sessions::flush`].
     holds_frames: bool,
-    /// The format that the store has recorded, and the one that it is recording. They are equal
-    /// most of the time.
-    noted: Format,
-    noting: Format,
 }
 
 impl Sessions {
     /// Returns an empty table. A cluster node sets `holds_frames`.
     pub(in crate::shard) fn new(holds_frames: bool) -> Sessions {
-        Sessions {
-            all: FxHashMap::default(),
-            touched: Vec::new(),
-            holds_frames,
-            noted: Format::FIRST,
-            noting: Format::FIRST,
-        }
+        Sessions { all: FxHashMap::default(), touched: Vec::new(), holds_frames }
     }
 
     /// Adds a connection that has completed its HELLO.
@@ -71,17 +56,7 @@ impl Sessions {
         let transit = Transit::default();
         self.all.insert(
             id,
-            Session {
-                outbox,
-                caller,
-                client,
-                schema_events,
-                touched: false,
-                awaited: 0,
-                transit,
-                format: Cell::new(Format::FIRST),
-                awaits_note: false,
-            },
+            Session { outbox, caller, client, schema_events, touched: false, awaited: 0, transit },
         );
     }
 
@@ -114,8 +89,7 @@ impl Sessions {
         write: impl FnOnce(&mut Vec<u8>),
     ) -> u64 {
         let Some(session) = self.all.get_mut(&id) else { return 0 };
-        session.awaits_note |= self.noted < self.noting.min(session.format.get());
-        let unread = if self.holds_frames || session.awaits_note {
+        let unread = if self.holds_frames {
             session.outbox.hold(write)
         } else {
             session.outbox.append(write)
@@ -133,10 +107,7 @@ impl Sessions {
         for id in self.touched.drain(..) {
             if let Some(session) = self.all.get_mut(&id) {
                 session.touched = false;
-                if session.awaits_note && self.noted < self.noting.min(session.format.get()) {
-                    continue;
-                }
-                if std::mem::take(&mut session.awaits_note) || self.holds_frames {
+                if self.holds_frames {
                     session.outbox.release();
                 } else if are_few {
                     session.outbox.send_now();
@@ -144,22 +115,6 @@ impl Sessions {
                     session.outbox.wake();
                 }
             }
-        }
-    }
-
-    /// Holds the frames of the connections that use a new format, until [`Sessions::format_noted`].
-    pub(in crate::shard) fn await_format(&mut self, format: Format) {
-        self.noting = format;
-    }
-
-    /// Releases the frames held for `format` with the next flush.
-    pub(in crate::shard) fn format_noted(&mut self, format: Format) {
-        self.noted = self.noted.max(format);
-        for (id, session) in
-            self.all.iter_mut().filter(|(_, session)| session.awaits_note && !session.touched)
-        {
-            session.touched = true;
-            self.touched.push(*id);
         }
     }
 

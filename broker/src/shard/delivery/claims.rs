@@ -2,23 +2,19 @@
 //! `dispatch/lease/claims.rs` has the rules.
 
 use qwerq_core::dispatch::GroupKey;
-use qwerq_core::{Body, Format, LeaseId, Millis, SubscriptionKey};
+use qwerq_core::{Body, LeaseId, Millis, SubscriptionKey};
 use qwerq_proto::{CLAIM_REFUSED, Opcode, wire};
 
 use crate::session::Requester;
 use crate::shard::Shard;
-use crate::shard::context::RequestContext;
 
 impl Shard {
-    /// Adds the entries that store and release claimable leases to the batch. No lease is stored
-    /// while a node of the cluster could not read it.
+    /// Adds the entries that store and release claimable leases to the batch.
     pub(in crate::shard) fn store_claimable(&mut self, now: Millis) {
         if self.leader.dispatch.claimable_due().is_none_or(|at| now < at) {
             return;
         }
-        let formats = self.formats(RequestContext::BROKER);
-        let may_store = formats.check(Format::V0_1_2, "a stored lease").is_ok();
-        for entry in self.leader.dispatch.take_claimable(now, may_store) {
+        for entry in self.leader.dispatch.take_claimable(now) {
             self.log.push(now, Body::Claimable(entry));
         }
     }

@@ -132,7 +132,7 @@ impl Shard {
         if consume.role() == Role::Tail {
             return self.open_tail(key, consume);
         }
-        let queue = match self.queue_to_consume(requester, &consume.queue) {
+        let queue = match self.queue_to_consume(&consume.queue) {
             Ok(queue) => queue,
             Err(error) => return Ok(Err(error)),
         };
@@ -221,14 +221,10 @@ impl Shard {
 
     /// Looks up the queue that a consumer names. If the queue is new, the request has already
     /// waited for its creation (`publish/new_queues.rs`).
-    pub(super) fn queue_to_consume(
-        &self,
-        requester: Requester,
-        name: &str,
-    ) -> Result<QueueId, wire::Error> {
+    pub(super) fn queue_to_consume(&self, name: &str) -> Result<QueueId, wire::Error> {
         queue_of(&self.state, name)
             .map(|queue| queue.id)
-            .map_err(|missing| self.may_create(requester.into(), name).err().unwrap_or(missing))
+            .map_err(|missing| self.may_create(name).err().unwrap_or(missing))
     }
 
     /// Whether the queue exists and is a stream.

@@ -232,7 +232,7 @@ impl Shard {
         receipts: Option<WithReceipts>,
     ) -> Result<Fetch, wire::Error> {
         self.check_fetch(requester, fetch)?;
-        let queue = self.queue_to_consume(requester, &fetch.queue)?;
+        let queue = self.queue_to_consume(&fetch.queue)?;
         if fetch.group.is_empty() && self.is_stream(queue) {
             let text = format!(
                 "`{}` is a stream; choose the group for which you fetch, or consume it without a \

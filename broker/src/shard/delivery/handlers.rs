@@ -3,7 +3,7 @@
 
 use qwerq_core::dispatch::GroupKey;
 use qwerq_core::options::OnExpiry;
-use qwerq_core::{Format, Queue, QueueId, SubscriptionKey};
+use qwerq_core::{Queue, QueueId, SubscriptionKey};
 use qwerq_proto::{ErrorCode, wire};
 
 use crate::shard::context::RequestContext;
@@ -19,7 +19,7 @@ impl Shard {
         queue: QueueId,
         consume: &wire::Consume,
     ) -> Result<Result<wire::ConsumeAck, wire::Error>, Fault> {
-        let source = match self.group_to_report(context, key, queue, consume) {
+        let source = match self.group_to_report(key, queue, consume) {
             Ok(source) => source,
             Err(error) => return Ok(Err(error)),
         };
@@ -36,7 +36,6 @@ impl Shard {
     /// Returns the group whose dead letters a request asks for, if it may have a handler.
     fn group_to_report(
         &self,
-        context: RequestContext,
         key: SubscriptionKey,
         queue: QueueId,
         consume: &wire::Consume,
@@ -47,7 +46,6 @@ impl Shard {
                 consume.queue
             )));
         }
-        self.formats(context).check(Format::V0_1_3, "a dead letter handler")?;
         self.consumer_group(key.session, queue, &consume.group)
     }
 

@@ -12,7 +12,6 @@ use rustc_hash::FxHashSet;
 
 use super::consume::check_consume;
 use crate::session::Operation;
-use crate::shard::context::RequestContext;
 use crate::shard::lookup::{check_name, start_of};
 use crate::shard::waiting::Queued;
 use crate::shard::{Command, Fault, Shard};
@@ -74,7 +73,7 @@ impl Shard {
         let missing = match self.state.queue_named(queue) {
             None if is_consumer
                 && !matches!(command, Command::Receive(..))
-                && self.may_create(RequestContext::of(command), queue).is_ok() =>
+                && self.may_create(queue).is_ok() =>
             {
                 Missing::Queue(queue)
             }

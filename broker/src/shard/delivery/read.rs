@@ -18,7 +18,7 @@ impl Shard {
         key: SubscriptionKey,
         consume: &wire::Consume,
     ) -> Result<Result<wire::ConsumeAck, wire::Error>, Fault> {
-        // An offset is ignored, because clients before 0.1.4 send one when a tail reconnects.
+        // An offset is ignored, because a tail that reconnects continues at the end.
         let start = consume.start_at.and_then(|start| start.at);
         let is_elsewhere = matches!(start, Some(At::Beginning(_) | At::TimeMs(_)));
         if is_elsewhere || !consume.group.is_empty() {

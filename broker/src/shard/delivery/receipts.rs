@@ -13,7 +13,7 @@ use prost::Message;
 use qwerq_core::dispatch::{GroupKey, Receipt, Redeemed, Redemption, Standing};
 use qwerq_core::stored::{field_bytes, field_varint, varint};
 use qwerq_core::{
-    Body, Delivery, Format, GroupId, Millis, Proposal, Queue, QueueId, QueueOptions, SessionId,
+    Body, Delivery, GroupId, Millis, Proposal, Queue, QueueId, QueueOptions, SessionId,
 };
 use qwerq_proto::name::DEFAULT_GROUP;
 use qwerq_proto::{Opcode, encode_payload_frame, wire};
@@ -99,7 +99,8 @@ impl Shard {
             let mut has_ended = false;
             for proposal in self.leader.dispatch.store_leases(&self.state, now, &receipts) {
                 if matches!(proposal, Proposal::Leased(_)) {
-                    is_stored = self.propose_leases(now, proposal, answer.session);
+                    is_stored = true;
+                    self.log.propose(now, proposal);
                 } else {
                     has_ended = true;
                     self.note_failure(&proposal, FailureReport::default());
@@ -129,18 +130,6 @@ impl Shard {
         Ok(())
     }
 
-    /// Adds leases to the batch, and returns whether it did. It does not if a node of the cluster
-    /// cannot read them, in which case a failover ends them.
-    fn propose_leases(&mut self, now: Millis, leased: Proposal, session: SessionId) -> bool {
-        if self.state.format() < Format::V0_1_1
-            && self.formats(session.into()).check(Format::V0_1_1, "a stored lease").is_err()
-        {
-            return false;
-        }
-        self.log.propose(now, leased);
-        true
-    }
-
     /// Handles a fetch with receipts. Creates the queue's signing key first if it has none.
     pub(in crate::shard) fn receive_with_receipts(
         &mut self,
@@ -148,26 +137,20 @@ impl Shard {
         fetch: &wire::Fetch,
         with: WithReceipts,
     ) -> Result<(), Fault> {
-        let planned = queue_of(&self.state, &fetch.queue).and_then(|queue| {
-            if queue.options.receipt_key.is_some() {
-                return Ok(None);
-            }
-            self.formats(requester.into()).check(Format::RECEIPTS, "a fetch with receipts")?;
-            let options =
-                QueueOptions { receipt_key: Some(rand::random()), ..queue.options.clone() };
-            Ok(Some(Body::QueueUpdated { queue: queue.id, options }))
-        });
-        match planned {
-            Ok(Some(body)) => {
-                self.commit()?;
-                self.audit_log(requester.into()).push_change(body);
-                self.commit()?;
-            }
-            Ok(None) => {}
+        let queue = match queue_of(&self.state, &fetch.queue) {
+            Ok(queue) => queue,
             Err(error) => {
                 self.leader.replies.push(reply::error(requester, &error));
                 return Ok(());
             }
+        };
+        if queue.options.receipt_key.is_none() {
+            let options =
+                QueueOptions { receipt_key: Some(rand::random()), ..queue.options.clone() };
+            let body = Body::QueueUpdated { queue: queue.id, options };
+            self.commit()?;
+            self.audit_log(requester.into()).push_change(body);
+            self.commit()?;
         }
         self.fetch(requester, fetch, Some(with));
         Ok(())
@@ -246,7 +229,7 @@ impl Shard {
                         self.commit()?;
                         is_alone = true;
                     }
-                    self.redeem_one(requester.session, &receipt, redemption, redeem.refuse_late)
+                    self.redeem_one(&receipt, redemption, redeem.refuse_late)
                 }
                 None => Redeemed::Invalid,
             };
@@ -263,7 +246,6 @@ impl Shard {
     /// Redeems one verified receipt, and adds the resulting proposal to the batch.
     fn redeem_one(
         &mut self,
-        session: SessionId,
         receipt: &Receipt,
         redemption: Redemption,
         refuse_late: bool,
@@ -280,9 +262,7 @@ impl Shard {
             self.leader.dispatch.redeem(&self.state, now, receipt, redemption, refuse_late);
         match (proposal, redemption) {
             (None, _) => {}
-            (Some(leased @ Proposal::Leased(_)), _) => {
-                _ = self.propose_leases(now, leased, session)
-            }
+            (Some(leased @ Proposal::Leased(_)), _) => self.log.propose(now, leased),
             (Some(proposal), Redemption::Settle) => {
                 self.deps.metrics.acked.add(1);
                 self.propose(now, proposal);

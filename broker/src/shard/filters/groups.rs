@@ -7,13 +7,12 @@
 
 use qwerq_contracts::Fingerprint;
 use qwerq_core::dispatch::{GroupKey, Verdict};
-use qwerq_core::{Applied, Format, Group, Queue, State};
+use qwerq_core::{Applied, Group, Queue, State};
 use qwerq_proto::wire;
 use rustc_hash::FxHashMap;
 
 use super::matcher::{Matcher, contract_owner, version_for};
 use super::worker::Cost;
-use crate::shard::context::RequestContext;
 use crate::shard::{Fault, Shard, ShardDeps};
 
 /// The filter of a group under one version of the contract.
@@ -120,9 +119,6 @@ impl Shard {
     fn evaluate_group_filters(&mut self) -> Result<(), Fault> {
         let now = self.clock.now();
         let mut meter = self.leader.filters.of_groups.meter();
-        self.leader.dispatch.allow_rerouting(
-            self.formats(RequestContext::BROKER).check(Format::V0_1_1, "a handover").is_ok(),
-        );
         while !meter.is_spent()
             && let Some(key) = self.leader.dispatch.next_to_filter(&self.state)
         {

@@ -19,7 +19,6 @@ use qwerq_proto::{ErrorCode, wire};
 use super::matcher::Matcher;
 use crate::shard::Shard;
 use crate::shard::connections::reply::Handled;
-use crate::shard::context::RequestContext;
 use crate::shard::lookup::{queue_of, start_of};
 
 /// Where a step begins. The client carries it from one step to the next.
@@ -130,7 +129,7 @@ impl Shard {
     ) -> Handled<wire::ChangeEffect> {
         // Commit first, to include earlier publishes and settlements.
         self.commit()?;
-        let (options, notes) = self.planner(RequestContext::BROKER).check_change(request)?;
+        let (options, notes) = self.planner().check_change(request)?;
         let queue = queue_of(&self.state, &request.queue)?;
         let mut cursor = Cursor::read(queue, &request.after)?;
         let mut groups = Groups {

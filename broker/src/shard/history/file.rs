@@ -11,7 +11,7 @@
 //! times   for each step above its handler_ms: u32, CRC-32C of the whole file: u32
 //! ```
 //!
-//! Older versions neither write nor read the times.
+//! An older file ends before the times.
 
 use std::fs::{self, File};
 use std::io::{self, BufReader, BufWriter, ErrorKind, Read, Write};

@@ -144,7 +144,7 @@ impl Recorder {
 
 impl Shard {
     /// Starts recording when the node begins to serve. `what` is the text of the mark. Another
-    /// leader, an older release or a repair may have deleted queues in the meantime.
+    /// leader or a repair may have deleted queues in the meantime.
     pub(in crate::shard) fn begin_history(&mut self, what: &str) {
         let now = self.clock.now();
         let state = &self.state;

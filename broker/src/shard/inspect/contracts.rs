@@ -12,8 +12,7 @@ use crate::shard::connections::reply::Handled;
 use crate::shard::lookup::{queue_of, version_with};
 use crate::token::Principal;
 
-/// Separates the client from its token in the stored text `registered_by`. A field of its own would
-/// make every registration unreadable for older releases; this way they display both.
+/// Separates the client from its token in the stored text `registered_by`.
 const TOKEN_SEPARATOR: &str = " with token ";
 
 impl View<'_> {

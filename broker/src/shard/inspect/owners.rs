@@ -1,7 +1,6 @@
 //! Reads the owners of a queue and its groups from the queue's labels.
 //!
-//! Older releases keep labels that they do not know, so owners need no new data format and survive
-//! a rollback. `admin/queues/owner.rs` changes them.
+//! `admin/queues/owner.rs` changes them.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +10,7 @@ use qwerq_proto::{OWNER_LABEL, name};
 /// The label with the owners of all groups, such as `3=billing,7=reports`.
 ///
 /// The numbers are group ids, which are never reused. So a group that is deleted and created again
-/// has no owner, even if an older release did that.
+/// has no owner.
 pub(in crate::shard) const GROUP_OWNERS_LABEL: &str = "owner.groups";
 
 /// Returns the queue's owner, or an empty string if it has none.

@@ -82,7 +82,7 @@ impl<'a> View<'a> {
 
     /// Whether a worker that was deployed before `contract` has presumably set a schedule.
     ///
-    /// The version of a body is unknown after a restart, or if a client before 0.1.5 has set it.
+    /// The version of a body is unknown after a restart, or if its client has not named one.
     /// The known clients are stored, and show whether such a worker has run.
     fn was_set_ahead(&self, queue: &Queue, key: &Key, contract: &Contract) -> bool {
         let schedule = self.state.schedules().get(key);

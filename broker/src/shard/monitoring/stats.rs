@@ -2,6 +2,7 @@
 
 use crate::metrics::{ClockStep, GroupsOf, Stats};
 use crate::shard::Shard;
+use crate::shard::format::written_format;
 
 impl Shard {
     /// Returns the shard's statistics, with one page of queues starting after the name `after`.
@@ -27,7 +28,7 @@ impl Shard {
             storage_nearly_full: self.space.room.is_nearly_low(),
             memory: self.memory.stats(),
             clock_step: self.clock_step(),
-            data_format: self.data_format().0,
+            data_format: written_format(&self.state).0,
             at_ms: self.clock.wall(),
             all_queues: count,
             ..Stats::default()
@@ -40,15 +41,6 @@ impl Shard {
     fn clock_step(&self) -> Option<ClockStep> {
         let (at, forward_ms) = self.clock.recent_step().filter(|_| self.in_cluster.is_none())?;
         Some(ClockStep { at_ms: self.clock.wall_at(at), forward_ms })
-    }
-
-    /// The format that a version must read to open the data directory as it is now.
-    fn data_format(&self) -> qwerq_core::Format {
-        let of_tokens = self.state.tokens().next().map(|_| qwerq_core::Format::TOKENS);
-        self.state
-            .format()
-            .max(of_tokens.unwrap_or_default())
-            .max(self.store.stored_format().unwrap_or_default())
     }
 
     fn journal_bytes(&self) -> u64 {

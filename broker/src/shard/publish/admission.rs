@@ -17,7 +17,6 @@ use crate::session::item::{check_item, message_size, priority_of};
 use crate::shard::Shard;
 use crate::shard::command::PublishCommand;
 use crate::shard::connections::reply::ItemReply;
-use crate::shard::context::RequestContext;
 use crate::shard::memory::adds_to_replaced;
 
 impl Shard {
@@ -25,18 +24,15 @@ impl Shard {
     #[inline(always)]
     pub(super) fn admit(
         &self,
-        context: RequestContext,
         pending: &Pending,
         queue: &Queue,
         item: Item<'_>,
         now: Millis,
     ) -> Result<Admission, wire::Error> {
         check_item(&item)?;
-        check_lane(self.formats(context), queue, &item.lane, priority_of(item.priority))?;
+        check_lane(queue, &item.lane, priority_of(item.priority))?;
         let message = new_message(item, message_size(item));
-        if !item.delay_key.is_empty() {
-            self.formats(context).check_flow_control("a delay key")?;
-        }
+        if !item.delay_key.is_empty() {}
 
         let replaced = queue.holder_of(pending, now, &item.delay_key);
         let plain = match queue.admit_in_place_of(pending, now, &message, replaced) {
@@ -46,7 +42,7 @@ impl Shard {
             other => other.map_err(|rejection| self.view().refused(queue, now, &rejection)),
         };
         if relations::are_used(item) {
-            self.admit_related(context, pending, queue, item, now, plain)
+            self.admit_related(pending, queue, item, now, plain)
         } else {
             plain
         }
@@ -62,7 +58,6 @@ impl Shard {
         command: &PublishCommand,
         now: Millis,
     ) -> Result<(), Vec<ItemReply>> {
-        let context = RequestContext::from(command.requester);
         let target = self.state.queue(queue).expect("just found or created");
         let items = &command.publish.items;
         let mut violations = command.violations.iter().peekable();
@@ -74,18 +69,16 @@ impl Shard {
             let violation = violations
                 .next_if(|(at, _)| *at == position)
                 .map(|(_, error)| error.clone())
-                .filter(|error| {
-                    !self.is_duplicate_of_stored(context, &pending, queue, item, now, error)
-                });
+                .filter(|error| !self.is_duplicate_of_stored(&pending, queue, item, now, error));
             let admission = match violation {
                 Some(error) => Err(error),
-                None => self.admit(context, &pending, target, item, now),
+                None => self.admit(&pending, target, item, now),
             };
 
             if matches!(admission, Ok(Admission::New)) {
                 // A part may name the id of an earlier item.
                 let id = MessageId(item.id.as_ref().try_into().unwrap_or_default());
-                let related = self.related_item(context, &pending, target, item, now, id);
+                let related = self.related_item(&pending, target, item, now, id);
                 add_to_pending(
                     &mut pending,
                     target,

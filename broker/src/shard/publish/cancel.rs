@@ -98,10 +98,6 @@ impl Shard {
             return Ok(false);
         }
 
-        if let Err(error) = self.formats(requester.into()).check_flow_control("a cancel") {
-            self.leader.replies.push(reply::error(requester, &error));
-            return Ok(true);
-        }
         // Admission does not account for this entry, so commit it at once.
         self.log.push(now, Body::Cancelled { queue, which: Cancelled::At(key) });
         self.answer_cancel(requester, true);

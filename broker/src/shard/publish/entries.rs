@@ -53,7 +53,7 @@ impl Shard {
         plan: &PublishPlan,
         command: &mut PublishCommand,
     ) -> Result<Written, Fault> {
-        let PublishPlan { context, queue, .. } = *plan;
+        let PublishPlan { queue, .. } = *plan;
         let mut violations = std::mem::take(&mut command.violations).into_iter().peekable();
         let items = &command.publish.items;
         let mut replies = Vec::with_capacity(items.len());
@@ -79,7 +79,7 @@ impl Shard {
                 self.write_valid_items(plan, &mut entry, command, position, &mut replies);
                 let item = items.get(position);
                 let pending = &self.leader.pending;
-                if !self.is_duplicate_of_stored(context, pending, queue, item, now, &error) {
+                if !self.is_duplicate_of_stored(pending, queue, item, now, &error) {
                     let reply = self.divert_invalid(plan, item, position, now, error, &mut invalid);
                     replies.push(reply);
                 }
@@ -117,17 +117,15 @@ impl Shard {
         end: usize,
         replies: &mut Vec<ItemReply>,
     ) {
-        let context = plan.context;
         let now = entry.now;
         let queue = self.state.queue(plan.queue).expect("just found or created");
 
         for position in replies.len()..end {
             let item = command.publish.items.get(position);
-            match self.admit(context, &self.leader.pending, queue, item, now) {
+            match self.admit(&self.leader.pending, queue, item, now) {
                 Ok(Admission::New) => {
                     let id = message_id(&mut self.ids, queue.id, item, now);
-                    let related =
-                        self.related_item(context, &self.leader.pending, queue, item, now, id);
+                    let related = self.related_item(&self.leader.pending, queue, item, now, id);
                     let pending = &mut self.leader.pending;
                     let clock = &self.clock;
                     let (head, replaced) =

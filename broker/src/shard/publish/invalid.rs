@@ -17,7 +17,6 @@ use crate::session::Item;
 use crate::session::item::{check_item, message_size, priority_of};
 use crate::shard::command::PublishCommand;
 use crate::shard::connections::reply::ItemReply;
-use crate::shard::context::RequestContext;
 use crate::shard::find_field::hashes_in;
 use crate::shard::{Fault, Shard};
 
@@ -40,7 +39,7 @@ impl Shard {
         error: wire::Error,
         invalid: &mut Vec<InvalidItem>,
     ) -> ItemReply {
-        if !self.should_dead_letter(plan.context, plan.queue, item, &error) {
+        if !self.should_dead_letter(plan.queue, item, &error) {
             return ItemReply::Refused(Box::new(error));
         }
         if let Err(refusal) = self.memory.check_new_message() {
@@ -55,13 +54,7 @@ impl Shard {
 
     /// Whether an item that violates the contract is dead-lettered instead of refused. Members of a
     /// fan-in set are always refused, because a dead letter would leave the set waiting.
-    fn should_dead_letter(
-        &self,
-        context: RequestContext,
-        queue: QueueId,
-        item: Item<'_>,
-        error: &wire::Error,
-    ) -> bool {
+    fn should_dead_letter(&self, queue: QueueId, item: Item<'_>, error: &wire::Error) -> bool {
         let queue = self.state.queue(queue).expect("just found or created");
         let options = &queue.options;
         options.on_invalid == OnInvalid::Dlq
@@ -69,8 +62,7 @@ impl Shard {
             && check_item(&item).is_ok()
             && item.parts.is_none()
             && item.part.is_none()
-            && check_lane(self.formats(context), queue, &item.lane, priority_of(item.priority))
-                .is_ok()
+            && check_lane(queue, &item.lane, priority_of(item.priority)).is_ok()
             && message_size(item) <= u64::from(options.max_message_bytes)
     }
 

@@ -1,28 +1,10 @@
-//! Prepares the state for the idempotency keys and delays of a publish.
+//! Keeps the idempotency keys of all queues within their memory budget.
 
-use qwerq_core::{Body, Format, KeyMemory, QueueId};
+use qwerq_core::KeyMemory;
 
 use crate::shard::Shard;
-use crate::shard::context::RequestContext;
-
-/// Up to this many single rows are cheap to rewrite, and keep the data readable by older releases.
-const SINGLE_ROWS_MAX: u64 = 10_000;
-
-/// A cluster switches later, because it cannot return to an older format in place.
-const CLUSTER_SINGLE_ROWS_MAX: u64 = 250_000;
 
 impl Shard {
-    /// Switches to packed rows once they pay off and every node can read them.
-    pub(super) fn pack_rows_if_needed(&mut self, context: RequestContext, queue: QueueId) {
-        let queue = self.state.queue(queue).expect("just found or created");
-        let max = if self.in_cluster.is_some() { CLUSTER_SINGLE_ROWS_MAX } else { SINGLE_ROWS_MAX };
-        if self.state.exceeds_single_rows(queue, max)
-            && self.formats(context).check(Format::V0_1_2, "packed rows").is_ok()
-        {
-            self.log.push(self.clock.now(), Body::RowsPacked);
-        }
-    }
-
     /// Updates the level of free key memory that admission uses.
     pub(super) fn update_key_memory(&mut self) {
         let budget = self.deps.config.key_memory;
@@ -61,7 +43,6 @@ mod tests {
         let mut stepped = Stepped::start(data.path());
         let config = Config { key_memory: 10, ..Config::clone(&stepped.shard.deps.config) };
         stepped.shard.deps.config = Arc::new(config);
-        stepped.shard.state.uses(Format::V0_1_2);
 
         assert_eq!(refusal(&mut stepped, "clicks").await, None);
         assert_eq!(refusal(&mut stepped, "payments").await, None);

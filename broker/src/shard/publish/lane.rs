@@ -12,7 +12,6 @@ use qwerq_proto::{ErrorCode, wire};
 
 use crate::shard::ShardDeps;
 use crate::shard::command::PublishCommand;
-use crate::shard::format::FormatGate;
 
 /// Replaces the lanes that a publisher has named, if the queue has `lane_by`.
 pub(super) fn assign_lanes(
@@ -70,10 +69,9 @@ fn read_lanes(
     })
 }
 
-/// Refuses a lane or priority that the queue or a node of the cluster does not support.
+/// Refuses a lane or priority that the queue does not support.
 #[inline(always)]
 pub(in crate::shard) fn check_lane(
-    formats: FormatGate<'_>,
     queue: &Queue,
     lane: &str,
     priority: Priority,
@@ -89,5 +87,5 @@ pub(in crate::shard) fn check_lane(
         );
         return Err(ErrorCode::WrongMode.with(text).detail("queue", name));
     }
-    formats.check_flow_control("a lane or priority")
+    Ok(())
 }

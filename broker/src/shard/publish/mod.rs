@@ -27,7 +27,6 @@ use qwerq_proto::{ErrorCode, excerpt, name};
 
 use super::command::{Command, PublishCommand};
 use super::connections::reply::{self, ItemReply, PublishReply, Reply};
-use super::context::RequestContext;
 use super::find_field::FindField;
 use super::lookup::queue_not_found;
 use super::{Fault, Shard};
@@ -42,7 +41,6 @@ use rules::enforce_rules;
 
 /// The decisions that apply to all items of one publish.
 struct PublishPlan {
-    context: RequestContext,
     queue: QueueId,
     /// The field whose value is hashed for FIND, if the queue hashes its messages.
     find_field: Option<FindField>,
@@ -60,7 +58,6 @@ struct PublishPlan {
 impl Shard {
     /// Handles a PUBLISH: admits its items, adds them to the batch, and queues the reply.
     pub(super) fn publish(&mut self, mut command: PublishCommand) -> Result<(), Fault> {
-        let context = RequestContext::from(command.requester);
         let queue = match self.publish_target(&command) {
             Ok(Some(queue)) => queue,
             Ok(None) => return self.create_queue_and_retry(command),
@@ -70,7 +67,6 @@ impl Shard {
             }
         };
 
-        self.pack_rows_if_needed(context, queue);
         self.update_key_memory();
         self.note_publisher(queue, &command);
         if let Err(error) = self.finish_validation(queue, &mut command) {
@@ -78,7 +74,7 @@ impl Shard {
             return Ok(());
         }
 
-        let plan = self.prepare_batch(context, queue, &mut command)?;
+        let plan = self.prepare_batch(queue, &mut command)?;
         if let Some(now) = plan.atomic_at
             && let Err(refusals) = self.check_atomic(queue, &command, now)
         {
@@ -94,7 +90,7 @@ impl Shard {
 
         self.dead_letter_invalid(queue, &command, invalid)?;
         if plan.has_relations {
-            self.upgrade_originals(context, queue, &command.publish.items, &mut replies)?;
+            self.upgrade_originals(queue, &command.publish.items, &mut replies)?;
         }
         if !plan.raises.is_empty() {
             // No delivery may happen between reading a message and moving it.
@@ -133,7 +129,6 @@ impl Shard {
     /// the current batch first if the publish does not fit.
     fn prepare_batch(
         &mut self,
-        context: RequestContext,
         queue: QueueId,
         command: &mut PublishCommand,
     ) -> Result<PublishPlan, Fault> {
@@ -158,15 +153,7 @@ impl Shard {
         }
 
         let atomic_at = command.publish.atomic.then(|| self.clock.now());
-        Ok(PublishPlan {
-            context,
-            queue,
-            find_field,
-            may_exceed_batch,
-            has_relations,
-            raises,
-            atomic_at,
-        })
+        Ok(PublishPlan { queue, find_field, may_exceed_batch, has_relations, raises, atomic_at })
     }
 
     /// Discards an atomic publish that has been written and turns out not to fit into one batch.
@@ -218,7 +205,7 @@ impl Shard {
         }
         if command.may_create {
             self.memory.check_not_full()?;
-            self.may_create(command.requester.into(), queue).map(|()| None)
+            self.may_create(queue).map(|()| None)
         } else {
             Err(queue_not_found(queue))
         }

@@ -18,11 +18,7 @@ use crate::shard::{Command, Fault, Shard};
 
 impl Shard {
     /// Checks whether a first publish or consume may create this queue.
-    pub(in crate::shard) fn may_create(
-        &self,
-        context: RequestContext,
-        queue: &str,
-    ) -> Result<(), wire::Error> {
+    pub(in crate::shard) fn may_create(&self, queue: &str) -> Result<(), wire::Error> {
         check_name("queue", queue)?;
         if name::is_dlq(queue) {
             return Err(ErrorCode::QueueNotFound
@@ -39,7 +35,6 @@ impl Shard {
                 .detail("queue", queue));
         }
 
-        self.formats(context).check_options(&self.deps.config.queue_defaults)?;
         // Strict mode requires a contract first, and registering it creates the queue.
         match self.deps.policies.mode(queue) {
             SchemaMode::Strict => Err(contract_required(queue)),
@@ -92,7 +87,7 @@ impl Shard {
             Command::Operation(_, operation)
                 if let Operation::QueueCreate(create) = &**operation =>
             {
-                self.planner(context)
+                self.planner()
                     .plan_create(create)
                     .ok()
                     .flatten()

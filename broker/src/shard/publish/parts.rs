@@ -7,8 +7,8 @@
 use std::borrow::Cow;
 
 use qwerq_core::{
-    Admission, Format, MessageId, Millis, Part, PartIdentity, PartVerdict, Pending, Queue,
-    RetryKey, Set, State,
+    Admission, MessageId, Millis, Part, PartIdentity, PartVerdict, Pending, Queue, RetryKey, Set,
+    State,
 };
 use qwerq_proto::wire;
 use qwerq_proto::{ErrorCode, excerpt};
@@ -17,7 +17,6 @@ use sha2::{Digest, Sha256};
 use super::given_id;
 use super::relations::invalid;
 use crate::session::Item;
-use crate::shard::context::RequestContext;
 use crate::shard::lookup::group_of;
 use crate::shard::{Shard, ShardDeps};
 
@@ -148,17 +147,10 @@ impl Shard {
         }
     }
 
-    /// Builds the set of an admitted waiting message. It has no roster if it comes from a dump, or
-    /// if a node of the cluster is too old.
-    pub(super) fn new_set(
-        &self,
-        context: RequestContext,
-        id: MessageId,
-        parts: &wire::Parts,
-    ) -> Option<Set> {
+    /// Builds the set of an admitted waiting message. It has no roster if it comes from a dump.
+    pub(super) fn new_set(id: MessageId, parts: &wire::Parts) -> Option<Set> {
         let mut set = Set::new(id, parts.count, &parts.group, &parts.ended)?;
-        set.has_roster = parts.ended.is_empty()
-            && self.formats(context).check(Format::V0_1_2, "a roster").is_ok();
+        set.has_roster = parts.ended.is_empty();
         set.requires_success = parts.require_success;
         Some(set)
     }

@@ -9,8 +9,8 @@ use std::hash::{BuildHasher, RandomState};
 use qwerq_core::dispatch::{Dispatch, UniqueKey, UniqueKeys};
 use qwerq_core::options::Mode;
 use qwerq_core::{
-    Admission, Format, Holder, MessageId, Millis, NewRelation, PartTally, Pending, Properties,
-    Queue, QueueId, Seq, Set, State, stored,
+    Admission, Holder, MessageId, Millis, NewRelation, PartTally, Pending, Properties, Queue,
+    QueueId, Seq, Set, State, stored,
 };
 use qwerq_proto::parts::{
     ACKNOWLEDGED_HEADER, COUNT_HEADER, FAILED_HEADER, MISSING_HEADER, PARTS_MAX,
@@ -22,7 +22,6 @@ use super::parts::duplicate_id;
 use crate::session::Item;
 use crate::session::item::check_id;
 use crate::shard::Shard;
-use crate::shard::context::RequestContext;
 
 /// The headers of a message that has waited for parts. They stay with it through a dead letter and
 /// a redrive.
@@ -168,7 +167,6 @@ impl Shard {
     #[cold]
     pub(super) fn admit_related(
         &self,
-        context: RequestContext,
         pending: &Pending,
         queue: &Queue,
         item: Item<'_>,
@@ -214,14 +212,6 @@ impl Shard {
             };
         }
 
-        self.formats(context).check(
-            Format::V0_1_1,
-            if item.max_delay_ms.is_some() { "a max_delay" } else { "a set of parts" },
-        )?;
-        if item.parts.as_ref().is_some_and(|parts| parts.require_success) {
-            self.formats(context).check(Format::V0_1_2, "a set that requires success")?;
-        }
-
         match &item.part {
             Some(part) => self.admit_part(pending, queue, item, part, now, plain),
             None => plain,
@@ -233,7 +223,6 @@ impl Shard {
     #[inline]
     pub(super) fn related_item(
         &self,
-        context: RequestContext,
         pending: &Pending,
         queue: &Queue,
         item: Item<'_>,
@@ -241,14 +230,13 @@ impl Shard {
         id: MessageId,
     ) -> Option<Box<RelatedItem>> {
         (are_used(item) || !item.delay_key.is_empty())
-            .then(|| self.build_related_item(context, pending, queue, item, now, id))
+            .then(|| self.build_related_item(pending, queue, item, now, id))
     }
 
     /// Computes the due time, the set and the part of an admitted item.
     #[cold]
     fn build_related_item(
         &self,
-        context: RequestContext,
         pending: &Pending,
         queue: &Queue,
         item: Item<'_>,
@@ -257,7 +245,7 @@ impl Shard {
     ) -> Box<RelatedItem> {
         let holder = queue.holder_relation(pending, now, &item.delay_key);
         let (due, latest) = holder.limit(now, self.wanted_due(queue, item, now), item.max_delay_ms);
-        let set = item.parts.as_ref().and_then(|parts| self.new_set(context, id, parts));
+        let set = item.parts.as_ref().and_then(|parts| Shard::new_set(id, parts));
         let part =
             item.part.as_ref().and_then(|part| self.new_part(pending, queue, item, part, now, id));
         // Only a delayed message can be dead-lettered because of its parts, so one that is past its

@@ -18,7 +18,6 @@ use crate::runtime;
 use crate::session::Item;
 use crate::shard::command::PublishCommand;
 use crate::shard::connections::reply::ItemReply;
-use crate::shard::context::RequestContext;
 use crate::shard::{Shard, ShardDeps};
 
 /// The maximum time that the shard spends on evaluating rules in each [`PERIOD`]. Further publishes
@@ -92,7 +91,6 @@ impl Shard {
     #[cold]
     pub(super) fn is_duplicate_of_stored(
         &self,
-        context: RequestContext,
         pending: &Pending,
         queue: QueueId,
         item: Item<'_>,
@@ -102,7 +100,7 @@ impl Shard {
         let queue = self.state.queue(queue).expect("just found or created");
         error.details.contains_key("rule")
             && self
-                .admit(context, pending, queue, item, now)
+                .admit(pending, queue, item, now)
                 .is_ok_and(|admission| !matches!(admission, Admission::New))
     }
 

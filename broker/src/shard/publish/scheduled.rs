@@ -20,19 +20,16 @@ use crate::schedule::message::{MISSED, SCHEDULED_FOR, item_of, size_of_run};
 use crate::session::Item;
 use crate::session::item::message_size;
 use crate::shard::connections::reply;
-use crate::shard::context::RequestContext;
-use crate::shard::format::FormatGate;
 use crate::shard::{Shard, ShardDeps};
 use crate::timestamp;
 
 /// Checks that a queue accepts a schedule's message whenever it is not full.
 pub(in crate::shard) fn check_message(
     deps: &ShardDeps,
-    formats: FormatGate<'_>,
     queue: &Queue,
     message: &Template,
 ) -> Result<(), wire::Error> {
-    let Accepted { item, .. } = validate_template(deps, formats, queue, message)?;
+    let Accepted { item, .. } = validate_template(deps, queue, message)?;
     let size = size_of_run(&item);
     let max = queue.options.max_message_bytes;
     match size > u64::from(max) {
@@ -58,7 +55,6 @@ pub(in crate::shard) struct Accepted {
 /// Validates a schedule's message against the queue's contract, and assigns its lane.
 fn validate_template(
     deps: &ShardDeps,
-    formats: FormatGate<'_>,
     queue: &Queue,
     message: &Template,
 ) -> Result<Accepted, wire::Error> {
@@ -82,7 +78,7 @@ fn validate_template(
             None => (0, None),
         };
     assign_lane(deps, queue, version, &item.payload, &mut item.lane)?;
-    check_lane(formats, queue, &item.lane, message.priority)?;
+    check_lane(queue, &item.lane, message.priority)?;
     Ok(Accepted { item, version, warning })
 }
 
@@ -93,12 +89,8 @@ impl Shard {
         self.check_space()?;
         let queue = self.state.queue(run.key.0).expect("a schedule has its queue");
         let schedule = self.state.schedules().get(&run.key).expect("the caller has just found it");
-        let Accepted { mut item, version, warning } = validate_template(
-            &self.deps,
-            self.formats(RequestContext::BROKER),
-            queue,
-            &schedule.definition.message,
-        )?;
+        let Accepted { mut item, version, warning } =
+            validate_template(&self.deps, queue, &schedule.definition.message)?;
         let header = |name: &str, value| wire::Header { name: name.to_owned(), value };
         item.headers.push(header(SCHEDULED_FOR, timestamp::format_ms(run.time)));
         item.headers.extend((run.missed > 0).then(|| header(MISSED, run.missed.to_string())));

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use qwerq_core::dispatch::UniqueKey;
 use qwerq_core::entry::{ItemHead, Origin};
 use qwerq_core::{
-    Body, Format, MessageId, MessageMeta, Millis, Priority, Properties, QueueId, Seq, stored,
+    Body, MessageId, MessageMeta, Millis, Priority, Properties, QueueId, Seq, stored,
 };
 
 use super::relations::UniqueItem;
@@ -23,7 +23,6 @@ use crate::session::item::priority_of;
 use crate::session::publish::Publish;
 use crate::session::{Item, Items};
 use crate::shard::connections::reply::{ItemReply, PendingOriginal};
-use crate::shard::context::RequestContext;
 use crate::shard::{Fault, Shard};
 
 /// A message that expires within this time is upgraded before the shard continues, so that it
@@ -122,7 +121,7 @@ impl Shard {
 
         let wanted = self.upgraded_by(queue, item, facts.properties, now);
         *reply = reply_after_upgrade(queue, key, id);
-        self.upgrade(now, queue, key, wanted, false)
+        self.upgrade(now, queue, key, wanted)
     }
 
     /// Upgrades the messages of which `items` are duplicates by unique key. `replies` has the
@@ -130,7 +129,6 @@ impl Shard {
     #[cold]
     pub(super) fn upgrade_originals(
         &mut self,
-        context: RequestContext,
         queue: QueueId,
         items: &Items,
         replies: &mut [ItemReply],
@@ -167,11 +165,8 @@ impl Shard {
             return Ok(());
         }
 
-        // Older nodes of a cluster cannot change an expiry in place.
-        let in_place = self.formats(context).check(Format::V0_1_2, "a later expiry").is_ok();
         // No delivery may happen between reading a message and moving it.
-        let is_exclusive = is_urgent || !in_place;
-        if is_exclusive {
+        if is_urgent {
             self.apply_pending()?;
         }
 
@@ -179,9 +174,9 @@ impl Shard {
         let mut upgrades = Vec::from_iter(upgrades);
         upgrades.sort_unstable_by_key(|(_, upgrade)| upgrade.item);
         for (key, Upgrade { wanted, .. }) in upgrades {
-            self.upgrade(now, queue, key, wanted, in_place)?;
+            self.upgrade(now, queue, key, wanted)?;
         }
-        if is_exclusive { self.apply_pending() } else { Ok(()) }
+        if is_urgent { self.apply_pending() } else { Ok(()) }
     }
 
     /// Adds the entry that raises the expiry and priority of one stored message to `wanted`.
@@ -191,7 +186,6 @@ impl Shard {
         queue: QueueId,
         key: UniqueKey,
         wanted: Properties,
-        in_place: bool,
     ) -> Result<(), Fault> {
         let Some((id, seq, facts)) = self.original(queue, key) else { return Ok(()) };
         let properties = upgraded(facts.properties, wanted.expires_at, wanted.priority);
@@ -199,8 +193,7 @@ impl Shard {
             return Ok(());
         }
 
-        let keeps_priority = properties.priority == facts.properties.priority;
-        if keeps_priority && in_place {
+        if properties.priority == facts.properties.priority {
             self.make_room(BATCH_ITEM_BYTES)?;
             self.log
                 .push(now, Body::ExpiryPostponed { queue, seq, expires_at: properties.expires_at });
@@ -210,9 +203,7 @@ impl Shard {
         let Some(mut stored) = self.payloads.with(queue, seq, <[u8]>::to_vec)? else {
             return Ok(());
         };
-        if !keeps_priority {
-            stored::priority(&mut stored, properties.priority);
-        }
+        stored::priority(&mut stored, properties.priority);
 
         self.make_room(stored.len() + BATCH_ITEM_BYTES)?;
         let head = ItemHead { size: facts.size, properties, due: 0, dedup: None };

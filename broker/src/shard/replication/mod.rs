@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use qwerq_core::{Body, Dispatch, Entry, SessionId};
+use qwerq_core::{Body, Dispatch, Entry, Format, SessionId};
 
 use super::Shard;
 use super::command::Command;
@@ -162,7 +162,6 @@ impl Shard {
         }
 
         self.interruption()?;
-        self.note_format();
         // These replies are for connections that were closed when the leadership ended.
         self.leader.replies.clear();
         self.seek_leadership();
@@ -244,6 +243,10 @@ impl Shard {
         let clock = Clock::continuing(&self.state, in_cluster.link.time.start_time(&self.state));
         self.log.push(clock.now(), Body::Epoch { epoch });
         self.log.push(clock.now(), Body::ClientsWatched);
+        if self.state.format() < Format::NEWEST {
+            // A follower of the last release would otherwise store one row for each key.
+            self.log.push(clock.now(), Body::RowsPacked);
+        }
         self.propose_broker_id(clock.now());
         let proposal = self.log.proposal(clock.now(), term, serial).expect("there is an entry");
         self.link().propose(proposal.0);
@@ -313,7 +316,7 @@ impl Shard {
         self.deps.registry.clear();
         self.deps.policies.clear();
         self.announce_broker_id();
-        self.planner(RequestContext::BROKER).restore_contracts()?;
+        self.planner().restore_contracts()?;
         self.leader.begin(
             &self.state,
             Dispatch::beginning_at(&self.state, runtime::random(), self.clock.now()),

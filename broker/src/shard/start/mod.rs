@@ -8,13 +8,13 @@ use std::sync::mpsc::{Receiver, Sender};
 use std::sync::{Arc, OnceLock};
 
 use qwerq_contracts::registry::Registry;
-use qwerq_core::{Body, Dispatch, MessageIds, State};
+use qwerq_core::{Body, Dispatch, Entry, Format, MessageIds, State};
 
 use super::command::Command;
 use super::commit::log::Log;
 use super::connections::sessions::Sessions;
-use super::context::RequestContext;
 use super::fault::Fault;
+use super::format::{RAISE_FORMAT, mark_newest, written_format};
 use super::history::Recorder;
 use super::leader::Leader;
 use super::memory::Memory;
@@ -179,7 +179,10 @@ impl Shard {
     fn start_alone(deps: ShardDeps, commands: Receiver<Command>) -> Result<Shard, StartError> {
         let found = open(&deps, OpenAs::Alone)?;
         let mut shard = Shard::from_recovered(deps, commands, found, None)?;
-        shard.planner(RequestContext::BROKER).restore_contracts()?;
+        shard.planner().restore_contracts()?;
+        if shard.state.format() < Format::NEWEST {
+            shard.log.push(shard.clock.now(), RAISE_FORMAT);
+        }
         let epoch = shard.state.epoch() + 1;
         shard.log.push(shard.clock.now(), Body::Epoch { epoch });
         shard.log.push(shard.clock.now(), Body::ClientsWatched);
@@ -243,7 +246,12 @@ impl Shard {
             Some((node, hard_state)) => {
                 let log = Log::proposing(journal.batch_bytes_max());
                 let to_shard = deps.to_shard.clone();
-                let opened = Opened { store: Arc::clone(&store), journal, last };
+                let opened = Opened {
+                    store: Arc::clone(&store),
+                    journal,
+                    last,
+                    format: written_format(&state),
+                };
                 let link: Link = node
                     .start(hard_state, opened, move || drop(to_shard.send(Command::Committed)))?;
                 (log, Some(InCluster::new(link)))
@@ -275,7 +283,6 @@ impl Shard {
         Ok(Shard {
             clock: Clock::after(&state),
             token_mark: TokenMark::at_start(&deps.config.data_dir, &state),
-            format_note: super::format::Note::default(),
             // There is one shard.
             ids: MessageIds::of_shard(0),
             leader: Leader::empty(deps.config.commits),
@@ -358,6 +365,11 @@ fn open(deps: &ShardDeps, opening: OpenAs<'_>) -> Result<Recovered, StartError> 
         bytes += record.payload.len();
         replay(&mut state, &mut locations, &record)
     })?;
+    if member.is_some() {
+        store.raise_format(Format::PREVIOUS)?;
+    } else {
+        mark_newest(&store)?;
+    }
     if !store.has_journal()? {
         store.note_journal()?;
     }
@@ -401,6 +413,8 @@ fn begin_cluster(deps: &ShardDeps, node: &Node) -> Result<HardState, StartError>
     let last = journal.last();
     // The entry that precedes the cluster's log needs a non-zero index.
     let applied = if last.index == 0 { Applied { index: 1, ..last } } else { last };
+    // The only member reads the newest format, so a new cluster begins behind the gate.
+    state.apply(Entry { now: state.clock(), body: RAISE_FORMAT });
     let mut checkpoint = checkpoint_of(&mut state, &mut locations, applied);
     checkpoint.rows.push(node.first_mark(applied).row());
     // The log begins in a segment of its own, and the older ones are reused.

@@ -102,11 +102,6 @@ impl Checkpoints {
         self.age = age;
     }
 
-    #[cfg(test)]
-    pub(in crate::shard) fn are_simulated(&self) -> bool {
-        self.checkpointer.is_simulated()
-    }
-
     /// Sets how much memory the changes of a generation may hold.
     pub(in crate::shard) fn limit_memory(&mut self, bytes: u64) {
         self.memory_max = bytes;

@@ -321,7 +321,6 @@ impl Environment {
                 self.delete_pinned_range(&mut txn, part)?;
             }
         }
-        self.put_oldest_format(&mut txn)?;
         self.commit(txn)
     }
 

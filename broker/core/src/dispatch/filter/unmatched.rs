@@ -31,8 +31,6 @@ use crate::state::State;
 pub(crate) struct Routing {
     queues: FxHashMap<QueueId, History>,
     handovers: FxHashMap<QueueId, Handover>,
-    /// See [`Dispatch::allow_rerouting`].
-    may_reroute: bool,
 }
 
 /// The routing history of one queue.
@@ -79,11 +77,7 @@ impl History {
 impl Routing {
     /// Creates the history at startup. It protects all stored messages from being dropped.
     pub(crate) fn beginning_with(state: &State) -> Routing {
-        let mut routing = Routing {
-            queues: FxHashMap::default(),
-            handovers: FxHashMap::default(),
-            may_reroute: true,
-        };
+        let mut routing = Routing { queues: FxHashMap::default(), handovers: FxHashMap::default() };
         for queue in state.queues().filter(|queue| queue.stored_messages() > 0) {
             routing.note(queue, |history| {
                 history.keep_all(queue);
@@ -161,12 +155,6 @@ impl Routing {
 }
 
 impl Dispatch {
-    /// Sets whether [`Proposal::Reroute`] may be written. If not, its messages become dead letters,
-    /// and those of a `.dlq` are dropped.
-    pub fn allow_rerouting(&mut self, is_allowed: bool) {
-        self.routing.may_reroute = is_allowed;
-    }
-
     /// Whether a group would re-evaluate a message that it has settled, if a change left the
     /// message without a group. `is_changed` is true if that change also replaces or removes this
     /// group's filter.
@@ -267,10 +255,9 @@ impl Dispatch {
             let former_filter_groups = self.former_filter_groups(state, context, seq);
             let history = self.routing.queues.get(&queue.id);
             let is_kept = history.is_some_and(|history| history.kept.contains(seq));
-            if self.routing.may_reroute && (!former_filter_groups.is_empty() || queue.is_dlq()) {
+            if !former_filter_groups.is_empty() || queue.is_dlq() {
                 rerouted.entry(former_filter_groups).or_default().push(seq);
-            } else if !queue.is_dlq() && (is_kept || queue.options.on_unmatched == OnUnmatched::Dlq)
-            {
+            } else if is_kept || queue.options.on_unmatched == OnUnmatched::Dlq {
                 proposals.push(Proposal::DeadLetter(Box::new(unmatched_dead_letter(
                     state, context, seq,
                 ))));

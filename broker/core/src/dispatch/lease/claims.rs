@@ -175,9 +175,9 @@ impl Dispatch {
         if claims.releasing.is_empty() { claims.next_scan } else { Some(0) }
     }
 
-    /// Returns the entries that release stored leases and, with `may_store`, those that store the
-    /// leases of long jobs. The caller must add them to the log before any later proposal.
-    pub fn take_claimable(&mut self, now: Millis, may_store: bool) -> Vec<Claimable> {
+    /// Returns the entries that release stored leases and those that store the leases of long jobs.
+    /// The caller must add them to the log before any later proposal.
+    pub fn take_claimable(&mut self, now: Millis) -> Vec<Claimable> {
         let mut entries = BTreeMap::new();
         let empty = |&GroupKey { queue, group }: &GroupKey| Claimable {
             queue,
@@ -196,7 +196,7 @@ impl Dispatch {
 
         if self.leases.claims.next_scan.is_some_and(|at| at <= now) {
             let (due, has_others) = self.scan(now);
-            let count = if may_store { due.len().min(LEASES_PER_TURN) } else { 0 };
+            let count = due.len().min(LEASES_PER_TURN);
             for counter in &due[..count] {
                 let (group, record) = self.leases.store(*counter);
                 entries.entry(group).or_insert_with_key(empty).stored.push(record);

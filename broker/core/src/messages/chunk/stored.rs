@@ -122,7 +122,7 @@ impl Chunk {
     }
 
     /// Whether a stored message has hashes for `find`.
-    pub(in crate::messages) fn has_find_hashes(&self) -> bool {
+    fn has_find_hashes(&self) -> bool {
         self.finds
             .iter()
             .enumerate()

@@ -315,7 +315,6 @@ impl Scenario {
             }
             ["version"] => self.commit(Body::SchemaActive { queue: QUEUE, version: 0 }),
             ["dropped"] => self.seen.push(format!("dropped {}", self.dropped)),
-            ["old", "nodes"] => self.dispatch.allow_rerouting(false),
             ["downgrade"] => self.downgrade(),
             ["upgrade"] => self.upgrade(),
             ["verdicts", count] => self.verdicts = count.parse().expect("a number"),

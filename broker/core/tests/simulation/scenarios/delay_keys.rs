@@ -132,9 +132,6 @@ impl World {
         world.enter(world.state.create_queue("reminders", options), Vec::new());
         world.commit();
         for step in 0..STEPS {
-            if step == STEPS / 4 && seed.is_multiple_of(2) {
-                world.enter(Body::RowsPacked, Vec::new());
-            }
             match world.dice.below(100) {
                 0..30 => world.publish(),
                 30..42 => world.cancel(),

@@ -196,7 +196,7 @@ impl World {
         let proposals = self.dispatch.tick(&self.state, self.now);
         self.propose(proposals);
         self.settle_held();
-        for entry in self.dispatch.take_claimable(self.now, true) {
+        for entry in self.dispatch.take_claimable(self.now) {
             self.log.batch.push(encode(self.now, Body::Claimable(entry)));
         }
 

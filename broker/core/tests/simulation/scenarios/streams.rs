@@ -150,7 +150,7 @@ impl World {
         }
         let proposals = self.dispatch.tick(&self.state, self.now);
         self.propose(proposals);
-        for entry in self.dispatch.take_claimable(self.now, true) {
+        for entry in self.dispatch.take_claimable(self.now) {
             self.log.batch.push(encode(self.now, Body::Claimable(entry)));
         }
         while let Some(delivery) =

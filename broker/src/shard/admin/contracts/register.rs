@@ -7,7 +7,7 @@ use bytes::Bytes;
 use qwerq_contracts::registry::ContractVersion;
 use qwerq_contracts::{Answer, Contract, Fingerprint, SchemaError, StoredFiles};
 use qwerq_core::options::{Mode, Rules};
-use qwerq_core::{Body, Format, Queue, QueueId, QueueOptions, SchemaRecord};
+use qwerq_core::{Body, Queue, QueueId, QueueOptions, SchemaRecord};
 use qwerq_proto::{ErrorCode, wire};
 use rustc_hash::FxHashMap;
 use sha2::{Digest as _, Sha256};
@@ -143,10 +143,7 @@ impl Committer<'_> {
         let options = queue.map_or(&self.deps().config.queue_defaults, |queue| &queue.options);
         let rules = command.rules.unwrap_or(options.rules);
         let options = QueueOptions { rules, ..options.clone() };
-        self.formats().check_options(&options)?;
-        if command.contract.result_type().is_some() {
-            self.formats().check(Format::V0_1_1, "a result type")?;
-        }
+        if command.contract.result_type().is_some() {}
         check_rules_are_valid(&command.queue, &command.contract, rules)?;
         Ok(options)
     }

@@ -327,7 +327,7 @@ impl Admin<'_> {
         let mut lane = dead_letter.lane.clone();
         let priority = priority_of(dead_letter.priority);
         assign_lane(self.view.deps, queue, schema_version, &dead_letter.payload, &mut lane)?;
-        check_lane(self.planner().formats, queue, &lane, priority)?;
+        check_lane(queue, &lane, priority)?;
 
         let kept = || dead_letter.headers.iter().filter(|header| is_kept(&header.name));
         let size = dead_letter.payload.len()

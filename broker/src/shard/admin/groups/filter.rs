@@ -56,7 +56,7 @@ impl Planner<'_> {
                 time to live";
             return Err(ErrorCode::InvalidExpression.with(text).detail("queue", name));
         }
-        self.formats.check(qwerq_core::Format::VALUES, "the filter of a group")
+        Ok(())
     }
 
     /// Returns warnings about surprising behaviour of a valid filter.

@@ -10,7 +10,7 @@ use qwerq_core::entry::{Cancelled, MESSAGES_PER_ENTRY_MAX};
 use qwerq_core::options::Mode;
 use qwerq_core::record::Record;
 use qwerq_core::stored::{Fields, key_hash};
-use qwerq_core::{Body, DelayedKey, Format, MessageId, Queue, QueueId, Seq, Space};
+use qwerq_core::{Body, DelayedKey, MessageId, Queue, QueueId, Seq, Space};
 use qwerq_proto::{ErrorCode, secret, wire};
 
 use crate::session::Action;
@@ -123,11 +123,6 @@ impl Committer<'_> {
     fn remove_chosen(&mut self, step: PurgeStep, request: &wire::MessagesPurge) -> Handled<()> {
         let remembers_keys = self.planner().purged_queue(&step).remembers_keys();
         let PurgeStep { queue, delayed, seqs, .. } = step;
-        if !delayed.is_empty() {
-            let format = if remembers_keys { Format::V0_1_1 } else { Format::FLOW_CONTROL };
-            self.formats().check(format, "a purge of some delayed messages")?;
-        }
-
         let (action, noun) = if request.finished {
             (Action::RecordsPurge, "records")
         } else {

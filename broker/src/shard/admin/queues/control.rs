@@ -227,7 +227,6 @@ impl Planner<'_> {
         before: Settings,
         after: Settings,
     ) -> Result<Control, wire::Error> {
-        self.formats.check(after.options.format(), "a pause, or an option of a group or a lane")?;
         Ok(match request.lane.as_deref() {
             Some(lane) => {
                 if before == Settings::default() {

@@ -4,7 +4,7 @@
 
 use qwerq_core::options::Labels;
 use qwerq_core::wire_options::merged;
-use qwerq_core::{Body, Format, Queue, QueueOptions};
+use qwerq_core::{Body, Queue, QueueOptions};
 use qwerq_proto::{ErrorCode, excerpt, wire};
 
 use crate::limits::{LABEL_BYTES_MAX, LABELS_MAX};
@@ -50,8 +50,7 @@ impl Committer<'_> {
             .planner()
             .with_labels(self.planner().plan_update(queue, &change.options)?, &change.labels)?;
         let updated = Body::QueueUpdated { queue: queue.id, options };
-        let extended = self.planner().plan_ttl_extension(queue, change)?;
-        if let Some(body) = extended {
+        if let Some(body) = Planner::plan_ttl_extension(queue, change) {
             self.push(body);
         }
         self.commit_change(updated)?;
@@ -63,28 +62,10 @@ impl Committer<'_> {
 impl Planner<'_> {
     /// Returns the entry that applies a front end's time to live to the stored messages too, unless
     /// it is shorter than before.
-    fn plan_ttl_extension(
-        &self,
-        queue: &Queue,
-        change: &QueueChange,
-    ) -> Result<Option<Body>, wire::Error> {
-        let Some(ttl_ms) = change
-            .options
-            .message_ttl_ms
-            .filter(|ttl_ms| *ttl_ms >= queue.options.message_ttl_ms.max(1))
-        else {
-            return Ok(None);
-        };
-        if queue.stored_messages() == 0 {
-            return Ok(None);
-        }
-        match self.formats.check(Format::V0_1_1, "a longer time to live for stored messages") {
-            Ok(()) => Ok(Some(Body::TtlExtended { queue: queue.id, ttl_ms })),
-            Err(error) if (1..ttl_ms).contains(&queue.options.message_ttl_ms) => Err(error),
-            // Programs set the same value at every startup, even while a node runs an older
-            // version.
-            Err(_) => Ok(None),
-        }
+    fn plan_ttl_extension(queue: &Queue, change: &QueueChange) -> Option<Body> {
+        let ttl_ms = change.options.message_ttl_ms?;
+        let extends = ttl_ms >= queue.options.message_ttl_ms.max(1) && queue.stored_messages() > 0;
+        extends.then_some(Body::TtlExtended { queue: queue.id, ttl_ms })
     }
 
     /// `options` with each of these labels set or removed.
@@ -100,7 +81,6 @@ impl Planner<'_> {
             };
         }
         check_labels(&options.labels)?;
-        self.formats.check_options(&options)?;
         Ok(options)
     }
 }

@@ -117,7 +117,6 @@ impl Planner<'_> {
             None => {
                 let options = merged(&self.view.deps.config.queue_defaults, &given, true)?;
                 self.check_dead_letter_queue(&create.name, &options.dead_letter_queue)?;
-                self.formats.check_options(&options)?;
                 Ok(Some(self.view.state.create_queue(&create.name, options)))
             }
             Some(queue) if merged(&queue.options, &given, false)? == queue.options => Ok(None),
@@ -185,7 +184,6 @@ impl Planner<'_> {
 
         self.check_field_options(queue, &options)?;
         self.check_rules(queue, options.rules)?;
-        self.formats.check_options(&options)?;
         self.check_dead_letter_queue(&queue.name, &options.dead_letter_queue)?;
         Ok(options)
     }

@@ -2,8 +2,8 @@
 //!
 //! `schedule/definition.rs` parses the requests, and `inspect/schedules.rs` builds the replies.
 
+use qwerq_core::Body;
 use qwerq_core::schedule::{Change, Definition, Key, Run, Schedule};
-use qwerq_core::{Body, Format};
 use qwerq_proto::{ErrorCode, excerpt, size, wire};
 
 use super::audit::audited;
@@ -66,7 +66,7 @@ impl Committer<'_> {
                     .into());
             }
         } else {
-            check_message(self.deps(), self.formats(), queue, &definition.message)?;
+            check_message(self.deps(), queue, &definition.message)?;
             let values = audited(None, Some(&definition));
             self.change_schedule(
                 Action::ScheduleCreate,
@@ -94,7 +94,6 @@ impl Committer<'_> {
         }
         let definition = definition_of(set, None, self.clock().wall())?;
         if self.view().schedule_of(&set.queue, &set.name).is_err() {
-            self.check_schedule_format(&definition)?;
             self.planner().check_room_for_schedule(&definition, None)?;
         }
         Ok(definition)
@@ -124,29 +123,14 @@ impl Committer<'_> {
         let (key, known) = self.view().schedule_of(&set.queue, &set.name)?;
         let wall = self.clock().wall();
         let before = &*known.definition;
-        self.check_schedule_format(&definition)?;
         self.planner().check_room_for_schedule(&definition, Some(before))?;
-        check_message(
-            self.deps(),
-            self.formats(),
-            queue_of(self.state(), &set.queue)?,
-            &definition.message,
-        )?;
+        check_message(self.deps(), queue_of(self.state(), &set.queue)?, &definition.message)?;
         if definition != *before || known.is_clock_set_back(wall) {
             let values = audited(Some(before), Some(&definition));
             let change = known.update(definition, times_of(known).as_ref(), wall);
             self.change_schedule(Action::ScheduleUpdate, &key, change, values)?;
         }
         Ok(self.view().current_schedule(&key))
-    }
-
-    fn check_schedule_format(&self, definition: &Definition) -> Result<(), wire::Error> {
-        let feature = match definition.format() {
-            Format::V0_1_2 => "a schedule from code",
-            Format::V0_1_1 => "a jitter",
-            _ => "a schedule",
-        };
-        self.formats().check(definition.format(), feature)
     }
 
     pub(in crate::shard) fn schedule_pause(

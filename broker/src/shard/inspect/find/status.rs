@@ -100,8 +100,8 @@ impl Reader<'_> {
             meter.count(hit.bytes);
         }
 
-        // Releases before 0.1.2 wrote dead letters without a group even for messages that some
-        // group had acknowledged.
+        // Data of format 9 may have a dead letter without a group for a message that some group
+        // has acknowledged.
         if entries.iter().any(|entry| entry.outcome == outcome::ACKNOWLEDGED) {
             entries.retain(|entry| entry.state != state::DEAD_LETTER || !entry.group.is_empty());
         }

@@ -78,6 +78,7 @@ impl World {
             (
                 Body::Epoch { .. }
                 | Body::KeysForgotten { .. }
+                | Body::FormatRaised { .. }
                 | Body::RowsPacked
                 | Body::WallClock { .. }
                 | Body::ClientSeen { .. }

@@ -49,9 +49,6 @@ impl World {
         };
         let before = std::mem::replace(&mut self.now, self.state.clock().max(wall));
         self.enter(Body::Epoch { epoch: self.state.epoch() + 1 });
-        if self.state.epoch() + 1 == self.packs_in_epoch {
-            self.enter(Body::RowsPacked);
-        }
 
         if self.dice.one_in(4) {
             let ahead_ms = i64::try_from(self.dice.below(9_000_000)).expect("few") - 4_500_000;

@@ -54,8 +54,6 @@ struct World {
     dice: Random,
     trace: bool,
     large: bool,
-    /// The epoch that switches to packed rows. Some seeds never reach it.
-    packs_in_epoch: u64,
     flow: flow::Flow,
     now: Millis,
     state: State,
@@ -90,7 +88,6 @@ impl World {
             dice,
             trace,
             large,
-            packs_in_epoch: seed % 4,
             flow: flow::Flow::default(),
             now: 1_000_000,
             state,

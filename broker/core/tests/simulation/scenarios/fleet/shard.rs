@@ -15,7 +15,7 @@ impl World {
         self.blame_timeouts(&proposals);
         self.propose(proposals);
         self.settle_held();
-        for entry in self.dispatch.take_claimable(self.now, true) {
+        for entry in self.dispatch.take_claimable(self.now) {
             self.log.batch.push(encode(self.now, Body::Claimable(entry)));
         }
 

@@ -16,9 +16,9 @@ use qwerq_core::entry::{
 };
 use qwerq_core::record::Outcome;
 use qwerq_core::{
-    Applied, Body, DelayedMessage, Delivery, Dispatch, Entry, Format, GroupId, Holder, MessageId,
-    Millis, NewRelation, Properties, Proposal, Queue, QueueId, QueueOptions, Seq, SessionId, Set,
-    State, SubscriptionKey,
+    Applied, Body, DelayedMessage, Delivery, Dispatch, Entry, GroupId, Holder, MessageId, Millis,
+    NewRelation, Properties, Proposal, Queue, QueueId, QueueOptions, Seq, SessionId, Set, State,
+    SubscriptionKey,
 };
 
 use crate::harness::{Batched, Log, Record, Scenario, encode, seeds};
@@ -519,15 +519,8 @@ impl World {
             self.purge_queue(queue);
         }
         self.checkpoint();
-        assert!(
-            !self
-                .log
-                .disk
-                .rows
-                .iter()
-                .any(|(key, value)| Format::of_row(key, value) == Format::V0_1_2),
-            "a roster has outlived its set"
-        );
+        let is_roster = |key: &Vec<u8>| matches!(key[..], [b'Q', _, _, _, _, 13, ..]);
+        assert!(!self.log.disk.rows.keys().any(is_roster), "a roster has outlived its set");
         for _ in ["before a start", "after it"] {
             assert!(
                 self.state.queues().all(|queue| queue.relations().is_empty()),

@@ -97,6 +97,7 @@ impl Model {
             }
             // These entries do not affect messages.
             Body::ClientSeen { .. }
+            | Body::FormatRaised { .. }
             | Body::RowsPacked
             | Body::ClientsWatched
             | Body::Audited { .. }
