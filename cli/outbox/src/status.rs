@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use clap::Args;
 use qwerq_cli_support::failure::Failure;
+use qwerq_cli_support::output::Output;
 use qwerq_cli_support::output::table::{self, Overflow};
-use qwerq_cli_support::output::{Output, note};
 use qwerq_proto::duration;
 use qwerq_text::quantity::{age, count, counted};
 use serde::Serialize;
@@ -72,9 +72,7 @@ struct Queue {
 
 pub(crate) async fn run(args: &StatusArgs) -> Result<(), Failure> {
     let database = Database::open_for_command(&args.database, NEEDS, STATEMENT_TIMEOUT).await?;
-    if !shape::is_migrated(&database).await? {
-        note(format!("warning: {}", shape::NOT_MIGRATED));
-    }
+    shape::require_migrated(&database).await?;
     let mut status = read(&database).await?;
     status.problems = problems(&status, args.max_age);
     let mut output = Output::stdout();

@@ -155,11 +155,6 @@ fn refused(refusal: &DbError) -> Problem {
         "take `options` out of the URL and unset PGOPTIONS; --schema names the schema"
     } else if *code == SqlState::INSUFFICIENT_PRIVILEGE {
         "connect as the owner of the tables, or grant the user this privilege"
-    } else if *code == SqlState::INVALID_COLUMN_REFERENCE {
-        // PostgreSQL 18 refuses to change a published table whose replica identity includes the
-        // generated column of 0.1.1.
-        "migrate the tables with the statements of `qwer-q outbox sql`, or take them out of the \
-         publication"
     } else if code.code().starts_with("42") || *code == SqlState::INVALID_SCHEMA_NAME {
         CREATE_TABLES
     } else if *code == SqlState::READ_ONLY_SQL_TRANSACTION {

@@ -6,11 +6,6 @@ use tokio_postgres::types::Type;
 
 use super::{Database, Problem};
 
-/// The warning about tables that `outbox sql` has not migrated.
-pub(crate) const NOT_MIGRATED: &str = "the outbox tables are those of 0.1.1, so they are not bound \
-    to a broker, and a JSON row for a missing queue is stored as text; run the statements of \
-    `qwer-q outbox sql` to migrate them";
-
 /// Column names with the types that work for them. The first type is the one in `tables.sql`.
 type Columns = &'static [(&'static str, &'static [&'static str])];
 
@@ -48,14 +43,25 @@ struct Column {
     leads_an_index: bool,
 }
 
-/// Returns whether the tables were created or migrated by 0.1.2 or later.
-pub(crate) async fn is_migrated(database: &Database) -> Result<bool, Problem> {
-    let columns = describe(database, &database.tables.lease).await?;
-    Ok(columns.iter().any(|column| column.name == "broker_id"))
+/// Fails if the tables still need the migration at the end of `tables.sql`.
+pub(crate) async fn require_migrated(database: &Database) -> Result<(), Problem> {
+    let lease = &database.tables.lease;
+    let columns = describe(database, lease).await?;
+    if columns.iter().any(|column| column.name == "broker_id") {
+        return Ok(());
+    }
+
+    let cause = format!("the outbox tables need a migration: {lease} has no column broker_id");
+    Err(Problem::permanent(
+        Failure::failed(cause)
+            .next_step("run the statements that `qwer-q outbox sql` prints; they keep all rows"),
+    ))
 }
 
 /// Fails if the relay cannot work with the tables, and logs lesser deviations as warnings.
 pub(crate) async fn check(database: &Database) -> Result<(), Problem> {
+    require_migrated(database).await?;
+
     let tables = &database.tables;
     let mut defects = Vec::new();
     for (table, expected) in [

@@ -17,14 +17,12 @@ use super::rows::{Claimed, Refused};
 /// How long to wait for the broker's reply.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The broker, and the conditions for publishing to it.
+/// The broker, and the deadline for publishing to it.
 #[derive(Clone, Copy)]
 pub(super) struct Destination<'a> {
     pub(super) broker: &'a Client,
     /// The end of the lease. No publish begins after it.
     pub(super) until: Instant,
-    /// Whether a JSON row waits for a missing queue instead of creating it.
-    pub(super) json_needs_queue: bool,
 }
 
 /// The outcome of a batch. Rows that are not listed stay in the outbox.
@@ -69,9 +67,9 @@ pub(super) async fn send(
     rows: Vec<Claimed>,
     contracts: &mut Contracts,
 ) -> Outcome {
-    let Destination { broker, until, .. } = target;
+    let Destination { broker, until } = target;
     let mut outcome = Outcome::default();
-    if let Err(error) = with_timeout(contracts.prepare(target, queue, &rows)).await {
+    if let Err(error) = with_timeout(contracts.prepare(broker, queue, &rows)).await {
         return Outcome { stop: Some(error.into()), ..outcome };
     }
 
@@ -83,10 +81,10 @@ pub(super) async fn send(
         }
     }
 
-    // The release that introduced broker ids also introduced a contract per message.
-    let mixes_versions = broker.broker_id().is_some();
-    let mut runs: VecDeque<&[Outgoing]> =
-        ready.chunk_by(|a, b| mixes_versions || a.contract == b.contract).collect();
+    let mut runs: VecDeque<&[Outgoing]> = VecDeque::new();
+    if !ready.is_empty() {
+        runs.push_back(&ready);
+    }
     while let Some(run) = runs.pop_front() {
         if until <= Instant::now() {
             outcome.stop = Some(Stop::Late);

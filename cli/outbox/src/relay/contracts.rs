@@ -10,7 +10,6 @@ use qwerq_cli_support::broker::contract::JsonContract;
 use qwerq_proto::name;
 use tokio::time::Instant;
 
-use super::batch::Destination;
 use super::coercion;
 use super::rows::Claimed;
 
@@ -30,14 +29,13 @@ pub(super) struct Contracts {
     encoders: BTreeMap<Fingerprint, JsonContract>,
     /// When the queue was last found missing, while a JSON row waits for it.
     missing_at: Option<Instant>,
-    has_warned: bool,
 }
 
 impl Contracts {
     /// Fetches the versions that the bodies of `rows` need. Fails if the rows have to wait.
     pub(super) async fn prepare(
         &mut self,
-        target: Destination<'_>,
+        broker: &Client,
         queue: &str,
         rows: &[Claimed],
     ) -> Result<(), Error> {
@@ -48,9 +46,9 @@ impl Contracts {
             return Ok(());
         }
 
-        self.refresh(target.broker, queue).await?;
+        self.refresh(broker, queue).await?;
         if self.versions.is_empty() {
-            self.check_untyped(target, queue).await?;
+            self.check_untyped(broker, queue).await?;
         }
         self.stop_waiting();
 
@@ -58,7 +56,7 @@ impl Contracts {
         let needed: Vec<Fingerprint> = times.iter().flat_map(|ms| self.candidates(*ms)).collect();
         for fingerprint in needed {
             if let Entry::Vacant(entry) = self.encoders.entry(fingerprint) {
-                entry.insert(fetch_encoder(target.broker, queue, &fingerprint).await?);
+                entry.insert(fetch_encoder(broker, queue, &fingerprint).await?);
             }
         }
         Ok(())
@@ -126,27 +124,21 @@ impl Contracts {
     }
 
     /// Fails unless JSON may be stored as text in a queue that listed no contract.
-    async fn check_untyped(&mut self, target: Destination<'_>, queue: &str) -> Result<(), Error> {
-        let Err(error) = target.broker.schema(queue, None).await else {
+    async fn check_untyped(&mut self, broker: &Client, queue: &str) -> Result<(), Error> {
+        let Err(error) = broker.schema(queue, None).await else {
             // A contract was registered since the listing.
-            return self.refresh(target.broker, queue).await;
+            return self.refresh(broker, queue).await;
         };
         let is_new = self.missing_at.is_some_and(|at| at.elapsed() < CONTRACT_GRACE);
         match error.code() {
             Some(ErrorCode::SchemaNotFound) if !is_new => Ok(()),
-            Some(ErrorCode::QueueNotFound) if target.json_needs_queue => {
+            Some(ErrorCode::QueueNotFound) => {
                 self.missing_at = Some(Instant::now());
                 let text = format!(
                     "a JSON row waits until the queue exists; run `qwer-q apply`, or `qwer-q queue \
                      create {queue}` to store the JSON as text"
                 );
                 Err(ErrorCode::QueueNotFound.with(text).into())
-            }
-            Some(ErrorCode::QueueNotFound) => {
-                if !std::mem::replace(&mut self.has_warned, true) {
-                    tracing::warn!(%queue, "the queue does not exist, so its JSON is sent as text");
-                }
-                Ok(())
             }
             _ => Err(error),
         }

@@ -10,7 +10,7 @@ use tokio_postgres::types::Type;
 
 use super::Lost;
 use crate::binding;
-use crate::database::{Database, Parameters, Problem, shape};
+use crate::database::{Database, Parameters};
 
 /// The maximum lease length. A lease that expires much later than this is ignored, because the
 /// clock must have been set back.
@@ -30,8 +30,6 @@ pub(super) struct Lease {
     logged_active: Option<bool>,
     /// Whether the next renewal first binds the outbox to this relay's broker.
     rebind: bool,
-    /// Whether the tables can store a binding.
-    is_migrated: bool,
 }
 
 impl Lease {
@@ -39,15 +37,7 @@ impl Lease {
         let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
         let holder =
             format!("{host}, process {} ({:08x})", std::process::id(), rand::random::<u32>());
-        Lease {
-            holder,
-            length,
-            due: Instant::now(),
-            until: None,
-            logged_active: None,
-            rebind,
-            is_migrated: false,
-        }
+        Lease { holder, length, due: Instant::now(), until: None, logged_active: None, rebind }
     }
 
     /// Returns when to renew the lease, or to try to take it again.
@@ -60,22 +50,16 @@ impl Lease {
         self.until
     }
 
-    /// Whether the last renewal found tables of 0.1.2 or later, to which stricter rules apply.
-    pub(super) fn is_migrated(&self) -> bool {
-        self.is_migrated
-    }
-
     /// Renews the lease, or takes it if it is free. `outbox status` shows `held_queues`.
     ///
     /// Fails if the outbox is bound to another broker than `broker_id`.
     pub(super) async fn renew(
         &mut self,
         database: &Database,
-        broker_id: Option<&str>,
+        broker_id: &str,
         held_queues: &str,
     ) -> Result<(), Lost> {
-        self.detect_migration(database).await?;
-        if self.rebind && self.is_migrated {
+        if self.rebind {
             binding::replace(database, broker_id).await?;
         }
         self.rebind = false;
@@ -88,10 +72,10 @@ impl Lease {
             (&held_queues, Type::TEXT),
             (&broker_id, Type::TEXT),
         ];
-        let is_active = database.execute(&self.statement(database), parameters).await? > 0;
+        let is_active = database.execute(&statement(database), parameters).await? > 0;
         if !is_active
             && let Some(bound) = binding::read(database).await?
-            && Some(bound.as_str()) != broker_id
+            && bound != broker_id
         {
             return Err(Lost::Broker(binding::mismatch(&bound, broker_id)));
         }
@@ -108,41 +92,11 @@ impl Lease {
         Ok(())
     }
 
-    /// Checks old tables at each renewal, so that a migration takes effect without a restart.
-    async fn detect_migration(&mut self, database: &Database) -> Result<(), Problem> {
-        if !self.is_migrated {
-            self.is_migrated = shape::is_migrated(database).await?;
-        }
-        if !self.is_migrated && self.logged_active.is_none() {
-            tracing::warn!("{}", shape::NOT_MIGRATED);
-        }
-        Ok(())
-    }
-
-    /// Returns the statement that takes the lease and binds an unbound outbox, atomically.
-    fn statement(&self, database: &Database) -> String {
-        let (column, value, may_bind) = match self.is_migrated {
-            true => (", broker_id", ", $4", "lease.broker_id is null or lease.broker_id = $4"),
-            false => ("", "", "true"),
-        };
-        let columns = format!("holder, until, held_queues{column}");
-        let values = format!("$1, now() + make_interval(secs => $2), $3{value}");
-        format!(
-            "insert into {} as lease (only_row, {columns}) values (true, {values})
-            on conflict (only_row) do update set ({columns}) = ({values})
-            where ({may_bind}) and (lease.holder = $1 or lease.until <= now()
-                or lease.until > now() + interval '{} milliseconds')",
-            database.tables.lease,
-            2 * LENGTH_MS_MAX
-        )
-    }
-
     /// Forgets the lease after a lost connection. The next connection may reach another server, so
     /// the lease must be requested again.
     pub(super) fn invalidate(&mut self) {
         self.until = None;
         self.due = Instant::now();
-        self.is_migrated = false;
     }
 
     /// Lets another relay take over at once.
@@ -155,4 +109,19 @@ impl Lease {
         }
         self.invalidate();
     }
+}
+
+/// Returns the statement that takes the lease and binds an unbound outbox, atomically.
+fn statement(database: &Database) -> String {
+    let columns = "holder, until, held_queues, broker_id";
+    let values = "$1, now() + make_interval(secs => $2), $3, $4";
+    format!(
+        "insert into {} as lease (only_row, {columns}) values (true, {values})
+        on conflict (only_row) do update set ({columns}) = ({values})
+        where (lease.broker_id is null or lease.broker_id = $4)
+            and (lease.holder = $1 or lease.until <= now()
+                or lease.until > now() + interval '{} milliseconds')",
+        database.tables.lease,
+        2 * LENGTH_MS_MAX
+    )
 }

@@ -33,6 +33,7 @@ use qwerq_cli_support::output::{log, say};
 use qwerq_proto::duration;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
+use crate::binding;
 use crate::database::{Database, DatabaseArgs, Needs, Problem, Settings, Table, shape};
 use backlog::Sampler;
 use batch::Destination;
@@ -232,11 +233,7 @@ impl Relay<'_> {
         }
         if self.broker.is_none() {
             let broker = self.connect_broker().await?;
-            let broker_id = broker.broker_id();
-            if broker_id.is_none() {
-                tracing::warn!("the broker is older than 0.1.2, so the outbox cannot bind to it");
-            }
-            tracing::info!(broker_id, "connected to the broker");
+            tracing::info!(broker_id = broker.broker_id(), "connected to the broker");
             self.broker = Some(broker);
         }
         Ok(())
@@ -266,10 +263,8 @@ impl Relay<'_> {
             }
             self.sampler.sample(database, &self.metrics).await?;
             if self.lease.due() <= Instant::now() {
-                let broker_id = broker.broker_id();
-                self.lease
-                    .renew(database, broker_id.as_deref(), &self.rounds.held_queues())
-                    .await?;
+                let broker_id = binding::id_of(broker).map_err(Lost::Broker)?;
+                self.lease.renew(database, &broker_id, &self.rounds.held_queues()).await?;
                 // A broker counts for readiness only once it is known to be the right one.
                 self.metrics.has_broker.store(true, Relaxed);
                 self.metrics.is_active.store(self.lease.until().is_some(), Relaxed);
@@ -277,8 +272,7 @@ impl Relay<'_> {
 
             match self.lease.until() {
                 Some(until) if next_step <= Instant::now() => {
-                    let target =
-                        Destination { broker, until, json_needs_queue: self.lease.is_migrated() };
+                    let target = Destination { broker, until };
                     let wait = self.rounds.step(database, target).await?;
                     next_step = Instant::now() + wait;
                 }

@@ -2,21 +2,36 @@
 
 use super::Fixture;
 use super::commands::fails;
-use crate::support::cli::contains_all;
+use crate::support::cli::{contains_all, stdout};
 
 const DROP: &str = "drop table qwerq_outbox, qwerq_outbox_refused, qwerq_outbox_lease;";
 
 #[test]
-fn old_tables_work_with_a_warning_and_migrate_under_a_running_relay() {
+fn old_tables_are_refused_and_their_migration_keeps_all_rows() {
     let Some(fixture) = Fixture::new() else { return };
     fixture.postgres.sql(&format!("{DROP} {}", include_str!("tables-0.1.1.sql")));
+    fixture.run_on_broker("queue create a");
     fixture.insert_json("a", "1");
-    let relay = fixture.relay();
-    fixture.until_outbox_has(&relay, 0);
-    contains_all(&relay.log(), &["those of 0.1.1", "sent as text"]);
-    contains_all(&fails(&fixture.postgres.url(), 0, &["status"]), &["those of 0.1.1"]);
+    fixture.insert("a", &["2"]);
+    fixture.postgres.sql(
+        "insert into qwerq_outbox_refused
+            (id, queue, message_id, payload, created_at, error_code, error)
+        values (7, 'a', gen_random_uuid(), '3', now(), 'message-too-large', 'too large');
+        insert into qwerq_outbox_lease values (true, 'a killed relay', now(), '')",
+    );
 
-    fixture.postgres.sql(qwerq_outbox::TABLES);
+    let broker = fixture.broker.broker();
+    for command in [&["relay", "--broker", &broker][..], &["status"]] {
+        let error = fails(&fixture.postgres.url(), 1, command);
+        contains_all(&error, &["need a migration", "`qwer-q outbox sql`", "keep all rows"]);
+    }
+    assert_eq!(fixture.postgres.count("qwerq_outbox where sent_as is null"), 2);
+
+    fixture.postgres.sql(&stdout(&fixture.run(&["sql"])));
+    let status = fixture.status();
+    assert_eq!((&status["waiting"], &status["refused"]), (&2.into(), &1.into()));
+
+    let relay = fixture.relay();
     relay.until("the outbox is bound", || fixture.status()["broker_id"].is_string());
     // PostgreSQL 18 refuses to change such a table if it has a generated column.
     fixture.postgres.sql(
@@ -24,9 +39,9 @@ fn old_tables_work_with_a_warning_and_migrate_under_a_running_relay() {
     );
     assert_eq!(fixture.postgres.count("pg_attribute where attgenerated <> ''"), 0);
 
-    fixture.insert_json("a", "2");
+    assert!(fixture.run(&["retry"]).status.success());
     fixture.until_outbox_has(&relay, 0);
-    assert_eq!(fixture.texts("a"), ["1", "2"]);
+    assert_eq!(fixture.texts("a"), ["1", "2", "3"]);
 }
 
 #[test]
