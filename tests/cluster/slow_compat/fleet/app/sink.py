@@ -80,11 +80,13 @@ async def publish_rows() -> None:
 def run_worker(starts: int) -> None:
     database = Database(starts)
     worker = qwerq.Worker(BROKER)
-    # Releases before 0.1.5 do not know this option.
-    key_runs = {"key_runs": True} if OPTIONS["key_runs"] else {}
 
     @worker.batch_handler(
-        queues.ROWS, size=OPTIONS["size"], wait=0.1, concurrency=OPTIONS["concurrency"], **key_runs
+        queues.ROWS,
+        size=OPTIONS["size"],
+        wait=0.1,
+        concurrency=OPTIONS["concurrency"],
+        key_runs=OPTIONS["key_runs"],
     )
     async def insert(rows: list[qwerq.Message[Item]]) -> None:
         await asyncio.sleep(OPTIONS["insert_ms"] / 1000)

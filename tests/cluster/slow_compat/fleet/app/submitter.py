@@ -46,8 +46,7 @@ async def main() -> None:
         events = q.events
         if CHECKED == "first":
             await check(await q.rows.submit(Item()))
-        # Releases before 0.1.6 lack the method.
-        if CHECKED == "all" and hasattr(events, "with_retry_keys"):
+        if CHECKED == "all":
             events = events.with_retry_keys()
         print("ready", flush=True)
 

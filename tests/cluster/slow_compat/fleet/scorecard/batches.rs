@@ -134,8 +134,7 @@ pub(super) fn rows() -> Vec<Row> {
 }
 
 fn row(name: &'static str, sink: Sink) -> Row {
-    let row = Row::new(name, move |versions| measure(versions, sink));
-    if sink.key_runs { row.since("0.1.5") } else { row }
+    Row::new(name, move |versions| measure(versions, sink))
 }
 
 /// How an insert has ended.

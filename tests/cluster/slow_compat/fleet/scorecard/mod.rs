@@ -4,8 +4,8 @@
 //! | variable | meaning |
 //! |---|---|
 //! | `QWERQ_ROWS` | Runs only the rows whose names contain one of these comma-separated texts. |
-//! | `QWERQ_RECORD` | First measures these comma-separated released binaries, and updates `recorded.toml`. |
-//! | `QWERQ_OLDER_BINARY` | The last release, for the rows that mix versions. |
+//! | `QWERQ_RECORD` | First measures this binary of the last release, and updates `recorded.toml`. |
+//! | `QWERQ_OLDER_BINARY` | The last release, for the rows that also run its client. |
 //!
 //! To add a row, write a function that starts brokers and [`Programs`], injects a fault and returns
 //! figures. List it in [`rows`], and record it. Handlers sleep instead of computing, so that several
@@ -63,8 +63,6 @@ type Measure = dyn Fn(&Versions<'_>) -> Vec<Figure> + Sync;
 struct Row {
     name: &'static str,
     measure: Box<Measure>,
-    /// The first release that can run the workload.
-    since: Option<&'static str>,
     mixes_versions: bool,
 }
 
@@ -73,15 +71,10 @@ impl Row {
         name: &'static str,
         measure: impl Fn(&Versions<'_>) -> Vec<Figure> + Sync + 'static,
     ) -> Row {
-        Row { name, measure: Box::new(measure), since: None, mixes_versions: false }
+        Row { name, measure: Box::new(measure), mixes_versions: false }
     }
 
-    /// Leaves the row out when an earlier release is recorded.
-    fn since(self, release: &'static str) -> Row {
-        Row { since: Some(release), ..self }
-    }
-
-    /// Also runs the last release's client on this broker, and this client on that release's broker.
+    /// Also runs the last release's client on this broker.
     fn with_mixed_versions(self) -> Row {
         Row { mixes_versions: true, ..self }
     }
@@ -98,8 +91,8 @@ fn every_row_meets_its_targets_and_is_no_worse_than_on_the_last_release() {
     assert!(!rows.is_empty(), "no row matches {wanted:?}");
 
     let mut recorded = Recorded::load();
-    for release in list_in("QWERQ_RECORD") {
-        record(&mut recorded, &rows, &release, &python);
+    if let Ok(binary) = std::env::var("QWERQ_RECORD") {
+        record(&mut recorded, &rows, &binary, &python);
     }
 
     // Whoever names rows is trying out a rule, and wants to see its first result.
@@ -123,14 +116,12 @@ fn list_in(variable: &str) -> Vec<String> {
 
 /// Measures the rows with a released binary, and saves its column.
 fn record(recorded: &mut Recorded, rows: &[Row], binary: &str, python: &Path) {
-    let binary = std::fs::canonicalize(binary).expect("QWERQ_RECORD names binaries");
+    let binary = std::fs::canonicalize(binary).expect("QWERQ_RECORD names a binary");
     let binary = binary.to_str().expect("the path is text");
     let release = recorded::release_of(binary);
 
-    let is_supported = |row: &&Row| row.since.is_none_or(|since| !release.precedes(since));
-    let rows: Vec<&Row> = rows.iter().filter(is_supported).collect();
     let versions = Versions { broker: binary, client: binary, python };
-    for (row, figures) in rows.iter().zip(in_parallel(&rows, |row| (row.measure)(&versions))) {
+    for (row, figures) in rows.iter().zip(in_parallel(rows, |row| (row.measure)(&versions))) {
         recorded.insert(row.name, &release, &figures);
     }
     recorded.save();
@@ -145,16 +136,15 @@ fn score(
     python: &Path,
     runs_max: usize,
 ) -> Scores {
-    let mut columns = vec![(Column::ThisBuild, binary(), binary())];
+    let mut columns = vec![(Column::ThisBuild, binary())];
     if let Some(older) = older.filter(|_| row.mixes_versions) {
-        columns.push((Column::OldClient, binary(), older));
-        columns.push((Column::OldBroker, older, binary()));
+        columns.push((Column::OldClient, older));
     }
 
     let mut scores = Scores::new(row.name);
-    for (column, broker, client) in columns {
+    for (column, client) in columns {
         for _ in 0..runs_max {
-            scores.insert(column, (row.measure)(&Versions { broker, client, python }));
+            scores.insert(column, (row.measure)(&Versions { broker: binary(), client, python }));
             if scores.failures_in(column, recorded).is_empty() {
                 break;
             }

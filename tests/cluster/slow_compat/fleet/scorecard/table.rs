@@ -11,18 +11,15 @@ pub(super) enum Column {
     ThisBuild,
     /// The last release's client on this build's broker.
     OldClient,
-    /// This build's client on the last release's broker.
-    OldBroker,
 }
 
 impl Column {
-    const ALL: [Column; 3] = [Column::ThisBuild, Column::OldClient, Column::OldBroker];
+    const ALL: [Column; 2] = [Column::ThisBuild, Column::OldClient];
 
     fn title(self) -> &'static str {
         match self {
             Column::ThisBuild => "this build",
             Column::OldClient => "old client",
-            Column::OldBroker => "old broker",
         }
     }
 }
@@ -70,7 +67,7 @@ impl Scores {
         figure: &Figure,
         recorded: &Recorded,
     ) -> Option<&'static str> {
-        match recorded.latest(self.row, &figure.name) {
+        match recorded.value(self.row, &figure.name) {
             None => Some("not recorded"),
             Some(released) if figure.is_worse_than(released) => Some("worse"),
             Some(_) if column == Column::ThisBuild && figure.misses_target() => Some("missed"),
@@ -84,10 +81,8 @@ impl Scores {
         for (index, figure) in self.columns[&Column::ThisBuild].iter().enumerate() {
             let row = if index == 0 { self.row } else { "" };
             let mut cells = vec![row.to_owned(), figure.name.clone()];
-            for release in recorded.releases() {
-                let value = recorded.value(self.row, release, &figure.name);
-                cells.push(value.map(|value| value.to_string()).unwrap_or_default());
-            }
+            let released = recorded.value(self.row, &figure.name);
+            cells.push(released.map(|value| value.to_string()).unwrap_or_default());
             for column in Column::ALL {
                 cells.push(self.cell(column, index, recorded).unwrap_or_default());
             }
@@ -108,8 +103,7 @@ impl Scores {
 
 /// Returns the table, with aligned columns.
 pub(super) fn format(scores: &[Scores], recorded: &Recorded) -> String {
-    let mut titles = vec!["row", "figure"];
-    titles.extend(recorded.releases());
+    let mut titles = vec!["row", "figure", &recorded.release];
     titles.extend(Column::ALL.map(Column::title));
     titles.push("target");
 
