@@ -113,10 +113,9 @@ groups:
         annotations:
           summary: "A schedule cannot publish"
           description: "A schedule of {{ $labels.queue }} on {{ $labels.instance }} waits. `qwer-q status` says why."
-      # Older brokers have only the second metric.
       - alert: QwerqQueueNearFull
         expr: >-
-          (qwerq_queue_refusing_fill_ratio or qwerq_queue_fill_ratio) > 0.9
+          qwerq_queue_refusing_fill_ratio > 0.9
           unless ignoring (queue, group) (qwerq_cluster_is_leader == 0)
         for: 5m
         labels:

@@ -208,8 +208,8 @@ tests:
   - name: a queue that is nearly full
     interval: 1m
     input_series:
-      - { series: 'qwerq_queue_fill_ratio{instance="b", queue="orders"}', values: "0.95x10" }
-      - { series: 'qwerq_queue_fill_ratio{instance="b", queue="mails"}', values: "0.9x10" }
+      - { series: 'qwerq_queue_refusing_fill_ratio{instance="b", queue="orders"}', values: "0.95x10" }
+      - { series: 'qwerq_queue_refusing_fill_ratio{instance="b", queue="mails"}', values: "0.9x10" }
       # A stream at its limit drops its oldest messages, and refuses nothing.
       - { series: 'qwerq_queue_fill_ratio{instance="b", queue="events"}', values: "1x10" }
       - { series: 'qwerq_queue_refusing_fill_ratio{instance="b", queue="events"}', values: "0x10" }

@@ -95,27 +95,6 @@ fn the_data_directory_of_a_settings_file_wins_over_that_of_the_unit() {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
-fn the_default_directory_of_older_releases_leads_to_that_of_the_unit() {
-    let unit = fs::read_to_string(folder("deploy/systemd").join("qwer-q.service"))
-        .expect("the unit is there");
-    let value = |key: &str| unit.lines().find_map(|line| line.strip_prefix(key)).expect(key);
-    let root = tempfile::tempdir().expect("a temporary directory");
-    let data = root.path().join("var/lib/qwerq");
-    fs::create_dir_all(&data).expect("the folder is ours");
-
-    let working = root.path().join(value("WorkingDirectory=/"));
-    for _start in 0..2 {
-        let prepared = Command::new("sh")
-            .args(["-c", value("ExecStartPre=-+")])
-            .current_dir(&working)
-            .finish();
-        assert!(prepared.status.success(), "{prepared:?}");
-    }
-    assert_eq!(working.join("qwerq-data").canonicalize().ok(), data.canonicalize().ok());
-}
-
-#[test]
 fn the_broker_notifies_systemd_of_readiness_and_shutdown() {
     let (_folder, socket, path) = socket();
     assert_ready_and_stopping(&socket, &path);

@@ -1,4 +1,4 @@
-{{- /* After `helm upgrade --reuse-values` from an older chart, the values have no `relay`. */}}
+{{- /* After `helm upgrade --reuse-values`, the values may have no `relay`. */}}
 {{- $relay := .Values.relay | default dict }}
 {{- if $relay.databaseSecret }}
 apiVersion: apps/v1
