@@ -60,8 +60,7 @@ fn the_runtimes_wire_messages_are_current() {
     });
 }
 
-/// Fields that the client has no use for. Most need a feature of HELLO that it does not ask for: an
-/// older broker would ignore a filter, and purge all dead letters.
+/// Fields that the client has no use for.
 const UNUSED_FIELDS: &[(&str, &[&str])] = &[
     ("HelloAck", &["broker_id"]),
     ("PublishItem", &["attachment", "contract"]),

@@ -134,8 +134,8 @@ pub struct QueuesFile {
     pub contracts: String,
     /// The runtime's location and compatible versions.
     pub runtime: String,
-    /// The oldest compatible runtime version.
-    pub since: &'static str,
+    /// The minor version of the runtime that the code needs.
+    pub generated_for: String,
     /// Import statements.
     pub imports: Vec<String>,
     /// The queue clients, sorted by queue name.

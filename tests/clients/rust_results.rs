@@ -69,9 +69,9 @@ fn fixture() -> PathBuf {
 /// A broker with the fixture's contracts, on which `reports` keeps records.
 fn broker() -> Broker {
     let broker = Broker::start(&[]);
-    run_ok(&broker, &["queue", "create", "reports", "--keep-finished", "1h"]);
-    let pushed = broker.command(&["gen", "push"]).current_dir(fixture()).finish();
-    assert!(pushed.status.success(), "{}", stderr(&pushed));
+    let applied = broker.command(&["apply"]).current_dir(fixture()).finish();
+    assert!(applied.status.success(), "{}", stderr(&applied));
+    run_ok(&broker, &["queue", "update", "reports", "--keep-finished", "1h"]);
     broker
 }
 

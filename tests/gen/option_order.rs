@@ -108,8 +108,8 @@ fn maps_in_options_generate_the_same_code_in_every_run() {
     }
 }
 
-/// Returns a project whose lock and output have a map in reverse order, as earlier releases could
-/// write them. If `broker` is given, the contract is registered there in that order.
+/// Returns a project whose lock and output have a map in reverse order, as a committed lock may
+/// have. If `broker` is given, the contract is registered there in that order.
 fn with_reversed_map(broker: Option<&Broker>) -> Project {
     let order = "syntax = 'proto3'; package shop; import 'meta.proto';\nmessage Order { option \
         (acme.meta) = { labels { key: 'key-1' value: 'v' } labels { key: 'key-2' value: 'v' } }; }";
@@ -133,11 +133,11 @@ fn with_reversed_map(broker: Option<&Broker>) -> Project {
 }
 
 #[test]
-fn a_lock_in_another_order_stays_valid_until_gen_sorts_it() {
+fn a_lock_in_another_order_opens_and_is_stale_until_gen_sorts_it() {
     let project = with_reversed_map(None);
     let reversed = fingerprint(&project);
-    project.exits_with(0, NOBODY, &["--check"]);
-    contains_all(&project.exits_with(0, NOBODY, &["--locked"]), &["0 written"]);
+    contains_all(&project.exits_with(1, NOBODY, &["--check"]), &["stale", &reversed]);
+    contains_all(&project.exits_with(1, NOBODY, &["--locked"]), &["qwerq.lock would change"]);
 
     // A strict queue refuses a fingerprint that it never stored. Other queues accept it.
     let broker = Broker::start(&[]);
@@ -166,7 +166,6 @@ async fn a_version_in_another_order_matches_a_fresh_client() {
     project.exits_with(0, NOBODY, &[]);
     project.run_in(".", 0, &["apply", "--broker", &address]);
     project.run_in(".", 0, &["apply", "--dry-run", "--broker", &address]);
-    project.exits_with(0, &address, &["push"]);
     assert_eq!(project.exits_with(0, &address, &["verify"]), "orders: the same, version 1\n");
 
     let history = json_lines(&broker, &["contract", "history", "orders", "--json"]);

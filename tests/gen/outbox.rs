@@ -1,5 +1,4 @@
-//! `outbox` and `with = ["validate"]` in generated code, and the warning of an outbox without it.
-//! Real drivers are in `clients`.
+//! `outbox` and `with = ["validate"]` in generated code. Real drivers are in `clients`.
 
 use std::fs;
 use std::path::Path;
@@ -11,37 +10,12 @@ const WITH_RULES: &str = "syntax = \"proto3\";\npackage shop.v1;\nimport \
     \"buf/validate/validate.proto\";\nmessage Order { int64 total_cents = 1 \
     [(buf.validate.field).int64.gt = 0]; }\nmessage Note { string text = 1; }\n";
 
-/// For each language: its name, the generated client file, its validation library, a source file,
-/// and a statement that publishes to `QUEUE`.
-const LANGUAGES: [(&str, &str, &str, &str, &str); 4] = [
-    (
-        "go",
-        "queues.go",
-        "buf.build/go/protovalidate",
-        "cmd/main.go",
-        "queues.Outbox.QUEUE.Publish(ctx, tx, m)",
-    ),
-    (
-        "python",
-        "__init__.py",
-        "from protovalidate import",
-        "shop/views.py",
-        "outbox.QUEUE.publish(session, m)",
-    ),
-    (
-        "rust",
-        "clients.rs",
-        "::qwerq::ValueRules",
-        "src/main.rs",
-        "queues::outbox().QUEUE().row(&m)?",
-    ),
-    (
-        "typescript",
-        "queues.ts",
-        "@bufbuild/protovalidate",
-        "src/main.ts",
-        "await outbox.QUEUE.publish(client, m);",
-    ),
+/// For each language: its name, the generated client file, and its validation library.
+const LANGUAGES: [(&str, &str, &str); 4] = [
+    ("go", "queues.go", "buf.build/go/protovalidate"),
+    ("python", "__init__.py", "from protovalidate import"),
+    ("rust", "clients.rs", "::qwerq::ValueRules"),
+    ("typescript", "queues.ts", "@bufbuild/protovalidate"),
 ];
 
 fn project(lang: &str) -> Project {
@@ -56,21 +30,12 @@ fn project(lang: &str) -> Project {
 }
 
 #[test]
-fn only_a_program_that_uses_an_outbox_with_unchecked_rules_is_warned() {
-    for (lang, clients, checker, source, publish) in LANGUAGES {
+fn only_an_output_with_validate_imports_the_library() {
+    for (lang, clients, checker) in LANGUAGES {
         let project = project(lang);
         let clients = format!("queues/{clients}");
-        project.write(source, &publish.replace("QUEUE", "notes"));
-        project.write(&format!("node_modules/{source}"), &publish.replace("QUEUE", "orders"));
         project.ok(NOBODY, &[]);
         assert!(!project.read(&clients).contains(checker), "{lang}");
-
-        project.write(source, &format!("\n{}", publish.replace("QUEUE", "orders")));
-        let place = format!("{source}:2");
-        contains_all(
-            &project.exits_with(0, NOBODY, &[]),
-            &["the outbox of orders does not check value rules", &place, "with = [\"validate\"]"],
-        );
 
         project.edit("qwerq.toml", "out = \"queues\"", "out = \"queues\"\nwith = [\"validate\"]");
         project.ok(NOBODY, &[]);
@@ -80,7 +45,7 @@ fn only_a_program_that_uses_an_outbox_with_unchecked_rules_is_warned() {
 
 #[test]
 fn validate_brings_no_library_if_no_contract_has_rules() {
-    for (lang, clients, checker, ..) in LANGUAGES {
+    for (lang, clients, checker) in LANGUAGES {
         let project = project(lang);
         project.edit("qwerq.toml", "shop.v1.Order", "shop.v1.Note");
         project.edit("qwerq.toml", "out = \"queues\"", "out = \"queues\"\nwith = [\"validate\"]");

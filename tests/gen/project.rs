@@ -256,7 +256,7 @@ fn verify_reports_added_queues_and_deleted_contracts() {
 }
 
 #[test]
-fn a_schema_first_repository_needs_no_broker_and_pushes_what_it_has() {
+fn a_schema_first_repository_needs_no_broker_and_verifies_what_it_applied() {
     let project = Project::new(RUST_FROM_PROTO);
     project.write("proto/shop/v1/order.proto", &order(""));
     project.ok(NOBODY, &[]);
@@ -269,34 +269,20 @@ fn a_schema_first_repository_needs_no_broker_and_pushes_what_it_has() {
         &project.exits_with(5, &broker.broker(), &["verify"]),
         &["orders: not registered yet; the queue is strict", "next: register"],
     );
-    assert_eq!(
-        project.ok(&broker.broker(), &["push", "--check"]),
-        "orders: shop.v1.Order would be version 1 (new)\n"
-    );
-
-    contains_all(&project.exits_with(5, &broker.broker(), &["verify"]), &["not registered yet"]);
     let permissive = Broker::start(&[]);
     contains_all(
         &project.exits_with(4, &permissive.broker(), &["verify"]),
         &["not registered yet"],
     );
-    assert_eq!(
-        project.ok(&broker.broker(), &["push"]),
-        "orders: shop.v1.Order is version 1 (new)\n"
-    );
-    assert_eq!(
-        project.ok(&broker.broker(), &["push"]),
-        "orders: shop.v1.Order is version 1 (known)\n"
-    );
+    project.run_in(".", 0, &["apply", "--broker", &broker.broker()]);
     // The fingerprint that was computed offline equals the broker's.
     assert_eq!(project.ok(&broker.broker(), &["verify"]), "orders: the same, version 1\n");
     assert_eq!(run_ok(&broker, &["schema", "get", "-q", "orders"]), order(""));
     project.ok(NOBODY, &["--check"]);
 
-    contains_all(
-        &project.ok(&broker.broker(), &["push", "--record"]),
-        &[" in src/queues", "wrote qwerq.lock"],
-    );
+    // A version number in a committed lock stays while its contract is unchanged.
+    project.edit("qwerq.lock", "version = 0\n", "version = 1\n");
+    project.ok(NOBODY, &[]);
     contains_all(&project.read("qwerq.lock"), &["version = 1\n"]);
     contains_all(&project.read("src/queues/clients.rs"), &["VERSION: u32 = 1;"]);
     project.ok(NOBODY, &["--check"]);
@@ -314,20 +300,17 @@ fn a_schema_first_repository_needs_no_broker_and_pushes_what_it_has() {
             "`qwer-q apply`",
         ],
     );
-    assert_eq!(
-        project.ok(&broker.broker(), &["push"]),
-        "orders: shop.v1.Order is version 2 (new)\n"
-    );
+    project.run_in(".", 0, &["apply", "--broker", &broker.broker()]);
     assert_eq!(project.ok(&broker.broker(), &["verify"]), "orders: the same, version 2\n");
 }
 
 #[test]
-fn stale_code_fails_check_and_a_breaking_change_fails_push() {
+fn stale_code_fails_check_and_a_breaking_change_fails_apply() {
     let broker = Broker::start(&[]);
     let project = Project::new(RUST_FROM_PROTO);
     project.write("proto/shop/v1/order.proto", &order("  string note = 2;\n"));
     project.ok(NOBODY, &[]);
-    project.ok(&broker.broker(), &["push"]);
+    project.run_in(".", 0, &["apply", "--broker", &broker.broker()]);
 
     project.write("proto/shop/v1/order.proto", &order("  int64 note = 2;\n"));
     let said = project.exits_with(1, NOBODY, &["--check"]);
@@ -344,18 +327,10 @@ fn stale_code_fails_check_and_a_breaking_change_fails_push() {
     contains_all(&project.exits_with(1, NOBODY, &["--locked"]), &["qwerq.lock would change"]);
     project.ok(NOBODY, &[]);
     project.ok(NOBODY, &["--check"]);
-    for args in [&["push", "--check"][..], &["push"]] {
-        let said = project.exits_with(1, &broker.broker(), args);
-        contains_all(
-            &said,
-            &[
-                "break: shop.v1.Order.note:",
-                "nothing is registered",
-                "orders: breaks the rule wire-json,full,last",
-                "next: ",
-            ],
-        );
-    }
+    contains_all(
+        &project.run_in(".", 1, &["apply", "--broker", &broker.broker()]),
+        &["break: shop.v1.Order.note:", "nothing is changed", "the rule wire-json,full,last"],
+    );
 
     let said = project.exits_with(5, &broker.broker(), &["verify"]);
     contains_all(

@@ -150,13 +150,14 @@ fn imports_have_the_suffix_that_bundlers_and_node_want() {
 }
 
 #[test]
-fn code_and_lock_state_their_runtime_version_range() {
+fn code_states_the_version_of_its_runtime() {
     let project = project();
     project.ok(NOBODY, &[]);
     let version = env!("CARGO_PKG_VERSION");
-    // The oldest runtime that fits the code, which need not be that of this version.
+    let (minor, _) = version.rsplit_once('.').expect("a version has three numbers");
+    contains_all(&project.read("src/queues/mod.rs"), &[&format!("the crate qwerq {minor}.x")]);
+    // Another value would make every committed lock stale.
     contains_all(&project.read("qwerq.lock"), &["runtime = \">=0.1.0, <0.2"]);
-    contains_all(&project.read("src/queues/mod.rs"), &[">=0.1.5, <0.2"]);
 
     // The other two outputs include their runtime. Go also checks the version of its protobuf
     // library.
@@ -406,6 +407,6 @@ fn all_languages_and_the_broker_get_the_same_fingerprint() {
 
     // A broker computes the same contract from the same text.
     let broker = Broker::start(&[]);
-    project.ok(&broker.broker(), &["push"]);
+    project.run_in(".", 0, &["apply", "--broker", &broker.broker()]);
     contains_all(&project.ok(&broker.broker(), &["verify"]), &["orders: the same, version 1"]);
 }

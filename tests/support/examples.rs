@@ -120,8 +120,8 @@ pub fn with_stream(start: Start) -> Broker {
 /// Starts a strict broker with the contracts in the lock file of `rust-macros`.
 pub fn with_shop(start: Start) -> Broker {
     let broker = start(&["--schema-mode", "strict"]);
-    let pushed = broker.command(&["gen", "push"]).current_dir(folder("rust-macros")).finish();
-    assert!(pushed.status.success(), "{pushed:?}");
+    let applied = broker.command(&["apply"]).current_dir(folder("rust-macros")).finish();
+    assert!(applied.status.success(), "{applied:?}");
     broker
 }
 

@@ -60,9 +60,8 @@ pub struct Compiled {
     pub imported_messages: Vec<String>,
     /// The root file's services.
     pub services: Vec<Service>,
-    /// Rule violations that protoc rejects but earlier releases accepted. New contracts must not
-    /// have any, while existing contracts keep working, so the caller decides whether they are
-    /// errors or warnings.
+    /// Rule violations that protoc rejects. New contracts must not have any, while stored contracts
+    /// keep working, so the caller decides whether they are errors or warnings.
     pub breaches: Vec<Breach>,
 }
 

@@ -132,7 +132,7 @@ pub(super) fn queues(
     let routers = router::tables(&tables, mistakes);
     let queues: Vec<QueueConfig> = tables.into_iter().map(|(queue, _)| queue).collect();
 
-    // `gen push` has always accepted a queue that is named twice with nothing but contracts.
+    // A queue may be named twice if its tables have nothing but contracts.
     let single =
         || queues.iter().filter(|queue| !matches!(queue.carried, Some(Carried::Service(_))));
     let set_up: BTreeSet<_> = single()

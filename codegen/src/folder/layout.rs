@@ -64,7 +64,7 @@ impl Layout {
         Layout::fill(Layout::default(), dir, includes, config)
     }
 
-    /// Like [`Layout::of`], but all import paths are relative to `dir`, as in version 0.1.1.
+    /// Like [`Layout::of`], but all import paths are relative to `dir`.
     pub(super) fn without_buf(
         dir: &Path,
         includes: &[PathBuf],

@@ -243,11 +243,11 @@ fn compile(
 
     let mut layout = Layout::of(dir, includes, config)?;
     // Without an output, nothing records the file names that a broker and its consumers know. So a
-    // project that compiles without buf.yaml keeps the names that earlier versions gave it.
+    // project that compiles without buf.yaml keeps the names that it has without it.
     if layout.has_new_names && !config.has_outputs() && config.source_list().is_none() {
         let plain = Layout::without_buf(dir, includes, config)?;
         let mut files = Files::compile(&plain);
-        // Before 0.1.3 bundled google/api, these files compiled only under buf's names.
+        // Files that need the bundled google/api are registered under buf's names.
         let dependents = needing_bundled_api(&files, &plain, dir);
         files.all.retain(|file| !dependents.contains(&file.name));
 

@@ -3,12 +3,11 @@
 //!
 //! The lock is sorted TOML with one `[[contract]]` a queue; the descriptors of all contracts are
 //! one FileDescriptorSet, each file once, source info kept because doc comments come from there
-//! (docs/adr/clients/0012). Declared groups and job types are comments, which older versions skip.
+//! (docs/adr/clients/0012). Declared groups and job types are stored in comments.
 //! Nothing here knows where contracts come from or what is made of them. `damaged` reads what is
 //! left of a lock after a merge conflict.
 
 mod damaged;
-mod option_order;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -28,7 +27,6 @@ use crate::groups::Groups;
 use crate::members::{self, Member};
 use crate::output::conflict_markers;
 pub use crate::output::lock_files::{DESCRIPTORS, LOCK};
-use crate::output::runtime_version;
 use crate::output::saved_text;
 use crate::output::{Stale, difference};
 use crate::routers::Routers;
@@ -127,12 +125,16 @@ pub enum LockError {
     },
 }
 
+/// The value of the key `runtime`, which has no effect. It never changes, because `gen --locked`
+/// and `gen --check` would then fail for every committed lock.
+const RUNTIME: &str = ">=0.1.0, <0.2";
+
 /// The lock's text, as it is read.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Text {
     format: u32,
-    #[expect(dead_code, reason = "it is there for people and for tools in other languages")]
+    #[expect(dead_code, reason = "the format requires the key, but its value has no effect")]
     runtime: String,
     descriptors: DescriptorFile,
     #[serde(default)]
@@ -387,7 +389,7 @@ impl Lock {
              with {DESCRIPTORS}; do not edit it.\nformat = {FORMAT}\nruntime = {}\n\n\
              [descriptors]\nfile = {}\nsha256 = {}\n",
             crate::output::MARK,
-            quoted(&runtime_version::range_since(runtime_version::LOCK_RUNTIME_SINCE)),
+            quoted(RUNTIME),
             quoted(DESCRIPTORS),
             quoted(sha256),
         );
@@ -402,8 +404,6 @@ impl Lock {
                 line("reply_type", quoted(reply_type));
             }
 
-            // Use a key rather than a comment, so that older versions reject a contract whose
-            // fingerprint they cannot compute.
             if let Some(result_type) = &contract.result_type {
                 line("result_type", quoted(result_type));
             }
@@ -414,7 +414,6 @@ impl Lock {
             line("files", format!("[\n{names}]"));
         }
 
-        // The rest is comments, because older versions refuse keys that they do not know.
         let groups = self.groups.lines();
         if !groups.is_empty() {
             write!(text, "\n# The declared consumer groups:\n{groups}")

@@ -2,8 +2,7 @@
 //!
 //! Programs access a queue through its member, so adding a queue must never reassign an existing
 //! name. The output manifest lists all member names, and the lock file lists those that cannot be
-//! derived from its contracts. Both use comments, which older versions ignore. See
-//! the module `naming` for how names are chosen.
+//! derived from its contracts. Both use comments. See the module `naming` for how names are chosen.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

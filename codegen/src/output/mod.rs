@@ -162,7 +162,7 @@ impl Output {
 
     /// Names each file, because the folder may have files of the user too. It keeps lines that the
     /// user has added, and leaves a file without the mark alone. [`Output::check`] ignores the
-    /// file, so the output of an earlier release is not stale without it.
+    /// file, so an output is not stale without it.
     fn write_attributes(&self, folder: &Path) -> Result<(), OutputError> {
         let path = folder.join(ATTRIBUTES);
         let before = read(&path)?;

@@ -17,7 +17,6 @@ mod slow {
 mod slow_serial {
     mod build_script;
     mod compile;
-    mod oldest_crate;
 }
 
 #[path = "../support/mod.rs"]

@@ -12,20 +12,12 @@ pub(crate) fn workspace() -> &'static Path {
 
 /// Creates a crate without sources that depends on the runtime and on `dependencies`.
 pub(crate) fn new_crate(dependencies: &str) -> tempfile::TempDir {
-    new_crate_with_runtime_of(workspace(), dependencies)
-}
-
-/// Like [`new_crate`], with the runtime of another copy of the repository.
-pub(crate) fn new_crate_with_runtime_of(
-    repository: &Path,
-    dependencies: &str,
-) -> tempfile::TempDir {
     let dir = tempfile::tempdir().expect("a temporary directory");
     fs::create_dir(dir.path().join("src")).expect("mkdir");
     // The workspace's own lockfile and profile, so that its artifacts are used again.
     fs::copy(workspace().join("Cargo.lock"), dir.path().join("Cargo.lock"))
         .expect("the lockfile is committed");
-    let runtime = repository.join("sdk-templates/rust/runtime");
+    let runtime = workspace().join("sdk-templates/rust/runtime");
     let manifest = format!(
         "[package]\nname = \"user\"\nversion = \"0.1.0\"\nedition = \"2024\"\n\n[dependencies]\n\
          qwerq = {{ path = {runtime:?} }}\n{dependencies}\n[workspace]\n\n\

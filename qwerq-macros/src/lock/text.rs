@@ -94,8 +94,7 @@ fn contract(mut table: Table<'_>) -> Result<ContractEntry, String> {
     Ok(contract)
 }
 
-/// Parses `# group GROUP of queue QUEUE[, remark]` into `(queue, group)`. Groups are stored as
-/// comments so that older versions ignore them.
+/// Parses `# group GROUP of queue QUEUE[, remark]` into `(queue, group)`.
 fn group(line: &str) -> Option<(String, String)> {
     let (group, queue) = line.trim().strip_prefix("# group ")?.split_once(" of queue ")?;
     Some((queue.split(',').next()?.to_owned(), group.to_owned()))

@@ -89,14 +89,6 @@ fn changed(options: &wire::QueueOptions, defaults: &QueueOptions) -> Keys {
         .collect()
 }
 
-/// Clears the options of 0.1.4 that have their defaults, because older commands refuse their keys.
-fn without_unused_additions(options: &wire::QueueOptions) -> wire::QueueOptions {
-    let mut options = options.clone();
-    options.on_incompatible.take_if(|word| *word == "deliver");
-    options.redrive_scope.take_if(|word| *word == "stream");
-    options
-}
-
 fn sqs_keys(queue: &Setup) -> Keys {
     toml_keys::of_sqs(&Declared::of(&queue.labels, &queue.options))
 }
@@ -244,10 +236,7 @@ impl File {
             wire::QueueOptions { mode: options.mode.clone(), ..wire::QueueOptions::default() };
         let defaults = merged(&QueueOptions::default(), &mode, true).unwrap_or_default();
         let mut keys = match with_defaults {
-            true => toml_keys::of_options(
-                &without_unused_additions(options),
-                defaults.retry_backoff_max_ms,
-            ),
+            true => toml_keys::of_options(options, defaults.retry_backoff_max_ms),
             // Compare with a stream's own defaults, but still list its mode.
             false => {
                 changed(options, &QueueOptions { mode: QueueOptions::default().mode, ..defaults })

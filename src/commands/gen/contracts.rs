@@ -158,21 +158,16 @@ pub(super) async fn of_broker(
 }
 
 /// Loads a directory of .proto files. With `all_types`, it includes types that no queue uses.
-/// Version numbers come from `known` if the content matches, and are otherwise 0. With `is_frozen`,
-/// the run must reproduce that lock.
+/// Version numbers come from `known` if the content matches, and are otherwise 0.
 pub(super) fn of_folder(
     dir: &Path,
     includes: &[PathBuf],
     queues: &Config,
     all_types: bool,
     known: &Lock,
-    is_frozen: bool,
 ) -> Result<Input, Failure> {
     let read = if all_types { SharedFolder::read_with } else { SharedFolder::read_queues };
-    let mut shared = read(dir, includes, queues).map_err(|found| failure(&found))?;
-    if is_frozen {
-        known.restore_option_order(&mut shared.folder);
-    }
+    let shared = read(dir, includes, queues).map_err(|found| failure(&found))?;
     let routers = queues.routers(&shared.folder);
     Ok(Input { routers, ..of_compiled(shared, all_types, known)? })
 }

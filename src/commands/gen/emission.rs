@@ -23,7 +23,7 @@ use super::one_program;
 use super::plan::{Plan, lock_failure};
 use super::stable_paths::StablePaths;
 use super::target::Target;
-use super::{failure, go_managed, invalid_rules, null_checks, unchecked_outbox, warn};
+use super::{failure, go_managed, invalid_rules, null_checks, warn};
 use crate::failure::Failure;
 use crate::output::{self, Output};
 
@@ -136,7 +136,6 @@ impl Emission {
             warn(&imports.warnings(&target.out, &generated));
             warn(&go_managed::warnings(plan, target, &generated));
             warn(&null_checks::warnings(target));
-            warn(&unchecked_outbox::warnings(target, &request.contracts, &generated.members));
             outputs.push((target.out.clone(), generated));
         }
 

@@ -5,8 +5,8 @@
 //! broker, directory or lock file, and `emission` writes, compares or previews the output.
 //! `recovery` repairs the lock after a merge, and `conflicts` skips contracts that contradict
 //! others. `one_program` warns about conflicting outputs, and `unnamed` about unlisted generated
-//! code. `verify`, `push` and `proto_tree` are separate commands. `repository` loads the same
-//! contracts for `apply`.
+//! code. `verify` and `proto_tree` are separate commands. `repository` loads the same contracts for
+//! `apply`.
 
 mod conflicts;
 mod contracts;
@@ -27,7 +27,6 @@ pub(crate) mod paths;
 mod plan;
 mod project_sources;
 mod proto_tree;
-mod push;
 mod recovery;
 pub(crate) mod removed_rpcs;
 pub(crate) mod repository;
@@ -38,7 +37,6 @@ mod suffix;
 mod target;
 pub(crate) mod tsconfig;
 mod typescript_files;
-mod unchecked_outbox;
 mod unfinished;
 mod unnamed;
 mod verify;
@@ -51,7 +49,7 @@ use clap::{Args, Subcommand};
 use qwerq_codegen::config::CONFIG;
 use qwerq_codegen::diagnostic::Diagnostics;
 
-use crate::broker::{BrokerArgs, suggestion};
+use crate::broker::BrokerArgs;
 use crate::failure::Failure;
 use crate::output::{self, Output};
 
@@ -97,15 +95,6 @@ enum GenCommand {
             --broker queue.example"
     )]
     Verify(verify::VerifyArgs),
-    /// Register the contracts in the directory set in qwerq.toml. If any breaks its queue's
-    /// compatibility rule, none is registered
-    #[command(
-        hide = true,
-        after_help = "Exit codes: 0 registered or allowed, 1 failed or refused, 2 usage error, 3 \
-            cannot reach the broker.\n\nExamples:\n  qwer-q gen push --check     # for CI: would \
-            the broker allow it?\n  qwer-q gen push\n  qwer-q gen push --force orders"
-    )]
-    Push(push::PushArgs),
 }
 
 #[derive(Debug, Args)]
@@ -184,40 +173,9 @@ struct ConfigArgs {
     config: PathBuf,
 }
 
-/// The queues whose contracts may break their rule.
-#[derive(Debug, Args)]
-pub(crate) struct ForceArgs {
-    /// Register this queue's contract even if it breaks the compatibility rule; can be repeated
-    #[arg(long = "force", value_name = "QUEUE")]
-    pub(crate) queues: Vec<String>,
-}
-
-impl ForceArgs {
-    /// Fails if `--force` names a queue for which the file declares no contract.
-    pub(crate) fn check<'a>(
-        &self,
-        with_contract: impl Iterator<Item = &'a String>,
-    ) -> Result<(), Failure> {
-        let known: Vec<String> = with_contract.cloned().collect();
-        let Some(unknown) = self.queues.iter().find(|queue| !known.contains(queue)) else {
-            return Ok(());
-        };
-        let step = suggestion::similar_names(unknown, &known).map_or_else(
-            || "name a queue that has `message`".to_owned(),
-            |name| format!("did you mean {name}?"),
-        );
-        Err(Failure::usage(format!(
-            "--force: the file declares no contract for a queue named \
-            `{unknown}`"
-        ))
-        .next_step(step))
-    }
-}
-
 pub(crate) fn run(args: GenArgs) -> Result<(), Failure> {
     match args.command {
         Some(GenCommand::Verify(args)) => verify::run(&args),
-        Some(GenCommand::Push(args)) => push::run(&args),
         None if args.run.watch => watch::run(&args.run),
         None => infer_and_generate(&args.run),
     }

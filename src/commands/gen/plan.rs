@@ -187,8 +187,7 @@ impl Plan {
             Source::Folder { dir, includes, queues } => {
                 let all_types = self.targets.iter().any(|target| target.queues.is_empty());
                 let lock = &earlier.lock;
-                let mut input =
-                    contracts::of_folder(dir, includes, queues, all_types, lock, self.is_frozen)?;
+                let mut input = contracts::of_folder(dir, includes, queues, all_types, lock)?;
                 self.add_foreign(&mut input, &mut earlier, broker);
                 input
             }

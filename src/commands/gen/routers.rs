@@ -49,23 +49,6 @@ pub(crate) async fn record(client: &Client, jobs: &Routers) -> Result<(), Failur
     Ok(())
 }
 
-/// Warns about the job types that the broker still lists for the routers of `jobs`.
-pub(super) async fn warn_of_removed(client: &Client, jobs: &Routers) -> Result<(), Failure> {
-    if jobs.is_empty() {
-        return Ok(());
-    }
-    for (queue, service) in of_broker(&client.list_schemas().await?, &[]) {
-        let is_own = jobs.iter().any(|(job, own)| *own == service && are_siblings(job, &queue));
-        if is_own && !jobs.contains_key(&queue) {
-            output::note(format!(
-                "warning: {service} has no rpc for {queue}; `qwer-q apply` removes it from the \
-                 router"
-            ));
-        }
-    }
-    Ok(())
-}
-
 /// Returns whether two queue names have the same router prefix.
 pub(super) fn are_siblings(a: &str, b: &str) -> bool {
     router::split(a).zip(router::split(b)).is_some_and(|(a, b)| a.0 == b.0)

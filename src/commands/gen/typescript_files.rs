@@ -1,7 +1,7 @@
 //! Resolves the folders in a TypeScript output's `files`.
 //!
-//! They are relative to qwerq.toml, and the compiler needs them relative to the output. Version
-//! 0.1.1 passed them on unchanged, so a path that was written for it keeps its meaning.
+//! They are relative to qwerq.toml, and the compiler needs them relative to the output. A path
+//! that fits better as relative to the output keeps that meaning, so that its imports do not change.
 
 use std::collections::BTreeMap;
 use std::path::Path;

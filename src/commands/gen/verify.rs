@@ -28,8 +28,8 @@ use crate::output::Output;
 
 /// Why the broker refuses the code's messages even if the contracts are compatible.
 const STRICT_REFUSAL: &str = "; the queue is strict, so it refuses this code's messages";
-const UNSORTED_REFUSAL: &str = "; the queue is strict, and refuses the random fingerprint that an \
-    earlier release computed for this contract: run `qwer-q gen`, and deploy the result";
+const UNSORTED_REFUSAL: &str = "; the queue is strict, and refuses the lock's fingerprint, which was \
+    computed from unsorted options: run `qwer-q gen`, and deploy the result";
 const RETIRED_REFUSAL: &str = "; the lock's version is retired, so its messages are refused";
 
 /// The maximum number of earlier versions that help to place a contract unknown to the broker.

@@ -59,11 +59,7 @@ impl Shop {
         };
         shop.postgres.sql(&stdout(&outbox_command("", &["sql", "--schema", schema]).finish()));
         copy_sources(Path::new(DATA), shop.project.folder.path());
-        shop.project.exits_with(
-            0,
-            &shop.broker.broker(),
-            &["push", "--config", "proto/qwerq.toml"],
-        );
+        shop.project.run_in("proto", 0, &["apply", "--broker", &shop.broker.broker()]);
         Some(shop)
     }
 

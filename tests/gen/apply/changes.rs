@@ -200,21 +200,19 @@ fn json_and_annotations_locate_each_change_and_error() {
 fn a_break_needs_force_for_its_own_queue() {
     let file = "[[queue]]\nname = \"a\"\nmessage = \"shop.v1.Order\"\n[[queue]]\nname = \
         \"orders\"\nmessage = \"shop.v1.Order\"\n";
-    for command in [&["apply"][..], &["gen", "push"]] {
-        let broker = Broker::start(&[]);
-        let project = shop(file);
-        let run =
-            |exit, flags: &[&str]| exits_with(exit, &broker, &project, &[command, flags].concat());
-        run(0, &[]);
-        project.edit("order.proto", "int64 total_cents", "string total_cents");
-        let before = setup(&broker);
-        contains_all(&run(1, &[]), &["field-type-incompatible", "--force"]);
-        contains_all(&run(2, &["--force", "ordrs"]), &["did you mean orders?"]);
-        run(1, &["--force", "a"]);
-        assert_eq!(setup(&broker), before);
-        run(0, &["--force", "a", "--force", "orders"]);
-        exits_with(0, &broker, &project, &["apply", "--dry-run"]);
-    }
+    let broker = Broker::start(&[]);
+    let project = shop(file);
+    let run =
+        |exit, flags: &[&str]| exits_with(exit, &broker, &project, &[&["apply"], flags].concat());
+    run(0, &[]);
+    project.edit("order.proto", "int64 total_cents", "string total_cents");
+    let before = setup(&broker);
+    contains_all(&run(1, &[]), &["field-type-incompatible", "--force"]);
+    contains_all(&run(2, &["--force", "ordrs"]), &["did you mean orders?"]);
+    run(1, &["--force", "a"]);
+    assert_eq!(setup(&broker), before);
+    run(0, &["--force", "a", "--force", "orders"]);
+    exits_with(0, &broker, &project, &["apply", "--dry-run"]);
 }
 
 #[test]
@@ -294,7 +292,7 @@ fn services_queues_without_contracts_and_an_inner_file_work_with_apply_and_gen()
 
     contains_all(&all["queue desk.tell"], &["max_deliveries: Some(2)", "shop.v1.Order"]);
     contains_all(&all["queue orders"], &["shop.v1.Order"]);
-    for args in [&[][..], &["--check"], &["push", "--check"]] {
+    for args in [&[][..], &["--check"], &["verify"]] {
         project.exits_with(0, &broker.broker(), args);
     }
 }

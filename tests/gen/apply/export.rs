@@ -149,9 +149,7 @@ fn the_defaults_of_both_brokers_do_not_change_the_options() {
     run_ok(&broker, &["queue", "create", "events", "--mode", "stream", "--on-full", "reject"]);
     let (export, _) = export_and_compare(&broker);
     exits_with(0, &broker, &export, &["export", "--all-options", "--force"]);
-    for unknown_to_0_1_3 in ["on_incompatible", "redrive_scope"] {
-        assert!(!export.read("qwerq.toml").contains(unknown_to_0_1_3));
-    }
+    contains_all(&export.read("qwerq.toml"), &["on_incompatible", "redrive_scope"]);
     apply(&other, &export, &[]);
     assert_eq!(setup(&other), setup(&broker));
 }

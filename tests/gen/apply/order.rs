@@ -228,23 +228,6 @@ fn concurrent_applies_all_succeed() {
 }
 
 #[test]
-fn gen_push_creates_a_declared_stream_as_a_stream_or_not_at_all() {
-    let broker = Broker::protected(&[]);
-    let project =
-        project(OLD, "[[queue]]\nname = \"events\"\nmessage = \"M\"\nmode = \"stream\"\n");
-    broker.limit(&["--contract", "*", "--look", "*"]);
-    exits_with(0, &broker, &project, &["gen", "push", "--check"]);
-    contains_all(
-        &exits_with(1, &broker, &project, &["gen", "push"]),
-        &["`manage`", "must be created as a stream"],
-    );
-    assert_eq!(run_ok(&broker, &["queue", "list", "--json"]), "");
-    broker.limit(&["--contract", "*", "--manage", "*"]);
-    exits_with(0, &broker, &project, &["gen", "push"]);
-    exits_with(0, &broker, &project, &["apply", "--dry-run"]);
-}
-
-#[test]
 fn a_queue_refuses_new_groups_only_after_the_declared_ones_exist() {
     let broker = Broker::start(&[]);
     let project = Project::new(

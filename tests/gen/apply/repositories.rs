@@ -59,7 +59,7 @@ fn one_lock_holds_own_and_foreign_contracts() {
 
     owner.edit("events.proto", "= 1;", "= 1; string actor = 2;");
     apply(&broker, &owner, &[]);
-    assert!(!service.ok(&broker.broker(), &["push"]).contains("audit"));
+    assert!(!exits_with(0, &broker, &service, &["apply"]).contains("contract of audit"));
     contains_all(
         &service.exits_with(4, &broker.broker(), &["verify"]),
         &["next: run `qwer-q gen`"],

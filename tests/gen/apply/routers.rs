@@ -199,12 +199,15 @@ fn switching_between_jobs_and_calls_must_be_forced() {
 fn another_repository_generates_the_same_router_with_a_publishers_token() {
     let broker = Broker::protected(&[]);
     let owner = photos(&(all_outputs() + ROUTER));
-    exits_with(0, &broker, &owner, &words("gen push --record"));
+    apply(&broker, &owner, &[]);
+    exits_with(0, &broker, &owner, &["gen"]);
     let token = run_ok(&broker, &words("token create web --publish photos.*"));
     let user = Project::new(&all_outputs());
     exits_with(0, &broker, &user, &["gen", "--auth-token", token.trim()]);
     assert_eq!(locked_jobs(&user).len(), 3);
-    assert_eq!(user.read("rust/clients.rs"), owner.read("rust/clients.rs"));
+    // Only code that was generated from a broker has version numbers.
+    let unnumbered = user.read("rust/clients.rs").replace("VERSION: u32 = 1;", "VERSION: u32 = 0;");
+    assert_eq!(unnumbered, owner.read("rust/clients.rs"));
     user.ok(NOBODY, &["--check"]);
 
     owner.edit("photos.proto", "Erase", "Pause");

@@ -10,6 +10,7 @@ use qwerq_sdk_templates::python::{
 };
 
 use super::{docs::docstring, files::Files, names::identifier, types::Types};
+use crate::output::runtime_version;
 use crate::{
     contract::Runtime,
     ir::{
@@ -87,7 +88,7 @@ pub(super) fn views(
     (
         ClientsFile {
             contracts,
-            runtime: interface(),
+            runtime: runtime_version::minor_version(),
             runtime_import,
             imports,
             strict: schema.settings.strict,
@@ -115,11 +116,6 @@ fn free_name(name: &str, files: &Files) -> String {
         name.push('_');
     }
     name
-}
-
-/// Returns the minimum runtime version, such as `0.1`.
-fn interface() -> String {
-    env!("CARGO_PKG_VERSION").split('.').take(2).collect::<Vec<_>>().join(".")
 }
 
 impl Clients<'_> {

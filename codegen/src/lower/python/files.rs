@@ -165,8 +165,6 @@ impl Files {
 }
 
 /// Returns the entries of `files` that can be applied, and warns about the others.
-///
-/// They are not errors, because releases before 0.1.2 ignored the table for Python.
 fn usable_mapping(
     mapping: &BTreeMap<String, String>,
     linked: &Linked,

@@ -167,20 +167,12 @@ impl Tree {
     }
 
     fn render(mut self, schema: &Model, root: &Root) -> Vec<OutputFile> {
-        let has_descriptors = schema.contracts.iter().any(|it| !it.descriptors.is_empty());
-        // Job routers come from `qwer-q gen`, so they are only tested together with descriptors.
-        let runtime_since = if has_descriptors || !schema.settings.routers.is_empty() {
-            runtime_version::DESCRIPTORS_SINCE
-        } else {
-            runtime_version::RUST_RUNTIME_SINCE
-        };
-
         for (path, module) in self.modules {
             let folder: PathBuf = path.iter().map(|part| ident::folder(part)).collect();
             let view = ModuleFile {
                 is_root: path.is_empty(),
                 contracts: crate::ir::clients::summary(&schema.contracts),
-                runtime: runtime_version::range_since(runtime_since),
+                runtime: runtime_version::requirement(),
                 clients: if path.is_empty() { root.clients.clone() } else { String::new() },
                 client_modules: root.client_modules.clone(),
                 children: module

@@ -86,10 +86,10 @@ fn view(
     QueuesFile {
         contracts: summary(&contracts),
         runtime: match context.options.runtime {
-            Runtime::Copy => format!("the folder qwerq, {}", runtime_version::runtime_range()),
-            Runtime::Package => format!("the package qwerq {}", runtime_version::runtime_range()),
+            Runtime::Copy => format!("the folder qwerq, {}", runtime_version::requirement()),
+            Runtime::Package => format!("the package qwerq {}", runtime_version::requirement()),
         },
-        since: runtime_version::RUNTIME_SINCE,
+        generated_for: runtime_version::minor_version(),
         imports: imports.statements(),
         queues,
         groups,

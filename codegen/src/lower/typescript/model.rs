@@ -119,8 +119,8 @@ impl Model {
         model.check_map_entries(diagnostics).then_some(model)
     }
 
-    /// Rejects non-map fields with a map entry type. Compilers reject them, but older brokers did
-    /// not.
+    /// Rejects non-map fields with a map entry type. Compilers reject them, but a stored contract
+    /// may have them.
     fn check_map_entries(&self, diagnostics: &mut Diagnostics) -> bool {
         let mut all_right = true;
         for (at, file) in self.files.iter().enumerate() {

@@ -6,7 +6,7 @@ __all__ = ["VERSION", "require_runtime"]
 
 VERSION = "0.2.0"
 
-INTERFACE = (0, 1)
+INTERFACE = (0, 2)
 """The interface version for generated code. The first number changes on a breaking change."""
 
 

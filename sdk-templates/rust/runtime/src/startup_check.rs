@@ -102,7 +102,7 @@ impl fmt::Display for ContractDifference {
             BrokerContract::Missing => {
                 write!(
                     f,
-                    "the broker has no contract for this queue: register it (`qwer-q gen push`), \
+                    "the broker has no contract for this queue: register it (`qwer-q apply`), \
                      or connect to the right broker"
                 )
             }

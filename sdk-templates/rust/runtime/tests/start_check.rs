@@ -73,7 +73,7 @@ async fn every_difference_is_reported_with_both_versions() {
         "the broker's contracts are not those that this program was compiled against \
          (QWERQ_CONTRACTS=warn starts it all the same):\n  orders: compiled against shop.v1.Order \
          version 1 (fingerprint 111111111111); the broker has no contract for this queue: \
-         register it (`qwer-q gen push`), or connect to the right broker\n  orders.paid: compiled \
+         register it (`qwer-q apply`), or connect to the right broker\n  orders.paid: compiled \
          against shop.v1.Payment version 4 (fingerprint 222222222222); the broker's active \
          version is 5 and none of its versions is this one: run `qwer-q gen` and compile again"
     );

@@ -608,7 +608,7 @@ export class Client implements AsyncDisposable {
 }
 
 /** Generated code names the oldest runtime that it fits. A later runtime lists that one here for as long as the code fits. */
-export type GeneratedFor = "0.1.0" | "0.1.1" | "0.1.2";
+export type GeneratedFor = "0.1.1" | "0.2";
 
 /** The client as generated code has it. When this does not compile, generate the code again, or install a runtime that its header names. */
 export type ClientFor<Since extends GeneratedFor> = Since extends string ? Client : never;

@@ -18,7 +18,7 @@ use super::plan::{FORGOTTEN_CLIENTS, Plan, Run, callers, removed_jobs};
 use super::report::Report;
 use super::wanted;
 use crate::broker::{self, setup::Found};
-use crate::commands::r#gen::ForceArgs;
+use crate::commands::apply::force::ForceArgs;
 use crate::commands::r#gen::inference::RequiredFields;
 use crate::failure::Failure;
 

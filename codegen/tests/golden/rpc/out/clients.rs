@@ -198,24 +198,8 @@ pub mod rpc_services {
 
     use super::contracts;
 
-    /// The error of a handler: `qwerq::call_errors::CallError`, or `Status` before qwerq 0.1.5.
-    pub type CallError = <() as Runtime>::CallError;
-
-    #[doc(hidden)]
-    pub trait Runtime {
-        type CallError;
-    }
-
-    const _: () = {
-        use ::qwerq::Status as CallError;
-        const _: () = {
-            // If the runtime has `CallError`, this import shadows the one above.
-            use ::qwerq::__private::*;
-            impl self::Runtime for () {
-                type CallError = CallError;
-            }
-        };
-    };
+    /// The error of a handler.
+    pub type CallError = ::qwerq::call_errors::CallError;
 
     /// A handler for each rpc of `eu.a_service_under_a_prefix`. Implement them with `async fn`.
     pub trait EuAServiceUnderAPrefixHandlers: Send + Sync + 'static {

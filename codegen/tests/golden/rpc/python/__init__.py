@@ -18,7 +18,7 @@ from google.protobuf import empty_pb2 as _google_dot_protobuf_dot_empty__pb2
 from . import pricing_pb2 as _pricing__pb2
 from . import rootless_pb2 as _rootless__pb2
 
-qwerq.require_runtime("0.1")
+qwerq.require_runtime("0.2")
 
 # The contract of each queue at the time this code was generated.
 DESK = qwerq.Contract("desk", _rootless__pb2.A, version=0, fingerprint="")
@@ -82,10 +82,9 @@ class EuAServiceUnderAPrefixHandlers(_abc.ABC):
         """Queue `eu.a_service_under_a_prefix.a_method_whose_name_is_so_long_that_its_line_is_full_of_it`, which is called with `shop.v1.ARequestWithANameSoLongThatItFillsMostOfALineByItselfAlone` and replies with `shop.v1.AReplyWithANameSoLongThatItFillsMostOfALineByItselfAloneToo`."""
 
 
-if hasattr(qwerq, "RouterContract"):  # The rest of this module also works with runtime 0.1.1.
-    EU_A_SERVICE_UNDER_A_PREFIX: qwerq.RouterContract[EuAServiceUnderAPrefixHandlers, str] = qwerq.RouterContract({
-        "a_method_whose_name_is_so_long_that_its_line_is_full_of_it": EU_A_SERVICE_UNDER_A_PREFIX_A_METHOD_WHOSE_NAME_IS_SO_LONG_THAT_ITS_LINE_IS_FULL_OF_IT,
-    })
+EU_A_SERVICE_UNDER_A_PREFIX: qwerq.RouterContract[EuAServiceUnderAPrefixHandlers, str] = qwerq.RouterContract({
+    "a_method_whose_name_is_so_long_that_its_line_is_full_of_it": EU_A_SERVICE_UNDER_A_PREFIX_A_METHOD_WHOSE_NAME_IS_SO_LONG_THAT_ITS_LINE_IS_FULL_OF_IT,
+})
 
 
 class EuAServiceUnderAPrefixServer(Protocol):
@@ -128,11 +127,10 @@ class PricingHandlers(_abc.ABC):
         """Queue `pricing.withdraw`, which is called with `shop.v1.Quote` and replies with `google.protobuf.Empty`."""
 
 
-if hasattr(qwerq, "RouterContract"):  # The rest of this module also works with runtime 0.1.1.
-    PRICING: qwerq.RouterContract[PricingHandlers, str] = qwerq.RouterContract({
-        "get_quote": PRICING_GET_QUOTE,
-        "withdraw": PRICING_WITHDRAW,
-    })
+PRICING: qwerq.RouterContract[PricingHandlers, str] = qwerq.RouterContract({
+    "get_quote": PRICING_GET_QUOTE,
+    "withdraw": PRICING_WITHDRAW,
+})
 
 
 class PricingServer(Protocol):
@@ -174,10 +172,9 @@ class TypeHandlers(_abc.ABC):
         """Queue `type.match`, which is called with `A` and replies with `A`."""
 
 
-if hasattr(qwerq, "RouterContract"):  # The rest of this module also works with runtime 0.1.1.
-    TYPE: qwerq.RouterContract[TypeHandlers, str] = qwerq.RouterContract({
-        "match": TYPE_MATCH,
-    })
+TYPE: qwerq.RouterContract[TypeHandlers, str] = qwerq.RouterContract({
+    "match": TYPE_MATCH,
+})
 
 
 class TypeServer(Protocol):

@@ -4,7 +4,7 @@
 // biome-ignore-all assist: generated
 // biome-ignore-all format: generated
 // Contracts: desk, desk.find, eu.a_service_under_a_prefix.a_method_whose_name_is_so_long_that_its_line_is_full_of_it, pricing.explain, pricing.get_quote, pricing.withdraw, quotes, type.match.
-// Runtime: the folder qwerq, >=0.1.1, <0.2; @bufbuild/protobuf ^2.13.0.
+// Runtime: the folder qwerq, 0.2.x; @bufbuild/protobuf ^2.13.0.
 /* eslint-disable */
 
 import type { AnyClient, Client, ClientFor, ConnectOptions, Queue, QueueOutbox, ResultQueue, Service } from "./qwerq/index.js";
@@ -16,7 +16,7 @@ import { EmptySchema } from "@bufbuild/protobuf/wkt";
 /** A typed client for each queue, all sharing one connection. */
 export class Queues implements AsyncDisposable {
   /** The untyped client. */
-  readonly client: ClientFor<"0.1.1">;
+  readonly client: ClientFor<"0.2">;
 
   /** Queue `desk`, which carries `A`. */
   readonly desk: Queue<typeof ASchema>;

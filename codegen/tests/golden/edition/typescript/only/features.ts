@@ -4,7 +4,7 @@
 // biome-ignore-all assist: generated
 // biome-ignore-all format: generated
 // Contracts: features.
-// Runtime: the folder qwerq, >=0.1.1, <0.2; @bufbuild/protobuf ^2.13.0.
+// Runtime: the folder qwerq, 0.2.x; @bufbuild/protobuf ^2.13.0.
 /* eslint-disable */
 
 import type { AnyClient, Client, ClientFor, ConnectOptions, Queue, QueueOutbox } from "../qwerq/index.js";
@@ -14,7 +14,7 @@ import { FeaturesSchema } from "../edition_pb.js";
 /** A typed client for each queue, all sharing one connection. */
 export class Queues implements AsyncDisposable {
   /** The untyped client. */
-  readonly client: ClientFor<"0.1.1">;
+  readonly client: ClientFor<"0.2">;
 
   /** Queue `features`, which carries `edition.v1.Features`. */
   readonly features: Queue<typeof FeaturesSchema>;

@@ -4,7 +4,7 @@
 // biome-ignore-all assist: generated
 // biome-ignore-all format: generated
 // Contracts: eu.a_service_under_a_prefix.a_method_whose_name_is_so_long_that_its_line_is_full_of_it.
-// Runtime: the folder qwerq, >=0.1.1, <0.2; @bufbuild/protobuf ^2.13.0.
+// Runtime: the folder qwerq, 0.2.x; @bufbuild/protobuf ^2.13.0.
 /* eslint-disable */
 
 import type { AnyClient, Client, ClientFor, ConnectOptions, Service } from "../qwerq/index.js";
@@ -14,7 +14,7 @@ import { AReplyWithANameSoLongThatItFillsMostOfALineByItselfAloneTooSchema, AReq
 /** A typed client for each queue, all sharing one connection. */
 export class Queues implements AsyncDisposable {
   /** The untyped client. */
-  readonly client: ClientFor<"0.1.1">;
+  readonly client: ClientFor<"0.2">;
 
   /** Queue `eu.a_service_under_a_prefix.a_method_whose_name_is_so_long_that_its_line_is_full_of_it`, which is called with `shop.v1.ARequestWithANameSoLongThatItFillsMostOfALineByItselfAlone` and replies with `shop.v1.AReplyWithANameSoLongThatItFillsMostOfALineByItselfAloneToo`. */
   readonly euAServiceUnderAPrefixAMethodWhoseNameIsSoLongThatItsLineIsFullOfIt: Service<typeof ARequestWithANameSoLongThatItFillsMostOfALineByItselfAloneSchema, typeof AReplyWithANameSoLongThatItFillsMostOfALineByItselfAloneTooSchema>;

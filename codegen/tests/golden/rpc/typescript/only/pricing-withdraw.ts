@@ -4,7 +4,7 @@
 // biome-ignore-all assist: generated
 // biome-ignore-all format: generated
 // Contracts: pricing.withdraw.
-// Runtime: the folder qwerq, >=0.1.1, <0.2; @bufbuild/protobuf ^2.13.0.
+// Runtime: the folder qwerq, 0.2.x; @bufbuild/protobuf ^2.13.0.
 /* eslint-disable */
 
 import type { AnyClient, Client, ClientFor, ConnectOptions, Service } from "../qwerq/index.js";
@@ -15,7 +15,7 @@ import { EmptySchema } from "@bufbuild/protobuf/wkt";
 /** A typed client for each queue, all sharing one connection. */
 export class Queues implements AsyncDisposable {
   /** The untyped client. */
-  readonly client: ClientFor<"0.1.1">;
+  readonly client: ClientFor<"0.2">;
 
   /** Queue `pricing.withdraw`, which is called with `shop.v1.Quote` and replies with `google.protobuf.Empty`. */
   readonly pricingWithdraw: Service<typeof QuoteSchema, typeof EmptySchema>;

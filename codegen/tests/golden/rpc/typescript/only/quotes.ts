@@ -4,7 +4,7 @@
 // biome-ignore-all assist: generated
 // biome-ignore-all format: generated
 // Contracts: quotes.
-// Runtime: the folder qwerq, >=0.1.1, <0.2; @bufbuild/protobuf ^2.13.0.
+// Runtime: the folder qwerq, 0.2.x; @bufbuild/protobuf ^2.13.0.
 /* eslint-disable */
 
 import type { AnyClient, Client, ClientFor, ConnectOptions, QueueOutbox, ResultQueue } from "../qwerq/index.js";
@@ -15,7 +15,7 @@ import { QuoteSchema } from "../pricing_pb.js";
 /** A typed client for each queue, all sharing one connection. */
 export class Queues implements AsyncDisposable {
   /** The untyped client. */
-  readonly client: ClientFor<"0.1.1">;
+  readonly client: ClientFor<"0.2">;
 
   /** Queue `quotes`, which carries `A` with the result `shop.v1.Quote`. */
   readonly quotes: ResultQueue<typeof ASchema, typeof QuoteSchema>;

@@ -4,7 +4,7 @@
 // biome-ignore-all assist: generated
 // biome-ignore-all format: generated
 // Contracts: orders.created.
-// Runtime: the folder qwerq, >=0.1.1, <0.2; @bufbuild/protobuf ^2.13.0.
+// Runtime: the folder qwerq, 0.2.x; @bufbuild/protobuf ^2.13.0.
 /* eslint-disable */
 
 import type { AnyClient, Client, ClientFor, ConnectOptions, Queue, QueueOutbox } from "../qwerq/index.js";
@@ -14,7 +14,7 @@ import { OrderSchema } from "../shop/v1/order_pb.js";
 /** A typed client for each queue, all sharing one connection. */
 export class Queues implements AsyncDisposable {
   /** The untyped client. */
-  readonly client: ClientFor<"0.1.1">;
+  readonly client: ClientFor<"0.2">;
 
   /** Queue `orders.created`, which carries `shop.v1.Order`. */
   readonly ordersCreated: Queue<typeof OrderSchema>;
