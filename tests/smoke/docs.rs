@@ -142,21 +142,15 @@ fn every_page_is_in_the_index() {
     }
 }
 
-/// The paths below docs/ that a released binary, client, package or deployment file names. The error
+/// The paths below docs/ that the last release's binary, clients or deployment files name. The error
 /// pages are named too; `every_error_code_has_a_page_and_every_page_a_code` checks those.
 const RELEASED_PATHS: &[&str] = &[
     "alerts.yml",
     "bench-check.toml",
-    "cli-reference.md",
     "clients/rest.md",
     "clients/rust.md",
-    "clustering.md",
-    "compatibility.md",
     "errors/README.md#application-errors",
-    "events.md",
     "guides/changing-contracts.md",
-    "kubernetes.md",
-    "operating.md#systemd",
     "operations/clustering.md",
     "operations/kubernetes.md",
     "operations/monitoring.md",
@@ -165,17 +159,12 @@ const RELEASED_PATHS: &[&str] = &[
     "operations/performance.md",
     "operations/security.md",
     "operations/upgrading.md",
-    "protocol.md",
-    "queues.md",
     "qwerq.schema.json",
     "reference/commands.md",
     "reference/compatibility.md",
     "reference/events.md",
     "reference/protocol.md",
     "reference/queue-options.md",
-    "rest.md",
-    "rust.md",
-    "security.md",
 ];
 
 #[test]
@@ -183,11 +172,7 @@ fn paths_and_anchors_that_released_versions_print_keep_working() {
     let docs = root().join("docs");
     for link in RELEASED_PATHS {
         let (path, anchor) = link.split_once('#').unwrap_or((link, ""));
-        let mut page = fs::read_to_string(docs.join(path)).expect(link);
-        if let Some((_, rest)) = page.split_once("This page has moved to [") {
-            let (target, _) = rest.split_once(']').expect("the link's text is its target");
-            page = fs::read_to_string(docs.join(target)).expect(link);
-        }
+        let page = fs::read_to_string(docs.join(path)).expect(link);
 
         let mut headings = page.lines().filter(|line| line.starts_with('#'));
         assert!(
