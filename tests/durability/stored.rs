@@ -5,8 +5,7 @@
 
 use std::fmt::Write as _;
 use std::fs;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::Path;
 
 use qwerq_broker::files::DiskFiles;
 use qwerq_broker::journal::{self, Batch, Journal};
@@ -19,27 +18,20 @@ use crate::support::cli::{run_ok, with_stdin};
 use crate::support::http::ask;
 use crate::support::patience::until;
 use crate::support::raw::Raw;
-use crate::support::tool;
+
+// Every kind of entry and row is in some directory.
+mod coverage;
+// The directories that releases have written.
+mod fixture;
+// Today's broker finds in them what those releases reported. It needs a preloaded clock.
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+mod releases;
+// Comparison with a release's answers.
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+mod report;
 
 /// The variable with the path of the older binary, which `cargo xtask older` sets.
 pub(crate) const OLDER: &str = "QWERQ_OLDER_BINARY";
-
-fn fixtures() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/stored")
-}
-
-/// Unpacks a directory that a release has written.
-fn unpack(archive: &Path, into: &Path) {
-    fs::create_dir_all(into).expect("a temporary directory");
-    let unpacked = Command::new("tar")
-        .arg("-xJf")
-        .arg(archive)
-        .arg("-C")
-        .arg(into)
-        .status()
-        .expect("tar is installed");
-    assert!(unpacked.success(), "{} is an archive", archive.display());
-}
 
 fn get(broker: &Broker, path: &str) -> Value {
     ask(broker.http, "GET", &format!("/api/v1{path}"), &[], b"").ok()
@@ -116,63 +108,6 @@ fn digest_if_long(name: &str) -> String {
     } else {
         name.to_owned()
     }
-}
-
-#[test]
-fn data_directories_of_all_releases_open_without_loss() {
-    if !tool::are_installed(&["tar", "xz"]) {
-        return;
-    }
-    let mut opened = 0;
-    let releases = fs::read_dir(fixtures())
-        .expect("there are releases")
-        .map(|entry| entry.expect("an entry").path());
-    for release in releases.filter(|path| path.is_dir()) {
-        for archive in fs::read_dir(&release)
-            .expect("a release has files")
-            .map(|entry| entry.expect("an entry").path())
-        {
-            let Some(kind) = archive.to_str().and_then(|path| path.strip_suffix(".tar.xz")) else {
-                continue;
-            };
-            let home = tempfile::tempdir().expect("a temporary directory");
-            let data = home.path().join("data");
-            unpack(&archive, &data);
-            let older =
-                std::env::var(OLDER).ok().filter(|_| std::env::var_os("QWERQ_BLESS").is_some());
-            let mut broker = Broker::start_via(
-                older.as_deref().map(|binary| other_binary(binary, "")).unwrap_or_default(),
-                data,
-            );
-            until("what fell due meanwhile has moved", || {
-                get(&broker, "/queues/soon")["delayed"] == 0
-            });
-            let expected = PathBuf::from(format!("{kind}.txt"));
-            let found = snapshot(&broker, |_| true);
-            if older.is_some() {
-                fs::write(&expected, &found).expect("writable");
-            }
-
-            assert_eq!(
-                found,
-                fs::read_to_string(&expected).expect("it says what was stored"),
-                "{}",
-                archive.display()
-            );
-            // The data must also survive a shutdown and restart of this version.
-            assert_eq!(broker.terminate().code(), Some(0));
-
-            broker.restart();
-            assert_eq!(
-                snapshot(&broker, |_| true),
-                found,
-                "{} after another start",
-                archive.display()
-            );
-            opened += 1;
-        }
-    }
-    assert!(opened > 0, "there are directories of releases");
 }
 
 /// Uses every feature of the first release, so that no part of the stored state is empty.
