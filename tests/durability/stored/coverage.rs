@@ -1,5 +1,6 @@
-//! Proves that the fixtures hold every kind of entry and row. The decoders decide which kinds
-//! exist, so a new kind fails this test until it is in a fixture or in [`UNRELEASED`].
+//! Proves that the fixtures hold every kind of entry and row, in each form that releases wrote. The
+//! decoders decide which kinds exist, so a new kind fails this test until it is in a fixture or in
+//! [`UNRELEASED`].
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -33,6 +34,19 @@ const PSEUDO_FILES: [u8; 6] = [0, 1, 2, 3, 4, 9];
 const PSEUDO_ENTRIES: [&str; 5] =
     ["KeysForgotten", "WallClock", "ClientSeen", "ClientsWatched", "Audited"];
 
+/// The values that begin with the number of their form, and the forms that releases have written.
+const FORMS: [(&str, &[u8]); 7] = [
+    ("queue", &[1, 11]),
+    ("options in a row", OPTIONS_FORMS),
+    ("options in an entry", OPTIONS_FORMS),
+    ("contract", &[2, 3]),
+    ("group", &[1, 5, 9, 10]),
+    ("controls", &[4, 9, 12]),
+    ("token", &[2, 6, 11, 13]),
+];
+
+const OPTIONS_FORMS: &[u8] = &[1, 4, 5, 6, 8, 9, 12];
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Kind {
     Entry(u8),
@@ -41,6 +55,7 @@ enum Kind {
     Row(char),
     QueueRow(u8),
     PseudoFile(u8),
+    Form(&'static str, u8),
 }
 
 #[test]
@@ -72,6 +87,9 @@ fn known_kinds() -> BTreeSet<Kind> {
     known.extend(PSEUDO_ENTRIES.map(Kind::PseudoEntry));
     known.extend(RAFT_RECORDS.map(Kind::RaftRecord));
     known.extend(PSEUDO_FILES.map(Kind::PseudoFile));
+    for (value, forms) in FORMS {
+        known.extend(forms.iter().map(|form| Kind::Form(value, *form)));
+    }
     known
 }
 
@@ -89,13 +107,8 @@ fn is_read(key: &[u8]) -> bool {
 /// Adds the kinds that a broker reads when it opens the directory.
 fn collect(data: &Path, found: &mut BTreeSet<Kind>) {
     let store = Store::open(&data.join("store"), StoreOptions::default()).expect("a store");
-    let each_row = |key: &[u8], _: &[u8]| {
-        found.insert(Kind::Row(key[0].into()));
-        match key {
-            [b'Q', _, _, _, _, part, ..] => found.insert(Kind::QueueRow(*part)),
-            [b'F', hash @ ..] if hash[..11] == [0; 11] => found.insert(Kind::PseudoFile(hash[11])),
-            _ => false,
-        };
+    let each_row = |key: &[u8], value: &[u8]| {
+        found.extend(kinds_of_row(key, value));
         Ok::<(), DecodeError>(())
     };
     store.load(each_row).expect("the store is sound");
@@ -107,7 +120,9 @@ fn collect(data: &Path, found: &mut BTreeSet<Kind>) {
         if RAFT_RECORDS.contains(&record.kind) {
             found.insert(Kind::RaftRecord(record.kind));
         }
-        found.extend(entries(&record).into_iter().map(|(kind, payload)| kind_of(kind, payload)));
+        for (kind, payload) in entries(&record) {
+            found.extend(kinds_of_entry(kind, payload));
+        }
         Ok(())
     };
     Journal::open(files, options, applied, &mut each_record).expect("the journal is sound");
@@ -131,13 +146,57 @@ fn entries<'a>(record: &Record<'a>) -> Vec<(u8, &'a [u8])> {
     entries
 }
 
-fn kind_of(kind: u8, payload: &[u8]) -> Kind {
+fn kinds_of_entry(kind: u8, payload: &[u8]) -> Vec<Kind> {
+    // The version, the time and the queue's id come first.
+    let after_queue = || skip_varints(payload, 3);
+    let with_options = |form| vec![Kind::Entry(kind), Kind::Form("options in an entry", form)];
+
     match Entry::decode(kind, payload).expect("this version reads the entry").body {
-        Body::KeysForgotten { .. } => Kind::PseudoEntry("KeysForgotten"),
-        Body::WallClock { .. } => Kind::PseudoEntry("WallClock"),
-        Body::ClientSeen { .. } => Kind::PseudoEntry("ClientSeen"),
-        Body::ClientsWatched => Kind::PseudoEntry("ClientsWatched"),
-        Body::Audited { .. } => Kind::PseudoEntry("Audited"),
-        _ => Kind::Entry(kind),
+        Body::KeysForgotten { .. } => vec![Kind::PseudoEntry("KeysForgotten")],
+        Body::WallClock { .. } => vec![Kind::PseudoEntry("WallClock")],
+        Body::ClientSeen { .. } => vec![Kind::PseudoEntry("ClientSeen")],
+        Body::ClientsWatched => vec![Kind::PseudoEntry("ClientsWatched")],
+        Body::Audited { .. } => vec![Kind::PseudoEntry("Audited")],
+        Body::QueueCreated { .. } => with_options(skip_text(after_queue())[0]),
+        Body::QueueUpdated { .. } => with_options(after_queue()[0]),
+        _ => vec![Kind::Entry(kind)],
     }
+}
+
+fn kinds_of_row(key: &[u8], value: &[u8]) -> Vec<Kind> {
+    let mut kinds = vec![Kind::Row(key[0].into())];
+    match key {
+        [b'Q', _, _, _, _, part, ..] => {
+            kinds.push(Kind::QueueRow(*part));
+            match part {
+                0 => {
+                    // The name, the creation time, two counters and the active version come first.
+                    let options = skip_varints(skip_text(&value[1..]), 4);
+                    kinds.push(Kind::Form("queue", value[0]));
+                    kinds.push(Kind::Form("options in a row", options[0]));
+                }
+                1 => kinds.push(Kind::Form("contract", value[0])),
+                2 => kinds.push(Kind::Form("group", value[0])),
+                7 => kinds.push(Kind::Form("controls", value[0])),
+                _ => {}
+            }
+        }
+        [b'F', hash @ ..] if hash[..11] == [0; 11] => kinds.push(Kind::PseudoFile(hash[11])),
+        // The first form has no prefix. Later ones begin with a 0 and their number.
+        [b'T', ..] => kinds.push(Kind::Form("token", if value[0] == 0 { value[1] } else { 2 })),
+        _ => {}
+    }
+    kinds
+}
+
+fn skip_varints(mut bytes: &[u8], count: usize) -> &[u8] {
+    for _ in 0..count {
+        prost::encoding::decode_varint(&mut bytes).expect("a varint");
+    }
+    bytes
+}
+
+fn skip_text(mut bytes: &[u8]) -> &[u8] {
+    let length = prost::decode_length_delimiter(&mut bytes).expect("a length");
+    &bytes[length..]
 }

@@ -3,6 +3,7 @@
 
 use std::process::Command;
 
+use qwerq_proto::{Opcode, wire};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -10,8 +11,10 @@ use sha2::{Digest, Sha256};
 use super::fixture::Fixture;
 use crate::support::broker::Broker;
 use crate::support::child::Finish;
+use crate::support::handlers::{handler, waiting};
 use crate::support::http::{Answer, ask};
 use crate::support::patience::until;
+use crate::support::raw::Raw;
 use crate::support::sqs::Sqs;
 
 /// The requests that a release answered after it had opened a directory.
@@ -74,10 +77,15 @@ impl Report {
 
 impl Exchange {
     fn check(&self, broker: &Broker, token: &str) -> Result<(), String> {
-        let (method, target) = self.request.split_once(' ').expect("a method and a target");
+        let (method, target) = self.request.split_once(' ').unwrap_or((&self.request, ""));
         let body = self.body.as_ref();
         let answer = match method {
             "FETCH" => return self.check_deliveries(broker, token, target),
+            "REPORTS" => return self.check_reports(broker, token, target),
+            "HELLO" => {
+                let found = json!({"broker_id": hello(broker, token).1.broker_id});
+                return compare(self.answer.as_ref().expect("HELLO has an answer"), &found);
+            }
             "SQS" => {
                 let key = if token.is_empty() { "any" } else { token };
                 Sqs::of(broker).with_key(key).call(target, json!(body))
@@ -111,6 +119,44 @@ impl Exchange {
         messages.sort_by_key(|message| message["seq"].as_u64());
         compare(expected, &Value::Array(messages))
     }
+
+    /// Acknowledges all reports of a dead letter handler, which is named as `QUEUE:GROUP`.
+    fn check_reports(&self, broker: &Broker, token: &str, name: &str) -> Result<(), String> {
+        let expected = self.answer.as_ref().expect("reports have an answer");
+        let (queue, group) = name.split_once(':').expect("a queue and a group");
+        let (mut raw, _) = hello(broker, token);
+        raw.consume_as(&handler(queue, group));
+
+        let mut reports = Vec::new();
+        let mut next = None;
+        for _ in expected.as_array().expect("a list of reports") {
+            let report = next.take().unwrap_or_else(|| raw.take_one());
+            let text = String::from_utf8_lossy(&report.payload[..report.payload.len().min(32)]);
+            reports.push((text.trim_end_matches('\0').to_owned(), report.attempt));
+            next = raw.ack(&report).pop();
+        }
+        reports.sort();
+        compare(expected, &json!(reports))?;
+
+        match waiting(&mut raw, queue, group) {
+            0 => Ok(()),
+            count => Err(format!("{count} more reports wait")),
+        }
+    }
+}
+
+/// Opens a connection to the protocol port.
+fn hello(broker: &Broker, token: &str) -> (Raw, wire::HelloAck) {
+    let mut raw = Raw::connect(broker.address);
+    let hello = wire::Hello {
+        min_protocol: 1,
+        max_protocol: 2,
+        token: token.to_owned(),
+        ..wire::Hello::default()
+    };
+    raw.send(Opcode::Hello, None, &hello);
+    let ack = raw.expect(Opcode::HelloAck);
+    (raw, ack)
 }
 
 /// Sends a request to the REST API, with the token unless it is empty.
