@@ -1,10 +1,7 @@
 //! Dead letter handlers when another node leads.
 
-use qwerq_proto::{Opcode, wire};
-
-use crate::support::handlers::{fail, handle, handler, subscribed, unsubscribe, waiting};
+use crate::support::handlers::{fail, handle, subscribed, unsubscribe, waiting};
 use crate::support::nodes::Nodes;
-use crate::support::patience::until;
 use crate::support::raw::Raw;
 
 fn at_leader(nodes: &Nodes) -> Raw {
@@ -14,7 +11,6 @@ fn at_leader(nodes: &Nodes) -> Raw {
 #[test]
 fn reports_survive_a_failover_and_a_snapshot() {
     let mut nodes = Nodes::formed(3);
-    until("all nodes have reported their format", || refusal_of_a_handler(&nodes).is_none());
     let old = nodes.leader();
     let mut raw = at_leader(&nodes);
     let mut reports = subscribed(nodes.client(old), "q", "g");

@@ -80,7 +80,7 @@ fn repaired_after_damage(broker: &mut Broker, bytes: &[u8]) -> String {
 #[test]
 fn a_repair_never_leaves_a_group_without_its_filter() {
     let mut broker = populated_broker();
-    let row = [&[5, u8::try_from(EU.len()).expect("it is short")], EU.as_bytes()].concat();
+    let row = [&[0, u8::try_from(EU.len()).expect("it is short")], EU.as_bytes()].concat();
     contains_all(
         &repaired_after_damage(&mut broker, &row),
         &["if it had a filter, create it again"],

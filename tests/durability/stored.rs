@@ -13,7 +13,7 @@ use qwerq_broker::store::{Checkpoint, Location, Payloads, RowChange, Store, Stor
 use serde_json::Value;
 
 use crate::damage::{doctor, find_in_files, findings};
-use crate::support::broker::{Broker, other_binary};
+use crate::support::broker::Broker;
 use crate::support::cli::{run_ok, with_stdin};
 use crate::support::http::ask;
 use crate::support::patience::until;
@@ -29,9 +29,6 @@ mod releases;
 // Comparison with a release's answers.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 mod report;
-
-/// The variable with the path of the older binary, which `cargo xtask older` sets.
-pub(crate) const OLDER: &str = "QWERQ_OLDER_BINARY";
 
 fn get(broker: &Broker, path: &str) -> Value {
     ask(broker.http, "GET", &format!("/api/v1{path}"), &[], b"").ok()

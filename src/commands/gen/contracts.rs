@@ -317,8 +317,8 @@ mod tests {
         let config = Config::read(&folder.path().join("qwerq.toml"))
             .expect("it is right")
             .expect("it is there");
-        let refused = of_folder(folder.path(), &[], &config, true, &Lock::default(), false)
-            .expect_err("it is new");
+        let refused =
+            of_folder(folder.path(), &[], &config, true, &Lock::default()).expect_err("it is new");
         assert!(format!("{refused:?}").contains("m.proto:3:20"), "{refused:?}");
 
         let mut contracts =
@@ -326,7 +326,7 @@ mod tests {
         contracts[0].fingerprint =
             fingerprint(Linked::default().files(&contracts[0]).expect("it links"), &contracts[0])
                 .expect("it has a meaning");
-        let served = of_folder(folder.path(), &[], &config, true, &Lock::new(contracts), false)
+        let served = of_folder(folder.path(), &[], &config, true, &Lock::new(contracts))
             .expect("the lock has it");
         assert_eq!(served.contracts.len(), 1);
     }
