@@ -169,7 +169,7 @@ impl ClientTests {
 
 /// A test of the release that is not run.
 struct Exclusion {
-    /// The test's file, relative to the repository.
+    /// The test's file, relative to the repository. A `*` at the end matches the rest of a name.
     file: PathBuf,
     /// The test's name, or `None` for the whole file.
     test: Option<String>,
@@ -193,6 +193,11 @@ impl Exclusion {
     /// runner leaves it out.
     fn apply(&self, tree: &Path) -> Result<()> {
         let file = tree.join(&self.file);
+        if let Some(prefix) = file.to_str().and_then(|path| path.strip_suffix('*')) {
+            ensure!(self.test.is_none(), "a pattern excludes whole files");
+            return remove_files_starting_with(Path::new(prefix));
+        }
+
         let text = fs::read_to_string(&file)?;
         match &self.test {
             Some(test) => ensure!(text.contains(test), "the file has no such test"),
@@ -204,6 +209,20 @@ impl Exclusion {
         }
         Ok(())
     }
+}
+
+/// Removes the files in the folder of `prefix` whose paths start with it.
+fn remove_files_starting_with(prefix: &Path) -> Result<()> {
+    let mut removed = 0;
+    for entry in fs::read_dir(prefix.parent().context("the pattern has no folder")?)? {
+        let file = entry?.path();
+        if file.to_string_lossy().starts_with(&*prefix.to_string_lossy()) {
+            fs::remove_file(file)?;
+            removed += 1;
+        }
+    }
+    ensure!(removed > 0, "no file matches the pattern");
+    Ok(())
 }
 
 /// Applies [`RENAMES`] to the release's tests in `tree`.

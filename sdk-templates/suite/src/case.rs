@@ -53,6 +53,10 @@ pub(crate) enum Step {
         #[serde(rename = "gone")]
         _gone: Empty,
     },
+    Leaves {
+        #[serde(rename = "leaves")]
+        _leaves: Empty,
+    },
     Ignore {
         #[serde(rename = "ignore")]
         _ignore: Empty,

@@ -5,7 +5,7 @@ use std::net::{SocketAddr, TcpListener};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use qwerq_proto::{FLOW_CONTROL, Opcode};
+use qwerq_proto::{Opcode, PROTOCOL_VERSION};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use serde_json::{Map, Value, json};
 use socket2::{Domain, Socket, Type};
@@ -91,6 +91,7 @@ impl Script {
                 Ok(())
             }
             Step::Gone { .. } => self.gone(true),
+            Step::Leaves { .. } => self.leaves(),
             Step::Ignore { .. } => self.gone(false),
             Step::Quiet { quiet_for_ms } => self.quiet(Duration::from_millis(quiet_for_ms)),
             Step::Offline { offline } => self.offline(&offline, first),
@@ -132,9 +133,9 @@ impl Script {
             return Ok(());
         }
         let ack = json!({
-            "protocol": 1, "max_frame_bytes": 16 << 20, "max_message_bytes": 1 << 20, "publish_window_requests": 64,
+            "protocol": PROTOCOL_VERSION, "max_frame_bytes": 16 << 20, "max_message_bytes": 1 << 20, "publish_window_requests": 64,
             "publish_window_bytes": 16 << 20, "heartbeat_ms": 60_000, "session": "suite", "broker_version": env!("CARGO_PKG_VERSION"),
-            "features": [FLOW_CONTROL],
+            "claims": true,
         });
         self.send(Opcode::HelloAck, None, over(ack, accept.ack.clone()))
     }
@@ -346,6 +347,18 @@ impl Script {
             }
         }
         self.connection = None;
+        Ok(())
+    }
+
+    /// Checks that the client closes the connection without sending another frame.
+    fn leaves(&mut self) -> Result<()> {
+        match self.next_with_renewals(STEP_TIMEOUT, true)? {
+            Next::Frame(frame) => bail!("the client sent {frame}"),
+            Next::Gone => self.connection = None,
+            Next::Silence => {
+                bail!("the client did not close the connection for {} s", STEP_TIMEOUT.as_secs())
+            }
+        }
         Ok(())
     }
 
