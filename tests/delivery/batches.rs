@@ -114,10 +114,12 @@ fn a_handler_that_is_behind_skips_its_wait_until_it_has_caught_up() {
 }
 
 #[test]
-fn a_sole_batch_handler_keeps_its_order_after_a_crash() {
-    // TypeScript's concurrency counts messages. Before 0.1.5, it declares no batch size.
-    for batch_size in [5, 0] {
-        let consume = wire::Consume { concurrency: 5, batch_size, ..batches_of_five(false) };
+fn only_a_consumer_that_runs_one_batch_at_a_time_keeps_its_order_after_a_crash() {
+    // TypeScript's concurrency counts messages, and that of the other clients counts batches.
+    for (concurrency, batch_size, keeps_order) in
+        [(5, 5, true), (1, 5, true), (10, 5, false), (4, 5, false), (4, 0, false)]
+    {
+        let consume = wire::Consume { concurrency, batch_size, ..batches_of_five(false) };
         let (broker, mut crashed) = start(&"-".repeat(15), wire::QueueOptions::default(), &consume);
         crashed.take(10);
         drop(crashed);
@@ -126,7 +128,8 @@ fn a_sole_batch_handler_keeps_its_order_after_a_crash() {
         until("the leases have ended", || successor.info(QUEUE).in_flight == 0);
         successor.consume_as(&consume);
         let order: Vec<_> = successor.take(10).iter().map(|message| message.seq).collect();
-        assert_eq!(order, Vec::from_iter(0..10), "{batch_size}");
+        let is_in_order = order == Vec::from_iter(0..10);
+        assert_eq!(is_in_order, keeps_order, "{concurrency} {batch_size}: {order:?}");
     }
 }
 

@@ -4,7 +4,6 @@
 //! settlement of that same batch, so dispatch reports the batcher as *blocked*. A batcher may also
 //! take [key runs](crate::dispatch::select::runs).
 
-use crate::dispatch::consumers::subscription::Subscription;
 use crate::dispatch::context::Context;
 use crate::dispatch::select::group_dispatch::GroupDispatch;
 use crate::dispatch::select::lanes::Slot;
@@ -50,21 +49,13 @@ impl Dispatch {
         std::mem::take(&mut self.blocked)
     }
 
-    /// Whether a subscription is its group's only one, and may handle one batch at a time.
-    ///
-    /// TypeScript counts each message of a batch in its concurrency, and declares no batch size
-    /// before 0.1.5. Such a batcher has a fixed prefetch with room for the next batch.
-    pub(crate) fn may_be_sole_batcher(
-        &self,
-        key: SubscriptionKey,
-        subscription: &Subscription,
-    ) -> bool {
-        let Subscription { group, concurrency, bounds, .. } = *subscription;
-        let runs_one_batch = match self.batchers.get(&(group, key)) {
-            Some(batcher) => concurrency <= batcher.batching.size,
-            None => subscription.window.is_none() && bounds.messages > concurrency,
-        };
-        runs_one_batch && self.groups[&group].consumers == 1
+    /// Whether a subscription runs several jobs or batches at once.
+    pub(crate) fn is_concurrent(&self, key: SubscriptionKey) -> bool {
+        let subscription = &self.subscriptions[&key];
+        // TypeScript counts each message of a batch in its concurrency.
+        let batcher = self.batchers.get(&(subscription.group, key));
+        let runs_one_batch = batcher.is_some_and(|it| it.batching.size == subscription.concurrency);
+        subscription.pull.is_none() && !subscription.is_sequential() && !runs_one_batch
     }
 
     /// Finds the blocked batchers of a group that cannot deliver anything more.

@@ -65,7 +65,7 @@ impl Dispatch {
         let progress = &mut lease.progress;
         match (progress.report, waits) {
             (Report::Begun, _) => return,
-            // An older client does not distinguish waiting from started leases.
+            // Only a client that follows controls distinguishes waiting from started leases.
             (Report::Nothing, false) if !lease.follows_controls => return,
             (_, true) => {
                 progress.report = Report::Waits;

@@ -78,22 +78,13 @@ impl Dispatch {
 
     /// Removes the open and the closed subscriptions of a connection, and classifies their ends.
     fn close_all(&mut self, session: SessionId, hangup: Hangup) -> Vec<(Subscription, Disconnect)> {
-        // Closing one subscription could make the next look like its group's only one.
         let keys = SubscriptionKey::all_of(session);
-        let mut open = Vec::new();
-        for (key, subscription) in self.subscriptions.range(keys.clone()) {
-            let is_concurrent = subscription.pull.is_none()
-                && !subscription.is_sequential()
-                && !self.may_be_sole_batcher(*key, subscription);
-            open.push((
-                *key,
-                subscription.group,
-                hangup.classify(subscription.claims, is_concurrent),
-            ));
-        }
+        let open: Vec<_> = self.subscriptions.range(keys.clone()).map(|(key, _)| *key).collect();
 
         let mut lost = Vec::new();
-        for (key, group, disconnect) in open {
+        for key in open {
+            let Subscription { group, claims, .. } = self.subscriptions[&key];
+            let disconnect = hangup.classify(claims, self.is_concurrent(key));
             if disconnect == Disconnect::ConcurrentCrash {
                 self.groups[&group].forfeit_provisional_places();
             }

@@ -61,19 +61,14 @@ impl Model {
         }
     }
 
-    /// After a crash, the messages of a concurrent consumer lose their place, unless it may be a
-    /// sole batch handler. Only its oldest lease counts as cut off.
+    /// After a crash, the messages of a concurrent consumer lose their place. Only its oldest lease
+    /// counts as cut off.
     pub(super) fn displace_messages_of(&mut self, session: SessionId) {
         let mut displaced = Vec::new();
         let mut oldest = Vec::new();
         for holder in self.subscriptions.iter().filter(|it| it.key.session == session) {
             let is_concurrent = holder.open && holder.pull.is_none() && holder.concurrency != 1;
-            let consumers =
-                self.subscriptions.iter().filter(|it| it.open && it.group == holder.group);
-            let may_be_sole_batcher = consumers.count() == 1
-                && holder.settled_at.is_none()
-                && holder.bounds.messages > holder.concurrency;
-            if is_concurrent && !may_be_sole_batcher {
+            if is_concurrent {
                 let released = &self.group(holder.group).unwrap().released;
                 displaced.extend(released.iter().map(|seq| (holder.group, *seq)));
                 let held =
