@@ -276,7 +276,7 @@ impl Calls {
             error.call_not_started = false;
         }
 
-        let was_started = !is_not_started(&response);
+        let was_started = !response.not_started;
         if !was_started {
             let taken = self.with_state(|state, now| {
                 let taken = state.machine.give_back(now, session, id);
@@ -287,8 +287,6 @@ impl Calls {
                 return;
             }
 
-            // Replace the error's text. A caller that is also a responder may forward the error,
-            // which must not then mean that its own call was never started.
             let error = ErrorCode::ResponderLost
                 .with("the responder left before it started handling the call; call again");
             response = wire::CallResponse {
@@ -588,30 +586,6 @@ impl State {
             self.filled.push(Arc::clone(outbox));
         }
     }
-}
-
-/// Returns whether a departing responder reports that it never started the call. Clients of release
-/// a5a4c78 signal this only through their error text.
-fn is_not_started(response: &wire::CallResponse) -> bool {
-    const IN_WORDS: [(ErrorCode, &str); 3] = [
-        (ErrorCode::ResponderLost, "the responder is leaving; call again"),
-        (ErrorCode::ResponderLost, "the responder has stopped serving"),
-        (
-            ErrorCode::NoResponders,
-            "the responder stopped serving before it started handling this \
-            call",
-        ),
-    ];
-    let says = |error: &wire::Error| {
-        // A handler that has run may relay the same text from its own call.
-        if error.details.contains_key(HANDLER_DETAIL) {
-            return false;
-        }
-        IN_WORDS
-            .iter()
-            .any(|(code, words)| error.known_code() == Some(*code) && error.message == *words)
-    };
-    response.not_started || response.error.as_ref().is_some_and(says)
 }
 
 /// Encodes the CALL for a responder: the encoded request, followed by the fields that the broker

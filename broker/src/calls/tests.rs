@@ -135,44 +135,33 @@ async fn shutdown_fails_new_and_interrupted_calls_with_draining() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn unstarted_call_moves_to_another_responder_also_for_old_clients() {
+async fn unstarted_call_moves_to_another_responder() {
     let scene = scene();
-    let old = |code: ErrorCode, words: &str| wire::CallResponse {
-        error: Some(code.with(words)),
-        ..wire::CallResponse::default()
-    };
-    for not_started in [
-        wire::CallResponse { not_started: true, ..wire::CallResponse::default() },
-        old(ErrorCode::ResponderLost, "the responder is leaving; call again"),
-        old(ErrorCode::ResponderLost, "the responder has stopped serving"),
-        old(
-            ErrorCode::NoResponders,
-            "the responder stopped serving before it started handling this call",
-        ),
-    ] {
-        scene.calls.call(CALLER, 9, Sender::default(), ask(1_500));
-        let call = next_call(&scene.responder).await;
-        let other = Arc::new(Outbox::default());
-        let key = SubscriptionKey { session: SessionId(3), number: 7 };
-        scene.calls.opened(key.session, Arc::clone(&other));
-        let bounds = Bounds { messages: 8, bytes: 1 << 20 };
-        scene.calls.serve(
-            key,
-            bounds,
-            &wire::Consume { queue: "q".into(), subscription: 7, ..wire::Consume::default() },
-        );
-        scene.calls.respond(
-            RESPONDER.session,
-            None,
-            Sender::default(),
-            wire::CallResponse { call_id: call.call_id.clone(), ..not_started },
-        );
-        assert_eq!(next_call(&other).await, wire::Call { subscription: 7, ..call });
+    scene.calls.call(CALLER, 9, Sender::default(), ask(1_500));
+    let call = next_call(&scene.responder).await;
+    let other = Arc::new(Outbox::default());
+    let key = SubscriptionKey { session: SessionId(3), number: 7 };
+    scene.calls.opened(key.session, Arc::clone(&other));
+    let bounds = Bounds { messages: 8, bytes: 1 << 20 };
+    scene.calls.serve(
+        key,
+        bounds,
+        &wire::Consume { queue: "q".into(), subscription: 7, ..wire::Consume::default() },
+    );
+    scene.calls.respond(
+        RESPONDER.session,
+        None,
+        Sender::default(),
+        wire::CallResponse {
+            call_id: call.call_id.clone(),
+            not_started: true,
+            ..wire::CallResponse::default()
+        },
+    );
+    assert_eq!(next_call(&other).await, wire::Call { subscription: 7, ..call });
 
-        scene.calls.closed(key.session, false);
-        assert_eq!(next_error(&scene.caller, 9).await.name, "responder-lost");
-        assert!(scene.calls.credit(RESPONDER, bounds), "it asks for more");
-    }
+    scene.calls.closed(key.session, false);
+    assert_eq!(next_error(&scene.caller, 9).await.name, "responder-lost");
 }
 
 #[tokio::test(start_paused = true)]
@@ -190,22 +179,19 @@ async fn unstarted_call_that_cannot_be_reassigned_fails_with_responder_lost() {
         FrameDecoder::new(MAX_FRAME_BYTES).decode(&mut bytes).expect("frames")
     });
     let last = wire::Call::decode(frames.last().expect("calls").payload).expect("a CALL");
-    let words = ErrorCode::ResponderLost.with("the responder is leaving; call again");
     scene.calls.respond(
         RESPONDER.session,
         None,
         Sender::default(),
         wire::CallResponse {
             call_id: last.call_id,
-            error: Some(words),
+            not_started: true,
             ..wire::CallResponse::default()
         },
     );
     let response =
         wire::CallResponse::decode(next(&scene.caller).await.payload).expect("a CALL_RESPONSE");
-    assert!(
-        !is_not_started(&response) && response.error.expect("an error").name == "responder-lost"
-    );
+    assert!(!response.not_started && response.error.expect("an error").name == "responder-lost");
 }
 
 #[test]
