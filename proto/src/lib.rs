@@ -10,12 +10,10 @@ pub mod duration;
 pub mod error;
 pub mod error_kind;
 mod excerpt;
-pub mod feature;
 pub mod frame;
 pub mod name;
 pub mod op;
 pub mod opcode;
-pub mod option_features;
 // Shared by the broker's crates, which match on these enums exhaustively. Not for clients.
 #[doc(hidden)]
 pub mod option_value;
@@ -82,58 +80,14 @@ pub const PUBLISH_ITEMS_MAX: usize = 65_536;
 /// automatic retries.
 pub const RETRY_NUMBERS_MAX: u64 = 65_536;
 
-/// The protocol feature that enables lanes, priorities, limits, pauses, delay keys and schedules. A
-/// broker without it ignores their fields.
-pub const FLOW_CONTROL: &str = "flow-control";
-
-/// The protocol feature that enables STATUS, HISTORY, refusals, the requests about one message, and
-/// dead letters by error. A broker without it ignores their fields.
-pub const STATUS: &str = "status";
-
-/// The protocol feature that enables value rules and filters. A broker without it ignores their
-/// fields.
-pub const VALUES: &str = "values";
-
-/// The protocol feature that enables the queue option `groups` and permissions for one group. A
-/// broker without it ignores the option.
-pub const GROUPS: &str = "groups";
-
-/// The protocol feature that enables the queue option `dead_letter_queue`. A broker without it
-/// ignores the option.
-pub const DEAD_LETTER_QUEUE: &str = "dead-letter-queue";
-
 /// The offset added to positions in `QUEUE.dlq` if `QUEUE` also has a named dead letter queue. A
 /// request for the dead letters of `QUEUE` reads the named queue first, and then `QUEUE.dlq` with
 /// this added to each `seq`. JavaScript represents such numbers exactly.
 pub const OWN_DLQ_BASE: u64 = 1_000_000_000_000_000;
 
-/// The protocol feature that enables everything added in version 0.1.1. A broker without it ignores
-/// the new fields.
-pub const V0_1_1: &str = "0.1.1";
-
 /// The `ended` text of the RECALL for a refused claim. Clients compare it to tell a refused claim
 /// from an operator's action, so it must not change.
 pub const CLAIM_REFUSED: &str = "the lease ended while the client was disconnected";
-
-/// The feature that brings everything added in version 0.1.2. Clients do not ask for it: a broker
-/// grants it together with [`V0_1_1`].
-pub const V0_1_2: &str = "0.1.2";
-
-/// The feature that brings everything added in version 0.1.3. Like [`V0_1_2`], it is granted
-/// together with [`V0_1_1`].
-pub const V0_1_3: &str = "0.1.3";
-
-/// The feature that brings everything added in version 0.1.4. It is also granted together with
-/// [`V0_1_1`].
-pub const V0_1_4: &str = "0.1.4";
-
-/// The feature that brings everything added in version 0.1.5. It is also granted together with
-/// [`V0_1_1`].
-pub const V0_1_5: &str = "0.1.5";
-
-/// The feature that brings everything added in version 0.1.7. It is also granted together with
-/// [`V0_1_1`].
-pub const V0_1_7: &str = "0.1.7";
 
 /// The queue label that holds the queue's owner, and the prefix of the other labels about owners.
 pub const OWNER_LABEL: &str = "owner";

@@ -7,7 +7,6 @@
 use bytes::Bytes;
 use prost::{DecodeError, Message};
 
-use crate::feature::{Feature, Needed};
 use crate::{Opcode, wire};
 
 /// A request and its reply.
@@ -44,18 +43,12 @@ pub trait Operation: Copy + Send + Sync + 'static {
     fn needs_id(_: &Self::Request) -> bool {
         false
     }
-
-    /// The feature that a broker needs for the opcode. A field of the request may need a newer one.
-    #[must_use]
-    fn feature() -> Option<Needed> {
-        None
-    }
 }
 
 macro_rules! operation {
     (
         $name:ident, $text:literal -> $reply:ident
-        { $(repeat: $repeat:ident,)? $(id: $id:ident,)? $(feature: $feature:ident($what:literal),)? needs: $($of_broker:tt)* }
+        { $(repeat: $repeat:ident,)? $(id: $id:ident,)? needs: $($of_broker:tt)* }
     ) => {
         #[doc = concat!("The request ", $text, ".")]
         #[derive(Debug, Clone, Copy)]
@@ -77,7 +70,6 @@ macro_rules! operation {
 
             $(#[inline] fn may_repeat(request: &Self::Request) -> bool { $repeat(request) })?
             $(#[inline] fn needs_id(request: &Self::Request) -> bool { $id(request) })?
-            $(#[inline] fn feature() -> Option<Needed> { Feature::$feature.needed_for($what) })?
         }
     };
     ($name:ident, $text:literal $($without_reply:tt)?) => {};

@@ -2,10 +2,8 @@
 //! tables in docs/reference/queue-options.md and docs/reference/protocol.md are made from it.
 //!
 //! To add an option, add a field to `QueueOptions` in wire.proto and a row here, then implement it
-//! in the broker's core. This table defines its syntax, its description and the feature it needs.
+//! in the broker's core. This table defines its syntax and its description.
 
-use crate::feature::Feature::{DeadLetterQueue, FlowControl, Groups, V0_1_1, V0_1_4, Values};
-use crate::feature::{Feature, Needed};
 use crate::wire::QueueOptions;
 use crate::{duration, size};
 
@@ -31,26 +29,6 @@ pub struct QueueOption {
     pub field: Field,
     /// The narrowest scope that can override this option.
     pub scope: Scope,
-    /// What a broker must support, or `None` if every broker knows the option.
-    pub requirement: Option<Requirement>,
-}
-
-/// The broker feature that an option needs.
-#[derive(Debug, Clone, Copy)]
-#[non_exhaustive]
-pub struct Requirement {
-    /// The feature.
-    pub needed: Needed,
-    /// The values that need no feature, as in [`Row::neutral`](crate::option_features::Row::neutral).
-    pub neutral: &'static [&'static str],
-}
-
-const fn needs(
-    feature: Feature,
-    what: &'static str,
-    neutral: &'static [&'static str],
-) -> Option<Requirement> {
-    Some(Requirement { needed: Needed { feature, what }, neutral })
 }
 
 /// The level at which an option is set, from widest to narrowest.
@@ -144,7 +122,6 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         sentence: "A queue deletes acknowledged messages. A stream keeps them for replay.",
         field: Field::Text(|options| &mut options.mode),
         scope: Scope::Queue,
-        requirement: None,
     },
     QueueOption {
         number: 7,
@@ -155,7 +132,6 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         sentence: "Whether a payload needs a contract and may carry unknown fields.",
         field: Field::Text(|options| &mut options.schema_mode),
         scope: Scope::Queue,
-        requirement: None,
     },
     QueueOption {
         number: 8,
@@ -166,7 +142,6 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         sentence: "What happens to a payload that breaks the contract.",
         field: Field::Text(|options| &mut options.on_invalid),
         scope: Scope::Queue,
-        requirement: None,
     },
     QueueOption {
         number: 28,
@@ -178,7 +153,6 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
             as contract violations.",
         field: Field::Text(|options| &mut options.rules),
         scope: Scope::Queue,
-        requirement: needs(Values, "value rules", &["off"]),
     },
     QueueOption {
         number: 9,
@@ -190,7 +164,6 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
             source; backward, forward or full; against last or all.",
         field: Field::Text(|options| &mut options.compatibility),
         scope: Scope::Queue,
-        requirement: None,
     },
     QueueOption {
         number: 2,
@@ -202,7 +175,6 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
             again.",
         field: Field::U64(|options| &mut options.visibility_timeout_ms),
         scope: Scope::Group,
-        requirement: None,
     },
     QueueOption {
         number: 3,
@@ -213,7 +185,6 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         sentence: "Maximum number of delivery attempts before --on-failure applies.",
         field: Field::U32(|options| &mut options.max_deliveries),
         scope: Scope::Group,
-        requirement: None,
     },
     QueueOption {
         number: 4,
@@ -224,7 +195,6 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         sentence: "What happens after --max-deliveries.",
         field: Field::Text(|options| &mut options.on_failure),
         scope: Scope::Queue,
-        requirement: None,
     },
     QueueOption {
         number: 30,
@@ -236,7 +206,6 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
             QUEUE.dlq.",
         field: Field::Text(|options| &mut options.dead_letter_queue),
         scope: Scope::Queue,
-        requirement: needs(DeadLetterQueue, "a named dead letter queue", &["", "none"]),
     },
     QueueOption {
         number: 5,
@@ -248,7 +217,6 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
             to the maximum. Use 0s or none for no delay.",
         field: Field::U64(|options| &mut options.retry_backoff_first_ms),
         scope: Scope::Group,
-        requirement: None,
     },
     QueueOption {
         number: 6,
@@ -259,7 +227,6 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         sentence: "The longest wait before a nacked message is delivered again.",
         field: Field::U64(|options| &mut options.retry_backoff_max_ms),
         scope: Scope::Group,
-        requirement: None,
     },
     QueueOption {
         number: 10,
@@ -270,7 +237,6 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         sentence: "Maximum number of messages in the queue, or none for no limit.",
         field: Field::U64(|options| &mut options.max_messages),
         scope: Scope::Queue,
-        requirement: None,
     },
     QueueOption {
         number: 11,
@@ -281,7 +247,6 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         sentence: "Maximum total size of the messages in the queue.",
         field: Field::U64(|options| &mut options.max_bytes),
         scope: Scope::Queue,
-        requirement: None,
     },
     QueueOption {
         number: 12,
@@ -292,7 +257,6 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         sentence: "How long a stream keeps its messages.",
         field: Field::U64(|options| &mut options.max_age_ms),
         scope: Scope::Queue,
-        requirement: None,
     },
     QueueOption {
         number: 13,
@@ -303,7 +267,6 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         sentence: "What happens to a publish at --max-messages or --max-bytes.",
         field: Field::Text(|options| &mut options.on_full),
         scope: Scope::Queue,
-        requirement: None,
     },
     QueueOption {
         number: 14,
@@ -314,7 +277,6 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         sentence: "How long an idempotency key is remembered.",
         field: Field::U64(|options| &mut options.dedup_window_ms),
         scope: Scope::Queue,
-        requirement: None,
     },
     QueueOption {
         number: 15,
@@ -326,7 +288,6 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
             publishes with a key are refused.",
         field: Field::U64(|options| &mut options.dedup_max_keys),
         scope: Scope::Queue,
-        requirement: None,
     },
     QueueOption {
         number: 16,
@@ -337,7 +298,6 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         sentence: "How long a message waits before it expires.",
         field: Field::U64(|options| &mut options.message_ttl_ms),
         scope: Scope::Queue,
-        requirement: None,
     },
     QueueOption {
         number: 17,
@@ -348,7 +308,6 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         sentence: "What happens to an expired message.",
         field: Field::Text(|options| &mut options.on_expiry),
         scope: Scope::Queue,
-        requirement: None,
     },
     QueueOption {
         number: 31,
@@ -359,7 +318,6 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         sentence: "What happens to a new message that matches no group's filter.",
         field: Field::Text(|options| &mut options.on_unmatched),
         scope: Scope::Queue,
-        requirement: needs(V0_1_1, "keeping unmatched messages", &["drop"]),
     },
     QueueOption {
         number: 38,
@@ -370,7 +328,6 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         sentence: "What happens to a message that its consumer's contract version would misread.",
         field: Field::Text(|options| &mut options.on_incompatible),
         scope: Scope::Queue,
-        requirement: needs(V0_1_4, "dead-lettering incompatible messages", &["deliver"]),
     },
     QueueOption {
         number: 37,
@@ -382,7 +339,6 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
             readers, or only the group that failed.",
         field: Field::Text(|options| &mut options.redrive_scope),
         scope: Scope::Queue,
-        requirement: needs(V0_1_4, "redrives for one group", &["stream"]),
     },
     QueueOption {
         number: 18,
@@ -393,7 +349,6 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         sentence: "How long a message waits before it can be delivered.",
         field: Field::U64(|options| &mut options.delay_ms),
         scope: Scope::Queue,
-        requirement: None,
     },
     QueueOption {
         number: 19,
@@ -404,7 +359,6 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         sentence: "Maximum message size, including headers.",
         field: Field::U64(|options| &mut options.max_message_bytes),
         scope: Scope::Queue,
-        requirement: None,
     },
     QueueOption {
         number: 29,
@@ -416,7 +370,6 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
             in advance.",
         field: Field::Text(|options| &mut options.groups),
         scope: Scope::Queue,
-        requirement: needs(Groups, "declared groups", &["auto"]),
     },
     QueueOption {
         number: 20,
@@ -427,7 +380,6 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         sentence: "Time after which a consumer group without consumers and leases is removed.",
         field: Field::U64(|options| &mut options.group_expiry_ms),
         scope: Scope::Queue,
-        requirement: None,
     },
     QueueOption {
         number: 21,
@@ -439,7 +391,6 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
             limit, an unfiltered group receives only the messages in the gaps.",
         field: Field::U64(|options| &mut options.max_unsettled),
         scope: Scope::Queue,
-        requirement: None,
     },
     QueueOption {
         number: 22,
@@ -450,7 +401,6 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         sentence: "The field of the contract that gives a message its lane, such as customer.id.",
         field: Field::Text(|options| &mut options.lane_by),
         scope: Scope::Queue,
-        requirement: needs(FlowControl, "lanes and limits of deliveries", &[]),
     },
     QueueOption {
         number: 23,
@@ -462,7 +412,6 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
             are refused.",
         field: Field::U64(|options| &mut options.lane_max_messages),
         scope: Scope::Queue,
-        requirement: needs(FlowControl, "lanes and limits of deliveries", &[]),
     },
     QueueOption {
         number: 24,
@@ -473,7 +422,6 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         sentence: "Maximum number of messages that the consumers of one group hold at once.",
         field: Field::U64(|options| &mut options.max_in_flight),
         scope: Scope::Lane,
-        requirement: needs(FlowControl, "lanes and limits of deliveries", &[]),
     },
     QueueOption {
         number: 25,
@@ -484,7 +432,6 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         sentence: "Rate limit for deliveries to each group, such as 100/s.",
         field: Field::Text(|options| &mut options.rate),
         scope: Scope::Lane,
-        requirement: needs(FlowControl, "lanes and limits of deliveries", &[]),
     },
     QueueOption {
         number: 35,
@@ -496,7 +443,6 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
             builds up while it stays below the limit.",
         field: Field::U32(|options| &mut options.burst),
         scope: Scope::Lane,
-        requirement: needs(V0_1_1, "a burst", &["0"]),
     },
     QueueOption {
         number: 26,
@@ -508,7 +454,6 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
             once.",
         field: Field::U64(|options| &mut options.lane_max_in_flight),
         scope: Scope::Group,
-        requirement: needs(FlowControl, "lanes and limits of deliveries", &[]),
     },
     QueueOption {
         number: 27,
@@ -519,7 +464,6 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         sentence: "Rate limit for deliveries from each lane to each group, such as 10/s.",
         field: Field::Text(|options| &mut options.lane_rate),
         scope: Scope::Group,
-        requirement: needs(FlowControl, "lanes and limits of deliveries", &[]),
     },
     QueueOption {
         number: 36,
@@ -531,7 +475,6 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
             builds up while it stays below the limit.",
         field: Field::U32(|options| &mut options.lane_burst),
         scope: Scope::Group,
-        requirement: needs(V0_1_1, "a burst", &["0"]),
     },
     QueueOption {
         number: 32,
@@ -542,7 +485,6 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         sentence: "How long the queue keeps a record of each finished message, with its result.",
         field: Field::U64(|options| &mut options.keep_finished_ms),
         scope: Scope::Queue,
-        requirement: needs(V0_1_1, "records of finished messages", &["0"]),
     },
     QueueOption {
         number: 33,
@@ -554,7 +496,6 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
             oldest are deleted.",
         field: Field::U64(|options| &mut options.keep_finished_bytes),
         scope: Scope::Queue,
-        requirement: needs(V0_1_1, "records of finished messages", &[]),
     },
     QueueOption {
         number: 34,
@@ -566,7 +507,6 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
             none for its ordering key.",
         field: Field::Text(|options| &mut options.find_by),
         scope: Scope::Queue,
-        requirement: needs(V0_1_1, "finding messages by a field", &["", "none"]),
     },
 ];
 

@@ -25,8 +25,7 @@ pub struct Hello {
     #[prost(string, tag = "7")]
     pub client_language: ::prost::alloc::string::String,
     /// The application that the client belongs to, if `client_name` names a launcher such as `next` or
-    /// `gunicorn`, or one of several programs. The list of clients shows it. Brokers before `0.1.6`
-    /// ignore it.
+    /// `gunicorn`, or one of several programs. The list of clients shows it.
     #[prost(string, tag = "8")]
     pub application: ::prost::alloc::string::String,
 }
@@ -36,7 +35,7 @@ pub struct HelloAck {
     /// The protocol version that both sides speak from now on.
     #[prost(uint32, tag = "1")]
     pub protocol: u32,
-    /// The features that the broker grants, of those that the client asked for.
+    /// The features that the broker grants. A client ignores the names that it does not know.
     #[prost(string, repeated, tag = "2")]
     pub features: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// The largest `length` of a frame, in both directions.
@@ -60,13 +59,13 @@ pub struct HelloAck {
     /// The version of the broker.
     #[prost(string, tag = "9")]
     pub broker_version: ::prost::alloc::string::String,
-    /// Whether the broker supports claims, which let leases survive a restart or a change of leader.
-    /// Brokers before `0.1.2` never set it.
+    /// Always set. It tells a client of protocol version 1 that the broker supports claims, which let
+    /// leases survive a restart or a change of leader.
     #[prost(bool, tag = "10")]
     pub claims: bool,
     /// A random identifier of the broker's data. All nodes of a cluster share it, and it survives a
-    /// restart, a restore, and growing into a cluster. Empty before `0.1.2`, and on a node that has
-    /// not begun to serve as leader.
+    /// restart, a restore, and growing into a cluster. Empty on a node that has not begun to serve as
+    /// leader.
     #[prost(string, tag = "11")]
     pub broker_id: ::prost::alloc::string::String,
 }
@@ -130,42 +129,40 @@ pub struct PublishItem {
     #[prost(bytes = "bytes", tag = "8")]
     pub id: ::prost::bytes::Bytes,
     /// The lane, such as a tenant. At most 128 bytes. Empty means the unnamed lane. The queue's
-    /// `lane_by` overrides it. Requires the `flow-control` feature.
+    /// `lane_by` overrides it.
     #[prost(string, tag = "9")]
     pub lane: ::prost::alloc::string::String,
-    /// 0 to 9; a higher priority goes first. Defaults to 4. Requires the `flow-control` feature.
+    /// 0 to 9; a higher priority goes first. Defaults to 4.
     #[prost(uint32, optional, tag = "10")]
     pub priority: ::core::option::Option<u32>,
     /// Names a delayed message, and replaces the one that has this name. At most 256 bytes. Empty if
-    /// there is none. Requires the `flow-control` feature.
+    /// there is none.
     #[prost(string, tag = "11")]
     pub delay_key: ::prost::alloc::string::String,
     /// The `attachment` of a `StoredMessage`, at most 3 MiB. The publish then needs the `manage`
-    /// permission too. Requires the `0.1.1` feature.
+    /// permission too.
     #[prost(bytes = "bytes", tag = "12")]
     pub attachment: ::prost::bytes::Bytes,
     /// The message is due after this time at the latest. A message that replaces it inherits that
     /// time, whatever its own `max_delay_ms` is. It needs a `delay_key`, and cannot be combined with
-    /// `parts`. Requires the `0.1.1` feature.
+    /// `parts`.
     #[prost(uint64, optional, tag = "13")]
     pub max_delay_ms: ::core::option::Option<u64>,
     /// The publish is a duplicate while a message with this key waits in the queue and no group has
     /// begun it. At most 1,024 bytes. Empty if there is none. The broker refuses it in a stream, and
-    /// with a delay (also the queue's), a `delay_key`, `parts` or `part`. Requires the `0.1.1`
-    /// feature. From `0.1.2` on, the waiting message takes over a later expiry and a higher priority
-    /// from its duplicate.
+    /// with a delay (also the queue's), a `delay_key`, `parts` or `part`. The waiting message takes
+    /// over a later expiry and a higher priority from its duplicate.
     #[prost(string, tag = "14")]
     pub unique_key: ::prost::alloc::string::String,
     /// The message waits for parts. It needs a `delay_key`, and a delay or `deliver_at_ms`, which is
-    /// its deadline. Requires the `0.1.1` feature.
+    /// its deadline.
     #[prost(message, optional, boxed, tag = "15")]
     pub parts: ::core::option::Option<::prost::alloc::boxed::Box<Parts>>,
     /// The message is a part that another message waits for. The broker refuses it in a stream.
-    /// Requires the `0.1.1` feature.
     #[prost(message, optional, boxed, tag = "16")]
     pub part: ::core::option::Option<::prost::alloc::boxed::Box<Part>>,
     /// The fingerprint of this item's contract version. If set, it overrides the `contract` of the
-    /// PUBLISH, so that one atomic publish can mix versions. Requires the `0.1.2` feature.
+    /// PUBLISH, so that one atomic publish can mix versions.
     #[prost(bytes = "bytes", tag = "17")]
     pub contract: ::prost::bytes::Bytes,
 }
@@ -196,15 +193,17 @@ pub struct Parts {
     #[prost(bytes = "bytes", tag = "3")]
     pub ended: ::prost::bytes::Bytes,
     /// Unless all parts were acknowledged, the message becomes a dead letter with the reason
-    /// `parts-failed` when it is due. Requires the `0.1.2` feature.
+    /// `parts-failed` when it is due.
     #[prost(bool, tag = "4")]
     pub require_success: bool,
 }
-/// One part of a set. The broker binds it to the message that holds `delay_key` at the publish. It stays bound through a delay, retries, a
-/// dead letter and a redrive. Each index counts once, and an ack wins over a failure. A part that is purged, skipped or filtered out is missing.
-/// From `0.1.2` on, a part is a duplicate if its index is stored or acknowledged with the same queue, payload, ordering key and lane. From
-/// 0.1.3 on, a failed or changed part is stored again unless its idempotency key is known. It is refused, along with the new parts that come
-/// with it, if the set has its content under another index, or if the waiting message was repeated with another payload.
+/// One part of a set. The broker binds it to the message that holds `delay_key` at the publish. It
+/// stays bound through a delay, retries, a dead letter and a redrive. Each index counts once, and an
+/// ack wins over a failure. A part that is purged, skipped or filtered out is missing. A part is a
+/// duplicate if its index is stored or acknowledged with the same queue, payload, ordering key and
+/// lane. A failed or changed part is stored again unless its idempotency key is known. It is
+/// refused, along with the new parts that come with it, if the set has its content under another
+/// index, or if the waiting message was repeated with another payload.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Part {
     /// The queue of the waiting message. The publish needs the `publish` permission there too. Empty
@@ -363,22 +362,22 @@ pub struct Consume {
     #[prost(message, optional, tag = "11")]
     pub reads: ::core::option::Option<Reads>,
     /// The subscription holds only `concurrency` messages, or as many as it has settled recently, up
-    /// to `prefetch`. Without `follows_controls`, or before `0.1.2`, this applies only where lanes,
-    /// priorities or limits are in use. The oldest brokers ignore the flag.
+    /// to `prefetch`. Without `follows_controls`, this applies only where lanes, priorities or limits
+    /// are in use.
     #[prost(bool, tag = "12")]
     pub adaptive: bool,
     /// Only for `ROLE_TAIL`: a CEL expression over the payload's fields. The broker sends only
-    /// messages that match. Requires the `values` feature.
+    /// messages that match.
     #[prost(string, tag = "13")]
     pub filter: ::prost::alloc::string::String,
-    /// The client takes RECALL at any time, sets `waiting` in its renewals, and obeys `report_begun`. An older broker ignores the flag.
+    /// The client takes RECALL at any time, sets `waiting` in its renewals, and obeys `report_begun`.
     #[prost(bool, tag = "14")]
     pub follows_controls: bool,
-    /// The consumer returns results. A strict queue refuses it unless its result type is registered. An older broker ignores the flag.
+    /// The consumer returns results. A strict queue refuses it unless its result type is registered.
     #[prost(bool, tag = "15")]
     pub returns_results: bool,
     /// Subscriptions of one connection with the same nonzero id share a concurrency limit, and take
-    /// turns. It requires `follows_controls`. Brokers before `0.1.2` ignore it.
+    /// turns. It requires `follows_controls`.
     #[prost(uint32, tag = "16")]
     pub shared_limit_id: u32,
     /// The number of messages that those subscriptions handle concurrently in total. A batch handler
@@ -390,30 +389,28 @@ pub struct Consume {
     #[prost(bool, tag = "18")]
     pub claims: bool,
     /// The subscription's share of the turns under its shared limit, at most 1,000. Defaults to 1 if
-    /// 0. Brokers before `0.1.3` ignore it.
+    /// 0.
     #[prost(uint32, tag = "19")]
     pub weight: u32,
     /// With `claims`: the subscription was open on an earlier connection, and the client has claimed
     /// all leases that it held there. So it need not wait for the group's other unclaimed leases.
-    /// Brokers before `0.1.5` ignore it.
     #[prost(bool, tag = "20")]
     pub resumes: bool,
     /// The client collects batches of up to this many messages. The broker sends a MESSAGE without
     /// deliveries when the backlog waits for the settlement of those that it has sent. The client then
-    /// handles them without waiting for more. Brokers before `0.1.5` ignore it.
+    /// handles them without waiting for more.
     #[prost(uint32, tag = "21")]
     pub batch_size: u32,
     /// With `batch_size`: the subscription may hold a run of consecutive messages of one ordering key;
-    /// see `Delivered.follows`. Brokers before `0.1.5` ignore it.
+    /// see `Delivered.follows`.
     #[prost(bool, tag = "22")]
     pub key_runs: bool,
-    /// An encoded `Descriptors` of the consumer's contract. The broker reads it only if it does not know
-    /// `contract`, and ignores it if it is malformed or exceeds 64 KiB. Brokers before `0.1.5` ignore it.
+    /// An encoded `Descriptors` of the consumer's contract. The broker reads it only if it does not
+    /// know `contract`, and ignores it if it is malformed or exceeds 64 KiB.
     #[prost(bytes = "bytes", tag = "26")]
     pub descriptors: ::prost::bytes::Bytes,
     /// Only for `ROLE_SERVE`: the client makes further calls wait while `prefetch` handlers run, even
-    /// if their callers have gone. Such a call then still counts for `prefetch`. Brokers before `0.1.7`
-    /// ignore it.
+    /// if their callers have gone. Such a call then still counts for `prefetch`.
     #[prost(bool, tag = "27")]
     pub limits_handlers: bool,
 }
@@ -491,7 +488,7 @@ pub struct ConsumeAck {
     /// How long the leases last. 0 if the subscription has no leases.
     #[prost(uint64, tag = "4")]
     pub visibility_timeout_ms: u64,
-    /// No version has the consumer's fingerprint. Brokers up to `0.1.4` set it only if the queue has a contract.
+    /// No version has the consumer's fingerprint.
     #[prost(bool, tag = "5")]
     pub contract_unknown: bool,
     /// Only for `ROLE_DEAD_LETTERS`: the queue's effective `on_failure`. Unless it is `dlq`, a message
@@ -499,7 +496,7 @@ pub struct ConsumeAck {
     #[prost(string, tag = "6")]
     pub on_failure: ::prost::alloc::string::String,
     /// Only for a stream reader without a group: the offset at which it begins. A reader that
-    /// reconnects before its first message resumes there. Brokers before `0.1.4` never set it.
+    /// reconnects before its first message resumes there.
     #[prost(uint64, optional, tag = "7")]
     pub start_offset: ::core::option::Option<u64>,
     /// With `start_offset`: the offset of the next message to be published. A reader that resumes
@@ -507,7 +504,7 @@ pub struct ConsumeAck {
     #[prost(uint64, optional, tag = "8")]
     pub end_offset: ::core::option::Option<u64>,
     /// A warning for the consumer's log, for example that expired messages bypass its dead letter
-    /// handler. Brokers before `0.1.4` never set it.
+    /// handler.
     #[prost(string, tag = "9")]
     pub warning: ::prost::alloc::string::String,
 }
@@ -574,13 +571,12 @@ pub struct Delivered {
     /// The payload as published.
     #[prost(bytes = "bytes", tag = "15")]
     pub payload: ::prost::bytes::Bytes,
-    /// Whether the message is dead-lettered or dropped if this attempt fails. Brokers before `0.1.2`
-    /// never set it.
+    /// Whether the message is dead-lettered or dropped if this attempt fails.
     #[prost(bool, tag = "16")]
     pub last_attempt: bool,
     /// A warning for the consumer's log, for example that its contract version misreads this message.
     /// It is a complete text with its remedy, and is not repeated for the subscription's later
-    /// messages. Brokers before `0.1.4` never set it.
+    /// messages.
     #[prost(string, tag = "17")]
     pub warning: ::prost::alloc::string::String,
     /// Only with `Consume.key_runs`: the `seq` of the previous message in this message's run. The
@@ -626,8 +622,7 @@ pub struct Settle {
     /// EXTEND_VISIBILITY: these messages wait in the client, and no handler has begun them. The broker may ask for them with RECALL.
     #[prost(bool, tag = "6")]
     pub waiting: bool,
-    /// NACK: the message is redelivered after `delay_ms`, and this delivery counts no attempt. A
-    /// broker without the feature `0.1.1` counts one.
+    /// NACK: the message is redelivered after `delay_ms`, and this delivery counts no attempt.
     #[prost(bool, tag = "7")]
     pub snooze: bool,
     /// NACK and REJECT: the handler's stack trace. A dead letter has the first 4 KiB of it in the
@@ -637,7 +632,7 @@ pub struct Settle {
     /// ACK of exactly one lease: the handler's result, which may be empty. It is stored in the
     /// message's record. A result that exceeds 64 KiB or violates the contract dead-letters the
     /// message, and `refused` holds the error. An empty result with a `reason` does the same, for
-    /// results that the client cannot send. Requires the `0.1.1` feature.
+    /// results that the client cannot send.
     #[prost(bytes = "bytes", optional, tag = "9")]
     pub result: ::core::option::Option<::prost::bytes::Bytes>,
     /// With `result`: the fingerprint of the handler's contract version. Empty or unknown: the broker validates against the active version.
@@ -786,7 +781,7 @@ pub struct Done {
     #[prost(uint64, optional, tag = "3")]
     pub repeated: ::core::option::Option<u64>,
     /// After a seek or its preview: warnings for the user, each with its remedy, for example that
-    /// retention has deleted a part of the history. Brokers before `0.1.5` send none.
+    /// retention has deleted a part of the history.
     #[prost(string, repeated, tag = "4")]
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -899,17 +894,16 @@ pub struct SchemaRegister {
     /// Check the version and change nothing.
     #[prost(bool, tag = "7")]
     pub dry_run: bool,
-    /// `known-clients`: refuse only a change that breaks a client that the broker knows. Empty or `everybody`: refuse what the queue's rule
-    /// refuses. `readers`: like `known-clients`, but also under the rule `none`, and however briefly
-    /// the broker has tracked its clients. `readers` requires the `0.1.3` feature.
+    /// `known-clients`: refuse only a change that breaks a client that the broker knows. Empty or
+    /// `everybody`: refuse what the queue's rule refuses. `readers`: like `known-clients`, but also
+    /// under the rule `none`, and however briefly the broker has tracked its clients.
     #[prost(string, tag = "8")]
     pub compatibility_for: ::prost::alloc::string::String,
-    /// Sets the queue's option `rules` in the same step. If empty, it stays as it is. Requires the
-    /// `values` feature.
+    /// Sets the queue's option `rules` in the same step. If empty, it stays as it is.
     #[prost(string, tag = "9")]
     pub rules: ::prost::alloc::string::String,
     /// The full name of the message type of the results in acks. Empty if there is none. Set this
-    /// field or `reply_type`, not both. Requires the `0.1.1` feature.
+    /// field or `reply_type`, not both.
     #[prost(string, tag = "10")]
     pub result_type: ::prost::alloc::string::String,
 }
@@ -1080,7 +1074,7 @@ pub struct SchemaClients {
     #[prost(message, repeated, tag = "1")]
     pub clients: ::prost::alloc::vec::Vec<SchemaClient>,
     /// The broker had to forget clients within those 30 days, of this queue or of others, so the list
-    /// may be incomplete. Brokers before `0.1.7` do not report this.
+    /// may be incomplete.
     #[prost(bool, tag = "2")]
     pub forgot_clients: bool,
 }
@@ -1116,8 +1110,7 @@ pub struct SchemaClient {
     #[prost(message, optional, tag = "9")]
     pub reads: ::core::option::Option<Reads>,
 }
-/// CLIENT_LIST: lists the clients of all queues that the token may look at, or of one queue. Requires
-/// the `0.1.5` feature.
+/// CLIENT_LIST: lists the clients of all queues that the token may look at, or of one queue.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ClientList {
     /// Only the clients of this queue. Empty means all queues.
@@ -1154,7 +1147,7 @@ pub struct ClientUse {
     #[prost(string, tag = "4")]
     pub token: ::prost::alloc::string::String,
     /// The application sent in HELLO. Each application has a separate entry. Empty if the client sent
-    /// none, and on brokers before `0.1.6`.
+    /// none.
     #[prost(string, tag = "5")]
     pub application: ::prost::alloc::string::String,
 }
@@ -1192,15 +1185,14 @@ pub struct SchemaVersion {
     /// and `result_type`.
     #[prost(string, tag = "10")]
     pub result_type: ::prost::alloc::string::String,
-    /// The full name of the service whose router has this queue as a job type. Empty for other queues,
-    /// and on brokers before `0.1.2`.
+    /// The full name of the service whose router has this queue as a job type. Empty for other queues.
     #[prost(string, tag = "11")]
     pub router: ::prost::alloc::string::String,
-    /// The owner of the queue. Empty if it has none, and on brokers before `0.1.3`.
+    /// The owner of the queue. Empty if it has none.
     #[prost(string, tag = "12")]
     pub owner: ::prost::alloc::string::String,
-    /// The name of the token that registered this version. Empty if the broker had no tokens, or was
-    /// older than `0.1.3`.
+    /// The name of the token that registered this version. Empty if the broker had no tokens, or did
+    /// not record the name.
     #[prost(string, tag = "13")]
     pub token: ::prost::alloc::string::String,
 }
@@ -1355,14 +1347,13 @@ pub struct QueueUpdate {
     #[prost(message, optional, tag = "2")]
     pub options: ::core::option::Option<QueueOptions>,
     /// The labels to set. A label is a text that the broker stores for a front end, such as an
-    /// attribute of SQS. Requires the `0.1.1` feature.
+    /// attribute of SQS.
     #[prost(message, repeated, tag = "3")]
     pub labels: ::prost::alloc::vec::Vec<Header>,
-    /// The names of the labels to remove. Requires the `0.1.1` feature.
+    /// The names of the labels to remove.
     #[prost(string, repeated, tag = "4")]
     pub removed_labels: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Allows `options` to change the mode, if the queue has never held a message. Requires the
-    /// `0.1.3` feature.
+    /// Allows `options` to change the mode, if the queue has never held a message.
     #[prost(bool, tag = "5")]
     pub changes_mode: bool,
 }
@@ -1388,7 +1379,7 @@ pub struct QueueList {
     /// Only queues of this mode: `queue` or `stream`.
     #[prost(string, tag = "4")]
     pub mode: ::prost::alloc::string::String,
-    /// The reply also has `labels` and `defaults`. Requires the `0.1.1` feature.
+    /// The reply also has `labels` and `defaults`.
     #[prost(bool, tag = "5")]
     pub with_setup: bool,
 }
@@ -1470,8 +1461,7 @@ pub struct QueueInfo {
     /// Absent if none is waiting.
     #[prost(uint64, optional, tag = "14")]
     pub oldest_wait_ms: ::core::option::Option<u64>,
-    /// The number of messages that matched no group's filter since the broker started. Requires the
-    /// `0.1.1` feature.
+    /// The number of messages that matched no group's filter since the broker started.
     #[prost(uint64, tag = "15")]
     pub unmatched: u64,
     /// The number of unmatched messages that were dropped. The rest were dead-lettered.
@@ -1480,7 +1470,7 @@ pub struct QueueInfo {
     /// Statistics on the records of finished messages. Absent if records are disabled and none remain.
     #[prost(message, optional, tag = "17")]
     pub records: ::core::option::Option<RecordsInfo>,
-    /// The owner of the queue. Empty if it has none, and on brokers before `0.1.3`.
+    /// The owner of the queue. Empty if it has none.
     #[prost(string, tag = "18")]
     pub owner: ::prost::alloc::string::String,
 }
@@ -1508,7 +1498,7 @@ pub struct GroupInfo {
     /// The number of ordering keys whose next message waits for an earlier one.
     #[prost(uint64, tag = "7")]
     pub blocked_keys: u64,
-    /// The owner of the group. Empty if it has none, and on brokers before `0.1.3`.
+    /// The owner of the group. Empty if it has none.
     #[prost(string, tag = "8")]
     pub owner: ::prost::alloc::string::String,
 }
@@ -1526,7 +1516,7 @@ pub struct Purged {
     pub searched: ::core::option::Option<Searched>,
 }
 /// MESSAGES_PURGE: one step of a purge of the messages that a lane or a filter selects, also delayed
-/// and leased ones. Requires the `0.1.1` feature.
+/// and leased ones.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MessagesPurge {
     /// The queue name.
@@ -1544,8 +1534,7 @@ pub struct MessagesPurge {
     /// The `next` of the last reply. Absent means the first step.
     #[prost(message, optional, tag = "5")]
     pub cursor: ::core::option::Option<PurgeCursor>,
-    /// Erase the selected records of finished messages, and leave the messages in the queue. Requires
-    /// the `0.1.2` feature: an older broker ignores this field and removes messages.
+    /// Erase the selected records of finished messages, and leave the messages in the queue.
     #[prost(bool, tag = "6")]
     pub finished: bool,
 }
@@ -1620,7 +1609,7 @@ pub struct Control {
     /// Creates `group` in the same step, with this start. If the group exists, the reply is `group-exists`.
     #[prost(message, optional, tag = "7")]
     pub create_at: ::core::option::Option<StartAt>,
-    /// Other groups of the queue to update atomically with this one. Requires the `0.1.1` feature.
+    /// Other groups of the queue to update atomically with this one.
     #[prost(message, repeated, tag = "8")]
     pub others: ::prost::alloc::vec::Vec<GroupUpdate>,
     #[prost(oneof = "control::Change", tags = "4, 5, 6, 9")]
@@ -1640,7 +1629,7 @@ pub mod control {
         #[prost(message, tag = "6")]
         Update(super::OptionChanges),
         /// Changes the owner of the queue or group. It cannot be combined with `lane`, `create_at` or
-        /// `others`. Requires the `0.1.3` feature.
+        /// `others`.
         #[prost(message, tag = "9")]
         Owner(super::OwnerChange),
     }
@@ -1671,7 +1660,7 @@ pub struct GroupUpdate {
     pub create_at: ::core::option::Option<StartAt>,
 }
 /// CHANGE_PREVIEW: counts the messages that new filters or lower limits would take from groups. It
-/// changes nothing, and reads the queue in steps. Requires the `0.1.1` feature.
+/// changes nothing, and reads the queue in steps.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ChangePreview {
     /// The queue or stream.
@@ -1739,7 +1728,7 @@ pub struct OptionChanges {
     #[prost(string, repeated, tag = "2")]
     pub inherit: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// The group's filter, a CEL expression over the payload's fields. Empty removes the filter, and
-    /// absent leaves it unchanged. Requires the `values` feature.
+    /// absent leaves it unchanged.
     #[prost(string, optional, tag = "3")]
     pub filter: ::core::option::Option<::prost::alloc::string::String>,
 }
@@ -1921,7 +1910,7 @@ pub struct Peek {
     #[prost(message, optional, tag = "4")]
     pub start_at: ::core::option::Option<StartAt>,
     /// A CEL expression over the payload's fields. The broker reads a bounded step, and replies with
-    /// those that match. Requires the `values` feature.
+    /// those that match.
     #[prost(string, tag = "5")]
     pub filter: ::prost::alloc::string::String,
     /// Also read the redriven copies that `redrive_scope = group` hides.
@@ -1985,23 +1974,22 @@ pub struct StoredMessage {
     #[prost(uint64, optional, tag = "3")]
     pub expires_at_ms: ::core::option::Option<u64>,
     /// Extra data that the SQS port stores with the message, such as binary attributes. Only that port
-    /// reads it. Requires the `0.1.1` feature.
+    /// reads it.
     #[prost(bytes = "bytes", tag = "4")]
     pub attachment: ::prost::bytes::Bytes,
     /// The latest time at which it, or a message that replaces it, becomes due. Absent if it has no
-    /// `max_delay_ms`. Requires the `0.1.1` feature.
+    /// `max_delay_ms`.
     #[prost(uint64, optional, tag = "5")]
     pub latest_due_at_ms: ::core::option::Option<u64>,
-    /// The parts that this fan-in message waits for. Requires the `0.1.1` feature.
+    /// The parts that this fan-in message waits for.
     #[prost(message, optional, tag = "6")]
     pub parts: ::core::option::Option<Parts>,
-    /// The fan-in message that this message is a part of, if it is still waiting. Requires the `0.1.1`
-    /// feature.
+    /// The fan-in message that this message is a part of, if it is still waiting.
     #[prost(message, optional, tag = "7")]
     pub part: ::core::option::Option<Part>,
 }
-/// CANCEL_DELAYED: removes a message that is not due yet. DELAYED_RUN makes it due now, and requires
-/// the `0.1.7` feature. Set one of `delay_key` and `id`. Both must carry a request id.
+/// CANCEL_DELAYED: removes a message that is not due yet. DELAYED_RUN makes it due now. Set one of
+/// `delay_key` and `id`. Both must carry a request id.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CancelDelayed {
     /// The queue name.
@@ -2015,7 +2003,7 @@ pub struct CancelDelayed {
     pub id: ::prost::bytes::Bytes,
 }
 /// SET_RELEASE: ends the wait of a message for its parts, as its deadline would. The reply
-/// SET_RELEASED has the set. Requires the `0.1.2` feature.
+/// SET_RELEASED has the set.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetRelease {
     /// The queue of the waiting message.
@@ -2063,15 +2051,14 @@ pub struct DeadLetters {
     /// connection, takes only the dead letters that were there at its first request.
     #[prost(uint64, tag = "8")]
     pub from_seq: u64,
-    /// The `error` of a `DeadLetterKind`. Empty selects those without an error. Requires the `status`
-    /// feature.
+    /// The `error` of a `DeadLetterKind`. Empty selects those without an error.
     #[prost(string, optional, tag = "9")]
     pub error: ::core::option::Option<::prost::alloc::string::String>,
-    /// See the field of the same name in `Peek`. Requires the `values` feature.
+    /// See the field of the same name in `Peek`.
     #[prost(string, tag = "10")]
     pub filter: ::prost::alloc::string::String,
     /// DEAD_LETTERS: as in `Consume`. The first dead letter of each version that the client would
-    /// misread has a `warning`. Brokers before `0.1.5` ignore it.
+    /// misread has a `warning`.
     #[prost(bytes = "bytes", tag = "11")]
     pub contract: ::prost::bytes::Bytes,
     /// DEAD_LETTERS: see the field of the same name in `Consume`.
@@ -2131,7 +2118,7 @@ pub struct Redrive {
     pub payload: ::core::option::Option<::prost::bytes::Bytes>,
     /// For a redrive in steps of `letters.max`: it takes only dead letters below this position, and
     /// the reply has a `next_seq` also when `max` is reached. The first request passes the maximum
-    /// uint64. Requires the `status` feature.
+    /// uint64.
     #[prost(uint64, optional, tag = "5")]
     pub end_seq: ::core::option::Option<u64>,
 }
@@ -2207,15 +2194,15 @@ pub struct ScheduleSet {
     #[prost(uint64, optional, tag = "13")]
     pub ttl_ms: ::core::option::Option<u64>,
     /// The upper bound of a fixed delay added to every run. The delay is derived from the queue and
-    /// schedule names. 0 disables it. Requires the `0.1.1` feature.
+    /// schedule names. 0 disables it.
     #[prost(uint64, optional, tag = "14")]
     pub jitter_ms: ::core::option::Option<u64>,
     /// SCHEDULE_CREATE: an application manages the schedule. The request replaces an existing
-    /// definition, and `apply --prune` keeps the schedule. Brokers before `0.1.2` ignore it.
+    /// definition, and `apply --prune` keeps the schedule.
     #[prost(bool, tag = "15")]
     pub from_code: bool,
     /// The fingerprint of the contract version that encoded `payload`. If the active version would
-    /// misread the payload, the broker re-encodes it. Brokers before `0.1.5` ignore it.
+    /// misread the payload, the broker re-encodes it.
     #[prost(bytes = "bytes", tag = "16")]
     pub contract: ::prost::bytes::Bytes,
 }
@@ -2228,8 +2215,8 @@ pub struct ScheduleName {
     /// The name of the schedule.
     #[prost(string, tag = "2")]
     pub name: ::prost::alloc::string::String,
-    /// SCHEDULE_INFO: the fingerprint of the contract version that decodes the payload. If that version
-    /// would misread it, the reply has it re-encoded. Brokers before `0.1.5` ignore it.
+    /// SCHEDULE_INFO: the fingerprint of the contract version that decodes the payload. If that
+    /// version would misread it, the reply has it re-encoded.
     #[prost(bytes = "bytes", tag = "3")]
     pub contract: ::prost::bytes::Bytes,
 }
@@ -2311,8 +2298,7 @@ pub struct ScheduleInfo {
     /// A human-readable explanation of `cause`, with a remedy.
     #[prost(string, tag = "18")]
     pub cause_text: ::prost::alloc::string::String,
-    /// A warning if other schedulers would interpret the cron expression differently. Requires the
-    /// `0.1.1` feature.
+    /// A warning if other schedulers would interpret the cron expression differently.
     #[prost(string, tag = "19")]
     pub warning: ::prost::alloc::string::String,
     /// See the field of the same name in `ScheduleSet`. The times in `next` include its delay.
@@ -2529,8 +2515,7 @@ pub struct MessageInfo {
     /// The search for an id has not ended, and the other fields are empty. Ask again with this `from_seq`.
     #[prost(uint64, optional, tag = "3")]
     pub next_seq: ::core::option::Option<u64>,
-    /// The stack trace of the last failed attempt, by group, for up to 100 groups. Brokers before
-    /// `0.1.7` send none.
+    /// The stack trace of the last failed attempt, by group, for up to 100 groups.
     #[prost(map = "string, string", tag = "4")]
     pub stacks: ::std::collections::HashMap<
         ::prost::alloc::string::String,
@@ -2538,7 +2523,7 @@ pub struct MessageInfo {
     >,
 }
 /// RETRYING_BY_ERROR and MESSAGES_RETRY: selects the messages that have failed and will be retried.
-/// Both require the `0.1.7` feature, and must carry a request id.
+/// Both must carry a request id.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RetryingMessages {
     /// The queue or stream.
@@ -2739,8 +2724,7 @@ pub struct MessageStatus {
     #[prost(bytes = "bytes", tag = "2")]
     pub id: ::prost::bytes::Bytes,
     /// The consumer group. Empty means `default` if the queue has that group, or else its oldest
-    /// group. Before 0.1.2, a queue with several groups and no `default` replies with
-    /// `group-required`.
+    /// group.
     #[prost(string, tag = "3")]
     pub group: ::prost::alloc::string::String,
     /// Whether the client is polling for the state `finished`, which then implies `acknowledged`. The
@@ -2748,7 +2732,7 @@ pub struct MessageStatus {
     /// `message-not-found`, `message-failed`, or `forbidden` if the token may not see the result.
     #[prost(bool, tag = "4")]
     pub waits: bool,
-    /// See the field of the same name in `Consume`. Brokers before `0.1.5` ignore it.
+    /// See the field of the same name in `Consume`.
     #[prost(bytes = "bytes", tag = "5")]
     pub contract: ::prost::bytes::Bytes,
     /// See the field of the same name in `Consume`.
@@ -2810,7 +2794,6 @@ pub struct MessageStatusResponse {
 }
 /// PROGRESS: reports a handler's progress. The leader keeps the last report in memory until the
 /// lease ends. A report renews no lease, and one for a lease that has ended changes nothing.
-/// Requires the `0.1.1` feature.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Progress {
     /// A lease, as in `Settle`.
@@ -2855,17 +2838,7 @@ pub struct RecordList {
     #[prost(uint32, tag = "8")]
     pub max: u32,
 }
-/// RECORD_GET: reads one record. If the queue does not have it, the reply is `message-not-found`.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RecordName {
-    /// The queue name.
-    #[prost(string, tag = "1")]
-    pub queue: ::prost::alloc::string::String,
-    /// The `record` of a `Tracked`.
-    #[prost(uint64, tag = "2")]
-    pub record: u64,
-}
-/// RECORDS: the reply to RECORD_LIST and RECORD_GET.
+/// RECORDS: the reply to RECORD_LIST.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Records {
     /// The records, each in the state `finished`. A page may have none although more follow.
@@ -2891,11 +2864,11 @@ pub struct Status {
     #[prost(uint32, tag = "2")]
     pub limit: u32,
     /// Report problems that have a common cause as one, such as all queues of a consumer that has
-    /// stopped. `limit` and `total` then count merged problems. Brokers before `0.1.2` ignore it.
+    /// stopped. `limit` and `total` then count merged problems.
     #[prost(bool, tag = "3")]
     pub merge: bool,
-    /// Report `all-failing` as a problem. Otherwise it is a note, because a handler may fail on purpose,
-    /// for example to poll. Brokers before `0.1.7` report neither.
+    /// Report `all-failing` as a problem. Otherwise it is a note, because a handler may fail on
+    /// purpose, for example to poll.
     #[prost(bool, tag = "4")]
     pub counts_all_failing: bool,
 }
@@ -3118,7 +3091,6 @@ pub struct HistoryStep {
     #[prost(uint64, tag = "6")]
     pub failed: u64,
     /// The mean handler duration of attempts that ended during the step. Absent if there were none.
-    /// Requires the `0.1.1` feature.
     #[prost(uint64, optional, tag = "7")]
     pub handler_ms: ::core::option::Option<u64>,
 }
@@ -3366,13 +3338,12 @@ pub struct TokenCreate {
 /// A permission of a token.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TokenRight {
-    /// `publish`, `consume`, `call`, `serve`, `look`, `contract`, `manage` or `admin`.
-    /// From `0.1.5` on, also `monitor`.
+    /// `publish`, `consume`, `call`, `serve`, `look`, `contract`, `manage`, `monitor` or `admin`.
     #[prost(string, tag = "1")]
     pub right: ::prost::alloc::string::String,
-    /// The names of queues, in which `*` stands for any characters. `admin` is for all queues and has `*` or nothing here.
-    /// `consume` also takes `QUEUE:GROUP`, which limits it to those groups. A broker without the feature `groups` refuses that.
-    /// From `0.1.3` on, so does `manage`.
+    /// The names of queues, in which `*` stands for any characters. `admin` is for all queues and has
+    /// `*` or nothing here. `consume` and `manage` also take `QUEUE:GROUP`, which limits them to those
+    /// groups.
     #[prost(string, tag = "2")]
     pub queues: ::prost::alloc::string::String,
 }
@@ -3505,7 +3476,7 @@ pub enum Role {
     Tail = 2,
     /// Consumes a report of each dead letter of the queue and group, under leases. The dead letters
     /// themselves stay where they are. The first such subscription registers the group's dead letter
-    /// handler. Requires the `0.1.3` feature: an older broker would take it for `ROLE_CONSUME`.
+    /// handler.
     DeadLetters = 3,
 }
 impl Role {

@@ -3,7 +3,6 @@
 mod clients;
 mod frames;
 mod generated;
-mod option_features;
 mod protocol_page;
 mod queue_options;
 mod secrets;

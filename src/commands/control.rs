@@ -148,12 +148,6 @@ pub(super) async fn run_on_router(
     Err(failure.context(format!("it failed for {}", failed.join(", "))))
 }
 
-/// Returns whether an `unsupported` error means that the broker lacks flow control altogether.
-/// Errors about a single cluster node or about bursts keep their own messages.
-fn is_about_flow_control(refusal: &qwerq::Refusal) -> bool {
-    refusal.detail("node").is_none() && !refusal.message.contains("a burst")
-}
-
 /// Converts the error of a flow control request, and suggests similar names for a missing group.
 pub(super) async fn failure(
     client: &Client,
@@ -162,13 +156,6 @@ pub(super) async fn failure(
     group: Option<&str>,
 ) -> Failure {
     match (error.code(), group) {
-        (Some(ErrorCode::Unsupported), _) if error.refusal().is_some_and(is_about_flow_control) => {
-            Failure::failed(
-                "unsupported: this broker is too old for pauses, lanes, and options \
-                or filters of groups; nothing has changed",
-            )
-            .next_step("upgrade the broker")
-        }
         (Some(ErrorCode::GroupNotFound), Some(group)) => {
             // If the groups cannot be listed, the failure is left unchanged.
             let groups = client.queue_info(queue).await.map(|info| info.groups).unwrap_or_default();

@@ -88,7 +88,6 @@ fn next_step(explanation: &Explanation, broker: &BrokerArgs) -> String {
             "idle" | "finished" | "settled" | "settling" | "ready" | "expired" | "delayed"
             | "filtering",
         ) => "nothing to do".to_owned(),
-        // Older brokers also send no suggestion.
         (None, _) => "the broker has no suggestion".to_owned(),
     }
 }

@@ -124,16 +124,6 @@ async fn search(
             Ok(found) => findings.add(queue, found),
             // The queue was deleted after the listing.
             Err(error) if error.code() == Some(ErrorCode::QueueNotFound) => {}
-            Err(error) if error.code() == Some(ErrorCode::Unsupported) => {
-                return Err(Failure::failed(
-                    "unsupported: this broker is too old for `find`, which \
-                    came with version 0.1.1",
-                )
-                .next_step(
-                    "upgrade the broker; until then `qwer-q explain QUEUE --id ID` \
-                        finds a message that is not finished",
-                ));
-            }
             Err(error) => return Err(broker::failure(error, Some(&queue.name))),
         }
     }

@@ -5,7 +5,7 @@
 
 use std::time::SystemTime;
 
-use qwerq::{Client, ErrorCode};
+use qwerq::Client;
 use qwerq_proto::{change_effect, wire};
 
 use super::control;
@@ -28,8 +28,8 @@ fn sentences(effect: &wire::ChangeEffect) -> Vec<String> {
     [change_effect::of_filters(effect), change_effect::of_limits(effect)].concat()
 }
 
-/// Describes the messages that a change would remove. Returns nothing if the broker is too old, or
-/// would refuse the change.
+/// Describes the messages that a change would remove. Returns nothing if the broker would refuse
+/// the change.
 pub(super) async fn counts(client: &Client, change: wire::ChangePreview) -> Vec<String> {
     client.preview_change(change).await.map(|effect| sentences(&effect)).unwrap_or_default()
 }
@@ -60,15 +60,6 @@ pub(super) async fn dry_run(
     let erased = erased_records(client, &change).await;
     let effect = match client.preview_change(change).await {
         Ok(effect) => effect,
-        Err(error)
-            if error.code() == Some(ErrorCode::Unsupported)
-                && error.refusal().is_none_or(|it| it.detail("node").is_none()) =>
-        {
-            return Err(Failure::failed(
-                "unsupported: this broker is too old for --dry-run; nothing has changed",
-            )
-            .next_step("upgrade the broker"));
-        }
         Err(error) => return Err(control::failure(client, error, &queue, group.as_deref()).await),
     };
     say(format!("{subject} would be updated"))?;

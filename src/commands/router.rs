@@ -18,8 +18,7 @@ pub(super) struct RouterArgs {
 
 /// Returns the router's job types that the token can see. Fails if there are none.
 pub(super) async fn jobs(client: &Client, name: &str) -> Result<Routers, Failure> {
-    let labels = client.list_queues_with_setup().await?.labels;
-    let mut jobs = routers::of_broker(&client.list_schemas().await?, &labels);
+    let mut jobs = routers::of_broker(&client.list_schemas().await?);
     jobs.retain(|queue, _| router::split(queue).is_some_and(|(router, _)| router == name));
     if jobs.is_empty() {
         let failure = Failure::failed(format!("there is no router `{name}`"));
@@ -57,11 +56,10 @@ pub(super) async fn warn_if_hidden(client: &Client, name: &str) {
     }
 }
 
-/// Returns the router's job queues, or none if the lookup fails. This is cheaper than [`jobs`], but
-/// finds nothing on a broker before 0.1.2.
+/// Returns the router's job queues, or none if the lookup fails.
 pub(super) async fn job_queues(client: &Client, name: &str) -> Vec<String> {
     let versions = client.list_schemas().await.unwrap_or_default();
-    routers::of_broker(&versions, &[])
+    routers::of_broker(&versions)
         .into_keys()
         .filter(|queue| router::split(queue).is_some_and(|(router, _)| router == name))
         .collect()

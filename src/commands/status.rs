@@ -114,7 +114,7 @@ async fn fetch(args: &StatusArgs, kept: &mut Option<Client>) -> Result<StatusRes
     let asked = async {
         let client = match kept.take() {
             Some(client) => client,
-            None => match args.broker.connect().await {
+            None => match args.broker.connect_allowing_older().await {
                 Ok(client) => client,
                 Err(failure) => return without_leader(args).await.ok_or(failure),
             },
@@ -130,7 +130,7 @@ async fn fetch(args: &StatusArgs, kept: &mut Option<Client>) -> Result<StatusRes
 
 /// Fetches the status from any node, for a cluster without a leader.
 async fn without_leader(args: &StatusArgs) -> Option<StatusResponse> {
-    let client = args.broker.builder().any_node().connect().await.ok()?;
+    let client = args.broker.builder().allow_older_broker().any_node().connect().await.ok()?;
     request(args, &client).await.ok()
 }
 

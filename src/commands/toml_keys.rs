@@ -32,7 +32,7 @@ pub(super) fn of_options(options: &wire::QueueOptions, longest_wait_ms: u64) -> 
                 .into(),
             }
         }
-        // `auto` stays a number, which scripts and older releases can read.
+        // `auto` stays a number, which scripts can read.
         (
             ValueKind::Count | ValueKind::CountOrNone | ValueKind::CountOrAuto,
             OptionValue::Number(count @ 1..),

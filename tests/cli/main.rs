@@ -73,6 +73,11 @@ mod tokens;
 // Mistyped flags, commands and names.
 mod typos;
 
+mod compat {
+    // Which commands refuse the broker of the last release.
+    mod older_broker;
+}
+
 mod database {
     // The relay of the outbox, with PostgreSQL and PgBouncer.
     pub(crate) mod outbox;

@@ -90,20 +90,6 @@ fn a_record_has_the_message_its_times_its_consumer_and_the_errors_of_its_attempt
         (info.depth, info.records.map(|records| (records.count, records.oldest_ms))),
         (0, Some((1, record.ended_at_ms)))
     );
-
-    let got: wire::Records = raw.ask(
-        Opcode::RecordGet,
-        &wire::RecordName { queue: "q".to_owned(), record: 0 },
-        Opcode::Records,
-    );
-    assert_eq!(&got.records[0], record);
-
-    raw.send(
-        Opcode::RecordGet,
-        None,
-        &wire::RecordName { queue: "q".to_owned(), record: u64::MAX },
-    );
-    raw.expect_error("message-not-found");
 }
 
 #[test]

@@ -237,7 +237,6 @@ pub(crate) fn send(raw: &mut Raw, opcode: Opcode, id: u32) -> bool {
         Opcode::RecordList => {
             raw.send(opcode, id, &wire::RecordList { queue, ..wire::RecordList::default() })
         }
-        Opcode::RecordGet => raw.send(opcode, id, &wire::RecordName { queue, record: 0 }),
         Opcode::RecordsPurge => raw.send(opcode, id, &named),
         Opcode::Redrive => raw.send(
             opcode,

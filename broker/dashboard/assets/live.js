@@ -12,13 +12,10 @@ const RETRY_MAX_MS = 30_000;
 /** Maximum number of queues that the broker lets a client watch by name. */
 const WATCHED_MAX = 200;
 
-/**
- * The columns of the overview that cover both messages and calls. A message that comes back is not "out".
- * During a rolling upgrade, the events may come from a 0.1.5 node, which omits `calls`, `read` and `answered`.
- */
+/** The columns of the overview that cover both messages and calls. A message that comes back is not "out". */
 const SUMS = {
-  in: ({ rates: { published, calls = 0 } }) => rate(published + calls),
-  out: ({ rates: { acked, read = 0, answered = 0 } }) => rate(acked + read + answered),
+  in: ({ rates: { published, calls } }) => rate(published + calls),
+  out: ({ rates: { acked, read, answered } }) => rate(acked + read + answered),
   workers: ({ consumers, responders = 0 }) => count(consumers + responders),
 };
 

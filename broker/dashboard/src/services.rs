@@ -89,7 +89,7 @@ fn without_earlier_builds(mut uses: Vec<Use>) -> Vec<Use> {
     uses.retain(|it| {
         let key = (it.queue.clone(), it.client.role.clone(), it.client.group.clone());
         let later = known.entry(key).or_default();
-        // Clients before 0.1.6 report no application, so any later build may be their successor.
+        // If a build reports no application, any later build may be its successor.
         let is_earlier =
             later.contains(&it.application) || (it.application.is_empty() && !later.is_empty());
         later.insert(it.application.clone());

@@ -2,8 +2,9 @@
 //! Their doc comments are the descriptions in the OpenAPI document.
 //!
 //! Names match the wire protocol, times are in RFC 3339, and durations are in milliseconds.
-//! Released fields keep their names, types and meaning. A field that only an older broker leaves
-//! empty is an `Option` here, but not nullable in the schema. This crate sends no requests.
+//! Released fields keep their names, types and meaning. A field that this broker always sets,
+//! although the protocol allows its absence, is an `Option` here, but not nullable in the schema.
+//! This crate sends no requests.
 
 // The order of a hash map must not reach an entry or a client.
 #![cfg_attr(not(test), deny(clippy::iter_over_hash_type))]

@@ -1,7 +1,6 @@
 //! HELLO: the first frame of a connection, checked before anything else is read.
 
 use qwerq_core::SessionId;
-use qwerq_proto::feature::Feature;
 use qwerq_proto::{ErrorCode, MAX_FRAME_BYTES, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, wire};
 
 use crate::cluster::{ANY_NODE, Role};
@@ -16,6 +15,22 @@ pub(super) const SCHEMA_EVENTS: &str = "schema-events";
 
 /// A client with this feature learns whether the broker is a node of a cluster.
 const CLUSTER: &str = "cluster";
+
+/// Every HELLO_ACK lists these, because a client of protocol version 1 refuses to send a request
+/// whose feature is missing. The list never grows.
+const PROTOCOL_1_FEATURES: [&str; 11] = [
+    "flow-control",
+    "status",
+    "values",
+    "groups",
+    "dead-letter-queue",
+    "0.1.1",
+    "0.1.2",
+    "0.1.3",
+    "0.1.4",
+    "0.1.5",
+    "0.1.7",
+];
 
 /// Checks a HELLO. Returns the client's identity and the HELLO_ACK.
 ///
@@ -95,15 +110,11 @@ pub(super) fn is_any_node(ack: &wire::HelloAck) -> bool {
     ack.features.iter().any(|feature| feature == ANY_NODE)
 }
 
-/// The requested features that this broker has.
+/// Returns the features for HELLO_ACK.
 fn granted(shared: &Shared, asked: &[String]) -> Vec<String> {
     let is_asked = |name: &str| asked.iter().any(|asked| asked == name);
     let events = [SCHEMA_EVENTS].into_iter().filter(|name| is_asked(name));
-    let of_requests = Feature::ALL
-        .into_iter()
-        .filter(|feature| is_asked(feature.requested_as().name()))
-        .map(Feature::name);
     let of_cluster =
         [CLUSTER, ANY_NODE].into_iter().filter(|name| shared.cluster.is_some() && is_asked(name));
-    events.chain(of_requests).chain(of_cluster).map(str::to_owned).collect()
+    events.chain(PROTOCOL_1_FEATURES).chain(of_cluster).map(str::to_owned).collect()
 }

@@ -53,13 +53,13 @@ macro_rules! requests {
     (
         requests {$(
             $request:ident = $_value:literal, $text:literal, $_sender:ident, $message:ident $(-> $_reply:ident)? {
-                $(repeat: $_repeat:ident,)? $(id: $id:ident,)? $(feature: $_feature:ident($_what:literal),)?
+                $(repeat: $_repeat:ident,)? $(id: $id:ident,)?
                 needs: $need:ident $(($right:ident))? $(, queue: $queue:ident)? $(, also: $also:ident)? $(, audit: $action:literal)?
             };
         )*}
         operations {$(
             $operation:ident = $_op_value:literal, $op_text:literal, client, $op_message:ident -> $_op_reply:ident {
-                $(repeat: $_op_repeat:ident,)? $(id: $_op_id:ident,)? $(feature: $_op_feature:ident($_op_what:literal),)?
+                $(repeat: $_op_repeat:ident,)? $(id: $_op_id:ident,)?
                 needs: $op_need:ident $(($op_right:ident))? $(, queue: $op_queue:ident)? $(, also: $op_also:ident)?
                 $(, audit: $op_action:literal)? $(, large: $large:literal)?
             };

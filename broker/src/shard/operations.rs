@@ -48,7 +48,6 @@ impl Shard {
             QueueInfo(queue) => self.view().queue_info(&queue.name),
             QueuePurge(queue) => self.committer(context).queue_purge(requester, &queue.name),
             RecordList(list) => self.reader().record_list(list),
-            RecordGet(name) => self.reader().record_get(name),
             RecordsPurge(queue) => self.committer(context).records_purge(requester, &queue.name),
             QueueList(list) => self.view().queue_list(requester, list),
             GroupCreate(group) => self.planner().group_create(group, context.created_group),

@@ -74,6 +74,7 @@ async fn gap(nodes: &mut [BrokerProcess], sample: &Sample) -> Result<Duration, F
     let seeds: Vec<_> = nodes.iter().map(BrokerProcess::address).collect();
     let client = Client::builder(seeds.join(",").as_str())
         .name("qwer-q bench")
+        .allow_older_broker()
         .log_to_stderr(false)
         .connect()
         .await?;

@@ -286,7 +286,7 @@ fn ready_file(data: &Path) -> PathBuf {
     data.with_extension("ready")
 }
 
-/// Parses the addresses in `qwer-q 0.1.0 is ready: broker HOST:PORT, http HOST:PORT`. Returns
+/// Parses the addresses in `qwer-q VERSION is ready: broker HOST:PORT, http HOST:PORT`. Returns
 /// `None` until the line is complete.
 fn addresses(ready: &str) -> Option<Addresses> {
     let line = ready.lines().next().filter(|_| ready.contains('\n'))?;

@@ -11,7 +11,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use qwerq::{Client, ErrorCode, Explain, Message, QueueOptions, StartAt};
+use qwerq::{Client, Explain, Message, QueueOptions, StartAt};
 use tokio::task::JoinSet;
 
 use crate::latency::Latency;
@@ -153,12 +153,10 @@ pub(crate) async fn run(launch: &Launch, sizes: Sizes) -> Result<Vec<Stall>, Fai
     Ok(stalls)
 }
 
-/// Counts the stream's messages by contract version. A broker before 0.1.4 does nothing.
+/// Counts the stream's messages by contract version.
 async fn count_versions(target: &Target) -> Result<(), Failure> {
-    match target.connect(1).await?.schema_counts(STREAM).await {
-        Err(error) if error.code() != Some(ErrorCode::Unsupported) => Err(error.into()),
-        _ => Ok(()),
-    }
+    target.connect(1).await?.schema_counts(STREAM).await?;
+    Ok(())
 }
 
 /// Measures checkpoints that each follow a publish to many queues.
@@ -407,7 +405,7 @@ async fn checkpoint(target: &Target) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Times a publisher during an operation. If the operation fails, as when an older broker drops a
+/// Times a publisher during an operation. If the operation fails, as when the broker drops a
 /// client, the error is reported and the timings still count.
 async fn during(
     name: &'static str,

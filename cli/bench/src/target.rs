@@ -36,6 +36,7 @@ impl Target {
     pub(crate) async fn connect(&self, window: usize) -> Result<Client, Failure> {
         let builder = Client::builder(&*self.address)
             .name("qwer-q bench")
+            .allow_older_broker()
             .log_to_stderr(false)
             .version(env!("CARGO_PKG_VERSION"))
             .publish_window(window)

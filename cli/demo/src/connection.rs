@@ -8,10 +8,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use prost::Message;
-use qwerq_proto::{
-    FLOW_CONTROL, FrameDecoder, MAX_FRAME_BYTES, Opcode, PROTOCOL_VERSION, V0_1_1, encode_frame,
-    wire,
-};
+use qwerq_proto::{FrameDecoder, MAX_FRAME_BYTES, Opcode, PROTOCOL_VERSION, encode_frame, wire};
 
 /// How long the broker may take for a reply.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -55,7 +52,6 @@ impl Connection {
             min_protocol: PROTOCOL_VERSION,
             max_protocol: PROTOCOL_VERSION,
             client_name: client.to_owned(),
-            features: vec![FLOW_CONTROL.to_owned(), V0_1_1.to_owned()],
             ..wire::Hello::default()
         };
         connection.ask(Opcode::Hello, &hello)?;

@@ -300,6 +300,11 @@ fn next_step(refusal: &Refusal, queue: Option<&str>) -> Option<String> {
             )
         }
         Code::StaleLease => "the message will be redelivered; settle that delivery".to_owned(),
+        Code::VersionUnsupported => {
+            "run `qwer-q backup`, which works with the older broker, and upgrade it; until then, \
+             use the qwer-q of the broker's version"
+                .into()
+        }
         Code::Unauthorized => "set the token with --auth-token or QWERQ_AUTH_TOKEN".into(),
         Code::Forbidden => {
             "use another token, or ask an admin to create one with that permission".into()

@@ -5,14 +5,13 @@
 //! `cargo xtask bless` writes docs/reference/protocol.md and the opcodes of the other clients.
 //!
 //! A row is `Variant = number, "NAME", sender, Message -> Reply { facts };`. `Message` is a type of
-//! wire.proto, and `Reply` is another row. A number is never reused. The facts of a request stand
-//! in this order:
+//! wire.proto, and `Reply` is another row. A number is never reused, and 0xd7 is retired. The
+//! facts of a request stand in this order:
 //!
 //! | fact | meaning |
 //! |---|---|
 //! | `repeat` | when a client may send it again after a lost connection: `always`, or another function of `op.rs`; without it never |
 //! | `id` | when it must carry a request id, in the same form |
-//! | `feature` | the feature of HELLO that brings the opcode, with the end of the error "the broker is too old for ..." |
 //! | `needs` | what the token must allow: a variant of the broker's `Need`. `Monitor` is only for replies without data from messages |
 //! | `queue` | the field that names the queue; without it the request is about no queue |
 //! | `also` | a function of the broker's `session/request.rs` for a permission or an audit name that depends on other fields |
@@ -34,7 +33,7 @@ macro_rules! opcode_table {
                 Ack = 0x05, "ACK", client, Settle -> Settled { needs: Nothing };
                 Nack = 0x06, "NACK", client, Settle -> Settled { needs: Nothing };
                 ExtendVisibility = 0x08, "EXTEND_VISIBILITY", client, Settle -> ExtendVisibilityAck { needs: Nothing };
-                Progress = 0xd4, "PROGRESS", client, Progress -> Settled { feature: V0_1_1("progress"), needs: Nothing };
+                Progress = 0xd4, "PROGRESS", client, Progress -> Settled { needs: Nothing };
                 Heartbeat = 0x0a, "HEARTBEAT", both, Heartbeat { needs: Nothing };
                 Unsubscribe = 0x0b, "UNSUBSCRIBE", client, Unsubscribe -> SubscriptionEnded { needs: Nothing };
                 SchemaRegister = 0x10, "SCHEMA_REGISTER", client, SchemaRegister -> SchemaResponse
@@ -52,8 +51,7 @@ macro_rules! opcode_table {
                 ClusterStatus = 0x78, "CLUSTER_STATUS", client, ClusterStatus -> ClusterStatusResponse { repeat: always, needs: Nothing };
                 ClusterChange = 0x7a, "CLUSTER_CHANGE", client, ClusterChange -> Done
                     { repeat: always, id: always, needs: Right(Admin), also: kind_of_change };
-                Status = 0xb8, "STATUS", client, Status -> StatusResponse
-                    { repeat: always, feature: Status("`status`"), needs: Seen(Monitor), queue: queue };
+                Status = 0xb8, "STATUS", client, Status -> StatusResponse { repeat: always, needs: Seen(Monitor), queue: queue };
             }
             // These requests are passed to the shard unchanged. Most new requests belong here.
             operations {
@@ -61,7 +59,8 @@ macro_rules! opcode_table {
                     { repeat: always, needs: Any, queue: queue, large: true };
                 SchemaList = 0x30, "SCHEMA_LIST", client, SchemaList -> SchemaListResponse
                     { repeat: always, needs: Known, queue: queue, large: true };
-                QueueList = 0x32, "QUEUE_LIST", client, QueueList -> QueueListResponse { repeat: always, needs: Seen(Monitor), large: true };
+                QueueList = 0x32, "QUEUE_LIST", client, QueueList -> QueueListResponse
+                    { repeat: always, needs: Seen(Monitor), large: true };
                 Seek = 0x50, "SEEK", client, GroupRequest -> Done
                     { repeat: always, needs: Right(Manage), queue: queue, also: group_claim, audit: "group.seek" };
                 CommitOffset = 0x51, "COMMIT_OFFSET", client, CommitOffset -> Done
@@ -69,85 +68,65 @@ macro_rules! opcode_table {
                 GroupPreview = 0x52, "GROUP_PREVIEW", client, GroupRequest -> Done
                     { repeat: always, needs: Right(Manage), queue: queue, also: group_claim };
                 ChangePreview = 0x53, "CHANGE_PREVIEW", client, ChangePreview -> ChangeEffect
-                    { repeat: always, feature: V0_1_1("the preview of a change"), needs: Right(Look), queue: queue };
+                    { repeat: always, needs: Right(Look), queue: queue };
                 QueueCreate = 0x60, "QUEUE_CREATE", client, QueueCreate -> QueueInfoResponse
                     { repeat: always, needs: Right(Manage), queue: name, also: creating, audit: "queue.create" };
                 QueueUpdate = 0x61, "QUEUE_UPDATE", client, QueueUpdate -> QueueInfoResponse
                     { repeat: always, needs: Right(Manage), queue: name, also: updating, audit: "queue.update" };
                 QueueDelete = 0x62, "QUEUE_DELETE", client, QueueName -> Done { needs: Right(Manage), queue: name, audit: "queue.delete" };
-                QueueInfo = 0x63, "QUEUE_INFO", client, QueueName -> QueueInfoResponse { repeat: always, needs: Right(Monitor), queue: name };
+                QueueInfo = 0x63, "QUEUE_INFO", client, QueueName -> QueueInfoResponse
+                    { repeat: always, needs: Right(Monitor), queue: name };
                 QueuePurge = 0x65, "QUEUE_PURGE", client, QueueName -> QueuePurged
                     { needs: Right(Manage), queue: name, audit: "queue.purge" };
-                MessagesPurge = 0xe8, "MESSAGES_PURGE", client, MessagesPurge -> MessagesPurged {
-                    feature: V0_1_1("a purge of some messages"), needs: Right(Manage), queue: queue, audit: "messages.purge"
-                };
+                MessagesPurge = 0xe8, "MESSAGES_PURGE", client, MessagesPurge -> MessagesPurged
+                    { needs: Right(Manage), queue: queue, audit: "messages.purge" };
                 GroupCreate = 0x67, "GROUP_CREATE", client, GroupRequest -> Done
                     { needs: Right(Manage), queue: queue, also: group_claim, audit: "group.create" };
-                Control = 0x90, "CONTROL", client, Control -> Controlled {
-                    repeat: unless_creating, feature: FlowControl("pauses and own options"),
-                    needs: Right(Manage), queue: queue, also: kind_of_control
-                };
+                Control = 0x90, "CONTROL", client, Control -> Controlled
+                    { repeat: unless_creating, needs: Right(Manage), queue: queue, also: kind_of_control };
                 ControlsGet = 0x92, "CONTROLS_GET", client, QueueName -> Controls
-                    { repeat: always, feature: FlowControl("pauses and own options"), needs: Right(Monitor), queue: name, large: true };
-                LaneList = 0x94, "LANE_LIST", client, LaneList -> Lanes
-                    { repeat: always, id: always, feature: FlowControl("lanes"), needs: Right(Look), queue: queue };
+                    { repeat: always, needs: Right(Monitor), queue: name, large: true };
+                LaneList = 0x94, "LANE_LIST", client, LaneList -> Lanes { repeat: always, id: always, needs: Right(Look), queue: queue };
                 GroupDelete = 0x68, "GROUP_DELETE", client, GroupRequest -> Done
                     { needs: Right(Manage), queue: queue, also: group_claim, audit: "group.delete" };
                 Peek = 0x69, "PEEK", client, Peek -> Fetched { repeat: always, needs: Right(Look), queue: queue, large: true };
-                CancelDelayed = 0xa0, "CANCEL_DELAYED", client, CancelDelayed -> DelayedCancelled {
-                    repeat: unless_naming_a_message, id: always, feature: FlowControl("cancelling a delayed message"),
-                    needs: Right(Publish), queue: queue
-                };
+                CancelDelayed = 0xa0, "CANCEL_DELAYED", client, CancelDelayed -> DelayedCancelled
+                    { repeat: unless_naming_a_message, id: always, needs: Right(Publish), queue: queue };
                 SetRelease = 0xa6, "SET_RELEASE", client, SetRelease -> SetReleased
-                    { feature: V0_1_2("releasing a set of parts"), needs: Right(Manage), queue: queue, audit: "message.release" };
+                    { needs: Right(Manage), queue: queue, audit: "message.release" };
                 PeekDelayed = 0xa2, "PEEK_DELAYED", client, PeekDelayed -> StoredPage
-                    { repeat: always, feature: FlowControl("listing delayed messages"), needs: Right(Look), queue: queue, large: true };
-                Dump = 0xa4, "DUMP", client, Dump -> StoredPage
-                    { repeat: always, feature: FlowControl("a dump"), needs: Right(Look), queue: queue, large: true };
+                    { repeat: always, needs: Right(Look), queue: queue, large: true };
+                Dump = 0xa4, "DUMP", client, Dump -> StoredPage { repeat: always, needs: Right(Look), queue: queue, large: true };
                 Explain = 0x6a, "EXPLAIN", client, Explain -> Explained { repeat: always, id: always, needs: Right(Look), queue: queue };
                 History = 0xba, "HISTORY", client, History -> HistoryResponse
-                    { repeat: always, feature: Status("history"), needs: Seen(Monitor), queue: queue, also: single_queue_claim, large: true };
+                    { repeat: always, needs: Seen(Monitor), queue: queue, also: single_queue_claim, large: true };
                 RefusalsGet = 0xbc, "REFUSALS_GET", client, QueueName -> Refusals
-                    { repeat: always, feature: Status("the list of refusals"), needs: Right(Look), queue: name, large: true };
+                    { repeat: always, needs: Right(Look), queue: name, large: true };
                 MessageList = 0xc0, "MESSAGE_LIST", client, MessageList -> MessageStates
-                    { repeat: always, feature: Status("requests about single messages"), needs: Right(Look), queue: queue, large: true };
+                    { repeat: always, needs: Right(Look), queue: queue, large: true };
                 MessageGet = 0xc2, "MESSAGE_GET", client, MessageName -> MessageInfo
-                    { repeat: always, feature: Status("requests about single messages"), needs: Right(Look), queue: queue, large: true };
-                MessageRetry = 0xc4, "MESSAGE_RETRY", client, MessageName -> Done {
-                    feature: Status("requests about single messages"),
-                    needs: Right(Manage), queue: queue, also: message_claim, audit: "message.retry"
-                };
-                MessageReject = 0xc5, "MESSAGE_REJECT", client, MessageName -> Done {
-                    feature: Status("requests about single messages"),
-                    needs: Right(Manage), queue: queue, also: message_claim, audit: "message.reject"
-                };
-                MessageDrop = 0xc6, "MESSAGE_DROP", client, MessageName -> Done {
-                    feature: Status("requests about single messages"),
-                    needs: Right(Manage), queue: queue, also: message_claim, audit: "message.drop"
-                };
-                RetryingByError = 0xca, "RETRYING_BY_ERROR", client, RetryingMessages -> RetryingKinds {
-                    repeat: always, id: always, feature: V0_1_7("retrying messages by error"), needs: Right(Look), queue: queue
-                };
-                MessagesRetry = 0xcc, "MESSAGES_RETRY", client, RetryingMessages -> MessagesRetried {
-                    id: always, feature: V0_1_7("retrying all messages"),
-                    needs: Right(Manage), queue: queue, also: retrying_claim, audit: "messages.retry"
-                };
-                DelayedRun = 0xce, "DELAYED_RUN", client, CancelDelayed -> Done {
-                    id: always, feature: V0_1_7("running a delayed message now"),
-                    needs: Right(Manage), queue: queue, audit: "message.run"
-                };
-                Find = 0xd0, "FIND", client, Find -> Found
-                    { repeat: always, id: always, feature: V0_1_1("`find`"), needs: Right(Look), queue: queue };
+                    { repeat: always, needs: Right(Look), queue: queue, large: true };
+                MessageRetry = 0xc4, "MESSAGE_RETRY", client, MessageName -> Done
+                    { needs: Right(Manage), queue: queue, also: message_claim, audit: "message.retry" };
+                MessageReject = 0xc5, "MESSAGE_REJECT", client, MessageName -> Done
+                    { needs: Right(Manage), queue: queue, also: message_claim, audit: "message.reject" };
+                MessageDrop = 0xc6, "MESSAGE_DROP", client, MessageName -> Done
+                    { needs: Right(Manage), queue: queue, also: message_claim, audit: "message.drop" };
+                RetryingByError = 0xca, "RETRYING_BY_ERROR", client, RetryingMessages -> RetryingKinds
+                    { repeat: always, id: always, needs: Right(Look), queue: queue };
+                MessagesRetry = 0xcc, "MESSAGES_RETRY", client, RetryingMessages -> MessagesRetried
+                    { id: always, needs: Right(Manage), queue: queue, also: retrying_claim, audit: "messages.retry" };
+                DelayedRun = 0xce, "DELAYED_RUN", client, CancelDelayed -> Done
+                    { id: always, needs: Right(Manage), queue: queue, audit: "message.run" };
+                Find = 0xd0, "FIND", client, Find -> Found { repeat: always, id: always, needs: Right(Look), queue: queue };
                 MessageStatus = 0xd2, "MESSAGE_STATUS", client, MessageStatus -> MessageStatusResponse
-                    { repeat: always, id: always, feature: V0_1_1("the status of a message"), needs: Outcome, queue: queue };
+                    { repeat: always, id: always, needs: Outcome, queue: queue };
                 RecordList = 0xd5, "RECORD_LIST", client, RecordList -> Records
-                    { repeat: always, feature: V0_1_1("records"), needs: Right(Look), queue: queue, large: true };
-                RecordGet = 0xd7, "RECORD_GET", client, RecordName -> Records
-                    { repeat: always, feature: V0_1_1("records"), needs: Right(Look), queue: queue, large: true };
+                    { repeat: always, needs: Right(Look), queue: queue, large: true };
                 RecordsPurge = 0xd8, "RECORDS_PURGE", client, QueueName -> QueuePurged
-                    { feature: V0_1_1("records"), needs: Right(Manage), queue: name, audit: "records.purge" };
+                    { needs: Right(Manage), queue: name, audit: "records.purge" };
                 DeadLettersByError = 0xc8, "DEAD_LETTERS_BY_ERROR", client, DeadLetters -> DeadLetterKinds
-                    { repeat: always, feature: Status("dead letters by error"), needs: Right(Look), queue: queue, large: true };
+                    { repeat: always, needs: Right(Look), queue: queue, large: true };
                 DeadLetters = 0x6c, "DEAD_LETTERS", client, DeadLetters -> Fetched
                     { repeat: always, needs: Right(Look), queue: queue, large: true };
                 Redrive = 0x6d, "REDRIVE", client, Redrive -> Redriven { needs: Right(Manage), also: redrive, audit: "dlq.redrive" };
@@ -160,33 +139,25 @@ macro_rules! opcode_table {
                 SchemaClients = 0x73, "SCHEMA_CLIENTS", client, QueueName -> SchemaClientsResponse
                     { repeat: always, needs: Right(Look), queue: name };
                 ClientList = 0xec, "CLIENT_LIST", client, ClientList -> ClientListResponse
-                    { repeat: always, feature: V0_1_5("listing all clients"), needs: Seen(Look), queue: queue, also: single_queue_claim, large: true };
+                    { repeat: always, needs: Seen(Look), queue: queue, also: single_queue_claim, large: true };
                 SchemaCounts = 0xda, "SCHEMA_COUNTS", client, QueueName -> SchemaCountsResponse
-                    { repeat: always, id: always, feature: V0_1_4("counting messages by version"), needs: Right(Look), queue: name };
-                ScheduleCreate = 0xa8, "SCHEDULE_CREATE", client, ScheduleSet -> ScheduleInfoResponse {
-                    repeat: always, feature: FlowControl("schedules"),
-                    needs: Right(Manage), queue: queue, also: publishing, audit: "schedule.create"
-                };
-                ScheduleUpdate = 0xa9, "SCHEDULE_UPDATE", client, ScheduleSet -> ScheduleInfoResponse {
-                    repeat: always, feature: FlowControl("schedules"),
-                    needs: Right(Manage), queue: queue, also: publishing, audit: "schedule.update"
-                };
-                SchedulePause = 0xaa, "SCHEDULE_PAUSE", client, ScheduleName -> ScheduleInfoResponse {
-                    repeat: always, feature: FlowControl("schedules"),
-                    needs: Right(Manage), queue: queue, also: publishing, audit: "schedule.pause"
-                };
-                ScheduleResume = 0xab, "SCHEDULE_RESUME", client, ScheduleName -> ScheduleInfoResponse {
-                    repeat: always, feature: FlowControl("schedules"),
-                    needs: Right(Manage), queue: queue, also: publishing, audit: "schedule.resume"
-                };
+                    { repeat: always, id: always, needs: Right(Look), queue: name };
+                ScheduleCreate = 0xa8, "SCHEDULE_CREATE", client, ScheduleSet -> ScheduleInfoResponse
+                    { repeat: always, needs: Right(Manage), queue: queue, also: publishing, audit: "schedule.create" };
+                ScheduleUpdate = 0xa9, "SCHEDULE_UPDATE", client, ScheduleSet -> ScheduleInfoResponse
+                    { repeat: always, needs: Right(Manage), queue: queue, also: publishing, audit: "schedule.update" };
+                SchedulePause = 0xaa, "SCHEDULE_PAUSE", client, ScheduleName -> ScheduleInfoResponse
+                    { repeat: always, needs: Right(Manage), queue: queue, also: publishing, audit: "schedule.pause" };
+                ScheduleResume = 0xab, "SCHEDULE_RESUME", client, ScheduleName -> ScheduleInfoResponse
+                    { repeat: always, needs: Right(Manage), queue: queue, also: publishing, audit: "schedule.resume" };
                 ScheduleRun = 0xac, "SCHEDULE_RUN", client, ScheduleName -> ScheduleInfoResponse
-                    { feature: FlowControl("schedules"), needs: Right(Manage), queue: queue, also: publishing, audit: "schedule.run" };
+                    { needs: Right(Manage), queue: queue, also: publishing, audit: "schedule.run" };
                 ScheduleDelete = 0xad, "SCHEDULE_DELETE", client, ScheduleName -> Done
-                    { feature: FlowControl("schedules"), needs: Right(Manage), queue: queue, also: publishing, audit: "schedule.delete" };
+                    { needs: Right(Manage), queue: queue, also: publishing, audit: "schedule.delete" };
                 ScheduleInfo = 0xae, "SCHEDULE_INFO", client, ScheduleName -> ScheduleInfoResponse
-                    { repeat: always, feature: FlowControl("schedules"), needs: Right(Look), queue: queue, large: true };
+                    { repeat: always, needs: Right(Look), queue: queue, large: true };
                 ScheduleList = 0xaf, "SCHEDULE_LIST", client, ScheduleList -> ScheduleListResponse
-                    { repeat: always, feature: FlowControl("schedules"), needs: Seen(Look), queue: queue, also: single_queue_claim, large: true };
+                    { repeat: always, needs: Seen(Look), queue: queue, also: single_queue_claim, large: true };
                 Audit = 0x75, "AUDIT", client, Audit -> AuditRecords { repeat: always, needs: Right(Admin), large: true };
                 TokenCreate = 0x80, "TOKEN_CREATE", client, TokenCreate -> Done { needs: Right(Admin), audit: "token.create" };
                 TokenRotate = 0x81, "TOKEN_ROTATE", client, TokenRotate -> Done { needs: Right(Admin), audit: "token.rotate" };

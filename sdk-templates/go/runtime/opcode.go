@@ -128,7 +128,6 @@ const (
 	opProgress              opcode = 0xd4
 	opRecordList            opcode = 0xd5
 	opRecords               opcode = 0xd6
-	opRecordGet             opcode = 0xd7
 	opRecordsPurge          opcode = 0xd8
 	opSchemaCounts          opcode = 0xda
 	opSchemaCountsResponse  opcode = 0xdb
@@ -262,7 +261,6 @@ var opcodeNames = map[opcode]string{
 	opProgress:              "PROGRESS",
 	opRecordList:            "RECORD_LIST",
 	opRecords:               "RECORDS",
-	opRecordGet:             "RECORD_GET",
 	opRecordsPurge:          "RECORDS_PURGE",
 	opSchemaCounts:          "SCHEMA_COUNTS",
 	opSchemaCountsResponse:  "SCHEMA_COUNTS_RESPONSE",

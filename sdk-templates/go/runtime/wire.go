@@ -1104,11 +1104,6 @@ type wireRecordList struct {
 	Max     uint32  `wire:"8,max"`
 }
 
-type wireRecordName struct {
-	Queue  string `wire:"1,queue"`
-	Record uint64 `wire:"2,record"`
-}
-
 type wireRecords struct {
 	Records  []*wireTracked   `wire:"1,records"`
 	Next     *uint64          `wire:"2,next"`

@@ -90,7 +90,6 @@ var messageOf = map[string]any{
 	"RECALL":                  wireRecall{},
 	"RECORDS":                 wireRecords{},
 	"RECORDS_PURGE":           wireQueueName{},
-	"RECORD_GET":              wireRecordName{},
 	"RECORD_LIST":             wireRecordList{},
 	"REDRIVE":                 wireRedrive{},
 	"REDRIVEN":                wireRedriven{},

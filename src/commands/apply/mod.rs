@@ -46,7 +46,6 @@ use crate::broker::{self, BrokerArgs};
 use crate::commands::r#gen::{inference, repository};
 use crate::failure::Failure;
 use crate::output::annotation::Where;
-use crate::output::note;
 
 /// Text that `--help` prints after the flags.
 pub(super) const EXAMPLES: &str = "The whole file is validated before anything changes. Settings \
@@ -183,16 +182,6 @@ async fn apply(
         validated_plans(client, run, queues, report, "nothing is changed").await?;
     report.callers = callers::find(client, queues, &found).await;
     report.plans(&plans, &found)?;
-    if found.defaults.is_none() && queues.iter().any(|queue| queue.router.is_some()) {
-        note(
-            "warning: the broker is too old to record routers, so it treats their job types as \
-            unrelated queues",
-        );
-    }
-
-    if !found.has_0_1_3 && queues.iter().any(|queue| queue.owner.is_some()) {
-        note("warning: the broker is too old to record owners, so `owner` protects nothing yet");
-    }
 
     let changes = match plans.iter().map(|plan| plan.changes.len()).sum() {
         0 => return report.summary(&unchanged(&report.config, &plans, &found.others)),

@@ -90,9 +90,6 @@ impl<'a> Registry<'a> {
         let Some(client) = self.client() else {
             return Ok(vec![self.get(queue, 1).await?.version]);
         };
-        let mut versions = client.schema_versions(queue).await?;
-        // An old broker may list the versions of all queues.
-        versions.retain(|version| version.queue == queue);
-        Ok(versions)
+        client.schema_versions(queue).await
     }
 }

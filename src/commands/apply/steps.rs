@@ -106,35 +106,6 @@ pub(super) fn is_conflict(error: &qwerq::Error) -> bool {
     )
 }
 
-/// Checks that the broker is new enough for the steps.
-pub(super) async fn check_features(
-    client: &Client,
-    queue: &str,
-    steps: &[(Phase, Step)],
-) -> Result<(), qwerq::Error> {
-    // Probe with options of the same release: filters were added with value rules, and schedules
-    // and group options with rate limits.
-    let mut all = wire::QueueOptions::default();
-    for (_, step) in steps {
-        match step {
-            Step::CreateQueue(options) | Step::UpdateQueue(options) => {
-                client.check_knows_options(queue, options).await?
-            }
-            Step::CreateGroup(_, _, changes) | Step::UpdateGroup(_, changes)
-                if changes.filter.is_some() =>
-            {
-                all.rules = Some(String::new())
-            }
-            Step::CreateGroup(_, _, changes) if changes.set.is_none() => {}
-            Step::CreateGroup(..) | Step::UpdateGroup(..) | Step::CreateSchedule(_) => {
-                all.rate = Some(String::new())
-            }
-            _ => {}
-        }
-    }
-    client.check_knows_options(queue, &all).await
-}
-
 /// Checks that the token has permission for every step. A contract's dry run has already checked
 /// the `contract` permission.
 pub(super) async fn check_permissions(

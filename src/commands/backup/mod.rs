@@ -81,7 +81,7 @@ pub(crate) fn run(args: BackupArgs) -> Result<(), Failure> {
 }
 
 async fn back_up(broker: &BrokerArgs, target: Target, sink: Sink) -> Result<Contents, Failure> {
-    let client = broker.connect().await?;
+    let client = broker.connect_allowing_older().await?;
     let (parts, received) = mpsc::channel(1);
     let (written, outcome) = oneshot::channel();
     std::thread::spawn(move || {
@@ -115,10 +115,6 @@ async fn fetch(client: &Client, parts: mpsc::Sender<Bytes>) -> Result<(), Failur
     let mut offset = 0;
     loop {
         let part = client.backup_part(offset).await.map_err(|error| match error.code() {
-            Some(ErrorCode::Unsupported) => {
-                Failure::failed("this broker is too old to make backups")
-                    .next_step("upgrade it, or stop it and copy its data directory")
-            }
             Some(ErrorCode::Timeout) => stalled(),
             Some(ErrorCode::NotLeader | ErrorCode::Draining) | None => {
                 let cause = "the backup was cut off: the broker stopped, the leader changed, or \

@@ -77,7 +77,7 @@ pub(crate) fn run(args: ClusterArgs) -> Result<(), Failure> {
 async fn leader(broker: &BrokerArgs) -> Result<Client, Failure> {
     let retries =
         Reconnect { attempts: Some(20), max: Duration::from_secs(1), ..Reconnect::default() };
-    Ok(broker.builder().reconnect(retries).connect().await?)
+    Ok(broker.builder().allow_older_broker().reconnect(retries).connect().await?)
 }
 
 /// Converts the leader's refusal of a membership change into a failure.

@@ -47,7 +47,7 @@ pub(super) async fn run(args: StatusArgs) -> Result<(), Failure> {
         }
         // Ask a single node. If none replies, the connection error explains why.
         None => {
-            let client = args.broker.builder().any_node().connect().await?;
+            let client = args.broker.builder().allow_older_broker().any_node().connect().await?;
             let status = client.cluster_status().await?;
             versions.insert(status.node_id, client.broker_version());
             status
@@ -116,7 +116,7 @@ async fn best_answer(broker: &BrokerArgs) -> Option<ClusterStatus> {
     while !wanted.is_empty() {
         let mut answers = JoinSet::new();
         for address in wanted {
-            let client = broker.builder_for(&address).any_node();
+            let client = broker.builder_for(&address).allow_older_broker().any_node();
             answers.spawn(tokio::time::timeout(NODE_TIMEOUT, async move {
                 client.connect().await?.cluster_status().await
             }));
@@ -158,7 +158,7 @@ async fn ask_versions(broker: &BrokerArgs, status: &ClusterStatus) -> Versions {
     });
     let mut answers = JoinSet::new();
     for address in addresses {
-        let builder = broker.builder_for(&address).any_node();
+        let builder = broker.builder_for(&address).allow_older_broker().any_node();
         answers.spawn(tokio::time::timeout(NODE_TIMEOUT, async move {
             let client = builder.connect().await?;
             client.cluster_status().await.map(|own| (own, client.broker_version()))

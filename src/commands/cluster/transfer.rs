@@ -21,7 +21,7 @@ pub(super) struct TransferArgs {
 pub(super) async fn run(args: TransferArgs) -> Result<(), Failure> {
     // Do not retry, because the leader stops serving during each transfer attempt.
     let once = Reconnect { attempts: Some(0), ..Reconnect::default() };
-    let client = args.broker.builder().reconnect(once).connect().await?;
+    let client = args.broker.builder().allow_older_broker().reconnect(once).connect().await?;
     match client.transfer_leadership(args.id.number()).await {
         Ok(()) => {}
         // The outgoing leader closes its connections, and its answer may be lost with them.

@@ -44,7 +44,7 @@ pub(super) async fn run(args: ClientsArgs) -> Result<(), Failure> {
     let client = args.broker.connect().await?;
     let uses = match name {
         Some(name) => of_name(&client, name, args.router.is_router).await?,
-        None => of_all(&client).await?,
+        None => client.list_clients(None).await?,
     };
     let mut output = Output::stdout();
     if args.json {
@@ -66,7 +66,7 @@ async fn of_name(client: &Client, name: &str, is_router: bool) -> Result<Vec<Cli
     let jobs = if is_router {
         router::jobs(client, name).await?
     } else {
-        match of_queue(client, name).await {
+        match client.list_clients(Some(name)).await {
             Ok(uses) => {
                 router::warn_if_hidden(client, name).await;
                 return Ok(uses);
@@ -82,7 +82,7 @@ async fn of_name(client: &Client, name: &str, is_router: bool) -> Result<Vec<Cli
     let mut uses = Vec::new();
     let mut refusals = Vec::new();
     for job in jobs.keys() {
-        match of_queue(client, job).await {
+        match client.list_clients(Some(job)).await {
             Ok(found) => uses.extend(found),
             Err(error) if error.code() == Some(ErrorCode::Forbidden) => refusals.push(error),
             Err(error) => return Err(error.into()),
@@ -92,40 +92,6 @@ async fn of_name(client: &Client, name: &str, is_router: bool) -> Result<Vec<Cli
         return Err(refusals.remove(0).into());
     }
     Ok(uses)
-}
-
-async fn of_all(client: &Client) -> Result<Vec<ClientUse>, qwerq::Error> {
-    match client.list_clients(None).await {
-        Err(error) if error.code() == Some(ErrorCode::Unsupported) => {}
-        listed => return listed,
-    }
-
-    let mut uses = Vec::new();
-    for queue in client.list_queues().await? {
-        match of_queue(client, &queue.name).await {
-            Err(error) if error.code() == Some(ErrorCode::QueueNotFound) => {}
-            found => uses.extend(found?),
-        }
-    }
-    Ok(uses)
-}
-
-async fn of_queue(client: &Client, queue: &str) -> Result<Vec<ClientUse>, qwerq::Error> {
-    match client.list_clients(Some(queue)).await {
-        Err(error) if error.code() == Some(ErrorCode::Unsupported) => {}
-        listed => return listed,
-    }
-
-    // A broker before 0.1.5 records no tokens.
-    let clients = client.schema_clients(queue).await?;
-    let active_version = client.queue_info(queue).await?.contract.map_or(0, |it| it.version);
-    let entry = |client| ClientUse {
-        queue: queue.to_owned(),
-        active_version,
-        client: Some(client),
-        ..ClientUse::default()
-    };
-    Ok(clients.into_iter().map(entry).collect())
 }
 
 fn client_table(clients: &[SchemaClient], names_queues: bool) -> Table {

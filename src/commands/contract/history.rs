@@ -37,18 +37,13 @@ pub(super) async fn run(args: HistoryArgs) -> Result<(), Failure> {
     version::print(&versions, counts.as_ref(), args.json)
 }
 
-/// Counts a queue's messages by version. Returns `None` if the broker is too old for that, or if
-/// the token may not look at the queue.
+/// Counts a queue's messages by version. Returns `None` if the token may not look at the queue.
 pub(crate) async fn stored_counts(
     client: &Client,
     queue: &str,
 ) -> Result<Option<SchemaCounts>, qwerq::Error> {
     match client.schema_counts(queue).await {
-        Err(error)
-            if matches!(error.code(), Some(ErrorCode::Unsupported | ErrorCode::Forbidden)) =>
-        {
-            Ok(None)
-        }
+        Err(error) if error.code() == Some(ErrorCode::Forbidden) => Ok(None),
         counts => counts.map(Some),
     }
 }

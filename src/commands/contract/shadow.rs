@@ -137,10 +137,10 @@ async fn check_delayed(
     let mut after = None;
     while delayed.messages < max {
         let wanted = PAGE.min(max - delayed.messages);
-        let page = match client.peek_delayed(queue, after.as_deref(), wanted).await {
-            Err(error) if error.code() == Some(ErrorCode::Unsupported) => break,
-            page => page.map_err(|error| broker::failure(error, Some(queue)))?,
-        };
+        let page = client
+            .peek_delayed(queue, after.as_deref(), wanted)
+            .await
+            .map_err(|error| broker::failure(error, Some(queue)))?;
         for stored in &page.messages {
             delayed.messages += 1;
             if let Some(violation) = refusal(&stored.message) {

@@ -106,7 +106,7 @@ async fn read(
     let is_wanted = |queue: &str| {
         args.queues.is_empty() || args.queues.iter().any(|pattern| matches(pattern, queue))
     };
-    let setup::Found { queues, defaults, .. } = setup::read(&client, |queue| {
+    let setup::Found { queues, .. } = setup::read(&client, |queue| {
         is_wanted(queue.strip_suffix(name::DLQ_SUFFIX).unwrap_or(queue))
     })
     .await?;
@@ -119,17 +119,6 @@ async fn read(
         );
         return Err(Failure::failed(format!("{what}; nothing is written"))
             .next_step("`qwer-q queue list` shows the queues that the token can view"));
-    }
-
-    // Queues created through SQS have no backoff.
-    let is_of_sqs = |queue: &Setup| {
-        queue.info.name.ends_with(".fifo") || queue.options.retry_backoff_max_ms == Some(0)
-    };
-    if defaults.is_none() && queues.values().any(is_of_sqs) {
-        note(
-            "warning: the broker is too old to export SQS attributes and tags, so the file lacks \
-             them; upgrade the broker to include them",
-        );
     }
 
     let active = queues.values().filter_map(|queue| queue.info.contract.as_ref());

@@ -17,7 +17,7 @@ use qwerq_codegen::groups::Groups;
 use qwerq_codegen::lock::{DeclaredGroups, Lock};
 use qwerq_codegen::routers::Routers;
 use qwerq_contracts::{Answer, SchemaError, StoredFiles};
-use qwerq_proto::wire::{QueueListResponse, SchemaRegister};
+use qwerq_proto::wire::SchemaRegister;
 
 use super::repository::registration;
 use super::{failure, routers, warn};
@@ -103,8 +103,8 @@ pub(super) async fn of_broker(
     let client = broker.connect().await?;
     let mut versions = client.list_schemas().await?;
     versions.retain(|version| wants(&version.queue));
-    let QueueListResponse { queues, labels, .. } = client.list_queues_with_setup().await?;
-    let routers = routers::of_broker(&versions, &labels);
+    let queues = client.list_queues().await?;
+    let routers = routers::of_broker(&versions);
     let registered_at_ms =
         versions.iter().map(|version| (version.queue.clone(), version.registered_at_ms)).collect();
 

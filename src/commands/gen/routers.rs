@@ -9,15 +9,10 @@ use qwerq_proto::{router, wire};
 use crate::failure::Failure;
 use crate::output;
 
-/// Returns the job types among `versions`. A broker before 0.1.2 reports them only in `labels`.
-pub(crate) fn of_broker(versions: &[SchemaVersion], labels: &[wire::QueueLabels]) -> Routers {
+/// Returns the job types among `versions`.
+pub(crate) fn of_broker(versions: &[SchemaVersion]) -> Routers {
     let job = |version: &SchemaVersion| {
-        let service = if version.router.is_empty() {
-            let of_queue = labels.iter().find(|labels| labels.queue == version.queue)?;
-            &of_queue.labels.iter().find(|label| label.name == router::LABEL)?.value
-        } else {
-            &version.router
-        };
+        let service = &version.router;
         let is_job = version.reply_type.is_empty() && router::is_valid(&version.queue, service);
         is_job.then(|| (version.queue.clone(), service.clone()))
     };
@@ -25,13 +20,13 @@ pub(crate) fn of_broker(versions: &[SchemaVersion], labels: &[wire::QueueLabels]
 }
 
 /// Labels the queues of `jobs`, whose contracts are registered. The queues work without the label,
-/// so a missing permission or an old broker only causes a warning.
+/// so a missing permission only causes a warning.
 pub(crate) async fn record(client: &Client, jobs: &Routers) -> Result<(), Failure> {
     if jobs.is_empty() {
         return Ok(());
     }
     let mut warnings = BTreeSet::new();
-    let recorded = of_broker(&client.list_schemas().await?, &[]);
+    let recorded = of_broker(&client.list_schemas().await?);
     for (queue, service) in
         jobs.iter().filter(|(queue, service)| recorded.get(*queue) != Some(*service))
     {
@@ -40,7 +35,6 @@ pub(crate) async fn record(client: &Client, jobs: &Routers) -> Result<(), Failur
         let Err(error) = client.update_labels(queue, vec![label], removed).await else { continue };
         let why = match error.code() {
             Some(ErrorCode::Forbidden) => "the token lacks the `manage` permission",
-            Some(ErrorCode::Unsupported) => "the broker is too old",
             _ => return Err(error.into()),
         };
         warnings.insert(format!("warning: cannot record the job types of {service}: {why}"));

@@ -252,7 +252,7 @@ fn router_change(
     lock: &Lock,
     active: &BTreeMap<String, SchemaVersion>,
 ) -> Option<&'static str> {
-    // Older brokers report no routers at all.
+    // Job queues that were made with `contract register` have no router, and work all the same.
     let knows_router =
         || active.values().any(|it| !it.router.is_empty() && are_siblings(&it.queue, queue));
     match (lock.routers.contains_key(queue), !active.get(queue)?.router.is_empty()) {

@@ -2,7 +2,7 @@
 //! because scripts use them.
 
 use clap::Args;
-use qwerq::{ErrorCode, GroupChange, GroupEffect};
+use qwerq::{GroupChange, GroupEffect};
 
 use super::GroupOfQueueArgs;
 use crate::broker::{self, BrokerArgs};
@@ -26,15 +26,7 @@ pub(super) async fn run(
     let (queue, group) = name.names();
     let client = args.broker.connect().await?;
     let done = client.request_group_change(queue, group, change, args.dry_run).await;
-    let done = done.map_err(|error| match error.code() {
-        Some(ErrorCode::Unsupported) if args.dry_run => Failure::failed(
-            "unsupported: this broker is too old for --dry-run; nothing has changed",
-        )
-        .next_step(format!(
-            "`qwer-q group info {group} -q {queue}` shows the backlog of the group"
-        )),
-        _ => broker::failure(error, Some(queue)),
-    })?;
+    let done = done.map_err(|error| broker::failure(error, Some(queue)))?;
     let outcome = match (change, args.dry_run) {
         (GroupChange::Delete, false) => "is deleted",
         (GroupChange::Delete, true) => "would be deleted",

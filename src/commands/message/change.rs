@@ -130,14 +130,7 @@ async fn run_delayed(
         }
     }
 
-    match client.run_delayed(queue, id).await {
-        Err(error) if error.code() == Some(ErrorCode::Unsupported) => {
-            return Err(
-                is_delayed(queue, delayed).next_step("upgrade the broker to run it earlier")
-            );
-        }
-        outcome => args.check(client, outcome).await?,
-    }
+    args.check(client, client.run_delayed(queue, id).await).await?;
     args.print("retry", None, &format!("the delayed message {id} of {queue} is due now"), &[])
 }
 

@@ -135,7 +135,7 @@ pub(super) async fn run(args: ShowArgs) -> Result<(), Failure> {
 async fn find(client: &Client, name: &NameArgs) -> Result<Shown, Failure> {
     let target = &name.target;
     let mut lines = MessageLines::default();
-    let error = match name.get(client).await {
+    match name.get(client).await {
         Ok(MessageInfo { message, states, stacks, .. }) => {
             // Dead-lettering a message also settles it for that group.
             let is_settled = states.iter().any(|state| state.state == "settled");
@@ -159,24 +159,12 @@ async fn find(client: &Client, name: &NameArgs) -> Result<Shown, Failure> {
                 records,
             });
         }
-        Err(error)
-            if matches!(
-                error.code(),
-                Some(ErrorCode::MessageNotFound | ErrorCode::Unsupported)
-            ) =>
-        {
-            error
-        }
+        Err(error) if error.code() == Some(ErrorCode::MessageNotFound) => {}
         Err(error) => return explained(Err(error), client, target).await,
-    };
-    let is_old_broker = error.code() == Some(ErrorCode::Unsupported);
-    if is_old_broker && let Some(line) = peeked_line(client, name).await? {
-        return Ok(Shown { line, ..Shown::default() });
     }
 
     let dead = dead_letters(client, target, name.id, name.seq).await?;
-    let records =
-        if is_old_broker { Vec::new() } else { records(client, target, name.id, name.seq).await? };
+    let records = records(client, target, name.id, name.seq).await?;
     if let Some(newest) = dead.last() {
         let line = lines
             .peeked_line(
@@ -193,7 +181,7 @@ async fn find(client: &Client, name: &NameArgs) -> Result<Shown, Failure> {
         });
     }
 
-    if let Some(id) = name.id.filter(|_| !is_old_broker)
+    if let Some(id) = name.id
         && let Some(found) = delayed_by_id(client, target, id).await?
     {
         return shown_delayed(client, &target.queue, &found).await;
@@ -212,11 +200,7 @@ async fn find(client: &Client, name: &NameArgs) -> Result<Shown, Failure> {
         &format!("message or dead letter {which}"),
         "it may be settled, expired or cancelled",
     );
-    Err(failure.context(if is_old_broker {
-        String::new()
-    } else {
-        why_no_record(client, name).await?
-    }))
+    Err(failure.context(why_no_record(client, name).await?))
 }
 
 /// Explains why there is no record of a message.
@@ -294,27 +278,6 @@ fn not_found(queue: &str, what: &str, why: &str) -> Failure {
     let failure =
         Failure::failed(format!("message-not-found: queue `{queue}` has no {what}")).context(why);
     failure.next_step(format!("`qwer-q message list {queue} --state STATE` lists its messages"))
-}
-
-/// Finds a stored message on a broker that is too old to report states.
-async fn peeked_line(client: &Client, name: &NameArgs) -> Result<Option<String>, Failure> {
-    let queue = &name.target.queue;
-    let mut from = name.seq.unwrap_or_default();
-    loop {
-        let page = explained(
-            client.peek(queue, from, if name.seq.is_some() { 1 } else { PAGE }).await,
-            client,
-            &name.target,
-        )
-        .await?;
-        if let Some(found) =
-            page.iter().find(|message| Some(message.id) == name.id || Some(message.seq) == name.seq)
-        {
-            return MessageLines::default().peeked_line(client, queue, found).await.map(Some);
-        }
-        let Some(last) = page.last().filter(|_| name.seq.is_none()) else { return Ok(None) };
-        from = last.seq + 1;
-    }
 }
 
 /// The dead letters of a message, oldest first. `seq` is the position that it had in its queue.

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 
 use clap::Args;
 use indicatif::ProgressBar;
-use qwerq::{Client, ErrorCode, QueueInfo, StoredMessage, StoredPage};
+use qwerq::{Client, StoredMessage, StoredPage};
 use serde::Serialize;
 
 use super::dump_file::{End, Entry, Head, put_line};
@@ -15,9 +15,6 @@ use crate::broker::{self, BrokerArgs};
 use crate::failure::Failure;
 use crate::input::queue_arg::{QueueAndGroupArgs, group_help};
 use crate::output::{self, Output, progress};
-
-/// Messages per request to an older broker.
-const PAGE: u32 = 1_000;
 
 /// Text that `--help` prints after the flags.
 pub(super) const EXAMPLES: &str = "The dump contains the messages that are in the queue when it \
@@ -55,13 +52,8 @@ pub(super) async fn run(args: DumpArgs) -> Result<(), Failure> {
         payloads: Payloads::new(&client, queue, args.bodies),
         progress: progress::counter("{spinner} {human_pos} messages, {per_sec}", true),
     };
-    let mut warnings = match client.dump(queue, group, None).await {
-        Ok(first) => file.copy(&client, queue, group, first).await?,
-        Err(error) if error.code() == Some(ErrorCode::Unsupported) => {
-            file.copy_from_older(&client, &info, group).await?
-        }
-        Err(error) => return Err(failure(error)),
-    };
+    let first = client.dump(queue, group, None).await.map_err(failure)?;
+    let mut warnings = file.copy(&client, queue, group, first).await?;
     write_line(&End { end_of_dump: file.count, contracts: file.payloads.contracts() }).await?;
     warnings.extend(file.payloads.warnings());
     file.progress.finish_and_clear();
@@ -86,7 +78,7 @@ pub(super) async fn run(args: DumpArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Writes a dump to stdout. The copy methods return warnings for the user.
+/// Writes a dump to stdout.
 struct DumpFile {
     count: u64,
     payloads: Payloads,
@@ -94,6 +86,7 @@ struct DumpFile {
 }
 
 impl DumpFile {
+    /// Writes `page` and the pages after it. Returns warnings for the user.
     async fn copy(
         &mut self,
         client: &Client,
@@ -101,7 +94,7 @@ impl DumpFile {
         group: Option<&str>,
         mut page: StoredPage,
     ) -> Result<Vec<String>, Failure> {
-        write_line(&Head::new(queue, Vec::new())).await?;
+        write_line(&Head::new(queue)).await?;
         let mut sets = Sets::default();
         loop {
             let messages = sets
@@ -125,53 +118,6 @@ impl DumpFile {
             messages(page.later)
         );
         Ok((page.later > 0).then_some(later).into_iter().collect())
-    }
-
-    /// Dumps from an older broker, which has only PEEK. That returns neither delayed messages nor
-    /// times to live.
-    async fn copy_from_older(
-        &mut self,
-        client: &Client,
-        info: &QueueInfo,
-        group: Option<&str>,
-    ) -> Result<Vec<String>, Failure> {
-        let queue = &info.name;
-        let mut missing = Vec::from_iter(
-            (info.delayed > 0).then(|| format!("the delayed messages ({})", info.delayed)),
-        );
-        missing.push("the times to live".to_owned());
-        let mut warnings = vec![format!(
-            "the broker is too old for a complete dump. This one lacks {}. Upgrade the broker to \
-             dump everything",
-            missing.join(" and ")
-        )];
-        let mut from_seq = 0;
-        if let Some(name) = group {
-            let lost = || {
-                Failure::failed(format!("queue `{queue}` has no group `{name}`"))
-                    .next_step(format!("`qwer-q group list -q {queue}` shows the groups"))
-            };
-            from_seq =
-                info.groups.iter().find(|group| group.name == name).ok_or_else(lost)?.ack_floor;
-            warnings.push(format!(
-                "the dump begins at the first message that {name} has not \
-                settled; {name} may have settled later ones"
-            ));
-        }
-
-        write_line(&Head::new(queue, missing)).await?;
-        while from_seq < info.next_seq {
-            let page =
-                client.peek(queue, from_seq, PAGE).await.map_err(|error| cut(error, queue))?;
-            from_seq = page.last().map_or(info.next_seq, |last| last.seq + 1);
-            let mut entries = Vec::new();
-            for message in page.into_iter().filter(|message| message.seq < info.next_seq) {
-                let body = self.payloads.body(&message).await.map_err(|error| cut(error, queue))?;
-                entries.push(Entry::new(message, body));
-            }
-            self.add(entries).await?;
-        }
-        Ok(warnings)
     }
 
     async fn add(&mut self, entries: Vec<Entry>) -> Result<(), Failure> {

@@ -36,18 +36,19 @@ pub(super) struct Head {
     qwerq_dump: u64,
     queue: String,
     dumped_at: String,
-    /// Data that an older broker could not provide. Such a dump has no times to live.
+    /// The data that the dump lacks. Only early versions wrote this, and such a dump has no times to
+    /// live.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) missing: Vec<String>,
 }
 
 impl Head {
-    pub(super) fn new(queue: &str, missing: Vec<String>) -> Head {
+    pub(super) fn new(queue: &str) -> Head {
         Head {
             qwerq_dump: VERSION,
             queue: queue.to_owned(),
             dumped_at: time::format(SystemTime::now()),
-            missing,
+            missing: Vec::new(),
         }
     }
 }

@@ -342,18 +342,15 @@ impl Load {
             return Ok(known);
         }
         let queue = self.publisher.queue();
-        let advice = match self.publisher.client().check_may_publish_attachments(queue).await {
+        match self.publisher.client().check_may_publish_attachments(queue).await {
             Ok(()) => return Ok(*self.takes_attachments.insert(true)),
-            Err(error) if error.code() == Some(ErrorCode::Unsupported) => "update the broker",
-            Err(error) if error.code() == Some(ErrorCode::Forbidden) => {
-                "use a token with the `manage` permission"
-            }
+            Err(error) if error.code() == Some(ErrorCode::Forbidden) => {}
             Err(error) => return Err(broker::failure(error, Some(queue))),
-        };
-        output::note(format!(
+        }
+        output::note(
             "warning: the loaded messages lose their SQS-only data, such as binary attributes and \
-             the types of attributes; to keep it, {advice}"
-        ));
+             the types of attributes; to keep it, use a token with the `manage` permission",
+        );
         Ok(*self.takes_attachments.insert(false))
     }
 

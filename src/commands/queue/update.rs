@@ -52,7 +52,7 @@ pub(super) async fn run(args: UpdateArgs) -> Result<(), Failure> {
     let queue = client.update_queue(&args.queue, changes.clone()).await?;
     super::warn_of_age(&queue, is_aged);
     if changes.group_expiry_ms() > 0 {
-        // The oldest brokers have no controls, and the update has succeeded in any case.
+        // The update has succeeded, even if this request fails.
         let controls = client.controls(&args.queue).await.unwrap_or_default();
         if let Some(warning) = queue_update::expiry_warning(&changes, &queue, &controls) {
             note(warning);

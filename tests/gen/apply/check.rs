@@ -179,7 +179,7 @@ fn roll_back_tips(broker: &Broker, keys: &str) -> (Project, Raw) {
 }
 
 /// Checks what `apply` says about a number that is reused after a rollback.
-pub(super) fn check_reused_number(broker: &Broker, keys: &str) {
+fn check_reused_number(broker: &Broker, keys: &str) {
     let (discounts, kiosk) = roll_back_tips(broker, keys);
     for (args, code) in [("apply --check", 1), ("apply --dry-run", 4)] {
         let said = exits_with(code, broker, &discounts, &words(args));

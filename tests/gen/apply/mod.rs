@@ -36,11 +36,6 @@ mod routers;
 // Warnings about the filters and start positions of a stream's groups.
 mod streams;
 
-mod compat {
-    // Plans for the broker of the last release.
-    mod older_broker;
-}
-
 mod slow {
     // Three owners change their files at random.
     mod evolution;

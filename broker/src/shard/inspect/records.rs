@@ -1,5 +1,4 @@
-//! RECORD_LIST and RECORD_GET: reads the records of finished messages. The client keeps the cursor
-//! between pages.
+//! RECORD_LIST: reads the records of finished messages. The client keeps the cursor between pages.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -90,39 +89,6 @@ impl View<'_> {
 }
 
 impl Reader<'_> {
-    pub(in crate::shard) fn record_get(
-        &mut self,
-        name: &wire::RecordName,
-    ) -> Handled<wire::Records> {
-        let queue = queue_of(self.view.state, &name.queue)?;
-        let found = match self
-            .view
-            .state
-            .records(queue)
-            .filter(|stream| stream.messages().has(name.record))
-        {
-            Some(stream) => self
-                .payloads
-                .with(stream.id, name.record, |stored| tracked(name.record, stored))?
-                .flatten(),
-            None => None,
-        };
-        let Some(record) = found else {
-            let text = format!(
-                "queue `{0}` has no record {1}; `qwer-q queue info {0}` says how far back they \
-                 reach",
-                queue.name, name.record
-            );
-            return Err(ErrorCode::MessageNotFound.with(text).detail("queue", &name.queue).into());
-        };
-
-        Ok(wire::Records {
-            records: vec![record],
-            info: self.view.records_info(queue),
-            ..wire::Records::default()
-        })
-    }
-
     pub(in crate::shard) fn record_list(
         &mut self,
         list: &wire::RecordList,

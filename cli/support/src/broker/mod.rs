@@ -104,6 +104,12 @@ impl BrokerArgs {
         Ok(self.builder().connect().await?)
     }
 
+    /// Like [`Self::connect`], but also accepts an older broker. Only the commands that an upgrade
+    /// needs may use it.
+    pub async fn connect_allowing_older(&self) -> Result<Client, Failure> {
+        Ok(self.builder().allow_older_broker().connect().await?)
+    }
+
     /// Returns the failure for an unreachable broker (exit code 3).
     pub fn unreachable(&self, what: &str) -> Failure {
         let failure = Failure::unreachable(what).context(format!("broker: {}", self.broker));

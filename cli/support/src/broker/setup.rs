@@ -32,22 +32,15 @@ pub struct Found {
     pub other_rpcs: Vec<wire::QueueInfo>,
     /// Total number of schedules across all queues.
     pub schedules: usize,
-    /// Default options for new queues. `None` if the broker is too old to report defaults and
-    /// labels.
-    pub defaults: Option<wire::QueueOptions>,
-    /// Whether the broker has version 0.1.3 or later. It then records owners, can change the mode
-    /// of an unused queue, and checks a contract against its readers under any rule.
-    pub has_0_1_3: bool,
-    /// Whether a selected queue has a schedule, and the broker re-encodes its body for a new
-    /// contract, which it does from version 0.1.5 on.
-    pub reencodes_schedules: bool,
+    /// Default options for new queues.
+    pub defaults: wire::QueueOptions,
 }
 
 /// The configuration of one queue.
 #[derive(Debug, Clone, Default)]
 pub struct Setup {
     pub info: wire::QueueInfo,
-    /// The options in force. An option that an older broker lacks is absent.
+    /// The options in force.
     pub options: wire::QueueOptions,
     pub labels: Labels,
     pub groups: BTreeMap<String, Group>,
@@ -98,10 +91,7 @@ pub async fn read(client: &Client, wants: impl Fn(&str) -> bool) -> Result<Found
         }
     }
 
-    let schedules = match client.list_schedules(None).await {
-        Err(error) if error.code() == Some(ErrorCode::Unsupported) => Vec::new(),
-        listed => listed?,
-    };
+    let schedules = client.list_schedules(None).await?;
     let wanted = schedules.iter().filter(|schedule| queues.contains_key(&schedule.queue));
     for info in
         pipelined(wanted.map(|schedule| client.schedule_info(&schedule.queue, &schedule.name)))
@@ -129,27 +119,14 @@ pub async fn read(client: &Client, wants: impl Fn(&str) -> bool) -> Result<Found
         .filter(|(info, _)| info.depth > 0 && router::name_of(info).is_some())
         .map(|(info, _)| (info.name.clone(), info.depth))
         .collect();
-    let has_0_1_3 = match client.check_knows_owners().await {
-        Err(error) if error.code() == Some(ErrorCode::Unsupported) => false,
-        checked => checked.map(|()| true)?,
-    };
     Ok(Found {
-        has_0_1_3,
-        reencodes_schedules: reencodes_schedules(client, &queues).await,
         queues,
         other_jobs,
         other_rpcs: others.iter().map(|(info, _)| info).filter(|it| is_rpc(it)).cloned().collect(),
         others: others.into_iter().map(|(info, _)| info.name).collect(),
         schedules: schedules.len(),
-        defaults,
+        defaults: defaults.unwrap_or_default(),
     })
-}
-
-/// Probes with a request that was added in the same version.
-async fn reencodes_schedules(client: &Client, queues: &BTreeMap<String, Setup>) -> bool {
-    let Some(queue) = queues.values().find(|it| !it.schedules.is_empty()) else { return false };
-    let listed = client.list_clients(Some(&queue.info.name)).await;
-    !listed.is_err_and(|error| error.code() == Some(ErrorCode::Unsupported))
 }
 
 /// Returns whether a queue is a call or a job type.

@@ -94,8 +94,7 @@ pub struct BrokenRule {
 }
 
 impl Refusal {
-    /// Returns the value rules that the message breaks, 20 at most; a broker before 0.1.1 names
-    /// only the first. Empty for other refusals.
+    /// Returns the value rules that the message breaks, 20 at most. Empty for other refusals.
     #[must_use]
     pub fn broken_rules(&self) -> Vec<BrokenRule> {
         if self.known() != Some(ErrorCode::SchemaViolation) {
@@ -293,9 +292,15 @@ impl Error {
         )
     }
 
-    /// Same as [`Error::local`], for a request that a broker may have carried out.
-    pub(crate) fn maybe_sent(code: ErrorCode, message: String) -> Error {
-        Error::from(code.with(message).detail(SENT, MAYBE))
+    /// Creates the error for a broker whose protocol version is lower than the client's.
+    pub(crate) fn older_broker(ack: &wire::HelloAck) -> Error {
+        let text = format!(
+            "the broker is version {}, but this client is version {}; upgrade the broker first",
+            ack.broker_version,
+            env!("CARGO_PKG_VERSION")
+        );
+        // The class of this code would select `Error::Protocol`, which has no code to match on.
+        Error::Refused(Box::new(ErrorCode::VersionUnsupported.with(text).into()))
     }
 
     pub(crate) fn stale_lease() -> Error {

@@ -102,7 +102,6 @@ mod contract;
 mod deadlock;
 mod error;
 mod error_chain;
-mod feature;
 mod field;
 mod handler;
 mod hooks;

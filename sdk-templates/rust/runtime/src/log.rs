@@ -6,7 +6,6 @@
 use std::collections::{HashMap, HashSet};
 use std::fmt;
 use std::io::Write;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -37,7 +36,6 @@ const LINE_BYTES_MAX: usize = 4096;
 #[derive(Debug)]
 pub(crate) struct Log {
     to_stderr: bool,
-    has_said_that_snooze_counts: AtomicBool,
     lines: Unpoisoned<HashMap<String, Repeats>>,
     /// The lines that are written only once.
     written: Unpoisoned<HashSet<String>>,
@@ -64,7 +62,6 @@ impl Log {
     pub(crate) fn new(to_stderr: bool) -> Log {
         Log {
             to_stderr,
-            has_said_that_snooze_counts: AtomicBool::new(false),
             lines: Unpoisoned::default(),
             written: Unpoisoned::default(),
             unknown_members: Unpoisoned::default(),
@@ -142,16 +139,6 @@ impl Log {
     /// Like [`Log::warn_about`], but writes repeats too.
     pub(crate) fn warn_always(&self, text: &str, about: LoggedAttempt<'_>) {
         self.write(&one_line(text), Some(about));
-    }
-
-    /// Warns once that this broker counts snoozes as attempts.
-    pub(crate) fn snooze_counts(&self) {
-        if !self.has_said_that_snooze_counts.swap(true, Ordering::Relaxed) {
-            self.warn(format_args!(
-                "the broker is older than 0.1.1, so each snooze counts an \
-                attempt; update the broker"
-            ));
-        }
     }
 
     /// Logs a failed call handler.

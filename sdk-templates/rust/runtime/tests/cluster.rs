@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use crate::support::{Broker, Peer, broker, connect, hello_ack, message, payloads, settle_down};
+use crate::support::{Broker, Peer, broker, hello_ack, message, payloads, settle_down};
 use qwerq::proto::{ErrorCode, Opcode, wire};
-use qwerq::{Client, ConsumeOptions, Dial, Error, Message, Reconnect};
+use qwerq::{Client, ConsumeOptions, Dial, Error, Reconnect};
 use tokio::time::Instant;
 
 /// What a node of a cluster agrees to.
@@ -49,33 +49,7 @@ fn key(publish: &wire::Publish, at: usize) -> &str {
 
 #[tokio::test]
 async fn hello_offers_the_cluster_feature_and_sets_any_node_only_on_request() {
-    for (any_node, features) in [
-        (
-            false,
-            vec![
-                "cluster",
-                "flow-control",
-                "status",
-                "values",
-                "groups",
-                "dead-letter-queue",
-                "0.1.1",
-            ],
-        ),
-        (
-            true,
-            vec![
-                "cluster",
-                "flow-control",
-                "status",
-                "values",
-                "groups",
-                "dead-letter-queue",
-                "0.1.1",
-                "any-node",
-            ],
-        ),
-    ] {
+    for (any_node, features) in [(false, vec!["cluster"]), (true, vec!["cluster", "any-node"])] {
         let (dial, mut broker) = broker();
         let builder = Client::builder("a:1").dial(dial);
         let builder = if any_node { builder.any_node() } else { builder };
@@ -264,14 +238,6 @@ async fn a_publish_outside_the_brokers_retry_window_is_not_resent() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_older_standalone_broker_gets_no_retry_keys() {
-    let (dial, broker) = broker();
-    let (client, mut peer, _broker) = connect(Client::builder("a:1").dial(dial), broker).await;
-    let _receipt = client.submit("q", Message::new("m")).await.unwrap();
-    assert_eq!(key(&peer.publish().await.1, 0), "");
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_call_whose_leader_is_lost_reports_an_unknown_outcome() {
     let (client, mut peer, mut broker) = connected().await;
     let caller = client.clone();
@@ -287,7 +253,7 @@ async fn a_call_whose_leader_is_lost_reports_an_unknown_outcome() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn subscriptions_move_to_the_new_leader_and_old_leases_are_stale() {
+async fn subscriptions_and_their_leases_move_to_the_new_leader() {
     let (client, mut peer, mut broker) = connected().await;
     let (subscription, consume) =
         tokio::join!(client.consume("q", ConsumeOptions::new().group("g")), peer.consume_ack());
@@ -297,11 +263,13 @@ async fn subscriptions_move_to_the_new_leader_and_old_leases_are_stale() {
     peer.error(None, not_leader(Some("b:1"))).await;
     peer.expect_end().await;
     let (_, mut peer) = lead(&mut broker).await;
-    assert_eq!(peer.consume_ack().await, consume);
-    assert!(held.is_stale());
+    assert_eq!(peer.claim(Opcode::ExtendVisibility).await, [1]);
+    assert_eq!(peer.consume_ack().await, wire::Consume { resumes: true, ..consume.clone() });
+    assert!(!held.is_stale());
     held.ack().unwrap();
-    peer.deliver(consume.subscription, [1]).await;
-    assert_eq!(subscription.next().await.unwrap().unwrap().seq, 1);
+    peer.expect::<wire::Settle>(Opcode::Ack).await;
+    peer.deliver(consume.subscription, [2]).await;
+    assert_eq!(subscription.next().await.unwrap().unwrap().seq, 2);
 }
 
 #[tokio::test(start_paused = true)]

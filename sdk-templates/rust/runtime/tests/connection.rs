@@ -8,7 +8,7 @@ use crate::support::{
     settle_down,
 };
 use qwerq::proto::{ErrorCode, MAX_FRAME_BYTES, Opcode, wire};
-use qwerq::{Client, ConnectionState, ConsumeOptions, Dial, Error, Reconnect};
+use qwerq::{Client, ConnectionState, ConsumeOptions, Dial, Error, FetchOptions, Reconnect};
 use tokio::time::Instant;
 
 #[tokio::test]
@@ -21,7 +21,7 @@ async fn hello_identifies_the_client() {
     });
     client.unwrap();
     assert_eq!(address, "test");
-    assert_eq!((hello.min_protocol, hello.max_protocol), (1, 1));
+    assert_eq!((hello.min_protocol, hello.max_protocol), (1, 2));
     assert_eq!(
         (hello.token.as_str(), hello.client_name.as_str(), hello.client_version.as_str()),
         ("secret", "billing", "1.2")
@@ -56,6 +56,25 @@ async fn a_refused_hello_or_a_malformed_reply_is_reported() {
         broker.accept_with(wire::HelloAck { protocol: 9, ..hello_ack() })
     );
     assert!(matches!(client.unwrap_err(), Error::Protocol(_)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_older_broker_is_refused_at_once_with_both_versions() {
+    let older = wire::HelloAck { protocol: 1, broker_version: "0.1.7".to_owned(), ..hello_ack() };
+    let (dial, mut broker) = broker();
+    let builder = Client::builder("test").dial(dial).wait(Duration::from_secs(30));
+    let began = Instant::now();
+    let (client, mut peer) = tokio::join!(builder.connect(), broker.accept_with(older));
+
+    let error = client.unwrap_err();
+    let text = format!(
+        "the broker is version 0.1.7, but this client is version {}; upgrade the broker first",
+        env!("CARGO_PKG_VERSION")
+    );
+    assert_eq!(error.code(), Some(ErrorCode::VersionUnsupported));
+    assert_eq!(error.refusal().unwrap().message, text);
+    assert!(began.elapsed().is_zero());
+    peer.expect_end().await;
 }
 
 #[tokio::test]
@@ -279,7 +298,7 @@ async fn idempotent_requests_are_resent_and_others_are_reported() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_reconnect_restores_subscriptions_but_not_leases() {
+async fn a_reconnect_restores_subscriptions_and_drops_prefetched_messages() {
     let (client, mut peer, mut broker) = connected().await;
     let (named, consume) =
         tokio::join!(client.consume("q", ConsumeOptions::new().group("g")), peer.consume_ack());
@@ -295,14 +314,17 @@ async fn a_reconnect_restores_subscriptions_but_not_leases() {
     drop(peer);
 
     let mut peer = broker.accept().await;
+    assert_eq!(peer.claim(Opcode::Ack).await, [40]);
+    assert_eq!(peer.claim(Opcode::Release).await, [2, 41]);
+    assert_eq!(peer.claim(Opcode::ExtendVisibility).await, [1]);
     let again = peer.consume_ack().await;
-    assert_eq!(again, consume);
+    assert_eq!(again, wire::Consume { resumes: true, ..consume.clone() });
     let reading_again = peer.consume_ack().await;
     // A reader without a group goes on where it was.
     let position = wire::StartAt { at: Some(wire::start_at::At::Offset(42)) };
-    assert_eq!(reading_again, wire::Consume { start_at: Some(position), ..reading });
-    assert!(held.is_stale());
+    assert_eq!(reading_again, wire::Consume { start_at: Some(position), resumes: true, ..reading });
     held.ack().unwrap();
+    peer.expect::<wire::Settle>(Opcode::Ack).await;
     // The second delivery of the lost connection has vanished.
     peer.deliver(consume.subscription, [7]).await;
     let delivery = named.next().await.unwrap().unwrap();
@@ -461,13 +483,18 @@ async fn goaway_finishes_what_is_in_flight_and_leads_to_the_leader() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn goaway_waits_a_while_for_leases_that_are_held() {
+async fn goaway_waits_a_while_for_fetched_messages_that_are_held() {
     let (client, mut peer, mut broker) = connected().await;
-    let (subscription, consume) =
-        tokio::join!(client.consume("q", ConsumeOptions::new()), peer.consume_ack());
-    let mut subscription = subscription.unwrap();
-    peer.deliver(consume.subscription, [1]).await;
-    let held = subscription.next().await.unwrap().unwrap();
+    let fetch = async |peer: &mut Peer, seq| {
+        let (fetched, ()) = tokio::join!(client.fetch("q", FetchOptions::default()), async {
+            let (id, _) = peer.expect::<wire::Fetch>(Opcode::Fetch).await;
+            let fetched = wire::Fetched { messages: vec![delivered(seq)], ..Default::default() };
+            peer.send(Opcode::Fetched, id, &fetched).await;
+        });
+        fetched.unwrap().remove(0)
+    };
+
+    let held = fetch(&mut peer, 1).await;
     let began = Instant::now();
     peer.send(Opcode::GoAway, None, &wire::GoAway::default()).await;
     settle_down().await;
@@ -476,9 +503,8 @@ async fn goaway_waits_a_while_for_leases_that_are_held() {
     peer.expect_end().await;
     assert!(began.elapsed() < Duration::from_secs(1));
     let mut peer = broker.accept().await;
-    peer.consume_ack().await;
-    peer.deliver(consume.subscription, [2]).await;
-    let _held = subscription.next().await.unwrap().unwrap();
+    assert_eq!(peer.claim(Opcode::Ack).await, [1]);
+    let _held = fetch(&mut peer, 2).await;
     let began = Instant::now();
     peer.send(Opcode::GoAway, None, &wire::GoAway::default()).await;
     // That the broker goes is no failed attempt.
@@ -584,12 +610,20 @@ async fn a_closing_client_reconnects_to_finish_its_work() {
         // Its handler runs still, and what it publishes reaches the broker that is back.
         let publishing =
             tokio::spawn(async move { client.publish("invoices", message("invoice")).await });
+        if !closed_before {
+            // The close abandons the attempt that is under way.
+            broker.arrival().await.1.drain().await;
+        }
         let mut peer = broker.accept().await;
+        assert_eq!(peer.claim(Opcode::ExtendVisibility).await, [1]);
         let (id, _) = peer.publish().await;
         peer.publish_ack(id, 0, 1).await;
         publishing.await.unwrap().unwrap();
         assert!(!closing.is_finished());
         held.ack().unwrap();
+        assert_eq!(seqs(&peer.expect::<wire::Settle>(Opcode::Ack).await.1), [1]);
+        let (id, _) = peer.expect::<wire::Settle>(Opcode::Ack).await;
+        peer.send(Opcode::Settled, id, &wire::Settled::default()).await;
         peer.expect_end().await;
         closing.await.unwrap().unwrap();
     }

@@ -59,6 +59,7 @@ async fn options_reach_the_wire_and_the_answer_reaches_the_caller() {
         contract: qwerq::Bytes::new(),
         reads: None,
         follows_controls: true,
+        claims: true,
         ..wire::Consume::default()
     };
     assert_eq!(consume, expected);

@@ -11,7 +11,6 @@ use qwerq::proto::{Opcode, wire};
 use qwerq::testing::{self, Parcel, StandIn};
 use qwerq::{App, ConnectionState, ConsumeOptions, Ctx, Failure, Message, Raw, Settlement, State};
 
-use crate::results::connected_to_a_new_broker;
 use crate::support::log::LINES;
 use crate::support::{connected, message, payloads};
 
@@ -118,7 +117,7 @@ async fn render(_: Raw, ctx: Ctx, State(blocker): State<Blocker>) -> Result<(), 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_handler_that_blocks_right_after_a_call_does_not_stall_the_connection() {
     for (seq, expected) in [(1, Opcode::Progress), (2, Opcode::Publish)] {
-        let (client, mut peer, _broker) = connected_to_a_new_broker().await;
+        let (client, mut peer, _broker) = connected().await;
         let (_blocks_until_dropped, blocker) = mpsc::channel::<()>();
         let app = App::new(client).state(Arc::new(Mutex::new(blocker))).worker(render);
         tokio::spawn(app.run_until(pending()));

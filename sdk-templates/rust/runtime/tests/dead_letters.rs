@@ -198,19 +198,3 @@ async fn dead_letters_are_typed_and_carry_their_failure_details() {
     );
     drop(letters.unwrap());
 }
-
-#[tokio::test]
-async fn a_broker_that_would_ignore_the_error_or_the_rate_gets_no_request() {
-    let (client, _peer, _broker) = connected().await;
-    let all = client.select_dead_letters("q", &DeadLetterFilter::default());
-    let one_kind = all.clone().error("partner answered <*>");
-    let errors = [
-        one_kind.purge().await.unwrap_err(),
-        one_kind.redrive(&RedriveTo::Group).await.unwrap_err(),
-        one_kind.page(0).await.unwrap_err(),
-        all.by_error().await.unwrap_err(),
-        all.redrive_at(&RedriveTo::Group, "10/s").await.unwrap_err(),
-        client.drop_message("q", "g", 7).await.unwrap_err(),
-    ];
-    assert_eq!(errors.map(|error| error.code()), [Some(ErrorCode::Unsupported); 6]);
-}

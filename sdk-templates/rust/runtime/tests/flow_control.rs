@@ -1,27 +1,17 @@
 //! Lanes, priorities and delay keys: what only the Rust client has. The rules of all languages are
 //! cases of the suite.
 
-#![expect(clippy::unwrap_used, reason = "tests panic when something is not as scripted")]
-
 use std::time::Duration;
 
-use qwerq::proto::{FLOW_CONTROL, Opcode, wire};
+use qwerq::proto::{Opcode, wire};
 use qwerq::testing::{Parcel, StandIn};
-use qwerq::{Client, ErrorCode, Headers, Message, PublishOptions};
+use qwerq::{ErrorCode, Headers, Message, PublishOptions};
 
-use crate::support::{Peer, broker, connected, hello_ack, message, payloads, settle_down};
-
-async fn connected_to_a_new_broker() -> (Client, Peer) {
-    let (dial, mut broker) = broker();
-    let ack = wire::HelloAck { features: vec![FLOW_CONTROL.to_owned()], ..hello_ack() };
-    let (client, peer) =
-        tokio::join!(Client::builder("test").dial(dial).connect(), broker.accept_with(ack));
-    (client.unwrap(), peer)
-}
+use crate::support::{connected, message, payloads, settle_down};
 
 #[tokio::test]
 async fn publish_options_and_headers_do_not_mix() {
-    let (client, mut peer) = connected_to_a_new_broker().await;
+    let (client, mut peer, _broker) = connected().await;
     let mut options = PublishOptions::new()
         .lane("first")
         .priority(0)
@@ -52,22 +42,18 @@ async fn publish_options_and_headers_do_not_mix() {
 }
 
 #[tokio::test]
-async fn an_atomic_batch_fails_as_a_whole_for_one_wrong_or_unsupported_option() {
+async fn an_atomic_batch_fails_as_a_whole_for_one_wrong_option() {
     let (client, mut peer, _broker) = connected().await;
-    for (second, code) in [
-        (message("b").priority(10), ErrorCode::InvalidArgument),
-        (message("b").lane("acme"), ErrorCode::Unsupported),
-    ] {
-        let error = client.publish_atomic("q", [message("a"), second]).await.unwrap_err();
-        assert_eq!((error.code(), error.maybe_stored()), (Some(code), false), "{error}");
-    }
+    let batch = [message("a"), message("b").priority(10)];
+    let error = client.publish_atomic("q", batch).await.unwrap_err();
+    assert_eq!((error.code(), error.maybe_stored()), (Some(ErrorCode::InvalidArgument), false));
     let _receipt = client.submit("q", message("next")).await.unwrap();
     assert_eq!(payloads(&peer.publish().await.1), ["next"]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn each_cancel_waits_for_the_publishes_before_it_under_any_contract() {
-    let (client, mut peer) = connected_to_a_new_broker().await;
+    let (client, mut peer, _broker) = connected().await;
     let cancel = |key: &'static str| {
         let client = client.clone();
         tokio::spawn(async move { client.cancel("q", key).await })

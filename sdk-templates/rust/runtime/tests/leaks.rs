@@ -51,7 +51,8 @@ async fn archive(_order: Raw) -> Result<(), Failure> {
 
 #[tokio::test(start_paused = true)]
 async fn memory_stays_flat_over_a_backlog_and_over_waits_that_time_out() {
-    const ROUNDS: u64 = 4_000;
+    // The first quarter fills the client's buffer of recent settlements.
+    const ROUNDS: u64 = 20_000;
     let (client, mut peer, _broker) = connected().await;
     let (idle, _) = tokio::join!(client.consume("idle", ConsumeOptions::new()), peer.consume_ack());
     let mut idle = idle.unwrap();

@@ -85,9 +85,8 @@ async fn mark_failed(_order: Raw) -> Result<(), std::io::Error> {
 #[tokio::test(start_paused = true)]
 async fn a_dead_letter_handler_that_exceeds_the_jobs_timeout_is_logged_and_finishes() {
     let (dial, mut broker) = broker();
-    let hello = wire::HelloAck { features: vec![qwerq::proto::V0_1_3.to_owned()], ..hello_ack() };
     let (client, mut peer) =
-        tokio::join!(Client::builder("test").dial(dial).connect(), broker.accept_with(hello));
+        tokio::join!(Client::builder("test").dial(dial).connect(), broker.accept());
     tokio::spawn(App::new(client.unwrap()).worker(bill).worker(mark_failed).run_until(pending()));
     peer.consume_ack().await;
     let letters = peer.consume_ack().await.subscription;
@@ -221,6 +220,8 @@ async fn lost_leases_and_the_wait_for_a_broker_are_logged_with_their_causes() {
             .await
             .is_err()
     );
+    // The lease waits for a reconnect until the client gives up.
+    drop(client.close_within(Duration::ZERO).await);
     for text in [
         "is lost: the broker closed",
         "leases were lost with the connection",
@@ -247,6 +248,8 @@ async fn settling_a_lost_lease_is_logged_under_the_target_qwerq_delivery() {
 
     drop((peer, broker));
     crate::support::settle_down().await;
+    // The lease waits for a reconnect until the client gives up.
+    drop(client.close_within(Duration::ZERO).await);
     delivery.ack().unwrap();
     assert_eq!(lines("qwerq::delivery: the lease had ended").len(), 1);
 }

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use qwerq::proto::{FLOW_CONTROL, Opcode, V0_1_1, wire};
+use qwerq::proto::{Opcode, wire};
 use qwerq::testing::{self, Parcel, StandIn};
 use qwerq::{Client, Ctx, Error, ErrorCode, Failure, PartsError, PublishOptions, Stage};
 
@@ -86,7 +86,7 @@ async fn a_stand_in_knows_unique_keys_and_repeated_sets() {
 
 #[tokio::test]
 async fn parts_name_the_message_that_the_broker_has_confirmed() {
-    let (client, mut peer) = connected_with(&[FLOW_CONTROL, V0_1_1]).await;
+    let (client, mut peer) = connected_with(&[]).await;
     let after =
         client.publisher("reports").after_parts(message("after"), "may", HOUR).group("render");
     let (pages, after) =
@@ -130,13 +130,12 @@ async fn parts_name_the_message_that_the_broker_has_confirmed() {
 }
 
 #[tokio::test]
-async fn nothing_is_sent_of_a_set_with_a_wrong_part_or_to_an_older_broker() {
-    let (client, mut peer) = connected_with(&[FLOW_CONTROL]).await;
+async fn nothing_is_sent_of_a_set_with_a_wrong_part() {
+    let (client, mut peer) = connected_with(&[]).await;
     let queue = client.publisher("q");
     for (parts, code) in [
         (vec![message("a"), message("b").priority(10)], ErrorCode::InvalidArgument),
         (vec![message("a").unique_key("k")], ErrorCode::InvalidArgument),
-        (vec![message("a")], ErrorCode::Unsupported),
     ] {
         let error = queue
             .publish_parts(parts, queue.after_parts(message("after"), "set", HOUR))
@@ -144,25 +143,14 @@ async fn nothing_is_sent_of_a_set_with_a_wrong_part_or_to_an_older_broker() {
             .unwrap_err();
         assert_eq!(Error::from(error).code(), Some(code));
     }
-    for new in
-        [message("a").unique_key("k"), message("a").delay(HOUR).delay_key("k").max_delay(HOUR)]
-    {
-        let error = queue.publish(new).await.unwrap_err();
-        assert_eq!(
-            (error.code(), error.maybe_stored()),
-            (Some(ErrorCode::Unsupported), false),
-            "{error}"
-        );
-    }
     let _receipt = queue.submit(message("next")).await.unwrap();
     assert_eq!(payloads(&peer.publish().await.1), ["next"]);
 }
 
 #[tokio::test]
 async fn a_cluster_reports_the_duplicate_of_a_unique_key() {
-    let (client, mut peer) = connected_with(&["cluster", V0_1_1]).await;
+    let (client, mut peer) = connected_with(&["cluster"]).await;
     let (published, ()) = tokio::join!(client.publish("q", message("a").unique_key("k")), async {
-        peer.expect::<wire::ClusterStatus>(Opcode::ClusterStatus).await;
         let (id, publish) = peer.publish().await;
         assert!(!publish.items[0].idempotency_key.is_empty(), "the client adds a key of its own");
         peer.send(
@@ -193,18 +181,4 @@ async fn a_stand_in_dead_letters_a_message_that_requires_success() {
             expected
         );
     }
-}
-
-#[tokio::test]
-async fn a_broker_that_would_ignore_require_success_gets_no_such_set() {
-    let (client, _peer) = connected_with(&[FLOW_CONTROL, V0_1_1]).await;
-    let queue = client.publisher("q");
-    let error = queue
-        .publish_parts(
-            [message("a")],
-            queue.after_parts(message("after"), "set", HOUR).require_success(),
-        )
-        .await
-        .unwrap_err();
-    assert_eq!(Error::from(error).code(), Some(ErrorCode::Unsupported));
 }

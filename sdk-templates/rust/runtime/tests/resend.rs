@@ -3,24 +3,10 @@
 
 use std::time::Duration;
 
-use qwerq::proto::wire;
-use qwerq::{Client, Error};
+use qwerq::Error;
 use tokio::time::Instant;
 
-use crate::support::{Broker, Peer, broker, hello_ack, message, payloads};
-
-fn current_ack() -> wire::HelloAck {
-    wire::HelloAck { features: vec!["0.1.5".to_owned()], ..hello_ack() }
-}
-
-async fn connected() -> (Client, Peer, Broker) {
-    let (dial, mut broker) = broker();
-    let (client, peer) = tokio::join!(
-        Client::builder("test").dial(dial).connect(),
-        broker.accept_with(current_ack())
-    );
-    (client.expect("it connects"), peer, broker)
-}
+use crate::support::{connected, message, payloads};
 
 #[tokio::test(start_paused = true)]
 async fn submits_are_resent_only_with_retry_keys() {
@@ -37,7 +23,7 @@ async fn submits_are_resent_only_with_retry_keys() {
     drop(peer);
     assert!(matches!(lost.await[..], [Err(Error::Disconnected { maybe_stored: true })]));
 
-    let mut peer = broker.accept_with(current_ack()).await;
+    let mut peer = broker.accept().await;
     for sent in [&first.items[1..], &second.items[..]] {
         let (id, again) = peer.publish().await;
         assert_eq!(again.items, sent);

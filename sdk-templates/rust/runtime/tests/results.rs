@@ -5,31 +5,18 @@
 
 use std::time::Duration;
 
-use qwerq::proto::{Opcode, RESULT_BYTES_MAX, V0_1_1, wire};
+use qwerq::proto::{Opcode, RESULT_BYTES_MAX, wire};
 use qwerq::testing::{self, Parcel, StandIn};
 use qwerq::{
-    App, Client, ConsumeOptions, Ctx, Ending, ErrorCode, Failure, MessageId, Progress, Raw,
-    Settlement, Stage,
+    App, ConsumeOptions, Ctx, Ending, ErrorCode, Failure, MessageId, Progress, Raw, Settlement,
+    Stage,
 };
 use tokio::time::Instant;
 
 use crate::shop::{Report, ReportRequest, month};
-use crate::support::{Broker, Peer, broker, connected, delivered, hello_ack, message, seqs};
+use crate::support::{connected, delivered, message, seqs};
 
 const HOUR: Duration = Duration::from_secs(3600);
-
-fn new_hello_ack() -> wire::HelloAck {
-    wire::HelloAck { features: vec![V0_1_1.to_owned()], ..hello_ack() }
-}
-
-pub(crate) async fn connected_to_a_new_broker() -> (Client, Peer, Broker) {
-    let (dial, mut broker) = broker();
-    let (client, peer) = tokio::join!(
-        Client::builder("test").dial(dial).connect(),
-        broker.accept_with(new_hello_ack())
-    );
-    (client.unwrap(), peer, broker)
-}
 
 #[qwerq::consumer("reports", schema = "tests/reports")]
 async fn build(request: ReportRequest, ctx: Ctx) -> Result<Report, Failure> {
@@ -108,7 +95,7 @@ async fn a_stand_in_runs_workers_for_whoever_waits() {
 
 #[tokio::test(start_paused = true)]
 async fn progress_is_throttled_and_the_last_report_is_not_lost() {
-    let (client, mut peer, _broker) = connected_to_a_new_broker().await;
+    let (client, mut peer, _broker) = connected().await;
     let (subscription, consume) =
         tokio::join!(client.consume("q", ConsumeOptions::new()), peer.consume_ack());
     peer.deliver(consume.subscription, [1]).await;
@@ -137,7 +124,7 @@ async fn progress_is_throttled_and_the_last_report_is_not_lost() {
 
 #[tokio::test]
 async fn equal_results_are_acknowledged_separately() {
-    let (client, mut peer, _broker) = connected_to_a_new_broker().await;
+    let (client, mut peer, _broker) = connected().await;
     let (subscription, consume) =
         tokio::join!(client.consume("q", ConsumeOptions::new()), peer.consume_ack());
     peer.deliver(consume.subscription, [1, 2]).await;
@@ -153,7 +140,7 @@ async fn equal_results_are_acknowledged_separately() {
 
 #[tokio::test]
 async fn an_oversized_result_is_omitted_and_the_ack_has_the_reason() {
-    let (client, mut peer, _broker) = connected_to_a_new_broker().await;
+    let (client, mut peer, _broker) = connected().await;
     tokio::spawn(App::new(client).worker(echo).run_until(std::future::pending()));
     let subscription = peer.consume_ack().await.subscription;
     let messages =
@@ -173,7 +160,7 @@ async fn an_oversized_result_is_omitted_and_the_ack_has_the_reason() {
 
 #[tokio::test(start_paused = true)]
 async fn a_wait_backs_off_and_outlasts_its_connection() {
-    let (client, mut peer, mut broker) = connected_to_a_new_broker().await;
+    let (client, mut peer, mut broker) = connected().await;
     let waiting =
         tokio::spawn(
             async move { client.wait("q", MessageId([1; 16]), HOUR, Some("billing")).await },
@@ -192,7 +179,7 @@ async fn a_wait_backs_off_and_outlasts_its_connection() {
     assert!((5..20).contains(&began.elapsed().as_secs()), "{:?}", began.elapsed());
     peer.expect::<wire::MessageStatus>(Opcode::MessageStatus).await;
     drop(peer);
-    let mut peer = broker.accept_with(new_hello_ack()).await;
+    let mut peer = broker.accept().await;
     let (id, _) = peer.expect::<wire::MessageStatus>(Opcode::MessageStatus).await;
     peer.send(Opcode::MessageStatusResponse, id, &status("finished")).await;
     assert_eq!(waiting.await.unwrap().unwrap().unwrap(), "done");
@@ -200,36 +187,8 @@ async fn a_wait_backs_off_and_outlasts_its_connection() {
 
 #[tokio::test(start_paused = true)]
 async fn a_wait_ends_at_its_timeout_although_the_broker_is_silent() {
-    let (client, _peer, _broker) = connected_to_a_new_broker().await;
+    let (client, _peer, _broker) = connected().await;
     let error =
         client.wait("q", MessageId([1; 16]), Duration::from_secs(2), None).await.unwrap_err();
     assert_eq!(error.code(), Some(ErrorCode::Timeout), "{error}");
-}
-
-#[tokio::test]
-async fn an_older_broker_gets_no_status_no_progress_and_no_result() {
-    let (client, mut peer, _broker) = connected().await;
-    let refused = App::new(client.clone()).worker(build).run_until(std::future::pending());
-    let (refused, ()) = tokio::join!(refused, async {
-        // The app has the broker confirm its settlements before it ends.
-        let (id, nothing) = peer.expect::<wire::Settle>(Opcode::Ack).await;
-        assert!(nothing.lease_ids.is_empty());
-        peer.send(Opcode::Settled, id, &wire::Settled::default()).await;
-    });
-    assert!(refused.unwrap_err().to_string().contains("the broker is too old for results"));
-
-    let (subscription, consume) =
-        tokio::join!(client.consume("q", ConsumeOptions::new()), peer.consume_ack());
-    peer.deliver(consume.subscription, [1]).await;
-    let mut subscription = subscription.unwrap();
-    let delivery = subscription.next().await.unwrap().unwrap();
-    let errors = [
-        client.message_status("q", delivery.id, None).await.unwrap_err(),
-        client.wait("q", delivery.id, HOUR, None).await.unwrap_err(),
-        delivery.progress(1, "").unwrap_err(),
-        delivery.ack_with("result").unwrap_err(),
-    ];
-    assert_eq!(errors.map(|error| error.code()), [Some(ErrorCode::Unsupported); 4]);
-    let _receipt = client.submit("q", message("next")).await.unwrap();
-    peer.publish().await;
 }

@@ -8,7 +8,7 @@ use qwerq::{App, Ctx, Failure, JobOptions, Jobs, Settlement, SharedLimit, testin
 
 use crate::photos::photos::v1::{Photo, Thumbnail};
 use crate::photos::routers::{PhotosHandlers, PhotosRouter};
-use crate::results::connected_to_a_new_broker;
+use crate::support::connected;
 
 /// Handlers that never return.
 struct Busy;
@@ -29,7 +29,7 @@ fn busy() -> Jobs<PhotosRouter> {
 
 /// Returns the CONSUME requests of `erase` and `resize`.
 async fn subscriptions(add: impl FnOnce(App) -> App) -> [wire::Consume; 2] {
-    let (client, mut peer, _broker) = connected_to_a_new_broker().await;
+    let (client, mut peer, _broker) = connected().await;
     tokio::spawn(add(App::new(client)).run_until(pending()));
     [peer.consume_ack().await, peer.consume_ack().await]
 }
@@ -62,7 +62,7 @@ async fn a_job_overrides_the_routers_options_one_by_one() {
     let jobs = busy()
         .with(JobOptions::new().group("studio").timeout(Duration::from_secs(2)))
         .job(PhotosRouter::RESIZE, JobOptions::new().timeout(Duration::from_secs(1)));
-    let (client, mut peer, _broker) = connected_to_a_new_broker().await;
+    let (client, mut peer, _broker) = connected().await;
     tokio::spawn(App::new(client).jobs(jobs).run_until(pending()));
 
     for (job, timeout) in [(peer.consume_ack().await, "2s"), (peer.consume_ack().await, "1s")] {
@@ -120,7 +120,7 @@ async fn a_wait_for_a_job_of_the_same_limit_names_the_deadlock() {
     let apart = JobOptions::new().limit(&SharedLimit::new(1));
     for (resize, is_named) in [(JobOptions::new(), true), (apart, false)] {
         let jobs = PhotosRouter::implement(Nested).job(PhotosRouter::RESIZE, resize);
-        let (client, mut peer, _broker) = connected_to_a_new_broker().await;
+        let (client, mut peer, _broker) = connected().await;
         tokio::spawn(App::new(client).jobs(jobs).run_until(pending()));
         let subscription = peer.consume_ack().await.subscription;
         peer.consume_ack().await;

@@ -23,9 +23,9 @@ use qwerq::proto::queue_option::{Field, QUEUE_OPTIONS};
 use qwerq::worker::Batch;
 use qwerq::{
     App, AppError, BatchError, CallContract, CallInfo, Client, ConnectionState, ConsumeOptions,
-    Contract, Ctx, Delivery, Error, ErrorCode, Failure, FetchOptions, Message, MessageId,
-    PauseOptions, PublishOptions, QueueCounts, QueueOptions, Raw, Reconnect, ScheduleOptions,
-    ServeOptions, SharedLimit, State, Subscription, Verdict,
+    Contract, Ctx, Delivery, Error, Failure, FetchOptions, Message, MessageId, PauseOptions,
+    PublishOptions, QueueCounts, QueueOptions, Raw, Reconnect, ScheduleOptions, ServeOptions,
+    SharedLimit, State, Subscription, Verdict,
 };
 use serde_json::{Map, Value};
 use tokio::sync::{Semaphore, mpsc, oneshot};
@@ -812,9 +812,6 @@ impl prost::Message for Bytes {
 fn name_of(error: Error) -> String {
     let sent = error.refusal().and_then(|refusal| refusal.detail("sent"));
     match &error {
-        error if error.maybe_stored() && error.code() == Some(ErrorCode::Unsupported) => {
-            "unsupported, maybe-stored".to_owned()
-        }
         error if error.maybe_stored() => "maybe-stored".to_owned(),
         Error::Disconnected { .. } => "not-sent".to_owned(),
         _ if sent == Some("no") => "not-sent".to_owned(),

@@ -127,7 +127,6 @@ export const MessageStatusResponse = 0xd3;
 export const Progress = 0xd4;
 export const RecordList = 0xd5;
 export const Records = 0xd6;
-export const RecordGet = 0xd7;
 export const RecordsPurge = 0xd8;
 export const SchemaCounts = 0xda;
 export const SchemaCountsResponse = 0xdb;

@@ -32,7 +32,7 @@ impl Check<'_> {
         self.schedule_harms(plan, usage, harms);
         let Some(counts) = &usage.counts else {
             let queue = &plan.queue;
-            note(format!("warning: the broker is too old to check the messages of {queue}"));
+            note(format!("warning: the token may not check the messages of {queue}"));
             return Ok(());
         };
 

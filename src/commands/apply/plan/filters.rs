@@ -1,6 +1,6 @@
 //! Combines a queue's filter changes into one step, and counts the messages that groups would lose.
 //!
-//! `groups.rs` has planned each group alone. An older broker gets those steps as they are.
+//! `groups.rs` has planned each group alone.
 
 use qwerq::Client;
 use qwerq_core::options::OnUnmatched;
@@ -64,7 +64,7 @@ impl Planner<'_> {
             let counted = client.preview_change(wire::ChangePreview { groups, ..preview() }).await;
             let losses = match counted {
                 Ok(effect) => change_effect::of_filters(&effect),
-                // The broker may be too old to count, or a filter may need the new contract.
+                // A filter may need the new contract.
                 Err(_) => vec![format!(
                     "the new filters may take any of the {} stored messages from their groups",
                     found.info.depth

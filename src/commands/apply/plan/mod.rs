@@ -236,10 +236,8 @@ struct Planner<'a> {
     is_taken_over: bool,
     /// Whether the queue is another team's, so that the file changes only its own groups on it.
     is_guest: bool,
-    /// Whether the mode may change: the queue has never held a message, and the broker supports it.
+    /// Whether the mode may change: the queue has never held a message.
     may_change_mode: bool,
-    /// Whether the broker re-encodes the bodies of schedules for a new contract.
-    reencodes_schedules: bool,
     /// Whether the settings of the queue itself are pruned.
     prunes: bool,
     plan: Plan,
@@ -254,13 +252,14 @@ impl Run<'_> {
         let found = broker.queues.get(&wanted.name);
         let is_taken_over = self.take_over.includes(&wanted.name, wanted.router.is_some());
         let is_guest = owners::is_guest(wanted, found, is_taken_over);
-        let may_change_mode = broker.has_0_1_3
+        // Without a broker, assume that the queue has held messages.
+        let may_change_mode = self.broker.client().is_some()
             && found.is_some_and(|found| mode::may_change(wanted, found, is_taken_over));
 
         let mut wanted = wanted.clone();
         let mut undeclared = Vec::new();
         if let Some(found) = found {
-            let defaults = broker.defaults.as_ref();
+            let defaults = &broker.defaults;
             if may_change_mode {
                 mode::prepare_change(&mut wanted, found, defaults);
             }
@@ -281,7 +280,6 @@ impl Run<'_> {
             is_taken_over,
             is_guest,
             may_change_mode,
-            reencodes_schedules: broker.reencodes_schedules,
             prunes: self.prunes && !is_guest,
             plan: Plan {
                 queue: wanted.name.clone(),
@@ -300,8 +298,7 @@ impl Run<'_> {
                      and publish for schedules"
                 }
                 Some(ErrorCode::Unsupported) => {
-                    "or remove that setting until then; docs/operations/upgrading.md lists the \
-                     settings that need a newer release"
+                    "or remove that setting until all nodes of the cluster are upgraded"
                 }
                 Some(ErrorCode::SchemaInvalid | ErrorCode::TypeNotFound) => "correct the contract",
                 _ => return Err(crate::broker::failure(error, Some(&wanted.name))),
@@ -330,15 +327,15 @@ impl Run<'_> {
         planner.plan.link =
             Link::of(planner.wanted, planner.found.map(|found| &found.info), &planner.options);
         planner.plan_contract(self).await?;
-        planner.protect_readers(self, broker).await?;
+        planner.protect_readers(self).await?;
         planner.warn_of_leftover_rule();
         if self.prunes {
-            planner.warn_of_spared_settings(broker.defaults.as_ref());
+            planner.warn_of_spared_settings(&broker.defaults);
         }
 
         planner.plan_options(given);
-        planner.plan_sqs(broker.defaults.is_some());
-        planner.plan_router(broker.defaults.is_some());
+        planner.plan_sqs();
+        planner.plan_router();
         planner.warn_of_shared_router(broker);
         planner.warn_of_missing_queue();
         planner.plan_groups();
@@ -349,25 +346,21 @@ impl Run<'_> {
             planner.count_losses(client).await;
         }
 
-        // Only brokers of version 0.1.1 or later report their defaults.
-        if broker.defaults.is_some() {
-            planner.change_groups_together();
-        }
+        planner.change_groups_together();
         planner.plan_schedules();
         if self.is_check {
             planner.note_kept_bodies();
         }
-        if let Some(client) = self.broker.client().filter(|_| broker.has_0_1_3) {
+        if let Some(client) = self.broker.client() {
             planner.plan_owners(client, self.is_dry).await?;
         }
 
-        planner.note_kept_settings(broker.defaults.as_ref());
+        planner.note_kept_settings(&broker.defaults);
 
         planner.plan.steps.sort_by_key(|(phase, _)| *phase);
         planner.plan.changes.sort_by_key(|change| change.kind);
         let Some(client) = self.broker.client() else { return Ok(()) };
         planner.warn_of_ignored_starts(client, self.has_token).await;
-        steps::check_features(client, queue, &planner.plan.steps).await?;
         if self.is_dry {
             Ok(())
         } else {

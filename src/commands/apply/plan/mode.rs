@@ -21,7 +21,7 @@ pub(super) fn may_change(wanted: &wanted::Queue, found: &Setup, is_taken_over: b
 pub(super) fn prepare_change(
     wanted: &mut wanted::Queue,
     found: &Setup,
-    of_broker: Option<&wire::QueueOptions>,
+    of_broker: &wire::QueueOptions,
 ) {
     let Some(at) = wanted.options.iter().position(|(option, _)| option.name == "mode") else {
         return;
@@ -33,8 +33,8 @@ pub(super) fn prepare_change(
     }
 
     let place = given.place.clone();
-    let old_defaults = defaults_for(found, found.options.mode(), of_broker);
-    let new_defaults = defaults_for(found, &mode, of_broker);
+    let old_defaults = defaults_for(found.options.mode(), of_broker);
+    let new_defaults = defaults_for(&mode, of_broker);
     for (option, value) in unnamed(&wanted.options, &found.options) {
         let new_default = fields(option, &new_defaults);
         if value == fields(option, &old_defaults) && value != new_default {

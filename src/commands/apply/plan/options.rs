@@ -12,7 +12,6 @@ use qwerq_proto::{change_effect, queue_update, wire};
 use super::{Change, Kind, Loss, Planner, differences};
 use crate::commands::apply::steps::{Phase, Step};
 use crate::commands::toml_keys;
-use crate::input::setting::Setting;
 
 /// An option that names a field of the contract.
 struct FieldOption {
@@ -64,7 +63,6 @@ impl Planner<'_> {
     /// Computes the final options with the broker's own code. Returns the changed ones, in the
     /// broker's normalized form.
     pub(super) fn merge_options(&mut self) -> wire::QueueOptions {
-        let defaults = QueueOptions::default();
         let now = self.found.map(|found| &found.options);
         // A newer broker may report a value that this version does not know. Merge the options one
         // by one, so that the others still apply.
@@ -77,7 +75,7 @@ impl Planner<'_> {
 
         self.options = self.options_before.clone();
         let mut changes = wire::QueueOptions::default();
-        for (option, given) in &self.wanted.options {
+        for (_, given) in &self.wanted.options {
             let Some(value) = &given.value else { continue };
             let options = match merged(&self.options, value, now.is_none() && value.mode.is_some())
             {
@@ -94,18 +92,6 @@ impl Planner<'_> {
             let value = part(&on_wire(&options), value);
             match now.map(|now| part(now, &value)) {
                 Some(before) if before == value => continue,
-                Some(before) if before == wire::QueueOptions::default() => {
-                    // An older broker that lacks the option behaves as if it had the default value.
-                    if value != part(&on_wire(&defaults), &value) {
-                        let what = format!("the broker is too old for `{}`", option.key());
-                        self.plan.mistakes.note(
-                            &given.place,
-                            what,
-                            "update the broker, or remove the key",
-                        );
-                    }
-                    continue;
-                }
                 Some(before) if value.mode.is_some() && !self.may_change_mode => {
                     self.refuse_mode(&given.place, before.mode(), value.mode());
                     continue;

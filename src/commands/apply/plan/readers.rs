@@ -10,7 +10,6 @@ use qwerq_proto::ErrorCode;
 use qwerq_proto::wire::SchemaRegister;
 
 use super::{Kind, Planner, Run};
-use crate::broker::setup::Found;
 
 /// The warning that the broker's list of clients is incomplete.
 pub(in crate::commands::apply) const FORGOTTEN_CLIENTS: &str = "the broker had to forget clients, \
@@ -20,11 +19,7 @@ pub(in crate::commands::apply) const FORGOTTEN_CLIENTS: &str = "the broker had t
 impl Planner<'_> {
     /// Refuses a new contract that breaks a client known to the broker, if the file asks for that.
     /// `approve_break` does not pass this check, because a pull request cannot see who is running.
-    pub(super) async fn protect_readers(
-        &mut self,
-        run: &Run<'_>,
-        broker: &Found,
-    ) -> Result<(), qwerq::Error> {
+    pub(super) async fn protect_readers(&mut self, run: &Run<'_>) -> Result<(), qwerq::Error> {
         let wanted = self.wanted;
         let queue = &wanted.name;
         let has_contract = self.found.is_some_and(|found| found.info.contract.is_some());
@@ -40,24 +35,13 @@ impl Planner<'_> {
             return Ok(());
         };
 
-        if !broker.has_0_1_3 && self.options_before.compatibility.level == Level::None {
-            self.plan.mistakes.note(
-                &contract.place,
-                format!(
-                    "the broker is too old to protect the readers of `{queue}` under the rule none"
-                ),
-                format!("update the broker, or use `--force {queue}`"),
-            );
-            return Ok(());
-        }
-
         if self.plan.usage.as_ref().is_some_and(|usage| usage.forgot_clients) {
             self.warn(&contract.place, FORGOTTEN_CLIENTS.to_owned());
         }
 
         let request = SchemaRegister {
             dry_run: true,
-            compatibility_for: if broker.has_0_1_3 { "readers" } else { "" }.to_owned(),
+            compatibility_for: "readers".to_owned(),
             ..contract.value.0.clone()
         };
         let findings = match client.register_contract(&request).await {

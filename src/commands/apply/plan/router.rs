@@ -13,9 +13,9 @@ use crate::commands::apply::steps::{Phase, Step};
 const KEY: &str = "jobs";
 
 impl Planner<'_> {
-    pub(super) fn plan_router(&mut self, knows_labels: bool) {
+    pub(super) fn plan_router(&mut self) {
         // A table without a contract may refer to the job type of another repository.
-        let Some(contract) = self.wanted.contract.as_ref().filter(|_| knows_labels) else { return };
+        let Some(contract) = &self.wanted.contract else { return };
         let before = self.found.and_then(|found| found.labels.get(LABEL));
         let is_call = !contract.value.0.reply_type.is_empty();
 

@@ -80,12 +80,7 @@ impl Planner<'_> {
             return Conversion::Unneeded;
         };
         let reading = new.contract.reading(&old.contract, None);
-        if self.reencodes_schedules {
-            return new.contract.convert(&old.contract, &reading, payload);
-        }
-
-        let change = new.contract.first_change(&old.contract, &reading, None, payload);
-        change.cloned().map_or(Conversion::Unneeded, Conversion::Lossy)
+        new.contract.convert(&old.contract, &reading, payload)
     }
 
     fn payload_after_contract(&self, payload: &[u8]) -> Bytes {

@@ -12,7 +12,7 @@ use crate::commands::apply::wanted::Given;
 use crate::commands::toml_keys;
 
 impl Planner<'_> {
-    pub(super) fn plan_sqs(&mut self, knows_labels: bool) {
+    pub(super) fn plan_sqs(&mut self) {
         let wanted = self.wanted;
         let options = on_wire(&self.options);
         let none = Labels::new();
@@ -20,14 +20,6 @@ impl Planner<'_> {
             self.found.map_or((&none, &options), |found| (&found.labels, &found.options));
         let before = Declared::of(stored, options_before);
         let (mut declared, place) = match &wanted.sqs {
-            Some(Given { place, .. }) if !knows_labels => {
-                let what = "the broker is too old for `sqs_attributes` and `sqs_tags`";
-                return self.plan.mistakes.note(
-                    place,
-                    what,
-                    "update the broker, or remove the keys",
-                );
-            }
             Some(Given { value, place }) => (value.clone(), place),
             None if self.prunes => (Declared::default(), &wanted.place),
             None => return,

@@ -65,12 +65,11 @@ pub(super) struct Pruning {
 /// Returns the undeclared settings that are left unchanged. When pruning, adds defaults for the
 /// others to `wanted`.
 ///
-/// `defaults` are the broker's, if it reported them. For a guest, only the declared groups are
-/// considered.
+/// `defaults` are the broker's. For a guest, only the declared groups are considered.
 pub(super) fn find(
     wanted: &mut wanted::Queue,
     found: &Setup,
-    defaults: Option<&wire::QueueOptions>,
+    defaults: &wire::QueueOptions,
     is_guest: bool,
     pruning: Pruning,
 ) -> Vec<Undeclared> {
@@ -115,10 +114,10 @@ pub(super) fn find(
 impl Planner<'_> {
     /// Lists the settings that make the queue a stream, a job type or a team's own, if the file no
     /// longer has them. They are not options with a default to return to.
-    pub(super) fn note_kept_settings(&mut self, defaults: Option<&wire::QueueOptions>) {
+    pub(super) fn note_kept_settings(&mut self, defaults: &wire::QueueOptions) {
         let wanted = self.wanted;
         let Some(found) = self.found.filter(|_| wanted.extent != Extent::Foreign) else { return };
-        let default_mode = defaults.map_or("queue", wire::QueueOptions::mode);
+        let default_mode = defaults.mode();
         let mode = Some(found.options.mode()).filter(|mode| *mode != default_mode);
         // A table with nothing but groups may refer to a queue that is declared elsewhere.
         if wanted.extent == Extent::Groups {
@@ -144,7 +143,7 @@ impl Planner<'_> {
     }
 
     /// Lists the settings that `--prune` skips on a queue that may in fact belong to this file.
-    pub(super) fn warn_of_spared_settings(&mut self, defaults: Option<&wire::QueueOptions>) {
+    pub(super) fn warn_of_spared_settings(&mut self, defaults: &wire::QueueOptions) {
         let wanted = self.wanted;
         let Some(found) = self.found else { return };
         if !self.is_guest || is_another_owner(&found.info.owner, wanted.owner.as_deref()) {
@@ -203,12 +202,12 @@ pub(super) fn fields(option: &QueueOption, all: &wire::QueueOptions) -> wire::Qu
 fn options(
     wanted: &mut wanted::Queue,
     found: &Setup,
-    defaults: Option<&wire::QueueOptions>,
+    defaults: &wire::QueueOptions,
     prunes: bool,
 ) -> Vec<Undeclared> {
     let mut declared = wanted.options.iter().filter_map(|(_, given)| given.value.as_ref());
     let mode = declared.find_map(|value| value.mode.as_deref()).unwrap_or(found.options.mode());
-    let defaults = defaults_for(found, mode, defaults);
+    let defaults = defaults_for(mode, defaults);
     let mut differing = unnamed(&wanted.options, &found.options);
     differing.retain(|(option, value)| *value != fields(option, &defaults));
     let mut pruned = found.options.clone();
@@ -238,18 +237,9 @@ fn options(
 }
 
 /// Returns the options that a new queue of this mode would have.
-pub(super) fn defaults_for(
-    found: &Setup,
-    mode: &str,
-    of_broker: Option<&wire::QueueOptions>,
-) -> wire::QueueOptions {
-    // The schema mode has no built-in default.
-    let built_in = wire::QueueOptions {
-        schema_mode: found.options.schema_mode.clone(),
-        ..wire::QueueOptions::default()
-    };
+pub(super) fn defaults_for(mode: &str, of_broker: &wire::QueueOptions) -> wire::QueueOptions {
     let mode = wire::QueueOptions { mode: Some(mode.to_owned()), ..wire::QueueOptions::default() };
-    let of_queues = merged(&QueueOptions::default(), of_broker.unwrap_or(&built_in), false);
+    let of_queues = merged(&QueueOptions::default(), of_broker, false);
     on_wire(&of_queues.and_then(|defaults| merged(&defaults, &mode, true)).unwrap_or_default())
 }
 

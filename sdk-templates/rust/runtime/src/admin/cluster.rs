@@ -24,7 +24,7 @@ impl Client {
         self.shared().broker_version.lock().clone()
     }
 
-    /// Returns the id of the most recently connected broker, or `None` if it is older than 0.1.2.
+    /// Returns the id of the most recently connected broker, or `None` if it has none yet.
     ///
     /// The id identifies the broker's data. All nodes of a cluster share it, and it survives a
     /// restart and a restore.

@@ -1,18 +1,16 @@
 //! Pauses, option overrides for groups and lanes, and lane listing.
 //!
-//! Each change is a request of its own, so a broker that is too old refuses it and changes nothing.
 //! The replies are messages of [`wire`], which may gain fields in later versions.
 
 use std::time::Duration;
 
 use qwerq_proto::wire::control::Change;
-use qwerq_proto::{ErrorCode, op, wire};
+use qwerq_proto::{op, wire};
 
 use crate::client::Client;
 use crate::codec::wire_time::millis;
 use crate::consume_options::StartAt;
 use crate::error::Error;
-use crate::feature::{self, FILTERS, Needed};
 
 /// The page size for listing queues.
 const QUEUES_AT_ONCE: u32 = 1_000;
@@ -57,23 +55,13 @@ impl std::fmt::Display for Target {
     }
 }
 
-/// Returns the newest feature that these overrides require. An older broker would silently ignore
-/// them.
-pub(crate) fn needed_by(changes: &wire::OptionChanges) -> Option<Needed> {
-    // The request itself needs flow control, so only a newer feature counts.
-    let options = changes.set.as_ref().and_then(feature::needed_by);
-    options
-        .filter(|needed| needed.feature > feature::Feature::FlowControl)
-        .or(FILTERS.filter(|_| changes.filter.is_some()))
-}
-
 impl Client {
     /// Pauses deliveries for `duration`, or until [`Client::resume`] if it is `None`. Publishes and
     /// existing leases are unaffected. It replaces an earlier pause of the same target.
     ///
     /// # Errors
-    /// Fails with `queue-not-found`, `group-not-found`, `wrong-mode` for a lane of a stream,
-    /// `unsupported` if the broker is too old; see [`Error`].
+    /// Fails with `queue-not-found`, `group-not-found` or `wrong-mode` for a lane of a stream; see
+    /// [`Error`].
     pub async fn pause(
         &self,
         target: &Target,
@@ -106,27 +94,20 @@ impl Client {
     /// Replaces the owner `from` of a queue or group with `to`. An empty name stands for no owner.
     ///
     /// # Errors
-    /// Fails with `queue-exists` or `group-exists` if a third owner has it, or with `unsupported`
-    /// if the broker is older than 0.1.3; see [`Error`].
+    /// Fails with `queue-exists` or `group-exists` if a third owner has it; see [`Error`].
     pub async fn change_owner(&self, target: &Target, from: &str, to: &str) -> Result<(), Error> {
         let change = wire::OwnerChange { from: from.to_owned(), to: to.to_owned() };
         self.control(target, Change::Owner(change)).await.map(drop)
     }
 
     async fn control(&self, target: &Target, change: Change) -> Result<wire::Controlled, Error> {
-        let needed = match &change {
-            Change::Update(changes) => needed_by(changes),
-            Change::Owner(_) => feature::Feature::V0_1_3.needed_for("owners"),
-            _ => None,
-        };
-        self.ask_needing(needed, op::Control, &target.request(change)).await
+        self.ask(op::Control, &target.request(change)).await
     }
 
     /// Creates a consumer group with option overrides that apply from its first delivery.
     ///
     /// # Errors
-    /// Fails with `group-exists`, `queue-not-found`, `invalid-argument`, or with `unsupported` if
-    /// the broker is too old; see [`Error`].
+    /// Fails with `group-exists`, `queue-not-found` or `invalid-argument`; see [`Error`].
     pub async fn create_group_with(
         &self,
         queue: &str,
@@ -135,28 +116,21 @@ impl Client {
         options: wire::QueueOptions,
     ) -> Result<(), Error> {
         let changes = wire::OptionChanges { set: Some(options), inherit: Vec::new(), filter: None };
-        let needed = needed_by(&changes);
         let change = Change::Update(changes);
         let request = wire::Control {
             create_at: Some(start_at.into_wire()),
             ..Target::queue(queue).group(group).request(change)
         };
-        self.ask_needing(needed, op::Control, &request).await.map(drop)
+        self.ask(op::Control, &request).await.map(drop)
     }
 
     /// Returns the pauses of a queue and its groups, and each group's option overrides and filter.
-    /// The result is empty if the broker is too old. Use
-    /// [`InForce`](qwerq_proto::controls::InForce) to compute a group's effective settings.
+    /// Use [`InForce`](qwerq_proto::controls::InForce) to compute a group's effective settings.
     ///
     /// # Errors
     /// Fails with `queue-not-found`; see [`Error`].
     pub async fn controls(&self, queue: &str) -> Result<wire::Controls, Error> {
-        match self.ask(op::ControlsGet, &wire::QueueName { name: queue.to_owned() }).await {
-            Err(error) if error.code() == Some(ErrorCode::Unsupported) => {
-                Ok(wire::Controls { queue: queue.to_owned(), ..wire::Controls::default() })
-            }
-            outcome => outcome,
-        }
+        self.ask(op::ControlsGet, &wire::QueueName { name: queue.to_owned() }).await
     }
 
     /// Lists all queues with their [controls](Client::controls), sorted by name.
@@ -171,7 +145,7 @@ impl Client {
     }
 
     /// Lists all queues with their controls and labels, sorted by name, and the default options for
-    /// new queues. A broker older than 0.1.1 omits the labels and defaults.
+    /// new queues.
     ///
     /// # Errors
     /// Fails if the broker refuses the request or the connection is lost; see [`Error`].

@@ -18,7 +18,6 @@ use crate::codec::delivery_decoder::Fetched;
 use crate::codec::wire_time::epoch_millis;
 use crate::contract::ContractInfo;
 use crate::error::{Error, Refusal};
-use crate::feature::{FILTERS, Feature, Needed};
 use crate::id::MessageId;
 use crate::lease::delivery::Peeked;
 use crate::shared::request::Encoded;
@@ -94,8 +93,8 @@ pub struct DeadLetterKinds {
 /// A selection of dead letters to list, count, redrive or purge. Created by
 /// [`Client::select_dead_letters`].
 ///
-/// Its methods fail with `queue-not-found`, `invalid-argument`, `invalid-expression`,
-/// `contract-required`, or `unsupported` if the broker is too old for a part of the selection.
+/// Its methods fail with `queue-not-found`, `invalid-argument`, `invalid-expression` or
+/// `contract-required`.
 #[derive(Debug, Clone)]
 #[must_use]
 pub struct DeadLetterSelection<'a> {
@@ -266,8 +265,7 @@ impl<'a> DeadLetterSelection<'a> {
             request.contract = contract.fingerprint_to_wire();
             request.descriptors = contract.descriptors_to_wire();
         }
-        let reply =
-            self.client.exchange(Encoded::new(self.needed(), op::DeadLetters, &request)).await?;
+        let reply = self.client.exchange(Encoded::new(op::DeadLetters, &request)).await?;
         let page = Fetched::decode(&reply.payload)?;
         self.client.shared().log.deliveries(self.queue, &page.arrivals);
         if let Some(searched) = &page.searched {
@@ -288,10 +286,7 @@ impl<'a> DeadLetterSelection<'a> {
         let mut tally = Tally::default();
         let mut progress = Progress::start(&self.filter);
         while progress.left != Some(0) {
-            let piece = self
-                .client
-                .ask_needing(self.needed(), op::DeadLettersByError, &self.to_wire(&progress)?)
-                .await?;
+            let piece = self.client.ask(op::DeadLettersByError, &self.to_wire(&progress)?).await?;
             if let Some(searched) = &piece.searched {
                 (self.watcher.0)(searched);
             }
@@ -331,8 +326,6 @@ impl<'a> DeadLetterSelection<'a> {
         to: &RedriveTo,
         pace: Option<Pace>,
     ) -> Result<Redriven, Error> {
-        let needed =
-            self.needed().or(pace.and(Feature::Status.needed_for("a redrive with a rate")));
         let mut total = Redriven::default();
         let mut progress = Progress::start(&self.filter);
         let mut end_seq = pace.map(|_| u64::MAX);
@@ -350,7 +343,7 @@ impl<'a> DeadLetterSelection<'a> {
                 end_seq,
             };
             let began = Instant::now();
-            let piece = self.client.ask_needing(needed, op::Redrive, &request).await?;
+            let piece = self.client.ask(op::Redrive, &request).await?;
             if let Some(searched) = &piece.searched {
                 (self.watcher.0)(searched);
             }
@@ -383,10 +376,7 @@ impl<'a> DeadLetterSelection<'a> {
         let mut removed = 0;
         let mut progress = Progress::start(&self.filter);
         while progress.left != Some(0) {
-            let piece = self
-                .client
-                .ask_needing(self.needed(), op::DeadLettersPurge, &self.to_wire(&progress)?)
-                .await?;
+            let piece = self.client.ask(op::DeadLettersPurge, &self.to_wire(&progress)?).await?;
             if let Some(searched) = &piece.searched {
                 (self.watcher.0)(searched);
             }
@@ -396,14 +386,6 @@ impl<'a> DeadLetterSelection<'a> {
             }
         }
         Ok(removed)
-    }
-
-    /// The newest feature that the selection needs. An older broker would ignore that part, and
-    /// purge too much.
-    fn needed(&self) -> Option<Needed> {
-        let by_error =
-            self.error.as_ref().and(Feature::Status.needed_for("selecting dead letters by error"));
-        self.expression.as_ref().and(FILTERS).or(by_error)
     }
 
     fn to_wire(&self, progress: &Progress) -> Result<wire::DeadLetters, Error> {

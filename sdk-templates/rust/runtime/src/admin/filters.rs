@@ -1,8 +1,7 @@
 //! Filters: CEL expressions over the fields of a payload, such as `customer.country == "DE"`. The
 //! broker checks and evaluates them.
 //!
-//! A broker that is too old would ignore a filter, so each of these requests needs the feature
-//! `values`. `dead_letters.rs` has the filter of dead letters.
+//! `dead_letters.rs` has the filter of dead letters.
 
 use std::sync::Arc;
 
@@ -16,7 +15,6 @@ use crate::consume::subscription::Subscription;
 use crate::consume_options::{ConsumeOptions, StartAt};
 use crate::contract::declared::Declared;
 use crate::error::Error;
-use crate::feature::FILTERS;
 use crate::lease::delivery::Peeked;
 use crate::shared::buffer::SubscriptionBuffer;
 use crate::shared::request::Encoded;
@@ -53,8 +51,7 @@ impl Client {
     /// [`SearchStep::next_seq`].
     ///
     /// # Errors
-    /// Fails with `invalid-expression`, `contract-required`, `queue-not-found`, or with
-    /// `unsupported` if the broker is too old; see [`Error`].
+    /// Fails with `invalid-expression`, `contract-required` or `queue-not-found`; see [`Error`].
     pub async fn search(
         &self,
         queue: &str,
@@ -70,7 +67,7 @@ impl Client {
             filter: checked(expression)?,
             with_copies: false,
         };
-        let reply = self.exchange(Encoded::new(FILTERS, op::Peek, &request)).await?;
+        let reply = self.exchange(Encoded::new(op::Peek, &request)).await?;
         let Fetched { arrivals, next_seq, searched } = Fetched::decode(&reply.payload)?;
         Ok(SearchStep {
             messages: arrivals.into_iter().map(Peeked::new).collect(),
@@ -80,8 +77,7 @@ impl Client {
     }
 
     /// Follows the [tail](ConsumeOptions::tail), and gets only the messages that match an
-    /// expression. If a reconnect leads to a broker that is too old, the subscription ends with
-    /// `unsupported`.
+    /// expression.
     ///
     /// # Errors
     /// See [`Client::search`].
@@ -116,13 +112,12 @@ impl Client {
             inherit: Vec::new(),
             filter: Some(checked(expression)?),
         };
-        let needed = crate::admin::controls::needed_by(&changes);
         let change = Change::Update(changes);
         let request = wire::Control {
             create_at: Some(start_at.into_wire()),
             ..Target::queue(queue).group(group).request(change)
         };
-        self.ask_needing(needed, op::Control, &request).await
+        self.ask(op::Control, &request).await
     }
 
     /// Sets or removes a consumer group's filter. The change also applies to waiting messages, and

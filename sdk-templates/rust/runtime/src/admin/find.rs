@@ -11,8 +11,7 @@ impl Client {
     /// including finished messages.
     ///
     /// # Errors
-    /// Fails with `queue-not-found`, `invalid-argument`, or with `unsupported` if the broker is too
-    /// old; see [`Error`].
+    /// Fails with `queue-not-found` or `invalid-argument`; see [`Error`].
     pub async fn find(&self, find: &wire::Find) -> Result<wire::Found, Error> {
         self.ask(op::Find, find).await
     }

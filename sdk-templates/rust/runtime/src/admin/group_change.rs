@@ -1,7 +1,6 @@
 //! Applies or previews changes to consumer groups and counts the affected messages.
 //!
-//! A preview is a request of its own, so a broker that does not know it refuses it and changes
-//! nothing. `mod.rs` has the other requests about groups.
+//! `mod.rs` has the other requests about groups.
 
 use qwerq_proto::wire::control::Change;
 use qwerq_proto::{change_effect, op, wire};
@@ -10,7 +9,6 @@ use crate::admin::group_request;
 use crate::client::Client;
 use crate::consume_options::StartAt;
 use crate::error::Error;
-use crate::feature::Feature;
 
 /// A change of a consumer group. See [`Client::change_group`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,7 +39,7 @@ impl GroupChange {
 }
 
 impl GroupEffect {
-    /// Returns the counts of a reply, unless the broker is too old to count.
+    /// Returns the counts of a reply, if it has them.
     #[doc(hidden)]
     #[must_use]
     pub fn of(done: &wire::Done) -> Option<GroupEffect> {
@@ -55,7 +53,7 @@ impl GroupEffect {
 
 impl Client {
     /// Like [`Client::delete_group`] or [`Client::seek_group`], but also returns the numbers of
-    /// affected messages, or `None` if the broker is too old to count them.
+    /// affected messages, if the reply has them.
     ///
     /// # Errors
     /// Fails with `group-not-found` or `queue-not-found`; see [`Error`].
@@ -96,8 +94,7 @@ impl Client {
     /// Counts what [`Client::change_group`] would do, and changes nothing.
     ///
     /// # Errors
-    /// Fails with `group-not-found`, `queue-not-found`, or with `unsupported` if the broker is too
-    /// old to count; see [`Error`].
+    /// Fails with `group-not-found` or `queue-not-found`; see [`Error`].
     pub async fn preview_group_change(
         &self,
         queue: &str,
@@ -113,8 +110,7 @@ impl Client {
     /// against a mix of old and new filters.
     ///
     /// # Errors
-    /// Fails with `group-exists`, or with `unsupported` if the broker is older than 0.1.1, or any
-    /// error of [`Client::update_own_options`].
+    /// Fails with `group-exists`, or any error of [`Client::update_own_options`].
     pub async fn update_groups(
         &self,
         queue: &str,
@@ -133,15 +129,14 @@ impl Client {
             create_at,
             others: groups,
         };
-        let needed = Feature::V0_1_1.needed_for("a change of several groups in one step");
-        self.ask_needing(needed, op::Control, &request).await
+        self.ask(op::Control, &request).await
     }
 
     /// Counts the messages that new filters or lower limits would take from groups, and changes
     /// nothing. It reads the whole backlog.
     ///
     /// # Errors
-    /// Fails as the change itself would, or with `unsupported` if the broker is older than 0.1.1.
+    /// Fails as the change itself would.
     pub async fn preview_change(
         &self,
         mut request: wire::ChangePreview,

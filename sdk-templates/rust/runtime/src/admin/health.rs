@@ -13,8 +13,7 @@ impl Client {
     /// `notes`; see [`Client::status_with`].
     ///
     /// # Errors
-    /// Fails with `unsupported` if the broker is too old; `forbidden` and `queue-not-found` for a
-    /// queue; see [`Error`].
+    /// Fails with `forbidden` or `queue-not-found` for a queue; see [`Error`].
     pub async fn status(
         &self,
         queue: Option<&str>,
@@ -25,7 +24,7 @@ impl Client {
     }
 
     /// Like [`Client::status`], but reports problems with a common cause as one, such as all queues
-    /// of a consumer that has stopped. Brokers before 0.1.2 do not merge problems.
+    /// of a consumer that has stopped.
     ///
     /// # Errors
     /// The same as [`Client::status`].

@@ -14,7 +14,7 @@ impl Client {
     /// first.
     ///
     /// # Errors
-    /// Fails with `queue-not-found`, or with `unsupported` if the broker is too old; see [`Error`].
+    /// Fails with `queue-not-found`; see [`Error`].
     pub async fn refusals(&self, queue: &str) -> Result<Vec<wire::Refusal>, Error> {
         Ok(self.ask(op::RefusalsGet, &wire::QueueName { name: queue.to_owned() }).await?.refusals)
     }
@@ -24,8 +24,7 @@ impl Client {
     /// minutes otherwise.
     ///
     /// # Errors
-    /// Fails with `queue-not-found`, `invalid-argument` for a longer span, `unsupported` if the
-    /// broker is too old; see [`Error`].
+    /// Fails with `queue-not-found` or `invalid-argument` for a longer span; see [`Error`].
     pub async fn history(
         &self,
         queue: Option<&str>,

@@ -25,7 +25,7 @@ pub struct MessageInfo {
     pub message: Peeked,
     /// The message's state and recent failed attempts in each requested group.
     pub states: Vec<MessageState>,
-    /// The stack trace of the last failed attempt, by group. Brokers before 0.1.7 report none.
+    /// The stack trace of the last failed attempt, by group.
     pub stacks: BTreeMap<String, String>,
 }
 
@@ -46,8 +46,7 @@ impl Client {
     /// Returns a page of the messages that are in flight, or that wait for their next attempt.
     ///
     /// # Errors
-    /// Fails with `queue-not-found`, `group-not-found`, `invalid-argument`, or with `unsupported`
-    /// if the broker is too old; see [`Error`].
+    /// Fails with `queue-not-found`, `group-not-found` or `invalid-argument`; see [`Error`].
     pub async fn list_messages(&self, list: &MessageList) -> Result<MessageStates, Error> {
         self.ask(op::MessageList, list).await
     }

@@ -23,7 +23,6 @@ use crate::client::Client;
 use crate::codec::delivery_decoder::Fetched;
 use crate::consume_options::StartAt;
 use crate::error::Error;
-use crate::feature;
 use crate::lease::delivery::Peeked;
 use crate::shared::request::Encoded;
 
@@ -77,8 +76,7 @@ pub struct Schema {
     pub untrusted_because: String,
     /// The number of value rules in this version. Set only by a registration.
     pub value_rules: u32,
-    /// The queue's `rules` option. Set only by a registration, and empty if the broker is too old
-    /// for value rules.
+    /// The queue's `rules` option. Set only by a registration.
     pub rules: String,
     /// The value rules that have no effect, each with its source location and the reason. Set only
     /// by a registration.
@@ -86,8 +84,7 @@ pub struct Schema {
     /// Human-readable notes from a registration, for example that results are discarded because the
     /// queue keeps no records.
     pub notes: Vec<String>,
-    /// The queue's effective `schema_mode`. Set only by a lookup, and empty if the broker is older
-    /// than 0.1.2.
+    /// The queue's effective `schema_mode`. Set only by a lookup.
     pub schema_mode: String,
 }
 
@@ -133,9 +130,8 @@ impl Client {
         queue: &str,
         options: QueueOptions,
     ) -> Result<QueueInfo, Error> {
-        let needs = feature::needed_by(&options);
         let request = wire::QueueCreate { name: queue.to_owned(), options: Some(options) };
-        self.ask_needing(needs, op::QueueCreate, &request).await
+        self.ask(op::QueueCreate, &request).await
     }
 
     /// Updates a queue's options. Options that are not set keep their current values.
@@ -147,21 +143,19 @@ impl Client {
         queue: &str,
         options: QueueOptions,
     ) -> Result<QueueInfo, Error> {
-        let needs = feature::needed_by(&options);
         let request = wire::QueueUpdate {
             name: queue.to_owned(),
             options: Some(options),
             ..wire::QueueUpdate::default()
         };
-        self.ask_needing(needs, op::QueueUpdate, &request).await
+        self.ask(op::QueueUpdate, &request).await
     }
 
     /// Like [`Client::update_queue`], but may also change the mode of a queue that has never held a
     /// message.
     ///
     /// # Errors
-    /// Fails with `wrong-mode` if the mode cannot change, or with `unsupported` if the broker is
-    /// older than 0.1.3; see [`Error`].
+    /// Fails with `wrong-mode` if the mode cannot change; see [`Error`].
     pub async fn update_queue_and_mode(
         &self,
         queue: &str,
@@ -173,15 +167,13 @@ impl Client {
             changes_mode: true,
             ..wire::QueueUpdate::default()
         };
-        let needs = feature::Feature::V0_1_3.needed_for("changing the mode of a queue");
-        self.ask_needing(needs, op::QueueUpdate, &request).await
+        self.ask(op::QueueUpdate, &request).await
     }
 
     /// Sets and removes labels of a queue. The SQS port keeps attributes and tags in them.
     ///
     /// # Errors
-    /// Fails with `queue-not-found`, `invalid-argument`, or with `unsupported` if the broker is
-    /// older than 0.1.1; see [`Error`].
+    /// Fails with `queue-not-found` or `invalid-argument`; see [`Error`].
     pub async fn update_labels(
         &self,
         queue: &str,
@@ -194,8 +186,7 @@ impl Client {
             removed_labels,
             ..wire::QueueUpdate::default()
         };
-        let needs = feature::Feature::V0_1_1.needed_for("the attributes and tags of SQS");
-        self.ask_needing(needs, op::QueueUpdate, &request).await
+        self.ask(op::QueueUpdate, &request).await
     }
 
     /// Returns a queue's options, depth and consumer groups.
@@ -238,22 +229,19 @@ impl Client {
     /// deleted.
     ///
     /// Works in batches and calls `watch` after each one. If `finished` is set, it erases the
-    /// matching records of finished messages instead, which requires broker version 0.1.2.
+    /// matching records of finished messages instead.
     ///
     /// # Errors
-    /// Fails with `queue-not-found`, `invalid-expression`, or with `unsupported` if the broker is
-    /// older than 0.1.1; see [`Error`]. Deletions made before the error are not undone.
+    /// Fails with `queue-not-found` or `invalid-expression`; see [`Error`]. Deletions made before
+    /// the error are not undone.
     pub async fn purge_messages(
         &self,
         mut purge: wire::MessagesPurge,
         mut watch: impl FnMut(&wire::MessagesPurged),
     ) -> Result<u64, Error> {
-        let needed = feature::Feature::V0_1_2
-            .needed_for("a purge of some records")
-            .filter(|_| purge.finished);
         let mut removed = 0;
         loop {
-            let step = self.ask_needing(needed, op::MessagesPurge, &purge).await?;
+            let step = self.ask(op::MessagesPurge, &purge).await?;
             watch(&step);
             (removed, purge.cursor) = (removed + step.messages, step.next);
             if step.next.is_none() {
@@ -315,7 +303,7 @@ impl Client {
             filter: String::new(),
             with_copies: false,
         };
-        let reply = self.exchange(Encoded::new(None, op::Peek, &request)).await?;
+        let reply = self.exchange(Encoded::new(op::Peek, &request)).await?;
         let arrivals = Fetched::decode(&reply.payload)?.arrivals;
         Ok(arrivals.into_iter().map(Peeked::new).collect())
     }
@@ -367,7 +355,7 @@ impl Client {
     /// [`Client::register_schema_for_known_clients`].
     ///
     /// # Errors
-    /// See [`Client::register_schema`]; `unsupported` if the broker is too old for value rules.
+    /// See [`Client::register_schema`].
     pub async fn register_schema_with_rules(
         &self,
         schema: NewSchema,
@@ -393,16 +381,9 @@ impl Client {
     /// result type. The request may gain fields in later versions.
     ///
     /// # Errors
-    /// See [`Client::register_schema`]; `unsupported` if the broker is too old for value rules or a
-    /// result type.
+    /// See [`Client::register_schema`].
     pub async fn register_contract(&self, request: &wire::SchemaRegister) -> Result<Schema, Error> {
-        let result = feature::Feature::V0_1_1
-            .needed_for("a result type")
-            .filter(|_| !request.result_type.is_empty());
-        let rules = feature::Feature::Values
-            .needed_for("value rules")
-            .filter(|_| !request.rules.is_empty());
-        Schema::from_wire(self.ask_needing(result.or(rules), op::SchemaRegister, request).await?)
+        Schema::from_wire(self.ask(op::SchemaRegister, request).await?)
     }
 
     /// Returns a version of a queue's contract, or the active version if `version` is `None`.
@@ -527,8 +508,7 @@ impl Client {
     /// admin. Without a queue, it covers all queues that the token may look at.
     ///
     /// # Errors
-    /// Fails with `queue-not-found`, or with `unsupported` if the broker is older than 0.1.5; see
-    /// [`Error`].
+    /// Fails with `queue-not-found`; see [`Error`].
     pub async fn list_clients(&self, queue: Option<&str>) -> Result<Vec<wire::ClientUse>, Error> {
         let queue = queue.unwrap_or_default().to_owned();
         let mut request = wire::ClientList { queue, from: String::new() };
@@ -547,8 +527,7 @@ impl Client {
     /// this takes a few seconds, and the numbers are lower bounds.
     ///
     /// # Errors
-    /// Fails with `queue-not-found`, or with `unsupported` if the broker is older than 0.1.4; see
-    /// [`Error`].
+    /// Fails with `queue-not-found`; see [`Error`].
     pub async fn schema_counts(&self, queue: &str) -> Result<wire::SchemaCounts, Error> {
         self.ask(op::SchemaCounts, &wire::QueueName { name: queue.to_owned() }).await
     }

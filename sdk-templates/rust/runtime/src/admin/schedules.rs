@@ -1,19 +1,12 @@
 //! Schedule management, using the message types of [`proto::wire`](crate::proto::wire).
 //!
-//! Changes require the `manage` and `publish` permissions on the queue. Brokers without schedules
-//! return `unsupported`.
+//! Changes require the `manage` and `publish` permissions on the queue.
 
 use qwerq_proto::op;
 use qwerq_proto::wire::{ScheduleInfo, ScheduleList, ScheduleName, ScheduleSet};
 
 use crate::client::Client;
 use crate::error::Error;
-use crate::feature::{Feature, Needed};
-
-/// An older broker would ignore a jitter.
-fn needed_by(schedule: &ScheduleSet) -> Option<Needed> {
-    Feature::V0_1_1.needed_for("the jitter of a schedule").filter(|_| schedule.jitter_ms() > 0)
-}
 
 impl Client {
     /// Creates a schedule, which publishes a message at set times. Creating the same one again
@@ -22,7 +15,7 @@ impl Client {
     /// # Errors
     /// Fails with `schedule-exists`, `invalid-argument` or `schema-violation`; see [`Error`].
     pub async fn create_schedule(&self, schedule: &ScheduleSet) -> Result<ScheduleInfo, Error> {
-        self.ask_needing(needed_by(schedule), op::ScheduleCreate, schedule).await
+        self.ask(op::ScheduleCreate, schedule).await
     }
 
     /// Updates the schedule fields that are set. The schedule restarts if its timing changes or the
@@ -31,7 +24,7 @@ impl Client {
     /// # Errors
     /// Fails with `schedule-not-found`, `invalid-argument` or `schema-violation`; see [`Error`].
     pub async fn update_schedule(&self, schedule: &ScheduleSet) -> Result<ScheduleInfo, Error> {
-        self.ask_needing(needed_by(schedule), op::ScheduleUpdate, schedule).await
+        self.ask(op::ScheduleUpdate, schedule).await
     }
 
     /// Returns a schedule with its message, upcoming run times and last run.

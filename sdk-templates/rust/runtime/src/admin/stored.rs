@@ -25,8 +25,7 @@ pub struct StoredMessage {
     pub due_at: Option<SystemTime>,
     /// When the message expires, if ever.
     pub expires_at: Option<SystemTime>,
-    /// Extra data that the SQS port stores with the message, such as binary attributes. A broker
-    /// older than 0.1.1 omits it.
+    /// Extra data that the SQS port stores with the message, such as binary attributes.
     pub attachment: Bytes,
     /// The latest time at which it, or a message that replaces it, becomes due. `None` if it has no
     /// `max_delay`.
@@ -54,7 +53,7 @@ impl Client {
     /// `next` of the previous page.
     ///
     /// # Errors
-    /// Fails with `queue-not-found`, or with `unsupported` if the broker is too old; see [`Error`].
+    /// Fails with `queue-not-found`; see [`Error`].
     pub async fn peek_delayed(
         &self,
         queue: &str,
@@ -67,7 +66,7 @@ impl Client {
             max,
             delay_key: String::new(),
         };
-        self.page(Encoded::new(None, op::PeekDelayed, &request)).await
+        self.page(Encoded::new(op::PeekDelayed, &request)).await
     }
 
     /// Reads the delayed message that has a delay key.
@@ -84,7 +83,7 @@ impl Client {
             delay_key: delay_key.to_owned(),
             ..wire::PeekDelayed::default()
         };
-        let page = self.page(Encoded::new(None, op::PeekDelayed, &request)).await?;
+        let page = self.page(Encoded::new(op::PeekDelayed, &request)).await?;
         // An empty key would ask for the first of all messages.
         Ok(page
             .messages
@@ -109,12 +108,8 @@ impl Client {
     ) -> Result<StoredPage, Error> {
         let group = group.unwrap_or_default().to_owned();
         let after = after.unwrap_or_default().to_owned();
-        self.page(Encoded::new(
-            None,
-            op::Dump,
-            &wire::Dump { queue: queue.to_owned(), after, group },
-        ))
-        .await
+        self.page(Encoded::new(op::Dump, &wire::Dump { queue: queue.to_owned(), after, group }))
+            .await
     }
 
     async fn page(&self, request: Encoded) -> Result<StoredPage, Error> {

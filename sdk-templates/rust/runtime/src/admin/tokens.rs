@@ -7,7 +7,6 @@ use qwerq_proto::{op, wire};
 
 use crate::client::Client;
 use crate::error::Error;
-use crate::feature::Feature;
 
 pub use qwerq_proto::wire::{Token, TokenListResponse as TokenList, TokenRight};
 
@@ -24,9 +23,7 @@ impl Client {
     /// expires after `valid`, or never if that is `None`.
     ///
     /// # Errors
-    /// Fails with `token-exists`, `invalid-name`, `invalid-argument`, `forbidden`, or with
-    /// `unsupported` if the broker is too old for a permission such as `orders:billing`; see
-    /// [`Error`].
+    /// Fails with `token-exists`, `invalid-name`, `invalid-argument` or `forbidden`; see [`Error`].
     pub async fn create_token(
         &self,
         name: &str,
@@ -35,20 +32,13 @@ impl Client {
         valid: Option<Duration>,
     ) -> Result<(), Error> {
         let secret_hash = Bytes::copy_from_slice(&secret_hash);
-        let needs = if rights.iter().any(|right| right.right == "monitor") {
-            Feature::V0_1_5.needed_for("the permission `monitor`")
-        } else if rights.iter().any(|right| right.queues.contains(':')) {
-            Feature::Groups.needed_for("a token for one group")
-        } else {
-            None
-        };
         let create = wire::TokenCreate {
             name: name.to_owned(),
             rights,
             secret_hash,
             valid_ms: millis(valid),
         };
-        self.ask_needing(needs, op::TokenCreate, &create).await.map(drop)
+        self.ask(op::TokenCreate, &create).await.map(drop)
     }
 
     /// Replaces a token's secret. The previous secret stays valid for `keep_former`, if set.

@@ -16,7 +16,6 @@ use crate::client::users::Users;
 use crate::codec::wire_time::YEAR;
 use crate::connection;
 use crate::error::Error;
-use crate::feature::Needed;
 use crate::hooks::HookList;
 use crate::message::flow_control::FlowOptions;
 use crate::message::{Message, Published};
@@ -209,23 +208,13 @@ impl Client {
         operation: O,
         request: &O::Request,
     ) -> Result<O::Reply, Error> {
-        self.ask_needing(None, operation, request).await
-    }
-
-    /// Like `ask`, but sends the request only if the broker has the `needed` feature.
-    pub(crate) async fn ask_needing<O: Operation>(
-        &self,
-        needed: Option<Needed>,
-        operation: O,
-        request: &O::Request,
-    ) -> Result<O::Reply, Error> {
-        O::decode(self.exchange(Encoded::new(needed, operation, request)).await?.payload)
+        O::decode(self.exchange(Encoded::new(operation, request)).await?.payload)
             .map_err(|error| undecodable(O::REPLY, &error))
     }
 
     /// Sends a request and waits for the frame of its reply.
     pub(crate) async fn exchange(&self, request: Encoded) -> Result<Reply, Error> {
-        let Encoded { opcode, reply: expected, payload, may_repeat, needed } = request;
+        let Encoded { opcode, reply: expected, payload, may_repeat } = request;
         self.shared().yield_without_runtime().await;
         self.check_frame(payload.len())?;
         let (reply, answer) = oneshot::channel();
@@ -235,7 +224,6 @@ impl Client {
             opcode,
             payload,
             may_repeat,
-            needed,
             refused: 0,
             encoded_at: tokio::time::Instant::now(),
             reply,

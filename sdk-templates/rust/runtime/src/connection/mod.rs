@@ -8,6 +8,7 @@ use std::future::Future;
 use std::io;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ use prost::Message as _;
 use qwerq_proto::secret::hidden_in_address;
 use qwerq_proto::{
     ErrorCode, FrameDecoder, MAX_FRAME_BYTES, MAX_FRAME_BYTES_BEFORE_HELLO, Opcode,
-    PROTOCOL_VERSION, encode_frame, wire,
+    PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, encode_frame, wire,
 };
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::task::JoinSet;
@@ -25,7 +26,6 @@ use tracing::debug;
 
 use crate::connection::backoff::{Backoff, jitter};
 use crate::error::{ConnectError, Error, Refusal};
-use crate::feature::{Feature, Features};
 use crate::session::reconnect::Resumable;
 use crate::session::{Agreed, Exit, Session};
 use crate::shared::Shared;
@@ -245,11 +245,9 @@ async fn serve(task: &mut Task) {
         drop(connection.stream);
         backoff.connected_for(began.elapsed());
 
-        // These brokers hold a HELLO during an election, so the client need not wait for its end.
-        if agreed.claims {
-            backoff.skip_next_delay();
-        }
-        let failover = if agreed.claims && agreed.cluster { FAILOVER } else { Duration::ZERO };
+        // A node holds a HELLO during an election, so the client need not wait for its end.
+        backoff.skip_next_delay();
+        let failover = if agreed.cluster { FAILOVER } else { Duration::ZERO };
         let link = match successor {
             Some(successor) => Ok(successor),
             None => {
@@ -548,7 +546,7 @@ async fn hello(
 ) -> Result<Link, HelloError> {
     let settings = &shared.settings;
     let hello = wire::Hello {
-        min_protocol: PROTOCOL_VERSION,
+        min_protocol: PROTOCOL_VERSION_MIN,
         max_protocol: PROTOCOL_VERSION,
         client_name: settings.name.clone(),
         client_version: settings.version.clone(),
@@ -558,12 +556,6 @@ async fn hello(
         token: settings.token.expose().to_owned(),
         features: [CLUSTER]
             .into_iter()
-            .chain(
-                Feature::ALL
-                    .into_iter()
-                    .filter(|feature| feature.requested_as() == *feature)
-                    .map(Feature::name),
-            )
             .chain(settings.any_node.then_some(ANY_NODE))
             .map(str::to_owned)
             .collect(),
@@ -594,16 +586,10 @@ async fn hello(
     match Opcode::from_u8(frame.opcode) {
         Some(Opcode::HelloAck) => {
             let ack = wire::HelloAck::decode(frame.payload).map_err(not_a_broker)?;
-            if ack.protocol != PROTOCOL_VERSION {
-                let text = format!(
-                    "the broker chose protocol {}, this client speaks {PROTOCOL_VERSION}",
-                    ack.protocol
-                );
-                return Err(HelloError::Said(Error::protocol(text)));
-            }
+            check_protocol(shared, &ack)?;
             let agreed = agree(&ack, settings.heartbeat);
             // Must be set before the first publish on this connection.
-            shared.set_broker(agreed.cluster, agreed.features);
+            shared.set_cluster(agreed.cluster);
             shared.broker_version.lock().clone_from(&ack.broker_version);
             shared.broker_id.lock().clone_from(&ack.broker_id);
             debug!(session = ack.session, broker = ack.broker_version, "connected");
@@ -624,6 +610,24 @@ async fn hello(
         }
         _ => Err(not_a_broker(format_args!("opcode {:#04x} instead of HELLO_ACK", frame.opcode))),
     }
+}
+
+/// Refuses a broker whose protocol version differs from this client's.
+fn check_protocol(shared: &Shared, ack: &wire::HelloAck) -> Result<(), HelloError> {
+    if ack.protocol > PROTOCOL_VERSION {
+        return Err(HelloError::Said(Error::protocol(format_args!(
+            "the broker chose protocol {}, this client speaks {PROTOCOL_VERSION}",
+            ack.protocol
+        ))));
+    }
+    if ack.protocol == PROTOCOL_VERSION || shared.settings.allows_older_broker {
+        return Ok(());
+    }
+
+    // A reconnect keeps trying, because a cluster in a rolling upgrade may change its leader again.
+    let is_reconnect = shared.disconnects.load(Ordering::Acquire) > 0;
+    let error = Error::older_broker(ack);
+    Err(if is_reconnect { io::Error::other(error).into() } else { HelloError::Said(error) })
 }
 
 fn not_a_broker(what: impl std::fmt::Display) -> HelloError {
@@ -650,8 +654,6 @@ fn agree(ack: &wire::HelloAck, wanted_heartbeat: Option<Duration>) -> Agreed {
         heartbeat: wanted_heartbeat.map_or(heartbeat, |wanted| wanted.min(heartbeat)),
         silence: heartbeat * 2,
         cluster: ack.features.iter().any(|feature| feature == CLUSTER),
-        claims: ack.claims,
-        features: Features::of(ack),
     }
 }
 

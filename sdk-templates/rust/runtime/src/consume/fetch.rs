@@ -85,7 +85,7 @@ impl Client {
             reads: declared.reads_to_wire(),
             descriptors: declared.descriptors,
         };
-        let reply = self.exchange(Encoded::new(None, op::Fetch, &request)).await?;
+        let reply = self.exchange(Encoded::new(op::Fetch, &request)).await?;
         let arrivals = Fetched::decode(&reply.payload)?.arrivals;
         self.shared().log.deliveries(queue, &arrivals);
         let keep = if options.detached { Keep::Detached } else { Keep::Renewed };

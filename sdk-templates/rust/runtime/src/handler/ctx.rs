@@ -240,7 +240,7 @@ impl Ctx {
     /// Reports the handler's progress; see [`Delivery::progress`].
     ///
     /// # Errors
-    /// Fails with `unsupported` if the broker is too old.
+    /// This version never fails.
     pub fn progress(&self, percent: u8, text: &str) -> Result<(), Error> {
         if !self.attempt.members.is_empty() {
             return self.attempt.members.iter().try_for_each(|it| it.progress(percent, text));
@@ -250,7 +250,10 @@ impl Ctx {
             watched.lock().progress.push(progress);
             return Ok(());
         }
-        self.attempt.lease.lock().as_ref().map_or(Ok(()), |lease| lease.progress(progress))
+        if let Some(lease) = self.attempt.lease.lock().as_ref() {
+            lease.progress(progress);
+        }
+        Ok(())
     }
 
     /// Returns whether the app is shutting down. Running handlers may finish, but long-running ones

@@ -125,7 +125,7 @@ impl Delivery {
     }
 
     /// Returns whether a failure of this attempt exhausts the message's `max_deliveries`. Always
-    /// `false` if the queue retries forever, or the broker is older than 0.1.2.
+    /// `false` if the queue retries forever.
     #[must_use]
     pub fn is_last_attempt(&self) -> bool {
         self.last_attempt
@@ -252,9 +252,12 @@ impl Delivery {
     /// persisted and is ignored after the lease ends.
     ///
     /// # Errors
-    /// Fails with `unsupported` if the broker is too old.
+    /// This version never fails.
     pub fn progress(&self, percent: u8, text: &str) -> Result<(), Error> {
-        self.lease.as_ref().map_or(Ok(()), |lease| lease.progress(Progress::new(percent, text)))
+        if let Some(lease) = &self.lease {
+            lease.progress(Progress::new(percent, text));
+        }
+        Ok(())
     }
 }
 

@@ -21,7 +21,6 @@ use tokio::time::Instant;
 use crate::codec::delivery_decoder::{Arrival, Fetched};
 use crate::codec::wire_time::millis;
 use crate::error::Error;
-use crate::feature::{Feature, Features};
 use crate::id::LeaseId;
 use crate::lease::delivery::Delivery;
 use crate::lease::progress::{Progress, Reports};
@@ -76,7 +75,6 @@ pub(crate) struct Leases {
     max_lease: Duration,
     /// The number of messages that the program holds, across all connections.
     messages_held: Arc<AtomicUsize>,
-    features: Features,
     state: Unpoisoned<State>,
 }
 
@@ -272,20 +270,13 @@ impl Lease {
             .map(|confirmation| confirmation.expect("a confirmation was requested"))
     }
 
-    /// The features of the broker that granted the lease.
-    pub(crate) fn features(&self) -> Features {
-        self.leases.features
-    }
-
     /// Reports progress, unless the lease has ended.
-    pub(crate) fn progress(&self, progress: Progress) -> Result<(), Error> {
-        self.features().check(Feature::V0_1_1.needed_for("progress"))?;
+    pub(crate) fn progress(&self, progress: Progress) {
         let mut state = self.leases.state.lock();
         if !state.is_lost(self.slot) && state.reports.set(self.lease, progress) {
             drop(state);
             self.leases.wake_up.wake();
         }
-        Ok(())
     }
 
     /// Sets the lease to expire `length` from now and uses that length for renewals. Zero restores
@@ -343,9 +334,8 @@ impl Leases {
         wake_up: Arc<WakeUp>,
         max_lease: Duration,
         messages_held: Arc<AtomicUsize>,
-        features: Features,
     ) -> Leases {
-        Leases { wake_up, max_lease, messages_held, features, state: Unpoisoned::default() }
+        Leases { wake_up, max_lease, messages_held, state: Unpoisoned::default() }
     }
 
     /// Registers the leases of arriving messages and wraps them as deliveries. Tailed messages have
@@ -564,11 +554,11 @@ impl Leases {
     }
 
     /// Releases messages in progress when the broker shuts down, since their handlers did not fail.
-    /// With `claims`, those that can be claimed keep their leases.
-    pub(crate) fn release_all(&self, claims: bool) {
+    /// Those that can be claimed keep their leases.
+    pub(crate) fn release_all(&self) {
         let mut state = self.state.lock();
         state.give_back(|held| matches!(held.stage, Stage::Dropped(_)));
-        state.end_all(|held| !(claims && held.is_claimable()), |_| Settlement::Release);
+        state.end_all(|held| !held.is_claimable(), |_| Settlement::Release);
     }
 
     /// Releases a closing subscription's prefetched messages and nacks those dropped unsettled.

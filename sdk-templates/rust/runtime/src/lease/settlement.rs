@@ -23,10 +23,6 @@ pub(crate) const NOTE_LEASES_MAX: usize = 4096;
 /// The reason of a snooze.
 pub(crate) const SNOOZED: &str = "snoozed";
 
-/// The snooze reason for a broker without the `0.1.1` feature.
-pub(crate) const SNOOZED_AND_COUNTED: &str =
-    "snoozed, but this broker is older than 0.1.1 and counts an attempt";
-
 /// Protobuf field of `Settle.lease_ids` and of `Progress.lease_id`.
 const LEASE_IDS_FIELD: u32 = 1;
 
@@ -51,8 +47,8 @@ pub enum Settlement {
     },
     /// Returns the message to the queue without using up an attempt.
     Release,
-    /// Postpones the message without using up an attempt, except on brokers older than 0.1.1. Later
-    /// messages with the same ordering key keep waiting for it.
+    /// Postpones the message without using up an attempt. Later messages with the same ordering key
+    /// keep waiting for it.
     Snooze {
         /// How long the message waits.
         delay: Duration,

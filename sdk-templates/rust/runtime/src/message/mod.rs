@@ -253,10 +253,9 @@ impl PublishOptions {
         self
     }
 
-    /// Sets the [attachment](crate::StoredMessage::attachment) of a message that is copied. An
-    /// older broker ignores it, so call
-    /// [`Client::check_may_publish_attachments`](crate::Client::check_may_publish_attachments)
-    /// first.
+    /// Sets the [attachment](crate::StoredMessage::attachment) of a message that is copied. It
+    /// needs the `manage` permission; see
+    /// [`Client::check_may_publish_attachments`](crate::Client::check_may_publish_attachments).
     #[must_use]
     pub fn attachment(mut self, attachment: Bytes) -> PublishOptions {
         self.flow_mut().attachment = attachment;
@@ -264,7 +263,7 @@ impl PublishOptions {
     }
 
     /// Validates this message against the contract version with this fingerprint instead of the
-    /// publisher's, so that one atomic publish can mix versions. Requires a broker of 0.1.2.
+    /// publisher's, so that one atomic publish can mix versions.
     #[must_use]
     pub fn contract(mut self, fingerprint: [u8; 32]) -> PublishOptions {
         self.flow_mut().contract = Some(fingerprint);

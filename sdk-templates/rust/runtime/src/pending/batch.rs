@@ -9,7 +9,6 @@ use std::sync::Arc;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::feature::Needed;
 use crate::message::{Message, Published};
 use crate::pending::publish_frame::Item;
 use crate::pending::retry_key::RetryKeys;
@@ -71,8 +70,6 @@ pub(crate) struct Entry {
     /// Payload bytes that it took from the window.
     pub(crate) window_bytes: u32,
     pub(crate) key: Key,
-    /// The feature that the broker must have.
-    pub(crate) needed: Option<&'static Needed>,
     /// Whether a unique key or a set of parts may make it a duplicate.
     pub(crate) deduplicates: bool,
 }
@@ -278,7 +275,6 @@ impl Batch {
             window_messages: 1,
             window_bytes,
             key: item.key(),
-            needed: item.needed(&self.items),
             deduplicates: item.deduplicates(),
         });
         index

@@ -4,9 +4,7 @@
 use bytes::{BufMut, BytesMut};
 use prost::Message as _;
 use prost::encoding::{self, WireType, encode_key, encode_varint, encoded_len_varint, key_len};
-use qwerq_proto::feature::Needed;
 use qwerq_proto::frame::encode_header;
-use qwerq_proto::option_features;
 use qwerq_proto::{Frame, Opcode, wire};
 
 use crate::codec::fields::{Fields, Value, low_32, malformed};
@@ -80,14 +78,6 @@ impl<'m> Item<'m> {
             None if text(&self.message.options.idempotency_key).is_empty() => Key::None,
             None => Key::Caller,
         }
-    }
-
-    /// Returns the newest feature that the message needs. `encoded` must end with this item.
-    pub(crate) fn needed(&self, encoded: &[u8]) -> Option<&'static Needed> {
-        // Any broker takes a message without flow options, so the common case reads no bytes.
-        self.message.options.flow()?;
-        let body = &encoded[encoded.len() - self.body_len..];
-        option_features::needed_by(option_features::PUBLISH, body)
     }
 
     /// See [`FlowOptions::deduplicates`].

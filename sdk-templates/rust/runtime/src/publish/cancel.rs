@@ -29,9 +29,9 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// Fails with `queue-not-found`, `invalid-argument`, or with `unsupported` if the broker is too
-    /// old. After [`Error::Disconnected`] the message may or may not have been removed. Cancel it
-    /// again to make sure; `false` can then mean that the first request has removed it.
+    /// Fails with `queue-not-found` or `invalid-argument`. After [`Error::Disconnected`] the
+    /// message may or may not have been removed. Cancel it again to make sure; `false` can then
+    /// mean that the first request has removed it.
     pub async fn cancel(&self, queue: &str, delay_key: &str) -> Result<bool, Error> {
         if delay_key.is_empty() {
             return Err(Error::local(

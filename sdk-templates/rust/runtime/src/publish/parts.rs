@@ -100,8 +100,7 @@ impl AfterParts {
     }
 
     /// Delivers the message only if every part is acknowledged. Otherwise it becomes a dead letter
-    /// with the reason `parts-failed`. A broker older than 0.1.2 cannot do that, so the publish
-    /// fails with `unsupported`.
+    /// with the reason `parts-failed`.
     pub fn require_success(mut self) -> AfterParts {
         self.require_success = true;
         self
@@ -162,8 +161,7 @@ impl Client {
     /// state of its parts at that moment.
     ///
     /// # Errors
-    /// Fails with `message-not-found` if no such message waits for parts, `unsupported` if the
-    /// broker is older than 0.1.2; see [`Error`].
+    /// Fails with `message-not-found` if no such message waits for parts; see [`Error`].
     pub async fn release_set(&self, queue: &str, delay_key: &str) -> Result<wire::Parts, Error> {
         self.ask(
             op::SetRelease,

@@ -62,10 +62,9 @@ impl Publisher {
         Publisher { client, publish_queue, value_rules: None, resend_submits: Resend::ToCluster }
     }
 
-    /// Makes submitted messages survive the restart of a single broker of version 0.1.5 or later.
-    /// Instead of failing with its connection, a message is resent for up to two minutes, and the
-    /// broker stores it once. Only its receipt reports a failure that occurs before
-    /// [`Client::close`].
+    /// Makes submitted messages survive the restart of a single broker. Instead of failing with its
+    /// connection, a message is resent for up to two minutes, and the broker stores it once. Only
+    /// its receipt reports a failure that occurs before [`Client::close`].
     ///
     /// Each message then carries a retry key of about 20 bytes, which lowers the peak throughput. A
     /// cluster receives these keys anyway.

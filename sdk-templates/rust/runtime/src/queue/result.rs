@@ -14,7 +14,6 @@ use crate::client::Client;
 use crate::contract::any::AnyResultContract;
 use crate::contract::subset::OmittedField;
 use crate::error::{DecodeError, Error};
-use crate::feature::RESULTS;
 use crate::id::MessageId;
 use crate::lease::ack_result::AckResult;
 use crate::lease::delivery::Delivery;
@@ -27,7 +26,6 @@ use crate::queue::{Queue, Typed};
 /// Acknowledges with a result. `None` if there is no lease, or it has ended.
 fn ack(lease: Option<Lease>, result: AckResult) -> Result<Option<Confirmation>, Error> {
     let Some(lease) = lease else { return Ok(None) };
-    lease.features().check(RESULTS)?;
     let refused = result.reason.clone();
     let confirmation = lease.end_confirmed(LeaseAction::Result(Box::new(result))).ok();
     refused.map_or(Ok(confirmation), |reason| Err(Error::local(ErrorCode::MessageTooLarge, reason)))
@@ -40,7 +38,6 @@ impl Delivery {
     ///
     /// # Errors
     /// Fails with `message-too-large` if the result exceeds 64 KiB, which dead-letters the message.
-    /// Fails with `unsupported` if the broker is too old, which leaves the lease to expire.
     pub fn ack_with(mut self, result: impl Into<Bytes>) -> Result<(), Error> {
         ack(self.take_lease(), AckResult::new(result.into())).map(drop)
     }

@@ -195,8 +195,7 @@ impl<M: Payload> Queue<M> {
     /// Creates or replaces the schedule `name`, which publishes `body` to this queue.
     ///
     /// Omitted options return to their defaults. A pause remains, and so does the next run unless
-    /// the timing changes, so it is safe to call this at every startup. A broker older than 0.1.2
-    /// keeps omitted options, and does not protect the schedule from `apply --prune`.
+    /// the timing changes, so it is safe to call this at every startup.
     ///
     /// # Errors
     /// Fails with `invalid-argument` or `schema-violation`; see [`Error`].
@@ -218,14 +217,7 @@ impl<M: Payload> Queue<M> {
             ..options.request
         };
 
-        let client = self.publisher().client();
-        let info = match client.create_schedule(&request).await {
-            // Brokers before 0.1.2 ignore `from_code`.
-            Err(error) if error.code() == Some(ErrorCode::ScheduleExists) => {
-                client.update_schedule(&request).await?
-            }
-            created => created?,
-        };
+        let info = self.publisher().client().create_schedule(&request).await?;
 
         // The reply omits the message.
         let sent = wire::PublishItem {

@@ -181,8 +181,7 @@ impl Client {
     /// first.
     ///
     /// # Errors
-    /// Fails with `queue-not-found`, `group-not-found`, or with `unsupported` if the broker is too
-    /// old. An unknown id is no error.
+    /// Fails with `queue-not-found` or `group-not-found`. An unknown id is no error.
     pub async fn message_status(
         &self,
         queue: &str,

@@ -13,7 +13,7 @@ use crate::error::Error;
 use crate::lease::carry::Carried;
 use crate::lease::settlement::{LeaseAction, Note, Settlement};
 use crate::pending::batch::{Batch, PublishQueue};
-use crate::session::reconnect::{Resumable, fail_note, lose_leases, put_back, resendable};
+use crate::session::reconnect::{Resumable, fail_note, put_back, resendable};
 use crate::shared::shutdown::{Close, Shutdown, answer};
 use crate::shared::{AnyBuffer, Command};
 use crate::sync::outcome::Outcome;
@@ -47,11 +47,7 @@ impl Session {
         match &mut self.phase {
             Phase::Running | Phase::Deposed { .. } => None,
             Phase::Draining { until, leader, given_back } => {
-                let needs_connection = if self.agreed.claims {
-                    self.leases.has_fetched() || self.leases.has_settlements()
-                } else {
-                    self.leases.held() > 0
-                };
+                let needs_connection = self.leases.has_fetched() || self.leases.has_settlements();
                 let quiet = self.sent.is_empty()
                     && self.out.is_empty()
                     && !needs_connection
@@ -73,18 +69,13 @@ impl Session {
     /// session.
     pub(crate) fn lost(mut self, now: Instant) -> Resumable {
         self.shared.disconnects.fetch_add(1, Ordering::AcqRel);
-        let claims = self.agreed.claims;
-        if !claims {
-            lose_leases(&self.shared, &self.leases);
-        }
 
         let mut sent: Vec<Sent> = self.sent.into_values().collect();
         sent.sort_by_key(|sent| sent.end);
         // Either a caller receives an error below, or an acknowledged message may be redelivered.
         let has_unconfirmed_notes =
             self.unconfirmed_ack || sent.iter().any(|sent| matches!(sent.what, InFlight::Note(_)));
-        let unconfirmed = (has_unconfirmed_notes && !claims)
-            || sent.iter().any(|sent| matches!(sent.what, InFlight::Publish(..)));
+        let unconfirmed = sent.iter().any(|sent| matches!(sent.what, InFlight::Publish(..)));
         let mut extensions = Vec::new();
         let mut batches: Vec<(Arc<PublishQueue>, Batch)> = Vec::new();
         for Sent { end, what } in sent {
@@ -109,20 +100,16 @@ impl Session {
                 }
                 InFlight::Consume(_) => {}
                 InFlight::Unsubscribe(_, reply) => answer(reply, Ok(())),
-                InFlight::Note(note) if claims && note.action.settlement().is_none() => {
-                    extensions.push(note)
-                }
+                InFlight::Note(note) if note.action.settlement().is_none() => extensions.push(note),
                 InFlight::Note(note) => fail_note(note, &Error::Disconnected { maybe_stored }),
             }
         }
 
-        if claims {
-            let mut repeats = self.recent.into_repeats(now);
-            repeats.extend(self.leases.suspend(extensions));
-            let awaits_confirmation = has_unconfirmed_notes && self.resumable.shutdown.is_some();
-            self.resumable.carried =
-                Some(Carried { leases: self.leases, repeats, awaits_confirmation });
-        }
+        let mut repeats = self.recent.into_repeats(now);
+        repeats.extend(self.leases.suspend(extensions));
+        let awaits_confirmation = has_unconfirmed_notes && self.resumable.shutdown.is_some();
+        self.resumable.carried =
+            Some(Carried { leases: self.leases, repeats, awaits_confirmation });
 
         for (_, later) in self.later {
             match later {
@@ -152,9 +139,7 @@ impl Session {
 
     /// Claims the leases of the previous connection, and repeats its last settlements.
     pub(super) fn claim_leases(&mut self, now: Instant) {
-        let Some(carried) = self.resumable.carried.take_if(|_| self.agreed.claims) else {
-            return self.resumable.abandon_claims(&self.shared);
-        };
+        let Some(carried) = self.resumable.carried.take() else { return };
         self.leases = carried.leases;
         for note in carried.repeats {
             self.send_note_claiming(note, Some(0));

@@ -19,10 +19,9 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::error::Error;
-use crate::feature::{Feature, Features};
 use crate::lease::Leases;
 use crate::lease::recent::RecentSettlements;
-use crate::lease::settlement::{LeaseAction, Note, SNOOZED_AND_COUNTED, Settlement};
+use crate::lease::settlement::{LeaseAction, Note, Settlement};
 use crate::pending::batch::{Batch, PublishQueue};
 use crate::session::reconnect::{Opened, Resumable};
 use crate::session::watchdog::Watch;
@@ -68,9 +67,6 @@ pub(crate) struct Agreed {
     pub(crate) silence: Duration,
     /// The broker is a node of a cluster, so that another one may take over.
     pub(crate) cluster: bool,
-    /// Whether the broker lets a client claim its leases after a reconnect.
-    pub(crate) claims: bool,
-    pub(crate) features: Features,
 }
 
 #[derive(Debug)]
@@ -168,12 +164,8 @@ impl Session {
             agreed.max_frame_bytes.saturating_sub(FRAME_OVERHEAD_BYTES).max(1024) as usize,
         );
         let held = Arc::clone(&shared.messages_held);
-        let leases = Arc::new(Leases::new(
-            Arc::clone(&shared.wake_up),
-            shared.settings.max_lease,
-            held,
-            agreed.features,
-        ));
+        let leases =
+            Arc::new(Leases::new(Arc::clone(&shared.wake_up), shared.settings.max_lease, held));
         let mut session = Session {
             shared,
             leases,
@@ -320,7 +312,7 @@ impl Session {
         {
             (*until, *given_back) = (now + LAST_WORD_LIMIT, true);
             // Release explicitly, because a plain disconnect would count as a failed attempt.
-            self.leases.release_all(self.agreed.claims);
+            self.leases.release_all();
         }
 
         self.sweep_leases(now);
@@ -366,17 +358,7 @@ impl Session {
         self.send_note_claiming(note, None);
     }
 
-    fn send_note_claiming(&mut self, mut note: Note, claim: Option<u32>) {
-        if let LeaseAction::Settle(Settlement::Snooze { delay }) = note.action
-            && !self.agreed.features.has(Feature::V0_1_1)
-        {
-            self.shared.log.snooze_counts();
-            note.action = LeaseAction::Settle(Settlement::Nack {
-                delay: Some(delay),
-                reason: SNOOZED_AND_COUNTED.to_owned(),
-            });
-        }
-
+    fn send_note_claiming(&mut self, note: Note, claim: Option<u32>) {
         let id = note.outcome.is_some().then(|| self.shared.next_request());
         let before = self.out.len();
         note.encode(&mut self.out, id, claim);
@@ -392,8 +374,7 @@ impl Session {
             self.unconfirmed_ack |= note.action == LeaseAction::Settle(Settlement::Ack);
         }
 
-        let may_repeat =
-            self.agreed.claims && note.action.settlement().is_some() && !note.leases.is_empty();
+        let may_repeat = note.action.settlement().is_some() && !note.leases.is_empty();
         if let Some(id) = id {
             if may_repeat {
                 let copy = Note {
@@ -465,11 +446,6 @@ impl Session {
         }
         if self.is_closing() && request.opcode == Opcode::Fetch {
             drop(request.reply.send(Err(Error::Closed)));
-            return;
-        }
-
-        if let Err(error) = self.agreed.features.check(request.needed) {
-            drop(request.reply.send(Err(error)));
             return;
         }
 

@@ -11,8 +11,7 @@ use super::{
     is_not_leader, is_overloaded,
 };
 use crate::error::Error;
-use crate::feature;
-use crate::pending::batch::{BATCH_BYTES_MAX, Batch, Entry, PublishQueue};
+use crate::pending::batch::{BATCH_BYTES_MAX, Batch, PublishQueue};
 use crate::pending::publish_frame;
 use crate::session::reconnect::{in_time, resendable, wanted};
 use crate::shared::publishes::{resolve, resolve_all};
@@ -36,30 +35,12 @@ impl Session {
             if let Some(batch) = publish_queue.take() {
                 let batch = in_time(&self.shared, batch, Instant::now())
                     .and_then(|batch| wanted(&self.shared, batch));
-                if let Some(batch) = batch.and_then(|batch| self.supported(batch)) {
+                if let Some(batch) = batch {
                     self.send_publish(Arc::clone(&publish_queue), batch);
                 }
                 self.resumable.publish_queues.push_back(publish_queue);
             }
         }
-    }
-
-    /// Fails the messages that this broker does not support and returns the rest. An atomic batch
-    /// stays whole.
-    fn supported(&self, mut batch: Batch) -> Option<Batch> {
-        let missing =
-            |entry: &Entry| entry.needed.filter(|needed| !self.agreed.features.has(needed.feature));
-
-        while let Some(needed) = batch.entries.iter().find_map(missing) {
-            let is_refused = |entry: &Entry| batch.atomic || entry.needed == Some(needed);
-            if let Some(refused) = batch.filter(|_, entry| is_refused(entry)) {
-                let error = feature::unsupported(needed.what, batch.lost_at.is_some());
-                resolve_all(&self.shared, &refused, &error);
-            }
-            let rest = batch.filter(|_, entry| !is_refused(entry));
-            batch = rest?;
-        }
-        Some(batch)
     }
 
     fn may_publish(&self) -> bool {

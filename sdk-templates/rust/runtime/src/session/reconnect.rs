@@ -38,7 +38,7 @@ pub(crate) struct Resumable {
     pub(crate) watch: Option<Arc<Watch>>,
     /// When to log that publishes wait, unless a broker answers one before.
     pub(crate) publish_slow_at: Option<Instant>,
-    /// Set while disconnected from a broker that supports claims.
+    /// Set while disconnected.
     pub(crate) carried: Option<Carried>,
 }
 
@@ -107,7 +107,7 @@ impl Resumable {
     }
 
     /// Gives up the carried leases and settlements.
-    pub(crate) fn abandon_claims(&mut self, shared: &Shared) {
+    fn abandon_claims(&mut self, shared: &Shared) {
         let Some(carried) = self.carried.take() else { return };
         if carried.leases.has_settlements() {
             shared.log.warn(format_args!(
@@ -317,7 +317,7 @@ pub(crate) fn put_back(
 }
 
 /// Ends all leases of a lost connection, and fails their unsent settlements.
-pub(crate) fn lose_leases(shared: &Shared, leases: &Leases) {
+fn lose_leases(shared: &Shared, leases: &Leases) {
     if leases.held() > 0 {
         shared.log.warn(format_args!(
             "leases were lost with the connection; their messages are delivered again"

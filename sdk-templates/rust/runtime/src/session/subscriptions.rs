@@ -11,7 +11,6 @@ use tokio::time::Instant;
 use super::{Deferred, InFlight, Session, decode};
 use crate::codec::delivery_decoder;
 use crate::error::Error;
-use crate::feature::{DEAD_LETTER_HANDLERS, FILTERS, RESULTS};
 use crate::lease::{Keep, RanOut};
 use crate::shared::AnyBuffer;
 use crate::shared::call::{self, Call};
@@ -26,18 +25,8 @@ impl Session {
             return;
         };
         let mut consume = opened.open.to_wire();
-        consume.claims = consume.follows_controls && self.agreed.claims;
+        consume.claims = consume.follows_controls;
         consume.resumes = consume.claims && opened.reply.is_none();
-
-        let returns_results =
-            matches!(&opened.open.buffer, AnyBuffer::Deliveries(buffer) if buffer.returns_results);
-        let needed = DEAD_LETTER_HANDLERS
-            .filter(|_| consume.role() == wire::Role::DeadLetters)
-            .or(RESULTS.filter(|_| returns_results))
-            .or(FILTERS.filter(|_| !consume.filter.is_empty()));
-        if let Err(error) = self.agreed.features.check(needed) {
-            return self.on_consume_refused(number, error, Instant::now());
-        }
 
         let credit = match &opened.open.buffer {
             AnyBuffer::Deliveries(buffer) => buffer.credit(),

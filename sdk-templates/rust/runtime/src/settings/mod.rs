@@ -49,6 +49,7 @@ pub struct ClientBuilder {
     /// `None` for plaintext connections.
     pub(crate) tls: Option<Tls>,
     pub(crate) any_node: bool,
+    pub(crate) allows_older_broker: bool,
     pub(crate) hooks: HookList,
     pub(crate) log_to_stderr: bool,
 }
@@ -111,6 +112,7 @@ impl ClientBuilder {
             dial: Dial::tcp(),
             tls: None,
             any_node: false,
+            allows_older_broker: false,
             hooks: HookList::default(),
             log_to_stderr: true,
         };
@@ -164,6 +166,15 @@ impl ClientBuilder {
     #[must_use]
     pub fn any_node(mut self) -> ClientBuilder {
         self.any_node = true;
+        self
+    }
+
+    /// Also connects to a broker with a lower protocol version, which ignores the fields that it
+    /// does not know. It is for the commands that an upgrade needs.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn allow_older_broker(mut self) -> ClientBuilder {
+        self.allows_older_broker = true;
         self
     }
 

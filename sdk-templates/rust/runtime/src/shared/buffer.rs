@@ -18,7 +18,7 @@ pub(crate) struct SubscriptionBuffer<T> {
     pub(crate) queue: Arc<str>,
     /// The filter of a tail. Empty if it has none.
     pub(crate) filter: String,
-    /// Its holder acknowledges with results, which an older broker would drop.
+    /// Its holder acknowledges with results.
     pub(crate) returns_results: bool,
     /// The id of the limit that its worker shares with others, or 0.
     pub(crate) limit_id: u32,

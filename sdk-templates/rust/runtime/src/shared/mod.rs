@@ -23,7 +23,6 @@ use tokio::sync::{oneshot, watch};
 use crate::consume_options::ConsumeOptions;
 use crate::contract::declared::Declared;
 use crate::error::Error;
-use crate::feature::{Feature, Features};
 use crate::lease::delivery::Delivery;
 use crate::lease::settlement::Note;
 use crate::log::Log;
@@ -60,8 +59,6 @@ pub(crate) struct Shared {
     frame_room: AtomicUsize,
     /// Whether the most recent broker was a cluster node.
     cluster: AtomicBool,
-    /// Whether the most recent broker had the feature `0.1.5`.
-    resends_to_single_broker: AtomicBool,
     /// The most recent broker's version.
     pub(crate) broker_version: Unpoisoned<String>,
     /// The number of connections that have ended.
@@ -151,7 +148,6 @@ impl Shared {
             calls_held: AtomicUsize::new(0),
             frame_room: AtomicUsize::new((MAX_FRAME_BYTES - FRAME_OVERHEAD_BYTES) as usize),
             cluster: AtomicBool::new(false),
-            resends_to_single_broker: AtomicBool::new(false),
             disconnects: AtomicUsize::new(0),
             broker_version: Unpoisoned::new(String::new()),
             broker_id: Unpoisoned::new(String::new()),
@@ -232,16 +228,14 @@ impl Shared {
 
     /// Returns the generator of retry keys, if such a message is resent to the most recent broker.
     pub(crate) fn retry_keys_for(&self, resend: Resend) -> Option<&RetryKeys> {
-        let is_resent = self.cluster.load(Ordering::Relaxed)
-            || (resend == Resend::ToAnyBroker
-                && self.resends_to_single_broker.load(Ordering::Relaxed));
+        let is_resent = resend == Resend::ToAnyBroker || self.cluster.load(Ordering::Relaxed);
         is_resent.then_some(&self.retry_keys)
     }
 
-    /// Records the properties of a new broker that decide which messages get retry keys.
-    pub(crate) fn set_broker(&self, is_cluster: bool, features: Features) {
+    /// Records whether a new broker is a cluster node, which decides the messages that get retry
+    /// keys.
+    pub(crate) fn set_cluster(&self, is_cluster: bool) {
         self.cluster.store(is_cluster, Ordering::Relaxed);
-        self.resends_to_single_broker.store(features.has(Feature::V0_1_5), Ordering::Relaxed);
     }
 
     /// Returns the pending batches for this queue and contract.

@@ -14,7 +14,6 @@ impl Open {
             return;
         }
 
-        // A broker before 0.1.4 reports no offset. Resuming by a slow clock would replay events.
         let Some(start) = ack.start_offset else { return };
 
         let requested = buffer.position().map(StartAt::Offset).or(self.options.start_at);

@@ -11,7 +11,6 @@ use tokio::time::Instant;
 
 use crate::codec::wire_time::millis;
 use crate::error::Error;
-use crate::feature::Needed;
 use crate::lease::Leases;
 
 /// An encoded request with its properties from the opcode table.
@@ -20,22 +19,13 @@ pub(crate) struct Encoded {
     pub(crate) reply: Opcode,
     pub(crate) payload: Vec<u8>,
     pub(crate) may_repeat: bool,
-    pub(crate) needed: Option<Needed>,
 }
 
 impl Encoded {
-    /// `needed` is a feature that its fields need. It must not be older than the feature of the
-    /// opcode.
-    pub(crate) fn new<O: Operation>(needed: Option<Needed>, _: O, request: &O::Request) -> Encoded {
+    pub(crate) fn new<O: Operation>(_: O, request: &O::Request) -> Encoded {
         let payload = O::encode(request);
         let may_repeat = O::may_repeat(request);
-        Encoded {
-            opcode: O::OPCODE,
-            reply: O::REPLY,
-            payload,
-            may_repeat,
-            needed: needed.or(O::feature()),
-        }
+        Encoded { opcode: O::OPCODE, reply: O::REPLY, payload, may_repeat }
     }
 }
 
@@ -47,8 +37,6 @@ pub(crate) struct Request {
     pub(crate) payload: Vec<u8>,
     /// Whether it may be sent again on the next connection after it was written.
     pub(crate) may_repeat: bool,
-    /// The feature that its broker must have.
-    pub(crate) needed: Option<Needed>,
     /// How often the broker has answered `overloaded`.
     pub(crate) refused: u32,
     /// When `payload` was encoded.

@@ -8,10 +8,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use prost::Message as _;
-use qwerq_proto::{
-    ErrorCode, FLOW_CONTROL, FrameDecoder, MAX_FRAME_BYTES, Opcode, PROTOCOL_VERSION, V0_1_1,
-    V0_1_2, wire,
-};
+use qwerq_proto::{ErrorCode, FrameDecoder, MAX_FRAME_BYTES, Opcode, PROTOCOL_VERSION, wire};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::sync::mpsc;
 
@@ -269,7 +266,6 @@ impl Connection {
             Opcode::Hello => {
                 let ack = wire::HelloAck {
                     protocol: PROTOCOL_VERSION,
-                    features: vec![FLOW_CONTROL.to_owned(), V0_1_1.to_owned(), V0_1_2.to_owned()],
                     max_frame_bytes: MAX_FRAME_BYTES,
                     heartbeat_ms: crate::connection::NO_HEARTBEAT,
                     ..wire::HelloAck::default()

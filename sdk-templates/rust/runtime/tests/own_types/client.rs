@@ -16,7 +16,7 @@ use uuid::Uuid;
 use super::generated::ledger::v1 as generated;
 use super::model::{Account, Entry, Receipt, Sweep, account, entry};
 use super::wire::generated_entry;
-use crate::results::connected_to_a_new_broker;
+use crate::support::connected;
 
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -158,7 +158,7 @@ async fn a_subset_is_reported_and_never_sent() {
 
 #[tokio::test]
 async fn a_consume_loop_yields_the_struct_or_an_undecodable_delivery() {
-    let (client, mut peer, _broker) = connected_to_a_new_broker().await;
+    let (client, mut peer, _broker) = connected().await;
     let entries = client.queue::<Entry>();
     let (subscription, consume) =
         tokio::join!(entries.consume(ConsumeOptions::new()), peer.consume_ack());

@@ -124,12 +124,13 @@ impl Broker {
 /// What a broker with default settings agrees to.
 pub(crate) fn hello_ack() -> wire::HelloAck {
     wire::HelloAck {
-        protocol: 1,
+        protocol: qwerq::proto::PROTOCOL_VERSION,
         max_frame_bytes: MAX_FRAME_BYTES,
         max_message_bytes: 1024 * 1024,
         publish_window_requests: 1024,
         publish_window_bytes: 16 * 1024 * 1024,
         heartbeat_ms: 10_000,
+        claims: true,
         ..wire::HelloAck::default()
     }
 }
@@ -230,6 +231,13 @@ impl Peer {
     pub(crate) async fn publish_ack(&mut self, id: Option<u32>, first_seq: u64, count: usize) {
         let results = (first_seq..).take(count).map(stored).collect();
         self.send(Opcode::PublishAck, id, &publish_ack(results)).await;
+    }
+
+    /// Reads a claim with this opcode, and returns the seqs of its leases.
+    pub(crate) async fn claim(&mut self, opcode: Opcode) -> Vec<u64> {
+        let (_, settle) = self.expect::<wire::Settle>(opcode).await;
+        assert!(settle.claim.is_some(), "{settle:?}");
+        seqs(&settle)
     }
 
     /// Reads a CONSUME and agrees to it.
