@@ -265,3 +265,26 @@ fn git() -> Command {
     git.current_dir(root());
     git
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pattern_removes_only_the_files_that_match() -> Result<()> {
+        let tree = tempfile::tempdir()?;
+        let cases = tree.path().join("sdk-templates/cases");
+        fs::create_dir_all(&cases)?;
+        for name in ["old-a.json", "old-b.json", "new.json"] {
+            fs::write(cases.join(name), "")?;
+        }
+
+        let exclusion = Exclusion::parse("cases/old-* | * | reason").context("the line parses")?;
+        exclusion.apply(tree.path())?;
+
+        assert!(cases.join("new.json").exists());
+        assert_eq!(fs::read_dir(&cases)?.count(), 1);
+        assert!(exclusion.apply(tree.path()).is_err(), "a pattern without a match is an error");
+        Ok(())
+    }
+}

@@ -31,14 +31,14 @@ type backoff struct {
 	failoverUntil           time.Time
 }
 
-// hurryAfter shortens the next delays if the lost session probably has a successor.
+// hurryAfter shortens the next delays, so that the leases of the lost session are claimed in time.
 func (b *backoff) hurryAfter(lost *session) {
 	if b.policy.Attempts < 0 {
 		return
 	}
 	isFlapping := b.wasImmediate && lost.lasted() < briefConnection
-	b.immediate = (lost.draining || lost.deposed || lost.agreed.claims) && !isFlapping
-	if lost.agreed.cluster && lost.agreed.claims {
+	b.immediate = !isFlapping
+	if lost.agreed.cluster {
 		b.failoverUntil = time.Now().Add(failoverWindow)
 	}
 }

@@ -27,7 +27,7 @@ func Batch(messages int, wait time.Duration) ConsumeOption {
 
 // KeyRuns lets a batch have several messages of an ordering key, in order. If one of them fails, the
 // later ones are redelivered after it and use up no attempt. By default, a batch has one message of
-// each key. It applies only to batch handlers, and brokers older than 0.1.5 ignore it.
+// each key. It applies only to batch handlers.
 func KeyRuns() ConsumeOption { return func(o *consumeOptions) { o.keyRuns = true } }
 
 // inBatches marks a consumer as a batch handler and applies the batch defaults.

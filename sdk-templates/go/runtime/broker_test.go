@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"runtime/debug"
+	"slices"
 	"testing"
 	"time"
 
@@ -45,7 +46,7 @@ func newScripted(t *testing.T) *scripted {
 	t.Cleanup(func() { listener.Close() })
 	watch(t)
 	return &scripted{t: t, listener: listener, ack: wireHelloAck{
-		Protocol: 1, MaxFrameBytes: 16 << 20, MaxMessageBytes: 1 << 20, PublishWindowRequests: 64, PublishWindowBytes: 16 << 20, HeartbeatMS: 60_000,
+		Protocol: 2, MaxFrameBytes: 16 << 20, MaxMessageBytes: 1 << 20, PublishWindowRequests: 64, PublishWindowBytes: 16 << 20, HeartbeatMS: 60_000,
 	}}
 }
 
@@ -119,14 +120,24 @@ func (p *peer) nextUntil(what string) frame {
 	}
 }
 
-// expect reads a frame of that opcode and gives its request id, 0 if it has none.
+// expect reads a frame of that opcode and gives its request id, 0 if it has none. It skips the
+// claims that precede a CONSUME or PUBLISH on a new connection.
 func (p *peer) expect(op opcode, into any) uint32 {
 	p.t.Helper()
 	f := p.nextUntil("the client sends " + op.String())
+	for (op == opConsume || op == opPublish) && isClaim(f) {
+		f = p.nextUntil("the client sends " + op.String())
+	}
 	if err := f.decode(op, into); err != nil {
 		p.t.Fatal(err)
 	}
 	return f.id
+}
+
+func isClaim(f frame) bool {
+	var settle wireSettle
+	namesLeases := slices.Contains([]opcode{opAck, opNack, opReject, opRelease, opExtendVisibility}, f.op)
+	return namesLeases && unmarshal(f.payload, &settle) == nil && settle.Claim != nil
 }
 
 func (p *peer) send(op opcode, id uint32, message any) {

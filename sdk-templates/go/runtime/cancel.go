@@ -49,7 +49,7 @@ func (c *Client) cancelDelayed(ctx context.Context, message *wireCancelDelayed) 
 	}
 	// It does not repeat: a second request would answer false for a message that the first one has
 	// removed.
-	r := &request{op: opCancelDelayed, need: &need{featureFlowControl, "cancelling a delayed message"}}
+	r := &request{op: opCancelDelayed}
 	var cancelled wireDelayedCancelled
 	err := c.exchange(ctx, r, message, opDelayedCancelled, &cancelled)
 	return cancelled.Removed, err

@@ -23,7 +23,7 @@ const (
 const offlineWait = 10 * time.Second
 
 // isClaimable reports whether the lease can outlive its connection.
-func (l *lease) isClaimable() bool { return l.subscription != 0 && l.session.agreed.claims }
+func (l *lease) isClaimable() bool { return l.subscription != 0 }
 
 // leaseHolder returns the session that tracks the client's leases, or nil.
 func (c *Client) leaseHolder() *session { return cmp.Or(c.session, c.suspended) }
@@ -103,8 +103,7 @@ func (c *Client) dropClaims() {
 func (s *session) resume(now time.Time) {
 	c := s.client
 	old := c.suspended
-	if old == nil || !s.agreed.claims {
-		c.dropClaims()
+	if old == nil {
 		return
 	}
 	c.suspended = nil

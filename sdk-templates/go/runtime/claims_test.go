@@ -12,7 +12,6 @@ import (
 // offlineWithMessage returns a delivery whose connection was lost after before has run.
 func offlineWithMessage(t *testing.T, before func(*peer, *Delivery)) (*scripted, *Delivery) {
 	b := newScripted(t)
-	b.ack.Claims = true
 	c, p := b.dial()
 	var s *Subscription
 	opening := in(func() (err error) { s, err = c.Subscribe(ctx, "orders"); return err })
@@ -84,7 +83,6 @@ func TestAnUnsentAckDoesNotFailClose(t *testing.T) {
 
 func TestTheMaximumLeaseTimeAppliesWhileOffline(t *testing.T) {
 	b := newScripted(t)
-	b.ack.Claims = true
 	c, p := b.dial(WithMaxLease(time.Second))
 	cause := make(chan error, 1)
 	runs(t, &Worker{Handlers: []Handler{c.Handler("orders", func(ctx context.Context, _ *Delivery) error {
@@ -116,7 +114,9 @@ func TestASurvivingBatchBlocksItsMessagesButNoSlot(t *testing.T) {
 
 	p.conn.Close()
 	p = b.accept()
-	p.deliver(p.opens("billing").Subscription, 3_600_000, 2, 1, 3, 4)
+	number := p.opens("billing").Subscription
+	p.send(opRecall, 0, &wireRecall{LeaseIDs: [][]byte{leaseID(1), leaseID(2)}, Ended: "refused", Cancel: true})
+	p.deliver(number, 3_600_000, 2, 1, 3, 4)
 	beside := <-begun
 	close(finish)
 	if after := <-begun; beside != 3 || after != 2 {
@@ -143,7 +143,7 @@ func TestRecentSettlementsAreBounded(t *testing.T) {
 
 func TestReconnectsAreHurriedWithoutSpinningOrGivingUpEarly(t *testing.T) {
 	const year = 365 * 24 * time.Hour
-	single := &session{began: time.Now().Add(time.Hour), agreed: agreed{claims: true}}
+	single := &session{began: time.Now().Add(time.Hour)}
 	b := &backoff{policy: Reconnect{First: year, Max: year}}
 	for _, want := range []time.Duration{0, claimPauseMax} {
 		b.hurryAfter(single)
@@ -152,7 +152,7 @@ func TestReconnectsAreHurriedWithoutSpinningOrGivingUpEarly(t *testing.T) {
 		}
 	}
 
-	node := &session{agreed: agreed{claims: true, cluster: true}}
+	node := &session{agreed: agreed{cluster: true}}
 	for attempts, retries := range map[int]bool{1: true, -1: false} {
 		b = &backoff{policy: Reconnect{First: year, Max: year, Attempts: attempts}}
 		b.hurryAfter(node)

@@ -59,14 +59,13 @@ type Client struct {
 	publishWatch     *time.Timer // nil while no publish waits
 	frameRoom        int         // last negotiated frame capacity, in bytes
 	cluster          bool        // the last broker was a cluster node
-	knowsRetryKeys   bool        // the last broker had the feature 0.1.5
+	hasConnected     bool        // the first connect has succeeded
 	failsProvisional bool        // set by Close; see Receipt.provisionalIn
 	unreported       unreportedFailures
 	retryKeys        *retryKeys
 	closing          bool
 	unconfirmed      error // set if work was unconfirmed at close
 	untold           error // failure of submitted messages, for Close to return
-	warnedOfSnooze   bool
 	err              error // why there is no connection any more
 }
 

@@ -86,7 +86,7 @@ func TestANodeThatDoesNotLeadSendsTheClientToTheOneThatDoes(t *testing.T) {
 	p := leader.acceptBare()
 	var hello wireHello
 	p.expect(opHello, &hello)
-	if !slices.Equal(hello.Features, []string{"cluster", "flow-control", "0.1.1"}) {
+	if !slices.Equal(hello.Features, []string{"cluster"}) {
 		t.Errorf("features %q", hello.Features)
 	}
 	p.send(opHelloAck, 0, &leader.ack)
@@ -265,7 +265,6 @@ func TestWhatTheBrokerMayHaveForgottenIsNotSentAgain(t *testing.T) {
 
 func TestASubmitFailsAfterTheRetryBudgetEvenIfTheBrokerStaysDown(t *testing.T) {
 	b := newScripted(t)
-	b.ack.Features = []string{featureV015}
 	c, p := b.dial()
 	receipt, err := c.Submit(ctx, "q", []byte("m"))
 	if err != nil {
@@ -288,19 +287,6 @@ func TestASubmitFailsAfterTheRetryBudgetEvenIfTheBrokerStaysDown(t *testing.T) {
 	}
 }
 
-func TestAnOlderBrokerThatRunsAloneIsSentNoKeysOfTheClientsOwn(t *testing.T) {
-	b := newScripted(t)
-	c, p := b.dial()
-	if _, err := c.Submit(ctx, "q", []byte("m")); err != nil {
-		t.Fatal(err)
-	}
-	var publish wirePublish
-	p.expect(opPublish, &publish)
-	if !slices.Equal(keysOf(&publish), []string{""}) {
-		t.Errorf("keys %q", keysOf(&publish))
-	}
-}
-
 func TestACallWhoseLeaderIsLostSaysThatNobodyKnowsWhetherItRan(t *testing.T) {
 	b, next := newNode(t), newNode(t)
 	c, p := b.dial()
@@ -316,7 +302,7 @@ func TestACallWhoseLeaderIsLostSaysThatNobodyKnowsWhetherItRan(t *testing.T) {
 	}
 }
 
-func TestSubscriptionsMoveToTheNewLeaderAndOldLeasesAreStale(t *testing.T) {
+func TestSubscriptionsMoveToTheNewLeaderWithTheirLeases(t *testing.T) {
 	b, next := newNode(t), newNode(t)
 	c, p := b.dial()
 	opened := make(chan *Subscription, 1)
@@ -337,12 +323,12 @@ func TestSubscriptionsMoveToTheNewLeaderAndOldLeasesAreStale(t *testing.T) {
 	}
 	p.send(opError, 0, notLeading(next))
 	p = next.accept()
+	consume.Resumes = true
 	if again := p.opens("g"); !reflect.DeepEqual(again, consume) {
 		t.Errorf("%+v instead of %+v", again, consume)
 	}
-	if err := held.AckConfirmed(ctx); !errors.Is(err, ErrStaleLease) {
-		t.Error(err)
-	}
+	held.Ack()
+	p.settles(opAck, 1)
 	p.deliver(consume.Subscription, 60_000, 1)
 	if d, err := s.Next(ctx); err != nil || d.Seq != 1 {
 		t.Errorf("%v %v", d, err)

@@ -44,10 +44,7 @@ type agreed struct {
 	windowBytes    int
 	heartbeat      time.Duration // maximum interval between heartbeats
 	silence        time.Duration // read timeout after which the broker is presumed dead
-	version        string        // the broker's
 	cluster        bool          // the broker is a cluster node
-	features       []string      // the features that the broker has granted
-	claims         bool          // leases can be claimed on a later connection
 }
 
 // refusedHello is a permanent handshake failure.
@@ -63,6 +60,7 @@ func (c *Client) connectPatiently(ctx context.Context) (*link, error) {
 	for {
 		link, err := c.connect(ctx, "")
 		if err == nil || !errors.Is(err, ErrConnect) {
+			c.hasConnected = err == nil
 			return link, err
 		}
 		pause, _ := waits.next()
@@ -219,10 +217,10 @@ func (c *Client) connectTo(ctx context.Context, limit time.Duration, address str
 
 func (c *Client) hello(address string, conn net.Conn) (*link, error) {
 	hello := wireHello{
-		MinProtocol: protocolVersion, MaxProtocol: protocolVersion, Token: *c.settings.token,
+		MinProtocol: protocolVersionFirst, MaxProtocol: protocolVersion, Token: *c.settings.token,
 		ClientName: c.settings.name, ClientVersion: c.settings.version, ClientLanguage: "go",
 		Application: c.settings.application,
-		Features:    []string{featureCluster, featureFlowControl, featureV011},
+		Features:    []string{featureCluster},
 	}
 	if _, err := conn.Write(appendFrame(nil, opHello, 0, marshal(&hello))); err != nil {
 		return nil, err
@@ -248,6 +246,9 @@ func (c *Client) hello(address string, conn net.Conn) (*link, error) {
 		if err := unmarshal(f.payload, &ack); err != nil {
 			return nil, notABroker(err)
 		}
+		if ack.Protocol < protocolVersion {
+			return nil, c.olderBroker(ack.BrokerVersion)
+		}
 		if ack.Protocol != protocolVersion {
 			return nil, refusedHello{protocolError("the broker chose protocol %d, this client speaks %d", ack.Protocol, protocolVersion)}
 		}
@@ -268,6 +269,18 @@ func (c *Client) hello(address string, conn net.Conn) (*link, error) {
 	}
 }
 
+// olderBroker returns the error for a broker that speaks an older protocol. It is permanent only on
+// the first connect, because a cluster in a rolling upgrade may change its leader again.
+func (c *Client) olderBroker(version string) error {
+	const text = "the broker is version %s, but this client is version %s; upgrade the broker first"
+	code := ErrVersionUnsupported
+	err := (&wireError{Code: uint32(code), Name: code.String(), Message: fmt.Sprintf(text, version, Version)}).fromWire()
+	if c.hasConnected {
+		return err
+	}
+	return refusedHello{err}
+}
+
 func notABroker(what error) error {
 	return refusedHello{protocolError("the server is not a QWER-Q broker: %v", what)}
 }
@@ -286,9 +299,6 @@ func agree(ack *wireHelloAck, wanted time.Duration) agreed {
 	a := agreed{
 		maxFrameBytes: ack.MaxFrameBytes, windowRequests: orMax(ack.PublishWindowRequests), windowBytes: orMax(ack.PublishWindowBytes),
 		heartbeat: heartbeat, silence: 2 * heartbeat, cluster: slices.Contains(ack.Features, featureCluster),
-		features: ack.Features,
-		claims:   ack.Claims,
-		version:  ack.BrokerVersion,
 	}
 	if a.maxFrameBytes == 0 {
 		a.maxFrameBytes = maxFrameBytesDefault

@@ -32,13 +32,26 @@ func TestDialSaysWhoItIsAndWhatItMayDo(t *testing.T) {
 		p := b.acceptBare()
 		var hello wireHello
 		p.expect(opHello, &hello)
-		if hello.MinProtocol != 1 || hello.MaxProtocol != 1 || hello.Token != c.token || hello.ClientName != "billing" {
+		if hello.MinProtocol != 1 || hello.MaxProtocol != 2 || hello.Token != c.token || hello.ClientName != "billing" {
 			t.Errorf("%+v", hello)
 		}
 		p.send(opHelloAck, 0, &b.ack)
 		if err := <-done; err != nil {
 			t.Error(err)
 		}
+	}
+}
+
+func TestDialNamesBothVersionsIfTheBrokerIsOlder(t *testing.T) {
+	b := newScripted(t)
+	b.ack.Protocol, b.ack.BrokerVersion = 1, "0.1.7"
+	done := in(func() error { _, err := Dial(ctx, b.address()); return err })
+	b.accept()
+
+	want := "the broker is version 0.1.7, but this client is version " + Version + "; upgrade the broker first"
+	var said *Error
+	if err := <-done; !errors.As(err, &said) || said.Code != ErrVersionUnsupported || said.Message != want {
+		t.Error(err)
 	}
 }
 

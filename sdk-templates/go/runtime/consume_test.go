@@ -207,7 +207,7 @@ func TestRenewalsEndAtTheLongestLeaseAndWhatStillWaitsGoesBack(t *testing.T) {
 	p.expect(opRelease, &wireSettle{})
 }
 
-func TestASubscriptionComesBackAndItsOldLeasesDoNot(t *testing.T) {
+func TestASubscriptionComesBackWithOnlyTheLeasesOfTakenMessages(t *testing.T) {
 	b := newScripted(t)
 	_, p, s, number := b.subscribe(Group("billing"))
 	p.deliver(number, 60_000, 1, 2)
@@ -221,9 +221,8 @@ func TestASubscriptionComesBackAndItsOldLeasesDoNot(t *testing.T) {
 	if d := take(t, s); d.Seq != 3 {
 		t.Errorf("%d was not taken before its lease ended, so it comes again", d.Seq)
 	}
-	if err := old.AckConfirmed(ctx); !errors.Is(err, ErrStaleLease) {
-		t.Error(err)
-	}
+	old.Ack()
+	p.settles(opAck, 1)
 }
 
 func TestASubscriptionThatTheBrokerEndsSaysWhyOnce(t *testing.T) {

@@ -68,8 +68,7 @@ func (c *Client) resume(ctx context.Context, queue string, options []PauseOption
 }
 
 func (c *Client) control(ctx context.Context, control *wireControl) error {
-	r := &request{op: opControl, repeats: true, need: &need{featureFlowControl, "pauses"}}
-	return c.exchange(ctx, r, control, opControlled, &wireControlled{})
+	return c.request(ctx, opControl, control, opControlled, &wireControlled{}, true)
 }
 
 // QueueCounts holds a queue's message counts by state.
@@ -103,9 +102,7 @@ func (c *Client) counts(ctx context.Context, queue string) (QueueCounts, string,
 	}
 
 	var controls wireControls
-	r := &request{op: opControlsGet, repeats: true, need: &need{featureFlowControl, "pauses"}}
-	err := c.exchange(ctx, r, name, opControls, &controls)
-	if err != nil && !errors.Is(err, ErrUnsupported) {
+	if err := c.request(ctx, opControlsGet, name, opControls, &controls, true); err != nil {
 		return QueueCounts{}, "", err
 	}
 

@@ -12,9 +12,6 @@ import (
 	"time"
 )
 
-// An older broker would deliver live messages to a dead letter handler.
-var needDeadLetterHandlers = &need{featureV013, "a dead letter handler"}
-
 // DeadLetterHandler returns a handler for a [Worker] that is called at least once for each dead
 // letter of the queue and group, which stays in place. An expired message becomes a dead letter only
 // if the queue's on_expiry is "dlq". After any error, even from [Reject], the function is retried
@@ -22,8 +19,7 @@ var needDeadLetterHandlers = &need{featureV013, "a dead letter handler"}
 // queue's handler is logged, but not cancelled.
 //
 // [Group] defaults to the group in which the worker handles the queue. Calls do not count toward
-// [Worker.Concurrency], and hooks do not wrap them. With a broker older than 0.1.3, [Worker.Run]
-// fails with [ErrUnsupported].
+// [Worker.Concurrency], and hooks do not wrap them.
 func (c *Client) DeadLetterHandler(queue string, handler func(context.Context, *DeadLetter) error, options ...ConsumeOption) Handler {
 	return c.deadLetterHandler(queue, handler, handler, options)
 }

@@ -84,7 +84,7 @@ func toWireHeaders(headers Headers) []*wireHeader {
 }
 
 // IsLastAttempt reports whether the message is dead-lettered or dropped if this attempt fails. It
-// is always false on a queue that retries forever, and with brokers older than 0.1.2.
+// is always false on a queue that retries forever.
 func (d *Delivery) IsLastAttempt() bool { return d.lastAttempt }
 
 // LeaseID returns the ID of the message's lease, or nil if it was read without a lease.
@@ -96,8 +96,7 @@ func (d *Delivery) LeaseID() []byte {
 }
 
 // Stale reports whether the lease is known to have ended: settled, taken back by the broker, or
-// ended with its subscription. A disconnect ends only the leases of [Client.Fetch], and those from
-// brokers older than 0.1.2.
+// ended with its subscription. A disconnect ends only the leases of [Client.Fetch].
 func (d *Delivery) Stale() bool {
 	if d.lease == nil {
 		return false
@@ -139,9 +138,9 @@ func (d *Delivery) warnIfNegative(delay time.Duration) {
 	}
 }
 
-// Snooze redelivers the message after delay without using up an attempt, except on brokers older
-// than 0.1.1. Later messages with the same ordering key keep waiting. A negative delay returns
-// [ErrInvalidArgument] and leaves the message unsettled.
+// Snooze redelivers the message after delay without using up an attempt. Later messages with the
+// same ordering key keep waiting. A negative delay returns [ErrInvalidArgument] and leaves the
+// message unsettled.
 func (d *Delivery) Snooze(delay time.Duration) error {
 	if err := checkDuration("snooze delay", &delay); err != nil {
 		return err

@@ -80,8 +80,8 @@ type BrokenRule struct {
 	Message string
 }
 
-// BrokenRules lists the value rules that a refused message breaks, 20 at most. A broker before
-// 0.1.1 names only the first. The list is empty for other errors.
+// BrokenRules lists the value rules that a refused message breaks, 20 at most. The list is empty
+// for other errors.
 func (e *Error) BrokenRules() (rules []BrokenRule) {
 	for suffix := ""; e.Code == ErrSchemaViolation; suffix = "." + strconv.Itoa(len(rules)+1) {
 		rule := BrokenRule{e.Details["path"+suffix], e.Details["rule"+suffix], e.Details["rule_message"+suffix]}

@@ -71,15 +71,13 @@ type FlowOptions struct {
 	Rate, LaneRate string
 }
 
-// CreateQueueWithFlow is like [Client.CreateQueue] but also configures flow control. It returns
-// [ErrUnsupported] if the broker is too old for that.
+// CreateQueueWithFlow is like [Client.CreateQueue] but also configures flow control.
 func (c *Client) CreateQueueWithFlow(ctx context.Context, name string, options QueueOptions, flow FlowOptions) (QueueInfo, error) {
 	all := options.toWire()
 	all.LaneBy, all.LaneMaxMessages = optional(flow.LaneBy), optional(flow.LaneMaxMessages)
 	all.MaxInFlight, all.LaneMaxInFlight = optional(flow.MaxInFlight), optional(flow.LaneMaxInFlight)
 	all.Rate, all.LaneRate = optional(flow.Rate), optional(flow.LaneRate)
-	r := &request{op: opQueueCreate, repeats: true, need: neededBy(queueOptionFeatures, marshal(all))}
 	var info wireQueueInfo
-	err := c.exchange(ctx, r, &wireQueueCreate{Name: name, Options: all}, opQueueInfoResponse, &info)
+	err := c.request(ctx, opQueueCreate, &wireQueueCreate{Name: name, Options: all}, opQueueInfoResponse, &info, true)
 	return info.info(), err
 }

@@ -13,7 +13,9 @@ const (
 	headerBytes    = 6
 	flagCorrelated = 1
 
-	protocolVersion = 1
+	protocolVersion = 2
+	// HELLO also offers this version, so that an older broker replies with its own version.
+	protocolVersionFirst = 1
 
 	// Frame size limits before the handshake, and after it if the broker specifies none.
 	maxFrameBytesBeforeHello = 4096

@@ -56,8 +56,7 @@ func checkReply(reply Reply) error {
 	return nil
 }
 
-// notStarted returns a response that reroutes the call to another responder. Older brokers pass its
-// error to the caller instead.
+// notStarted returns a response that reroutes the call to another responder.
 func notStarted() *wireCallResponse {
 	return &wireCallResponse{Error: toWireError(errResponderLeaves), NotStarted: true}
 }

@@ -363,13 +363,6 @@ func (c *Client) settle(l *lease, action leaseAction, confirm bool) (chan error,
 	if !l.held {
 		return nil, staleLease()
 	}
-	if action.snooze && !slices.Contains(l.session.agreed.features, featureV011) {
-		action.reason = snoozedOnOldBroker
-		if !c.warnedOfSnooze {
-			c.warnedOfSnooze = true
-			c.reportBeforeClose(line{event: "a snooze counts as a failed attempt; update the broker", queue: l.queue, why: action.reason})
-		}
-	}
 	// Send the last progress report before the settlement, so that tests can observe it.
 	l.session.sendReport(l)
 	l.session.drop(l)

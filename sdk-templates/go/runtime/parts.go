@@ -25,7 +25,7 @@ func PartsGroup(name string) PublishOption { return func(o *publishOptions) { o.
 
 // RequireSuccess delivers a message that waits for parts only if every part is acknowledged.
 // Otherwise the message becomes a dead letter with the reason "parts-failed". Pass it to
-// AfterParts. With a broker older than 0.1.2 the publish fails with ErrUnsupported.
+// AfterParts.
 func RequireSuccess() PublishOption { return func(o *publishOptions) { o.requireSuccess = true } }
 
 // Part identifies one part of a fan-in, and the message that waits for it.

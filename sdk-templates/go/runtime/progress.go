@@ -21,8 +21,8 @@ type Progress struct {
 
 // Progress reports the handler's progress, which others can read with [Client.Status]. It can be
 // called frequently: only the latest report is sent, within 250 milliseconds. Percent is clamped to
-// the range 0 to 100. Reports are not persisted, and are ignored after the lease ends. The only
-// possible error is [ErrUnsupported], if the broker is too old.
+// the range 0 to 100. Reports are not persisted, and are ignored after the lease ends. The error is
+// always nil.
 func (d *Delivery) Progress(percent int, text string) error {
 	if d.lease == nil {
 		return nil
@@ -31,9 +31,6 @@ func (d *Delivery) Progress(percent int, text string) error {
 	d.client.mu.Lock()
 	defer d.client.mu.Unlock()
 	s := d.lease.session
-	if n := (&need{featureV011, "progress"}); s.agreed.lacks(n) {
-		return n.unsupported(false)
-	}
 	if !d.lease.held {
 		return nil
 	}

@@ -112,12 +112,12 @@ func (c *Client) handIn(ctx context.Context, to destination, message Outgoing, i
 	l := c.publishQueueOf(to)
 	item, keyed, retry := c.withKey(encoded.item, encoded.keyed)
 	// Other publishes to a single broker fail at once, so that their callers can use a fallback.
-	isResent := is == unattended && !keyed && c.knowsRetryKeys && (encoded.retryKeys || !c.failsProvisional)
+	isResent := is == unattended && !keyed && (encoded.retryKeys || !c.failsProvisional)
 	if isResent {
 		item, keyed, retry = c.withRetryKey(item)
 	}
 	receipt := l.push(item, keyed, retry, cost, c.frameRoom)
-	receipt.end, receipt.need, receipt.deduplicates = end, encoded.need, encoded.deduplicates
+	receipt.end, receipt.deduplicates = end, encoded.deduplicates
 	if is == unattended {
 		receipt.submittedTo = to.queue
 		receipt.client = c
@@ -203,7 +203,7 @@ func (c *Client) handInTogether(ctx context.Context, to destination, messages []
 	for i, encoded := range all {
 		item, keyed, retry := c.withKey(encoded.item, encoded.keyed)
 		receipt := b.append(item, keyed, retry, 0, 0)
-		receipt.end, receipt.need, receipt.deduplicates = ends[i], encoded.need, encoded.deduplicates
+		receipt.end, receipt.deduplicates = ends[i], encoded.deduplicates
 	}
 	c.mu.Unlock()
 	if err := c.checkFrame(len(b.items)); err != nil {
@@ -271,7 +271,6 @@ func (c *Client) waitForAll(ctx context.Context, receipts []*Receipt) ([]Publish
 type encoded struct {
 	item         []byte
 	keyed        bool
-	need         *need
 	deduplicates bool
 	retryKeys    bool
 }
@@ -290,5 +289,5 @@ func (m *Outgoing) encode(to destination) (encoded, error) {
 	}
 	item := appendItem(make([]byte, 0, len(m.Payload)+64), m.Payload, &o)
 	deduplicates := o.uniqueKey != "" || o.parts != nil || o.part != nil
-	return encoded{item, o.idempotencyKey != "", neededBy(publishOptionFeatures, item), deduplicates, o.retryKeys}, nil
+	return encoded{item, o.idempotencyKey != "", deduplicates, o.retryKeys}, nil
 }

@@ -75,7 +75,6 @@ type Receipt struct {
 	unread       bool         // nobody waits for the result any more
 	end          func(Result) // the hooks' result callback, or nil
 	generation   *generation
-	need         *need
 	deduplicates bool   // a unique key or a set of parts may make it a duplicate
 	submittedTo  string // the queue, if the program may never ask for the result
 }

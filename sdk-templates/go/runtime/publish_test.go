@@ -389,6 +389,8 @@ func TestAClosingClientTakesWhatWaitsToTheNextBrokerAfterGoAway(t *testing.T) {
 	p.expectGone()
 	p = next.accept()
 	p.acceptPublish(p.expect(opPublish, &waiting), &waiting, 2)
+	// The client has repeated its ack, and asks for a confirmation.
+	p.send(opSettled, p.expect(opAck, &wireSettle{}), &wireSettled{})
 	if _, err := receipt.Wait(ctx); err != nil || string(waiting.Items[0].Payload) != "waiting" {
 		t.Errorf("%+v %v", waiting, err)
 	}

@@ -6,7 +6,6 @@ package qwerq
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -287,9 +286,6 @@ func (s *session) logRefusedResult(n *note, err error) {
 }
 
 func (s *session) onError(id uint32, said error, now time.Time) error {
-	if refused := new(Error); errors.As(said, &refused) && refused.Code == ErrUnsupported && s.agreed.version != Version {
-		refused.Message += fmt.Sprintf("; the broker has version %s, this client was made for %s", s.agreed.version, Version)
-	}
 	r := s.forget(id)
 	if r == nil {
 		return nil
@@ -457,11 +453,7 @@ func (s *session) onGoAway(f frame, now time.Time) error {
 // lost handles a disconnect. It requeues the requests that are safe to resend and fails the rest.
 func (s *session) lost() {
 	c := s.client
-	if s.agreed.claims {
-		s.suspend()
-	} else {
-		s.end()
-	}
+	s.suspend()
 	sent := slices.SortedFunc(maps.Values(s.sent), func(a, b *request) int { return cmp.Compare(a.end, b.end) })
 	var again []*request
 	var publishes []*request
@@ -478,7 +470,7 @@ func (s *session) lost() {
 		case kindUnsubscribe:
 			c.unsubscribed(r, nil)
 		case kindNote:
-			if s.agreed.claims && r.op == opExtendVisibility {
+			if r.op == opExtendVisibility {
 				s.notes = append(s.notes, r.note)
 				continue
 			}

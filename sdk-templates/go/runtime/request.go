@@ -26,7 +26,6 @@ type request struct {
 	kind    requestKind
 	payload []byte
 	repeats bool
-	need    *need
 	refused int // how often the broker has answered `overloaded`
 	// Called once, under Client.mu. Nil if the caller stopped waiting.
 	done func(answer)

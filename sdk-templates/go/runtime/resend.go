@@ -17,7 +17,7 @@ func RetryKeys() PublishOption { return func(o *publishOptions) { o.retryKeys = 
 //
 // If the connection is lost, the client resends an unconfirmed message for up to two minutes, and
 // the broker stores it once. If a message fails and [Receipt.Wait] has not returned the error,
-// [Client.Close] returns it. A single broker needs version 0.1.5 or later.
+// [Client.Close] returns it.
 func (q *Queue[M]) WithRetryKeys() *Queue[M] {
 	handle := *q
 	handle.retryKeys = true

@@ -38,8 +38,7 @@ func newAckResult(to destination, payload []byte) *ackResult {
 // broker.
 //
 // A result that violates the contract dead-letters the message, which the client logs. A result
-// over 64 KiB also dead-letters it, and AckWith returns [ErrMessageTooLarge]. If the broker is too
-// old, AckWith returns [ErrUnsupported] and leaves the message unsettled.
+// over 64 KiB also dead-letters it, and AckWith returns [ErrMessageTooLarge].
 func (d *Delivery) AckWith(result []byte) error {
 	return d.ackWith(newAckResult(destination{queue: d.Queue}, result))
 }
@@ -49,19 +48,8 @@ func (d *Delivery) ackWith(result *ackResult) error {
 	if result == nil {
 		return d.Ack()
 	}
-	if d.lease != nil && !d.brokerKeepsResults() {
-		return needResults.unsupported(false)
-	}
 	_ = d.settle(leaseAction{op: opAck, result: result})
 	return result.wrong
-}
-
-var needResults = &need{featureV011, "results"}
-
-func (d *Delivery) brokerKeepsResults() bool {
-	d.client.mu.Lock()
-	defer d.client.mu.Unlock()
-	return !d.lease.session.agreed.lacks(needResults)
 }
 
 // returned saves a handler's result until the hooks have run. They see an invalid result as a
@@ -87,8 +75,7 @@ func (d *Delivery) withResult(action leaseAction) leaseAction {
 	return action
 }
 
-// returnsResults marks a handler as returning results, so that it refuses to subscribe on an older
-// broker that would drop them.
+// returnsResults marks a handler as returning results, which its CONSUME tells the broker.
 func returnsResults(handler any, options []ConsumeOption) []ConsumeOption {
 	return append(slices.Clip(options), definedAs(handler), func(o *consumeOptions) { o.returnsResults = true })
 }

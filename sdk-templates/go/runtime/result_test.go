@@ -10,7 +10,7 @@ import (
 
 func dialNewBroker(t *testing.T, features ...string) (*scripted, *Client, *peer) {
 	b := newScripted(t)
-	b.ack.Features = append(features, featureFlowControl, featureV011)
+	b.ack.Features = features
 	c, p := b.dial()
 	return b, c, p
 }
@@ -99,29 +99,6 @@ func TestAWaitOutlastsItsConnectionAndEndsAtItsTimeout(t *testing.T) {
 	}
 }
 
-func TestAnOlderBrokerGetsNothingThatItWouldIgnore(t *testing.T) {
-	b := newScripted(t)
-	b.ack.Features = []string{featureFlowControl}
-	c, p := b.dial()
-	d, ctx := delivered(t, c, p), t.Context()
-	_, status := c.Status(ctx, "q", d.ID)
-	_, wait := c.Wait(ctx, "q", d.ID, time.Hour)
-	_, unique := c.Publish(ctx, "q", nil, UniqueKey("k"))
-	_, longest := c.Publish(ctx, "q", nil, Delay(time.Hour), DelayKey("k"), MaxDelay(time.Hour))
-	_, parts := c.PublishParts(ctx, "q", []Outgoing{{}}, c.AfterParts("q", nil, "set", time.Hour))
-	process := c.Process(ctx, "q", func(context.Context, *Delivery) ([]byte, error) { return nil, nil })
-	for i, err := range []error{status, wait, unique, longest, parts, process, d.Progress(1, ""), d.AckWith(nil)} {
-		if !errors.Is(err, ErrUnsupported) {
-			t.Error(i, err)
-		}
-	}
-	_, _ = c.Submit(ctx, "q", []byte("next"))
-	var publish wirePublish
-	if p.expect(opPublish, &publish); string(publish.Items[0].Payload) != "next" {
-		t.Fatal(publish)
-	}
-}
-
 func TestPartsNameTheMessageThatTheBrokerHasConfirmed(t *testing.T) {
 	_, c, p := dialNewBroker(t)
 	after := c.AfterParts("reports", nil, "may", time.Hour, IdempotencyKey("K"), PartsGroup("render"))
@@ -181,12 +158,8 @@ func TestAnIDIsReadFromItsText(t *testing.T) {
 	}
 }
 
-func TestABrokerThatWouldIgnoreRequireSuccessGetsNoSuchSet(t *testing.T) {
+func TestRequireSuccessNeedsParts(t *testing.T) {
 	_, c, _ := dialNewBroker(t)
-	_, err := c.PublishParts(t.Context(), "pages", []Outgoing{{}}, c.AfterParts("reports", nil, "may", time.Hour, RequireSuccess()))
-	if !errors.Is(err, ErrUnsupported) {
-		t.Error(err)
-	}
 	if _, err := c.Publish(t.Context(), "pages", nil, RequireSuccess()); !errors.Is(err, ErrInvalidArgument) {
 		t.Error(err)
 	}

@@ -143,9 +143,14 @@ func TestAHandlerIsCancelledAfterMaxLeaseAndTheNextOneIsNot(t *testing.T) {
 		})}})
 		number := p.opens("billing").Subscription
 		p.deliver(number, 60_000, 1)
-		p.expect(opExtendVisibility, &wireSettle{})
+		p.send(opExtendVisibilityAck, p.expect(opExtendVisibility, &wireSettle{}), &wireSettled{})
 		if isLost {
 			p.conn.Close()
+			for isNacked := false; !isNacked; time.Sleep(time.Millisecond) {
+				c.mu.Lock()
+				isNacked = c.hasUnsentSettlements()
+				c.mu.Unlock()
+			}
 			p = b.accept()
 			p.opens("billing")
 		} else if reason := p.settles(opNack, 1); reason != "the lease ran out after max_lease" {

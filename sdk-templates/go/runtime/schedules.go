@@ -97,9 +97,7 @@ func (s Schedule[M]) Options() ScheduleOptions {
 // UpsertSchedule creates a schedule that publishes body, or replaces the one with the same name.
 // Omitted options return to their defaults. A paused schedule stays paused, and its next run moves
 // only if its times change, so a program can call this at every startup.
-//
-// Brokers older than 0.1.2 keep the previous values of omitted options, and do not protect the
-// schedule from `qwer-q apply --prune`.
+// `qwer-q apply --prune` keeps the schedule.
 func (q *Queue[M]) UpsertSchedule(ctx context.Context, name string, body M, options ScheduleOptions) (Schedule[M], error) {
 	set, err := options.toWire()
 	if err != nil {
@@ -112,17 +110,7 @@ func (q *Queue[M]) UpsertSchedule(ctx context.Context, name string, body M, opti
 	set.Queue, set.Name, set.Payload, set.Contract = q.Name(), name, &payload, []byte(q.to.contract)
 
 	var info wireScheduleInfo
-	send := func(op opcode) error {
-		r := scheduleRequest(op)
-		if options.Jitter != 0 {
-			r.need = &need{featureV011, "the jitter of a schedule"}
-		}
-		return q.client.exchange(ctx, r, set, opScheduleInfoResponse, &info)
-	}
-	// Only brokers older than 0.1.2 refuse to replace a schedule.
-	if err = send(opScheduleCreate); errors.Is(err, ErrScheduleExists) {
-		err = send(opScheduleUpdate)
-	}
+	err = q.client.exchange(ctx, scheduleRequest(opScheduleCreate), set, opScheduleInfoResponse, &info)
 	if err != nil {
 		return Schedule[M]{}, err
 	}
@@ -199,7 +187,7 @@ func (q *Queue[M]) scheduleNames(ctx context.Context) (names []*wireScheduleName
 
 func scheduleRequest(op opcode) *request {
 	// A repeated delete would report a schedule as missing that the first request has removed.
-	return &request{op: op, repeats: op != opScheduleDelete, need: &need{featureFlowControl, "schedules"}}
+	return &request{op: op, repeats: op != opScheduleDelete}
 }
 
 func (o *ScheduleOptions) toWire() (*wireScheduleSet, error) {

@@ -10,7 +10,6 @@ import (
 	"errors"
 	"net"
 	"runtime"
-	"slices"
 	"sync/atomic"
 	"time"
 )
@@ -97,7 +96,6 @@ func (c *Client) newSession(l *link) *session {
 	defer c.mu.Unlock()
 	c.frameRoom = max(int(l.agreed.maxFrameBytes)-frameOverheadBytes, 1024)
 	c.cluster = l.agreed.cluster
-	c.knowsRetryKeys = slices.Contains(l.agreed.features, featureV015)
 	c.session = s
 	s.resume(now)
 	waiting := c.out
@@ -385,9 +383,7 @@ func (s *session) sendNotes() {
 
 func (s *session) sendNote(n *note) {
 	r := &request{op: n.op, kind: kindNote, payload: n.payload(), note: n}
-	if s.agreed.claims {
-		s.recent.add(*n, r.payload)
-	}
+	s.recent.add(*n, r.payload)
 	if n.waiters != nil {
 		r.id = s.client.nextRequest()
 		s.unconfirmed = false
@@ -399,14 +395,6 @@ func (s *session) sendNote(n *note) {
 
 func (s *session) send(r *request) {
 	if r.kind == kindRequest && r.done == nil {
-		return
-	}
-	if s.agreed.lacks(r.need) {
-		if err := r.need.unsupported(false); r.kind == kindConsume {
-			s.onConsumeRefused(r.subscription, err, time.Now())
-		} else {
-			r.answer(answer{err: err})
-		}
 		return
 	}
 	if len(r.payload)+4 > int(s.agreed.maxFrameBytes) {
@@ -453,7 +441,7 @@ func (s *session) sendPublishes() {
 		if b.sweep(); len(b.entries) == 0 {
 			continue
 		}
-		if b = s.supported(c.inTime(b)); b == nil {
+		if b = c.inTime(b); b == nil {
 			continue
 		}
 		b.sent = true

@@ -151,7 +151,7 @@ func (c *Client) poll(ctx context.Context, question *wireMessageStatus) ([]byte,
 
 func (c *Client) askStatus(ctx context.Context, question *wireMessageStatus) (Status, error) {
 	var said wireMessageStatusResponse
-	r := &request{op: opMessageStatus, repeats: true, need: &need{featureV011, "the status of a message"}}
+	r := &request{op: opMessageStatus, repeats: true}
 	if err := c.exchange(ctx, r, question, opMessageStatusResponse, &said); err != nil {
 		return Status{}, err
 	}

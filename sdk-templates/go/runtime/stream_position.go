@@ -7,11 +7,7 @@ import "fmt"
 // notePosition records where a reader resumes if it reconnects before its next message. The caller
 // must hold Client.mu.
 func (s *Subscription) notePosition(ack *wireConsumeAck) {
-	if s.serve || s.options.tail || ack.Group != "" {
-		return
-	}
-	if ack.StartOffset == nil {
-		// A broker before 0.1.4 reports no offset. Resuming by a slow clock would replay events.
+	if s.serve || s.options.tail || ack.Group != "" || ack.StartOffset == nil {
 		return
 	}
 

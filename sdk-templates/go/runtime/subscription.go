@@ -420,15 +420,9 @@ const (
 // sendConsume queues the subscription's CONSUME request. The caller must hold Client.mu.
 func (c *Client) sendConsume(s *Subscription) {
 	consume := s.toWire()
-	consume.Claims = consume.FollowsControls && c.session != nil && c.session.agreed.claims
+	consume.Claims = consume.FollowsControls
 	consume.Resumes = consume.Claims && s.agreed
 	r := &request{id: c.nextRequest(), op: opConsume, kind: kindConsume, payload: marshal(consume), subscription: s}
-	if s.options.returnsResults {
-		r.need = needResults
-	}
-	if s.options.deadLetters {
-		r.need = needDeadLetterHandlers
-	}
 	c.out = append(c.out, r)
 	if s.credit != nil {
 		c.postLocked(opCredit, marshal(s.credit))

@@ -105,48 +105,43 @@ func (s *step) UnmarshalJSON(text []byte) error {
 
 // options are what stands behind a verb that takes an object.
 type options struct {
-	Queue           string
-	Payload         string
-	Key             string
-	Name            string
-	Concurrency     uint32
-	Prefetch        uint32
-	Weight          int
-	Tail            bool
-	IgnoreReceipt   bool   `json:"ignore_receipt"`
-	RetryKeys       bool   `json:"retry_keys"`
-	RustRetryKeys   bool   `json:"rust_retry_keys"`
-	SilentAddress   bool   `json:"silent_address"`
-	NoReconnect     bool   `json:"no_reconnect"`
-	RustSucceeds    bool   `json:"rust_succeeds"`
-	CheckWhen       string `json:"check_when"`
-	DeadLetters     bool   `json:"dead_letters"`
-	Lane, ID, Rate  string
-	Shared, Group   string
-	Cron, TZ        string
-	ForMs           int `json:"for_ms"`
-	EveryMs         int `json:"every_ms"`
-	Priority        *int
-	Messages        []options
-	DelayKey        string `json:"delay_key"`
-	DelayMs         int    `json:"delay_ms"`
-	MaxDelayMs      int    `json:"max_delay_ms"`
-	UniqueKey       string `json:"unique_key"`
-	Parts           int
-	RequireSuccess  bool   `json:"require_success"`
-	PartOf          string `json:"part_of"`
-	LaneBy          string `json:"lane_by"`
-	LaneRate        string `json:"lane_rate"`
-	LaneMaxMessages uint64 `json:"lane_max_messages"`
-	MaxInFlight     uint64 `json:"max_in_flight"`
-	LaneMaxInFlight uint64 `json:"lane_max_in_flight"`
-	TimeoutMs       int    `json:"timeout_ms"`
-	WaitMs          int    `json:"wait_ms"`
-	AfterMs         int    `json:"after_ms"`
-	GraceMs         int    `json:"grace_ms"`
-	MaxLeaseMs      int    `json:"max_lease_ms"`
-	KeyRuns         bool   `json:"key_runs"`
-	Batches         bool
+	Queue          string
+	Payload        string
+	Key            string
+	Name           string
+	Concurrency    uint32
+	Prefetch       uint32
+	Weight         int
+	Tail           bool
+	IgnoreReceipt  bool   `json:"ignore_receipt"`
+	RetryKeys      bool   `json:"retry_keys"`
+	RustRetryKeys  bool   `json:"rust_retry_keys"`
+	SilentAddress  bool   `json:"silent_address"`
+	NoReconnect    bool   `json:"no_reconnect"`
+	RustSucceeds   bool   `json:"rust_succeeds"`
+	CheckWhen      string `json:"check_when"`
+	DeadLetters    bool   `json:"dead_letters"`
+	Lane, ID, Rate string
+	Shared, Group  string
+	Cron, TZ       string
+	ForMs          int `json:"for_ms"`
+	EveryMs        int `json:"every_ms"`
+	Priority       *int
+	Messages       []options
+	DelayKey       string `json:"delay_key"`
+	DelayMs        int    `json:"delay_ms"`
+	MaxDelayMs     int    `json:"max_delay_ms"`
+	UniqueKey      string `json:"unique_key"`
+	Parts          int
+	RequireSuccess bool   `json:"require_success"`
+	PartOf         string `json:"part_of"`
+	TimeoutMs      int    `json:"timeout_ms"`
+	WaitMs         int    `json:"wait_ms"`
+	AfterMs        int    `json:"after_ms"`
+	GraceMs        int    `json:"grace_ms"`
+	MaxLeaseMs     int    `json:"max_lease_ms"`
+	KeyRuns        bool   `json:"key_runs"`
+	Batches        bool
 }
 
 // player is the client's side of one case.
@@ -274,8 +269,6 @@ func nameOf(err error) string {
 		return "maybe-stored"
 	case lost != nil, unconfirmed != nil:
 		return "not-sent"
-	case errors.As(err, &said) && said.Details["sent"] == "maybe":
-		return said.Name + ", maybe-stored"
 	case errors.As(err, &said):
 		return said.Name
 	case errors.Is(err, qwerq.ErrConnect):
@@ -484,14 +477,7 @@ func publishing(o *options) (all []qwerq.PublishOption) {
 }
 
 func (p *player) createQueue(ctx context.Context, o *options) error {
-	flow := qwerq.FlowOptions{
-		LaneBy: o.LaneBy, LaneMaxMessages: o.LaneMaxMessages, MaxInFlight: o.MaxInFlight,
-		LaneMaxInFlight: o.LaneMaxInFlight, Rate: o.Rate, LaneRate: o.LaneRate,
-	}
-	if flow == (qwerq.FlowOptions{}) {
-		return qwerq.Fail(qwerq.ErrUnsupported, "the Go client does not offer this option")
-	}
-	_, err := p.client.CreateQueueWithFlow(ctx, o.Queue, qwerq.QueueOptions{}, flow)
+	_, err := p.client.CreateQueueWithFlow(ctx, o.Queue, qwerq.QueueOptions{}, qwerq.FlowOptions{Rate: o.Rate})
 	return err
 }
 

@@ -23,8 +23,8 @@ func Reject(err error) error { return &rejection{reasonFor(err), here()} }
 func RetryAfter(delay time.Duration, err error) error { return &delayed{reasonFor(err), delay, here()} }
 
 // Snooze returns an error that a handler can return to have the message redelivered after delay.
-// This does not use up an attempt, except on brokers older than 0.1.1. Later messages with the same
-// ordering key keep waiting. A negative delay fails the attempt with [ErrInvalidArgument].
+// This does not use up an attempt. Later messages with the same ordering key keep waiting. A
+// negative delay fails the attempt with [ErrInvalidArgument].
 func Snooze(delay time.Duration) error {
 	return cmp.Or[error](checkDuration("snooze delay", &delay), snoozed(delay))
 }
@@ -34,8 +34,6 @@ func Snooze(delay time.Duration) error {
 func IsSnooze(err error) bool {
 	return err != nil && errors.As(err, new(snoozed)) && !errors.As(err, new(*rejection)) && !errors.As(err, new(*delayed))
 }
-
-const snoozedOnOldBroker = "snoozed, but this broker is older than 0.1.1 and counts an attempt"
 
 type snoozed time.Duration
 

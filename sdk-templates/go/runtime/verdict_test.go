@@ -30,26 +30,20 @@ func TestAVerdictCountsInsideOtherErrors(t *testing.T) {
 	}
 }
 
-func TestASnoozeIsLoggedOnlyOnAnOldBrokerAndOnce(t *testing.T) {
-	for warnings, features := range [][]string{{featureV011}, nil} {
-		b := newScripted(t)
-		b.ack.Features = features
-		lines := make(logged, 10)
-		log := slog.New(slog.NewTextHandler(lines, nil))
-		c, p := b.dial(WithLogger(log), WithHooks(LogHooks(log)))
-		stop := runs(t, &Worker{Handlers: []Handler{c.Handler("mails", func(context.Context, *Delivery) error { return Snooze(0) })}})
-		number := p.opens("billing").Subscription
-		for n := range byte(2) {
-			p.deliver(number, 600_000, n)
-			if reason := p.settles(opNack, n); reason != []string{"snoozed", snoozedOnOldBroker}[warnings] {
-				t.Error(reason)
-			}
-		}
-		stop()
-		c.telling.Wait()
-		if c.log.flush(); len(lines) != warnings {
-			t.Errorf("%d lines with the features %q", len(lines), features)
-		}
+func TestASnoozeIsNotLogged(t *testing.T) {
+	b := newScripted(t)
+	lines := make(logged, 10)
+	log := slog.New(slog.NewTextHandler(lines, nil))
+	c, p := b.dial(WithLogger(log), WithHooks(LogHooks(log)))
+	stop := runs(t, &Worker{Handlers: []Handler{c.Handler("mails", func(context.Context, *Delivery) error { return Snooze(0) })}})
+	p.deliver(p.opens("billing").Subscription, 600_000, 0)
+	if reason := p.settles(opNack, 0); reason != "snoozed" {
+		t.Error(reason)
+	}
+	stop()
+	c.telling.Wait()
+	if c.log.flush(); len(lines) != 0 {
+		t.Errorf("%d lines", len(lines))
 	}
 }
 

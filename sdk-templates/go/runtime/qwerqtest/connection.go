@@ -56,6 +56,8 @@ const (
 	opProgress              = 0xd4
 )
 
+const protocolVersion = 2
+
 // Error codes, and the durability reported to publishers.
 const (
 	codeInvalidArgument  = 1001
@@ -188,8 +190,7 @@ func (c *connection) receive(op byte, request uint32, m fields) {
 	switch op {
 	case opHello:
 		c.isGreeted = true
-		ack := bytes(bytes(number(nil, 1, 1), 2, []byte("flow-control")), 2, []byte("0.1.1"))
-		ack = text(text(ack, 2, "0.1.2"), 2, "0.1.3")
+		ack := number(nil, 1, protocolVersion)
 		for field, value := range []uint64{3: 16 << 20, 4: 1 << 20, 5: 64, 6: 16 << 20, 7: 60_000} {
 			ack = number(ack, protowire.Number(field), value)
 		}

@@ -3,6 +3,7 @@ package qwerqtest
 import (
 	"cmp"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -273,9 +274,17 @@ func contradiction(s *stored, item fields, isDelayed bool) string {
 
 func (s *stored) receipt() []byte { return present(bytes(nil, 1, s.id), 2, s.seq) }
 
+// publishersKey returns an idempotency key, or "" for a retry key that the client has added.
+func publishersKey(key string) string {
+	if strings.HasPrefix(key, "\x01") {
+		return ""
+	}
+	return key
+}
+
 func publishedOf(queue string, item fields) Published {
 	p := Published{
-		Queue: queue, Payload: item.bytes(1), Headers: map[string]string{}, OrderingKey: item.text(3), IdempotencyKey: item.text(4),
+		Queue: queue, Payload: item.bytes(1), Headers: map[string]string{}, OrderingKey: item.text(3), IdempotencyKey: publishersKey(item.text(4)),
 		Delay: time.Duration(item.number(5)) * time.Millisecond, Lane: item.text(9), DelayKey: item.text(11),
 		MaxDelay: time.Duration(item.number(13)) * time.Millisecond, UniqueKey: item.text(14), PartsGroup: parse(item.bytes(15)).text(2),
 	}

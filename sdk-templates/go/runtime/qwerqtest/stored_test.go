@@ -114,3 +114,17 @@ func TestAMessageThatRequiresSuccessFailsWithItsPart(t *testing.T) {
 		}
 	}
 }
+
+func TestASubmittedMessageShowsNoRetryKey(t *testing.T) {
+	broker := qwerqtest.NewBroker(t)
+	receipt, err := dial(t, broker).Submit(t.Context(), "pages", []byte("a"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := receipt.Wait(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if key := broker.Published("pages")[0].IdempotencyKey; key != "" {
+		t.Errorf("the key is %q", key)
+	}
+}

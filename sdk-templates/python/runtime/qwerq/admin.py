@@ -11,8 +11,6 @@ from .delivery import Source, StoredMessage
 from .delivery_decoder import decode_fetched, read_message
 from .durations import Duration, milliseconds
 from .errors import checked_count
-from .features import needed_by
-from .option_features import QUEUE, Need
 from .report import warn
 from .request import Request
 from .subscription import StartAt, wire_start_at
@@ -85,10 +83,9 @@ class Admin:
         reply: type[T],
         *,
         repeats: bool = False,
-        need: Need | None = None,
     ) -> T:
         """Sends a request and decodes its reply. With `repeats`, it is resent after a reconnect."""
-        request = Request(code, encode(message), expect, repeats=repeats, need=need)
+        request = Request(code, encode(message), expect, repeats=repeats)
         return decode(reply, await self.send(request))
 
     async def send(self, request: Request) -> bytes:
@@ -125,7 +122,7 @@ class Admin:
         """Creates a queue, or succeeds if it already exists with the same options.
 
         Options left as None use the broker's defaults. Raises `RefusedError` if the queue exists
-        with other options, or if the broker is too old for an option.
+        with other options.
         """
         options = QueueOptions(
             mode=mode,
@@ -158,7 +155,6 @@ class Admin:
             opcode.QUEUE_INFO_RESPONSE,
             WireQueueInfo,
             repeats=True,
-            need=needed_by(QUEUE, vars(options)),
         )
         return _info(info)
 

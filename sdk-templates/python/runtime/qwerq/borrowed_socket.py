@@ -142,7 +142,7 @@ class BorrowedSocket:
     ) -> Published | None:
         """As `Queue.publish`. None: nothing was sent, and the event loop has to publish it."""
         line = self._publisher.known_queue(queue.name, queue._fingerprint)
-        if line is None or not self._session.understands(options):
+        if line is None:
             return None
         payload = queue._encode(message)
         limit, began = None if timeout is None else seconds(timeout), monotonic()

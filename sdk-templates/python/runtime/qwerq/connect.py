@@ -14,15 +14,18 @@ from .addresses import Route, host_and_port
 from .codec import decode, encode
 from .errors import ConnectError, FaultError, ProtocolError, QwerqError, UnavailableError, from_wire
 from .frame import FRAME_BYTES_BEFORE_HELLO, FRAME_BYTES_DEFAULT, Frame, FrameDecoder, encode_frame
-from .option_features import FLOW_CONTROL, V0_1_1
 from .session import Agreed, Session
 from .time_limit import limited
 from .tls import Tls, context_of, explained
+from .version import VERSION
 from .wire import Error, Hello, HelloAck
 
 __all__ = ["Greeting", "Link", "connect_any", "connect_one", "is_refusal"]
 
-PROTOCOL_VERSION = 1
+PROTOCOL_VERSION = 2
+
+PROTOCOL_VERSION_FIRST = 1
+"""HELLO also offers this version, so that an older broker replies with its own version."""
 
 HEARTBEAT_DEFAULT = 10.0
 """The heartbeat interval in seconds if the broker specifies none."""
@@ -56,6 +59,10 @@ class Greeting:
     """The name to verify in the certificate, if it differs from the host."""
     application: str = ""
     """The application, if `name` is that of its launcher."""
+
+
+class _OlderBrokerError(ProtocolError):
+    """The broker speaks an older protocol."""
 
 
 class Link(asyncio.Protocol):
@@ -104,10 +111,14 @@ class Link(asyncio.Protocol):
             session.connection_lost(*self._lost)
 
 
-async def connect_any(leader: str | None, addresses: Sequence[str], greeting: Greeting) -> Link:
+async def connect_any(
+    leader: str | None, addresses: Sequence[str], greeting: Greeting, *, is_first: bool = False
+) -> Link:
     """Tries the known leader and then each address, following redirects.
 
     A refusal is final. A slow node gets a longer timeout only after the others have been tried.
+    An older broker ends only the first connect, because a cluster in a rolling upgrade may change
+    its leader again.
     """
     longest = greeting.connect_timeout
     limit = min(SOON, longest) if len(addresses) > 1 else longest
@@ -125,9 +136,10 @@ async def connect_any(leader: str | None, addresses: Sequence[str], greeting: Gr
                 is_slow = is_slow or is_silent
                 is_refused = is_refused or is_refusal(error)
                 # Treat a broker that is shutting down as unreachable.
-                if isinstance(error, QwerqError) and not isinstance(
-                    error, (UnavailableError, FaultError)
-                ):
+                is_transient = isinstance(error, (UnavailableError, FaultError)) or (
+                    not is_first and isinstance(error, _OlderBrokerError)
+                )
+                if isinstance(error, QwerqError) and not is_transient:
                     raise
                 if isinstance(error, UnavailableError) and error.code == "not-leader":
                     electing = max(electing or 0.0, error.retry_after or ELECTION_PAUSE)
@@ -192,12 +204,12 @@ async def connect_one(address: str, greeting: Greeting, limit: float = SOON) -> 
 
 def _hello(greeting: Greeting) -> Hello:
     return Hello(
-        min_protocol=PROTOCOL_VERSION,
+        min_protocol=PROTOCOL_VERSION_FIRST,
         max_protocol=PROTOCOL_VERSION,
         client_name=greeting.name,
         client_version=greeting.version,
         token=greeting.token,
-        features=[CLUSTER, FLOW_CONTROL, V0_1_1],
+        features=[CLUSTER],
         client_language="python",
         application=greeting.application,
     )
@@ -212,6 +224,12 @@ def _agree(frame: Frame, wanted: float | None) -> Agreed:
         ack = decode(HelloAck, frame.payload)
     except (ValueError, IndexError) as error:
         raise _not_a_broker(error) from error
+    if ack.protocol < PROTOCOL_VERSION:
+        raise _OlderBrokerError(
+            "version-unsupported",
+            f"the broker is version {ack.broker_version}, but this client is version {VERSION}; "
+            "upgrade the broker first",
+        )
     if ack.protocol != PROTOCOL_VERSION:
         raise ProtocolError(
             "version-unsupported",
@@ -227,8 +245,6 @@ def _agree(frame: Frame, wanted: float | None) -> Agreed:
         session=ack.session,
         broker_version=ack.broker_version,
         is_cluster=CLUSTER in ack.features,
-        features=frozenset(ack.features),
-        has_claims=ack.claims,
     )
 
 

@@ -23,7 +23,6 @@ from .errors import (
     copy_to_raise,
 )
 from .frame import FRAME_BYTES_DEFAULT
-from .option_features import V0_1_5
 from .probes import connect_with_probes
 from .publish_sent import fail_late, resolve_all
 from .report import FOLD_INTERVAL, flush, log, printable, warn
@@ -85,7 +84,6 @@ class Connection:
         # Whether the most recent broker was a cluster node.
         self.is_cluster = False
         # Whether the most recent broker recognizes a resent message by its retry key.
-        self.knows_retry_keys = False
         # Bytes that one frame carries, as last negotiated.
         self.frame_room = FRAME_BYTES_DEFAULT - FRAME_OVERHEAD
         self.grace = grace
@@ -183,7 +181,7 @@ class Connection:
         pause = 0.05
         while True:
             try:
-                link = await connect_any(None, self._addresses, self._greeting)
+                link = await connect_any(None, self._addresses, self._greeting, is_first=True)
                 break
             except ConnectError as error:
                 # Refusals are not `ConnectError`, so they are not retried.
@@ -244,7 +242,6 @@ class Connection:
         session = Session(self.work, link)
         self._session = session
         self.is_cluster = link.agreed.is_cluster
-        self.knows_retry_keys = self.is_cluster or V0_1_5 in link.agreed.features
         self.frame_room = max(link.agreed.max_frame_bytes - FRAME_OVERHEAD, 1024)
         link.hand_over(session)
         return session
@@ -258,9 +255,7 @@ class Connection:
                     self._end(ClosedError())
                     return
                 self._backoff.lasted(monotonic() - session.began)
-                agreed = session.agreed
-                if agreed.has_claims or session.ended.result().how == "goaway":
-                    self._backoff.hurry(is_failover=agreed.has_claims and agreed.is_cluster)
+                self._backoff.hurry(is_failover=session.agreed.is_cluster)
                 session = self._begin(await self._reconnect(leader))
         except QwerqError as error:
             log.error("the client gives up: %s", printable(str(error)))

@@ -7,7 +7,6 @@ from dataclasses import dataclass
 from . import opcode, wire
 from .admin import Admin
 from .errors import IgnoreRefusal
-from .option_features import FLOW_CONTROL
 
 __all__ = ["QueueCounts", "control", "inspect_queue"]
 
@@ -32,14 +31,7 @@ class QueueCounts:
 
 async def control(admin: Admin, change: wire.Control) -> None:
     """Applies a pause or a resume."""
-    await admin.ask(
-        opcode.CONTROL,
-        change,
-        opcode.CONTROLLED,
-        wire.Controlled,
-        repeats=True,
-        need=(FLOW_CONTROL, "pauses"),
-    )
+    await admin.ask(opcode.CONTROL, change, opcode.CONTROLLED, wire.Controlled, repeats=True)
 
 
 async def inspect_queue(admin: Admin, queue: str) -> tuple[QueueCounts, str]:
@@ -49,17 +41,10 @@ async def inspect_queue(admin: Admin, queue: str) -> tuple[QueueCounts, str]:
         opcode.QUEUE_INFO, name, opcode.QUEUE_INFO_RESPONSE, wire.QueueInfo, repeats=True
     )
 
-    paused = False
-    with IgnoreRefusal("unsupported"):
-        controls = await admin.ask(
-            opcode.CONTROLS_GET,
-            name,
-            opcode.CONTROLS,
-            wire.Controls,
-            repeats=True,
-            need=(FLOW_CONTROL, "pauses"),
-        )
-        paused = controls.pause is not None
+    controls = await admin.ask(
+        opcode.CONTROLS_GET, name, opcode.CONTROLS, wire.Controls, repeats=True
+    )
+    paused = controls.pause is not None
 
     configured = None if info.options is None else info.options.dead_letter_queue
     # The broker reports the default as `none`.

@@ -73,7 +73,7 @@ class StoredMessage(Generic[T]):
     is_last_attempt: bool = False
     """Whether the message will not be retried if this attempt fails.
 
-    Always False if the queue retries forever, or if the broker is older than 0.1.2.
+    Always False if the queue retries forever.
     """
     skipped: int = 0
     """In a stream, how many preceding messages retention deleted before the group read them."""
@@ -194,7 +194,7 @@ class Message(StoredMessage[T]):
         """Reports progress from 0 to 100 percent, which `Queue.status` then shows.
 
         Call it as often as you like: the client sends at most four reports a second, and always the
-        last one. Raises `RefusedError` (`unsupported`) if the broker is older than 0.1.1.
+        last one.
         """
         if self._lease is not None:
             self._lease.grant.leases.progress(self._lease, progress_of(percent, text))

@@ -1,8 +1,8 @@
 """Tracks, renews and settles the leases of one client.
 
-Settlements are batched into notes, which `session` sends as frames. If the broker supports claims,
-a subscription's begun messages keep their leases when the connection ends, and the next connection
-claims them. All other leases end with their connection.
+Settlements are batched into notes, which `session` sends as frames. A subscription's begun
+messages keep their leases when the connection ends, and the next connection claims them. All other
+leases end with their connection.
 """
 
 from __future__ import annotations
@@ -19,7 +19,6 @@ from . import opcode, wire
 from .codec import encode, utf8
 from .durations import milliseconds
 from .errors import DisconnectedError, QwerqError, stale_lease
-from .features import unsupported
 from .progress import Progress, Throttle
 from .report import BLOCKED_ADVICE, warn
 from .shutdown import Running
@@ -262,9 +261,7 @@ class Leases:
         self._running = running
         self.max_lease = max_lease
         self._changed = changed
-        self._report_now: Callable[[], object] | None = None
-        # Whether the latest broker supports claims.
-        self._has_claims = False
+        self._report_now: Callable[[], object] = lambda: None
         self._notes: list[Note] = []
         # Notes that need no confirmation and can still take more leases.
         self._open: dict[LeaseAction, Note] = {}
@@ -377,15 +374,13 @@ class Leases:
 
     def progress(self, lease: Lease, progress: Progress) -> None:
         """Reports progress from any thread. Has no effect once the lease has ended."""
-        if self._report_now is None:
-            raise unsupported("progress")
         if lease.throttle is None:
             # By its id, so that the lease and its throttle are no cycle for the garbage collector.
             lease.throttle = Throttle(self.loop, self.thread, partial(self._report, lease.id))
         lease.throttle.report(progress)
 
     def _report(self, id: bytes, progress: Progress) -> None:
-        if id in self._held and self._report_now is not None and not self._closed_because:
+        if id in self._held and not self._closed_because:
             note = Note(LeaseAction(opcode.PROGRESS, progress=progress), None)
             note.leases.append(id)
             self._notes.append(note)
@@ -553,21 +548,10 @@ class Leases:
                 self._remove(self._held[id], LOST)
             self._write(RELEASE, id)
 
-    def connected(
-        self,
-        changed: Callable[[], object],
-        report_now: Callable[[], object] | None,
-        has_claims: bool,
-    ) -> None:
-        """Queues the claims for a new connection, or gives up the leases if it cannot claim them.
-
-        `report_now` flushes immediately, and is None if the broker does not support progress.
-        """
-        if not has_claims:
-            self.close()
+    def connected(self, changed: Callable[[], object], report_now: Callable[[], object]) -> None:
+        """Queues the claims for a new connection. `report_now` flushes immediately."""
         self._changed = changed
         self._report_now = report_now
-        self._has_claims = has_claims
         self._closed_because = ""
 
         queued = list(self.take_notes())
@@ -594,8 +578,6 @@ class Leases:
         self._closed_because = (
             f"its lease was lost with the connection: {why or 'the client is closed'}"
         )
-        if not self._has_claims:
-            self.close()
         for lease in list(self._held.values()):
             if not self._is_claimable(lease):
                 self._lose(lease, self._closed_because)
@@ -607,7 +589,7 @@ class Leases:
 
     def unanswered(self, note: Note) -> None:
         """Fails a note that was in flight, except an `extend` that can follow a claim."""
-        if self._has_claims and not note.action.settles:
+        if not note.action.settles:
             self._notes.append(note)
         else:
             note.fail(DisconnectedError(True))
@@ -620,14 +602,14 @@ class Leases:
 
     def _is_claimable(self, lease: Lease) -> bool:
         is_subscribed = isinstance(lease.grant.source, int)
-        return self._has_claims and is_subscribed and monotonic() <= lease.ends_at
+        return is_subscribed and monotonic() <= lease.ends_at
 
     def close(self) -> None:
         """Gives up all leases and notes, after `disconnected`."""
         for lease in list(self._held.values()):
             self._lose(lease, self._closed_because)
         for note in self.take_notes():
-            note.fail(stale_lease() if self._has_claims else DisconnectedError(False))
+            note.fail(stale_lease())
 
     def _lose(self, lease: Lease, why: str) -> None:
         lease.lost_because = why

@@ -14,7 +14,6 @@ from .client import Client
 from .codec import decode
 from .deadlock import waiting_for
 from .delivery import Message, Source
-from .errors import QwerqError
 from .process_pickle import dumps
 from .process_protocol import Report
 from .request import CallRequest, Request
@@ -57,8 +56,8 @@ class Host:
 
     def report(self, report: Report) -> None:
         """Passes on a progress report, from any thread."""
-        # The message may belong to an earlier job. Errors were raised by its first report.
-        with suppress(KeyError, QwerqError):
+        # The message may belong to an earlier job.
+        with suppress(KeyError):
             self._messages[report.key].progress(*report.progress)
 
     async def message(self, key: int, member: str, *arguments: Any) -> Any:

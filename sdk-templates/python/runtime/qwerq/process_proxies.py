@@ -37,7 +37,7 @@ __all__ = ["MessageProxy", "Parent"]
 
 T = TypeVar("T")
 
-_REQUEST_FIELDS = ("opcode", "payload", "expect", "repeats", "may_wait", "need")
+_REQUEST_FIELDS = ("opcode", "payload", "expect", "repeats", "may_wait")
 
 
 class Parent:
@@ -108,10 +108,7 @@ class MessageProxy(Message[Any]):
 
     def progress(self, percent: float, text: str = "") -> None:
         progress = progress_of(percent, text)
-        if self._reported is None:
-            # Only the first report waits for a reply, which is an error if the broker is too old.
-            self._forward("progress", *progress)
-        elif progress != self._reported:
+        if progress != self._reported:
             self._parent.send(Report(self._key, progress))
         self._reported = progress
 

@@ -12,7 +12,6 @@ from typing import Any
 
 from .codec import utf8
 from .errors import QwerqError, copy_to_raise
-from .option_features import Need
 from .publish import Published
 from .report import warn
 from .unreported import UnreportedFailures
@@ -68,7 +67,6 @@ class Receipt:
         "keyed",
         "maybe_stored",
         "messages",
-        "need",
         "on_check",
         "queue",
         "retry",
@@ -105,7 +103,6 @@ class Receipt:
         self.is_unwanted = False
         # An atomic batch, which goes as a whole.
         self.group: Sequence[Receipt] | None = None
-        self.need: Need | None = None
         # A unique key or a set of parts may make it a duplicate.
         self.deduplicates = False
         self._generation = generation = queue.generation

@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING
 
 from . import opcode
 from .errors import DisconnectedError, ProtocolError, QwerqError, UnavailableError
-from .features import unsupported
 from .frame import Frame
 from .publish import Published, decode_publish_ack
 from .publish_batch import GONE, SENT, WAITING, Batch, PublishQueue, Receipt
@@ -26,7 +25,6 @@ __all__ = [
     "put_back",
     "resolve",
     "resolve_all",
-    "supported",
 ]
 
 
@@ -167,27 +165,10 @@ def fail_late(work: Work) -> None:
         queue.revise(rest)
 
 
-def supported(work: Work, batch: Batch | None, features: frozenset[str]) -> Batch | None:
-    """Fails the messages that a broker with these features is too old for, and returns the rest."""
-    if batch is None:
-        return None
-    missing = [
-        entry.need for entry in batch.entries if entry.need and entry.need[0] not in features
-    ]
-    if not missing:
-        return batch
+def _keep(work: Work, batch: Batch, may: Callable[[Receipt], bool]) -> Batch | None:
+    """Returns the messages that satisfy `may`, and fails the others with `DisconnectedError`.
 
-    error = unsupported(missing[0][1], batch.lost_at is not None)
-    rest = _keep(work, batch, lambda entry: entry.need != missing[0], error)
-    return supported(work, rest, features)
-
-
-def _keep(
-    work: Work, batch: Batch, may: Callable[[Receipt], bool], error: QwerqError | None = None
-) -> Batch | None:
-    """Returns the messages that satisfy `may`, and fails the others.
-
-    The default error is `DisconnectedError`. An atomic batch is kept or failed as a whole.
+    An atomic batch is kept or failed as a whole.
     """
     kept = [entry for entry in batch.entries if may(entry)]
     if len(kept) == len(batch.entries):
@@ -195,9 +176,7 @@ def _keep(
     if batch.atomic:
         kept = []
     resolve_all(
-        work,
-        [entry for entry in batch.entries if entry not in kept],
-        error or DisconnectedError(True),
+        work, [entry for entry in batch.entries if entry not in kept], DisconnectedError(True)
     )
     return Batch(kept, refusals=batch.refusals, lost_at=batch.lost_at) if kept else None
 

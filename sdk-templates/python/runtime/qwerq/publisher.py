@@ -22,9 +22,7 @@ from .errors import (
     invalid,
     too_large,
 )
-from .features import needed_by
 from .hooks import Done, Hooks, Publishing
-from .option_features import PUBLISH
 from .publish import Published, PublishOptions, encode_item
 from .publish_batch import SENT, WAITING, PublishQueue, Receipt
 from .publish_sent import fail_late
@@ -320,7 +318,7 @@ class Publisher:
         connection = self._connection
         if connection.closed is not None:
             raise copy_to_raise(connection.closed)
-        needs_key = connection.knows_retry_keys if is_resent else connection.is_cluster
+        needs_key = is_resent or connection.is_cluster
         if needs_key and not (options and options.get("idempotency_key")):
             # In a cluster, a borrow has keys that are not counted yet.
             if connection.is_cluster and (session := connection.session) is not None:
@@ -350,8 +348,7 @@ class Publisher:
             retry,
             self._window.cost(size),
         )
-        if options and (need := needed_by(PUBLISH, options)) is not None:
-            receipt.need = need
+        if options:
             receipt.deduplicates = any(map(options.get, ("unique_key", "parts", "part")))
         return receipt
 

@@ -30,7 +30,6 @@ from .flow_control import DELAY_KEY_BYTES_MAX, checked_text
 from .handling import HandlerOptions, Handling
 from .message_id import MessageId
 from .named_queue import create_named
-from .option_features import FLOW_CONTROL, V0_1_1
 from .parts import Part, Parts
 from .process_inline import runs_inline
 from .publish import NO_OPTIONS, Published, PublishedParts, PublishOptions
@@ -142,7 +141,7 @@ class BaseQueue(Generic[T, Group, Body, Records]):
 
         If the connection is lost, the client resends an unconfirmed message for up to two minutes,
         and the broker stores it once. If a message fails and its receipt has not reported that,
-        `Client.close` raises the error. A single broker needs version 0.1.5 or later.
+        `Client.close` raises the error.
 
         Example::
 
@@ -267,8 +266,7 @@ class BaseQueue(Generic[T, Group, Body, Records]):
         """Publishes `messages` as parts, and a fan-in `message` to `queue` that waits for them.
 
         The fan-in message is delivered once `group` has finished every part, or at `deadline`. With
-        `require_success` (broker 0.1.2 or later), it is dead-lettered unless every part is
-        acknowledged.
+        `require_success`, it is dead-lettered unless every part is acknowledged.
 
         The options apply to the fan-in message and must include a `delay_key`, which identifies the
         set. An idempotency key also covers the parts. `timeout` applies separately to publishing
@@ -376,7 +374,6 @@ class BaseQueue(Generic[T, Group, Body, Records]):
             cancel,
             opcode.DELAYED_CANCELLED,
             DelayedCancelled,
-            need=(FLOW_CONTROL, "cancelling a delayed message"),
         )
         return cancelled.removed
 
@@ -425,7 +422,6 @@ class BaseQueue(Generic[T, Group, Body, Records]):
             opcode.MESSAGE_STATUS_RESPONSE,
             MessageStatusResponse,
             repeats=True,
-            need=(V0_1_1, "the status of a message"),
         )
         if answer.warning:
             warn_once(answer.warning, queue=self.name)
@@ -716,7 +712,7 @@ class BaseQueue(Generic[T, Group, Body, Records]):
 
         A pause is kept, and so is the next run unless the times change, so it is safe to call this
         at every startup. Omitted options return to their defaults, and `apply --prune` keeps the
-        schedule; both need broker 0.1.2 or later.
+        schedule.
 
         Example::
 

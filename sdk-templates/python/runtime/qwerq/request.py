@@ -14,7 +14,6 @@ from .durations import milliseconds
 from .errors import DisconnectedError, ProtocolError, QwerqError, call_disconnected, call_lost
 from .frame import Frame
 from .lease import Leases
-from .option_features import Need
 from .orphans import Orphans
 from .publish_batch import PublishQueue
 from .publish_window import Window
@@ -65,8 +64,6 @@ class Receiver(Protocol):
     number: int
     was_open: bool
     """Whether the broker has ever accepted the subscription."""
-    need: Need | None
-    """The feature that the broker must have."""
 
     @property
     def queue(self) -> str:
@@ -124,7 +121,6 @@ class Work:
         # their subscription has ended.
         self.cancellers: set[Callable[[], None]] = set()
         # Whether the warning about a broker without snooze support was logged.
-        self.is_warned_of_snooze = False
         # The queues for which the unknown contract warning was logged.
         self.unknown_contracts: set[str] = set()
         # The client is closing, and nothing runs any more: nothing new comes.
@@ -159,7 +155,6 @@ class Request:
         "id",
         "is_cancelled",
         "may_wait",
-        "need",
         "opcode",
         "payload",
         "refusals",
@@ -175,7 +170,6 @@ class Request:
         *,
         repeats: bool = False,
         may_wait: bool = False,
-        need: Need | None = None,
     ) -> None:
         self.opcode = opcode
         self.payload = payload
@@ -184,7 +178,6 @@ class Request:
         self.repeats = repeats
         # Whether the reply may depend on another client, as for a call or a long poll.
         self.may_wait = may_wait
-        self.need = need
         # How often the broker has answered `overloaded`.
         self.refusals = 0
         self.is_cancelled = False
@@ -224,12 +217,6 @@ class Request:
                 lambda: session.work.requests.setdefault(self),
             )
             return
-        if error.code == "unsupported":
-            error = type(error)(
-                error.code,
-                f"{error.message}; the broker has version {session.agreed.broker_version}",
-                details=error.details,
-            )
         self.fail(error)
 
     def lost(self, session: Session) -> None:

@@ -19,7 +19,6 @@ from .errors import ClosedError, DecodeError, QwerqError
 from .event_loop import take_error
 from .failure import INTERNAL, handler_error, is_relayed_fault
 from .hooks import Hooks, run_around
-from .option_features import Need
 from .report import warn, warn_once
 from .subscription import PREFETCH_MAX, TURN, checked
 from .threads import Threads
@@ -95,7 +94,6 @@ class Responder:
         """Internal; use `Service.serve`."""
         self.number = number
         self.was_open = False
-        self.need: Need | None = None
         self.queue = queue
         self._connection = connection
         self._contract = contract
@@ -336,6 +334,6 @@ class Responder:
 
 
 def give_back(session: Session, call: Call) -> None:
-    """Returns an unstarted call for rerouting. An older broker fails the call instead."""
+    """Returns an unstarted call for rerouting."""
     error = Error(2005, "responder-lost", "the responder is shutting down; call again")
     session.respond(CallResponse(call_id=call.call_id, error=error, not_started=True))

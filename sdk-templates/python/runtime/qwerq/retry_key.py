@@ -9,7 +9,7 @@ from __future__ import annotations
 import secrets
 from typing import NamedTuple
 
-__all__ = ["RETRY_BUDGET", "RetryKey", "RetryKeys"]
+__all__ = ["MARK", "RETRY_BUDGET", "RetryKey", "RetryKeys"]
 
 MARK = "\x01"
 """The prefix that distinguishes retry keys from user keys."""

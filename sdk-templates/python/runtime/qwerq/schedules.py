@@ -13,13 +13,10 @@ from .delivery import Source
 from .durations import Duration, date, milliseconds
 from .errors import DecodeError, IgnoreRefusal, invalid
 from .flow_control import checked_priority
-from .option_features import FLOW_CONTROL, V0_1_1, Need
 from .report import warn_once
 from .responder import headers_of
 
 __all__ = ["Schedule", "ScheduleOptions", "delete_schedule", "list_schedules", "upsert_schedule"]
-
-_SCHEDULES = (FLOW_CONTROL, "schedules")
 
 T = TypeVar("T")
 
@@ -136,7 +133,6 @@ async def upsert_schedule(
         from_code=True,
         contract=contract,
     )
-    need = (V0_1_1, "the jitter of a schedule") if request.jitter_ms else _SCHEDULES
 
     # The reply omits the message.
     sent = wire.PublishItem(
@@ -147,10 +143,7 @@ async def upsert_schedule(
         ttl_ms=request.ttl_ms,
     )
 
-    # A broker before 0.1.2 does not replace an existing schedule.
-    with IgnoreRefusal("schedule-exists"):
-        return _schedule(await _ask(admin, opcode.SCHEDULE_CREATE, request, need), sent, body)
-    return _schedule(await _ask(admin, opcode.SCHEDULE_UPDATE, request, need), sent, body)
+    return _schedule(await _ask(admin, opcode.SCHEDULE_CREATE, request), sent, body)
 
 
 async def list_schedules(admin: Admin, source: Source, contract: bytes) -> list[Schedule[Any]]:
@@ -169,7 +162,7 @@ async def delete_schedule(admin: Admin, queue: str, name: str) -> bool:
     """Implements `Queue.delete_schedule`."""
     with IgnoreRefusal("schedule-not-found"):
         request = wire.ScheduleName(queue, name)
-        await admin.ask(opcode.SCHEDULE_DELETE, request, opcode.DONE, wire.Done, need=_SCHEDULES)
+        await admin.ask(opcode.SCHEDULE_DELETE, request, opcode.DONE, wire.Done)
         return True
     return False
 
@@ -184,7 +177,6 @@ async def _names(admin: Admin, queue: str) -> list[str]:
             opcode.SCHEDULE_LIST_RESPONSE,
             wire.ScheduleListResponse,
             repeats=True,
-            need=_SCHEDULES,
         )
         names.extend(info.name for info in page.schedules)
         if not page.next:
@@ -192,16 +184,13 @@ async def _names(admin: Admin, queue: str) -> list[str]:
         after = page.next
 
 
-async def _ask(
-    admin: Admin, code: int, request: object, need: Need = _SCHEDULES
-) -> wire.ScheduleInfo:
+async def _ask(admin: Admin, code: int, request: object) -> wire.ScheduleInfo:
     info = await admin.ask(
         code,
         request,
         opcode.SCHEDULE_INFO_RESPONSE,
         wire.ScheduleInfo,
         repeats=True,
-        need=need,
     )
     if info.contract_warning:
         warn_once(info.contract_warning, queue=info.queue)

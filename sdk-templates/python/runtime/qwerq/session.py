@@ -17,12 +17,10 @@ from . import opcode
 from .codec import decode, encode
 from .delivery_decoder import decode_deliver, decode_fetched, lease_ids
 from .errors import ProtocolError, QwerqError, from_wire, stale_lease, too_large
-from .features import needed_by, unsupported
 from .frame import Frame, encode_frame
 from .lease import ACK, Note
-from .option_features import PUBLISH, V0_1_1, Need
 from .publish_batch import BATCH_BYTES_MAX, Batch, PublishQueue
-from .publish_sent import SentPublish, in_time, put_back, resolve_all, supported
+from .publish_sent import SentPublish, in_time, put_back, resolve_all
 from .report import BLOCKED_ADVICE, warn, warn_of_contract
 from .request import CallRequest, Receiver, Request, Sent, Work, expect
 from .responder import give_back
@@ -45,7 +43,6 @@ from .wire import Error as WireError
 if TYPE_CHECKING:
     from .borrowed_socket import BorrowedSocket
     from .connect import Link
-    from .publish import PublishOptions
 
 __all__ = ["Agreed", "Exit", "Session"]
 
@@ -66,8 +63,6 @@ ASK_AFTER = 1.0
 
 REQUEST_ID_MAX = (1 << 32) - 1
 
-SNOOZE_COUNTS = "snoozed, but this broker is older than 0.1.1 and counts an attempt"
-
 
 @dataclass(frozen=True)
 class Agreed:
@@ -86,14 +81,6 @@ class Agreed:
     broker_version: str
     is_cluster: bool
     """The broker is a node of a cluster, so that another one may take over."""
-    features: frozenset[str]
-    """The features that the broker has granted."""
-    has_claims: bool = False
-    """The broker lets a new connection claim the leases of an earlier one."""
-
-    def refusal(self, need: Need | None) -> QwerqError | None:
-        """Returns the error for a request whose feature the broker lacks."""
-        return None if need is None or need[0] in self.features else unsupported(need[1])
 
 
 @dataclass(frozen=True)
@@ -166,11 +153,9 @@ class Session(asyncio.Protocol):
 
     def start(self) -> None:
         """Claims earlier leases, resubscribes, processes buffered input, and sends pending work."""
-        if self.agreed.has_claims:
-            for frame in self.work.settlements.frames():
-                self._put(frame)
-        report_now = self.catch_up if V0_1_1 in self.agreed.features else None
-        self.leases.connected(self.wake, report_now, self.agreed.has_claims)
+        for frame in self.work.settlements.frames():
+            self._put(frame)
+        self.leases.connected(self.wake, self.catch_up)
         for note in self.leases.take_notes():
             self._send_note(note)
 
@@ -235,11 +220,8 @@ class Session(asyncio.Protocol):
 
     def open(self, receiver: Receiver) -> None:
         """Opens a subscription."""
-        if (refusal := self.agreed.refusal(receiver.need)) is not None:
-            _SentConsume(receiver).refused(self, refusal)
-            return
         consume = receiver.consume()
-        consume.claims = consume.follows_controls and self.agreed.has_claims
+        consume.claims = consume.follows_controls
         consume.resumes = consume.claims and receiver.was_open
         self._send(opcode.CONSUME, encode(consume), _SentConsume(receiver))
         self.wake()
@@ -355,10 +337,6 @@ class Session(asyncio.Protocol):
             else None
         )
 
-    def understands(self, options: PublishOptions) -> bool:
-        """The broker has the features for all these options."""
-        return not options or self.agreed.refusal(needed_by(PUBLISH, options)) is None
-
     def lend(self, borrowed: BorrowedSocket) -> None:
         """Leaves the socket alone until `take_back`."""
         self._transport.pause_reading()
@@ -415,13 +393,8 @@ class Session(asyncio.Protocol):
         self._arm()
 
     def _send_note(self, note: Note) -> None:
-        if note.action.snooze and V0_1_1 not in self.agreed.features:
-            note.action = note.action._replace(reason=SNOOZE_COUNTS)
-            if not self.work.is_warned_of_snooze:
-                self.work.is_warned_of_snooze = True
-                warn(f"a message was {SNOOZE_COUNTS}; update the broker")
         payload = note.payload()
-        if self.agreed.has_claims and note.leases and note.action.settles:
+        if note.leases and note.action.settles:
             self.work.settlements.add(note.action.opcode, payload, len(note.leases))
         if note.waiters is not None:
             self._send(note.action.opcode, payload, _SentNote(note))
@@ -444,9 +417,7 @@ class Session(asyncio.Protocol):
                 return
             del self.work.requests[request]
             request.refresh(self.began)
-            if (refusal := self.agreed.refusal(request.need)) is not None:
-                request.fail(refusal)
-            elif len(request.payload) + 4 > self.agreed.max_frame_bytes:
+            if len(request.payload) + 4 > self.agreed.max_frame_bytes:
                 request.fail(too_large(len(request.payload), self.agreed.max_frame_bytes - 4))
             else:
                 request.id = self._send(request.opcode, request.payload, request)
@@ -469,7 +440,7 @@ class Session(asyncio.Protocol):
                 queue.is_listed = False
                 continue
             queues.append(queue)
-            batch = supported(self.work, in_time(self.work, batch), agreed.features)
+            batch = in_time(self.work, batch)
             if batch is None:
                 continue
             payload = queue.payload([entry.item for entry in batch.entries], batch.atomic)

@@ -28,7 +28,6 @@ from .frame import FRAME_BYTES_DEFAULT, Frame, FrameDecoder, encode_frame
 from .hooks import Hooks
 from .lease import LeaseAction
 from .message_id import MessageId
-from .option_features import FLOW_CONTROL, V0_1_1, V0_1_2, V0_1_3
 from .progress import Progress
 from .session import Agreed
 from .settlement import Outcome, outcome_of
@@ -204,7 +203,6 @@ class StandIn:
             "stand-in",
             "",
             False,
-            frozenset((FLOW_CONTROL, V0_1_1, V0_1_2, V0_1_3)),
         )
         client._connection.take_over(link)
         return client

@@ -17,6 +17,7 @@ from .flow_control import PRIORITY_DEFAULT
 from .message_id import MessageId
 from .parts import Part, PartCounts, Parts
 from .progress import Progress
+from .retry_key import MARK
 from .settlement import Outcome
 from .stand_in_options import DeclaredOptions
 
@@ -423,7 +424,8 @@ def _sent(queue: str, item: wire.PublishItem) -> Sent:
         item.payload,
         {header.name: header.value for header in item.headers},
         item.ordering_key,
-        item.idempotency_key,
+        # A retry key is the client's own, not the publisher's.
+        "" if item.idempotency_key.startswith(MARK) else item.idempotency_key,
         None if item.delay_ms is None else item.delay_ms / 1000,
         item.lane,
         PRIORITY_DEFAULT if item.priority is None else item.priority,

@@ -15,7 +15,6 @@ __all__ = ["log_deliveries", "resume_position"]
 def resume_position(queue: str, requested: StartAt | None, ack: ConsumeAck) -> StartAt | None:
     """Returns where a reader resumes if it reconnects before its next message."""
     if ack.start_offset is None:
-        # A broker before 0.1.4 reports no offset. Resuming by a slow clock would replay events.
         return requested
 
     start = requested or StartAt(end=True)

@@ -22,7 +22,6 @@ from .durations import Duration, epoch_milliseconds, milliseconds
 from .errors import ClosedError, QwerqError, invalid
 from .flow_control import PRIORITY_MAX
 from .lease import HELD, Lease
-from .option_features import V0_1_1, V0_1_3, Need
 from .orphans import Orphans
 from .report import warn, warn_once
 from .shared_limit import Share
@@ -52,10 +51,6 @@ T = TypeVar("T")
 
 PREFETCH_DEFAULT = 32
 PREFETCH_BYTES_DEFAULT = 16 << 20
-
-_RESULTS = (V0_1_1, "results")
-
-_DEAD_LETTERS = (V0_1_3, "a dead letter handler")
 
 PREFETCH_MAX = 65_536
 """The broker's upper limit for prefetch."""
@@ -199,12 +194,8 @@ class Subscription(Generic[T]):
         """
         self.number = number
         self.was_open = False
-        # An older broker would take the ack and drop the result.
-        self.need: Need | None = _RESULTS if returns_results else None
+        self._returns_results = returns_results
         self._is_for_dead_letters = dead_letters
-        if dead_letters:
-            # An older broker would deliver live messages.
-            self.need = _DEAD_LETTERS
         self.group = options.get("group") or ""
         """The subscription's consumer group, or empty for a groupless reader."""
         self._connection = connection
@@ -576,7 +567,7 @@ class Subscription(Generic[T]):
             contract=self._contract,
             reads=None if reads is None else Reads(list(reads)),
             follows_controls=not options.get("tail"),
-            returns_results=self.need == _RESULTS,
+            returns_results=self._returns_results,
             shared_limit_id=self._shared_limit[0],
             shared_limit=min(self._shared_limit[1], PREFETCH_MAX),
             weight=self._shared_limit[2],

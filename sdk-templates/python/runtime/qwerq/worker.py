@@ -410,7 +410,7 @@ class Worker:
         Without `timeout`, a call that exceeds the job's timeout is logged, but not cancelled.
 
         `group` defaults to the group in which this worker handles the queue. Hooks do not wrap the
-        calls. With a broker older than 0.1.3, the worker raises `RefusedError` (`unsupported`).
+        calls.
         """
 
         def register(function: Callable[[Any], Any]) -> Callable[[Any], Any]:

@@ -109,7 +109,7 @@ def test_a_responder_leaves_a_stopping_broker_after_its_last_reply(
 ) -> None:
     monkeypatch.setattr(session, "DRAIN_LIMIT", 3600.0)
     steps: list[dict[str, Any]] = [
-        {"accept": {"ack": {"claims": True, "heartbeat_ms": 600_000}}},
+        {"accept": {"ack": {"heartbeat_ms": 600_000}}},
         {"expect": "CONSUME"},
         {"answer": "CONSUME_ACK"},
         {"send": "CALL", "with": {"queue": "prices", "call_id": "a", "timeout_ms": 600_000}},

@@ -17,7 +17,7 @@ from qwerq.recent_settlements import RecentSettlements
 
 Steps = list[dict[str, Any]]
 
-ACCEPT = {"accept": {"ack": {"claims": True}}}
+ACCEPT: dict[str, Any] = {"accept": {}}
 SUBSCRIBE: Steps = [{"expect": "CONSUME"}, {"answer": "CONSUME_ACK"}]
 # The client publishes to show that it has taken its message.
 DROP: Steps = [{"expect": "PUBLISH"}, {"drop": {}}]

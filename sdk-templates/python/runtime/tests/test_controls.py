@@ -8,11 +8,9 @@ import asyncio
 import sys
 import threading
 from collections.abc import Callable, Coroutine
-from pathlib import Path
 from typing import Any
 
 import pytest
-from support import broker as playing_broker
 from support import until
 
 import qwerq
@@ -117,29 +115,6 @@ def test_a_snooze_is_no_failure(run: Run, caplog: pytest.LogCaptureFixture) -> N
     for snooze in (qwerq.Snooze, testing.message(b"x").snooze):
         with pytest.raises(qwerq.RefusedError, match="cannot be -1"):
             snooze(-1)
-
-
-def test_an_old_broker_is_logged_once_for_all_snoozes(
-    run: Run, tmp_path: Path, caplog: pytest.LogCaptureFixture
-) -> None:
-    steps: list[dict[str, Any]] = [
-        {"accept": {}},
-        {"expect": "CONSUME"},
-        {"answer": "CONSUME_ACK"},
-        {"deliver": [{"payload": "a"}, {"payload": "bb"}]},
-        {"settles": {"a": "nacked", "bb": "nacked"}},
-    ]
-
-    async def main(address: str) -> None:
-        async with qwerq.connect(address) as client:
-            async for message in client.queue("notes").consume():
-                message.snooze(len(message.body))
-                if message.body == b"bb":
-                    break
-
-    with playing_broker(tmp_path, steps) as address:
-        run(main(address))
-    assert caplog.text.count("older than 0.1.1") == 1
 
 
 def group(*errors: Exception) -> Exception:

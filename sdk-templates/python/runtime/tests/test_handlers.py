@@ -172,7 +172,7 @@ def test_max_lease_ends_a_handler_whose_connection_was_lost(
         {"deliver": [{"payload": "a", "lease_ms": 600}]},
         {"told": "begun"},
         {"drop": {}},
-        *CONSUMING,
+        {"accept": {}},
         {"tell": "back"},
     ]
 

@@ -14,6 +14,7 @@ from support import until
 
 import qwerq
 from qwerq import connection, report, testing
+from qwerq.version import VERSION
 
 Run = Callable[[Coroutine[Any, Any, Any]], Any]
 
@@ -124,7 +125,21 @@ def test_an_http_port_is_named_in_the_error(run: Run) -> None:
     run(main())
 
 
-def test_a_blocked_event_loop_and_the_lease_that_it_costs_are_logged(
+def test_the_refusal_of_an_older_broker_names_both_versions(run: Run, tmp_path: Path) -> None:
+    async def main(address: str) -> None:
+        with pytest.raises(qwerq.ProtocolError) as raised:
+            await qwerq.connect(address)
+        assert raised.value.message == (
+            f"the broker is version 0.1.7, but this client is version {VERSION}; "
+            "upgrade the broker first"
+        )
+
+    older = {"protocol": 1, "broker_version": "0.1.7"}
+    with playing_broker(tmp_path, [{"accept": {"ack": older}}]) as address:
+        run(main(address))
+
+
+def test_a_blocked_event_loop_and_the_settlement_that_it_costs_are_logged(
     run: Run, caplog: pytest.LogCaptureFixture
 ) -> None:
     async def main() -> None:
@@ -142,10 +157,7 @@ def test_a_blocked_event_loop_and_the_lease_that_it_costs_are_logged(
 
     run(main())
     assert "the event loop was blocked, and no heartbeat left" in caplog.text
-    assert (
-        "delivered again: its lease was lost with the connection: the broker closed the connection"
-        in caplog.text
-    )
+    assert "the last settlements were not sent" in caplog.text
 
 
 @pytest.mark.parametrize("text", ["\0" * 1_000_000, "x\n" * 500_000], ids=["long", "many lines"])

@@ -11,7 +11,7 @@ from support import broker as playing_broker
 from support import until
 
 import qwerq
-from qwerq import publish_sent
+from qwerq import publish_sent, testing
 from qwerq.publish import encode_item
 from qwerq.retry_key import RetryKeys
 
@@ -45,7 +45,7 @@ def test_a_submit_fails_after_the_retry_budget_even_if_the_broker_stays_down(
 ) -> None:
     monkeypatch.setattr(publish_sent, "RETRY_BUDGET", 0.1)
     steps: list[dict[str, Any]] = [
-        {"accept": {"ack": {"features": ["0.1.5"]}}},
+        {"accept": {}},
         {"expect": "PUBLISH"},
         {"offline": {"until": "failed"}},
     ]
@@ -69,7 +69,7 @@ def test_retry_keys_follow_a_named_handle_and_leave_the_original_alone(
     full = {"0": {"code": 1007, "name": "queue-full", "message": "no room"}}
     invalid = {"0": {"code": 1001, "name": "invalid-argument", "message": "wrong"}}
     steps: list[dict[str, Any]] = [
-        {"accept": {"ack": {"features": ["0.1.5"]}}},
+        {"accept": {}},
         {"publishes": [{"payload": "plain"}], "refuse": invalid},
         {"publishes": [{"payload": "keyed"}], "refuse": full},
     ]
@@ -85,3 +85,13 @@ def test_retry_keys_follow_a_named_handle_and_leave_the_original_alone(
 
     with playing_broker(tmp_path, steps) as address:
         run(main(address))
+
+
+def test_the_stand_in_shows_no_retry_key(run: Run) -> None:
+    async def main() -> None:
+        async with testing.StandIn() as stand_in:
+            await stand_in.client.queue("q").submit(b"a")
+            await until("the message is published", lambda: bool(stand_in.published))
+            assert stand_in.published[0].idempotency_key == ""
+
+    run(main())

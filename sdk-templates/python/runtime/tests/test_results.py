@@ -1,4 +1,4 @@
-"""Status, progress, results, unique keys and parts: with old and failing brokers, and with the
+"""Status, progress, results, unique keys and parts: with failing brokers, and with the
 stand-in. tests/clients has the real broker.
 """
 
@@ -26,50 +26,12 @@ NOTES = qwerq.ResultContract("q", Note, Note)
 ID = qwerq.MessageId.random()
 
 
-def test_an_older_broker_is_sent_nothing_that_it_would_ignore(tmp_path: Path, run: Run) -> None:
-    async def main(address: str) -> None:
-        async with qwerq.connect(address) as client:
-            queue = client.queue("q")
-            for call in (
-                queue.publish(b"a", max_delay=0),
-                queue.publish(b"a", unique_key="k"),
-                queue.publish(b"a", part=qwerq.Part("k", 0)),
-                queue.publish_parts([b"a"], queue, b"b", deadline=1, delay_key="k"),
-                queue.status(ID),
-                queue.wait(ID, inf),
-                queue.process(lambda _: b"a").wait(),
-                client.admin.create_queue("q", keep_finished=1),
-                client.admin.create_queue("q", keep_finished_bytes=1),
-                client.admin.create_queue("q", find_by="id"),
-                client.admin.create_queue("q", burst=5),
-            ):
-                with pytest.raises(
-                    qwerq.RefusedError, match="unsupported: the broker is too old for"
-                ):
-                    await call
-            async for message in queue.consume():
-                with pytest.raises(qwerq.RefusedError, match="too old for progress"):
-                    message.progress(1)
-                message.ack()
-                break
-
-    steps: list[dict[str, Any]] = [
-        {"accept": {"ack": {"features": ["flow-control"]}}},
-        {"expect": "CONSUME"},
-        {"answer": "CONSUME_ACK"},
-        {"deliver": [{"payload": "a"}]},
-        {"settles": {"a": "acked"}},
-    ]
-    with broker(tmp_path, steps) as address:
-        run(main(address))
-
-
 def test_a_wait_goes_on_after_a_lost_connection(tmp_path: Path, run: Run) -> None:
     async def main(address: str) -> None:
         async with qwerq.connect(address) as client:
             assert await client.queue("q").wait(ID, inf, group="g") is None
 
-    accept = {"accept": {"ack": {"features": ["0.1.1"]}}}
+    accept: dict[str, Any] = {"accept": {}}
     ask = {"expect": "MESSAGE_STATUS", "with": {"group": "g", "waits": True}}
     steps: list[dict[str, Any]] = [
         accept,
@@ -271,20 +233,3 @@ def test_the_stand_in_dead_letters_a_message_that_requires_success(run: Run) -> 
             assert (status.state, status.reason) == ("dead-letter", "parts-failed")
 
     run(main())
-
-
-def test_a_broker_that_would_ignore_require_success_gets_no_such_set(
-    tmp_path: Path, run: Run
-) -> None:
-    async def main(address: str) -> None:
-        async with qwerq.connect(address) as client:
-            queue = client.queue("q")
-            with pytest.raises(qwerq.RefusedError, match="too old for a set that requires success"):
-                await queue.publish_parts(
-                    [b"a"], queue, b"then", deadline=60, delay_key="k", require_success=True
-                )
-
-    with broker(
-        tmp_path, [{"accept": {"ack": {"features": ["flow-control", "0.1.1"]}}}]
-    ) as address:
-        run(main(address))

@@ -95,8 +95,6 @@ def name_of(error: BaseException) -> str:
         return "maybe-stored" if error.maybe_stored else "not-sent"
     if isinstance(error, qwerq.ConnectError):
         return "unreachable"
-    if isinstance(error, qwerq.RefusedError) and error.details.get("sent") == "maybe":
-        return f"{error.code}, maybe-stored"
     return error.code if isinstance(error, qwerq.QwerqError) else repr(error)
 
 
@@ -216,12 +214,7 @@ class Player:
         return "removed" if removed else "absent"
 
     async def do_create_queue(self, o: dict[str, Any], _: dict[str, Any]) -> None:
-        options = {name: value for name, value in o.items() if name != "queue"}
-        if options.keys() & {"rules", "groups", "dead_letter_queue", "on_unmatched"}:
-            raise qwerq.RefusedError("unsupported", "the Python client does not offer this option")
-        if "keep_finished_ms" in options:
-            options["keep_finished"] = options.pop("keep_finished_ms") / 1000
-        await self.connected().admin.create_queue(o["queue"], **options)
+        await self.connected().admin.create_queue(o["queue"], rate=o["rate"])
 
     async def do_create_named(self, o: dict[str, Any], _: dict[str, Any]) -> None:
         await self.queue(o["queue"]).create_named(o["name"])

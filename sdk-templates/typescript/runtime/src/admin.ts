@@ -6,10 +6,8 @@ import type { Arrival } from "./delivery_decoder.js";
 import { DeadLetter } from "./dead_letters.js";
 import { StoredMessage, raw } from "./delivery.js";
 import type { Fields } from "./encode.js";
-import { type Need, neededByQueue } from "./features.js";
 import type { Log } from "./log.js";
 import * as Opcode from "./opcode.js";
-import { RESULTS } from "./results.js";
 import { type StartAt, wireStartAt } from "./subscription.js";
 import {
   CommitOffsetSchema,
@@ -61,7 +59,6 @@ type Ask = <I extends DescMessage, O extends DescMessage>(
   expect: number,
   reply: O,
   safe: boolean,
-  needs?: Need,
 ) => Promise<MessageShape<O>>;
 
 /** Requests about queues as a whole. Each throws RefusedError when the broker says no. */
@@ -77,12 +74,12 @@ export class Admin {
 
   /** Creates a queue. One that exists with the same options is not an error. */
   createQueue(name: string, options: QueueOptionsInit = {}): Promise<QueueInfo> {
-    return this.#ask(Opcode.QueueCreate, QueueCreateSchema, { name, options }, Opcode.QueueInfoResponse, QueueInfoSchema, true, neededByQueue(options));
+    return this.#ask(Opcode.QueueCreate, QueueCreateSchema, { name, options }, Opcode.QueueInfoResponse, QueueInfoSchema, true);
   }
 
   /** Changes options. */
   updateQueue(name: string, options: QueueOptionsInit): Promise<QueueInfo> {
-    return this.#ask(Opcode.QueueUpdate, QueueUpdateSchema, { name, options }, Opcode.QueueInfoResponse, QueueInfoSchema, true, neededByQueue(options));
+    return this.#ask(Opcode.QueueUpdate, QueueUpdateSchema, { name, options }, Opcode.QueueInfoResponse, QueueInfoSchema, true);
   }
 
   /** Deletes a queue with everything in it. */
@@ -189,8 +186,7 @@ export class Admin {
 
   /** Registers a contract. Known content becomes active again. */
   registerSchema(schema: MessageInitShape<typeof SchemaRegisterDescriptor>): Promise<SchemaResponse> {
-    const needs = schema.resultType ? RESULTS : undefined;
-    return this.#ask(Opcode.SchemaRegister, SchemaRegisterSchema, schema, Opcode.SchemaResponse, SchemaResponseSchema, true, needs);
+    return this.#ask(Opcode.SchemaRegister, SchemaRegisterSchema, schema, Opcode.SchemaResponse, SchemaResponseSchema, true);
   }
 
   /** A queue's contract, with its descriptors; without a version the active one. */

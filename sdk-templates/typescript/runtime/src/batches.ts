@@ -21,7 +21,7 @@ export interface BatchLimits {
   waitMs?: number;
   /**
    * Whether a batch may have several messages of an ordering key, in order. If one of them fails, the later ones are redelivered after it and use
-   * up no attempt. Brokers older than 0.1.5 ignore it. Default: false, one message of each key.
+   * up no attempt. Default: false, one message of each key.
    */
   keyRuns?: boolean;
 }

@@ -12,11 +12,10 @@ import { type ConnectionState, Connection } from "./connection.js";
 import { type Fields, checkMillis, encode, encodeExactly, millis } from "./encode.js";
 import { type QwerqError, UnavailableError, fromWire } from "./errors.js";
 import { reasonOf } from "./failure.js";
-import { type Need, V0_1_1 } from "./features.js";
 import { handledCall } from "./handled_call.js";
-import { FLOW_CONTROL, checkKeyToCancel } from "./flow_control.js";
+import { checkKeyToCancel } from "./flow_control.js";
 import type { Cancellation } from "./handlers.js";
-import { type Say, oldSnooze } from "./lease.js";
+import type { Say } from "./lease.js";
 import type { Warner } from "./log.js";
 import { parseId } from "./message_id.js";
 import * as Opcode from "./opcode.js";
@@ -27,7 +26,7 @@ import { type HeadersInit, type Published, type PublishOptions, wireHeaders } fr
 import { type OutMessage, Publisher, type Receipt } from "./publisher.js";
 import type { Fingerprint, Reply, Request } from "./request.js";
 import { type CallContext, Responder, type ServeOptions } from "./responder.js";
-import { type Processed, RAW_RESULTS, RESULTS, returning } from "./results.js";
+import { type Processed, RAW_RESULTS, returning } from "./results.js";
 import { prepareScopes } from "./scope.js";
 import { addressesOf } from "./addresses.js";
 import { Loop, TIMER_MS_MAX } from "./shutdown.js";
@@ -202,6 +201,7 @@ export class Client implements AsyncDisposable {
         addresses,
         token: options.token ?? identity.token ?? "",
         clientName: (options.clientName ?? identity.clientName ?? "qwerq-typescript").slice(0, NAME_CHARS_MAX),
+        runtimeVersion: VERSION,
         clientVersion: (options.clientVersion ?? identity.clientVersion ?? VERSION).slice(0, NAME_CHARS_MAX),
         application: options.clientName === undefined ? (identity.application ?? "").slice(0, NAME_CHARS_MAX) : "",
         connectTimeoutMs: options.connectTimeoutMs ?? 5_000,
@@ -345,7 +345,7 @@ export class Client implements AsyncDisposable {
   status<R>(queue: string, id: string, options: TypedStatusOptions | undefined, decode: Decode<R>, wait?: Limit): Promise<Status<R>>;
   async status(queue: string, id: string, { group, signal, declared }: TypedStatusOptions = {}, decode: Decode<unknown> = raw, wait?: Limit): Promise<Status<unknown>> {
     const question = encodeExactly(MessageStatusSchema, { queue, id: parseId(id), group, waits: wait !== undefined, ...declared });
-    const options: AskOptions = { safe: true, needs: [V0_1_1, "the status of a message"], signal, timeout: wait };
+    const options: AskOptions = { safe: true, signal, timeout: wait };
     const { payload } = await this.#ask(Opcode.MessageStatus, question, Opcode.MessageStatusResponse, options);
     const response = fromWireBytes(MessageStatusResponseSchema, payload);
     this.#connection.work.log.warnFromBroker(queue, response.warning);
@@ -374,7 +374,7 @@ export class Client implements AsyncDisposable {
     handler: (message: Delivery<Uint8Array>, cancellation: Cancellation) => Processed<Uint8Array>,
     options?: ConsumeOptions,
   ): Promise<void> {
-    return this.consume(queue, { ...options, needs: RESULTS }).forEach(returning(handler, RAW_RESULTS));
+    return this.consume(queue, { ...options, returnsResults: true }).forEach(returning(handler, RAW_RESULTS));
   }
 
   /**
@@ -397,8 +397,7 @@ export class Client implements AsyncDisposable {
   async #cancel(cancel: { queue: string; delayKey?: string; id?: Uint8Array }): Promise<boolean> {
     await this.#publisher.unanswered.answered(cancel.queue);
     // It is not safe to repeat: a second request would answer `false` for a message that the first one has removed.
-    const options: AskOptions = { needs: [FLOW_CONTROL, "cancelling a delayed message"] };
-    const { payload } = await this.#ask(Opcode.CancelDelayed, encodeExactly(CancelDelayedSchema, cancel), Opcode.DelayedCancelled, options);
+    const { payload } = await this.#ask(Opcode.CancelDelayed, encodeExactly(CancelDelayedSchema, cancel), Opcode.DelayedCancelled, {});
     return fromWireBytes(DelayedCancelledSchema, payload).removed;
   }
 
@@ -465,9 +464,6 @@ export class Client implements AsyncDisposable {
   /** Settles or extends leases by their ids, detached ones above all. Resolves when that is durable, with those that were refused. */
   async settle(leaseIds: readonly Uint8Array[], settlement: Settlement): Promise<Settled> {
     const say = sayOf(settlement);
-    if (say.snooze === true && this.#connection.agreed?.snooze === false) {
-      return this.settle(leaseIds, { nack: { delayMs: Number(say.delayMs), reason: oldSnooze(this.#connection.work.log) } });
-    }
     const message = encode(SettleSchema, { ...say, leaseIds: [...leaseIds], confirm: true });
     const expect = say.opcode === Opcode.ExtendVisibility ? Opcode.ExtendVisibilityAck : Opcode.Settled;
     const asked = this.#ask(say.opcode, message, expect, {});
@@ -543,9 +539,8 @@ export class Client implements AsyncDisposable {
     expect: number,
     reply: O,
     safe: boolean,
-    needs?: Need,
   ): Promise<MessageShape<O>> {
-    const { payload } = await this.#ask(opcode, encodeExactly(schema, message), expect, { safe, needs });
+    const { payload } = await this.#ask(opcode, encodeExactly(schema, message), expect, { safe });
     return fromWireBytes(reply, payload);
   }
 
@@ -584,7 +579,6 @@ export class Client implements AsyncDisposable {
         expect,
         safe: options.safe,
         mayWait: options.mayWait,
-        needs: options.needs,
         refresh: options.refresh,
         refused: 0,
         resolve(reply) {
@@ -623,7 +617,6 @@ interface AskOptions {
   refresh?: Request["refresh"];
   safe?: boolean;
   mayWait?: boolean;
-  needs?: Need | undefined;
   signal?: AbortSignal | undefined;
   timeout?: Limit | undefined;
 }

@@ -4,7 +4,6 @@ import { encode } from "./encode.js";
 import { ConnectError, FaultError, ProtocolError, QwerqError, UnavailableError, fromWire } from "./errors.js";
 import { FRAME_BYTES_BEFORE_HELLO, type Frame, FrameDecoder, encodeFrame } from "./frame.js";
 import * as Opcode from "./opcode.js";
-import { FLOW_CONTROL, V0_1_1, VALUES } from "./option_features.js";
 import { onAbort } from "./abort.js";
 import { Route, leaderAddress, shown } from "./addresses.js";
 import type { Agreed } from "./exchange.js";
@@ -14,7 +13,10 @@ import { fromWireBytes } from "./wire_codec.js";
 import { ErrorSchema, HelloAckSchema, HelloSchema } from "./wire_pb.js";
 
 /** The only version that this client speaks. */
-const PROTOCOL_VERSION = 1;
+export const PROTOCOL_VERSION = 2;
+
+/** HELLO also offers this version, so that an older broker replies with its own version. */
+const PROTOCOL_VERSION_FIRST = 1;
 
 /** The heartbeat of an in-memory broker. Its connection cannot fail, and must not time out when a test moves the clock. */
 export const NO_HEARTBEAT = 0xffff_ffff;
@@ -43,6 +45,10 @@ export interface HelloOptions {
   readonly clientName: string;
   readonly clientVersion: string;
   readonly application: string;
+  /** The version of this library. */
+  readonly runtimeVersion: string;
+  /** Whether the client has never been connected. Only then is an older broker final: a cluster in a rolling upgrade may change its leader again. */
+  readonly isFirst?: boolean;
   readonly connectTimeoutMs: number;
   /** How often this side says something at least; never less often than the broker wants. */
   readonly heartbeatMs: number | undefined;
@@ -110,7 +116,8 @@ export async function connectAny(
       isSlow ||= error instanceof Silence;
       isRefused ||= isRefusal(error);
       // A broker that is going down is as good as one that is not there.
-      if (error instanceof QwerqError && !(error instanceof UnavailableError || error instanceof FaultError)) {
+      const isTransient = error instanceof UnavailableError || error instanceof FaultError || (error instanceof OlderBroker && !options.isFirst);
+      if (error instanceof QwerqError && !isTransient) {
         throw error;
       }
       if (error instanceof QwerqError && error.code === "not-leader") {
@@ -132,6 +139,9 @@ export async function connectAny(
   }
   throw isRefused ? new TurnedAway(tried, last) : new ConnectError(tried, last);
 }
+
+/** The broker speaks an older protocol. */
+class OlderBroker extends ProtocolError {}
 
 /** Nobody answered in time. */
 class Silence extends Error {}
@@ -193,17 +203,17 @@ async function sayHello(address: string, options: HelloOptions, signal: AbortSig
   const forget = onAbort(signal, () => failed(signal.reason));
   try {
     const hello = encode(HelloSchema, {
-      minProtocol: PROTOCOL_VERSION,
+      minProtocol: PROTOCOL_VERSION_FIRST,
       maxProtocol: PROTOCOL_VERSION,
       clientName: options.clientName,
       clientVersion: options.clientVersion,
       application: options.application,
       token: options.token,
-      features: [CLUSTER, FLOW_CONTROL, VALUES, V0_1_1],
+      features: [CLUSTER],
       clientLanguage: "typescript",
     });
     transport.write(encodeFrame(Opcode.Hello, undefined, hello));
-    const agreed = agree(await answer, options.heartbeatMs);
+    const agreed = agree(await answer, options);
     return {
       address,
       transport,
@@ -224,7 +234,7 @@ async function sayHello(address: string, options: HelloOptions, signal: AbortSig
   }
 }
 
-function agree(frame: Frame, wantedHeartbeatMs: number | undefined): Agreed {
+function agree(frame: Frame, { heartbeatMs: wantedHeartbeatMs, runtimeVersion }: HelloOptions): Agreed {
   if (frame.opcode === Opcode.Error) {
     throw fromWire(fromWireBytes(ErrorSchema, frame.payload));
   }
@@ -232,6 +242,10 @@ function agree(frame: Frame, wantedHeartbeatMs: number | undefined): Agreed {
     throw notABroker(`opcode ${frame.opcode} instead of HELLO_ACK`);
   }
   const ack = fromWireBytes(HelloAckSchema, frame.payload);
+  if (ack.protocol < PROTOCOL_VERSION) {
+    const text = `the broker is version ${ack.brokerVersion}, but this client is version ${runtimeVersion}; upgrade the broker first`;
+    throw new OlderBroker("version-unsupported", text, { number: 3006 });
+  }
   if (ack.protocol !== PROTOCOL_VERSION) {
     throw new ProtocolError("version-unsupported", `the broker chose protocol ${ack.protocol}, this client speaks ${PROTOCOL_VERSION}`);
   }
@@ -245,9 +259,6 @@ function agree(frame: Frame, wantedHeartbeatMs: number | undefined): Agreed {
     session: ack.session,
     brokerVersion: ack.brokerVersion,
     cluster: ack.features.includes(CLUSTER),
-    features: ack.features,
-    snooze: ack.features.includes(V0_1_1),
-    claims: ack.claims,
   };
 }
 

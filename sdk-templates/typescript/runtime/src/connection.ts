@@ -11,7 +11,6 @@ import { KeepAlive } from "./keep_alive.js";
 import { Leases } from "./lease.js";
 import { FOLD_MS, Log, type Warner } from "./log.js";
 import * as Opcode from "./opcode.js";
-import { V0_1_5 } from "./option_features.js";
 import { connectWithProbes } from "./probes.js";
 import { RecentSettlements } from "./recent_settlements.js";
 import type { Receiver, Request, Work } from "./request.js";
@@ -137,7 +136,7 @@ export class Connection {
     const began = performance.now();
     for (let attempt = 0; ; attempt += 1) {
       try {
-        this.#begin(await connectAny(undefined, this.#options.addresses, this.#options, signal));
+        this.#begin(await connectAny(undefined, this.#options.addresses, { ...this.#options, isFirst: true }, signal));
         return;
       } catch (error) {
         // A broker that says no is believed, and so is what is no address.
@@ -272,11 +271,6 @@ export class Connection {
       }),
     );
     return this.#closing;
-  }
-
-  /** Whether the last broker recognizes a resent message by its retry key. */
-  get knowsRetryKeys(): boolean {
-    return this.#agreed !== undefined && (this.#agreed.cluster || this.#agreed.features.includes(V0_1_5));
   }
 
   /** Keeps a program that stops from waiting for submits that did not ask for retry keys. */
@@ -484,10 +478,7 @@ export class Connection {
     const why = exit.how === "lost" ? exit.why : new Error("the broker is going away");
     this.work.log.warn("the connection to the broker is lost", { why: reasonOf(why) });
     this.#tell({ state: "lost", why });
-    const { claims, cluster } = this.#agreed as Agreed;
-    if (claims || exit.how === "goaway") {
-      this.#backoff.hurry(claims && cluster);
-    }
+    this.#backoff.hurry((this.#agreed as Agreed).cluster);
     void this.#reconnect(leader);
   }
 

@@ -4,7 +4,6 @@ import { DeadLetter } from "./dead_letters.js";
 import type { Delivery } from "./delivery.js";
 import { reasonOf } from "./failure.js";
 import type { Returned } from "./handlers.js";
-import { V0_1_3 } from "./option_features.js";
 import type { ConsumeOptions } from "./subscription.js";
 import type { HandlerContext } from "./worker.js";
 
@@ -14,7 +13,7 @@ export interface OnDeadLetter<Body> {
    * Runs at least once for each dead letter of the queue and group, which stays in place. An expired
    * job becomes a dead letter only with `on_expiry = "dlq"`. If the function exceeds `timeoutMs` or
    * throws anything, even a `RejectError`, it is retried with backoff until it returns. Calls run
-   * one at a time, outside of any shared limit. Needs broker 0.1.3.
+   * one at a time, outside of any shared limit.
    */
   onDeadLetter?: (letter: DeadLetter<Body>, context: HandlerContext) => Returned;
 }
@@ -26,8 +25,6 @@ export function deadLetterOptions(job: ConsumeOptions): ConsumeOptions {
   return {
     ...Object.fromEntries(inherited.filter(([, value]) => value !== undefined)),
     isDeadLetterHandler: true,
-    // An older broker would deliver live jobs.
-    needs: [V0_1_3, "a dead letter handler"],
   };
 }
 

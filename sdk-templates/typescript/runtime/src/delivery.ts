@@ -123,7 +123,7 @@ export class StoredMessage<T> {
  * may settle too; nothing happens.
  */
 export class Delivery<T> extends StoredMessage<T> {
-  /** Whether a failure of this attempt ends the retries. Always false if the queue retries forever, or the broker is older than 0.1.2. */
+  /** Whether a failure of this attempt ends the retries. Always false if the queue retries forever. */
   readonly isLastAttempt: boolean;
   /** The broker wants to hear when the program takes it. */
   readonly #reportsBegun: boolean;
@@ -222,7 +222,7 @@ export class Delivery<T> extends StoredMessage<T> {
 
   /**
    * Says how far the work is, from 0 to 100, for whoever asks for the message's `status`. Call it as often as you like: four reports a second
-   * leave, and the last one follows. Throws `unsupported` if the broker is older than 0.1.1.
+   * leave, and the last one follows.
    */
   progress(percent: number, text = ""): void {
     this.#lease?.leases.progress(this.#lease, percent, text);

@@ -36,12 +36,6 @@ export interface Agreed {
   readonly brokerVersion: string;
   /** The broker is a node of a cluster, so that another one may take over. */
   readonly cluster: boolean;
-  /** What the broker knows beyond the first release; see `features`. */
-  readonly features: readonly string[];
-  /** The broker counts no attempt for a snooze. */
-  readonly snooze: boolean;
-  /** The broker lets a new connection claim the leases of an earlier one. */
-  readonly claims: boolean;
 }
 
 /** What a frame has asked for. */

@@ -1,9 +1,7 @@
-// Lanes, priorities and the keys of a message: their defaults and limits. `features` has what happens when a broker lacks them.
+// Lanes, priorities and the keys of a message: their defaults and limits.
 
 import { invalid } from "./errors.js";
 import type { PublishOptions } from "./publish.js";
-
-export { FLOW_CONTROL } from "./option_features.js";
 
 /** The priority of a message that has none. */
 export const PRIORITY_DEFAULT = 4;

@@ -1,14 +1,12 @@
 // The leases that one client holds: who still has them, when they must be renewed, and what is to be said about them.
 //
-// A settlement is noted here; `session` turns the notes into frames, many leases each. If the broker supports claims, a subscription's begun
+// A settlement is noted here; `session` turns the notes into frames, many leases each. A subscription's begun
 // messages keep their leases when the connection ends, and the next connection claims them. All other leases end with their connection.
 
 import { Link } from "./chain.js";
 import type { Arrival } from "./delivery_decoder.js";
 import { encode } from "./encode.js";
-import { DisconnectedError, invalid, staleLease } from "./errors.js";
-import type { Agreed } from "./exchange.js";
-import { type Need, V0_1_1, lacks, unsupported } from "./features.js";
+import { invalid, staleLease } from "./errors.js";
 import type { Handlers, Run } from "./handlers.js";
 import { type Log, seconds } from "./log.js";
 import { formatId } from "./message_id.js";
@@ -45,8 +43,6 @@ const CONNECTION_ENDED = "its connection has ended";
 
 /** `Settle.lease_ids`: the field's number times eight, plus 2. */
 const LEASE_IDS_FIELD_TAG = 0x0a;
-
-const PROGRESS: Need = [V0_1_1, "progress"];
 
 /** What is said about leases: the opcode that says it, and fields of SETTLE. */
 export interface Say {
@@ -143,9 +139,6 @@ export class Leases {
   readonly #sayNow: () => void;
   #notes: Note[] = [];
   #sweepDue: number | undefined;
-  #features: readonly string[] = [];
-  /** Whether the latest broker supports claims. */
-  #claims = false;
   /** There is no connection. */
   #closed = false;
   #hasWithdrawn = false;
@@ -271,9 +264,6 @@ export class Leases {
 
   /** Reports how far the holder is. When the lease has ended, there is nothing to say. */
   progress(lease: Lease, percent: number, text: string): void {
-    if (lacks(this.#features, PROGRESS)) {
-      throw unsupported(PROGRESS);
-    }
     lease.throttle ??= throttled((progress) => {
       if (lease.state === "held" && !this.#closed) {
         // PROGRESS has the fields of SETTLE: `percent` has the number of `delay_ms`, and `text` that of `reason`.
@@ -491,13 +481,8 @@ export class Leases {
     }
   }
 
-  /** A connection begins. Writes down the claims, or gives up the earlier leases if this broker does not support that. */
-  connected({ features, claims }: Agreed): void {
-    if (!claims) {
-      this.close();
-    }
-    this.#features = features;
-    this.#claims = claims;
+  /** A connection begins. Writes down the claims. */
+  connected(): void {
     this.#closed = false;
 
     const queued = this.takeNotes();
@@ -513,9 +498,6 @@ export class Leases {
   /** The connection is gone. Keeps the leases and notes that the next one can claim. */
   disconnected(): void {
     this.#noteSurvivors();
-    if (!this.#claims) {
-      this.close();
-    }
     for (const lease of this.#held()) {
       if (!this.#isClaimable(lease)) {
         this.#lose(lease, CONNECTION_ENDED);
@@ -530,9 +512,9 @@ export class Leases {
     this.#closed = true;
   }
 
-  /** The connection has ended before the answer to a note. An `extend` waits for the next one, if that can claim leases. */
+  /** The connection has ended before the answer to a note. An `extend` waits for the next one. */
   unanswered(note: Note, error: unknown): void {
-    if (this.#claims && !settles(note.say)) {
+    if (!settles(note.say)) {
       this.#notes.push(note);
     } else {
       failNote(note, error);
@@ -545,7 +527,7 @@ export class Leases {
   }
 
   #isClaimable({ source, renew }: Lease): boolean {
-    return this.#claims && renew && typeof source === "number";
+    return renew && typeof source === "number";
   }
 
   #noteSurvivors(): void {
@@ -560,7 +542,7 @@ export class Leases {
     }
     this.#byId = undefined;
     for (const note of this.takeNotes()) {
-      failNote(note, this.#claims ? staleLease() : new DisconnectedError(false));
+      failNote(note, staleLease());
     }
   }
 
@@ -647,12 +629,6 @@ function sameSay(a: Say, b: Say): boolean {
   }
   const sameFailure = a.delayMs === b.delayMs && a.reason === b.reason && a.snooze === b.snooze && a.stack === b.stack;
   return a.opcode === b.opcode && sameFailure && a.visibilityTimeoutMs === b.visibilityTimeoutMs && a.waiting === b.waiting && a.claim === b.claim;
-}
-
-/** An older broker takes a snooze for a retry. Logs that once, and gives the reason for the NACK. */
-export function oldSnooze(log: Log): string {
-  log.warnOnce("a snooze counts as an attempt", { why: "the broker is older than 0.1.1. Update the broker." });
-  return "snoozed, but this broker is older than 0.1.1 and counts an attempt";
 }
 
 /** Tells all who wait for a note why it was not heard. */

@@ -11,7 +11,7 @@ export interface Parts {
   readonly count: number;
   /** The group that ends the parts. Absent: the oldest group of their queue. */
   readonly group?: string | undefined;
-  /** Deliver the message only if every part is acknowledged, and otherwise make it a dead letter. Needs a broker of version 0.1.2 or later. */
+  /** Deliver the message only if every part is acknowledged, and otherwise make it a dead letter. */
   readonly requireSuccess?: boolean | undefined;
 }
 
@@ -45,7 +45,7 @@ export interface PartsOptions extends Omit<PublishOptions, "delayMs" | "deliverA
   deadlineMs: number;
   /** The group that ends the parts. Absent: the oldest group of their queue. */
   group?: string;
-  /** Deliver the message only if every part is acknowledged, and otherwise make it a dead letter. Needs a broker of version 0.1.2 or later. */
+  /** Deliver the message only if every part is acknowledged, and otherwise make it a dead letter. */
   requireSuccess?: boolean;
 }
 

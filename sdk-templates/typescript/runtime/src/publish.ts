@@ -3,7 +3,6 @@
 
 import { encode, encodeExactly, millis, wholeNumber } from "./encode.js";
 import { type QwerqError, fromWire } from "./errors.js";
-import { type Need, neededByMessage } from "./features.js";
 import { formatId, parseId } from "./message_id.js";
 import type { Part, Parts } from "./parts.js";
 import { Reader } from "./reader.js";
@@ -80,8 +79,8 @@ export interface Item {
   readonly keyed: boolean;
   /** The number of the key, if it is one of the client's own; see `retry_key`. */
   readonly retry: number | undefined;
-  /** Only a broker with that feature may get it. */
-  readonly needs: Need | undefined;
+  /** Whether the broker may report it as a duplicate by its unique key or its parts. */
+  readonly deduplicates: boolean;
   /**
    * Set if it was submitted to a single broker without asking for retry keys. It is resent only until the program reads a receipt or stops,
    * because that must not wait for long; see `Batcher.resendsFrom`.
@@ -130,7 +129,7 @@ export function encodeItem(payload: Uint8Array, options: PublishOptions, key?: R
     bytes[keyAt + 1] = key.size;
     key.writeAtEnd(bytes);
   }
-  return { bytes, keyed: key !== undefined || hasKey(options), retry: key?.number, needs: neededByMessage(options) };
+  return { bytes, keyed: key !== undefined || hasKey(options), retry: key?.number, deduplicates: Boolean(options.uniqueKey || options.parts || options.part) };
 }
 
 /** All of an item but its payload. */

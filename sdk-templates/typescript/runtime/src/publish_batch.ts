@@ -2,7 +2,6 @@
 // Nothing waits for a timer; `session` takes batches whenever the connection can carry them.
 
 import { DisconnectedError, type QwerqError } from "./errors.js";
-import { lacks, unsupported } from "./features.js";
 import { type Item, type Published, itemSize } from "./publish.js";
 import type { Work } from "./request.js";
 import { RETRY_BUDGET_MS } from "./retry_key.js";
@@ -17,7 +16,7 @@ export const BATCH_BYTES_MAX: number = 256 * 1024;
 const CANCELLED_MIN = 64;
 
 /** What a cancelled entry keeps of its message. */
-const NO_ITEM: Item = { bytes: new Uint8Array(0), keyed: false, retry: undefined, needs: undefined };
+const NO_ITEM: Item = { bytes: new Uint8Array(0), keyed: false, retry: undefined, deduplicates: false };
 
 /** One message on its way. */
 export interface Entry {
@@ -191,16 +190,6 @@ export function refusedOnce({ entries, atomic, refused, lostAt }: Batch): Batch 
 export function inTime(batch: Batch): Batch | undefined {
   const late = batch.lostAt !== undefined && performance.now() - batch.lostAt > RETRY_BUDGET_MS;
   return late ? keep(batch, (item) => item.retry === undefined, new DisconnectedError(true)) : batch;
-}
-
-/** What of a batch a broker with those features understands; the rest is told. */
-export function understood(batch: Batch, features: readonly string[]): Batch | undefined {
-  const need = batch.entries.find(({ item }) => lacks(features, item.needs))?.item.needs;
-  if (need === undefined) {
-    return batch;
-  }
-  const rest = keep(batch, (item) => item.needs !== need, unsupported(need, batch.lostAt !== undefined));
-  return rest && understood(rest, features);
 }
 
 /** Those that `may` go out; the rest gets the error. A part of an atomic batch would break it, so it is kept as a whole or not at all. */

@@ -5,7 +5,6 @@ import { onAbort } from "./abort.js";
 import type { Connection } from "./connection.js";
 import { AbortedError, BatchError, ClosedError, QwerqError, RefusedError } from "./errors.js";
 import { reasonOf } from "./failure.js";
-import { V0_1_1, V0_1_2 } from "./features.js";
 import { checkFlowOptions } from "./flow_control.js";
 import { type Entry, Batcher } from "./publish_batch.js";
 import { type Item, type Published, type PublishOptions, encodeItem, hasKey, itemSize } from "./publish.js";
@@ -226,9 +225,9 @@ export class Publisher {
    * broker may be down for long, so the caller gets an error at once, and can use its fallback.
    */
   #encode(payload: Uint8Array, options: PublishOptions, resend: Resend = "never"): Item {
-    const { agreed, knowsRetryKeys, work } = this.#connection;
+    const { agreed, work } = this.#connection;
     const isProvisional = resend === "provisionally" && work.resendsProvisional && agreed?.cluster === false;
-    const isResent = knowsRetryKeys && (agreed?.cluster || isProvisional || resend === "always");
+    const isResent = agreed?.cluster || isProvisional || resend === "always";
     const item = encodeItem(payload, options, isResent && !hasKey(options) ? work.retryKeys.take() : undefined);
     if (isProvisional && item.retry !== undefined) {
       item.isProvisional = true;
@@ -246,8 +245,7 @@ export class Publisher {
   /** To its caller a message that the client sent twice was published once. One that left once is a duplicate by its unique key or its parts. */
   #asAsked(retry: number | undefined, result: Published | QwerqError, entry: Entry | undefined): Published | QwerqError {
     this.#settle(retry);
-    const feature = entry?.item.needs?.[0];
-    const isOwn = (feature === V0_1_1 || feature === V0_1_2) && !entry?.maybeStored;
+    const isOwn = entry?.item.deduplicates && !entry.maybeStored;
     return retry === undefined || result instanceof Error || !result.duplicate || isOwn ? result : { ...result, duplicate: false };
   }
 

@@ -9,8 +9,8 @@ import { type DeadLetter, type DeadLetterFilter, deadLetters } from "./dead_lett
 import { type Decode, type Delivery, raw } from "./delivery.js";
 import { described } from "./descriptors.js";
 import { DecodeError, QwerqError, invalid } from "./errors.js";
-import { V0_1_1, V0_1_2, neededByMessage } from "./features.js";
 import type { Cancellation } from "./handlers.js";
+import { PRIORITY_DEFAULT } from "./flow_control.js";
 import { Log } from "./log.js";
 import { type Encode, encoder } from "./message_encoder.js";
 import type { MessageInput } from "./message_input.js";
@@ -22,7 +22,7 @@ import { type OutMessage, type Receipt, atIndex, refusalOf, withPlaces } from ".
 import { type PauseOptions, type QueueCounts, type RedriveResult, type ResumeOptions, inspectQueue, redrive, setPaused } from "./queue_controls.js";
 import { decodeSubset, partsOf } from "./reads.js";
 import type { Fingerprint } from "./request.js";
-import { type Processed, RESULTS, type ResultWriter, returning } from "./results.js";
+import { type Processed, type ResultWriter, returning } from "./results.js";
 import { type Schedule, type ScheduleInput, type ScheduleOptions, Schedules } from "./schedules.js";
 import type { Declared, Status, StatusOptions } from "./status.js";
 import type { ConsumeOptions, Subscription } from "./subscription.js";
@@ -97,7 +97,6 @@ export class Queue<D extends DescMessage, Result = unknown> {
   /**
    * Returns a handle whose submitted messages survive a broker restart. If the connection is lost, the client resends an unconfirmed message for
    * up to two minutes, and the broker stores it once. If a message fails and the program never reads its receipt, `close` rejects with the error.
-   * A single broker needs version 0.1.5 or later.
    */
   static withRetryKeys<Q extends DeclaredQueue>(queue: Q): Q {
     realQueue(queue).#clientWith("knowsRetryKeys");
@@ -188,7 +187,7 @@ export class Queue<D extends DescMessage, Result = unknown> {
   /** Opens a subscription: `for await (const message of queue.consume({ group: "billing" }))`. */
   consume(options: ConsumeOptions = {}): Subscription<MessageShape<D>> {
     const all = { ...this.#reads(), ...options };
-    const client = all.needs === undefined ? this.#client : this.#clientWith("wait");
+    const client = all.returnsResults ? this.#clientWith("wait") : this.#client;
     return client.consume(this.contract.queue, all, this.#fingerprint, this.#deliveryDecoder(all.reads));
   }
 
@@ -269,9 +268,12 @@ export class Queue<D extends DescMessage, Result = unknown> {
 
   /** The client of an older output would ignore the options that it does not know. */
   #known(options: PublishOptions | undefined): PublishOptions | undefined {
-    const need = options && neededByMessage(options);
-    if (need !== undefined) {
-      this.#clientWith(need[0] === V0_1_2 ? "knowsRequireSuccess" : need[0] === V0_1_1 ? "wait" : "cancel");
+    if (options?.parts?.requireSuccess) {
+      this.#clientWith("knowsRequireSuccess");
+    } else if (options?.uniqueKey || options?.parts || options?.part || options?.maxDelayMs !== undefined) {
+      this.#clientWith("wait");
+    } else if (options?.lane || options?.delayKey || (options?.priority ?? PRIORITY_DEFAULT) !== PRIORITY_DEFAULT) {
+      this.#clientWith("cancel");
     }
     return options;
   }
@@ -334,7 +336,7 @@ export class ResultQueue<D extends DescMessage, R extends DescMessage> extends Q
     handler: (message: Delivery<MessageShape<D>>, cancellation: Cancellation) => Processed<MessageInput<R>>,
     options?: ConsumeOptions,
   ): Promise<void> {
-    return this.consume({ ...options, needs: RESULTS }).forEach(returning(handler, this.results));
+    return this.consume({ ...options, returnsResults: true }).forEach(returning(handler, this.results));
   }
 }
 

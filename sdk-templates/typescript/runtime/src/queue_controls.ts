@@ -6,8 +6,6 @@ import type { Client } from "./client.js";
 import { type DeadLetterFilter, choiceOf } from "./dead_letters.js";
 import { millis } from "./encode.js";
 import { type QwerqError, fromWire, invalid, ignoreCode } from "./errors.js";
-import type { Need } from "./features.js";
-import { FLOW_CONTROL } from "./flow_control.js";
 import * as Opcode from "./opcode.js";
 import {
   ControlSchema,
@@ -17,8 +15,6 @@ import {
   QueueInfoSchema,
   QueueNameSchema,
 } from "./wire_management_pb.js";
-
-const PAUSES: Need = [FLOW_CONTROL, "pauses"];
 
 /** Selects the deliveries that a pause applies to. */
 export interface ResumeOptions {
@@ -73,7 +69,6 @@ export async function setPaused(
     Opcode.Controlled,
     ControlledSchema,
     true,
-    PAUSES,
   );
 }
 
@@ -91,9 +86,7 @@ export async function inspectQueue(
       Opcode.Controls,
       ControlsSchema,
       true,
-      PAUSES,
-    )
-    .catch(ignoreCode("unsupported"));
+    );
   // The broker reports the default as "none".
   const configured = info.options?.deadLetterQueue || "none";
   const deadLetterQueue = configured === "none" ? `${name}.dlq` : configured;
@@ -107,7 +100,7 @@ export async function inspectQueue(
     inFlight: Number(info.inFlight),
     backingOff: Number(info.backingOff),
     dead: Number(dead?.depth ?? 0),
-    paused: controls?.pause !== undefined,
+    paused: controls.pause !== undefined,
   };
   return { name, deadLetterQueue, counts };
 }

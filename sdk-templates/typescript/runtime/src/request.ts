@@ -3,7 +3,6 @@
 import type { Arrival } from "./delivery_decoder.js";
 import type { Fields } from "./encode.js";
 import type { QwerqError } from "./errors.js";
-import type { Need } from "./features.js";
 import type { Batcher } from "./publish_batch.js";
 import type { KeepAlive } from "./keep_alive.js";
 import type { Leases } from "./lease.js";
@@ -31,8 +30,6 @@ export interface Request {
   readonly safe: boolean | undefined;
   /** It may wait for somebody other than the broker. */
   readonly mayWait: boolean | undefined;
-  /** The feature that its broker must have. */
-  readonly needs: Need | undefined;
   /** How often the broker has answered `overloaded`. */
   refused: number;
   /** Nobody waits for it any more. */
@@ -53,8 +50,6 @@ export interface Reply {
 export interface Receiver {
   readonly number: number;
   readonly queue: string;
-  /** The feature that its broker must have. */
-  readonly needs?: Need | undefined;
   /** The message of its CONSUME; a reader that keeps its own position goes on there. */
   consume(): Uint8Array;
   /** The broker has agreed, for the first time or again. */

@@ -3,11 +3,7 @@
 import type { Delivery } from "./delivery.js";
 import { invalid } from "./errors.js";
 import { reasonOf } from "./failure.js";
-import { type Need, V0_1_1 } from "./features.js";
 import { RejectError, checkReturned } from "./verdicts.js";
-
-/** An older broker would take the ack and drop the result, so such a handler gets no message from it. */
-export const RESULTS: Need = [V0_1_1, "results"];
 
 /** The largest result that a broker keeps. */
 const RESULT_BYTES_MAX = 64 * 1024;

@@ -4,8 +4,7 @@ import type { Client } from "./client.js";
 import type { Decode } from "./delivery.js";
 import { millis } from "./encode.js";
 import { invalid, ignoreCode } from "./errors.js";
-import { type Need, V0_1_1 } from "./features.js";
-import { FLOW_CONTROL, checkFlowOptions } from "./flow_control.js";
+import { checkFlowOptions } from "./flow_control.js";
 import * as Opcode from "./opcode.js";
 import { type HeadersInit, wireHeaders } from "./publish.js";
 import {
@@ -18,9 +17,6 @@ import {
   ScheduleSetSchema,
   type ScheduleTime,
 } from "./wire_management_pb.js";
-
-const SCHEDULES: Need = [FLOW_CONTROL, "schedules"];
-const JITTER: Need = [V0_1_1, "the jitter of a schedule"];
 
 /** When and how a schedule publishes. Set exactly one of `cron` and `everyMs`. */
 export interface ScheduleOptions {
@@ -145,20 +141,15 @@ export class Schedules<T> {
       fromCode: true,
       contract: this.#contract,
     };
-    const send = (opcode: number): Promise<ScheduleInfo> =>
-      this.#client.request(
-        opcode,
-        ScheduleSetSchema,
-        schedule,
-        Opcode.ScheduleInfoResponse,
-        ScheduleInfoSchema,
-        true,
-        jitterMs ? JITTER : SCHEDULES,
-      );
-
-    // A broker before 0.1.2 ignores `fromCode`, and does not replace an existing schedule.
-    const created = await send(Opcode.ScheduleCreate).catch(ignoreCode("schedule-exists"));
-    return this.#schedule(created ?? (await send(Opcode.ScheduleUpdate)), schedule);
+    const info = await this.#client.request(
+      Opcode.ScheduleCreate,
+      ScheduleSetSchema,
+      schedule,
+      Opcode.ScheduleInfoResponse,
+      ScheduleInfoSchema,
+      true,
+    );
+    return this.#schedule(info, schedule);
   }
 
   async list(): Promise<Schedule<T>[]> {
@@ -173,7 +164,6 @@ export class Schedules<T> {
           Opcode.ScheduleInfoResponse,
           ScheduleInfoSchema,
           true,
-          SCHEDULES,
         )
         .catch(ignoreCode("schedule-not-found"));
       if (info !== undefined) {
@@ -192,7 +182,6 @@ export class Schedules<T> {
         Opcode.Done,
         DoneSchema,
         false,
-        SCHEDULES,
       )
       .catch(ignoreCode("schedule-not-found"));
     return done !== undefined;
@@ -209,7 +198,6 @@ export class Schedules<T> {
         Opcode.ScheduleListResponse,
         ScheduleListResponseSchema,
         true,
-        SCHEDULES,
       );
       names.push(...page.schedules.map(({ name }) => name));
       after = page.next;

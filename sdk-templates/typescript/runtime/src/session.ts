@@ -8,10 +8,9 @@ import { decodeFetched } from "./delivery_decoder.js";
 import { encode } from "./encode.js";
 import { ClosedError, DisconnectedError, ProtocolError, type QwerqError, callDisconnected, callLost, fromWire, staleLease } from "./errors.js";
 import { type Agreed, Exchange, FORGOTTEN, OVERLOADED_PAUSE_MS, OVERLOADED_RETRIES_MAX, type What, decode, expect, tooLarge } from "./exchange.js";
-import { lacks, unsupported } from "./features.js";
 import { type Frame, type FrameDecoder, encodeFrame } from "./frame.js";
 import { Heartbeat } from "./heartbeat.js";
-import { type Leases, type Note, encodeNote, failNote, oldSnooze, settles } from "./lease.js";
+import { type Leases, type Note, encodeNote, failNote, settles } from "./lease.js";
 import * as Opcode from "./opcode.js";
 import type { Batch, Batcher } from "./publish_batch.js";
 import type { Request, Work } from "./request.js";
@@ -113,10 +112,8 @@ export class Session {
 
   /** Claims the earlier leases, opens the subscriptions again, takes in what has been read already, and sends what waits. */
   start(): void {
-    if (this.agreed.claims) {
-      this.#work.settlements.frames().forEach((frame) => this.#exchange.put(frame));
-    }
-    this.leases.connected(this.agreed);
+    this.#work.settlements.frames().forEach((frame) => this.#exchange.put(frame));
+    this.leases.connected();
     for (const request of this.#work.requests) {
       request.hasWaited = true;
     }
@@ -268,9 +265,8 @@ export class Session {
   }
 
   #say(note: Note): void {
-    const counts = note.say.snooze === true && !this.agreed.snooze;
-    const payload = encodeNote(counts ? { ...note, say: { ...note.say, reason: oldSnooze(this.#work.log) } } : note);
-    if (this.agreed.claims && settles(note.say) && note.leases.length > 0) {
+    const payload = encodeNote(note);
+    if (settles(note.say) && note.leases.length > 0) {
       this.#work.settlements.add(note.say.opcode, payload, note.leases.length);
     }
     if (note.waiters === undefined) {
@@ -296,10 +292,6 @@ export class Session {
 
   #sendRequest(request: Request): void {
     if (request.cancelled) {
-      return;
-    }
-    if (lacks(this.agreed.features, request.needs)) {
-      request.reject(unsupported(request.needs));
       return;
     }
     if (!this.#exchange.fits(request.payload)) {

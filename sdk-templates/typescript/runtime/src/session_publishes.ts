@@ -5,7 +5,7 @@ import { type Exchange, OVERLOADED_PAUSE_MS, OVERLOADED_RETRIES_MAX, tooLarge } 
 import { warnOfContract } from "./log.js";
 import * as Opcode from "./opcode.js";
 import { type Item, decodePublishAck, encodePublish } from "./publish.js";
-import { BATCH_BYTES_MAX, type Batch, type Batcher, batchOf, inTime, keep, refusedOnce, resolveAll, understood } from "./publish_batch.js";
+import { BATCH_BYTES_MAX, type Batch, type Batcher, batchOf, inTime, keep, refusedOnce, resolveAll } from "./publish_batch.js";
 import type { Work } from "./request.js";
 
 /** The publishes of one connection. */
@@ -33,8 +33,7 @@ export class Publishes {
         return;
       }
       const taken = batcher.take();
-      const timely = taken && inTime(taken);
-      const batch = timely && understood(timely, this.#exchange.agreed.features);
+      const batch = taken && inTime(taken);
       batcher.listed = !batcher.empty;
       if (batcher.listed) {
         this.#work.batchers.push(batcher);

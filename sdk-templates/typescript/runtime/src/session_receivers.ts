@@ -4,7 +4,6 @@ import { decodeDeliver } from "./delivery_decoder.js";
 import { encode } from "./encode.js";
 import { type QwerqError, fromWire } from "./errors.js";
 import { type Exchange, type What, decode, tooLarge } from "./exchange.js";
-import { lacks, unsupported } from "./features.js";
 import { type Frame, encodeFrame } from "./frame.js";
 import type { Leases } from "./lease.js";
 import { warnOfContract } from "./log.js";
@@ -95,11 +94,7 @@ export class Receivers {
   }
 
   sendConsume(receiver: Receiver): void {
-    if (lacks(this.#exchange.agreed.features, receiver.needs)) {
-      this.onConsumeRefused(receiver, unsupported(receiver.needs));
-    } else {
-      this.#exchange.send(Opcode.Consume, receiver.consume(), { kind: "consume", receiver });
-    }
+    this.#exchange.send(Opcode.Consume, receiver.consume(), { kind: "consume", receiver });
   }
 
   /** CONSUME_ACK has come. */

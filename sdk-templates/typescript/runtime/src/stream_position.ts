@@ -13,7 +13,6 @@ export function resumePosition(
   { startOffset, endOffset }: ConsumeAck,
 ): StartAt | undefined {
   if (startOffset === undefined) {
-    // A broker before 0.1.4 reports no offset. Resuming by a slow clock would replay events.
     return start;
   }
 

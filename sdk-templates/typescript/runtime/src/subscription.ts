@@ -5,7 +5,6 @@ import { type Decode, Delivery, optional } from "./delivery.js";
 import type { Connection } from "./connection.js";
 import { atOnce, encodeExactly, millis, wholeNumber } from "./encode.js";
 import { ClosedError, type QwerqError } from "./errors.js";
-import type { Need } from "./features.js";
 import { type Cancellation, type HandlerLimit, Handlers, type Returned, checkLimit } from "./handlers.js";
 import { type Leases, type Lease, leaveLoop } from "./lease.js";
 import { microtask } from "./real_timers.js";
@@ -59,8 +58,8 @@ export interface ConsumeOptions extends HandlerLimit {
   reads?: readonly string[];
   /** Ends the subscription as `drain` does. */
   signal?: AbortSignal;
-  /** @internal The feature that every broker of the subscription must have. */
-  needs?: Need;
+  /** @internal Whether the subscription's handler returns results. */
+  returnsResults?: boolean;
   /** @internal The fields of CONSUME that describe a shared limit or batches. */
   shared?: { sharedLimitId?: number; sharedLimit?: number; weight?: number; batchSize?: number; keyRuns?: boolean } | undefined;
   /** @internal Receives the messages of each frame before they are buffered. */
@@ -417,7 +416,6 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
     const receiver: Receiver = {
       number: this.#number,
       queue: this.queue,
-      needs: this.#options.needs,
       wasOpen: false,
       consume: () => this.#consume(receiver.wasOpen),
       opened: (ack) => this.#opened(ack),
@@ -435,7 +433,7 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
     const { group, visibilityTimeoutMs, startAt, tail, reads, isDeadLetterHandler } = this.#options;
     // A tail always starts at the end.
     const begin = this.#leaseless && tail !== true ? (this.#position ?? startAt) : startAt;
-    const claims = tail !== true && this.#connection.agreed?.claims;
+    const claims = tail !== true;
     return encodeExactly(ConsumeSchema, {
       subscription: this.#number,
       queue: this.queue,
@@ -449,8 +447,7 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
       followsControls: tail !== true,
       claims,
       resumes: claims && wasOpen,
-      // Apart from dead letter handlers, only a handler that returns results needs a feature.
-      returnsResults: this.#options.needs !== undefined && !isDeadLetterHandler,
+      returnsResults: this.#options.returnsResults,
       visibilityTimeoutMs: millis("visibilityTimeoutMs", visibilityTimeoutMs),
       role: isDeadLetterHandler ? DEAD_LETTERS : tail === true ? TAIL : undefined,
       contract: this.#contract,

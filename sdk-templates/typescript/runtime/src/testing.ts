@@ -10,10 +10,9 @@
 import type { DescMessage, MessageShape } from "@bufbuild/protobuf";
 import { fromBinary } from "@bufbuild/protobuf";
 
-import { NO_HEARTBEAT } from "./connect.js";
+import { NO_HEARTBEAT, PROTOCOL_VERSION } from "./connect.js";
 import { type Fields, encode } from "./encode.js";
 import type { RefusedError } from "./errors.js";
-import { FLOW_CONTROL } from "./flow_control.js";
 import { type Frame, FrameDecoder, encodeFrame } from "./frame.js";
 import { Drain, HandlerErrors } from "./memory_drain.js";
 import { Management } from "./memory_management.js";
@@ -24,7 +23,6 @@ import { publishItem, statusAnswer } from "./memory_requests.js";
 import { KeyRun } from "./memory_runs.js";
 import { parseId } from "./message_id.js";
 import * as Opcode from "./opcode.js";
-import { V0_1_1, V0_1_2, V0_1_3 } from "./option_features.js";
 import { backupTimer, microtask } from "./real_timers.js";
 import { SERVE } from "./responder.js";
 import { DEAD_LETTERS } from "./subscription.js";
@@ -428,7 +426,7 @@ class Line implements Transport {
   #receive({ opcode, requestId = 0, payload }: Frame): void {
     switch (opcode) {
       case Opcode.Hello: {
-        const ack = { protocol: 1, features: [FLOW_CONTROL, V0_1_1, V0_1_2, V0_1_3], session: "test", brokerVersion: "test", heartbeatMs: NO_HEARTBEAT };
+        const ack = { protocol: PROTOCOL_VERSION, session: "test", brokerVersion: "test", heartbeatMs: NO_HEARTBEAT };
         return this.send(Opcode.HelloAck, HelloAckSchema, ack);
       }
       case Opcode.Heartbeat:

@@ -17,7 +17,7 @@ import { warnNow } from "./log.js";
 import type { MessageInput, Replying } from "./message_input.js";
 import type { Queue, ResultQueue } from "./queue.js";
 import type { CallContext, ServeOptions } from "./responder.js";
-import { type Processed, RAW_RESULTS, RESULTS, type ResultWriter, returning } from "./results.js";
+import { type Processed, RAW_RESULTS, type ResultWriter, returning } from "./results.js";
 import type { RouterControls } from "./router.js";
 import {
   type AnyJobs,
@@ -177,7 +177,7 @@ export class Worker {
     if (typeof this.#client.wait !== "function") {
       throw new TypeError(OLDER_OUTPUT);
     }
-    return this.handle(queue as string, returning(handler, writer) as (message: Delivery<unknown>, context: HandlerContext) => Returned, { ...options, needs: RESULTS });
+    return this.handle(queue as string, returning(handler, writer) as (message: Delivery<unknown>, context: HandlerContext) => Returned, { ...options, returnsResults: true });
   }
 
   /**

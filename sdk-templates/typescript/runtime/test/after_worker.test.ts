@@ -82,7 +82,7 @@ for (const isWorkerClient of [true, false]) {
 }
 
 test("a_submit_is_not_resent_to_a_single_broker_after_the_worker_has_stopped", async (t) => {
-  const { client, peer } = await scene(t, {}, { features: ["0.1.5"] });
+  const { client, peer } = await scene(t);
   const stopped = new Worker({ client }).stop();
   peer.send(Opcode.Settled, SettledSchema, {}, (await peer.expect(Opcode.Ack, SettleSchema)).id);
   await stopped;

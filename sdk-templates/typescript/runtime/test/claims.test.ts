@@ -13,7 +13,6 @@ import { Mailbox, type Peer } from "./support/broker.js";
 import { test } from "./support/patience.js";
 import { leaseId, scene } from "./support/scene.js";
 
-const CLAIMS = { claims: true };
 
 async function deliver(peer: Peer): Promise<void> {
   const { id, message } = await peer.expect(Opcode.Consume, ConsumeSchema);
@@ -27,7 +26,7 @@ async function deliver(peer: Peer): Promise<void> {
 async function offline(context: TestContext) {
   const logged: unknown[] = [];
   const logger = { warn: (...line: unknown[]) => void logged.push(line) };
-  const { broker, client, peer } = await scene(context, { logger }, CLAIMS);
+  const { broker, client, peer } = await scene(context, { logger });
   const [{ value: message }] = await Promise.all([client.consume("orders").next(), deliver(peer)]);
   peer.destroy();
   const next = await broker.peers.take();
@@ -47,7 +46,7 @@ async function claimOf(peer: Peer, opcode: number): Promise<number | undefined> 
 test("close_waits_for_an_ack_that_was_made_offline", async (context) => {
   const { client, message, next } = await offline(context);
   const done = Promise.all([message.ackConfirmed(), client.close()]);
-  await next.hello(CLAIMS);
+  await next.hello();
   assert.equal(await claimOf(next, Opcode.Ack), 0);
   await done;
 });
@@ -66,13 +65,13 @@ test("a_long_outage_fails_a_confirmation_but_keeps_its_ack", async (context) => 
   context.mock.method(performance, "now", () => now() + 10_000);
   next.destroy();
   await assert.rejects(acked, { code: "stale-lease" });
-  assert.equal(await claimOf(await broker.accept(CLAIMS), Opcode.Ack), 0);
+  assert.equal(await claimOf(await broker.accept(), Opcode.Ack), 0);
 });
 
 test("an_extend_follows_the_claim", async (context) => {
   const { message, next } = await offline(context);
   const extended = message.extend(900_000);
-  await next.hello(CLAIMS);
+  await next.hello();
   assert.equal(await claimOf(next, Opcode.ExtendVisibility), 1);
   assert.equal(await claimOf(next, Opcode.ExtendVisibility), undefined);
   await extended;
@@ -80,7 +79,7 @@ test("an_extend_follows_the_claim", async (context) => {
 
 /** Stops a worker whose handler returns after the connection is lost. */
 async function stopOffline(context: TestContext) {
-  const { broker, client, peer } = await scene(context, { graceMs: 60_000 }, CLAIMS);
+  const { broker, client, peer } = await scene(context, { graceMs: 60_000 });
   const begun = new Mailbox<() => void>();
   const worker = new Worker({ client });
   const running = worker.handle("orders", () => new Promise<void>((end) => begun.put(end))).run();
@@ -101,7 +100,7 @@ test("a_worker_stops_without_an_error_if_the_broker_stays_down", async (context)
 
 test("a_worker_that_stops_offline_has_its_last_ack_confirmed", async (context) => {
   const { next, running } = await stopOffline(context);
-  await next.hello(CLAIMS);
+  await next.hello();
   assert.equal(await claimOf(next, Opcode.Ack), 0);
   await claimOf(next, Opcode.Ack);
   await running;

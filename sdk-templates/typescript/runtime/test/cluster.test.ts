@@ -17,6 +17,7 @@ import {
   ErrorSchema,
   HelloSchema,
   PublishSchema,
+  SettleSchema,
   type Publish,
 } from "../src/wire_pb.js";
 import { type Peer, ScriptedBroker } from "./support/broker.js";
@@ -59,7 +60,7 @@ test("a_node_that_does_not_lead_sends_the_client_to_the_one_that_does", async (t
   const connecting = connectClient(follower.address, AT_ONCE);
   await redirect(follower, leader.address);
   const peer = await leader.peers.take();
-  assert.deepEqual((await peer.hello(NODE)).features, ["cluster", "flow-control", "values", "0.1.1"]);
+  assert.deepEqual((await peer.hello(NODE)).features, ["cluster"]);
   await (await connecting).close();
 });
 
@@ -173,7 +174,7 @@ test("a_call_whose_leader_is_lost_says_that_nobody_knows_whether_it_ran", async 
   await second.accept(NODE);
 });
 
-test("subscriptions_move_to_the_new_leader_and_old_leases_are_stale", async (t) => {
+test("subscriptions_move_to_the_new_leader_with_their_leases", async (t) => {
   const { client, peer, second } = await pair(t);
   const subscription = client.consume("q", { group: "g" });
   const { id, message: consume } = await peer.expect(Opcode.Consume, ConsumeSchema);
@@ -183,9 +184,10 @@ test("subscriptions_move_to_the_new_leader_and_old_leases_are_stale", async (t) 
   const { value: held } = await subscription.next();
   peer.send(Opcode.Error, ErrorSchema, notLeader(second.address));
   const next = await second.accept(NODE);
-  assert.deepEqual((await next.expect(Opcode.Consume, ConsumeSchema)).message, consume);
+  assert.deepEqual((await next.expect(Opcode.Consume, ConsumeSchema)).message, { ...consume, resumes: true });
   assert.ok(held !== undefined);
-  await assert.rejects(held.ackConfirmed(), { code: "stale-lease" });
+  held.ack();
+  assert.deepEqual((await next.expect(Opcode.Ack, SettleSchema)).message.leaseIds.map((id) => [...id]), [[...leaseId(1)]]);
   // Nobody answers what the client says when it closes.
   await second.close();
 });
@@ -335,7 +337,7 @@ test("no_error_repeats_a_secret_that_stands_in_an_address", async () => {
 });
 
 test("a_submit_fails_after_two_minutes_even_if_the_broker_stays_down", async (t) => {
-  const { client, peer, broker } = await scene(t, {}, { features: ["0.1.5"] });
+  const { client, peer, broker } = await scene(t);
   const { result } = await client.submit("q", bytes("m"));
   await peer.expect(Opcode.Publish, PublishSchema);
   // Each look at the clock takes a minute.

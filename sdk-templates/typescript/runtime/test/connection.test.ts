@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 
 import { Backoff } from "../src/backoff.js";
-import { ClosedError, ConnectError, ProtocolError, RefusedError, connectClient } from "../src/index.js";
+import { ClosedError, ConnectError, ProtocolError, RefusedError, VERSION, connectClient } from "../src/index.js";
 import { formatId, parseId } from "../src/message_id.js";
 import * as Opcode from "../src/opcode.js";
 import { parseAddress } from "../src/tcp.js";
@@ -28,13 +28,22 @@ test("hello_names_the_client_and_carries_the_token", async (t) => {
   t.after(() => broker.close());
   const connecting = connectClient(broker.address, { token: "s3cret", clientName: "shop", clientVersion: "2" });
   const hello = await (await broker.peers.take()).hello();
-  assert.deepEqual([hello.minProtocol, hello.maxProtocol, hello.token, hello.clientName, hello.clientVersion], [1, 1, "s3cret", "shop", "2"]);
+  assert.deepEqual([hello.minProtocol, hello.maxProtocol, hello.token, hello.clientName, hello.clientVersion], [1, 2, "s3cret", "shop", "2"]);
   assert.equal(hello.clientLanguage, "typescript");
   const client = await connecting;
   assert.equal(client.isConnected, true);
   assert.deepEqual(client.broker, { version: "0.0.0", session: "c-1", maxFrameBytes: 16 * 1024 * 1024 });
   await client.close();
   assert.equal(client.isConnected, false);
+});
+
+test("the_refusal_of_an_older_broker_names_both_versions", async (t) => {
+  const broker = await ScriptedBroker.listen();
+  t.after(() => broker.close());
+  const message = `the broker is version 0.1.7, but this client is version ${VERSION}; upgrade the broker first`;
+  const refused = assert.rejects(connectClient(broker.address), { name: "ProtocolError", code: "version-unsupported", message });
+  await broker.accept({ protocol: 1, brokerVersion: "0.1.7" });
+  await refused;
 });
 
 test("what_onConnection_throws_harms_no_connection", async (t) => {

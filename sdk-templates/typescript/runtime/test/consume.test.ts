@@ -214,7 +214,7 @@ test("a_deleted_queue_ends_the_subscription_with_its_reason", async (t) => {
   await assert.rejects(subscription.next(), { code: "queue-not-found" });
 });
 
-test("a_subscription_is_opened_again_and_leases_of_the_lost_connection_are_stale", async (t) => {
+test("a_subscription_is_opened_again_and_keeps_only_the_leases_of_taken_messages", async (t) => {
   const { broker, client, peer } = await scene(t);
   const subscription = client.consume("q", { group: "g" });
   const { subscription: number } = await agree(peer, "g");
@@ -223,9 +223,7 @@ test("a_subscription_is_opened_again_and_leases_of_the_lost_connection_are_stale
   peer.destroy();
   const again = await broker.accept();
   await agree(again, "g");
-  assert.equal(taken?.stale, true);
-  taken?.ack();
-  await assert.rejects(async () => taken?.ackConfirmed(), { code: "stale-lease" });
+  assert.equal(taken?.stale, false);
   deliver(again, number, [3]);
   assert.equal((await subscription.next()).value?.seq, 3n);
 });

@@ -1,4 +1,4 @@
-// Status, progress, results, unique keys and parts: with old and failing brokers, and with the broker for tests. tests/clients has the real one.
+// Status, progress, results, unique keys and parts: with failing brokers, and with the broker for tests. tests/clients has the real one.
 
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -6,70 +6,37 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { create } from "@bufbuild/protobuf";
 import { Int32ValueSchema, StringValueSchema } from "@bufbuild/protobuf/wkt";
 
-import { type Client, type PublishOptions, connectClient, makeQueue, makeResultQueue } from "../src/index.js";
+import { type Client, connectClient, makeQueue, makeResultQueue } from "../src/index.js";
 import * as Opcode from "../src/opcode.js";
 import { type Progress, throttled } from "../src/progress.js";
 import { TestBroker } from "../src/testing.js";
 import { PublishAckSchema } from "../src/wire_broker_pb.js";
-import { ConsumeAckSchema, ConsumeSchema, FetchSchema, FetchedSchema, MessageStatusResponseSchema, MessageStatusSchema, PublishSchema } from "../src/wire_pb.js";
+import { MessageStatusResponseSchema, MessageStatusSchema, PublishSchema } from "../src/wire_pb.js";
 import { Worker } from "../src/worker.js";
 import { Mailbox } from "./support/broker.js";
 import { test } from "./support/patience.js";
-import { leaseId, scene } from "./support/scene.js";
+import { scene } from "./support/scene.js";
 
 const ID = "01M8RVQ2PX0000000000000000";
 const BYTE = Uint8Array.of(1);
-const [OLD, NEW] = [{ features: ["flow-control"] }, { features: ["flow-control", "0.1.1"] }];
 const CONTRACT = { queue: "q", version: 0, fingerprint: "" };
-const TOO_OLD = { code: "unsupported", message: /too old for .*; update the broker/ };
-
-test("an_older_broker_is_sent_nothing_that_it_would_ignore", async (t) => {
-  const { client, peer } = await scene(t, {}, OLD);
-  const options: PublishOptions[] = [{ maxDelayMs: 0 }, { uniqueKey: "k" }, { parts: { count: 0 } }, { part: { delayKey: "k", index: 0 } }];
-  const calls = [
-    ...options.map((one) => client.publish("q", BYTE, one)),
-    client.publishParts("q", [{ payload: BYTE }], { queue: "r", payload: BYTE }, { delayKey: "k", deadlineMs: 1 }),
-    client.status("q", ID),
-    client.wait("q", ID, Infinity),
-    client.process("q", () => BYTE),
-    new Worker({ client }).process("q", () => BYTE).run(),
-    ...[{ keepFinishedMs: 1n }, { keepFinishedBytes: 1n }, { findBy: "id" }, { burst: 1 }].map((one) => client.admin.createQueue("q", one)),
-    client.admin.registerSchema({ resultType: "a.B" }),
-  ].map((call) => assert.rejects(call, TOO_OLD));
-  const fetched = client.fetch("q");
-  peer.send(Opcode.Fetched, FetchedSchema, { messages: [{ leaseId: leaseId(1), leaseMs: 60_000n }] }, (await peer.expect(Opcode.Fetch, FetchSchema)).id);
-  const [message] = await fetched;
-  assert.throws(() => message?.progress(1), TOO_OLD);
-  message?.ack();
-  await Promise.all(calls);
-});
-
-test("a_handler_with_results_ends_when_its_broker_is_replaced_by_an_older_one", async (t) => {
-  const { broker, client, peer } = await scene(t, {}, NEW);
-  const ended = assert.rejects(client.process("q", () => BYTE), TOO_OLD);
-  const { id, message } = await peer.expect(Opcode.Consume, ConsumeSchema);
-  peer.send(Opcode.ConsumeAck, ConsumeAckSchema, { subscription: message.subscription, group: "default" }, id);
-  peer.destroy();
-  await broker.accept(OLD);
-  await ended;
-});
 
 test("a_wait_goes_on_after_a_lost_connection", async (t) => {
-  const { broker, client, peer } = await scene(t, {}, NEW);
+  const { broker, client, peer } = await scene(t);
   const waiting = client.wait("q", ID, Infinity, { group: "g" });
   const first = await peer.expect(Opcode.MessageStatus, MessageStatusSchema);
   assert.deepEqual([first.message.waits, first.message.group], [true, "g"]);
   peer.send(Opcode.MessageStatusResponse, MessageStatusResponseSchema, { state: "in-flight" }, first.id);
   await peer.expect(Opcode.MessageStatus, MessageStatusSchema);
   peer.destroy();
-  const next = await broker.accept(NEW);
+  const next = await broker.accept();
   const { id } = await next.expect(Opcode.MessageStatus, MessageStatusSchema);
   next.send(Opcode.MessageStatusResponse, MessageStatusResponseSchema, { state: "finished", result: BYTE }, id);
   assert.deepEqual([...((await waiting) ?? [])], [1]);
 });
 
 test("a_wait_ends_at_its_timeout_though_the_broker_is_silent", async (t) => {
-  const { client } = await scene(t, {}, NEW);
+  const { client } = await scene(t);
   await assert.rejects(client.wait("q", ID, 1), { code: "timeout", message: /has not finished within 1 ms/ });
   await assert.rejects(client.wait("q", ID, Number.NaN), { code: "invalid-argument" });
 });
@@ -88,7 +55,7 @@ test("a_wait_follows_a_publish_that_nobody_has_awaited_and_ends_by_its_signal_or
 });
 
 test("a_node_of_a_cluster_tells_the_duplicate_of_a_unique_key", async (t) => {
-  const { client, peer } = await scene(t, {}, { features: [...NEW.features, "cluster"] });
+  const { client, peer } = await scene(t, {}, { features: ["cluster"] });
   const published = client.publish("q", BYTE, { uniqueKey: "k" });
   const { id } = await peer.expect(Opcode.Publish, PublishSchema);
   peer.send(Opcode.PublishAck, PublishAckSchema, { results: [{ duplicate: true }] }, id);
@@ -217,9 +184,4 @@ test("the_test_broker_dead_letters_a_message_that_requires_success", async () =>
   assert.equal(broker.makeDue("q"), 0);
   assert.equal((await client.status("q", waiting.id)).reason, "parts-failed");
   assert.deepEqual(await client.fetch("q"), []);
-});
-
-test("a_broker_that_would_ignore_require_success_gets_no_such_set", async (t) => {
-  const { client } = await scene(t, {}, NEW);
-  await assert.rejects(client.publishParts("q", [], { queue: "q", payload: BYTE }, { delayKey: "k", deadlineMs: 1, requireSuccess: true }), TOO_OLD);
 });

@@ -12,7 +12,7 @@ import { Worker } from "../src/worker.js";
 import { scene } from "./support/scene.js";
 
 void test("retry_keys_follow_a_named_handle_and_outlast_a_worker", async (t) => {
-  const { client, peer } = await scene(t, {}, { features: ["0.1.5"] });
+  const { client, peer } = await scene(t);
   const plain = makeQueue(client, StringValueSchema, { queue: "q", version: 0, fingerprint: "" });
   const keyed = Queue.named(Queue.withRetryKeys(plain), "other");
   const stopped = new Worker({ client }).stop();

@@ -32,7 +32,6 @@ import { RejectError, SharedLimit, SnoozeError, Worker } from "../src/worker.js"
 import { block } from "./support/block.js";
 import { Mailbox } from "./support/broker.js";
 import { patiently } from "./support/patience.js";
-import { unsupported } from "../src/features.js";
 import { QueueOptionsSchema } from "../src/wire_pb.js";
 
 const REPOSITORY = fileURLToPath(new URL("../../../../../", import.meta.url));
@@ -164,9 +163,6 @@ function nameOf(error: unknown): string {
     if ("maybeStored" in error) {
       return error.maybeStored === true ? "maybe-stored" : "not-sent";
     }
-    if (error.code === "unsupported" && error.details["sent"] === "maybe") {
-      return "unsupported, maybe-stored";
-    }
     return error.code === "connect-failed" ? "unreachable" : error.code;
   }
   return String(error);
@@ -280,9 +276,6 @@ class Player {
         return (await this.#typed(options).deleteSchedule(have(options.name))) ? "removed" : "absent";
       case "create_queue": {
         const { queue, ...rest } = options;
-        if (["groups", "dead_letter_queue", "on_unmatched"].some((option) => option in rest)) {
-          throw unsupported(["", "an option that the TypeScript client does not offer"]);
-        }
         return void (await this.#ready.admin.createQueue(queue ?? "", fromJson(QueueOptionsSchema, rest as JsonValue)));
       }
       case "create_named":

@@ -8,7 +8,7 @@ import { createServer, type AddressInfo, type Server, type Socket } from "node:n
 import { FrameDecoder, type Frame, encodeFrame } from "../../src/frame.js";
 import * as Opcode from "../../src/opcode.js";
 import { PublishAckSchema } from "../../src/wire_broker_pb.js";
-import { HelloAckSchema, HelloSchema, type Hello, PublishSchema, type Publish } from "../../src/wire_pb.js";
+import { HelloAckSchema, HelloSchema, type Hello, PublishSchema, type Publish, SettleSchema } from "../../src/wire_pb.js";
 import { opcodeName } from "./opcode_name.js";
 import { patiently } from "./patience.js";
 
@@ -74,6 +74,10 @@ export class Peer {
       if ((frame.opcode === Opcode.Heartbeat || frame.opcode === Opcode.ClusterStatus) && opcode !== frame.opcode) {
         continue;
       }
+      // Claims precede these on a new connection.
+      if ((opcode === Opcode.Consume || opcode === Opcode.Publish) && isClaim(frame)) {
+        continue;
+      }
       assert.equal(opcodeName(frame.opcode), opcodeName(opcode));
       return { id: frame.requestId ?? -1, message: fromBinary(schema, frame.payload) };
     }
@@ -94,7 +98,7 @@ export class Peer {
   /** Hears HELLO and agrees to it. */
   async hello(ack: MessageInitShape<typeof HelloAckSchema> = {}): Promise<Hello> {
     const { message } = await this.expect(Opcode.Hello, HelloSchema);
-    this.send(Opcode.HelloAck, HelloAckSchema, { protocol: 1, session: "c-1", brokerVersion: "0.0.0", ...ack });
+    this.send(Opcode.HelloAck, HelloAckSchema, { protocol: 2, session: "c-1", brokerVersion: "0.0.0", ...ack });
     return message;
   }
 
@@ -105,6 +109,11 @@ export class Peer {
     this.send(Opcode.PublishAck, PublishAckSchema, { results, durability: 1 }, id);
     return message;
   }
+}
+
+function isClaim({ opcode, payload }: Frame): boolean {
+  const namesLeases: number[] = [Opcode.Ack, Opcode.Nack, Opcode.Reject, Opcode.Release, Opcode.ExtendVisibility];
+  return namesLeases.includes(opcode) && fromBinary(SettleSchema, payload).claim !== undefined;
 }
 
 /** A TCP listener. */
