@@ -85,7 +85,7 @@ def methods(
 def guard_stub(handler: Callable[[Any], Any]) -> Callable[[Any], Any]:
     """Makes a method that a server has only inherited from its `Protocol` fail if it returns None.
 
-    The stubs that were generated before 0.1.5 return None, which would pass for an `Empty` reply.
+    The stubs of older generated code return None, which would pass for an `Empty` reply.
     """
     if not _is_protocol_method(handler):
         return handler

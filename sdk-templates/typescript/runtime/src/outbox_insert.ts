@@ -85,7 +85,7 @@ async function insertChecked(
   const second = await insertIf(SECOND_ATTEMPT);
   const inserted = rowCount(second) ?? returnedRows(second);
   if (inserted === 0 && sequelizeRows(second) !== undefined) {
-    // Sequelize without a transaction only gets a warning, because 0.1.2 accepts it.
+    // Sequelize without a transaction only gets a warning, because existing programs rely on that.
     log ??= new Log(console);
     log.warnOnce("the outbox commits a message by itself", {
       why: "a rollback will not remove it; pass `transaction` to `sequelize.query`",

@@ -78,15 +78,14 @@ export async function inspectQueue(
   name: string,
 ): Promise<{ name: string; deadLetterQueue: string; counts: QueueCounts }> {
   const info = await queueInfo(client, name);
-  const controls = await client
-    .request(
-      Opcode.ControlsGet,
-      QueueNameSchema,
-      { name },
-      Opcode.Controls,
-      ControlsSchema,
-      true,
-    );
+  const controls = await client.request(
+    Opcode.ControlsGet,
+    QueueNameSchema,
+    { name },
+    Opcode.Controls,
+    ControlsSchema,
+    true,
+  );
   // The broker reports the default as "none".
   const configured = info.options?.deadLetterQueue || "none";
   const deadLetterQueue = configured === "none" ? `${name}.dlq` : configured;

@@ -13,7 +13,6 @@ import { Mailbox, type Peer } from "./support/broker.js";
 import { test } from "./support/patience.js";
 import { leaseId, scene } from "./support/scene.js";
 
-
 async function deliver(peer: Peer): Promise<void> {
   const { id, message } = await peer.expect(Opcode.Consume, ConsumeSchema);
   const { subscription } = message;

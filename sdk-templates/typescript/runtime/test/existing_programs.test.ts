@@ -1,4 +1,4 @@
-// Programs that work with release 0.1.2, and that new options and checks could break.
+// Existing programs that new options and checks could break.
 
 import assert from "node:assert/strict";
 
