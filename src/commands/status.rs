@@ -265,8 +265,8 @@ fn broker_line(status: &StatusResponse) -> String {
     )
 }
 
-/// Formats which releases can open the data, as a suffix for a line. It is empty for a broker
-/// before 0.1.1, which does not report its format.
+/// Formats which releases can open the data, as a suffix for a line. It is empty if the broker has
+/// not reported its format, as while its disk hangs.
 pub(super) fn format_clause(format: u32, oldest_release: &str) -> String {
     if format == 0 {
         String::new()

@@ -1,5 +1,4 @@
-//! Compatibility of stored data. This version opens the data of every release, and an older version
-//! opens data that uses only its features.
+//! This version opens the data of every release, and skips the optional data of a later one.
 //!
 //! The directories are in `tests/data/stored`, whose README explains how they were made.
 

@@ -182,7 +182,6 @@ async fn connect(broker: &Broker) -> Result<Client, Failure> {
         let builder = Client::builder("localhost:0")
             .name(COMMAND_LINE)
             .version(env!("CARGO_PKG_VERSION"))
-            .allow_older_broker()
             .dial(dial.clone());
         match builder
             .token(token)

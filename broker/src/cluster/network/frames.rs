@@ -286,25 +286,4 @@ mod tests {
         };
         tokio::join!(send, receive);
     }
-
-    #[test]
-    fn append_reply_of_an_older_node_decodes_without_disk_state() {
-        let read = |answer: &[u8]| {
-            json::<Appended>(answer).map(|appended| (appended.response, appended.is_low)).unwrap()
-        };
-        assert_eq!(read(br#""Conflict""#), (AppendEntriesResponse::Conflict, false));
-        let appended = Appended {
-            response: AppendEntriesResponse::HigherVote(Vote::new(3, 1)),
-            is_low: true,
-            shortage: Shortage(1),
-            clock: None,
-            missing_bytes: 0,
-            disk: None,
-        };
-        assert_eq!(
-            read(&serde_json::to_vec(&appended.response).unwrap()),
-            (AppendEntriesResponse::HigherVote(Vote::new(3, 1)), false)
-        );
-        assert_eq!(read(&serde_json::to_vec(&appended).unwrap()), (appended.response, true));
-    }
 }

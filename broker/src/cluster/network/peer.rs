@@ -636,7 +636,8 @@ mod tests {
             follower.expect(kind::APPEND).await.unwrap();
             log.blocking_append([entry.clone()]).await.unwrap();
             follower.expect(kind::APPEND).await.unwrap();
-            for answer in [AppendEntriesResponse::<u64>::Success, AppendEntriesResponse::Conflict] {
+            for response in ["Success", "Conflict"] {
+                let answer = serde_json::json!({"response": response, "is_low": false});
                 follower.send_json(kind::APPENDED, &answer).await.unwrap();
             }
         };
