@@ -100,8 +100,8 @@ pub(crate) const LISTED_MAX: usize = 1_000;
 /// of a redrive moves the same amount.
 pub(crate) const LISTED_BYTES_MAX: usize = 8 << 20;
 
-/// The maximum size of a queue list for clients that do not request pages. Older clients would not
-/// fetch a second page.
+/// The maximum size of a queue list for clients that do not request pages. They would not fetch a
+/// second page.
 pub(crate) const LISTED_WHOLE_BYTES_MAX: usize = FRAME_BYTES_MAX - (64 << 10);
 
 /// The maximum number of groups in the description of a queue.

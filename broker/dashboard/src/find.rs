@@ -46,10 +46,6 @@ pub(super) struct Params {
     q: String,
     /// The queue at which the search continues.
     queue: String,
-    /// Ignored. Earlier versions continued in that queue before this position.
-    before: String,
-    /// Ignored. Earlier versions continued in that queue after this delayed message.
-    after: String,
 }
 
 /// One message in one group.

@@ -88,7 +88,7 @@ pub(super) async fn run(args: StatusArgs) -> Result<(), Failure> {
                 )))
         }
         None => {
-            // Nodes of a5a4c78 do not report their state.
+            // A node has no state until its Raft has started.
             let state = if status.state.is_empty() {
                 String::new()
             } else {

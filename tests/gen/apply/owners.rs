@@ -229,7 +229,6 @@ fn a_token_with_only_contract_registers_under_its_name_but_records_no_owner() {
     assert_eq!(version["token"], "ci");
     assert!(!version["registered_by"].to_string().contains("token"));
     contains_all(&run_ok(&broker, &words("contract history orders")), &["TOKEN", " ci"]);
-    assert!(!run_ok(&broker, &["status"]).contains("0.1.3 and later"));
 }
 
 #[test]

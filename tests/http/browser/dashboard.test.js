@@ -286,21 +286,6 @@ test("numbers are live, and nothing moves with them", async (t) => {
   }
 });
 
-test("the overview shows the rates that a 0.1.5 node reports", async (t) => {
-  const { page } = await visit(t, "/?q=attended");
-  const rates = { published: 12, delivered: 40, acked: 11, dead_lettered: 0 };
-  await page.routeWebSocket("**/api/v1/ws", (socket) => {
-    socket.connectToServer().onMessage((text) => {
-      const event = JSON.parse(text);
-      for (const queue of event.queues ?? []) queue.rates = rates;
-      socket.send(JSON.stringify(event));
-    });
-  });
-  await page.reload();
-  const cell = (name) => page.locator(`[data-queue=attended] [data-live=${name}]`).filter({ hasNotText: "–" }).innerText();
-  assert.deepEqual([await cell("in"), await cell("out")], ["12", "11"]);
-});
-
 test("trouble that comes and goes while one looks on is said, and nothing moves with it", async (t) => {
   await api("PUT", "/queues/unlucky", { max_messages: 10 });
   await api("PUT", "/queues/unlucky/groups/late", {});

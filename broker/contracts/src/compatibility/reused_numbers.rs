@@ -2,7 +2,7 @@
 //!
 //! This is only a warning, because the field may have returned under a corrected name. The broker
 //! warns while one of the clients is connected. `apply` runs the same check, so that it also works
-//! with an older broker and with a token that may only look.
+//! with a token that may only look.
 
 use std::collections::BTreeMap;
 

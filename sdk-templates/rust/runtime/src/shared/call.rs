@@ -113,8 +113,7 @@ impl Call {
         self.answer(wire::CallResponse { error, ..wire::CallResponse::default() })
     }
 
-    /// Declines the call, so that the broker routes it to another responder. Release a5a4c78
-    /// forwards the error to the caller instead.
+    /// Declines the call, so that the broker routes it to another responder.
     pub(crate) fn turn_away(self) {
         if self.remaining().is_zero() {
             return;
