@@ -2,6 +2,9 @@
 
 use qwerq_proto::wire;
 
+use crate::support::broker::Broker;
+use crate::support::cli::{contains_all, run_ok, stderr, stdout};
+use crate::support::http::{Answer, ask};
 use crate::support::nodes::Nodes;
 use crate::support::session::Session;
 
@@ -19,10 +22,86 @@ fn publish(nodes: &Nodes, id: u64, count: u64) {
 
 /// Returns the body of /readyz.
 fn readiness(nodes: &Nodes, id: u64) -> String {
-    String::from_utf8_lossy(
-        &crate::support::http::ask(nodes.http(id), "GET", "/readyz", &[], b"").body,
-    )
-    .into_owned()
+    String::from_utf8_lossy(&ask(nodes.http(id), "GET", "/readyz", &[], b"").body).into_owned()
+}
+
+fn publish_by_rest(nodes: &Nodes, id: u64) -> Answer {
+    let json = [("content-type", "application/json")];
+    ask(nodes.http(id), "POST", "/api/v1/queues/q/messages", &json, br#"{"payload_text": "a"}"#)
+}
+
+/// Lets node 1, which gets `flags`, create a cluster of three that nobody joins. Its peers have data
+/// of their own, so they answer its probe, and exit once the cluster exists. Their disks are then
+/// emptied.
+fn without_peers(flags: &[&str]) -> Nodes {
+    let mut nodes = Nodes::new(3, 3);
+    for id in [2, 3] {
+        let mut single = Broker::start_via(Vec::new(), nodes.data(id));
+        run_ok(&single, &["publish", "own", "a"]);
+        single.terminate();
+        nodes.start_with(id, &["--cluster-bootstrap"]);
+    }
+    nodes.start_with(1, &[&["--cluster-bootstrap"], flags].concat());
+    for id in [2, 3] {
+        nodes.until_failed(id);
+        nodes.lose_disk(id);
+    }
+    nodes.until("node 1 leads", |nodes| nodes.status_anywhere().is_some());
+    nodes
+}
+
+#[test]
+fn a_new_cluster_confirms_nothing_before_a_majority_votes() {
+    let mut nodes = without_peers(&[]);
+    let reason = "waiting until a majority votes; node 2 and node 3 cannot vote yet";
+    for path in ["/readyz", "/readyz?leader=true"] {
+        let answer = nodes.get(1, path);
+        assert_eq!(answer.status, 503);
+        contains_all(answer.text(), &[reason]);
+    }
+    let refusal = Session::open(nodes.client(1), &[]).err().expect("it serves nobody");
+    contains_all(&format!("{refusal:?}"), &["not-leader", "serves no clients yet", reason]);
+    let answer = publish_by_rest(&nodes, 1);
+    assert_eq!(answer.status, 503);
+    contains_all(answer.text(), &[reason]);
+    for command in [&["cluster", "status"][..], &["status"]] {
+        let output = nodes.run(1, command);
+        assert!(!output.status.success(), "{output:?}");
+        contains_all(&(stdout(&output) + &stderr(&output)), &[reason]);
+    }
+
+    // Node 2 comes first in the list, and stays away.
+    nodes.start(3);
+    nodes.until("a publish is confirmed", |nodes| publish_by_rest(nodes, 1).status == 200);
+    assert_eq!(nodes.voters(1), [1, 3]);
+    assert_eq!(nodes.get(1, "/readyz").status, 200);
+}
+
+#[test]
+fn a_new_cluster_serves_once_its_lost_peers_are_taken_off_the_list() {
+    let mut nodes = without_peers(&[]);
+    nodes.kill(1);
+    nodes.start_with(1, &["--cluster-bootstrap"]);
+    nodes.until("it waits again", |nodes| readiness(nodes, 1).contains("cannot vote yet"));
+
+    nodes.kill(1);
+    nodes.bootstrap_alone(1);
+    publish(&nodes, nodes.leader(), 1);
+}
+
+#[test]
+fn the_first_node_applies_its_file_once_a_majority_votes() {
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let file = folder.path().join("qwerq.toml").display().to_string();
+    std::fs::write(&file, "[[queue]]\nname = 'declared'\n").expect("it is writable");
+    let mut nodes = without_peers(&["--apply", &file]);
+    assert_eq!(nodes.get(1, "/readyz").status, 503);
+
+    nodes.start_with(2, &["--apply", &file]);
+    nodes.until("both are ready", |nodes| {
+        [1, 2].iter().all(|id| nodes.get(*id, "/readyz").status == 200)
+    });
+    nodes.succeed(nodes.leader(), &["queue", "info", "declared"]);
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //! connections to other nodes. After it has received a snapshot, the node restarts Raft and the
 //! shard on the new files.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
@@ -183,6 +183,8 @@ struct View {
     running: Mutex<Option<Running>>,
     /// What the bootstrap is waiting for.
     waits: Mutex<Option<BootstrapWait>>,
+    /// The nodes of `--cluster-peers`.
+    peers: BTreeSet<u64>,
 }
 
 #[derive(Clone)]
@@ -228,7 +230,10 @@ impl Node {
             recovered_as: watch::Sender::default(),
             metrics,
         });
-        let view = Arc::new(View::default());
+        let view = Arc::new(View {
+            peers: config.peers.iter().map(|(id, _)| *id).collect(),
+            ..View::default()
+        });
         let (sender, receiver) = mpsc::unbounded_channel();
         let cluster = {
             let view = Arc::clone(&view);
@@ -769,6 +774,9 @@ impl View {
             clock_skews: identity.time.skews(node_id, |id| membership.get_node(&id).is_some()),
             names: names.collect(),
         };
+        let invited = hard_state.invited.iter().map(|(id, _)| *id);
+        let waits =
+            BootstrapWait::for_majority(&voters, invited.filter(|id| self.peers.contains(id)));
         let applied_index = flags.applied.load(Ordering::Acquire);
         ClusterStatus {
             cluster_id: hard_state.cluster_id.unwrap_or_default(),
@@ -787,7 +795,7 @@ impl View {
             snapshot_index: metrics.snapshot.map_or(0, |last| last.index + 1),
             purged_index: metrics.purged.map_or(0, |last| last.index + 1),
             healing: hard_state.healing.is_some(),
-            waits: None,
+            waits: waits.as_ref().map(BootstrapWait::text),
             state: Some(state),
             members: membership.nodes().map(member).collect(),
             details,

@@ -245,7 +245,11 @@ impl ClusterStatus {
             .filter(|member| member.id != self.node_id && !member.client_address.is_empty());
         let Some(leader) = leader else {
             if let Some(waits) = &self.waits {
-                let text = format!("node {} is not in a cluster yet: {waits}", self.node_id);
+                let phase = match self.cluster_id.is_empty() {
+                    true => "is not in a cluster yet",
+                    false => "serves no clients yet",
+                };
+                let text = format!("node {} {phase}: {waits}", self.node_id);
                 return ErrorCode::NotLeader.with(text).retry_after_ms(LEADER_UNKNOWN_RETRY_MS);
             }
             if self.cluster_id.is_empty() {

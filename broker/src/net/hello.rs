@@ -74,7 +74,7 @@ pub(super) fn check(
         && !is_for_any_node(hello)
     {
         let status = cluster.status();
-        if status.role != Role::Leader {
+        if status.role != Role::Leader || status.waits.is_some() {
             return Err(status.not_leader());
         }
         // A node accepts connections during startup, so that operators can query the cluster.

@@ -60,6 +60,9 @@ pub(crate) fn cluster_text(cluster: &ClusterStatus) -> String {
     if cluster.role != Role::Leader {
         return "no leader".to_owned();
     }
+    if let Some(waits) = &cluster.waits {
+        return waits.clone();
+    }
     let answering = cluster.members.iter().filter(|member| answers(cluster, member)).count();
     format!(
         "{answering} of {} nodes reachable, leader is node {}",
@@ -75,6 +78,7 @@ fn answers(cluster: &ClusterStatus, member: &Member) -> bool {
 fn cluster_problems(cluster: &ClusterStatus, now: u64) -> Vec<wire::Trouble> {
     let voters = || cluster.members.iter().filter(|member| member.voter);
     if cluster.role != Role::Leader
+        || cluster.waits.is_some()
         || voters().filter(|member| answers(cluster, member)).count() <= voters().count() / 2
     {
         let mut report = Report::new("no-majority", "bad");

@@ -73,13 +73,17 @@ pub(super) async fn run(args: StatusArgs) -> Result<(), Failure> {
     }
 
     match status.leader {
-        Some(_) => Ok(()),
-        None if status.state.starts_with("waiting") => {
-            let why = format!("node {} is not in a cluster yet: {}", status.node_id, status.state);
+        _ if status.state.starts_with("waiting") => {
+            let phase = match status.cluster_id.is_empty() {
+                true => "is not in a cluster yet",
+                false => "serves no clients yet",
+            };
+            let why = format!("node {} {phase}: {}", status.node_id, status.state);
             Err(Failure::failed(why).next_step(
                 "start those nodes; remove a node that is permanently lost from --cluster-peers",
             ))
         }
+        Some(_) => Ok(()),
         None if status.cluster_id.is_empty() => {
             Err(Failure::failed(format!("node {} is not in a cluster yet", status.node_id))
                 .next_step(format!(

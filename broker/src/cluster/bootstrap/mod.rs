@@ -3,11 +3,14 @@
 //! The node may have lost its disk, and must not create a second cluster. So it bootstraps only if
 //! all peers answer that they are in none. A majority is not enough: the silent node may have the
 //! only data. If several nodes have the flag, the lowest id bootstraps.
+//!
+//! The new cluster has one voter at first. It serves no clients until a majority of its peers votes,
+//! because a confirmed message would otherwise be on one disk only.
 
 pub(super) mod data_dir;
 pub(super) mod recovery;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -48,9 +51,21 @@ pub(crate) enum BootstrapWait {
     For(Vec<(u64, String)>),
     /// This other node bootstraps the cluster.
     ForBootstrapper(u64),
+    /// The cluster exists, but these nodes do not vote yet, and the voters are no majority.
+    ForVoters(Vec<u64>),
 }
 
 impl BootstrapWait {
+    /// Returns the wait of a cluster whose `voters` are no majority once the `invited` nodes have
+    /// joined them.
+    pub(crate) fn for_majority(
+        voters: &BTreeSet<u64>,
+        invited: impl Iterator<Item = u64>,
+    ) -> Option<BootstrapWait> {
+        let missing: Vec<u64> = invited.filter(|id| !voters.contains(id)).collect();
+        (missing.len() >= voters.len().max(1)).then_some(BootstrapWait::ForVoters(missing))
+    }
+
     /// Describes the wait for users.
     pub(crate) fn text(&self) -> String {
         match self {
@@ -64,6 +79,10 @@ impl BootstrapWait {
             }
             BootstrapWait::ForBootstrapper(id) => {
                 format!("waiting for node {id} to bootstrap the cluster")
+            }
+            BootstrapWait::ForVoters(missing) => {
+                let nodes: Vec<String> = missing.iter().map(|id| format!("node {id}")).collect();
+                format!("waiting until a majority votes; {} cannot vote yet", nodes.join(" and "))
             }
         }
     }
@@ -274,6 +293,16 @@ async fn greet(
 mod tests {
     use super::*;
     use crate::cluster::raft::types::Address;
+
+    #[test]
+    fn a_cluster_waits_until_more_than_half_of_its_nodes_vote() {
+        let waits = |voters: u64, nodes: u64| {
+            BootstrapWait::for_majority(&(1..=voters).collect(), 2..=nodes).is_some()
+        };
+        for (nodes, majority) in [(1, 1), (2, 2), (3, 2), (4, 3), (5, 3)] {
+            assert_eq!((1..=nodes).find(|voters| !waits(*voters, nodes)), Some(majority));
+        }
+    }
 
     #[test]
     fn bootstrap_requires_all_peers_to_report_no_cluster() {

@@ -27,6 +27,9 @@ use crate::limits::LEADER_HEARTBEAT;
 /// How long a new node may take to catch up.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
+/// How many probes in a row a node of the bootstrap may miss before the next one is added.
+const MISSED_PROBES_MAX: u32 = 6;
+
 /// How many entries a node may be behind and still count as caught up.
 const LAG_MAX: u64 = 64;
 
@@ -387,7 +390,12 @@ impl MembershipManager {
         self.look_for_moved(&status).await;
         for (id, address) in self.log.hard_state().invited {
             let Ok(status) = self.leading() else { return };
-            match self.add(&status, id, &address).await {
+            // A new cluster serves nobody yet, so a lost node must not keep the next one waiting.
+            let added = tokio::select! {
+                added = self.add(&status, id, &address) => added,
+                error = self.until_silent(&status, id, &address) => Err(error),
+            };
+            match added {
                 Ok(()) => self.forget_invited(id).await,
                 Err(error) if logged.insert(id) => {
                     tracing::info!(
@@ -399,6 +407,17 @@ impl MembershipManager {
                 Err(_) => {}
             }
         }
+    }
+
+    /// Returns once a node has missed several probes in a row.
+    async fn until_silent(&self, status: &ClusterStatus, id: u64, address: &str) -> ClusterError {
+        let mut missed = 0;
+        while missed < MISSED_PROBES_MAX {
+            tokio::time::sleep(MAINTENANCE_INTERVAL).await;
+            let answer = probe(&self.identity, Some(status.cluster_id.clone()), id, address).await;
+            missed = if answer.is_ok() { 0 } else { missed + 1 };
+        }
+        refused(format!("node {id} has stopped answering at {address}"))
     }
 
     /// Finishes a joint configuration that an earlier leader has left, and returns the leader's

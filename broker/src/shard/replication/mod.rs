@@ -50,6 +50,8 @@ pub(super) struct InCluster {
     observers: Observers,
     /// Whether the last turn as a follower reached its limit of committed entries.
     has_entries_left: bool,
+    /// Whether the bootstrap is known to have ended, so that a majority of the peers votes.
+    is_formed: bool,
 }
 
 impl InCluster {
@@ -59,6 +61,7 @@ impl InCluster {
             leadership: Leadership::new(runtime::random()),
             observers: Observers::default(),
             has_entries_left: false,
+            is_formed: false,
         }
     }
 }
@@ -204,17 +207,22 @@ impl Shard {
     pub(super) fn is_served(&mut self, session: SessionId, command: &Command) -> bool {
         let follows = self.is_follower();
         let cluster = self.deps.cluster.as_ref();
-        let InCluster { link, leadership, observers, .. } =
+        let InCluster { link, leadership, observers, is_formed, .. } =
             self.in_cluster.as_deref_mut().expect("only a shard of a cluster comes here");
         if let Command::Opened { outbox, any_node, .. } = command {
             if *any_node {
                 observers.add(session, outbox);
-            } else if let Some(term) = leadership.serving() {
-                outbox.set_fence(link.fence(term));
-            } else {
-                redirect(&self.deps.calls, session, outbox, &not_leader(cluster));
+                return false;
             }
-            return !follows && !*any_node;
+
+            *is_formed = *is_formed
+                || !follows && cluster.is_none_or(|cluster| cluster.status().waits.is_none());
+            let Some(term) = leadership.serving().filter(|_| *is_formed) else {
+                redirect(&self.deps.calls, session, outbox, &not_leader(cluster));
+                return false;
+            };
+            outbox.set_fence(link.fence(term));
+            return true;
         }
 
         // A connection that got `not-leader` is not served, even if this node leads a moment later.
