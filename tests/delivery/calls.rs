@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use crate::support::broker::Broker;
+use crate::support::cli::{run_ok, words};
 use crate::support::patience::{awaited, until};
 use crate::support::raw::Raw;
 use bytes::Bytes;
@@ -122,6 +123,42 @@ fn the_late_reply_to_a_call_that_timed_out_does_not_reach_the_next_one() {
     assert_eq!(broker.metric("qwerq_calls_total{outcome=\"timeout\"}"), 1.0);
     assert_eq!(broker.metric("qwerq_calls_total{outcome=\"replied\"}"), 1.0);
     assert_eq!(broker.metric("qwerq_calls_in_flight"), 0.0);
+}
+
+#[test]
+fn requests_and_replies_obey_the_size_limit_of_their_queue_also_after_a_restart() {
+    const MIB: usize = 1 << 20;
+    let mut broker = Broker::start(&[]);
+    run_ok(&broker, &words("queue create raised --max-message-bytes 3MiB"));
+    run_ok(&broker, &words("queue create lowered"));
+    run_ok(&broker, &words("queue update lowered --max-message-bytes 100"));
+    run_ok(&broker, &words("queue create deleted --max-message-bytes 100"));
+    run_ok(&broker, &words("queue delete deleted --yes"));
+
+    for _ in 0..2 {
+        for (queue, limit) in [("raised", 3 * MIB), ("lowered", 100), ("deleted", MIB)] {
+            let mut caller = Raw::hello(broker.address);
+            let mut responder = Raw::hello(broker.address);
+            serve(&mut responder, 1, queue, 1);
+            let bytes = vec![b'x'; limit + 1];
+            ask(&mut caller, 1, queue, &bytes, 60_000);
+            let error = refused(&mut caller, 1, "message-too-large");
+            assert_eq!(error.details["limit"], limit.to_string());
+
+            ask(&mut caller, 2, queue, &bytes[..limit], 60_000);
+            let call: wire::Call = responder.expect(Opcode::Call);
+            answer(&mut responder, &call, &call.payload);
+            assert_eq!(outcome(&mut caller, 2).expect("a reply").len(), limit);
+
+            ask(&mut caller, 3, queue, b"small", 60_000);
+            let call: wire::Call = responder.expect(Opcode::Call);
+            answer(&mut responder, &call, &bytes);
+            let error = refused(&mut caller, 3, "message-too-large");
+            assert!(error.message.contains("the reply has"), "{error:?}");
+        }
+        broker.kill();
+        broker.restart();
+    }
 }
 
 /// Resident memory, in bytes.

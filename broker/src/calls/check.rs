@@ -18,7 +18,6 @@ pub(super) struct Checker {
     pub(super) registry: Arc<Registry>,
     pub(super) policies: Arc<Policies>,
     pub(super) metrics: Arc<Metrics>,
-    pub(super) max_message_bytes: u32,
 }
 
 impl Checker {
@@ -31,7 +30,7 @@ impl Checker {
     ) -> Result<u32, wire::Error> {
         check_queue(&call.queue)?;
         check_headers(&call.headers)?;
-        self.check_size("request", &call.payload, &call.headers)?;
+        self.check_size(&call.queue, "request", &call.payload, &call.headers)?;
         self.check_payload(sender, &call.queue, &call.contract, Side::Message, &call.payload)
     }
 
@@ -47,7 +46,7 @@ impl Checker {
             return check_error_size(response).map(|()| 0);
         }
         check_headers(&response.headers)?;
-        self.check_size("reply", &response.payload, &response.headers)?;
+        self.check_size(queue, "reply", &response.payload, &response.headers)?;
         let declared = contract.as_ref().map_or(&[][..], |fingerprint| fingerprint);
         self.check_payload(sender, queue, declared, Side::Reply, &response.payload)
     }
@@ -163,19 +162,21 @@ impl Checker {
 
     fn check_size(
         &self,
+        queue: &str,
         what: &str,
         payload: &[u8],
         headers: &[wire::Header],
     ) -> Result<(), wire::Error> {
         let size = payload.len()
             + headers.iter().map(|header| header.name.len() + header.value.len()).sum::<usize>();
-        let max = self.max_message_bytes;
+        let max = self.policies.max_message_bytes(queue);
         if size as u64 <= u64::from(max) {
             return Ok(());
         }
         Err(ErrorCode::MessageTooLarge
             .with(format!(
-                "the {what} has {size} bytes of payload and headers, at most {max} are allowed"
+                "the {what} has {size} bytes of payload and headers, but `{queue}` has \
+                 max_message_bytes = {max}"
             ))
             .detail("bytes", size)
             .detail("limit", max))

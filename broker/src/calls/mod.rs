@@ -78,14 +78,9 @@ struct State {
 }
 
 impl Calls {
-    /// Creates an empty router. `max_message_bytes` limits requests and replies, including headers.
+    /// Creates an empty router.
     #[must_use]
-    pub fn new(
-        registry: Arc<Registry>,
-        policies: Arc<Policies>,
-        metrics: Arc<Metrics>,
-        max_message_bytes: u32,
-    ) -> Calls {
+    pub fn new(registry: Arc<Registry>, policies: Arc<Policies>, metrics: Arc<Metrics>) -> Calls {
         Calls {
             state: Mutex::new(State {
                 machine: Machine::new(rand::random()),
@@ -97,7 +92,7 @@ impl Calls {
                 uses: Uses::default(),
                 misreads: Misreads::default(),
             }),
-            check: Checker { registry, policies, metrics: Arc::clone(&metrics), max_message_bytes },
+            check: Checker { registry, policies, metrics: Arc::clone(&metrics) },
             metrics,
             started: Instant::now(),
             earlier: Notify::new(),

@@ -22,9 +22,8 @@ struct Scene {
 /// One responder of queue `q` and one caller.
 fn scene() -> Scene {
     let metrics = Arc::new(Metrics::new());
-    let policies = Arc::new(Policies::new(SchemaMode::Permissive));
-    let calls =
-        Arc::new(Calls::new(Arc::new(Registry::new()), policies, Arc::clone(&metrics), 1 << 20));
+    let policies = Arc::new(Policies::new(SchemaMode::Permissive, 1 << 20));
+    let calls = Arc::new(Calls::new(Arc::new(Registry::new()), policies, Arc::clone(&metrics)));
     let responder = Arc::new(Outbox::default());
     let caller = Arc::new(Outbox::default());
     calls.opened(RESPONDER.session, Arc::clone(&responder));

@@ -147,12 +147,12 @@ impl Shared {
     pub(crate) fn in_tests(config: Config, shard: Sender<Command>) -> Shared {
         let metrics = Arc::new(Metrics::new());
         let registry = Arc::new(Registry::new());
-        let policies = Arc::new(Policies::new(config.schema_mode));
+        let policies =
+            Arc::new(Policies::new(config.schema_mode, config.queue_defaults.max_message_bytes));
         let calls = Arc::new(Calls::new(
             Arc::clone(&registry),
             Arc::clone(&policies),
             Arc::clone(&metrics),
-            1 << 20,
         ));
         let tokens = Tokens::in_tests(config.auth_token.as_ref().map(|token| token.expose()));
         Shared::new(

@@ -1,12 +1,12 @@
 //! The queue options that connection tasks need to process payloads: whether the queue is strict,
-//! and which field determines the lane.
+//! which field determines the lane, and how large a call may be.
 //!
 //! They are copied from the state. Contracts are in the registry, and `views.rs` caches the full
 //! options for front ends.
 
 mod views;
 
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError, RwLock};
 
 use arc_swap::ArcSwap;
 use qwerq_core::QueueOptions;
@@ -24,6 +24,10 @@ use views::Views;
 pub struct Policies {
     default: Policy,
     exceptions: ArcSwap<FxHashMap<String, Policy>>,
+    default_message_bytes: u32,
+    /// The size limits that differ from the default. After a change of the default that is every
+    /// queue's, so unlike `exceptions` this map is not copied for each update.
+    message_bytes: RwLock<FxHashMap<String, u32>>,
     pub(crate) views: Views,
 }
 
@@ -48,12 +52,14 @@ impl Policy {
 }
 
 impl Policies {
-    /// Creates the policies, with `mode` as the default for all queues.
+    /// Creates the policies, with the defaults for all queues.
     #[must_use]
-    pub fn new(mode: SchemaMode) -> Policies {
+    pub fn new(mode: SchemaMode, max_message_bytes: u32) -> Policies {
         Policies {
             default: Policy { mode, lane_by: None },
             exceptions: ArcSwap::default(),
+            default_message_bytes: max_message_bytes,
+            message_bytes: RwLock::default(),
             views: Views::default(),
         }
     }
@@ -76,15 +82,32 @@ impl Policies {
         self.exceptions.load().get(queue).unwrap_or(&self.default).unknown()
     }
 
+    /// A queue's `max_message_bytes`.
+    #[must_use]
+    pub fn max_message_bytes(&self, queue: &str) -> u32 {
+        let limits = self.message_bytes.read().unwrap_or_else(PoisonError::into_inner);
+        limits.get(queue).copied().unwrap_or(self.default_message_bytes)
+    }
+
+    fn set_max_message_bytes(&self, queue: &str, bytes: Option<u32>) {
+        let mut limits = self.message_bytes.write().unwrap_or_else(PoisonError::into_inner);
+        match bytes.filter(|bytes| *bytes != self.default_message_bytes) {
+            Some(bytes) => limits.insert(queue.to_owned(), bytes),
+            None => limits.remove(queue),
+        };
+    }
+
     /// Resets all queues to the default policy.
     pub fn clear(&self) {
         self.exceptions.store(Arc::default());
+        self.message_bytes.write().unwrap_or_else(PoisonError::into_inner).clear();
         self.views.clear();
     }
 
     /// Updates a queue's policy from its options. Pass `None` for a deleted queue.
     pub fn set(&self, queue: &str, options: Option<&QueueOptions>) {
         self.views.forget(queue);
+        self.set_max_message_bytes(queue, options.map(|options| options.max_message_bytes));
         let policy = Policy {
             mode: options.and_then(|options| options.schema_mode).unwrap_or(self.default.mode),
             lane_by: options

@@ -168,13 +168,10 @@ fn share(
     commands: Sender<Command>,
 ) -> Arc<Shared> {
     let registry = Arc::new(Registry::new());
-    let policies = Arc::new(Policies::new(config.schema_mode));
-    let calls = Arc::new(Calls::new(
-        Arc::clone(&registry),
-        Arc::clone(&policies),
-        Arc::clone(&metrics),
-        config.queue_defaults.max_message_bytes,
-    ));
+    let policies =
+        Arc::new(Policies::new(config.schema_mode, config.queue_defaults.max_message_bytes));
+    let calls =
+        Arc::new(Calls::new(Arc::clone(&registry), Arc::clone(&policies), Arc::clone(&metrics)));
     let tokens = Arc::new(Tokens::new(
         config.auth_token.as_ref().map(|token| token.expose()),
         config.tokens.clone(),

@@ -43,7 +43,7 @@ fn shard_in(data: &Path) -> (Shard, Sender<Command>) {
 fn shard_with(config: Config) -> (Shard, Sender<Command>) {
     let metrics = Arc::new(Metrics::new());
     let registry = Arc::new(Registry::new());
-    let policies = Arc::new(Policies::new(SchemaMode::Permissive));
+    let policies = Arc::new(Policies::new(SchemaMode::Permissive, 1 << 20));
     let (commands, inbox) = channel();
     let deps = ShardDeps {
         broker_id: Arc::default(),
@@ -52,7 +52,6 @@ fn shard_with(config: Config) -> (Shard, Sender<Command>) {
             Arc::clone(&registry),
             Arc::clone(&policies),
             Arc::clone(&metrics),
-            1 << 20,
         )),
         metrics,
         registry,

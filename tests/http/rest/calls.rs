@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 
 use super::{post, register_order, send};
 use crate::support::broker::Broker;
+use crate::support::cli::{contains_all, run_ok, words};
 use crate::support::http::{Answer, ask};
 use crate::support::raw::Raw;
 
@@ -33,6 +34,28 @@ fn answered(
         while responder.next().is_some() {}
     });
     call()
+}
+
+#[test]
+fn a_call_obeys_the_size_limit_of_its_queue() {
+    let broker = Broker::start(&[]);
+    run_ok(&broker, &words("queue create raised --max-message-bytes 3MiB"));
+    run_ok(&broker, &words("queue create lowered --max-message-bytes 100"));
+    let call = |queue: &str, bytes: usize| {
+        let request = json!({"payload_text": "x".repeat(bytes), "timeout_ms": 60_000});
+        post(&broker, &format!("/api/v1/queues/{queue}/call"), &request)
+    };
+    let twice = |asked: &wire::Call| wire::CallResponse {
+        payload: asked.payload.repeat(2).into(),
+        ..wire::CallResponse::default()
+    };
+
+    let reply = answered(&broker, "raised", twice, || call("raised", 3 << 19)).ok();
+    assert_eq!(reply["payload_text"].as_str().map(str::len), Some(3 << 20));
+    call("raised", (3 << 20) + 1).problem(413, "message-too-large");
+    call("lowered", 101).problem(413, "message-too-large");
+    let refusal = answered(&broker, "lowered", twice, || call("lowered", 100));
+    contains_all(refusal.text(), &["message-too-large", "the reply has 200 bytes"]);
 }
 
 #[test]

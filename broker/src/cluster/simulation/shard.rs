@@ -63,7 +63,7 @@ pub(super) fn deps(
 ) -> ShardDeps {
     let metrics = Arc::new(Metrics::new());
     let registry = Arc::new(Registry::new());
-    let policies = Arc::new(Policies::new(SchemaMode::Permissive));
+    let policies = Arc::new(Policies::new(SchemaMode::Permissive, 1 << 20));
     let queue_defaults = QueueOptions {
         on_failure: OnFailure::RetryForever,
         retry_backoff_first_ms: 50,
@@ -80,7 +80,6 @@ pub(super) fn deps(
             Arc::clone(&registry),
             Arc::clone(&policies),
             Arc::clone(&metrics),
-            1 << 20,
         )),
         metrics,
         registry,
