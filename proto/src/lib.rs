@@ -92,6 +92,13 @@ pub const CLAIM_REFUSED: &str = "the lease ended while the client was disconnect
 /// The queue label that holds the queue's owner, and the prefix of the other labels about owners.
 pub const OWNER_LABEL: &str = "owner";
 
+/// Returns the idempotency key of the message at `index` of a batch that has one key for all its
+/// messages: `key`, `key#1`, `key#2` and so on. An empty key means no key.
+#[must_use]
+pub fn numbered_key(key: &str, index: u64) -> String {
+    if index == 0 || key.is_empty() { key.to_owned() } else { format!("{key}#{index}") }
+}
+
 /// The maximum length of a lane name, in bytes.
 pub const LANE_BYTES_MAX: usize = 128;
 

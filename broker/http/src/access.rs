@@ -26,7 +26,8 @@ use super::problem::Problem;
 /// The methods and headers that CORS allows. A test compares the headers with those of the OpenAPI
 /// document.
 const CORS_METHODS: &str = "GET, POST, PUT, PATCH, DELETE";
-const CORS_REQUEST_HEADERS: &str = "authorization, content-type, accept, qwerq-message";
+const CORS_REQUEST_HEADERS: &str =
+    "authorization, content-type, idempotency-key, accept, qwerq-message";
 const CORS_RESPONSE_HEADERS: &str =
     "location, retry-after, qwerq-message, qwerq-dropped, qwerq-removed";
 

@@ -20,7 +20,7 @@ use qwerq::{
     Client, ConnectionState, Error, ErrorCode, Message, PublishOptions, Published, Publisher,
     Receipt, Reconnect,
 };
-use qwerq_proto::{MAX_FRAME_BYTES, PUBLISH_ITEMS_MAX, duration, size};
+use qwerq_proto::{MAX_FRAME_BYTES, PUBLISH_ITEMS_MAX, duration, numbered_key, size};
 use tokio::sync::mpsc;
 
 use crate::broker::contract::JsonContract;
@@ -651,12 +651,6 @@ fn message(args: &PublishArgs, payload: Vec<u8>, index: u64) -> Message {
         options = options.delay_key(key);
     }
     Message::new(payload).with(args.relations.add_to(options, index))
-}
-
-/// Returns the idempotency key of the message at `index`, numbered as the clients number a batch.
-/// An empty key means no key.
-fn numbered_key(key: &str, index: u64) -> String {
-    if index == 0 || key.is_empty() { key.to_owned() } else { format!("{key}#{index}") }
 }
 
 #[cfg(test)]

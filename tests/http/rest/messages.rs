@@ -291,6 +291,68 @@ fn messages_are_listed_in_pages_and_by_filter() {
 }
 
 #[test]
+fn a_request_with_an_idempotency_key_header_is_stored_once() {
+    let broker = Broker::start(&[]);
+    let json = ("content-type", "application/json");
+    let publish = |content_type, key, body: &str| {
+        let headers = [content_type, ("Idempotency-Key", key)];
+        ask(broker.http, "POST", "/api/v1/queues/q/messages", &headers, body.as_bytes())
+    };
+    let depth = || get(&broker, "/api/v1/queues/q").ok()["depth"].clone();
+    for _ in 0..3 {
+        publish(json, "one", r#"{"payload_text": "a"}"#).ok();
+        publish(RAW, "raw", "bytes").ok();
+        publish(json, "many", r#"[{"payload_text": "a"}, {}, {"payload_text": "a"}]"#).ok();
+        assert_eq!(depth(), 4);
+    }
+
+    // A refused message keeps its number, so a corrected batch adds only that message.
+    let corrected = json!([{"payload_text": "a"}, {"payload_text": "b"}, {"payload_text": "a"}]);
+    let results = publish(json, "many", &corrected.to_string()).ok()["results"].take();
+    assert_eq!([0, 1, 2].map(|at| results[at]["duplicate"].clone()), [true, false, true]);
+
+    let own = publish(json, "new", r#"{"payload_text": "a", "idempotency_key": "many#2"}"#);
+    assert_eq!(own.ok()["duplicate"], true);
+    assert_eq!(publish(json, "", r#"{"payload_text": "a"}"#).status, 400);
+    assert_eq!(depth(), 5);
+}
+
+#[test]
+fn the_idempotency_key_header_combines_with_the_other_keys_and_parts() {
+    let broker = Broker::start(&[]);
+    let send = |path: &str, key: &str, body: serde_json::Value| {
+        let headers = [("content-type", "application/json"), ("Idempotency-Key", key)];
+        let path = format!("/api/v1/queues/q/{path}");
+        ask(broker.http, "POST", &path, &headers, body.to_string().as_bytes())
+    };
+    let is_duplicate = |key, body| send("messages", key, body).ok()["duplicate"] == true;
+
+    let unique = || json!({"body": 1, "unique_key": "7"});
+    assert_eq!(["a", "a", "b"].map(|key| is_duplicate(key, unique())), [false, true, true]);
+
+    // A late retry does not undo a newer replacement.
+    let delayed = |body: u32| json!({"body": body, "delay_key": "doc", "delay_ms": 86_400_000});
+    let edits = [("c", 1), ("d", 2), ("c", 1)];
+    assert_eq!(edits.map(|(key, body)| is_duplicate(key, delayed(body))), [false, false, true]);
+    assert_eq!(get(&broker, "/api/v1/queues/q/delayed").ok()["messages"][0]["payload_text"], "2");
+
+    // A retry of a set may reuse its keys, or have new ones.
+    let waiting =
+        || json!({"body": 0, "delay_key": "may", "delay_ms": 86_400_000, "parts": {"count": 2}});
+    let part = |index: u32| json!({"body": index, "part": {"delay_key": "may", "index": index}});
+    for (set, parts, is_retry) in [("e", "f", false), ("e", "f", true), ("g", "h", true)] {
+        assert_eq!(is_duplicate(set, waiting()), is_retry);
+        let results = send("messages", parts, json!([part(0), part(1)])).ok()["results"].take();
+        assert_eq!([0, 1].map(|at| results[at]["duplicate"].clone()), [is_retry; 2]);
+    }
+
+    let create = ["schedule", "create", "nightly", "-q", "q", "--every", "1d", "--body", "1"];
+    assert!(broker.run(&create).status.success());
+    send("schedules/nightly/run", "i", json!({})).problem(400, "invalid-argument");
+    assert_eq!(get(&broker, "/api/v1/queues/q").ok()["depth"], 3);
+}
+
+#[test]
 fn a_known_idempotency_key_stores_nothing_and_delays_have_no_position() {
     let broker = Broker::start(&[]);
     let keyed = json!({"payload_text": "a", "idempotency_key": "k"});

@@ -19,6 +19,7 @@ use crate::extract::{
 };
 use crate::problem::{Problem, status_of};
 
+use super::idempotency_key::IdempotencyKey;
 use super::message::{self, ResponseFormat};
 use super::message_page::{MessagePage, PageWriter};
 use super::new_message::{Converted, NewMessage};
@@ -119,6 +120,7 @@ pub(crate) struct PublishQuery {
     post, path = "/api/v1/queues/{queue}/messages", tag = "messages",
     params(
         ("queue" = String, Path, description = "The queue, which is created if it does not exist"), PublishQuery,
+        ("Idempotency-Key" = Option<String>, Header, description = "The idempotency key of each message that has none of its own; in an array, numbered as KEY, KEY#1, KEY#2"),
         ("qwerq-message" = Option<String>, Header, description = "With a raw payload: the other fields of the message, in JSON"),
     ),
     request_body(content(
@@ -142,9 +144,12 @@ pub(crate) async fn publish(
     };
     let RawBody(body) = body.inspect_err(|problem| refused(&session, problem, &[]))?;
     session.demand(Opcode::Publish, Right::Publish, &queue)?;
+    let key =
+        IdempotencyKey::of(&headers).inspect_err(|problem| refused(&session, problem, &body))?;
     if BodyKind::of(&headers) == Some(BodyKind::Raw) {
         let item = NewMessage::of_raw(&headers).and_then(|message| message.item_with(body.clone()));
-        let item = item.inspect_err(|problem| refused(&session, problem, &body))?;
+        let mut item = item.inspect_err(|problem| refused(&session, problem, &body))?;
+        key.add_to(&mut item, 0);
         return publish_one(&mut session, queue, item.into(), Bytes::new())
             .await
             .map(IntoResponse::into_response);
@@ -157,20 +162,26 @@ pub(crate) async fn publish(
     let keeps_invalid = typed.is_some()
         && !query.atomic
         && state.broker.queue(&queue).await.is_some_and(|view| view.dead_letters_invalid());
-    let convert = |message: NewMessage| match keeps_invalid {
-        true => message.into_item_or_invalid(typed.as_ref()),
-        false => message.into_item(typed.as_ref()).map(Converted::from),
+    let convert = |message: NewMessage, index: usize| {
+        let mut converted = match keeps_invalid {
+            true => message.into_item_or_invalid(typed.as_ref())?,
+            false => Converted::from(message.into_item(typed.as_ref())?),
+        };
+        key.add_to(&mut converted.item, index);
+        Ok(converted)
     };
     match messages {
         OneOrMany::One(message) => {
-            let item = convert(message).inspect_err(|problem| refused(&session, problem, &body))?;
+            let item =
+                convert(message, 0).inspect_err(|problem| refused(&session, problem, &body))?;
             publish_one(&mut session, queue, item, contract).await.map(IntoResponse::into_response)
         }
         OneOrMany::Many(messages) => {
             let mut items = Vec::new();
             let mut unreadable = 0;
-            for message in &messages {
-                let item = parse_element::<NewMessage>(message).and_then(convert);
+            for (index, message) in messages.iter().enumerate() {
+                let item = parse_element::<NewMessage>(message)
+                    .and_then(|message| convert(message, index));
                 unreadable += usize::from(item.is_err());
                 items.push(item);
                 if unreadable > UNREADABLE_MAX {

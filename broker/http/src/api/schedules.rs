@@ -3,7 +3,7 @@
 
 use axum::Json;
 use axum::extract::State;
-use axum::http::StatusCode;
+use axum::http::{HeaderMap, StatusCode};
 use qwerq_broker::front_end::LocalSession;
 use qwerq_broker::token::Right;
 use qwerq_json::Schedule;
@@ -16,6 +16,7 @@ use crate::HttpState;
 use crate::extract::{JsonBody, NoBody, Nothing, Path, Query, Session};
 use crate::problem::Problem;
 
+use super::idempotency_key::IdempotencyKey;
 use super::new_message::no_payload;
 use super::schedule::ScheduleSettings;
 
@@ -226,7 +227,8 @@ pub(crate) async fn resume(
 
 /// Run a schedule now
 ///
-/// It publishes its message once, even while it is paused. Its scheduled runs are unaffected.
+/// It publishes its message once, even while it is paused. Its scheduled runs are unaffected. Each
+/// request publishes again, so the header `Idempotency-Key` is refused.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/schedules/{schedule}/run", tag = "schedules",
     params(("queue" = String, Path, description = "The queue"), ("schedule" = String, Path, description = "Name of the schedule")),
@@ -236,8 +238,10 @@ pub(crate) async fn resume(
 pub(crate) async fn run(
     Session(mut session): Session,
     Path((queue, name)): Names,
+    headers: HeaderMap,
     NoBody: NoBody,
 ) -> Result<Json<Schedule>, Problem> {
+    IdempotencyKey::refuse(&headers)?;
     Ok(Json(Schedule::new(
         session
             .ask(op::ScheduleRun, &wire::ScheduleName { queue, name, ..Default::default() })

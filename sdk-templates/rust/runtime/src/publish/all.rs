@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use qwerq_proto::ErrorCode;
+use qwerq_proto::{ErrorCode, numbered_key};
 
 use crate::error::Error;
 use crate::message::{Message, PublishOptions, Published};
@@ -188,10 +188,8 @@ fn fill_in(own: &mut PublishOptions, common: &PublishOptions, place: usize) {
 
     if own.idempotency_key.is_none() {
         // Messages with identical keys would be deduplicated.
-        own.idempotency_key = common
-            .idempotency_key
-            .as_ref()
-            .map(|key| if place == 0 { key.clone() } else { format!("{key}#{place}") });
+        own.idempotency_key =
+            common.idempotency_key.as_ref().map(|key| numbered_key(key, place as u64));
     }
 
     if own.ordering_key.is_none() {

@@ -1,0 +1,48 @@
+//! The header `Idempotency-Key`, which makes a publish safe to repeat.
+
+use axum::http::HeaderMap;
+use qwerq_proto::{ErrorCode, numbered_key, wire};
+
+use crate::problem::Problem;
+
+const HEADER: &str = "idempotency-key";
+
+/// The key of a whole request, if it has one.
+pub(super) struct IdempotencyKey<'a>(Option<&'a str>);
+
+impl IdempotencyKey<'_> {
+    /// Reads the header. An empty one is refused, because it would protect nothing.
+    pub(super) fn of(headers: &HeaderMap) -> Result<IdempotencyKey<'_>, Problem> {
+        let mut values = headers.get_all(HEADER).iter();
+        let Some(value) = values.next() else { return Ok(IdempotencyKey(None)) };
+        match str::from_utf8(value.as_bytes()) {
+            Ok(key) if !key.is_empty() && values.next().is_none() => Ok(IdempotencyKey(Some(key))),
+            _ => Err(Problem::new(
+                ErrorCode::InvalidArgument,
+                "the header Idempotency-Key must appear once, with a non-empty value in UTF-8",
+            )),
+        }
+    }
+
+    /// Refuses the header in a request that stores a message but cannot remember a key, because its
+    /// sender would take the request for safe to repeat.
+    pub(super) fn refuse(headers: &HeaderMap) -> Result<(), Problem> {
+        if !headers.contains_key(HEADER) {
+            return Ok(());
+        }
+        Err(Problem::new(
+            ErrorCode::InvalidArgument,
+            "this request publishes a message each time, and takes no Idempotency-Key; remove the \
+             header, or publish the message to the queue with it",
+        ))
+    }
+
+    /// Gives the message at `index` of the request its key, unless it has one of its own.
+    pub(super) fn add_to(&self, item: &mut wire::PublishItem, index: usize) {
+        if let Some(key) = self.0
+            && item.idempotency_key.is_empty()
+        {
+            item.idempotency_key = numbered_key(key, index as u64);
+        }
+    }
+}
