@@ -13,7 +13,7 @@ use qwerq_proto::{duration, wire};
 use qwerq_text::quantity::counted;
 use qwerq_text::timestamp;
 
-use super::{preview, router};
+use super::router;
 use crate::broker::setup::pipelined;
 use crate::broker::{self, BrokerArgs, suggestion};
 use crate::failure::Failure;
@@ -87,28 +87,32 @@ pub(super) async fn run(
     lane: Option<&str>,
     change: Change,
 ) -> Result<(), Failure> {
+    run_with(&broker.connect().await?, queue, group, lane, change, &[]).await
+}
+
+/// Like [`run`], on an open connection. `counts` describes the messages that the change affects.
+pub(super) async fn run_with(
+    client: &Client,
+    queue: &str,
+    group: Option<&str>,
+    lane: Option<&str>,
+    change: Change,
+    counts: &[String],
+) -> Result<(), Failure> {
     let target = target(queue, group, lane);
-    let client = broker.connect().await?;
-    let counts = match (&change, group) {
-        (Change::Update(changes), Some(group)) if !changes.filter().is_empty() => {
-            preview::counts(&client, preview::of_group(queue, group, (**changes).clone(), None))
-                .await
-        }
-        _ => Vec::new(),
-    };
-    let reply = match change.send(&client, target.clone()).await {
+    let reply = match change.send(client, target.clone()).await {
         Ok(reply) => reply,
         Err(error) => {
             if !matches!(change, Change::Update(_))
-                && let Some(jobs) = router::instead_of_queue(&client, queue, &error).await
+                && let Some(jobs) = router::instead_of_queue(client, queue, &error).await
             {
-                return run_on_router(&client, queue, &jobs, group, lane, &change).await;
+                return run_on_router(client, queue, &jobs, group, lane, &change).await;
             }
-            return Err(failure(&client, error, queue, group).await);
+            return Err(failure(client, error, queue, group).await);
         }
     };
     if !matches!(change, Change::Update(_)) {
-        router::warn_if_hidden(&client, queue).await;
+        router::warn_if_hidden(client, queue).await;
     }
     say(format!("{target} is {}", change.outcome(&reply)))?;
     counts.iter().chain(&reply.notes).try_for_each(say)

@@ -1,7 +1,5 @@
 //! Counts the messages that groups would lose through `group create`, `group update` or
 //! `queue update`.
-//!
-//! These commands never prompt, because scripts use them.
 
 use std::time::SystemTime;
 
@@ -24,7 +22,8 @@ pub(super) fn of_group(
     wire::ChangePreview { queue: queue.to_owned(), groups, ..wire::ChangePreview::default() }
 }
 
-fn sentences(effect: &wire::ChangeEffect) -> Vec<String> {
+/// Describes the messages that a change affects, one sentence for each count.
+pub(super) fn sentences(effect: &wire::ChangeEffect) -> Vec<String> {
     [change_effect::of_filters(effect), change_effect::of_limits(effect)].concat()
 }
 

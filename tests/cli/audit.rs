@@ -35,7 +35,7 @@ fn every_change_is_audited_with_its_author_and_survives_a_kill() {
     );
     succeed(&broker, &["publish", "orders", "a"]);
     succeed(&broker, &["group", "create", "billing", "-q", "orders"]);
-    succeed(&broker, &["group", "seek", "billing", "-q", "orders", "--from", "end"]);
+    succeed(&broker, &["group", "seek", "billing", "-q", "orders", "--from", "end", "--yes"]);
     succeed(&broker, &["group", "delete", "billing", "-q", "orders"]);
     succeed(&broker, &["queue", "purge", "orders", "--yes"]);
     succeed(&broker, &["queue", "delete", "orders", "--yes"]);

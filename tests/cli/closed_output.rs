@@ -127,7 +127,7 @@ fn project_and_contracts(shell: &mut Shell) {
     shell.run(0, "contract diff orders --from 1");
     shell.run(0, "contract rollback orders --version 1 --force");
     shell.run(0, "contract retire orders --version 2");
-    shell.run(0, "contract delete orders");
+    shell.run(0, "contract delete orders --yes");
 }
 
 fn messages(shell: &mut Shell) {
@@ -167,8 +167,8 @@ fn controls(shell: &mut Shell) {
         shell.run(0, &format!("schedule {verb} daily -q jobs"));
     }
     shell.run(0, "schedule delete daily -q jobs --yes");
-    shell.run(0, "group seek work -q jobs --from end");
-    shell.run(0, "group delete work -q jobs");
+    shell.run(0, "group seek work -q jobs --from end --yes");
+    shell.run(0, "group delete work -q jobs --yes");
     shell.run(0, "queue delete jobs --with-dead-letters --yes");
     assert!(!run_ok(&shell.broker, &words("queue list")).contains("jobs"));
 }

@@ -4,7 +4,7 @@ use qwerq_proto::{Opcode, wire};
 use serde_json::{Value, json};
 
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, json_lines, run_ok};
+use crate::support::cli::{contains_all, fails, json_lines, run_ok, words};
 use crate::support::patience::until;
 use crate::support::raw::Raw;
 
@@ -54,7 +54,7 @@ fn a_deletion_of_a_group_counts_its_messages_and_a_dry_run_changes_nothing() {
     );
     assert_eq!((info(), audit_records(&broker, "group.delete")), (before, Vec::new()));
     assert_eq!(
-        run_ok(&broker, &["group", "delete", "billing", "-q", "orders"]),
+        run_ok(&broker, &["group", "delete", "billing", "-q", "orders", "--yes"]),
         "group billing of orders is deleted\nit drops 8 messages that it has not settled; the \
          queue removes 4 messages\n"
     );
@@ -65,7 +65,7 @@ fn a_deletion_of_a_group_counts_its_messages_and_a_dry_run_changes_nothing() {
 
     // A queue without groups keeps its messages.
     contains_all(
-        &run_ok(&broker, &["group", "delete", "mail", "-q", "orders"]),
+        &run_ok(&broker, &["group", "delete", "mail", "-q", "orders", "--yes"]),
         &["drops 4 messages", "removes 0 messages"],
     );
     assert_eq!(raw.info("orders").depth, 4);
@@ -88,9 +88,95 @@ fn a_seek_counts_skipped_and_redelivered_messages() {
     );
     assert_eq!(raw.info("orders").depth, 8);
 
-    contains_all(&seek("billing", "end", &[]), &["drops 8 messages", "removes 4 messages"]);
+    contains_all(&seek("billing", "end", &["--yes"]), &["drops 8 messages", "removes 4 messages"]);
     assert_eq!(raw.info("orders").depth, 4);
     assert_eq!(audit_records(&broker, "group.seek")[0]["changes"][1], count("dropped", "8"));
+}
+
+/// Gives the queue `q` a contract with the field `n`.
+fn register(broker: &Broker) {
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let proto = folder.path().join("job.proto").display().to_string();
+    std::fs::write(&proto, "syntax = 'proto3'; message Job { int32 n = 1; }").expect("writable");
+    run_ok(broker, &["contract", "register", "q", "-p", &proto, "-m", "Job"]);
+}
+
+#[test]
+fn a_command_that_loses_messages_or_a_contract_changes_nothing_without_yes() {
+    for (line, loss) in [
+        ("dlq purge q", "permanently remove"),
+        ("message drop q -g a --seq 2", "unhandled"),
+        ("group delete q -g a", "drop 2 messages"),
+        ("group seek q -g a --from end", "remove 2 messages"),
+        ("group update q -g a --where n==3", "drop 1 waiting message"),
+        ("queue update q --keep-finished none", "remove records"),
+        ("queue update events --max-messages 1", "remove 3 stored messages"),
+        ("contract delete q", "delete all versions"),
+    ] {
+        // Group `b` has finished all four jobs. Group `a` has rejected one, and has two left.
+        let broker = Broker::start(&[]);
+        let run = |line: &str| run_ok(&broker, &words(line));
+        run("queue create q --keep-finished 1d");
+        run("queue create events --mode stream");
+        register(&broker);
+        run("group create q -g a");
+        run("group create q -g b");
+        for n in 0..4 {
+            run(&format!(r#"publish q --body {{"n":{n}}}"#));
+            run("publish events x");
+        }
+        run("consume q -g b -n 4");
+        run("consume q -g a -n 1");
+        run("consume q -g a -n 1 --reject broken");
+        let mut raw = Raw::hello(broker.address);
+        let mut state = || {
+            let queues = ["q", "q.dlq", "events"].map(|queue| {
+                let info = raw.info(queue);
+                let groups: Vec<_> =
+                    info.groups.into_iter().map(|group| (group.name, group.lag)).collect();
+                (info.depth, info.options, groups)
+            });
+            (queues, broker.get("/api/v1/schemas/q").0)
+        };
+        until("the settled jobs are removed", || state().0[0].0 == 2);
+
+        let before = state();
+        contains_all(&fails(&broker, 2, &words(line)), &[loss, "add --yes"]);
+        assert_eq!(state(), before, "{line}");
+        run(&format!("{line} --yes"));
+        until("the command has had its effect", || state() != before);
+    }
+}
+
+#[test]
+fn a_token_that_cannot_count_the_loss_confirms_every_new_filter() {
+    let broker = Broker::protected(&[]);
+    register(&broker);
+    run_ok(&broker, &words("group create q -g a"));
+    broker.limit(&["--manage", "q:a"]);
+    let line = "group update q -g a --where n==3";
+    contains_all(&fails(&broker, 2, &words(line)), &["that do not match", "add --yes"]);
+    run_ok(&broker, &words(&format!("{line} --yes")));
+    run_ok(&broker, &words("group delete q -g a"));
+}
+
+#[test]
+fn a_change_that_loses_no_message_needs_no_yes() {
+    let broker = Broker::start(&[]);
+    for line in [
+        "queue create events --mode stream",
+        "publish events x",
+        "group create events -g a",
+        "group seek events -g a --from end",
+        "group seek events -g a --from beginning",
+        "queue update events --max-messages 1",
+        "group create events -g idle --from end",
+        "group delete events -g idle",
+    ] {
+        run_ok(&broker, &words(line));
+    }
+    let info = Raw::hello(broker.address).info("events");
+    assert_eq!((info.depth, info.groups.len(), info.groups[0].lag), (1, 1, 1));
 }
 
 #[test]

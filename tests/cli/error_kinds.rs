@@ -89,10 +89,13 @@ fn dead_letters_are_counted_listed_redriven_and_purged_by_error_kind() {
 
     reject(&broker, &["partner answered 503".to_owned()]);
     contains_all(
-        &run_ok(&broker, &["dlq", "purge", "orders", "--error", "partner answered 502"]),
+        &run_ok(&broker, &["dlq", "purge", "orders", "--error", "partner answered 502", "--yes"]),
         &["removed 212 "],
     );
-    contains_all(&run_ok(&broker, &["dlq", "purge", "orders", "--error", ""]), &["removed 0 "]);
+    contains_all(
+        &run_ok(&broker, &["dlq", "purge", "orders", "--error", "", "--yes"]),
+        &["removed 0 "],
+    );
     contains_all(
         &run_ok(&broker, &["dlq", "redrive", "orders", "--error", "order <*> not in region <*>"]),
         &["redrove 1908 "],

@@ -159,7 +159,7 @@ fn message_show_lists_each_failure_until_the_message_is_settled() {
         &["is due now", "no consumer"],
     );
 
-    run_ok(&broker, &words(&format!("message drop orders -g billing --id {id}")));
+    run_ok(&broker, &words(&format!("message drop orders -g billing --id {id} --yes")));
     assert_eq!(
         fields(&[state("message show orders -g billing --seq 0")], &["state", "failures"]),
         json!([["settled", []]])
@@ -175,7 +175,7 @@ fn drop_reject_and_retry_end_a_lease_durably_and_affect_only_their_group() {
     let mut worker = consumer(&broker, "billing", 1);
     let hanging = worker.take_one();
     assert_eq!(
-        json(&broker, "message drop orders -g billing --seq 0"),
+        json(&broker, "message drop orders -g billing --seq 0 --yes"),
         [json!({"action": "drop", "seq": 0, "notes": []})]
     );
 
@@ -226,7 +226,7 @@ fn an_intervention_in_the_wrong_state_is_explained_and_changes_nothing() {
     run_ok(&broker, &words("message reject orders --seq 0"));
     run_ok(&broker, &words("group create audit -q orders"));
     contains_all(
-        &fails(&broker, 1, &words("message drop orders.dlq --seq 0")),
+        &fails(&broker, 1, &words("message drop orders.dlq --seq 0 --yes")),
         &["group-required", "no group", "group create"],
     );
     run_ok(&broker, &words("group create repair -q orders.dlq"));
@@ -244,14 +244,14 @@ fn an_intervention_in_the_wrong_state_is_explained_and_changes_nothing() {
             ["wrong-message-state", "no attempt", "state: waiting"],
         ),
         (
-            "message drop orders -g billing --seq 2",
+            "message drop orders -g billing --seq 2 --yes",
             ["message-not-found", "position 2", "qwer-q explain orders --seq 2"],
         ),
         (
             "message show orders --seq 2",
             ["message-not-found", "position 2", "qwer-q message list orders"],
         ),
-        ("message drop orders --seq 1", ["group-required", "2 groups", "group list"]),
+        ("message drop orders --seq 1 --yes", ["group-required", "2 groups", "group list"]),
         (
             "message reject orders.dlq -g repair --seq 0",
             ["wrong-message-state", "dead letter already", "message drop"],
@@ -277,7 +277,7 @@ fn an_intervention_in_the_wrong_state_is_explained_and_changes_nothing() {
         ),
         (json!(1), 1)
     );
-    run_ok(&broker, &words("message drop orders.dlq --seq 0"));
+    run_ok(&broker, &words("message drop orders.dlq --seq 0 --yes"));
     assert_eq!(raw.dead_letters("orders").len(), 0);
 }
 

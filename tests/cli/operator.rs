@@ -257,7 +257,7 @@ fn groups_are_created_at_a_position_listed_and_deleted() {
         &["group-exists", "next: "],
     );
     contains_all(
-        &run_ok(&broker, &["group", "delete", "all", "-q", "orders"]),
+        &run_ok(&broker, &["group", "delete", "all", "-q", "orders", "--yes"]),
         &["group all of orders is deleted\n"],
     );
     for verb in ["info", "delete"] {
@@ -445,7 +445,7 @@ fn dead_letters_are_redriven_to_their_group_or_another_queue_or_purged() {
         &["consume", "-q", "orders", "-g", "mail", "-n", "4", "--reject", "hopeless"],
     );
     assert_eq!(
-        run_ok(&broker, &["dlq", "purge", "-q", "orders", "-g", "billing"]),
+        run_ok(&broker, &["dlq", "purge", "-q", "orders", "-g", "billing", "--yes"]),
         "removed 0 dead letters of orders\n"
     );
     assert_eq!(
@@ -453,7 +453,7 @@ fn dead_letters_are_redriven_to_their_group_or_another_queue_or_purged() {
         "removed 1 dead letter of orders\n"
     );
     assert_eq!(
-        json_lines(&broker, &["dlq", "purge", "-q", "orders", "--json"])[0],
+        json_lines(&broker, &["dlq", "purge", "-q", "orders", "--json", "--yes"])[0],
         json!({"purged": 3})
     );
     assert_eq!(letters(&broker, &[]).len(), 0);
@@ -509,7 +509,7 @@ fn redrive_and_purge_continue_through_all_pages() {
     );
     assert_eq!(consume(&["--reject", "x"]), LETTERS);
     assert_eq!(
-        run_ok(&broker, &["dlq", "purge", "-q", "orders"]),
+        run_ok(&broker, &["dlq", "purge", "-q", "orders", "--yes"]),
         format!("removed {LETTERS} dead letters of orders\n")
     );
     assert_eq!(letters(&broker, &[]).len(), 0);

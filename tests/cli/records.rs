@@ -357,7 +357,7 @@ fn commands_that_erase_records_report_it_and_a_plain_purge_keeps_them() {
     assert_eq!(records(), 2);
 
     contains_all(
-        &run(&broker, "queue update orders --keep-finished none"),
+        &run(&broker, "queue update orders --keep-finished none --yes"),
         &["erases the queue's 2 records"],
     );
     until("the records are erased", || records() == 0);

@@ -209,8 +209,8 @@ fn a_deleted_contract_leaves_the_messages_and_its_numbers_are_not_used_again() {
     let mut raw = Raw::hello(broker.address);
     assert_eq!(publish(&mut raw, &Bytes::new()), Ok(2));
 
-    run(&broker, &["delete"]);
-    assert!(refusal(&broker, &["delete"]).contains("has no contract"));
+    run(&broker, &["delete", "--yes"]);
+    assert!(refusal(&broker, &["delete", "--yes"]).contains("has no contract"));
     assert!(refusal(&broker, &["history"]).contains("has no contract"));
     assert_eq!(publish(&mut raw, &Bytes::new()), Ok(0));
     for graceful in [false, true] {

@@ -86,7 +86,7 @@ fn each_source_of_a_shared_dead_letter_queue_sees_only_its_own_dead_letters() {
         &["qwer-q dlq redrive orders"],
     );
     run(&broker, "dlq redrive orders");
-    run(&broker, "dlq purge mails");
+    run(&broker, "dlq purge mails --yes");
     assert_eq!(payloads(raw.stored("failed")), ["direct"]);
 
     let back = regions::fetch(&mut raw, "orders", "workers");
@@ -220,12 +220,13 @@ fn lists_combine_the_default_and_the_named_dead_letter_queue() {
 fn a_purge_keeps_the_default_dead_letter_queue_unless_it_is_named() {
     let (broker, mut raw) = in_both_places(&[]);
     contains_all(
-        &run(&broker, "dlq purge orders"),
+        &run(&broker, "dlq purge orders --yes"),
         &["kept 3 dead letters", "qwer-q dlq purge orders.dlq"],
     );
     let kept = json!({"purged": 0, "kept": 3});
     assert_eq!(
-        json_lines(&broker, &["dlq", "purge", "orders", "--reason", "rejected", "--json"])[0],
+        json_lines(&broker, &["dlq", "purge", "orders", "--reason", "rejected", "--json", "--yes"])
+            [0],
         kept
     );
     assert_eq!(
@@ -241,10 +242,13 @@ fn a_purge_keeps_the_default_dead_letter_queue_unless_it_is_named() {
     );
 
     let listed = json_lines(&broker, &["dlq", "list", "orders", "--json"]);
-    run(&broker, &format!("dlq purge orders --id {}", listed[0]["id"].as_str().expect("an id")));
+    run(
+        &broker,
+        &format!("dlq purge orders --id {} --yes", listed[0]["id"].as_str().expect("an id")),
+    );
     assert_eq!(payloads(raw.stored("orders.dlq")), ["b", "c"]);
     assert_eq!(
-        json_lines(&broker, &["dlq", "purge", "orders.dlq", "--json"])[0],
+        json_lines(&broker, &["dlq", "purge", "orders.dlq", "--json", "--yes"])[0],
         json!({"purged": 2})
     );
 }
@@ -401,7 +405,10 @@ fn the_contract_of_a_named_dead_letter_queue_must_match_its_sources() {
     contains_all(&register_refused("orders", other), &["dead letters of `orders`"]);
     register(&broker, "failed", "  bool paid = 2;\n", &[]);
     register(&broker, "orders", "  bool paid = 2;\n", &[]);
-    contains_all(&refused(&broker, "schema delete -q orders"), &["`failed`, which has a contract"]);
+    contains_all(
+        &refused(&broker, "schema delete -q orders --yes"),
+        &["`failed`, which has a contract"],
+    );
 
     register(&broker, "refunds", "  int64 cents = 2;\n", &[]);
     run(&broker, "queue create plain");

@@ -310,7 +310,7 @@ fn status_and_explain_show_a_lost_part_until_a_retry_or_a_release() {
     let release = "message release reports --delay-key k";
     for loss in [
         "queue purge pages --yes",
-        "group seek default -q pages --from end",
+        "group seek default -q pages --from end --yes",
         "queue delete pages --yes",
     ] {
         run(&broker, loss);

@@ -315,7 +315,7 @@ fn a_version_that_breaks_a_filter_is_refused_and_names_the_group() {
     );
     contains_all(&raw.expect_error("schema-incompatible").message, &["group eu"]);
     contains_all(
-        &fails(&broker, 1, &["schema", "delete", "orders"]),
+        &fails(&broker, 1, &["schema", "delete", "orders", "--yes"]),
         &["the filter of group `eu`", "--where none"],
     );
 
@@ -327,7 +327,7 @@ fn a_version_that_breaks_a_filter_is_refused_and_names_the_group() {
     run_ok(&broker, &update("!gift && number > 0u"));
     assert_eq!(drain(&mut raw, "orders", "eu"), [2]);
     run_ok(&broker, &update("none"));
-    run_ok(&broker, &["schema", "delete", "orders"]);
+    run_ok(&broker, &["schema", "delete", "orders", "--yes"]);
 }
 
 #[test]
@@ -341,7 +341,7 @@ fn a_dlq_filter_uses_the_source_contract_and_passes_everything_without_it() {
     assert_eq!(drain(&mut raw, "orders.dlq", "eu"), [0, 2]);
 
     contains_all(
-        &fails(&broker, 1, &["schema", "delete", "orders"]),
+        &fails(&broker, 1, &["schema", "delete", "orders", "--yes"]),
         &["group update eu -q orders.dlq"],
     );
     let _: wire::Done =

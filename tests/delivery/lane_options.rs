@@ -229,7 +229,7 @@ fn the_lane_field_cannot_be_removed_and_is_read_from_older_versions() {
     }
     assert_eq!(lanes(&raw.stored("mails")), ["two", "three", "two"]);
 
-    let mut refusals = ["schema rollback mails --version 1 --force", "schema delete mails"]
+    let mut refusals = ["schema rollback mails --version 1 --force", "schema delete mails --yes"]
         .map(|line| fails(&broker, 1, &words(line)))
         .to_vec();
     for (command, fields) in [
@@ -261,7 +261,7 @@ fn the_lane_field_cannot_be_removed_and_is_read_from_older_versions() {
     assert_eq!(raw.info("mails").contract.expect("a contract").version, 3);
     run_ok(&broker, &words("queue update mails --lane-by none"));
     run_ok(&broker, &words("schema rollback mails --version 1 --force"));
-    run_ok(&broker, &words("schema delete mails"));
+    run_ok(&broker, &words("schema delete mails --yes"));
 }
 
 #[test]

@@ -250,7 +250,7 @@ fn a_seek_names_the_dead_letters_of_its_group_that_it_replays() {
         contains_all(&seek("offset=2"), &["1 dead letter (offset 2)", "--id ID"]);
         assert!(!seek("offset=3").contains("warning"));
 
-        run(&broker, &words("dlq purge orders -g mail"));
+        run(&broker, &words("dlq purge orders -g mail --yes"));
         assert!(!seek("beginning").contains("warning"));
     }
 }

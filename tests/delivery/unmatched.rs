@@ -349,6 +349,9 @@ fn lowering_a_stream_limit_reports_the_loss_for_each_group() {
     let file = "[[queue]]\nname = 'orders'\nmode = 'stream'\nmax_messages = 3\n";
     contains_all(&apply(&broker, file, &["--dry-run"]), &counts);
     assert_eq!(raw.info("orders").depth, 10);
-    contains_all(&run_ok(&broker, &["queue", "update", "orders", "--max-messages", "3"]), &counts);
+    contains_all(
+        &run_ok(&broker, &["queue", "update", "orders", "--max-messages", "3", "--yes"]),
+        &counts,
+    );
     until_count("the stream has dropped them", 7, || 10 - raw.info("orders").depth);
 }

@@ -227,7 +227,7 @@ fn an_ignored_output_follows_a_branch_switch_without_a_broker() {
 fn deleting_the_lock_drops_a_contract_that_the_broker_has_deleted() {
     let teams = Teams::new(true);
     let address = teams.broker.broker();
-    teams.owner.run_in(".", 0, &["contract", "delete", "orders", "--broker", &address]);
+    teams.owner.run_in(".", 0, &["contract", "delete", "orders", "--yes", "--broker", &address]);
     teams.resolve(Resolution::Delete);
 
     contains_all(&teams.service.exits_with(0, &address, &[]), &["out loses the client of orders"]);

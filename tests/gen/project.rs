@@ -248,7 +248,7 @@ fn verify_reports_added_queues_and_deleted_contracts() {
     some.ok(&broker.broker(), &[]);
     assert!(!some.read("qwerq.lock").contains("stock"));
 
-    run_ok(&broker, &["schema", "delete", "-q", "orders"]);
+    run_ok(&broker, &["schema", "delete", "-q", "orders", "--yes"]);
     contains_all(
         &some.exits_with(5, &broker.broker(), &["verify"]),
         &["orders: the broker has no contract, the lock has version 1"],

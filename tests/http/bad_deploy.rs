@@ -229,8 +229,8 @@ fn a_delayed_message_runs_now_and_only_once() {
         published[0]["id"].as_str().unwrap().to_owned()
     };
     let ids = ["a", "b", "c", "d"].map(publish);
-    for verb in ["reject", "drop"] {
-        let refusal = fails(&broker, 1, &["message", verb, "orders", "--id", &ids[0]]);
+    for verb in ["reject", "drop --yes"] {
+        let refusal = fails(&broker, 1, &words(&format!("message {verb} orders --id {}", ids[0])));
         contains_all(&refusal, &["is delayed, due at", "qwer-q cancel orders --id"]);
     }
 

@@ -4,6 +4,7 @@ use clap::Args;
 
 use crate::broker::{self, BrokerArgs};
 use crate::failure::Failure;
+use crate::input::confirmation::ConfirmationArgs;
 use crate::input::queue_arg::QueueArg;
 use crate::output::say;
 
@@ -12,10 +13,14 @@ pub(super) struct DeleteArgs {
     #[command(flatten)]
     queue: QueueArg,
     #[command(flatten)]
+    confirmation: ConfirmationArgs,
+    #[command(flatten)]
     broker: BrokerArgs,
 }
 
 pub(super) async fn run(args: DeleteArgs) -> Result<(), Failure> {
+    args.confirmation
+        .ask(&format!("delete all versions of the contract of queue {}", args.queue))?;
     let client = args.broker.connect().await?;
     client
         .delete_schema(&args.queue)

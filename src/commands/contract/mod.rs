@@ -122,7 +122,10 @@ enum ContractCommand {
         To use a retired version again, roll back to it or register it again.")]
     Retire(retire::RetireArgs),
     /// Delete all versions of a queue's contract; its messages are kept
-    #[command(after_help = "Examples:\n  qwer-q contract delete orders")]
+    #[command(
+        after_help = "Examples:\n  qwer-q contract delete orders\n  qwer-q contract delete orders \
+        --yes    # in a script"
+    )]
     Delete(delete::DeleteArgs),
     /// Show which clients use a queue, a router or all queues, and their versions
     #[command(after_help = clients::EXAMPLES)]

@@ -25,10 +25,8 @@ pub(super) struct PurgeArgs {
 
 pub(super) async fn run(mut args: PurgeArgs) -> Result<(), Failure> {
     let queue = &args.choice.queue().to_owned();
-    args.confirmation.ask_if_interactive(&format!(
-        "permanently remove {} of queue {queue}",
-        args.choice.words()
-    ))?;
+    args.confirmation
+        .ask(&format!("permanently remove {} of queue {queue}", args.choice.words()))?;
     let client = args.broker.connect().await?;
     args.choice.resolve(&client).await;
     let report = SearchReport::on(progress::spinner("{spinner} removing ({elapsed}){msg}"));

@@ -1,12 +1,14 @@
-//! Code shared by `group delete` and `group seek`: `--dry-run` and message counts. Neither prompts,
-//! because scripts use them.
+//! Code shared by `group delete` and `group seek`: `--dry-run`, message counts, and the
+//! confirmation of a change that loses messages.
 
 use clap::Args;
 use qwerq::{GroupChange, GroupEffect};
+use qwerq_text::quantity::counted;
 
 use super::GroupOfQueueArgs;
 use crate::broker::{self, BrokerArgs};
 use crate::failure::Failure;
+use crate::input::confirmation::ConfirmationArgs;
 use crate::output::{note, say};
 
 #[derive(Debug, Args)]
@@ -14,6 +16,8 @@ pub(super) struct ChangeArgs {
     /// Report how many messages would be affected, without changing anything
     #[arg(long)]
     dry_run: bool,
+    #[command(flatten)]
+    confirmation: ConfirmationArgs,
     #[command(flatten)]
     broker: BrokerArgs,
 }
@@ -25,8 +29,18 @@ pub(super) async fn run(
 ) -> Result<(), Failure> {
     let (queue, group) = name.names();
     let client = args.broker.connect().await?;
-    let done = client.request_group_change(queue, group, change, args.dry_run).await;
-    let done = done.map_err(|error| broker::failure(error, Some(queue)))?;
+    let request = async |dry_run| {
+        let done = client.request_group_change(queue, group, change, dry_run).await;
+        done.map_err(|error| broker::failure(error, Some(queue)))
+    };
+    if !args.dry_run
+        && let Some(effect) = GroupEffect::of(&request(true).await?)
+        && let Some(loss) = loss(change, effect)
+    {
+        args.confirmation.ask(&format!("{loss} of group {group} of {queue}"))?;
+    }
+
+    let done = request(args.dry_run).await?;
     let outcome = match (change, args.dry_run) {
         (GroupChange::Delete, false) => "is deleted",
         (GroupChange::Delete, true) => "would be deleted",
@@ -43,9 +57,17 @@ pub(super) async fn run(
     Ok(())
 }
 
+/// Describes what a change loses for good. A seek that removes no message can be undone by another.
+fn loss(change: GroupChange, effect: GroupEffect) -> Option<String> {
+    let (verb, count) = match change {
+        GroupChange::Delete => ("drop", effect.dropped.max(effect.removed)),
+        _ => ("remove", effect.removed),
+    };
+    (count > 0).then(|| format!("{verb} {}", counted(count, "message", "messages")))
+}
+
 fn counts(effect: GroupEffect, dry_run: bool) -> String {
-    let messages =
-        |count: u64| if count == 1 { "1 message".to_owned() } else { format!("{count} messages") };
+    let messages = |count| counted(count, "message", "messages");
     let [drops, removes, gets] = if dry_run {
         ["would drop", "would remove", "would get"]
     } else {

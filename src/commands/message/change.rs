@@ -155,7 +155,7 @@ pub(super) async fn reject(RejectArgs { change: args, reason }: RejectArgs) -> R
 
 pub(super) async fn drop(DropArgs { change: args, confirmation }: DropArgs) -> Result<(), Failure> {
     let (client, seq) = args.find().await?;
-    confirmation.ask_if_interactive(&format!("drop {} unhandled", args.words(seq)))?;
+    confirmation.ask(&format!("drop {} unhandled", args.words(seq)))?;
     args.check(&client, client.drop_message(&args.name.target.queue, args.group(), seq).await)
         .await?;
     args.print("drop", Some(seq), &format!("dropped {}", args.words(seq)), &[])

@@ -3,10 +3,12 @@
 use clap::Args;
 use qwerq::QueueOptions;
 use qwerq_proto::{change_effect, queue_update, wire};
+use qwerq_text::quantity::counted;
 
 use crate::broker::BrokerArgs;
 use crate::commands::preview;
 use crate::failure::Failure;
+use crate::input::confirmation::ConfirmationArgs;
 use crate::input::queue_arg::QueueArg;
 use crate::input::queue_option::QueueChangeArgs;
 use crate::output::{note, say};
@@ -21,6 +23,8 @@ pub(super) struct UpdateArgs {
     /// changing anything
     #[arg(long)]
     dry_run: bool,
+    #[command(flatten)]
+    confirmation: ConfirmationArgs,
     #[command(flatten)]
     broker: BrokerArgs,
 }
@@ -44,11 +48,19 @@ pub(super) async fn run(args: UpdateArgs) -> Result<(), Failure> {
     }
 
     let erased = preview::erased_records(&client, &change).await;
-    let counts = if change_effect::may_remove(&changes) {
-        preview::counts(&client, change).await
-    } else {
-        Vec::new()
-    };
+    let mut effect = wire::ChangeEffect::default();
+    if change_effect::may_remove(&changes) {
+        effect = client.preview_change(change).await?;
+    }
+    let removed =
+        (effect.removed > 0).then(|| counted(effect.removed, "stored message", "stored messages"));
+    let records = (!erased.is_empty()).then(|| "records of finished messages".to_owned());
+    let lost: Vec<String> = removed.into_iter().chain(records).collect();
+    if !lost.is_empty() {
+        args.confirmation.ask(&format!("remove {} of queue {}", lost.join(" and "), args.queue))?;
+    }
+
+    let counts = change_effect::of_limits(&effect);
     let queue = client.update_queue(&args.queue, changes.clone()).await?;
     super::warn_of_age(&queue, is_aged);
     if changes.group_expiry_ms() > 0 {
