@@ -3,6 +3,7 @@
 
 use crate::support::broker::Broker;
 use crate::support::cli::{contains_all, fails, json_lines, run_ok, stderr, with_stdin};
+use crate::support::patience::until;
 
 fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()
@@ -52,7 +53,7 @@ fn stdin_lines_become_numbered_parts_and_show_reports_their_progress() {
     let listed = json_lines(&broker, &words("peek reports --delayed"));
     assert_eq!(
         listed[0]["parts"],
-        serde_json::json!({"count": 4, "acknowledged": 2, "failed": 1, "missing": 1})
+        serde_json::json!({"count": 4, "acknowledged": 2, "failed": 1, "missing": 1, "require_success": true})
     );
 
     contains_all(
@@ -75,6 +76,35 @@ fn stdin_lines_become_numbered_parts_and_show_reports_their_progress() {
 }
 
 #[test]
+fn a_failed_part_stops_the_final_step_unless_the_set_accepts_failures() {
+    let broker = Broker::start(&[]);
+    let open = |queue: &str, flag: &str| {
+        format!("publish {queue} sum --delay 1d --delay-key may --parts 3{flag}")
+    };
+    for (queue, flag) in [("strict", ""), ("lenient", " --accept-failures")] {
+        run(&broker, &open(queue, flag));
+        feed(&broker, &format!("publish pages --part-of {queue}/may"), "a\nb\nc\n");
+    }
+
+    // A retry must make the same choice.
+    run(&broker, &open("strict", " --require-success"));
+    let changed = |queue, flag| fails(&broker, 1, &words(&open(queue, flag)));
+    contains_all(&changed("strict", " --accept-failures"), &["open with success required"]);
+    contains_all(&changed("lenient", ""), &["open with failures accepted"]);
+    fails(&broker, 2, &words(&open("other", " --accept-failures --require-success")));
+
+    for _ in 0..2 {
+        run(&broker, "consume pages -n 2");
+        run(&broker, "consume pages -n 1 --reject broken");
+    }
+    contains_all(&run(&broker, "consume lenient -n 1"), &["\"qwerq-parts-failed\":\"1\""]);
+    until("the final step is a dead letter", || {
+        run(&broker, "dlq list strict").contains("only 2 of 3")
+    });
+    assert_eq!(run(&broker, "peek strict"), "");
+}
+
+#[test]
 fn a_part_needs_the_publish_permission_for_both_queues() {
     let broker = Broker::protected(&[]);
     run(&broker, "publish reports may --delay 1d --delay-key may --parts 1");
@@ -94,7 +124,7 @@ fn a_dump_keeps_open_sets_their_parts_and_latest_times() {
     let old = Broker::start(&[]);
     let new = Broker::start(&[]);
     let last = Broker::start(&[]);
-    run(&old, "publish jobs report --delay 1d --delay-key may --parts 4");
+    run(&old, "publish jobs report --delay 1d --delay-key may --parts 4 --accept-failures");
     run(&old, "publish jobs save --delay 1h --delay-key doc --max-delay 2h");
     feed(&old, "publish jobs --part-of jobs/may", "a\nb\nc\n");
     run(&old, "publish pages d --part-of jobs/may --part 3");
@@ -114,7 +144,7 @@ fn a_dump_keeps_open_sets_their_parts_and_latest_times() {
     assert_eq!(saved["due_at"], saved["latest_due_at"]);
     run(&new, "consume jobs -n 2");
     run(&new, "consume pages -n 1");
-    crate::support::patience::until("the report has come", || !run(&new, "peek jobs").is_empty());
+    until("the report has come", || !run(&new, "peek jobs").is_empty());
     let headers = serde_json::json!({"qwerq-parts": "4", "qwerq-parts-acknowledged": "3", "qwerq-parts-failed": "1", "qwerq-parts-missing": "0"});
     assert_eq!(feed(&last, "queue load renamed", &run(&new, "queue dump jobs")), "");
     assert_eq!(json_lines(&last, &words("peek renamed"))[0]["headers"], headers);

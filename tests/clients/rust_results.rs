@@ -243,6 +243,7 @@ async fn unique_keys_longest_delays_and_parts_reach_the_broker() {
         let all: Vec<Page> = (0..4).map(|number| Page { number }).collect();
         let after = reports
             .after_parts(&month("may"), "may", HOUR)
+            .accept_failures()
             .with(PublishOptions::new().idempotency_key("may"));
         let set = pages.publish_parts(&all, after.clone()).await.expect("the broker takes them");
         let again = pages.publish_parts(&all, after).await.expect("a repeat is no error");
@@ -257,12 +258,8 @@ async fn unique_keys_longest_delays_and_parts_reach_the_broker() {
             Some(Report { orders: 310 })
         );
 
-        let strict = pages
-            .publish_parts(
-                &all,
-                reports.after_parts(&month("may"), "strict", HOUR).require_success(),
-            )
-            .await;
+        let strict =
+            pages.publish_parts(&all, reports.after_parts(&month("may"), "strict", HOUR)).await;
         let failed = reports
             .wait(strict.expect("the broker takes them").after.id, HOUR, None)
             .await

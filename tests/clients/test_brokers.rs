@@ -433,11 +433,13 @@ fn options(step: &Value) -> PublishOptions {
             "priority" => options.priority(u8::try_from(number(value)).expect("it is a digit")),
             "delay_ms" => options.delay(duration),
             "max_delay_ms" => options.max_delay(duration),
-            "parts" => options.raw_parts(qwerq::proto::wire::Parts {
-                count: number(value),
-                require_success: step["require_success"] == true,
-                ..Default::default()
-            }),
+            "parts" if step["accept_failures"] == true => {
+                options.raw_parts(qwerq::proto::wire::Parts {
+                    count: number(value),
+                    ..Default::default()
+                })
+            }
+            "parts" => options.parts(number(value), None),
             "part_of" => options.part_of("jobs", text, number(&step["index"]), None),
             _ => options,
         };

@@ -10,7 +10,7 @@ fn a_failover_keeps_fan_in_sets_and_admits_one_more_copy_of_a_unique_key() {
         nodes.succeed(nodes.leader(), &line.split(' ').collect::<Vec<_>>())
     };
     let old = nodes.leader();
-    run(&nodes, "publish reports may --delay 1d --delay-key may --parts 2");
+    run(&nodes, "publish reports may --delay 1d --delay-key may --parts 2 --accept-failures");
     run(&nodes, "publish pages a --part-of reports/may --part 0");
     run(&nodes, "publish pages b --part-of reports/may --part 1");
     run(&nodes, "consume pages -n 1 --reject broken");

@@ -158,7 +158,7 @@ fn a_letter_without_a_group_is_reported_to_each_group_whose_filter_accepts_it() 
         register(&mut raw, "q", group);
     }
 
-    let unmet = r#"publish q --parts 1 --require-success --delay 50ms --delay-key k --body {"region":"eu"}"#;
+    let unmet = r#"publish q --parts 1 --delay 50ms --delay-key k --body {"region":"eu"}"#;
     run_ok(&broker, &words(unmet));
     let mut reports = subscribed(broker.address, "q", "eu");
     assert_eq!(header(&reports.take_one(), "qwerq-reason"), Some("parts-failed"));

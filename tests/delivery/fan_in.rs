@@ -357,10 +357,10 @@ fn a_last_step_that_requires_success_becomes_a_dead_letter_by_a_failure_or_its_d
     let mut broker = Broker::start(&[]);
     run(&broker, "queue create failed");
     run(&broker, "queue create reports --dead-letter-queue failed");
-    run(&broker, "publish years all --delay 1d --delay-key year --parts 1");
+    run(&broker, "publish years all --delay 1d --delay-key year --parts 1 --accept-failures");
     run(
         &broker,
-        "publish reports may --delay 1d --delay-key k --parts 1 --require-success --part-of \
+        "publish reports may --delay 1d --delay-key k --parts 1 --part-of \
          years/year --part 0",
     );
     contains_all(&run(&broker, "queue dump reports"), &["\"require_success\":true"]);

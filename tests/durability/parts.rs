@@ -47,7 +47,7 @@ fn a_set_survives_a_kill_a_checkpoint_a_backup_and_a_repair() {
     let mut broker = Broker::start(&[]);
     let home = tempfile::tempdir().expect("a temporary directory");
     let path = |name: &str| home.path().join(name).display().to_string();
-    run(&broker, "publish reports may --delay 1d --delay-key may --parts 4");
+    run(&broker, "publish reports may --delay 1d --delay-key may --parts 4 --accept-failures");
     run(&broker, "publish edits first --delay 1h --delay-key doc --max-delay 2h");
     run(&broker, "publish other a-payload-that-is-damaged-later --unique-key 7");
     for index in 0..4 {

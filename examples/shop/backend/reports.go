@@ -40,7 +40,7 @@ func (b backend) Count(ctx context.Context, m *qwerq.Message[*shopv1.ReportPart]
 	return err
 }
 
-// AddUp is the last step. It also comes if parts have failed or are late, and then gives no wrong sum.
+// AddUp is the last step. It counts the parts, because it can be redriven before they have succeeded.
 func (b backend) AddUp(ctx context.Context, m *qwerq.Message[*shopv1.ReportRequest]) (*shopv1.Report, error) {
 	report, counted := &shopv1.Report{Day: m.Body.Day}, int64(0)
 	const sum = "select count(*), coalesce(sum(orders), 0), coalesce(sum(total_cents), 0) from report_parts where report = $1"

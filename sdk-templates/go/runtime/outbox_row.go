@@ -72,7 +72,7 @@ func (o *publishOptions) checkForOutbox(payloadBytes int) error {
 	case payloadBytes > outboxMessageBytesMax:
 		const text = "the message has %d bytes, but the limit is %d; publish a reference to the data"
 		return Fail(ErrMessageTooLarge, fmt.Sprintf(text, payloadBytes, outboxMessageBytesMax))
-	case o.parts != nil || o.partsGroup != "" || o.requireSuccess || o.part != nil:
+	case o.parts != nil || o.partsGroup != "" || o.acceptFailures != nil || o.part != nil:
 		return Fail(ErrInvalidArgument, "an outbox takes no parts; publish this message directly")
 	case o.delay != nil && !o.deliverAt.IsZero():
 		return Fail(ErrInvalidArgument, "the message has both Delay and DeliverAt; give one of them")

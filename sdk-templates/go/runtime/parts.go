@@ -14,19 +14,28 @@ import (
 // partsMax is how many parts one message may wait for.
 const partsMax = 100_000
 
-// Parts holds the message back until count other messages, its parts, have finished (fan-in). It
-// requires a [DelayKey], and a [Delay] as the deadline. [Queue.PublishParts] publishes the message
-// and its parts in one call.
+// Parts holds the message back until count other messages, its parts, are acknowledged (fan-in).
+// It requires a [DelayKey], and a [Delay] as the deadline. If a part fails or misses the deadline,
+// the message becomes a dead letter with the reason "parts-failed". [Queue.PublishParts] publishes
+// the message and its parts in one call.
 func Parts(count int) PublishOption { return func(o *publishOptions) { o.parts = &count } }
 
 // PartsGroup sets the consumer group that must finish the parts that this message waits for. The
 // default is the oldest group of the parts' queue.
 func PartsGroup(name string) PublishOption { return func(o *publishOptions) { o.partsGroup = name } }
 
-// RequireSuccess delivers a message that waits for parts only if every part is acknowledged.
-// Otherwise the message becomes a dead letter with the reason "parts-failed". Pass it to
-// AfterParts.
-func RequireSuccess() PublishOption { return func(o *publishOptions) { o.requireSuccess = true } }
+// AcceptFailures delivers a message that waits for parts even if some have failed, or are missing
+// at the deadline. Pass it to AfterParts, and check [Delivery.Parts] in the handler.
+func AcceptFailures() PublishOption {
+	accepts := true
+	return func(o *publishOptions) { o.acceptFailures = &accepts }
+}
+
+// RequireSuccess delivers a message that waits for parts only if every part is acknowledged. This
+// is the default, and undoes an earlier [AcceptFailures].
+func RequireSuccess() PublishOption {
+	return func(o *publishOptions) { o.acceptFailures = new(bool) }
+}
 
 // Part identifies one part of a fan-in, and the message that waits for it.
 type Part struct {
@@ -51,8 +60,8 @@ func (o *publishOptions) checkParts() error {
 	switch {
 	case o.parts == nil && o.partsGroup != "":
 		return Fail(ErrInvalidArgument, "PartsGroup is for the message that waits for parts; pass it to AfterParts, or add Parts")
-	case o.parts == nil && o.requireSuccess:
-		return Fail(ErrInvalidArgument, "RequireSuccess is for the message that waits for parts; pass it to AfterParts, or add Parts")
+	case o.parts == nil && o.acceptFailures != nil:
+		return Fail(ErrInvalidArgument, "AcceptFailures and RequireSuccess are for the message that waits for parts; pass them to AfterParts, or add Parts")
 	case o.parts != nil && (*o.parts < 0 || *o.parts > partsMax):
 		return Fail(ErrInvalidArgument, fmt.Sprintf("the set has %d parts; use from 0 to %d", *o.parts, partsMax))
 	case o.uniqueKey != "" && (o.parts != nil || o.part != nil):
@@ -69,7 +78,8 @@ func (o *publishOptions) checkParts() error {
 // appendParts appends the two fields of a PublishItem.
 func appendParts(buf []byte, o *publishOptions) []byte {
 	if o.parts != nil {
-		buf = appendBytes(buf, itemParts, marshal(&wireParts{Count: uint32(*o.parts), Group: o.partsGroup, RequireSuccess: o.requireSuccess}))
+		accepts := o.acceptFailures != nil && *o.acceptFailures
+		buf = appendBytes(buf, itemParts, marshal(&wireParts{Count: uint32(*o.parts), Group: o.partsGroup, RequireSuccess: !accepts}))
 	}
 	if o.part != nil {
 		part := wirePart{Queue: o.part.Queue, DelayKey: o.part.DelayKey, Index: uint32(o.part.Index)}
@@ -126,9 +136,9 @@ func (c *Client) AfterParts(queue string, payload []byte, key string, deadline t
 }
 
 // AfterParts prepares a follow-up message for [Queue.PublishParts]. It is delivered on this queue
-// when all parts have finished or the deadline has passed. The key identifies the set and becomes
-// the message's [DelayKey]. If the message has the [IdempotencyKey] "K", part 7 defaults to the key
-// "K/7".
+// once all parts are acknowledged. If one fails or the deadline passes, it becomes a dead letter,
+// unless it has [AcceptFailures]. The key identifies the set and becomes the message's [DelayKey].
+// If the message has the [IdempotencyKey] "K", part 7 defaults to the key "K/7".
 func (q *Queue[M]) AfterParts(message M, key string, deadline time.Duration, options ...PublishOption) AfterParts {
 	payload, err := encode(message)
 	after := q.client.AfterParts(q.to.queue, payload, key, deadline, options...)
@@ -146,9 +156,9 @@ func (c *Client) PublishParts(ctx context.Context, queue string, parts []Outgoin
 // options apply to the parts, as in [Queue.PublishAll].
 //
 // After a failure, repeat the call with the same parts in the same order. The broker skips parts
-// that it already has. A part that has changed or failed runs again, unless its idempotency key is
-// known. After a [*BatchError], the follow-up message is already stored, and is delivered at its
-// deadline unless you repeat the call.
+// that it already has. A part that has changed runs again, unless its idempotency key is known.
+// After a [*BatchError], the follow-up message is already stored, and waits until its deadline for
+// you to repeat the call.
 func (q *Queue[M]) PublishParts(ctx context.Context, parts []M, after AfterParts, options ...PublishOption) (PublishedParts, error) {
 	outgoing, err := encodeAll(parts, options)
 	if err != nil {

@@ -31,7 +31,7 @@ type publishOptions struct {
 	uniqueKey      string
 	parts          *int
 	partsGroup     string
-	requireSuccess bool
+	acceptFailures *bool
 	part           *Part
 	each           func(place int) []PublishOption
 	retryKeys      bool

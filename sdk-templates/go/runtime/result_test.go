@@ -158,9 +158,23 @@ func TestAnIDIsReadFromItsText(t *testing.T) {
 	}
 }
 
-func TestRequireSuccessNeedsParts(t *testing.T) {
+func TestAcceptFailuresAndRequireSuccessNeedParts(t *testing.T) {
 	_, c, _ := dialNewBroker(t)
-	if _, err := c.Publish(t.Context(), "pages", nil, RequireSuccess()); !errors.Is(err, ErrInvalidArgument) {
-		t.Error(err)
+	for _, option := range []PublishOption{AcceptFailures(), RequireSuccess()} {
+		if _, err := c.Publish(t.Context(), "pages", nil, option); !errors.Is(err, ErrInvalidArgument) {
+			t.Error(err)
+		}
+	}
+}
+
+func TestRequireSuccessUndoesAcceptFailures(t *testing.T) {
+	_, c, p := dialNewBroker(t)
+	if _, err := c.Submit(t.Context(), "reports", nil, Parts(1), DelayKey("k"), Delay(time.Hour), AcceptFailures(), RequireSuccess()); err != nil {
+		t.Fatal(err)
+	}
+	var publish wirePublish
+	p.acceptPublish(p.expect(opPublish, &publish), &publish, 0)
+	if !publish.Items[0].Parts.RequireSuccess {
+		t.Error(publish.Items[0].Parts)
 	}
 }

@@ -133,7 +133,7 @@ type options struct {
 	MaxDelayMs     int    `json:"max_delay_ms"`
 	UniqueKey      string `json:"unique_key"`
 	Parts          int
-	RequireSuccess bool   `json:"require_success"`
+	AcceptFailures bool   `json:"accept_failures"`
 	PartOf         string `json:"part_of"`
 	TimeoutMs      int    `json:"timeout_ms"`
 	WaitMs         int    `json:"wait_ms"`
@@ -467,8 +467,8 @@ func publishing(o *options) (all []qwerq.PublishOption) {
 	if o.Parts != 0 {
 		all = append(all, qwerq.Parts(o.Parts))
 	}
-	if o.RequireSuccess {
-		all = append(all, qwerq.RequireSuccess())
+	if o.AcceptFailures {
+		all = append(all, qwerq.AcceptFailures())
 	}
 	if o.PartOf != "" {
 		all = append(all, qwerq.PartOf(qwerq.Part{DelayKey: o.PartOf}))

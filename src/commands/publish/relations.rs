@@ -17,14 +17,17 @@ pub(super) struct RelationArgs {
     /// Skip the publish if a message with this key is still waiting and no group has started on it
     #[arg(long, value_name = "KEY", value_parser = parse_unique_key)]
     pub(super) unique_key: Option<String>,
-    /// Fan-in: deliver once this many parts have finished. --delay sets the deadline
+    /// Fan-in: deliver once this many parts are acknowledged. --delay sets the deadline
     #[arg(long, value_name = "N", requires = "delay_key", value_parser = clap::value_parser!(u32).range(..=i64::from(PARTS_MAX)))]
     parts: Option<u32>,
     /// Consumer group that must finish the parts [default: the oldest group of their queue]
     #[arg(long, value_name = "GROUP", requires = "parts")]
     parts_group: Option<String>,
-    /// Deliver only if all parts are acknowledged; otherwise the message becomes a dead letter
+    /// Deliver even if parts have failed, or are missing at the deadline
     #[arg(long, requires = "parts")]
+    accept_failures: bool,
+    /// Make the message a dead letter unless all parts are acknowledged. This is the default
+    #[arg(long, requires = "parts", conflicts_with = "accept_failures")]
     require_success: bool,
     /// Publish as parts of the fan-in message with this queue and delay key
     #[arg(long, value_name = "QUEUE/KEY", value_parser = parse_part_of)]
@@ -68,7 +71,7 @@ impl RelationArgs {
             options = options.raw_parts(wire::Parts {
                 count,
                 group,
-                require_success: self.require_success,
+                require_success: self.require_success || !self.accept_failures,
                 ..wire::Parts::default()
             });
         }

@@ -134,7 +134,7 @@ func TestUniqueKeysLongestDelaysAndPartsReachTheBroker(t *testing.T) {
 		}
 	}
 	pages := []*shopv1.Order{{Id: "a"}, {Id: "bad"}, {Id: "c"}}
-	after := c.Reports.AfterParts(&shopv1.QuoteRequest{}, "may", hour, qwerq.IdempotencyKey("may"))
+	after := c.Reports.AfterParts(&shopv1.QuoteRequest{}, "may", hour, qwerq.IdempotencyKey("may"), qwerq.AcceptFailures())
 	set, err := c.Pages.PublishParts(ctx, pages, after)
 	again, repeated := c.Pages.PublishParts(ctx, pages, after)
 	if err != nil || repeated != nil || again.After.ID != set.After.ID || !again.Parts[2].Duplicate {
@@ -144,7 +144,7 @@ func TestUniqueKeysLongestDelaysAndPartsReachTheBroker(t *testing.T) {
 	if quote, err := c.Reports.Wait(ctx, set.After.ID, hour); err != nil || quote.GetCents() != 210 {
 		t.Error(quote, err)
 	}
-	strict, err := c.Pages.PublishParts(ctx, pages, c.Reports.AfterParts(&shopv1.QuoteRequest{}, "strict", hour, qwerq.RequireSuccess()))
+	strict, err := c.Pages.PublishParts(ctx, pages, c.Reports.AfterParts(&shopv1.QuoteRequest{}, "strict", hour))
 	if err != nil {
 		t.Fatal(err)
 	}

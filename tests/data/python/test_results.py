@@ -181,6 +181,7 @@ def test_a_message_follows_its_parts_and_counts_them_also_after_a_repeated_call(
                 deadline=3600,
                 delay_key="march",
                 idempotency_key="march",
+                accept_failures=True,
             )
             for _ in range(2)
         )
@@ -203,7 +204,7 @@ def test_a_message_follows_its_parts_and_counts_them_also_after_a_repeated_call(
         ).late
 
 
-def test_a_repeat_needs_no_key_and_a_set_can_require_success() -> None:
+def test_a_repeat_needs_no_key_and_a_set_requires_success() -> None:
     with sync.connect(ADDRESS) as q:
         pages = q.client.queue("strict-pages")
 
@@ -214,7 +215,6 @@ def test_a_repeat_needs_no_key_and_a_set_can_require_success() -> None:
                 ReportRequest(),
                 deadline=3600,
                 delay_key="strict",
-                require_success=True,
             )
 
         waiting, _ = publish(b"a", b"b")

@@ -136,7 +136,7 @@ test("a_unique_key_is_queued_once_and_the_longest_delay_holds", async (t) => {
 
 test("a_message_follows_its_parts_and_counts_them_also_after_a_repeated_call", async (t) => {
   const q = await connected(t);
-  const options = { delayKey: "march", deadlineMs: 3_600_000, idempotencyKey: "march" };
+  const options = { delayKey: "march", deadlineMs: 3_600_000, idempotencyKey: "march", acceptFailures: true };
   const publish = (): ReturnType<typeof q.orders.publishParts> =>
     q.orders.publishParts([{ id: "a" }, [{ id: "b" }, { priority: 9 }], { id: "c" }], { queue: q.reports, message: { month: "march" } }, options);
   const [first, again] = [await publish(), await publish()];
@@ -150,16 +150,16 @@ test("a_message_follows_its_parts_and_counts_them_also_after_a_repeated_call", a
   assert.deepEqual([report?.body.month, report?.parts], ["march", { count: 3, acknowledged: 2, failed: 1, missing: 0 }]);
   await report?.ackConfirmed();
 
-  await q.orders.publishParts([{ id: "slow" }], { queue: q.reports, message: {} }, { delayKey: "april", deadlineMs: 1 });
+  await q.orders.publishParts([{ id: "slow" }], { queue: q.reports, message: {} }, { delayKey: "april", deadlineMs: 1, acceptFailures: true });
   const [late] = await q.reports.fetch({ waitMs: PATIENCE_MS });
   assert.deepEqual(late?.parts, { count: 1, acknowledged: 0, failed: 0, missing: 1 });
   await late?.ackConfirmed();
   assert.equal((await q.orders.publish({}, { part: { queue: "reports", delayKey: "march", index: 0, id: first.waiting.id } })).late, true);
 });
 
-test("a_repeat_needs_no_key_and_a_set_can_require_success", async (t) => {
+test("a_repeat_needs_no_key_and_a_set_requires_success", async (t) => {
   const { client } = await connected(t);
-  const options = { delayKey: "strict", deadlineMs: 3_600_000, requireSuccess: true };
+  const options = { delayKey: "strict", deadlineMs: 3_600_000 };
   const publish = (...rows: number[]): ReturnType<typeof client.publishParts> =>
     client.publishParts("strict-pages", rows.map((row) => ({ payload: Uint8Array.of(row) })), { queue: "reports", payload: new Uint8Array() }, options);
   const { waiting } = await publish(1, 2);

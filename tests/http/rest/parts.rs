@@ -30,7 +30,7 @@ fn a_delayed_set_shows_how_many_parts_have_finished() {
     let waiting = get(&broker, "/api/v1/queues/reports/delayed").ok();
     assert_eq!(
         waiting["messages"][0]["parts"],
-        json!({"count": 3, "acknowledged": 2, "failed": 0, "missing": 1})
+        json!({"count": 3, "acknowledged": 2, "failed": 0, "missing": 1, "require_success": true})
     );
     contains_all(get(&broker, "/queues/reports/delayed").text(), &["2 of 3 parts have ended"]);
 
@@ -116,9 +116,10 @@ fn a_retry_may_change_its_parts_but_not_their_order() {
 }
 
 #[test]
-fn a_released_set_that_requires_success_becomes_a_dead_letter() {
+fn a_released_set_becomes_a_dead_letter_unless_it_accepts_failures() {
     let broker = Broker::start(&[]);
-    let waiting = json!({"body": 1, "delay_key": "may", "delay_ms": 86_400_000, "parts": {"count": 1, "require_success": true}});
+    let waiting =
+        json!({"body": 1, "delay_key": "may", "delay_ms": 86_400_000, "parts": {"count": 1}});
     post(&broker, "/api/v1/queues/reports/messages", &waiting).ok();
     let part = |body: u32| {
         post(
@@ -140,4 +141,9 @@ fn a_released_set_that_requires_success_becomes_a_dead_letter() {
         "parts-failed"
     );
     release().problem(404, "message-not-found");
+
+    let mut lenient = waiting;
+    lenient["parts"]["require_success"] = json!(false);
+    post(&broker, "/api/v1/queues/reports/messages", &lenient).ok();
+    assert_eq!(release().ok()["dead_lettered"], false);
 }

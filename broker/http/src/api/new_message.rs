@@ -85,7 +85,7 @@ pub(crate) struct NewParts {
     /// part's queue.
     group: Option<String>,
     /// Deliver the message only if all parts are acknowledged, and otherwise make it a dead letter.
-    /// The default is false.
+    /// The default is true; false accepts failed and missing parts.
     require_success: Option<bool>,
 }
 
@@ -215,7 +215,7 @@ impl NewMessage {
                     count,
                     group: group.unwrap_or_default(),
                     ended: Bytes::new(),
-                    require_success: require_success.unwrap_or(false),
+                    require_success: require_success.unwrap_or(true),
                 })
             }),
             part: self.part.map(NewPart::into_wire).transpose()?,

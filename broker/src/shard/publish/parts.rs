@@ -58,7 +58,8 @@ impl Shard {
         let difference = match set.tally().count {
             count if count != parts.count => format!("{count} parts, not {}", parts.count),
             _ if *set.group != parts.group => "another group".to_owned(),
-            _ => "another value of require_success".to_owned(),
+            _ if set.requires_success => "success required".to_owned(),
+            _ => "failures accepted".to_owned(),
         };
         let key = excerpt(&item.delay_key);
         Err(invalid(format!("the set `{key}` is already open with {difference}; {ADVICE}"))

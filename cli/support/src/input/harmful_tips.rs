@@ -9,6 +9,7 @@ use super::typo::is_typo;
 
 /// The flags that delete, skip or repeat messages, widen a change, or override a safeguard.
 const FLAGS: &[&str] = &[
+    "--accept-failures",
     "--ack",
     "--admin",
     "--all",

@@ -80,7 +80,7 @@ func TestForwardedMessagesEndForWhoeverWaits(t *testing.T) {
 			t.Error(published, err)
 		}
 	}
-	set, err := pages.PublishParts(ctx, []*text{{Value: "a"}, {Value: "bad"}}, reports.AfterParts(wrapperspb.String("may"), "may", time.Hour))
+	set, err := pages.PublishParts(ctx, []*text{{Value: "a"}, {Value: "bad"}}, reports.AfterParts(wrapperspb.String("may"), "may", time.Hour, qwerq.AcceptFailures()))
 	if status, _ := reports.Status(ctx, set.After.ID); err != nil || status.State != qwerq.StageDelayed || *broker.Delayed("reports")[0].Parts != 2 {
 		t.Fatal(status, err)
 	}
@@ -100,12 +100,12 @@ func TestForwardedMessagesEndForWhoeverWaits(t *testing.T) {
 	}
 }
 
-func TestAMessageThatRequiresSuccessFailsWithItsPart(t *testing.T) {
+func TestAMessageFailsWithItsPart(t *testing.T) {
 	broker, ctx := qwerqtest.NewBroker(t), t.Context()
 	pages, reports := reporting(t, broker)
 	broker.Forward("pages", "reports")
 	for page, want := range map[string]error{"good": nil, "bad": qwerq.ErrMessageFailed} {
-		set, err := pages.PublishParts(ctx, []*text{{Value: page}}, reports.AfterParts(&text{}, page, time.Hour, qwerq.RequireSuccess()))
+		set, err := pages.PublishParts(ctx, []*text{{Value: page}}, reports.AfterParts(&text{}, page, time.Hour))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -54,7 +54,7 @@ type suiteStep struct {
 	PartOf          string `json:"part_of"`
 	DelayMS         *int   `json:"delay_ms"`
 	MaxDelayMS      *int   `json:"max_delay_ms"`
-	RequireSuccess  bool   `json:"require_success"`
+	AcceptFailures  bool   `json:"accept_failures"`
 }
 
 func TestSuite(t *testing.T) {
@@ -243,8 +243,8 @@ func (s *suiteStep) options() []qwerq.PublishOption {
 	if s.Parts != nil {
 		options = append(options, qwerq.Parts(*s.Parts))
 	}
-	if s.RequireSuccess {
-		options = append(options, qwerq.RequireSuccess())
+	if s.AcceptFailures {
+		options = append(options, qwerq.AcceptFailures())
 	}
 	if s.PartOf != "" {
 		options = append(options, qwerq.PartOf(qwerq.Part{DelayKey: s.PartOf, Index: s.Index}))

@@ -26,7 +26,7 @@ class Parts:
     """The number of parts, at most 100,000. With 0, the message is due immediately."""
     group: str = ""
     """The consumer group that must finish the parts. Defaults to their queue's oldest group."""
-    require_success: bool = False
+    require_success: bool = True
     """Whether to dead-letter the fan-in message unless every part is acknowledged."""
 
 

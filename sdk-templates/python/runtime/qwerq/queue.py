@@ -259,14 +259,16 @@ class BaseQueue(Generic[T, Group, Body, Records]):
         *,
         deadline: Duration,
         group: Group | None = None,
-        require_success: bool = False,
+        accept_failures: bool = False,
+        require_success: bool = True,
         timeout: Duration | None = None,
         **options: Unpack[PublishOptions],
     ) -> PublishedParts:
         """Publishes `messages` as parts, and a fan-in `message` to `queue` that waits for them.
 
-        The fan-in message is delivered once `group` has finished every part, or at `deadline`. With
-        `require_success`, it is dead-lettered unless every part is acknowledged.
+        The fan-in message is delivered once `group` has acknowledged every part. If a part fails or
+        misses the `deadline`, it is dead-lettered. With `accept_failures`, or its equivalent
+        `require_success=False`, it is delivered then too.
 
         The options apply to the fan-in message and must include a `delay_key`, which identifies the
         set. An idempotency key also covers the parts. `timeout` applies separately to publishing
@@ -274,8 +276,8 @@ class BaseQueue(Generic[T, Group, Body, Records]):
 
         Raises `BatchError` if some parts are refused; the fan-in message keeps waiting for them.
         After any error or a crash, repeat the call with the same parts in the same order. The
-        broker skips the parts that it already has. A part that has changed or failed runs again,
-        unless its idempotency key is known.
+        broker skips the parts that it already has. A part that has changed runs again, unless its
+        idempotency key is known.
 
         Example::
 
@@ -293,7 +295,7 @@ class BaseQueue(Generic[T, Group, Body, Records]):
         outgoing = self._encode_all(messages, NO_OPTIONS)
         options["delay"], options["parts"] = (
             deadline,
-            Parts(len(outgoing), group or "", require_success),
+            Parts(len(outgoing), group or "", require_success and not accept_failures),
         )
         publisher = self._client._publisher
         waiting = await publisher.publish(

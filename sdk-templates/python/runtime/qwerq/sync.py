@@ -336,7 +336,8 @@ class BaseSyncQueue(Generic[T, Group, Body, Records]):
         *,
         deadline: Duration,
         group: Group | None = None,
-        require_success: bool = False,
+        accept_failures: bool = False,
+        require_success: bool = True,
         timeout: Duration | None = None,
         **options: Unpack[PublishOptions],
     ) -> PublishedParts:
@@ -349,6 +350,7 @@ class BaseSyncQueue(Generic[T, Group, Body, Records]):
                 message,
                 deadline=deadline,
                 group=group,
+                accept_failures=accept_failures,
                 require_success=require_success,
                 timeout=timeout,
                 **options,

@@ -207,7 +207,9 @@ def test_the_stand_in_has_unique_keys_and_parts(run: Run) -> None:
             with pytest.raises(qwerq.RefusedError, match="a message is bytes"):
                 await parts.publish_parts([b"a", "b"], queue, b"then", deadline=60, delay_key="k")  # type: ignore[list-item]
             for _ in range(2):
-                await parts.publish_parts([b"a", b"b"], queue, b"then", deadline=60, delay_key="k")
+                await parts.publish_parts(
+                    [b"a", b"b"], queue, b"then", deadline=60, delay_key="k", accept_failures=True
+                )
             then, first, second, first_again, _ = stand_in.published
             stand_in.ack(first)
             stand_in.reject(first_again, "no")
@@ -221,15 +223,27 @@ def test_the_stand_in_has_unique_keys_and_parts(run: Run) -> None:
     run(main())
 
 
-def test_the_stand_in_dead_letters_a_message_that_requires_success(run: Run) -> None:
+@pytest.mark.parametrize(
+    ("options", "is_dead"),
+    [
+        ({}, True),
+        ({"require_success": True}, True),
+        ({"require_success": False}, False),
+        ({"accept_failures": True}, False),
+    ],
+)
+def test_a_failed_part_dead_letters_the_message_unless_it_accepts_failures(
+    run: Run, options: dict[str, Any], is_dead: bool
+) -> None:
     async def main() -> None:
         async with testing.StandIn() as stand_in:
             queue = stand_in.client.queue("q")
             waiting, _ = await queue.publish_parts(
-                [b"a"], queue, b"then", deadline=60, delay_key="k", require_success=True
+                [b"a"], queue, b"then", deadline=60, delay_key="k", **options
             )
             stand_in.reject(stand_in.published[-1], "no")
             status = await queue.status(waiting.id)
-            assert (status.state, status.reason) == ("dead-letter", "parts-failed")
+            assert status.state == ("dead-letter" if is_dead else "waiting")
+            assert (status.reason == "parts-failed") == is_dead
 
     run(main())

@@ -66,7 +66,9 @@ def publish_options(step: Json) -> Any:
     if "key" in step:
         options["idempotency_key"] = step["key"]
     if "parts" in step:
-        options["parts"] = qwerq.Parts(step["parts"], require_success="require_success" in step)
+        options["parts"] = qwerq.Parts(step["parts"])
+        if step.get("accept_failures"):
+            options["parts"] = qwerq.Parts(step["parts"], require_success=False)
     if "part_of" in step:
         options["part"] = qwerq.Part(step["part_of"], step["index"])
     return options

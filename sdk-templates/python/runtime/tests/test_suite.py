@@ -109,7 +109,9 @@ def publishing(o: dict[str, Any]) -> qwerq.PublishOptions:
     if "max_delay_ms" in o:
         options["max_delay"] = o["max_delay_ms"] / 1000
     if "parts" in o:
-        options["parts"] = qwerq.Parts(o["parts"], require_success="require_success" in o)
+        options["parts"] = qwerq.Parts(o["parts"])
+        if o.get("accept_failures"):
+            options["parts"] = qwerq.Parts(o["parts"], require_success=False)
     if "part_of" in o:
         options["part"] = qwerq.Part(o["part_of"], 0)
     return cast(qwerq.PublishOptions, options)

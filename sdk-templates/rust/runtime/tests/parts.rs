@@ -49,7 +49,10 @@ async fn in_a_stand_in_the_message_follows_its_parts() {
         let pages: Vec<Page> = (0..count).map(|number| Page { number }).collect();
         let set = client
             .queue::<Page>()
-            .publish_parts(&pages, reports.after_parts(&month("may"), "may", HOUR))
+            .publish_parts(
+                &pages,
+                reports.after_parts(&month("may"), "may", HOUR).accept_failures(),
+            )
             .await
             .unwrap();
         assert_eq!(reports.wait(set.after.id, HOUR, None).await.unwrap(), Some(Report { orders }));
@@ -164,7 +167,7 @@ async fn a_cluster_reports_the_duplicate_of_a_unique_key() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stand_in_dead_letters_a_message_that_requires_success() {
+async fn a_stand_in_dead_letters_a_message_whose_part_fails() {
     let (client, _) = StandIn::new()
         .worker(testing::worker(render))
         .worker(testing::worker(assemble))
@@ -174,7 +177,7 @@ async fn a_stand_in_dead_letters_a_message_that_requires_success() {
     for (number, expected) in
         [(1, Ok(Some(Report { orders: 1100 }))), (2, Err(Some(ErrorCode::MessageFailed)))]
     {
-        let after = reports.after_parts(&month("may"), "may", HOUR).require_success();
+        let after = reports.after_parts(&month("may"), "may", HOUR);
         let set = client.queue::<Page>().publish_parts(&[Page { number }], after).await.unwrap();
         assert_eq!(
             reports.wait(set.after.id, HOUR, None).await.map_err(|error| error.code()),

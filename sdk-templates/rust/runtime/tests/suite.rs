@@ -857,11 +857,13 @@ fn publishing(what: &Value) -> PublishOptions {
             "delay_ms" => options.delay(milliseconds(value)),
             "max_delay_ms" => options.max_delay(milliseconds(value)),
             "unique_key" => options.unique_key(text(value)),
-            "parts" => options.raw_parts(qwerq::proto::wire::Parts {
-                count: value.as_u64().unwrap().try_into().unwrap(),
-                require_success: what.get("require_success").is_some(),
-                ..Default::default()
-            }),
+            "parts" if what["accept_failures"] == true => {
+                options.raw_parts(qwerq::proto::wire::Parts {
+                    count: value.as_u64().unwrap().try_into().unwrap(),
+                    ..Default::default()
+                })
+            }
+            "parts" => options.parts(value.as_u64().unwrap().try_into().unwrap(), None),
             "part_of" => options.part_of("", &text(value), 0, None),
             _ => options,
         },

@@ -316,7 +316,7 @@ export class Client implements AsyncDisposable {
   }
 
   /**
-   * Publishes parts to a queue, and a message that follows when all of them have ended, or else at the deadline. Throws a BatchError when some
+   * Publishes parts to a queue, and a message that follows once all of them are acknowledged. Throws a BatchError when some
    * parts were refused; the message then waits for them. After any error or a crash, repeat the whole call: each part counts once.
    */
   publishParts(queue: string, parts: Iterable<OutMessage>, then: { queue: string; payload: Uint8Array }, options: PartsOptions): Promise<PublishedParts> {

@@ -11,7 +11,7 @@ export interface Parts {
   readonly count: number;
   /** The group that ends the parts. Absent: the oldest group of their queue. */
   readonly group?: string | undefined;
-  /** Deliver the message only if every part is acknowledged, and otherwise make it a dead letter. */
+  /** Deliver the message only if every part is acknowledged, and otherwise make it a dead letter. Default: true. */
   readonly requireSuccess?: boolean | undefined;
 }
 
@@ -39,13 +39,15 @@ export interface PartCounts {
 
 /** The options of a set, and of the message that follows it. `idempotencyKey` and `signal` also hold for the parts. */
 export interface PartsOptions extends Omit<PublishOptions, "delayMs" | "deliverAt" | "maxDelayMs" | "uniqueKey" | "parts" | "part"> {
-  /** Names the set. While its message waits, a repeated call skips the parts that the broker has, unless they have changed or failed. */
+  /** Names the set. While its message waits, a repeated call skips the parts that the broker has, unless they have changed. */
   delayKey: string;
-  /** After so long the message comes although parts are missing. */
+  /** Parts that have not ended after this time count as missing. */
   deadlineMs: number;
   /** The group that ends the parts. Absent: the oldest group of their queue. */
   group?: string;
-  /** Deliver the message only if every part is acknowledged, and otherwise make it a dead letter. */
+  /** Deliver the message even if parts have failed or are missing. By default it then becomes a dead letter. */
+  acceptFailures?: boolean;
+  /** `false` is equivalent to `acceptFailures: true`. */
   requireSuccess?: boolean;
 }
 
@@ -68,7 +70,7 @@ export async function publishSet(
   client: Client,
   parts: Destined<Iterable<OutMessage | QwerqError>>,
   follower: Destined<Uint8Array>,
-  { deadlineMs, group, requireSuccess, ...options }: PartsOptions,
+  { deadlineMs, group, acceptFailures, requireSuccess = true, ...options }: PartsOptions,
 ): Promise<PublishedParts> {
   // A part that cannot be written ends the call before a message waits for it.
   const all = Array.from(parts.content, (part) => {
@@ -79,7 +81,7 @@ export async function publishSet(
   });
   const { delayKey, idempotencyKey, signal } = options;
   const { queue } = follower;
-  const set: Parts = { count: all.length, group, requireSuccess };
+  const set: Parts = { count: all.length, group, requireSuccess: requireSuccess && !acceptFailures };
   const waiting = await client.publish(queue, follower.content, { ...options, delayMs: deadlineMs, parts: set }, follower.contract);
   if (waiting.deadLettered !== undefined) {
     throw waiting.deadLettered;

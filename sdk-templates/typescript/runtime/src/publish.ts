@@ -151,7 +151,7 @@ function encodeOptions(options: PublishOptions): Uint8Array {
     delayKey,
     maxDelayMs: millis("maxDelayMs", maxDelayMs),
     uniqueKey,
-    parts: parts && { count: wholeNumber("the count of parts", parts.count), group: parts.group ?? "", requireSuccess: Boolean(parts.requireSuccess) },
+    parts: parts && { count: wholeNumber("the count of parts", parts.count), group: parts.group ?? "", requireSuccess: Boolean(parts.requireSuccess ?? true) },
     part: part && { queue: part.queue ?? "", delayKey: part.delayKey, index: wholeNumber("the index of a part", part.index), id: part.id ? parseId(part.id) : NOTHING },
   });
 }

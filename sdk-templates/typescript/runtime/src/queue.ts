@@ -145,8 +145,8 @@ export class Queue<D extends DescMessage, Result = unknown> {
   }
 
   /**
-   * Publishes parts to this queue, and a message that follows when all of them have ended, or else at the deadline. That message tells how
-   * they ended in `parts`. See `Client.publishParts`.
+   * Publishes parts to this queue, and a message that follows once all of them are acknowledged. With `acceptFailures` it also follows
+   * failed or missing parts, and counts them in `parts`. See `Client.publishParts`.
    */
   publishParts<F extends DescMessage>(
     parts: Iterable<BatchItem<D>>,
@@ -155,7 +155,7 @@ export class Queue<D extends DescMessage, Result = unknown> {
   ): Promise<PublishedParts> {
     return watched(() => {
       const own = { queue: this.contract.queue, contract: this.#fingerprint, content: this.#encodedWhole(parts) };
-      return publishSet(this.#clientWith(options.requireSuccess ? "knowsRequireSuccess" : "wait"), own, then.queue.written(then.message), options);
+      return publishSet(this.#clientWith(options.acceptFailures || options.requireSuccess === false ? "wait" : "knowsRequireSuccess"), own, then.queue.written(then.message), options);
     });
   }
 
@@ -268,9 +268,11 @@ export class Queue<D extends DescMessage, Result = unknown> {
 
   /** The client of an older output would ignore the options that it does not know. */
   #known(options: PublishOptions | undefined): PublishOptions | undefined {
-    if (options?.parts?.requireSuccess) {
+    if (options?.parts && (options.parts.requireSuccess ?? true)) {
       this.#clientWith("knowsRequireSuccess");
-    } else if (options?.uniqueKey || options?.parts || options?.part || options?.maxDelayMs !== undefined) {
+      return { ...options, parts: { ...options.parts, requireSuccess: true } };
+    }
+    if (options?.uniqueKey || options?.parts || options?.part || options?.maxDelayMs !== undefined) {
       this.#clientWith("wait");
     } else if (options?.lane || options?.delayKey || (options?.priority ?? PRIORITY_DEFAULT) !== PRIORITY_DEFAULT) {
       this.#clientWith("cancel");

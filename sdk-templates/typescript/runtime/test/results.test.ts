@@ -148,7 +148,7 @@ test("the_broker_for_tests_has_unique_keys_and_parts", async () => {
   }
 
   const publish = (delayKey: string, count: number): Promise<unknown> =>
-    client.publishParts("parts", Array(count).fill({ payload: BYTE }), { queue: "q", payload: BYTE }, { delayKey, deadlineMs: 1 });
+    client.publishParts("parts", Array(count).fill({ payload: BYTE }), { queue: "q", payload: BYTE }, { delayKey, deadlineMs: 1, acceptFailures: true });
   const counts = async (): Promise<unknown[]> => (await client.fetch("q", { max: 9 })).map((message) => (message.ack(), message.parts));
   await publish("a", 2);
   await publish("a", 2);
@@ -175,13 +175,21 @@ test("a_queue_refuses_what_the_client_of_an_older_output_would_ignore", async ()
   assert.throws(() => new Worker({ client: older }).process(makeQueue(older, StringValueSchema, CONTRACT) as never, () => {}), /has no result/);
 });
 
-test("the_test_broker_dead_letters_a_message_that_requires_success", async () => {
-  const broker = new TestBroker();
-  await using client = await connectClient("test", { dial: broker.dial });
-  const options = { delayKey: "k", deadlineMs: 1, requireSuccess: true };
-  const { waiting } = await client.publishParts("parts", [{ payload: BYTE }], { queue: "q", payload: BYTE }, options);
-  await (await client.fetch("parts"))[0]?.rejectConfirmed("no");
-  assert.equal(broker.makeDue("q"), 0);
-  assert.equal((await client.status("q", waiting.id)).reason, "parts-failed");
-  assert.deepEqual(await client.fetch("q"), []);
+test("a_failed_part_dead_letters_the_message_unless_it_accepts_failures", async () => {
+  const cases = [
+    [{}, true],
+    [{ requireSuccess: true }, true],
+    [{ requireSuccess: false }, false],
+    [{ acceptFailures: true }, false],
+  ] as const;
+  for (const [choice, isDead] of cases) {
+    const broker = new TestBroker();
+    await using client = await connectClient("test", { dial: broker.dial });
+    const options = { delayKey: "k", deadlineMs: 1, ...choice };
+    const { waiting } = await client.publishParts("parts", [{ payload: BYTE }], { queue: "q", payload: BYTE }, options);
+    await (await client.fetch("parts"))[0]?.rejectConfirmed("no");
+    assert.equal(broker.makeDue("q"), 0);
+    assert.equal((await client.status("q", waiting.id)).reason === "parts-failed", isDead);
+    assert.equal((await client.fetch("q")).map((message) => message.ack()).length, isDead ? 0 : 1);
+  }
 });

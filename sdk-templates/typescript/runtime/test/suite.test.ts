@@ -54,7 +54,7 @@ interface Options {
   max_delay_ms?: number;
   unique_key?: string;
   parts?: number;
-  require_success?: boolean;
+  accept_failures?: boolean;
   part_of?: string;
   id?: string;
   rate?: string;
@@ -512,7 +512,7 @@ function have<T>(value: T | undefined): T {
 }
 
 function publishing({ key: idempotencyKey, lane, priority, delay_key: delayKey, delay_ms: delayMs, ...rest }: Options): PublishOptions {
-  const parts = rest.parts === undefined ? undefined : { count: rest.parts, requireSuccess: rest.require_success };
+  const parts = rest.parts === undefined ? undefined : { count: rest.parts, ...(rest.accept_failures && { requireSuccess: false }) };
   const part = rest.part_of === undefined ? undefined : { delayKey: rest.part_of, index: 0 };
   return defined({ idempotencyKey, lane, priority, delayKey, delayMs, maxDelayMs: rest.max_delay_ms, uniqueKey: rest.unique_key, parts, part });
 }

@@ -40,7 +40,7 @@ type Numbers = "times" | "priority" | "delay_ms" | "max_delay_ms" | "parts" | "i
 type Step = { do: string } & Partial<
   Record<Texts | Keys, string> &
     Record<Numbers, number> &
-    Record<"require_success" | "rollback", boolean>
+    Record<"accept_failures" | "rollback", boolean>
 >;
 
 type TextQueue = ResultQueue<typeof StringValueSchema, typeof StringValueSchema>;
@@ -106,7 +106,7 @@ function publishOptions(step: Step): PublishOptions {
     priority: step.priority,
     delayMs: step.delay_ms,
     maxDelayMs: step.max_delay_ms,
-    parts: parts === undefined ? undefined : { count: parts, requireSuccess: step.require_success },
+    parts: parts === undefined ? undefined : { count: parts, ...(step.accept_failures && { requireSuccess: false }) },
     part: partOf === undefined ? undefined : { delayKey: partOf, index },
   };
   return Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined));

@@ -207,14 +207,17 @@ impl PublishOptions {
         self
     }
 
-    /// Holds the message until `group` has finished `count` parts (fan-in). `group` defaults to the
-    /// oldest group of the parts' queue. It needs a delay key, and a delay as its deadline.
+    /// Holds the message until `group` has acknowledged `count` parts (fan-in). `group` defaults to
+    /// the oldest group of the parts' queue. It needs a delay key, and a delay as its deadline. If
+    /// a part fails or misses the deadline, the message becomes a dead letter; to accept failures,
+    /// use [`PublishOptions::raw_parts`].
     /// [`Queue::publish_parts`](crate::Queue::publish_parts) publishes a whole set in one call.
     #[must_use]
     pub fn parts(self, count: u32, group: Option<&str>) -> PublishOptions {
         self.raw_parts(wire::Parts {
             count,
             group: group.unwrap_or_default().to_owned(),
+            require_success: true,
             ..wire::Parts::default()
         })
     }
@@ -239,7 +242,8 @@ impl PublishOptions {
         })
     }
 
-    /// Sets the [parts](crate::StoredMessage::parts) of a message that is copied.
+    /// Sets the [parts](crate::StoredMessage::parts) exactly as given, for example to copy a
+    /// message.
     #[must_use]
     pub fn raw_parts(mut self, parts: wire::Parts) -> PublishOptions {
         self.flow_mut().parts = Some(parts);

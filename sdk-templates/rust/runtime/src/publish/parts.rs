@@ -61,7 +61,8 @@ impl Ctx {
     }
 }
 
-/// A fan-in message, delivered after a set of parts has finished. Created by
+/// A fan-in message, delivered once every part of a set is acknowledged. If a part fails or misses
+/// the deadline, the message becomes a dead letter with the reason `parts-failed`. Created by
 /// [`Queue::after_parts`](crate::Queue::after_parts).
 #[derive(Debug, Clone)]
 #[must_use = "nothing is published before `publish_parts`"]
@@ -88,7 +89,7 @@ impl AfterParts {
             key,
             deadline,
             group: String::new(),
-            require_success: false,
+            require_success: true,
         }
     }
 
@@ -99,8 +100,15 @@ impl AfterParts {
         self
     }
 
-    /// Delivers the message only if every part is acknowledged. Otherwise it becomes a dead letter
-    /// with the reason `parts-failed`.
+    /// Delivers the message even if parts have failed, or are missing at the deadline. Its handler
+    /// should check [`Ctx::parts`].
+    pub fn accept_failures(mut self) -> AfterParts {
+        self.require_success = false;
+        self
+    }
+
+    /// Delivers the message only if every part is acknowledged. This is the default, and undoes
+    /// [`AfterParts::accept_failures`].
     pub fn require_success(mut self) -> AfterParts {
         self.require_success = true;
         self
@@ -134,8 +142,8 @@ pub enum PartsError {
     /// confirmed.
     #[error(transparent)]
     NotBegun(#[from] Error),
-    /// Some parts were not published. Unless you repeat the call, the fan-in message becomes due at
-    /// its deadline and reports them as missing.
+    /// Some parts were not published. Unless you repeat the call, they count as missing at the
+    /// deadline.
     #[error("{error}; repeat the call, or these parts will count as missing at the deadline")]
     Parts {
         /// The receipt of the message that follows the parts.

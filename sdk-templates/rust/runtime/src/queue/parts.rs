@@ -8,8 +8,9 @@ use crate::publish::parts::{AfterParts, PartsError, PublishedParts};
 use crate::queue::Queue;
 
 impl<M: Payload> Queue<M> {
-    /// Prepares a fan-in message for [`Queue::publish_parts`]. It becomes due when all parts have
-    /// finished, or after `deadline`. `key` is its delay key and identifies the set.
+    /// Prepares a fan-in message for [`Queue::publish_parts`]. It is delivered once all parts are
+    /// acknowledged, and is a dead letter if one fails or `deadline` passes. `key` is its delay key
+    /// and identifies the set.
     pub fn after_parts(
         &self,
         message: &M,
@@ -22,7 +23,7 @@ impl<M: Payload> Queue<M> {
     /// Publishes up to 100,000 parts to this queue, and the message that follows them. A part is a
     /// message, or a message and its options. After a failure, repeat the call with the same parts
     /// in the same order. The broker skips the parts that it already has. A part that has changed
-    /// or failed runs again, unless its idempotency key is known.
+    /// runs again, unless its idempotency key is known.
     ///
     /// # Errors
     /// See [`PartsError`].
