@@ -126,6 +126,9 @@ pub struct Config {
     pub otlp_endpoint: Option<Endpoint>,
     /// Options of queues that are created without their own.
     pub queue_defaults: QueueOptions,
+    /// The same for the queues that the SQS port creates. Amazon neither refuses nor withholds a
+    /// message for its content, so these do not follow the defaults of other queues.
+    pub sqs_queue_defaults: QueueOptions,
     /// The cluster that this broker belongs to, or `None` for a single broker.
     pub cluster: Option<ClusterConfig>,
 }
@@ -159,7 +162,8 @@ impl Config {
             key_memory: 1 << 30,
             log_lines_dropped: Arc::default(),
             otlp_endpoint: None,
-            queue_defaults: QueueOptions::default(),
+            queue_defaults: QueueOptions::for_new_queues(),
+            sqs_queue_defaults: QueueOptions::frozen(),
             cluster: None,
         }
     }

@@ -52,7 +52,7 @@ fn a_group_has_its_own_options_until_it_inherits_again() {
     let crm = group(&broker, "crm");
     let options = json!({"rate": "100/s", "max_in_flight": 0, "lane_rate": "none", "lane_max_in_flight": 0, "max_deliveries": 2,
         "burst": 0, "lane_burst": 0,
-        "retry_backoff_first_ms": 2_000, "retry_backoff_max_ms": 60_000, "visibility_timeout_ms": 30_000});
+        "retry_backoff_first_ms": 2_000, "retry_backoff_max_ms": 3_600_000, "visibility_timeout_ms": 30_000});
     assert_eq!(crm["options"], options);
     assert_eq!(
         crm["own_options"],
@@ -71,7 +71,7 @@ fn a_group_has_its_own_options_until_it_inherits_again() {
         .join(" ");
     contains_all(
         &info,
-        &["rate 100/s group", "retry_backoff 2s..1m group", "visibility_timeout 30s queue"],
+        &["rate 100/s group", "retry_backoff 2s..1h group", "visibility_timeout 30s queue"],
     );
     contains_all(
         &run_ok(&broker, &words("queue info orders")),

@@ -111,7 +111,7 @@ fn a_local_validate_proto_takes_precedence_keeps_the_fingerprint_and_is_not_prin
 #[test]
 fn a_diff_omits_a_local_validate_proto() {
     let plain = "syntax = \"proto3\";\npackage shop;\nmessage Order { string id = 1; }\n";
-    let broker = Broker::start(&[]);
+    let broker = Broker::start(&["--rules", "warn"]);
     let folder = folder(plain);
     let root = folder.path().join("order.proto");
     register(&broker, "orders", &root);

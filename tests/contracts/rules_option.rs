@@ -111,11 +111,11 @@ fn post(broker: &Broker, path: &str, body: &Value) -> Answer {
 }
 
 #[test]
-fn a_new_queue_accepts_a_violation_and_shows_it_with_client_and_field() {
-    let broker = Broker::start(&[]);
+fn warn_accepts_a_violation_and_shows_it_with_client_and_field() {
+    let broker = Broker::start(&["--rules", "warn"]);
     contains_all(
         &register(&broker, "orders", ORDER, &[]),
-        &["2 value rules", "qwer-q queue update orders --rules enforce"],
+        &["2 value rules; violations are accepted"],
     );
     let mut raw = Raw::hello(broker.address);
     let results = raw.publish(&publish("orders", &[order(0), order(1), order(0), vec![0x12, 0]]));
@@ -227,7 +227,7 @@ fn a_violation_becomes_a_dead_letter_and_a_redrive_checks_it_again() {
 
 #[test]
 fn the_rules_of_the_active_version_hold_for_the_publishers_of_every_version() {
-    let broker = Broker::start(&[]);
+    let broker = Broker::start(&["--rules", "warn"]);
     register(&broker, "orders", PLAIN, &[]);
     let mut raw = Raw::hello(broker.address);
     let fingerprint = |raw: &mut Raw| raw.info("orders").contract.expect("it has one").fingerprint;
@@ -296,7 +296,7 @@ fn a_publish_pipelined_after_enforce_is_refused() {
 
 #[test]
 fn a_repeated_publish_is_a_duplicate_although_it_breaks_a_rule_by_now() {
-    let broker = Broker::start(&[]);
+    let broker = Broker::start(&["--rules", "warn"]);
     register(&broker, "orders", ORDER, &[]);
     let mut raw = Raw::hello(broker.address);
     let mut once = publish("orders", &[order(0)]);
@@ -332,7 +332,7 @@ fn lt_now_accepts_the_publishers_current_time() {
 
 #[test]
 fn value_rules_apply_to_requests_and_replies() {
-    let broker = Broker::start(&[]);
+    let broker = Broker::start(&["--rules", "warn"]);
     register(&broker, "quotes", ORDER, &["--reply", "Order"]);
     let mut caller = Raw::hello(broker.address);
     let mut responder = Raw::hello(broker.address);
@@ -373,7 +373,7 @@ fn value_rules_apply_to_requests_and_replies() {
 
 #[test]
 fn a_change_that_would_invalidate_a_schedules_message_is_refused() {
-    let broker = Broker::start(&[]);
+    let broker = Broker::start(&["--rules", "warn"]);
     register(&broker, "orders", ORDER, &[]);
     let create = [
         "schedule",
@@ -427,7 +427,7 @@ fn a_change_that_would_invalidate_a_schedules_message_is_refused() {
 
 #[test]
 fn an_invalid_rule_is_a_warning_and_cannot_be_enforced() {
-    let broker = Broker::start(&[]);
+    let broker = Broker::start(&["--rules", "warn"]);
     let senseless = ORDER.replace("string.email = true", "int64.gte = 1");
     let refused = expect_exit(
         &with_file(
@@ -476,7 +476,7 @@ fn a_predefined_rule_keeps_the_expression_that_its_queue_got_first() {
             message Order {{ optional string email = 1; optional int64 total_cents = 2 [(buf.validate.field).int64.(small) = true]; }}"
         )
     };
-    let mut broker = Broker::start(&[]);
+    let mut broker = Broker::start(&["--rules", "warn"]);
     expect_exit(&with_file(&broker, "register", "narrow", &file(10), &[]), 0);
     expect_exit(&with_file(&broker, "register", "wide", &file(100), &["--rules", "enforce"]), 0);
     contains_all(
@@ -513,7 +513,7 @@ fn a_predefined_rule_keeps_the_expression_that_its_queue_got_first() {
 
 #[test]
 fn validate_lists_all_violations_and_fails_only_under_enforce() {
-    let broker = Broker::start(&[]);
+    let broker = Broker::start(&["--rules", "warn"]);
     let registered = post(
         &broker,
         "/schemas/orders",
@@ -560,7 +560,7 @@ fn validate_lists_all_violations_and_fails_only_under_enforce() {
 
 #[test]
 fn a_stricter_rule_is_reported_and_refuses_a_version_only_under_enforce() {
-    let broker = Broker::start(&["--compatibility", "wire-json,full,all"]);
+    let broker = Broker::start(&["--rules", "warn", "--compatibility", "wire-json,full,all"]);
     register(&broker, "orders", ORDER, &[]);
     Raw::hello(broker.address).publish(&publish("orders", &[order(5), order(50), order(7)]));
     let stricter = text(&ORDER.replace("gt = 0", "gt = 10"));
@@ -655,7 +655,7 @@ fn a_publish_with_slow_rules_yields_memory_to_another_client() {
 
 #[test]
 fn a_redrive_with_slow_rules_completes_in_steps() {
-    let broker = Broker::start(&["--on-invalid", "dlq"]);
+    let broker = Broker::start(&["--rules", "warn", "--on-invalid", "dlq"]);
     register(&broker, "slow", "string numbers = 1;", &[]);
     let mut raw = Raw::hello(broker.address);
     let not_text = [numbers(), vec![0x0a, 2, 0x80, 1]].concat();
@@ -712,7 +712,7 @@ fn contracts_of_an_older_version_load_as_before() {
     }
 
     run_ok(&broker, &["queue", "create", "new"]);
-    assert_eq!(rules_of(&broker, "new"), "warn");
+    assert_eq!(rules_of(&broker, "new"), "enforce");
     run_ok(&broker, &["queue", "update", "reserved", "--rules", "enforce", "--max-in-flight", "5"]);
     broker.kill();
     broker.restart();

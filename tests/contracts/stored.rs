@@ -30,6 +30,11 @@ impl Bank {
         Bank::on(Broker::start(&[]))
     }
 
+    /// Starts a broker whose queues deliver a message even if its consumer would misread it.
+    fn delivering() -> Bank {
+        Bank::on(Broker::start(&["--on-incompatible", "deliver"]))
+    }
+
     fn on(broker: Broker) -> Bank {
         Bank { broker, folder: tempfile::tempdir().expect("a folder") }
     }
@@ -203,7 +208,7 @@ fn check_reports_delayed_messages_without_failing() {
 
 #[test]
 fn a_consumer_is_warned_once_about_a_version_that_it_misreads() {
-    let bank = Bank::new();
+    let bank = Bank::delivering();
     bank.run("queue create pay --mode stream");
     for fields in [OLD, NEW] {
         bank.register("pay", fields);
@@ -238,7 +243,7 @@ fn a_consumer_is_warned_once_about_a_version_that_it_misreads() {
 #[test]
 fn incompatible_messages_become_dead_letters_and_keep_their_version() {
     let bank = Bank::new();
-    bank.run("queue create pay --on-incompatible dlq --on-failure drop");
+    bank.run("queue create pay --on-failure drop");
     for fields in [OLD, NEW] {
         bank.register("pay", fields);
         bank.publish("");
@@ -263,7 +268,7 @@ fn incompatible_messages_become_dead_letters_and_keep_their_version() {
 #[test]
 fn status_suggests_no_redrive_for_incompatible_dead_letters() {
     let bank = Bank::new();
-    bank.run("queue create pay --on-incompatible dlq");
+    bank.run("queue create pay");
     for fields in [OLD, NEW] {
         bank.register("pay", fields);
         bank.publish("");
@@ -281,7 +286,7 @@ fn status_suggests_no_redrive_for_incompatible_dead_letters() {
 #[test]
 fn a_fetch_passes_over_incompatible_messages() {
     let bank = Bank::new();
-    bank.run("queue create pay --on-incompatible dlq");
+    bank.run("queue create pay");
     for detached in [false, true] {
         for fields in [OLD, OLD, NEW] {
             bank.register("pay", fields);
@@ -349,7 +354,7 @@ fn a_redrive_warns_unless_the_types_are_known_to_be_compatible() {
 
 #[test]
 fn a_filter_reads_a_message_with_its_own_version_after_a_break() {
-    let bank = Bank::new();
+    let bank = Bank::delivering();
     bank.register("pay", OLD);
     bank.publish("");
     bank.register("pay", &format!("{NEW} bool urgent = 3;"));
@@ -405,7 +410,7 @@ fn a_listed_dead_letter_with_another_queues_contract_keeps_its_raw_payload() {
 
 #[test]
 fn a_dead_letter_keeps_its_version_when_its_holder_gets_a_contract_later() {
-    let bank = Bank::new();
+    let bank = Bank::delivering();
     bank.register("pay", OLD);
     bank.run("queue create failed");
     bank.run("queue update pay --dead-letter-queue failed");

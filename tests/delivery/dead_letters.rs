@@ -47,7 +47,7 @@ fn all_dead_letters(queue: &str) -> wire::DeadLetters {
 
 #[test]
 fn max_deliveries_makes_a_dead_letter_with_the_failure_in_its_headers() {
-    let broker = Broker::start(&[]);
+    let broker = Broker::start(&["--max-deliveries", "5"]);
     let mut raw = Raw::hello(broker.address);
     raw.create("orders", retries_at_once());
     let item = wire::PublishItem {
@@ -395,7 +395,7 @@ fn dead_lettering_a_message_unblocks_its_ordering_key() {
 
 #[test]
 fn ten_bad_messages_hold_up_no_good_ones() {
-    let broker = Broker::start(&[]);
+    let broker = Broker::start(&["--max-deliveries", "5"]);
     let mut raw = Raw::hello(broker.address);
     raw.create("orders", retries_at_once());
     let bad: Vec<&[u8]> = vec![b"bad"; 10];

@@ -104,7 +104,7 @@ fn explain_reports_each_state_from_publish_to_settlement() {
         &broker,
         &["--id", &id],
         "leased",
-        &["message 0 is leased", "`test`", "remaining", "attempt 1 of 5"],
+        &["message 0 is leased", "`test`", "remaining", "attempt 1 of 30"],
     );
     assert_eq!((&leased["group"], &leased["details"]["seq"]), (&"billing".into(), &"0".into()));
     assert!(
@@ -124,7 +124,7 @@ fn explain_reports_each_state_from_publish_to_settlement() {
     raw.send(Opcode::Fetch, Some(1), &wait);
     let again = raw.expect::<wire::Fetched>(Opcode::Fetched).messages.remove(0);
     settle(&mut raw, Opcode::Nack, &again, Some(3_600_000), "");
-    let words = ["message 0 is in backoff", "attempt 2 of 5"];
+    let words = ["message 0 is in backoff", "attempt 2 of 30"];
     check(&broker, &["-g", "billing", "--seq", "0"], "backing-off", &words);
     check(
         &broker,
@@ -417,7 +417,7 @@ fn a_message_gets_one_last_attempt_after_max_deliveries_is_lowered() {
     let update = |flags: &[&str]| {
         assert!(broker.run(&[&["queue", "update", QUEUE], flags].concat()).status.success())
     };
-    check(&broker, &["--seq", "0"], "backing-off", &["after attempt 1 of 5"]);
+    check(&broker, &["--seq", "0"], "backing-off", &["after attempt 1 of 30"]);
     update(&["--max-deliveries", "1"]);
     let told = check(
         &broker,

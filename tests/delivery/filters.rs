@@ -6,7 +6,7 @@ use qwerq_proto::{Opcode, wire};
 use serde_json::{Value, json};
 
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, fails, json_lines, run_ok, stderr};
+use crate::support::cli::{contains_all, fails, json_lines, run_ok};
 use crate::support::patience::{until, until_count};
 use crate::support::raw::Raw;
 use crate::support::regions::{
@@ -15,15 +15,13 @@ use crate::support::regions::{
 };
 
 /// Creates a group of `orders` with a filter. Returns the command's stderr.
-fn create(broker: &Broker, name: &str, filter: &str) -> String {
-    let output = broker.run(&["group", "create", name, "-q", "orders", "--where", filter]);
-    assert!(output.status.success(), "{output:?}");
-    stderr(&output)
+fn create(broker: &Broker, name: &str, filter: &str) {
+    run_ok(broker, &["group", "create", name, "-q", "orders", "--where", filter]);
 }
 
 /// The queue `orders`, whose group `eu` has a filter.
 fn routed() -> (Broker, Raw) {
-    let broker = Broker::start(&[]);
+    let broker = Broker::start(&["--on-unmatched", "drop"]);
     let raw = register(broker.address, "orders");
     create(&broker, "eu", EU);
     (broker, raw)
@@ -52,9 +50,9 @@ fn control(group: &str, filter: &str) -> wire::Control {
 
 #[test]
 fn unmatched_messages_are_settled_and_counted_without_a_consumer() {
-    let broker = Broker::start(&[]);
+    let broker = Broker::start(&["--on-unmatched", "drop"]);
     let mut raw = register(broker.address, "orders");
-    contains_all(&create(&broker, "eu", EU), &["the queue removes a message that matches none"]);
+    create(&broker, "eu", EU);
     create(&broker, "large", "total_cents > 600");
     publish(&mut raw, "orders", 0..10);
     until("the orders 1, 3 and 5 have left", || raw.info("orders").depth == 7);
@@ -167,7 +165,7 @@ fn a_seek_in_a_stream_applies_the_current_filter() {
     let broker = Broker::start(&[]);
     run_ok(&broker, &["queue", "create", "orders", "--mode", "stream"]);
     let mut raw = register(broker.address, "orders");
-    assert_eq!(create(&broker, "eu", EU), "", "a stream keeps its messages");
+    create(&broker, "eu", EU);
     publish(&mut raw, "orders", 0..6);
     assert_eq!(drain(&mut raw, "orders", "eu"), [0, 2, 4]);
     run_ok(&broker, &update("number >= 3u"));

@@ -14,9 +14,12 @@ use crate::support::regions::{EU, drain, publish, register, registration, reject
 
 const US: &str = r#"customer.region == "US""#;
 
+/// With these flags, an unmatched dead letter can only be the result of a change or a restart.
+const DROPPING: [&str; 2] = ["--on-unmatched", "drop"];
+
 /// The queue `orders` with groups and their filters.
 fn routed(groups: &[(&str, &str)]) -> (Broker, Raw) {
-    let broker = Broker::start(&[]);
+    let broker = Broker::start(&DROPPING);
     let raw = register(broker.address, "orders");
     for (group, filter) in groups {
         let created = broker.run(&["group", "create", group, "-q", "orders", "--where", filter]);
@@ -212,7 +215,7 @@ fn apply_counts_and_changes_all_filters_of_a_queue_in_one_step() {
 
 #[test]
 fn a_version_that_changes_filter_results_needs_force_and_dead_letters_the_unmatched() {
-    let broker = Broker::start(&[]);
+    let broker = Broker::start(&DROPPING);
     let version = |field: &str| {
         registration(
             "orders",
@@ -308,7 +311,7 @@ fn new_unmatched_messages_are_counted_and_on_unmatched_dlq_keeps_them() {
 
 #[test]
 fn an_unguarded_map_key_in_a_filter_gets_a_warning_and_shows_in_status() {
-    let broker = Broker::start(&[]);
+    let broker = Broker::start(&DROPPING);
     let contract = registration(
         "orders",
         r#"syntax = "proto3"; package shop; message Order { map<string, string> labels = 1; }"#,

@@ -54,7 +54,7 @@ fn work_until_death(
 fn only_the_message_that_crashes_its_consumer_is_dead_lettered() {
     const OTHERS: usize = 39;
     for prefetch in [1, 10] {
-        let broker = Broker::start(&[]);
+        let broker = Broker::start(&["--max-deliveries", "5"]);
         let mut admin = Raw::hello(broker.address);
         publish_numbers(&mut admin, "orders", 40);
         let mut seen: BTreeMap<u64, Vec<u32>> = BTreeMap::new();

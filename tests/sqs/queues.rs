@@ -32,6 +32,21 @@ fn a_new_queue_has_the_defaults_of_sqs_and_no_group() {
 }
 
 #[test]
+fn a_new_queue_refuses_and_withholds_nothing_unless_the_broker_is_told_to() {
+    for (flags, expected) in [
+        (&[][..], json!([5, "warn", "deliver", "drop"])),
+        (&["--rules", "enforce"], json!([5, "enforce", "deliver", "drop"])),
+    ] {
+        let (broker, sqs) = start(flags);
+        sqs.ok("CreateQueue", json!({"QueueName": "orders"}));
+
+        let info = json_lines(&broker, &["queue", "info", "orders", "--json"]).remove(0);
+        let names = ["max_deliveries", "rules", "on_incompatible", "on_unmatched"];
+        assert_eq!(json!(names.map(|name| &info["options"][name])), expected);
+    }
+}
+
+#[test]
 fn invalid_names_are_refused_and_only_create_queue_creates_a_queue() {
     let (_broker, sqs) = start(&[]);
     for name in ["a.b", "_a", "a b", "a~b", "a.fifo", "a.dlq", &"n".repeat(81)] {

@@ -21,7 +21,7 @@ struct Stored {
 impl Stored {
     fn with_group() -> Stored {
         let mut stored = Stored::default();
-        stored.apply(0, stored.state.create_queue("orders", QueueOptions::default()));
+        stored.apply(0, stored.state.create_queue("orders", QueueOptions::for_new_queues()));
         stored.apply(0, stored.state.create_group(QUEUE, "crm", 0));
         stored
     }

@@ -7,7 +7,7 @@ use qwerq_core::{Body, Entry, SchemaRecord, State};
 fn two_queues() -> State {
     let mut state = State::default();
     for (name, own) in [("orders", 1), ("invoices", 2)] {
-        let created = state.create_queue(name, QueueOptions::default());
+        let created = state.create_queue(name, QueueOptions::for_new_queues());
         apply(&mut state, created);
         for file in [0, own] {
             apply(&mut state, Body::SchemaFile { hash: [file; 32], bytes: vec![file] });

@@ -143,7 +143,7 @@ mod tests {
     #[test]
     fn every_protocol_option_is_shown() {
         let defaults = options_on_wire(
-            &qwerq_core::QueueOptions::default(),
+            &qwerq_core::QueueOptions::for_new_queues(),
             qwerq_core::options::SchemaMode::Permissive,
         );
         let options = sections(views(&defaults)).into_iter().flat_map(|section| section.options);

@@ -107,7 +107,7 @@ impl PartialSchema for QueueOptions {
     /// Describes every option, with its default as the example.
     fn schema() -> RefOr<Schema> {
         let defaults =
-            options_on_wire(&qwerq_core::QueueOptions::default(), SchemaMode::Permissive);
+            options_on_wire(&qwerq_core::QueueOptions::for_new_queues(), SchemaMode::Permissive);
         let object = ObjectBuilder::new()
             .description(Some(
                 "Options of a queue. An omitted option gets the broker's default when a queue is \

@@ -48,7 +48,7 @@ impl Misreads {
         let mut warning = String::new();
         if warned.len() < WARNINGS_MAX && !warned.contains(&subject) {
             warned.push(subject);
-            warning = misread.warning(queue, false);
+            warning = misread.warning(queue);
         }
         self.recent.add(Arc::clone(queue), MisreadStats::new(misread, now_ms()));
         warning

@@ -105,8 +105,7 @@ impl Metrics {
                 field = &*excerpt(&field_of(detail("path"))),
                 rule = &*excerpt(detail("rule")),
                 messages = so_far,
-                "a message breaks a value rule and was accepted; see `qwer-q queue refusals`, or \
-                 refuse such messages with --rules enforce"
+                "a message breaks a value rule and was accepted; see `qwer-q queue refusals`"
             );
         }
         self.note_refusals(

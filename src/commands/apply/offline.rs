@@ -107,7 +107,8 @@ fn dry_run(base: &[Queue]) -> Run<'_> {
 }
 
 async fn mistakes(run: &Run<'_>, base: &[Queue], queues: &[Queue]) -> Result<Diagnostics, Failure> {
-    let mut found = Found { defaults: on_wire(&QueueOptions::default()), ..Found::default() };
+    let mut found =
+        Found { defaults: on_wire(&QueueOptions::for_new_queues()), ..Found::default() };
     for queue in base {
         let plan = run.plan(queue, &found).await?;
         // A queue with a mistake was never applied in this form.
@@ -123,7 +124,7 @@ async fn mistakes(run: &Run<'_>, base: &[Queue], queues: &[Queue]) -> Result<Dia
 
 /// Returns the state that the plan of a new queue leads to.
 fn state_after(queue: &Queue, plan: Plan) -> Setup {
-    let options = on_wire(&plan.options);
+    let options = on_wire(&plan.options());
     let info = wire::QueueInfo {
         name: plan.queue,
         options: Some(options.clone()),

@@ -141,12 +141,6 @@ pub(super) async fn run(args: ValidateArgs) -> Result<(), Failure> {
             for violation in &broken {
                 output.line(format!("warning: {violation}"))?;
             }
-            if !broken.is_empty() {
-                output.line(format!(
-                    "  to refuse such a message: qwer-q queue update {} --rules enforce",
-                    args.target.queue
-                ))?;
-            }
             output.flush()
         }
     }

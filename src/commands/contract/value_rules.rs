@@ -7,7 +7,7 @@ use qwerq::Schema;
 use crate::failure::Failure;
 use crate::output::Output;
 
-/// Prints the warnings about a version's rules, how many rules it has, and how to enforce them.
+/// Prints the warnings about a version's rules, how many rules it has, and whether they are enforced.
 pub(super) fn print(schema: &Schema, output: &mut Output) -> Result<(), Failure> {
     for warning in &schema.rule_warnings {
         output.line(format!("warning: {warning}"))?;
@@ -25,12 +25,7 @@ pub(super) fn print(schema: &Schema, output: &mut Output) -> Result<(), Failure>
             {queue}` shows them"
         ),
         _ => format!("{queue}: {count}, which the queue does not check"),
-    })?;
-    if schema.rules != "enforce" {
-        output
-            .line(format!("  to refuse violations: qwer-q queue update {queue} --rules enforce"))?;
-    }
-    Ok(())
+    })
 }
 
 /// Returns the value of `now` in rules for a message that arrives at this time. It is rounded up,

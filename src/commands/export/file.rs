@@ -234,13 +234,12 @@ impl File {
     ) -> Keys {
         let mode =
             wire::QueueOptions { mode: options.mode.clone(), ..wire::QueueOptions::default() };
-        let defaults = merged(&QueueOptions::default(), &mode, true).unwrap_or_default();
+        let of_queues = QueueOptions::for_new_queues();
+        let defaults = merged(&of_queues, &mode, true).unwrap_or_else(|_| of_queues.clone());
         let mut keys = match with_defaults {
             true => toml_keys::of_options(options, defaults.retry_backoff_max_ms),
             // Compare with a stream's own defaults, but still list its mode.
-            false => {
-                changed(options, &QueueOptions { mode: QueueOptions::default().mode, ..defaults })
-            }
+            false => changed(options, &QueueOptions { mode: of_queues.mode, ..defaults }),
         };
         keys.retain(|(key, value)| {
             let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);

@@ -223,8 +223,12 @@ fn config_of(flags: &[(&str, &str)]) -> Result<Config, Failure> {
 fn config(settings: Settings, log_lines_dropped: Arc<AtomicU64>) -> Result<Config, Failure> {
     let tls = tls(&settings)?;
     let cluster = cluster(&settings)?;
-    let defaults =
-        qwerq_core::wire_options::merged(&QueueOptions::default(), &settings.queue_defaults, false);
+    let with_settings = |base: QueueOptions| {
+        qwerq_core::wire_options::merged(&base, &settings.queue_defaults, false)
+            .map_err(|error| Failure::usage(error.message))
+    };
+    let defaults = with_settings(QueueOptions::for_new_queues());
+    let sqs_defaults = with_settings(QueueOptions::frozen());
     let fields = defaults
         .as_ref()
         .ok()
@@ -271,7 +275,8 @@ fn config(settings: Settings, log_lines_dropped: Arc<AtomicU64>) -> Result<Confi
         key_memory: memory.for_keys(),
         log_lines_dropped,
         otlp_endpoint: settings.otlp_endpoint,
-        queue_defaults: defaults.map_err(|error| Failure::usage(error.message))?,
+        queue_defaults: defaults?,
+        sqs_queue_defaults: sqs_defaults?,
         cluster,
     })
 }

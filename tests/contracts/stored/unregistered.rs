@@ -28,7 +28,7 @@ fn descriptors() -> Vec<u8> {
 /// Returns a queue that withholds misread messages, with a payment of 991 cents.
 fn protected_bank() -> Bank {
     let bank = Bank::new();
-    bank.run("queue create pay --on-incompatible dlq");
+    bank.run("queue create pay");
     bank.register("pay", OLD);
     bank.publish("");
     bank

@@ -97,7 +97,7 @@ fn known_kinds() -> BTreeSet<Kind> {
 /// refused as newer, or skipped as optional.
 fn is_read(key: &[u8]) -> bool {
     let mut state = State::default();
-    state.apply(Entry { now: 1, body: state.create_queue("any", QueueOptions::default()) });
+    state.apply(Entry { now: 1, body: state.create_queue("any", QueueOptions::frozen()) });
 
     // A token's row takes any value, but only a name in UTF-8.
     let key = [key, &[0xff]].concat();

@@ -216,6 +216,6 @@ fn an_approval_does_not_depend_on_the_versions_of_known_clients() {
     let renamed = "string total = 3;";
     let breaking = ["contract", "breaking", "--against", &main.path("").display().to_string()];
     let said = exits_with(1, &broker, &orders("", "", renamed), &breaking);
-    contains_all(&said, &["on_incompatible = \"dlq\"", "drain ordered queues first"]);
+    contains_all(&said, &["drain ordered queues before the break"]);
     apply(&broker, &orders("", approval(&said), renamed), &[]);
 }

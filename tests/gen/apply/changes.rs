@@ -95,7 +95,7 @@ fn apply_keeps_pauses_positions_due_times_and_undeclared_settings() {
         "group pause billing -q orders",
         "schedule pause nightly -q orders",
         "group create biling -q orders",
-        "schedule create old -q orders --every 1d --hex=",
+        "schedule create old -q orders --every 1d --hex=0a0161",
         "queue create theirs",
     ] {
         assert!(broker.run(&command.split(' ').collect::<Vec<_>>()).status.success(), "{command}");

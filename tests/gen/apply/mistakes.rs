@@ -27,7 +27,7 @@ const CASES: &[(&[&str], &str)] = &[
     ),
     (&[PLAIN, "max_deliveries = 0"], "positive whole number"),
     (&[PLAIN, "max_deliveries = -1"], "positive whole number"),
-    (&[PLAIN, "max_deliveries = \"many\""], "correct the value; the default is 5"),
+    (&[PLAIN, "max_deliveries = \"many\""], "correct the value; the default is 30"),
     (&[PLAIN, "from = \"proto\""], "at the top of the file"),
     (&[PLAIN, "visibility_timeout = 30"], "write it as 500ms"),
     (&[PLAIN, "max_bytes = \"1MB\""], "write it as 64KiB"),
@@ -116,7 +116,7 @@ fn undeclared_lanes_filters_and_schedules_block_a_contract_even_with_force() {
     for command in [
         "queue update typed --lane-by customer.id",
         "group create large -q typed --where total_cents>1",
-        "schedule create s -q typed --every 1d --body {\"totalCents\":1}",
+        "schedule create s -q typed --every 1d --body {\"id\":\"a\",\"totalCents\":1}",
     ] {
         assert!(broker.run(&command.split(' ').collect::<Vec<_>>()).status.success(), "{command}");
     }

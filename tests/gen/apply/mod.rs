@@ -11,6 +11,8 @@ mod check;
 mod conversion;
 // Queues that name each other for their dead letters.
 mod dead_letter_queues;
+// The defaults of a new queue, and the values of a stored one.
+mod defaults;
 // Rollbacks, and `serve --apply` on a broker that has changed.
 mod drift;
 // Exporting unusual contracts and schedules, also into a folder that has files.

@@ -8,7 +8,7 @@ use crate::support::cli::{contains_all, fails, json_lines, run_ok, words};
 use crate::support::project::Project;
 use crate::support::raw::Raw;
 
-const SETTINGS: &str = "max_deliveries = 30
+const SETTINGS: &str = "max_deliveries = 20
 sqs_tags = { team = 'shop' }
 schedule = [{ name = 'yearly', cron = '@yearly', body = { id = 'a' } }]
 ";
@@ -255,7 +255,7 @@ fn a_skipped_prune_names_each_setting_and_the_remedy() {
     let said = apply(&broker, &project, &["--prune"]);
     contains_all(
         &said,
-        &["? max_deliveries = 30", "? sqs_tags", "? schedule yearly", "`mode = \"queue\"`"],
+        &["? max_deliveries = 20", "? sqs_tags", "? schedule yearly", "`mode = \"queue\"`"],
     );
     assert!(!said.contains("matches"), "{said}");
 

@@ -22,7 +22,7 @@ fn brokers() -> [Broker; 2] {
 fn approvals_accumulate_and_survive_harmless_changes() {
     let [staging, production] = brokers();
     let first = exits_with(1, &staging, &orders("", "", TEXT), &["apply"]);
-    contains_all(&first, &["on_incompatible = \"dlq\"", "drain ordered queues first"]);
+    contains_all(&first, &["drain ordered queues before the break"]);
     // Users commit this line, so it must stay the same in later releases.
     contains_all(approval(&first), &["\"field-type-incompatible:Order.total_cents:2db02b44b4"]);
     let project = orders("", approval(&first), TEXT);

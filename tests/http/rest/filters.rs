@@ -99,7 +99,7 @@ fn dead_letters_are_searched_counted_redriven_and_purged() {
 
 #[test]
 fn a_group_filter_can_be_set_and_removed() {
-    let broker = Broker::start(&[]);
+    let broker = Broker::start(&["--on-unmatched", "drop"]);
     let mut raw = register(broker.address, "orders");
     let change =
         |method, body: Value| send(&broker, method, "/api/v1/queues/orders/groups/eu", &body);

@@ -101,13 +101,14 @@ impl VersionUsers {
             ),
             Effect::Narrowed => (
                 "misreads any value that does not fit its type in",
-                "set `on_incompatible = \"dlq\"`, so that no handler gets such a value",
+                "handle the messages with such a value before you update the consumers; \
+                 `on_incompatible` applies to those that remain",
             ),
             Effect::Misread => (
                 "misreads",
-                "drain or migrate the messages, and update their publishers; with \
-                 `on_incompatible = \"dlq\"`, no group gets a message that it would misread. A \
-                 stream cannot be drained: see docs/guides/changing-contracts.md",
+                "drain or migrate the messages, and update their publishers; `on_incompatible` \
+                 applies to those that remain. A stream cannot be drained: see \
+                 docs/guides/changing-contracts.md",
             ),
         };
         let mut instead = instead.to_owned();

@@ -102,10 +102,9 @@ impl Misread {
         )
     }
 
-    /// Returns the warning for the reader's log. `can_withhold` is whether `on_incompatible` would
-    /// keep the payload from it.
+    /// Returns the warning for the reader's log.
     #[must_use]
-    pub fn warning(&self, queue: &str, can_withhold: bool) -> String {
+    pub fn warning(&self, queue: &str) -> String {
         let Misread { route, written, read, difference } = self;
         let client = route.reader();
         let [_, payloads] = route.nouns();
@@ -121,15 +120,10 @@ impl Misread {
             }
         };
 
-        let mut text = format!(
+        let text = format!(
             "this {client} of `{queue}` has {own}, and misreads {payloads} of {theirs}: \
              {difference}. {remedy}"
         );
-        if can_withhold {
-            text.push_str(&format!(
-                ", or dead-letter them: qwer-q queue update {queue} --on-incompatible dlq"
-            ));
-        }
         Excerpt::<MISREAD_WARNING_BYTES_MAX>::from(text).into()
     }
 

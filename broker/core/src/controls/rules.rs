@@ -158,7 +158,7 @@ mod tests {
 
     #[test]
     fn backoff_doubles_to_its_maximum_less_a_quarter_of_jitter() {
-        let options = &QueueOptions::default();
+        let options = &QueueOptions::frozen();
         let none = &Controls::default();
         let rules = Rules { options, queue: none, group: none };
         for (attempts, full) in

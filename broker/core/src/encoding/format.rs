@@ -155,7 +155,7 @@ mod tests {
     /// Returns a state with queue 0 and no unsaved changes.
     fn with_a_queue() -> State {
         let mut state = State::default();
-        state.apply(Entry { now: 5, body: state.create_queue("orders", QueueOptions::default()) });
+        state.apply(Entry { now: 5, body: state.create_queue("orders", QueueOptions::frozen()) });
         state.take_changes();
         state
     }

@@ -522,9 +522,9 @@ mod tests {
             Body::QueueCreated {
                 queue: QueueId(1),
                 name: "orders".to_owned(),
-                options: QueueOptions::default(),
+                options: QueueOptions::frozen(),
             },
-            Body::QueueUpdated { queue: QueueId(1), options: QueueOptions::default() },
+            Body::QueueUpdated { queue: QueueId(1), options: QueueOptions::frozen() },
             Body::QueueDeleted { queue: QueueId(1) },
             Body::GroupCreated {
                 queue: QueueId(1),

@@ -249,7 +249,10 @@ mod tests {
     #[test]
     fn a_large_set_whose_publisher_has_stopped_is_stuck_after_ten_minutes() {
         let mut state = State::default();
-        state.apply(Entry { now: 1, body: state.create_queue("reports", QueueOptions::default()) });
+        state.apply(Entry {
+            now: 1,
+            body: state.create_queue("reports", QueueOptions::for_new_queues()),
+        });
         let mut set = Set::new(MessageId([7; 16]), 2_500, "", &[]).unwrap();
         set.has_roster = true;
         let relation = Some(Box::new(NewRelation { latest: 0, set: Some(set), part: None }));

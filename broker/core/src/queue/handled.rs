@@ -161,7 +161,7 @@ mod tests {
 
     #[test]
     fn messages_that_do_not_fit_the_row_load_as_possibly_handled() {
-        let queue = Queue::new(QueueId(0), "orders".into(), QueueOptions::default(), 0);
+        let queue = Queue::new(QueueId(0), "orders".into(), QueueOptions::for_new_queues(), 0);
         let limit = 2 * STORED_INTERVALS_MAX as u64;
         let mut handled = Handled::default();
         (0..limit + 10).step_by(2).for_each(|seq| handled.certainly.insert(seq..seq + 1));

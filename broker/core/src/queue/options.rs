@@ -14,6 +14,9 @@ use crate::queue::rate::Rate;
 pub type Labels = BTreeMap<String, String>;
 
 /// All options of a queue. Durations are in milliseconds, and sizes in bytes.
+///
+/// There is no `Default`: a caller chooses between [`frozen`](QueueOptions::frozen) and
+/// [`for_new_queues`](QueueOptions::for_new_queues).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QueueOptions {
     /// Queue or stream.
@@ -111,8 +114,16 @@ pub(crate) const DEDUP_MAX_KEYS: u64 = 1_000_000;
 /// The default of `keep_finished_bytes`.
 pub(super) const KEEP_FINISHED_BYTES: u64 = 1 << 30;
 
-impl Default for QueueOptions {
-    fn default() -> QueueOptions {
+impl QueueOptions {
+    /// Returns the options from which stored data is rebuilt. The decoder takes from them each
+    /// field that an older format lacks, and applying an entry gives them to the queues that no
+    /// entry describes, such as `.dlq` queues.
+    ///
+    /// These values are part of the data format, and must never change: stored queues would change
+    /// with them, and replicas would differ. The defaults that users get are
+    /// [`for_new_queues`](QueueOptions::for_new_queues).
+    #[must_use]
+    pub fn frozen() -> QueueOptions {
         QueueOptions {
             mode: Mode::Queue,
             visibility_timeout_ms: 30_000,
@@ -160,17 +171,31 @@ impl Default for QueueOptions {
             receipt_key: None,
         }
     }
-}
 
-impl QueueOptions {
+    /// Returns the defaults of a new queue. They may change, because the entry that creates a queue
+    /// holds all of its options.
+    #[must_use]
+    pub fn for_new_queues() -> QueueOptions {
+        QueueOptions {
+            // With this backoff, the retries outlast an outage of 12 hours.
+            max_deliveries: 30,
+            retry_backoff_max_ms: 3_600_000,
+            rules: Rules::Enforce,
+            on_unmatched: OnUnmatched::Dlq,
+            on_incompatible: OnIncompatible::Dlq,
+            ..QueueOptions::frozen()
+        }
+    }
+
     /// Returns the options of a dead letter queue: nothing expires, is dead-lettered again, or is
-    /// refused. Its limits only trigger a metric.
+    /// refused. Its limits only trigger a metric. No entry holds these values, so they are as
+    /// [frozen](QueueOptions::frozen) as their base.
     #[must_use]
     pub fn for_dead_letters() -> QueueOptions {
         QueueOptions {
             on_failure: OnFailure::RetryForever,
             rules: Rules::Off,
-            ..QueueOptions::default()
+            ..QueueOptions::frozen()
         }
     }
 }

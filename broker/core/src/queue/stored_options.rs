@@ -87,7 +87,7 @@ impl QueueOptions {
 
     pub(crate) fn decode(from: &mut Decoder<'_>) -> Result<QueueOptions, DecodeError> {
         let format = format::format(from, "queue options version")?;
-        let mut options = QueueOptions::default();
+        let mut options = QueueOptions::frozen();
         layout(&mut options, &mut Codec::Read(format, from))?;
         Ok(options)
     }
@@ -226,9 +226,9 @@ mod tests {
                 find_by: "id".to_owned(),
                 redrive_scope: RedriveScope::Group,
                 on_incompatible: OnIncompatible::Dlq,
-                ..QueueOptions::default()
+                ..QueueOptions::frozen()
             };
-            for options in [QueueOptions { rules, ..QueueOptions::default() }, full] {
+            for options in [QueueOptions { rules, ..QueueOptions::frozen() }, full] {
                 let mut bytes = vec![0xff];
                 options.encode(&mut bytes);
                 let mut from = Decoder::new(&bytes[1..]);

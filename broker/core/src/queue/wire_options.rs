@@ -295,10 +295,10 @@ mod tests {
     fn every_option_of_the_table_reaches_the_core_and_comes_back() {
         for option in QUEUE_OPTIONS {
             let given = another(option);
-            let merged = merged(&QueueOptions::default(), &given, false).expect("a good value");
+            let merged = merged(&QueueOptions::frozen(), &given, false).expect("a good value");
             assert_ne!(
                 merged,
-                QueueOptions::default(),
+                QueueOptions::frozen(),
                 "{} is lost on its way to the core",
                 option.name
             );

@@ -41,7 +41,7 @@ impl State {
         }
 
         // Their memory is freed like that of a deleted queue.
-        let mut gone = Queue::new(id, queue.name.clone(), QueueOptions::default(), 0);
+        let mut gone = Queue::new(id, queue.name.clone(), QueueOptions::frozen(), 0);
         gone.delayed = std::mem::take(&mut queue.delayed);
         gone.stored_lanes = std::mem::take(&mut queue.stored_lanes);
         gone.next_delayed = count;

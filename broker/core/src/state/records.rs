@@ -67,7 +67,7 @@ impl State {
             max_messages: 0,
             max_bytes: owner.options.keep_finished_bytes,
             max_age_ms: owner.options.keep_finished_ms,
-            ..QueueOptions::default()
+            ..QueueOptions::frozen()
         };
 
         // This name appears only in logs and damage reports.
@@ -76,7 +76,7 @@ impl State {
         let stream = self
             .queues
             .entry(id)
-            .or_insert_with(|| Queue::new(id, "".into(), QueueOptions::default(), now));
+            .or_insert_with(|| Queue::new(id, "".into(), QueueOptions::frozen(), now));
         stream.name = name;
         stream.options = options;
         self.dirty.queues.insert(id);

@@ -33,7 +33,7 @@ impl State {
         let name = self.free_name(id);
         self.names.insert(Arc::clone(&name), id);
         // Its limits are unknown, and it may hold more than the defaults allow.
-        let mut options = QueueOptions { max_messages: 0, max_bytes: 0, ..QueueOptions::default() };
+        let mut options = QueueOptions { max_messages: 0, max_bytes: 0, ..QueueOptions::frozen() };
         if let Some(stream) = self.queue(id.records()) {
             options.keep_finished_ms = stream.options.max_age_ms;
             options.keep_finished_bytes = stream.options.max_bytes;
@@ -268,7 +268,7 @@ mod tests {
             now: 5,
             body: whole.create_queue(
                 "orders",
-                QueueOptions { keep_finished_ms: 9, ..QueueOptions::default() },
+                QueueOptions { keep_finished_ms: 9, ..QueueOptions::frozen() },
             ),
         });
         publish_to(&mut whole, ORDERS.records(), 3);
@@ -298,7 +298,7 @@ mod tests {
                 "{left:?}"
             );
             assert!(matches!(
-                state.create_queue("next", QueueOptions::default()),
+                state.create_queue("next", QueueOptions::frozen()),
                 Body::QueueCreated { queue: QueueId(1), .. }
             ));
         }
@@ -307,7 +307,7 @@ mod tests {
     #[test]
     fn repaired_group_receives_surviving_and_new_messages_whichever_row_is_lost() {
         let mut whole = State::default();
-        whole.apply(Entry { now: 5, body: whole.create_queue("orders", QueueOptions::default()) });
+        whole.apply(Entry { now: 5, body: whole.create_queue("orders", QueueOptions::frozen()) });
         whole.apply(Entry { now: 5, body: whole.create_group(ORDERS, "billing", 0) });
         publish(&mut whole, 2_500);
         let put =
@@ -332,7 +332,7 @@ mod tests {
                 "without {lost:?}"
             );
             assert!(matches!(
-                state.create_queue("next", QueueOptions::default()),
+                state.create_queue("next", QueueOptions::frozen()),
                 Body::QueueCreated { queue: QueueId(1), .. }
             ));
         }

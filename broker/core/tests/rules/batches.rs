@@ -102,7 +102,7 @@ impl Sink {
 }
 
 fn attempts(max_deliveries: u32) -> QueueOptions {
-    QueueOptions { max_deliveries, ..QueueOptions::default() }
+    QueueOptions { max_deliveries, ..QueueOptions::for_new_queues() }
 }
 
 #[test]

@@ -29,7 +29,7 @@ impl Leader {
     fn new(keys: &[u64], max_in_flight: u64) -> Leader {
         let mut state = State::default();
         let options =
-            QueueOptions { max_deliveries: 1_000, max_in_flight, ..QueueOptions::default() };
+            QueueOptions { max_deliveries: 1_000, max_in_flight, ..QueueOptions::for_new_queues() };
         state.apply(Entry { now: 1, body: state.create_queue("q", options) });
         state.apply(Entry { now: 1, body: state.create_group(QUEUE, "g", 0) });
         for &key in keys {

@@ -12,14 +12,24 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use qwerq_core::dispatch::{GroupKey, Obstacle, Verdict};
 use qwerq_core::entry::{Item, Publish, Settle};
-use qwerq_core::options::{Mode, OnExpiry, OnFull};
+use qwerq_core::options::{Mode, OnExpiry, OnFull, OnUnmatched};
 use qwerq_core::{
     Body, Dispatch, Entry, GroupId, Properties, Proposal, QueueId, QueueOptions, Rate, State,
 };
 
-use crate::flow::{check, check_with};
+use crate::flow::check_with;
 use crate::random::Random;
 use crate::scenario::Scenario;
+
+/// Returns the options of a queue that drops a new message if no filter matches it.
+fn dropping() -> QueueOptions {
+    QueueOptions { on_unmatched: OnUnmatched::Drop, ..QueueOptions::for_new_queues() }
+}
+
+#[track_caller]
+pub(crate) fn check(steps: &str, seen: &str) {
+    check_with(dropping(), steps, seen);
+}
 
 #[test]
 fn filtered_message_is_settled_without_a_consumer() {
@@ -42,8 +52,7 @@ fn filtered_message_is_settled_without_a_consumer() {
 fn filtered_message_counts_toward_no_ordering_key_or_limit() {
     check("filter g b; no ticks; publish a/k b/k; lease 30s", "b");
     check("filter g b; limit g 1; no ticks; publish a:A^9 b:A; lease 30s", "b");
-    let slow =
-        QueueOptions { rate: Some(Rate { count: 1, span_ms: 60_000 }), ..QueueOptions::default() };
+    let slow = QueueOptions { rate: Some(Rate { count: 1, span_ms: 60_000 }), ..dropping() };
     check_with(slow, "filter g c; publish a b c; lease 30s", "c");
 }
 
@@ -99,7 +108,7 @@ fn message_rejected_by_a_replaced_filter_stays_settled() {
 
 #[test]
 fn a_seek_in_a_stream_judges_the_messages_again() {
-    let stream = QueueOptions { mode: Mode::Stream, ..QueueOptions::default() };
+    let stream = QueueOptions { mode: Mode::Stream, ..dropping() };
     check_with(
         stream,
         "filter g b; publish a b c; lease 30s; ack b; filter g ab; mark; seek g a; depth",
@@ -113,7 +122,7 @@ fn filtering_does_not_reset_the_skipped_count_of_a_stream() {
         mode: Mode::Stream,
         max_messages: 2,
         on_full: OnFull::DropOldest,
-        ..QueueOptions::default()
+        ..dropping()
     };
     check_with(
         short,
@@ -124,7 +133,7 @@ fn filtering_does_not_reset_the_skipped_count_of_a_stream() {
 
 #[test]
 fn only_a_match_expires_into_a_dead_letter() {
-    let options = QueueOptions { on_expiry: OnExpiry::Dlq, ..QueueOptions::default() };
+    let options = QueueOptions { on_expiry: OnExpiry::Dlq, ..dropping() };
     check_with(
         options.clone(),
         "filter g b; verdicts 0; publish a~1s b~1s; +2s; verdicts 9; depth q.dlq; depth",
@@ -139,7 +148,7 @@ fn only_a_match_expires_into_a_dead_letter() {
 
 #[test]
 fn the_gaps_that_a_filter_makes_do_not_pause_its_group() {
-    let few = QueueOptions { max_unsettled: 1, ..QueueOptions::default() };
+    let few = QueueOptions { max_unsettled: 1, ..dropping() };
     check_with(
         few,
         "filter g ace; publish a b c d e; filtered; lease 30s",
@@ -186,11 +195,8 @@ fn filter_pauses_at_a_million_gaps_until_consumers_close_some() {
     let state = State::default();
     let GroupKey { queue, group } = Halved::KEY;
     let mut halved = Halved { dispatch: Dispatch::new(&state, 1), state };
-    halved.commit(
-        halved
-            .state
-            .create_queue("q", QueueOptions { mode: Mode::Stream, ..QueueOptions::default() }),
-    );
+    halved
+        .commit(halved.state.create_queue("q", QueueOptions { mode: Mode::Stream, ..dropping() }));
     halved.commit(halved.state.create_group(queue, "g", 0));
     halved.commit(Body::FilterSet { queue, group, expression: "even".to_owned() });
     let item = Item {
@@ -321,7 +327,7 @@ fn in_any_order_of_events_a_group_gets_all_that_matches_and_nothing_else() {
         let mut scenario = Scenario::new(QueueOptions {
             mode,
             max_deliveries: random.within_u32(2, 4),
-            ..QueueOptions::default()
+            ..dropping()
         });
         for _ in 0..60 {
             let step = ledger.next_step(&mut random);

@@ -110,7 +110,7 @@ pub(crate) struct Fleet {
 
 impl Fleet {
     pub(crate) fn new(queues: u32) -> Fleet {
-        Fleet::with_options(queues, &QueueOptions::default())
+        Fleet::with_options(queues, &QueueOptions::for_new_queues())
     }
 
     pub(crate) fn with_options(queues: u32, options: &QueueOptions) -> Fleet {

@@ -70,7 +70,7 @@ fn the_order_of_a_key_wins_over_priority_and_lane() {
 
 #[test]
 fn a_lane_at_its_limit_holds_up_all_its_priorities_and_no_other_lane() {
-    let one = QueueOptions { lane_max_in_flight: 1, ..QueueOptions::default() };
+    let one = QueueOptions { lane_max_in_flight: 1, ..QueueOptions::for_new_queues() };
     check_with(
         one.clone(),
         "publish a:A^9 b:A^9 c:A d:B^0; lease 30s; mark; ack a",
@@ -159,7 +159,7 @@ fn a_rate_far_above_one_a_millisecond_is_reached_and_not_exceeded() {
 fn each_lane_has_its_own_rate_also_while_it_is_empty() {
     let options = QueueOptions {
         lane_rate: Some(Rate { count: 1, span_ms: 1_000 }),
-        ..QueueOptions::default()
+        ..QueueOptions::for_new_queues()
     };
     check_with(
         options,
@@ -198,7 +198,7 @@ fn an_empty_lane_remembers_what_it_has_used_of_its_burst() {
     let options = QueueOptions {
         lane_rate: Some(Rate { count: 1, span_ms: 1_000 }),
         lane_burst: 2,
-        ..QueueOptions::default()
+        ..QueueOptions::for_new_queues()
     };
     check_with(
         options,
@@ -235,7 +235,7 @@ fn leases_and_expiry_continue_during_a_pause() {
 
 #[test]
 fn a_paused_group_does_not_expire() {
-    let options = QueueOptions { group_expiry_ms: 10_000, ..QueueOptions::default() };
+    let options = QueueOptions { group_expiry_ms: 10_000, ..QueueOptions::for_new_queues() };
     check_with(
         options.clone(),
         "stop g; +99s; groups; resume g; +9s; groups; +1s; groups",
@@ -284,15 +284,18 @@ fn a_delayed_message_joins_its_lane_when_it_is_due() {
 
 #[test]
 fn drop_oldest_drops_by_position_and_a_purge_empties_the_lanes() {
-    let two =
-        QueueOptions { max_messages: 2, on_full: OnFull::DropOldest, ..QueueOptions::default() };
+    let two = QueueOptions {
+        max_messages: 2,
+        on_full: OnFull::DropOldest,
+        ..QueueOptions::for_new_queues()
+    };
     check_with(two, "lease 30s x0; publish a^9 b^0; publish c:A; credit x9", "c; b");
     check("lease 30s x0; publish a:A/k b:B/k; purge; publish c:B/k; credit x9", "c");
 }
 
 #[test]
 fn max_unsettled_stops_new_messages_of_any_priority_and_lets_gaps_close() {
-    let few = QueueOptions { max_unsettled: 1, ..QueueOptions::default() };
+    let few = QueueOptions { max_unsettled: 1, ..QueueOptions::for_new_queues() };
     check_with(few, "publish a^0 b^9 c^9; lease 30s x1; ack b; ack a", "b; a; c");
 }
 
@@ -350,12 +353,12 @@ fn pauses_limits_and_turns_are_explained_with_numbers() {
 }
 
 fn rate(count: u32, span_ms: u64) -> QueueOptions {
-    QueueOptions { rate: Some(Rate { count, span_ms }), ..QueueOptions::default() }
+    QueueOptions { rate: Some(Rate { count, span_ms }), ..QueueOptions::for_new_queues() }
 }
 
 #[track_caller]
 pub(crate) fn check(steps: &str, seen: &str) {
-    check_with(QueueOptions::default(), steps, seen);
+    check_with(QueueOptions::for_new_queues(), steps, seen);
 }
 
 #[track_caller]

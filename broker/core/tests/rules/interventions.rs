@@ -98,9 +98,10 @@ fn a_message_that_was_never_delivered_can_be_rejected_or_dropped() {
 
 #[test]
 fn other_groups_keep_the_message() {
-    for options in
-        [QueueOptions::default(), QueueOptions { mode: Mode::Stream, ..QueueOptions::default() }]
-    {
+    for options in [
+        QueueOptions::for_new_queues(),
+        QueueOptions { mode: Mode::Stream, ..QueueOptions::for_new_queues() },
+    ] {
         let steps = "group h; publish a; lease 30s h; operator drop a; operator drop a; why a; \
             ack a; operator retry a h";
         check_with(options, steps, "deliver a #1; Settled; a: settled; Settled");
@@ -110,7 +111,7 @@ fn other_groups_keep_the_message() {
 #[test]
 fn a_reject_makes_a_dead_letter_whatever_the_queue_does_with_failures() {
     for on_failure in [OnFailure::Drop, OnFailure::RetryForever] {
-        let options = QueueOptions { on_failure, ..QueueOptions::default() };
+        let options = QueueOptions { on_failure, ..QueueOptions::for_new_queues() };
         check_with(
             options,
             "publish a; lease 30s; operator reject a; letters",

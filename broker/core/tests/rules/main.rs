@@ -196,7 +196,7 @@ fn a_message_is_removed_when_every_group_has_settled_it() {
 
 #[test]
 fn a_group_that_holds_a_lease_does_not_expire() {
-    let options = || QueueOptions { group_expiry_ms: 9_000, ..QueueOptions::default() };
+    let options = || QueueOptions { group_expiry_ms: 9_000, ..QueueOptions::for_new_queues() };
     for pull in ["pull 60s x1", "pull 60s x1 detached"] {
         let steps =
             format!("publish a; {pull}; +50s; groups; ack a; +8999ms; groups; +1ms; groups");
@@ -257,7 +257,7 @@ fn purge_frees_the_idempotency_keys_of_unsettled_messages_only() {
 
 #[test]
 fn a_refused_publish_records_nothing() {
-    let full = QueueOptions { max_messages: 1, ..QueueOptions::default() };
+    let full = QueueOptions { max_messages: 1, ..QueueOptions::for_new_queues() };
     check_with(
         full,
         "publish a; publish b!i; lease 9s; ack a; publish c!i",
@@ -267,7 +267,7 @@ fn a_refused_publish_records_nothing() {
 
 #[test]
 fn keyed_publishes_are_refused_beyond_dedup_max_keys_until_the_window_has_passed() {
-    let few = QueueOptions { dedup_max_keys: 1, ..QueueOptions::default() };
+    let few = QueueOptions { dedup_max_keys: 1, ..QueueOptions::for_new_queues() };
     check_with(
         few,
         "publish a!i; publish b!j; publish c; +300s; publish d!j; depth",
@@ -295,7 +295,7 @@ fn a_publish_that_a_client_sends_again_is_stored_once_and_across_a_crash() {
 
 #[test]
 fn keys_of_clients_do_not_count_toward_dedup_max_keys() {
-    let few = QueueOptions { dedup_max_keys: 1, ..QueueOptions::default() };
+    let few = QueueOptions { dedup_max_keys: 1, ..QueueOptions::for_new_queues() };
     let [one, two] = [retry_key(1, 0), retry_key(2, 1)];
     check_with(
         few,
@@ -318,7 +318,7 @@ fn a_message_goes_to_the_dead_letters_after_max_deliveries() {
         letters; depth";
     let seen = "deliver a #1; deliver a #2; deliver a #3; deliver a #4; deliver a #5; a \
         max-deliveries of g after 5; depth 0";
-    check(steps, seen);
+    check_with(five_attempts(), steps, seen);
 }
 
 #[test]
@@ -367,8 +367,11 @@ fn failing_dead_letter_stays_in_its_queue() {
 
 #[test]
 fn on_failure_drop_deletes_failed_messages() {
-    let drop =
-        QueueOptions { max_deliveries: 2, on_failure: OnFailure::Drop, ..QueueOptions::default() };
+    let drop = QueueOptions {
+        max_deliveries: 2,
+        on_failure: OnFailure::Drop,
+        ..QueueOptions::for_new_queues()
+    };
     let steps = "publish a b; lease 60s; nack a 0s; nack a 0s; reject b; depth; letters";
     check_with(drop, steps, "deliver a #1; deliver b #1; deliver a #2; depth 0; no letters");
 }
@@ -378,7 +381,7 @@ fn on_failure_retry_forever_makes_no_dead_letter() {
     let forever = QueueOptions {
         max_deliveries: 1,
         on_failure: OnFailure::RetryForever,
-        ..QueueOptions::default()
+        ..QueueOptions::for_new_queues()
     };
     let steps = "publish a; lease 60s; nack a 0s; nack a 0s; reject a; +60s; letters";
     check_with(
@@ -404,7 +407,7 @@ fn dead_letter_expiry_or_drop_unblocks_the_ordering_key() {
         "publish a/k~5s b/k; lease 60s x1; release a; drop; +6s; lease 60s",
         "deliver a #1; deliver a #1; deliver b #1",
     );
-    let drop = QueueOptions { on_failure: OnFailure::Drop, ..QueueOptions::default() };
+    let drop = QueueOptions { on_failure: OnFailure::Drop, ..QueueOptions::for_new_queues() };
     check_with(drop, "publish a/k b/k; lease 60s; reject a", "deliver a #1; deliver b #1");
 }
 
@@ -455,7 +458,7 @@ fn a_dead_letter_goes_to_another_queue_when_asked() {
 
 #[test]
 fn a_redrive_ignores_idempotency_keys_ttl_and_limits() {
-    let narrow = QueueOptions { max_messages: 1, ..QueueOptions::default() };
+    let narrow = QueueOptions { max_messages: 1, ..QueueOptions::for_new_queues() };
     let steps =
         "publish a!i~5s; lease 60s; reject a; publish b; +9s; redrive a; publish c!i; depth";
     check_with(narrow, steps, "deliver a #1; deliver b #1; deliver a #1; duplicate of a; depth 2");
@@ -486,7 +489,7 @@ fn delayed_message_does_not_block_its_ordering_key() {
 
 #[test]
 fn a_delayed_message_counts_toward_the_limits() {
-    let narrow = QueueOptions { max_messages: 1, ..QueueOptions::default() };
+    let narrow = QueueOptions { max_messages: 1, ..QueueOptions::for_new_queues() };
     check_with(narrow, "publish a+5s; publish b; depth", "full; depth 1");
 }
 
@@ -518,7 +521,8 @@ fn ttl_counts_from_being_due() {
 
 #[test]
 fn on_expiry_dlq_makes_a_dead_letter_for_each_group() {
-    let dead_letters = || QueueOptions { on_expiry: OnExpiry::Dlq, ..QueueOptions::default() };
+    let dead_letters =
+        || QueueOptions { on_expiry: OnExpiry::Dlq, ..QueueOptions::for_new_queues() };
     check_with(
         dead_letters(),
         "group h; publish a~5s; +5s; letters; depth",
@@ -578,7 +582,7 @@ fn stream() -> QueueOptions {
         mode: Mode::Stream,
         max_messages: 0,
         on_full: OnFull::DropOldest,
-        ..QueueOptions::default()
+        ..QueueOptions::for_new_queues()
     }
 }
 
@@ -648,11 +652,17 @@ fn retention_keeps_the_newest_and_the_leased_messages() {
     let short = QueueOptions { max_messages: 2, ..stream() };
     let steps = "publish a b; lease 60s x1; publish c d; depth; ack a; depth";
     check_with(short, steps, "deliver a #1; depth 3; deliver c #1 skipped 1; depth 2");
-    let queue =
-        QueueOptions { max_messages: 1, on_full: OnFull::DropOldest, ..QueueOptions::default() };
+    let queue = QueueOptions {
+        max_messages: 1,
+        on_full: OnFull::DropOldest,
+        ..QueueOptions::for_new_queues()
+    };
     check_with(queue, "publish a b c; depth; lease 60s", "depth 1; deliver c #1");
-    let queue =
-        QueueOptions { max_messages: 1, on_full: OnFull::DropOldest, ..QueueOptions::default() };
+    let queue = QueueOptions {
+        max_messages: 1,
+        on_full: OnFull::DropOldest,
+        ..QueueOptions::for_new_queues()
+    };
     check_with(queue, "publish a+9s b+9s; publish c; depth; lease 60s", "depth 3; deliver c #1");
 }
 
@@ -681,7 +691,7 @@ fn retention_keeps_leased_messages_up_to_twice_the_limit() {
 
 #[test]
 fn full_queue_that_rejects_drops_no_message() {
-    let full = QueueOptions { max_messages: 1, ..QueueOptions::default() };
+    let full = QueueOptions { max_messages: 1, ..QueueOptions::for_new_queues() };
     check_with(full, "publish a; publish b; +1s; depth", "full; depth 1");
 }
 
@@ -695,7 +705,7 @@ fn stream_deletes_messages_older_than_max_age() {
 
 #[test]
 fn unused_group_is_deleted_after_group_expiry() {
-    let options = || QueueOptions { group_expiry_ms: 9_000, ..QueueOptions::default() };
+    let options = || QueueOptions { group_expiry_ms: 9_000, ..QueueOptions::for_new_queues() };
     check_with(options(), "+8999ms; groups; +1ms; groups", "groups g; groups");
     check_with(
         options(),
@@ -779,7 +789,7 @@ fn reader_is_limited_by_its_latest_credit() {
 
 #[test]
 fn stream_reader_receives_the_count_of_skipped_messages() {
-    let stream = || QueueOptions { mode: Mode::Stream, ..QueueOptions::default() };
+    let stream = || QueueOptions { mode: Mode::Stream, ..QueueOptions::for_new_queues() };
     check_with(
         stream(),
         "publish a b c; read 0 x1; purge; publish d; credit x9",
@@ -800,7 +810,11 @@ fn a_reader_ends_with_its_queue_and_not_with_a_group() {
 
 /// A queue on which the second delivery is the last one.
 fn two_deliveries() -> QueueOptions {
-    QueueOptions { max_deliveries: 2, on_failure: OnFailure::Drop, ..QueueOptions::default() }
+    QueueOptions {
+        max_deliveries: 2,
+        on_failure: OnFailure::Drop,
+        ..QueueOptions::for_new_queues()
+    }
 }
 
 #[test]
@@ -825,7 +839,7 @@ fn nacks_early_attempts_and_endless_retries_make_no_suspect() {
     let forever = QueueOptions {
         max_deliveries: 2,
         on_failure: OnFailure::RetryForever,
-        ..QueueOptions::default()
+        ..QueueOptions::for_new_queues()
     };
     check_with(
         forever,
@@ -905,7 +919,7 @@ fn a_pull_that_gets_a_suspect_gets_only_it() {
 fn a_consumer_that_dies_on_one_message_sends_only_that_one_to_the_dead_letters() {
     let steps =
         format!("publish a b c; {}letters; lease 60s x10", "lease 60s x10; drop; ".repeat(5));
-    let mut scenario = Scenario::new(QueueOptions::default());
+    let mut scenario = Scenario::new(five_attempts());
     scenario.take(&steps);
     let seen = scenario.seen();
     assert_eq!(
@@ -926,7 +940,7 @@ fn a_stopped_consumer_beside_a_healthy_one_sends_nothing_to_the_dead_letters() {
 
 #[test]
 fn twenty_rolling_restarts_count_no_attempt() {
-    let mut scenario = Scenario::new(QueueOptions::default());
+    let mut scenario = Scenario::new(QueueOptions::for_new_queues());
     scenario.take(&format!("publish a b c; {}letters", "lease 60s x10; close; ".repeat(20)));
     let seen = scenario.seen();
     assert!(seen.iter().all(|line| line.ends_with("#1") || line == "no letters"), "{seen:?}");
@@ -937,7 +951,7 @@ fn ten_messages_that_always_fail_hold_up_no_good_one() {
     let names: Vec<_> = (0..1_010)
         .map(|n| if n % 101 == 0 { format!("bad{n}") } else { format!("good{n}") })
         .collect();
-    let mut scenario = Scenario::new(QueueOptions::default());
+    let mut scenario = Scenario::new(five_attempts());
     scenario.take(&format!("publish {}; lease 600s x10", names.join(" ")));
     let mut good = 0;
     let mut bad = 0;
@@ -974,7 +988,7 @@ fn ten_messages_that_always_fail_hold_up_no_good_one() {
 
 #[test]
 fn a_hundred_other_keys_flow_while_one_is_held() {
-    let mut scenario = Scenario::new(QueueOptions::default());
+    let mut scenario = Scenario::new(QueueOptions::for_new_queues());
     scenario.take("publish k0/k k1/k; lease 9000s x1");
     for round in 0..5 {
         let items: Vec<_> = (0..100).map(|key| format!("m{round}-{key}/{key}")).collect();
@@ -1019,7 +1033,7 @@ fn explain_names_the_obstacle_of_a_message() {
         check(steps, seen);
     }
 
-    let few = QueueOptions { max_unsettled: 1, ..QueueOptions::default() };
+    let few = QueueOptions { max_unsettled: 1, ..QueueOptions::for_new_queues() };
     check_with(
         few,
         "publish a b; lease 30s; ack b; publish c; why c",
@@ -1058,7 +1072,11 @@ fn explain_names_the_obstacle_of_a_group() {
 }
 
 fn check(steps: &str, seen: &str) {
-    check_with(QueueOptions::default(), steps, seen);
+    check_with(QueueOptions::for_new_queues(), steps, seen);
+}
+
+fn five_attempts() -> QueueOptions {
+    QueueOptions { max_deliveries: 5, ..QueueOptions::for_new_queues() }
 }
 
 fn check_with(options: QueueOptions, steps: &str, seen: &str) {

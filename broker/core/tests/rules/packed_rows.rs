@@ -50,7 +50,7 @@ fn encode_varint(mut number: u64, out: &mut Vec<u8>) {
 impl World {
     fn new() -> World {
         let mut world = World { now: 1_800_000_000_000, ..World::default() };
-        world.apply(world.state.create_queue("payments", QueueOptions::default()));
+        world.apply(world.state.create_queue("payments", QueueOptions::for_new_queues()));
         world
     }
 
@@ -203,7 +203,8 @@ fn keys_and_delays_survive_restarts_and_migrations() {
                 8 => world.forget(&mut dice),
                 9 => {
                     let dedup_window_ms = *dice.pick(&[1_000, 300_000, u64::MAX]).unwrap();
-                    let options = QueueOptions { dedup_window_ms, ..QueueOptions::default() };
+                    let options =
+                        QueueOptions { dedup_window_ms, ..QueueOptions::for_new_queues() };
                     world.apply(Body::QueueUpdated { queue: QUEUE, options });
                 }
                 10..16 => {
@@ -283,7 +284,7 @@ fn the_key_budget_refuses_no_queue_below_its_dedup_max_keys() {
     assert_eq!(world.admit("new", KeyMemory::Low), Ok(Admission::New));
     assert_eq!(world.admit("7", KeyMemory::Low), Ok(world.expected("7")));
 
-    let options = QueueOptions { dedup_max_keys: 101, ..QueueOptions::default() };
+    let options = QueueOptions { dedup_max_keys: 101, ..QueueOptions::for_new_queues() };
     world.apply(Body::QueueUpdated { queue: QUEUE, options });
     assert_eq!(world.admit("new", KeyMemory::Low), Ok(Admission::New));
     world.publish(100, None);

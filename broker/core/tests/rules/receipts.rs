@@ -15,7 +15,11 @@ use qwerq_core::QueueOptions;
 use crate::check_with;
 
 fn check(steps: &str, seen: &str) {
-    check_with(QueueOptions { receipt_key: Some([1; 16]), ..QueueOptions::default() }, steps, seen);
+    check_with(
+        QueueOptions { receipt_key: Some([1; 16]), ..QueueOptions::for_new_queues() },
+        steps,
+        seen,
+    );
 }
 
 const ABC: &str = "deliver a #1; deliver b #1; deliver c #1";

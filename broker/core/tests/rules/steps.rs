@@ -31,7 +31,9 @@ impl Core {
         let mut core = Core { dispatch: Dispatch::new(&state, 1), state, now: 1, pulls: 0 };
         core.dispatch.set_step(STEP);
         for queue in 0..queues {
-            core.commit(core.state.create_queue(&format!("q{queue}"), QueueOptions::default()));
+            core.commit(
+                core.state.create_queue(&format!("q{queue}"), QueueOptions::for_new_queues()),
+            );
             core.commit(core.state.create_group(QueueId(queue), "g", 0));
         }
         core
@@ -211,7 +213,7 @@ fn a_new_lane_limit_holds_at_once_for_what_is_stored_and_not_purged() {
         for (room, lane) in [(0, "a"), (1, "a"), (0, ""), (1, "")] {
             let options = QueueOptions {
                 lane_max_messages: (3_000 - purged) / 2 + room,
-                ..QueueOptions::default()
+                ..QueueOptions::for_new_queues()
             };
             core.commit(Body::QueueUpdated { queue: KEY.queue, options });
             let queue = core.state.queue(KEY.queue).expect("the test has created it");

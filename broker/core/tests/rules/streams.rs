@@ -10,7 +10,7 @@ fn stream() -> QueueOptions {
         mode: Mode::Stream,
         on_full: OnFull::DropOldest,
         redrive_scope: RedriveScope::Group,
-        ..QueueOptions::default()
+        ..QueueOptions::for_new_queues()
     }
 }
 
@@ -36,7 +36,7 @@ fn a_successor_continues_in_order() {
         ("drop; crash", "a #2; b #1; c #1; d #1"),
     ] {
         let setup = format!("publish a b c d; lease 30s x2; {ending}");
-        for options in [stream(), QueueOptions::default()] {
+        for options in [stream(), QueueOptions::for_new_queues()] {
             check_after(options, &setup, "lease 30s", expected);
         }
     }
@@ -51,7 +51,7 @@ fn jobs_that_ran_together_alternate_with_new_ones_only_after_a_crash() {
         ("lease 30s x2 concurrent; close", "a #1; b #1; c #1; d #1"),
     ] {
         let setup = format!("publish a b c d; {consumer}");
-        check_after(QueueOptions::default(), &setup, "lease 30s", expected);
+        check_after(QueueOptions::for_new_queues(), &setup, "lease 30s", expected);
     }
 }
 
@@ -75,7 +75,7 @@ fn a_script_that_releases_the_same_messages_in_every_run_reaches_later_ones() {
     let run = "; lease 30s x2; credit x0; release a; release b; close";
     for (runs, expected) in [(3, "a #1; b #1; c #1; d #1"), (4, "a #1; c #1; b #1; d #1")] {
         let setup = format!("publish a b c d{}", run.repeat(runs));
-        check_after(QueueOptions::default(), &setup, "lease 30s", expected);
+        check_after(QueueOptions::for_new_queues(), &setup, "lease 30s", expected);
     }
 }
 

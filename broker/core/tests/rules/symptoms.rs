@@ -10,7 +10,7 @@ use crate::scenario::Scenario;
 fn check(steps: &str, wanted: &str) {
     let mut scenario = Scenario::new(QueueOptions {
         on_failure: OnFailure::RetryForever,
-        ..QueueOptions::default()
+        ..QueueOptions::for_new_queues()
     });
     scenario.take(steps);
     let seen: Vec<_> =
@@ -129,7 +129,7 @@ fn a_group_is_late_by_the_time_that_a_message_could_have_been_delivered() {
 
 #[test]
 fn ten_minutes_with_bursts_retries_and_restarts_show_no_problem() {
-    let mut scenario = Scenario::new(QueueOptions::default());
+    let mut scenario = Scenario::new(QueueOptions::for_new_queues());
     scenario.take("lease 30s x5");
     let mut acked = 0;
     let mut published = 0;

@@ -12,7 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use qwerq_core::options::OnUnmatched;
 use qwerq_core::{QueueOptions, SessionId};
 
-use crate::flow::{check, check_with};
+use crate::filters::check;
+use crate::flow::check_with;
 use crate::random::Random;
 use crate::scenario::Scenario;
 
@@ -24,9 +25,8 @@ fn a_new_message_that_matches_no_group_is_counted_or_kept() {
         "group h; filters g=b h=c; publish a b c; dropped; letters; depth",
         "dropped 1; no letters; depth 2",
     );
-    let keeping = QueueOptions { on_unmatched: OnUnmatched::Dlq, ..QueueOptions::default() };
     check_with(
-        keeping,
+        QueueOptions::for_new_queues(),
         "group h; filters g=b h=c; publish a b c; dropped; letters; depth",
         &format!("dropped 0; {A}; depth 2"),
     );
@@ -263,7 +263,8 @@ fn in_any_order_of_changes_a_message_is_handled_is_a_dead_letter_or_is_counted_a
         let mut random = Random::new(seed);
         let mut ledger = Ledger::default();
         let on_unmatched = if seed % 4 == 0 { OnUnmatched::Dlq } else { OnUnmatched::Drop };
-        let mut scenario = Scenario::new(QueueOptions { on_unmatched, ..QueueOptions::default() });
+        let mut scenario =
+            Scenario::new(QueueOptions { on_unmatched, ..QueueOptions::for_new_queues() });
         scenario.take("group h; group i");
         for _ in 0..80 {
             let leases = scenario.leases().len() as u64;

@@ -157,7 +157,7 @@ fn queues_share_a_limit_in_proportion_to_their_weights() {
 
 #[test]
 fn weights_hold_beside_lanes_and_limits() {
-    let plain = QueueOptions::default;
+    let plain = QueueOptions::for_new_queues;
     let rate = Some(Rate { count: 10_000, span_ms: 1_000 });
     let any_jobs = &[(1, 150), (1, 20), (4, 150), (4, 20)][..];
     let cases = [
@@ -191,10 +191,10 @@ fn weights_hold_beside_lanes_and_limits() {
 
 #[test]
 fn a_slow_weighted_handler_beside_a_fast_one_prefetches_one_job_under_lanes_or_limits() {
-    let lanes = QueueOptions { lane_by: "tenant".to_owned(), ..QueueOptions::default() };
-    let limit = QueueOptions { max_in_flight: 10, ..QueueOptions::default() };
+    let lanes = QueueOptions { lane_by: "tenant".to_owned(), ..QueueOptions::for_new_queues() };
+    let limit = QueueOptions { max_in_flight: 10, ..QueueOptions::for_new_queues() };
     for options in [lanes, limit] {
-        let mut fleet = Fleet::with_queues(&[options, QueueOptions::default()]);
+        let mut fleet = Fleet::with_queues(&[options, QueueOptions::for_new_queues()]);
         fleet.publish(0, &[300; 20]);
         fleet.publish(1, &[2; 400]);
         fleet.start(Settings { slots: 4, first_weight: 10, ..WORKER });
@@ -208,8 +208,8 @@ fn a_slow_weighted_handler_beside_a_fast_one_prefetches_one_job_under_lanes_or_l
 #[test]
 fn weights_hold_between_a_limited_queue_and_a_plain_one_with_other_durations() {
     for (slots, heavy_ms, light_ms) in [(4, 150, 2), (4, 2, 150), (4, 60, 60), (8, 90, 40)] {
-        let limited = QueueOptions { max_in_flight: 100, ..QueueOptions::default() };
-        let mut fleet = Fleet::with_queues(&[limited, QueueOptions::default()]);
+        let limited = QueueOptions { max_in_flight: 100, ..QueueOptions::for_new_queues() };
+        let mut fleet = Fleet::with_queues(&[limited, QueueOptions::for_new_queues()]);
         fleet.commit_ms = 3;
         fleet.publish(0, &[heavy_ms; 170]);
         fleet.publish(1, &[light_ms; 80]);
@@ -225,7 +225,7 @@ fn weights_hold_between_a_limited_queue_and_a_plain_one_with_other_durations() {
 
 #[test]
 fn an_empty_weighted_queue_does_not_keep_the_slot_during_its_ack() {
-    let options = QueueOptions { lane_max_messages: 100, ..QueueOptions::default() };
+    let options = QueueOptions { lane_max_messages: 100, ..QueueOptions::for_new_queues() };
     let mut fleet = Fleet::with_options(2, &options);
     fleet.commit_ms = 50;
     fleet.publish(0, &[150]);
@@ -238,7 +238,8 @@ fn an_empty_weighted_queue_does_not_keep_the_slot_during_its_ack() {
 #[test]
 fn a_weighted_queue_that_waits_for_its_rate_leaves_the_slot_to_others() {
     let rate = Some(Rate { count: 1, span_ms: 1_000 });
-    let mut fleet = Fleet::with_options(2, &QueueOptions { rate, ..QueueOptions::default() });
+    let mut fleet =
+        Fleet::with_options(2, &QueueOptions { rate, ..QueueOptions::for_new_queues() });
     fleet.commit_ms = 3;
     // The rate waits one interval after startup.
     fleet.run(1_100);
@@ -252,7 +253,7 @@ fn a_weighted_queue_that_waits_for_its_rate_leaves_the_slot_to_others() {
 #[test]
 fn a_worker_can_crash_while_its_turn_waits_for_an_ack() {
     let weighted = Settings { first_weight: 10, ..WORKER };
-    let options = QueueOptions { max_in_flight: 1, ..QueueOptions::default() };
+    let options = QueueOptions { max_in_flight: 1, ..QueueOptions::for_new_queues() };
     let mut fleet = Fleet::with_options(2, &options);
     fleet.commit_ms = 50;
     fleet.publish(0, &[150; 2]);

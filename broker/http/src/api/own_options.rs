@@ -126,8 +126,10 @@ impl<const OF_LANE: bool> ToSchema for OwnOptions<OF_LANE> {
 
 impl<const OF_LANE: bool> PartialSchema for OwnOptions<OF_LANE> {
     fn schema() -> RefOr<Schema> {
-        let defaults =
-            given(&options_on_wire(&qwerq_core::QueueOptions::default(), SchemaMode::Permissive));
+        let defaults = given(&options_on_wire(
+            &qwerq_core::QueueOptions::for_new_queues(),
+            SchemaMode::Permissive,
+        ));
         let object = ObjectBuilder::new()
             .description(Some(
                 "Own options. One that is left out stays as it is. The value \

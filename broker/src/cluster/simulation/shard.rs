@@ -69,7 +69,7 @@ pub(super) fn deps(
         retry_backoff_first_ms: 50,
         retry_backoff_max_ms: 200,
         dedup_window_ms: 3_600_000,
-        ..QueueOptions::default()
+        ..QueueOptions::for_new_queues()
     };
     let queue_defaults = if has_limits { limited(queue_defaults) } else { queue_defaults };
     let (changes, _) = tokio::sync::mpsc::unbounded_channel();

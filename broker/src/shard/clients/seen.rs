@@ -469,7 +469,7 @@ mod tests {
     #[test]
     fn clients_are_known_while_connected_and_for_thirty_days_after() {
         let mut state = State::default();
-        let body = state.create_queue("orders", QueueOptions::default());
+        let body = state.create_queue("orders", QueueOptions::for_new_queues());
         state.apply(Entry { now: 0, body });
         let queue = state.queue_named("orders").unwrap();
         let mut clients = Clients::default();
@@ -511,7 +511,7 @@ mod tests {
     #[test]
     fn callers_and_responders_are_clients_too() {
         let mut state = State::default();
-        let body = state.create_queue("pricing", QueueOptions::default());
+        let body = state.create_queue("pricing", QueueOptions::for_new_queues());
         state.apply(Entry { now: 0, body });
         let queue = state.queue_named("pricing").unwrap();
         let mut clients = Clients::default();

@@ -341,7 +341,8 @@ mod tests {
     fn seek_or_queue_deletion_forgets_failed_attempts() {
         let mut state = State::default();
         let mut failed = FailedAttempts::default();
-        state.apply(Entry { now: 1, body: state.create_queue("q", QueueOptions::default()) });
+        state
+            .apply(Entry { now: 1, body: state.create_queue("q", QueueOptions::for_new_queues()) });
         state.apply(Entry { now: 1, body: state.create_group(QueueId(0), "g", 0) });
         (0..2).for_each(|queue| failed.add(key(queue), 0, attempt(1), ""));
         failed.applied(&state, &Applied::Queue(QueueId(0)));

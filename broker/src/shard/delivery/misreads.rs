@@ -1,8 +1,8 @@
 //! Checks each delivery against the contract version that its consumer was generated from.
 //!
-//! A message that the consumer would misread is delivered with a warning, or dead-lettered if the
-//! queue has `on_incompatible = "dlq"`. The check runs while the message is copied into its frame,
-//! so it needs no further read. docs/adr/contracts/0090 explains the design.
+//! A message that the consumer would misread is dead-lettered, or delivered with a warning if the
+//! queue has `on_incompatible = "deliver"`. The check runs while the message is copied into its
+//! frame, so it needs no further read. docs/adr/contracts/0090 explains the design.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -272,10 +272,8 @@ impl Misreads {
             None
         } else if consumer.warned.admits(found.misread.written, stored.len()) {
             let queue = around.state.queue(message.queue).expect("a message comes from a queue");
-            let would_withhold =
-                message.can_withhold(queue) && queue.options.on_incompatible != OnIncompatible::Dlq;
             let name = &public_queue(around.state, queue).name;
-            let warning = found.misread.warning(name, would_withhold);
+            let warning = found.misread.warning(name);
             let field = wire::Delivered { warning, ..wire::Delivered::default() };
             Some(Cow::Owned([stored, &field.encode_to_vec()].concat()))
         } else {

@@ -50,7 +50,7 @@ impl<'a> View<'a> {
                 Conversion::Lossy(difference) => {
                     let (written, read) = (active.version, own.version);
                     let misread = Misread { route: Route::Schedule, written, read, difference };
-                    info.contract_warning = misread.warning(&request.queue, false);
+                    info.contract_warning = misread.warning(&request.queue);
                 }
             }
         }

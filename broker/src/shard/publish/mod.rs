@@ -395,8 +395,9 @@ mod tests {
 
     #[test]
     fn item_delay_overrides_the_queue_delay_and_ttl_counts_from_the_due_time() {
-        let plain = QueueOptions::default();
-        let both = QueueOptions { delay_ms: 100, message_ttl_ms: 1_000, ..QueueOptions::default() };
+        let plain = QueueOptions::for_new_queues();
+        let both =
+            QueueOptions { delay_ms: 100, message_ttl_ms: 1_000, ..QueueOptions::for_new_queues() };
         let item = |delay_ms, deliver_at_ms, ttl_ms| PublishItem {
             delay_ms,
             deliver_at_ms,

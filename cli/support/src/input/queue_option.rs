@@ -167,7 +167,7 @@ fn retry_backoff(options: &mut QueueOptions, text: &str) -> Result<(), String> {
         return Err(format!("'{text}': the maximum delay is shorter than the initial delay"));
     }
     options.retry_backoff_first_ms = Some(first);
-    // Otherwise the default maximum would cap an initial delay that exceeds it.
+    // A single delay above a minute is constant, whatever maximum the queue had.
     options.retry_backoff_max_ms = max.or((first > 60_000).then_some(first));
     Ok(())
 }
@@ -277,7 +277,7 @@ mod tests {
 
     #[test]
     fn the_defaults_in_the_table_are_the_defaults_in_force() {
-        let in_force = qwerq_core::QueueOptions::default();
+        let in_force = qwerq_core::QueueOptions::for_new_queues();
         for option in flags().filter(|option| option.name != "schema_mode") {
             // The default for streams follows a comma and a space. The commas in a compatibility
             // rule have no spaces.
@@ -305,7 +305,7 @@ mod tests {
             for word in option.kind.words() {
                 let given = set(option.flag(), word).expect(word);
                 let merged = qwerq_core::wire_options::merged(
-                    &qwerq_core::QueueOptions::default(),
+                    &qwerq_core::QueueOptions::for_new_queues(),
                     &given,
                     false,
                 );

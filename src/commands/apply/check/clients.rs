@@ -81,7 +81,7 @@ fn find_readers(
     let verdict = Verdict::check(&usage.candidate.candidate(0), &bases, &readers)
         .map_err(|error| Failure::failed(format!("{}: cannot compare: {error}", wanted.name)))?;
 
-    let queue_rule = plan.options.compatibility;
+    let queue_rule = plan.options().compatibility;
     for ((reader, may_use_json), clients) in kinds {
         let level = if may_use_json { json_level(queue_rule) } else { Level::Wire };
         let rule = Compatibility { level, direction: Direction::Forward, ..queue_rule };
@@ -168,7 +168,7 @@ fn find_writers(plan: &Plan, usage: &Usage, required: &RequiredFields, harms: &m
 
         let side = if is_sender { Side::Message } else { Side::Reply };
         let uses_names =
-            may_use_json(client) && json_level(plan.options.compatibility) != Level::Wire;
+            may_use_json(client) && json_level(plan.options().compatibility) != Level::Wire;
         let found = causes.entry((version, is_sender, uses_names)).or_insert_with(|| {
             let mut found = Vec::new();
             for difference in new_differences(usage, side, &writer.contract) {

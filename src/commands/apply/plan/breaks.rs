@@ -9,8 +9,8 @@ use qwerq_core::options::Against;
 use super::{Change, Planner, Run};
 
 /// Accompanies each suggestion to approve a break.
-pub(crate) const BACKLOG_ADVICE: &str = "with the approval, set `on_incompatible = \"dlq\"`, so \
-    that no handler misreads a stored message, and drain ordered queues first";
+pub(crate) const BACKLOG_ADVICE: &str = "drain ordered queues before the break, because later \
+    messages overtake those that a consumer would misread";
 
 impl Planner<'_> {
     /// Records a mistake if the contract's `change` has a break that is not allowed. `known` is the

@@ -120,7 +120,8 @@ impl Planner<'_> {
         };
         self.has_new_contract =
             new.is_some() && active.is_none_or(|active| Some(active.version) != known);
-        let is_used = self.has_new_contract && self.found.is_some()
+        let is_used = self.has_new_contract
+            && (self.found.is_some() || self.options.rules == Rules::Enforce)
             || self.options.lane_by != self.options_before.lane_by
             || self.options.find_by != self.options_before.find_by
             || self.options.rules != self.options_before.rules

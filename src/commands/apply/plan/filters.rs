@@ -3,7 +3,6 @@
 //! `groups.rs` has planned each group alone.
 
 use qwerq::Client;
-use qwerq_core::options::OnUnmatched;
 use qwerq_proto::{change_effect, wire};
 
 use super::options::on_wire;
@@ -107,12 +106,6 @@ impl Planner<'_> {
             .filter_map(|(_, step)| step.as_group_update())
             .collect();
         steps.push((Phase::NewGroups, Step::UpdateGroups(groups)));
-    }
-
-    /// Returns whether the queue drops new messages that match no group's filter.
-    pub(super) fn drops_unmatched(&self) -> bool {
-        self.options.mode == qwerq_core::options::Mode::Queue
-            && self.options.on_unmatched == OnUnmatched::Drop
     }
 }
 

@@ -304,23 +304,16 @@ impl Planner<'_> {
 
     /// `filters` has the final filter of each group.
     fn check_filters(&mut self, filters: &[&str]) {
-        let drops = self.drops_unmatched();
-        let has_new_filter = |change: &&mut Change| {
+        let has_new_filter = |change: &&Change| {
             change.values.iter().any(|value| value.key == "where" && value.after.is_some())
         };
-        let Some(change) = self.plan.changes.iter_mut().rfind(has_new_filter) else { return };
+        let Some(change) = self.plan.changes.iter().rfind(has_new_filter) else { return };
         if filters.iter().map(|filter| filter.len()).sum::<usize>() > GROUP_FILTERS_BYTES_MAX {
             let what = format!(
                 "the filters of a queue's groups are limited to {GROUP_FILTERS_BYTES_MAX} bytes \
                  in total"
             );
             self.plan.mistakes.note(&change.place, what, "shorten or remove some");
-        }
-
-        if drops && filters.iter().all(|filter| !filter.is_empty()) {
-            let note = "each group has a filter, so the queue removes a message that matches none \
-                of them; on_unmatched = \"dlq\" keeps it";
-            change.notes.push(note.to_owned());
         }
     }
 

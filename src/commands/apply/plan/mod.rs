@@ -184,12 +184,17 @@ pub(super) struct Plan {
     pub(super) usage: Option<Usage>,
     /// For `--check`: each schedule that keeps its body, and what the new contract does to it.
     pub(super) kept_bodies: Vec<(String, Conversion)>,
-    /// The queue's final options.
-    pub(super) options: QueueOptions,
+    /// The queue's final options, or `None` if the file does not declare the queue.
+    options: Option<QueueOptions>,
     pub(super) mistakes: Mistakes,
 }
 
 impl Plan {
+    /// Returns the queue's final options, or the defaults if the file does not declare the queue.
+    pub(super) fn options(&self) -> QueueOptions {
+        self.options.clone().unwrap_or_else(QueueOptions::for_new_queues)
+    }
+
     /// Adds `values` to the change of the queue itself, which is created if necessary.
     fn change_queue(&mut self, place: &Place, values: Vec<Difference>) {
         match self.changes.iter_mut().find(|change| change.kind == Kind::Queue) {
@@ -271,8 +276,8 @@ impl Run<'_> {
             wanted: &wanted,
             found,
             dead_letters: broker.queues.get(&format!("{}{DLQ_SUFFIX}", wanted.name)),
-            options_before: QueueOptions::default(),
-            options: QueueOptions::default(),
+            options_before: QueueOptions::for_new_queues(),
+            options: QueueOptions::for_new_queues(),
             contract_before: None,
             contract: None,
             has_new_contract: false,
@@ -308,7 +313,7 @@ impl Run<'_> {
                 .map_or_else(|| error.to_string(), |refusal| refusal.message.clone());
             planner.plan.mistakes.note(&wanted.place, sentence, help);
         }
-        Ok(Plan { options: planner.options, ..planner.plan })
+        Ok(Plan { options: Some(planner.options), ..planner.plan })
     }
 
     async fn fill(&self, planner: &mut Planner<'_>, broker: &Found) -> Result<(), qwerq::Error> {
@@ -323,7 +328,7 @@ impl Run<'_> {
             return Err(error);
         }
 
-        let given = planner.merge_options();
+        let given = planner.merge_options(&broker.defaults);
         planner.plan.link =
             Link::of(planner.wanted, planner.found.map(|found| &found.info), &planner.options);
         planner.plan_contract(self).await?;

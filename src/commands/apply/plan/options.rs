@@ -61,14 +61,15 @@ pub(in crate::commands::apply) fn on_wire(options: &QueueOptions) -> wire::Queue
 
 impl Planner<'_> {
     /// Computes the final options with the broker's own code. Returns the changed ones, in the
-    /// broker's normalized form.
-    pub(super) fn merge_options(&mut self) -> wire::QueueOptions {
+    /// broker's normalized form. A new queue starts from `of_broker`, the broker's defaults.
+    pub(super) fn merge_options(&mut self, of_broker: &wire::QueueOptions) -> wire::QueueOptions {
         let now = self.found.map(|found| &found.options);
         // A newer broker may report a value that this version does not know. Merge the options one
         // by one, so that the others still apply.
-        for (option, _) in now.map(given).unwrap_or_default() {
+        let start = now.unwrap_or(of_broker);
+        for (option, _) in given(start) {
             let mut one = wire::QueueOptions::default();
-            option.transfer(&mut now.cloned().unwrap_or_default(), &mut one);
+            option.transfer(&mut start.clone(), &mut one);
             self.options_before = merged(&self.options_before, &one, false)
                 .unwrap_or_else(|_| self.options_before.clone());
         }

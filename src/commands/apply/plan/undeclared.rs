@@ -239,8 +239,9 @@ fn options(
 /// Returns the options that a new queue of this mode would have.
 pub(super) fn defaults_for(mode: &str, of_broker: &wire::QueueOptions) -> wire::QueueOptions {
     let mode = wire::QueueOptions { mode: Some(mode.to_owned()), ..wire::QueueOptions::default() };
-    let of_queues = merged(&QueueOptions::default(), of_broker, false);
-    on_wire(&of_queues.and_then(|defaults| merged(&defaults, &mode, true)).unwrap_or_default())
+    let of_queues = merged(&QueueOptions::for_new_queues(), of_broker, false);
+    let of_mode = of_queues.and_then(|defaults| merged(&defaults, &mode, true));
+    on_wire(&of_mode.unwrap_or_else(|_| QueueOptions::for_new_queues()))
 }
 
 /// Returns whether setting an option to its value in `pruned` could delete existing messages or

@@ -96,7 +96,7 @@ fn rule_of(queue: &str, rules: &[QueueRule], declared: Option<Compatibility>) ->
     named
         .map(|named| named.rule)
         .or(declared)
-        .unwrap_or_else(|| QueueOptions::default().compatibility)
+        .unwrap_or_else(|| QueueOptions::for_new_queues().compatibility)
 }
 
 /// How a queue's contract compares with the baseline.

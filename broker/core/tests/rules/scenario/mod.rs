@@ -283,7 +283,9 @@ impl Scenario {
             ["close"] => self.disconnect(true),
             ["drop"] => self.disconnect(false),
             ["drop", "all"] => self.crash_all(),
-            ["queue", name] => self.commit(self.state.create_queue(name, QueueOptions::default())),
+            ["queue", name] => {
+                self.commit(self.state.create_queue(name, QueueOptions::for_new_queues()))
+            }
             ["group", name] => self.commit(self.state.create_group(QUEUE, name, 0)),
             ["delete"] => self.commit(Body::QueueDeleted { queue: QUEUE }),
             ["delete", name] => self

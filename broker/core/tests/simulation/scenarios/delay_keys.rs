@@ -127,7 +127,7 @@ impl World {
             max_messages: MESSAGES_MAX,
             max_bytes: BYTES_MAX,
             dedup_window_ms: 1 << 40,
-            ..QueueOptions::default()
+            ..QueueOptions::for_new_queues()
         };
         world.enter(world.state.create_queue("reminders", options), Vec::new());
         world.commit();

@@ -100,7 +100,7 @@ impl World {
                 max_deliveries: 2,
                 retry_backoff_first_ms: 0,
                 dead_letter_queue: SHARED.to_owned(),
-                ..QueueOptions::default()
+                ..QueueOptions::for_new_queues()
             };
             world.commit_alone(world.state.create_queue(name, options));
             world.commit_alone(world.state.create_group(queue, "x", 0));
@@ -334,7 +334,7 @@ impl World {
             (0, Some(GroupKey { queue, group }), _) => Body::GroupDeleted { queue, group },
             (1, _, Some(reports)) => Body::QueueDeleted { queue: reports.queue },
             (2, ..) => self.state.create_group(source, &format!("g{}", self.pulls), 0),
-            _ => self.state.create_queue(SHARED, QueueOptions::default()),
+            _ => self.state.create_queue(SHARED, QueueOptions::for_new_queues()),
         };
         self.commit_alone(body);
     }

@@ -173,7 +173,7 @@ impl World {
             retry_backoff_first_ms: 0,
             on_failure: if self.dice.one_in(2) { OnFailure::Drop } else { OnFailure::Dlq },
             on_expiry: if self.dice.one_in(2) { OnExpiry::Drop } else { OnExpiry::Dlq },
-            ..QueueOptions::default()
+            ..QueueOptions::for_new_queues()
         }
     }
 

@@ -98,7 +98,7 @@ impl World {
             retry_backoff_max_ms: 1_000,
             max_in_flight: if dice.one_in(5) { 5 } else { 0 },
             lane_max_in_flight: if dice.one_in(5) { 3 } else { 0 },
-            ..QueueOptions::default()
+            ..QueueOptions::for_new_queues()
         };
 
         let state = State::default();

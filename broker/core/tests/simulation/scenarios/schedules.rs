@@ -142,7 +142,8 @@ impl World {
         let mode = if name == "stream" { Mode::Stream } else { Mode::Queue };
         if self.state.queue_named(name).is_none() {
             self.enter(
-                self.state.create_queue(name, QueueOptions { mode, ..QueueOptions::default() }),
+                self.state
+                    .create_queue(name, QueueOptions { mode, ..QueueOptions::for_new_queues() }),
             );
         }
         self.state.queue_named(name).expect("it was just created").id

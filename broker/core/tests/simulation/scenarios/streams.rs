@@ -72,7 +72,7 @@ impl World {
         let options = QueueOptions {
             mode: Mode::Stream,
             redrive_scope: RedriveScope::Group,
-            ..QueueOptions::default()
+            ..QueueOptions::for_new_queues()
         };
         world.commit_alone(world.state.create_queue("events", options));
         world.commit_alone(world.state.create_group(STREAM, "view", 0));

@@ -326,7 +326,7 @@ mod tests {
     #[test]
     fn reply_about_many_broken_clients_fits_a_frame_and_counts_them_all() {
         let mut state = State::default();
-        let body = state.create_queue("orders", QueueOptions::default());
+        let body = state.create_queue("orders", QueueOptions::for_new_queues());
         state.apply(Entry { now: 0, body });
         let queue = state.queue_named("orders").expect("it was made");
         let readers = ReadingClients((0..CLIENTS).map(|number| client(queue, number)).collect());

@@ -143,8 +143,7 @@ impl Committer<'_> {
         let options = queue.map_or(&self.deps().config.queue_defaults, |queue| &queue.options);
         let rules = command.rules.unwrap_or(options.rules);
         let options = QueueOptions { rules, ..options.clone() };
-        if command.contract.result_type().is_some() {}
-        check_rules_are_valid(&command.queue, &command.contract, rules)?;
+        check_rules_are_valid(&command.queue, queue.is_none(), &command.contract, rules)?;
         Ok(options)
     }
 

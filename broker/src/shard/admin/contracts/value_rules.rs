@@ -26,7 +26,7 @@ impl Planner<'_> {
             return Ok(());
         };
 
-        check_rules_are_valid(&queue.name, &active.contract, rules)?;
+        check_rules_are_valid(&queue.name, false, &active.contract, rules)?;
         let findings = self.schedules_broken_by(queue, &active.contract, rules);
         let Some(first) = findings.first() else { return Ok(()) };
         let lines: String = findings
@@ -54,7 +54,7 @@ impl Planner<'_> {
         let contract = self.view.deps.registry.get(&queue.name);
         let version = contract.as_ref().and_then(|contract| contract.version(version));
         version.map_or(Ok(()), |version| {
-            check_rules_are_valid(&queue.name, &version.contract, queue.options.rules)
+            check_rules_are_valid(&queue.name, false, &version.contract, queue.options.rules)
         })
     }
 
@@ -98,9 +98,10 @@ impl Planner<'_> {
 }
 
 /// Refuses to enforce a contract with a rule that the broker would ignore. `force` does not
-/// override this.
+/// override this. `is_new` is whether the queue does not exist yet.
 pub(in crate::shard::admin) fn check_rules_are_valid(
     queue: &str,
+    is_new: bool,
     contract: &Contract,
     rules: Rules,
 ) -> Result<(), wire::Error> {
@@ -108,10 +109,11 @@ pub(in crate::shard::admin) fn check_rules_are_valid(
         return Ok(());
     }
     let text = format!(
-        "queue `{}` cannot enforce value rules that make no sense: {}. Correct them and register \
-         the contract, or use --rules warn",
+        "queue `{0}` cannot enforce value rules that make no sense: {1}. Correct them and register \
+         the contract, or enforce no rule with `qwer-q queue {2} {0} --rules warn`",
         excerpt(queue),
-        printable::line(&invalid_rule_lines(contract, "").join("; "))
+        printable::line(&invalid_rule_lines(contract, "").join("; ")),
+        if is_new { "create" } else { "update" }
     );
     Err(ErrorCode::SchemaInvalid.with(text).detail("queue", excerpt(queue)))
 }

@@ -42,7 +42,7 @@ impl Admin<'_> {
                     registry.misread(Route::DeadLetter, &reader, &writer, || &dead_letter.payload)
                 && warned.admits(misread.written, dead_letter.encoded_len())
             {
-                dead_letter.warning = misread.warning(source, false);
+                dead_letter.warning = misread.warning(source);
             }
         }
     }

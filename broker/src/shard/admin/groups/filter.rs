@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use qwerq_contracts::Contract;
 use qwerq_core::dispatch::Reason;
-use qwerq_core::options::{Mode, OnUnmatched};
+use qwerq_core::options::Mode;
 use qwerq_core::{Group, GroupId, Queue};
 use qwerq_proto::wire::control::Change;
 use qwerq_proto::{ErrorCode, FILTER_RULE, printable, wire};
@@ -249,33 +249,23 @@ impl Planner<'_> {
     }
 }
 
-/// Checks the total size of a queue's filters once the `changed` ones are applied. Returns a
-/// warning if the queue would then drop unmatched messages.
+/// Checks the total size of a queue's filters once the `changed` ones are applied.
 pub(in crate::shard::admin) fn check_filters_together(
     queue: &Queue,
     changed: &BTreeMap<GroupId, &str>,
-) -> Result<Option<String>, wire::Error> {
+) -> Result<(), wire::Error> {
     if changed.values().all(|filter| filter.is_empty()) {
-        return Ok(None);
+        return Ok(());
     }
     let others = queue.groups().values().filter(|group| !changed.contains_key(&group.id));
     let name = &queue.name;
-    let mut all = others.map(|group| expression_of(Some(group))).chain(changed.values().copied());
-    if all.clone().map(str::len).sum::<usize>() > GROUP_FILTERS_BYTES_MAX {
+    let all = others.map(|group| expression_of(Some(group))).chain(changed.values().copied());
+    if all.map(str::len).sum::<usize>() > GROUP_FILTERS_BYTES_MAX {
         let text = format!(
             "the filters of the groups of `{name}` may have {GROUP_FILTERS_BYTES_MAX} bytes \
              together; shorten or remove some"
         );
         return Err(ErrorCode::InvalidArgument.with(text).detail("limit", GROUP_FILTERS_BYTES_MAX));
     }
-
-    let drops = queue.options.mode == Mode::Queue
-        && queue.options.on_unmatched == OnUnmatched::Drop
-        && !queue.is_dlq();
-    Ok((drops && all.all(|filter| !filter.is_empty())).then(|| {
-        format!(
-            "each group of {name} has a filter, so the queue removes a message that matches none \
-             of them; `qwer-q queue update {name} --on-unmatched dlq` keeps it"
-        )
-    }))
+    Ok(())
 }

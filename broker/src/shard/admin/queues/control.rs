@@ -162,7 +162,7 @@ impl Planner<'_> {
             notes.append(&mut plan.reply.notes);
             plans.push(plan);
         }
-        notes.extend(check_filters_together(queue, &filters)?);
+        check_filters_together(queue, &filters)?;
         Ok((plans, notes))
     }
 

@@ -27,7 +27,7 @@ impl Committer<'_> {
             return Err(ErrorCode::QueueExists.with(text).detail("queue", &change.name).into());
         }
 
-        let options = merged(&self.deps().config.queue_defaults, &change.options, true)?;
+        let options = merged(&self.deps().config.sqs_queue_defaults, &change.options, true)?;
         self.planner().check_dead_letter_queue(&change.name, &options.dead_letter_queue)?;
         // Create the receipt key now, which saves the first fetch with receipts a commit.
         let options = self.planner().with_labels(

@@ -42,7 +42,7 @@ impl World {
             max_message_bytes: 64,
             group_expiry_ms: if dice.one_in(4) { dice.within(1_000, 9_000) } else { 0 },
             max_unsettled: if self.large { 1_000_000 } else { many(dice, 6) },
-            ..QueueOptions::default()
+            ..QueueOptions::for_new_queues()
         };
         self.with_any_limits(options)
     }

@@ -122,7 +122,7 @@ impl World {
             retry_backoff_max_ms: 400,
             max_in_flight: self.any(&[0, 0, 0, 6]),
             rate: self.dice.one_in(8).then_some(Rate { count: 20, span_ms: 100 }),
-            ..QueueOptions::default()
+            ..QueueOptions::for_new_queues()
         };
         if self.dice.one_in(4) {
             // Its retention leaves gaps, which deliveries report.

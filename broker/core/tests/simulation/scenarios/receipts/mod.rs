@@ -72,7 +72,7 @@ impl World {
         let options = QueueOptions {
             max_deliveries: world.model.max_deliveries,
             receipt_key: Some([1; 16]),
-            ..QueueOptions::default()
+            ..QueueOptions::for_new_queues()
         };
         world.commit_alone(world.state.create_queue("q", options));
         world.commit_alone(world.state.create_group(QUEUE, "g", 0));
@@ -418,7 +418,9 @@ impl World {
                     .state
                     .queue_named("failed")
                     .map(|target| Body::QueueDeleted { queue: target.id });
-                delete.unwrap_or_else(|| self.state.create_queue("failed", QueueOptions::default()))
+                delete.unwrap_or_else(|| {
+                    self.state.create_queue("failed", QueueOptions::for_new_queues())
+                })
             }
         };
         self.commit_alone(body);

@@ -130,12 +130,10 @@ impl World {
             happened: BTreeSet::new(),
         };
         for name in ["reports", "work", "work.dlq"] {
-            world.enter(
-                world.state.create_queue(
-                    name,
-                    QueueOptions { max_deliveries: 2, ..QueueOptions::default() },
-                ),
-            );
+            world.enter(world.state.create_queue(
+                name,
+                QueueOptions { max_deliveries: 2, ..QueueOptions::for_new_queues() },
+            ));
             world.commit();
         }
 

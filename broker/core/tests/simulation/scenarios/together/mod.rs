@@ -120,14 +120,13 @@ impl World {
         let options = world.options(QueueOptions {
             keep_finished_ms,
             receipt_key,
-            ..QueueOptions::default()
+            ..QueueOptions::for_new_queues()
         });
         world.commit_alone(world.state.create_queue("work", options));
-        world.commit_alone(
-            world
-                .state
-                .create_queue("failed", QueueOptions { max_deliveries: 1, ..Default::default() }),
-        );
+        world.commit_alone(world.state.create_queue(
+            "failed",
+            QueueOptions { max_deliveries: 1, ..QueueOptions::for_new_queues() },
+        ));
         let groups = [(WORK, "render"), (FAILED, "render"), (WORK, "audit"), (WORK, "mail")];
         for (queue, name) in groups.into_iter().take(world.any(&[2, 3, 3, 4])) {
             world.commit_alone(world.state.create_group(queue, name, 0));
