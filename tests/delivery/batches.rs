@@ -210,3 +210,21 @@ fn a_message_that_is_rejected_does_not_repeat_the_rest_of_its_run() {
     let mut operator = Raw::hello(broker.address);
     assert_eq!((operator.info(QUEUE).depth, operator.dead_letters(QUEUE).len()), (0, 1));
 }
+
+#[test]
+fn an_early_confirmed_reject_that_is_retried_keeps_its_key_in_order_through_a_restart() {
+    let options = wire::QueueOptions {
+        on_failure: Some("retry-forever".to_owned()),
+        retry_backoff_first_ms: Some(0),
+        ..wire::QueueOptions::default()
+    };
+    let (mut broker, mut raw) = start("aa", options, &batches_of_five(true));
+    let run = raw.take(2);
+    raw.settle(Opcode::Reject, &run[1], wire::Settle::default());
+    broker.kill();
+    broker.restart();
+
+    let mut raw = Raw::hello(broker.address);
+    raw.consume_as(&batches_of_five(true));
+    assert_eq!(chain(&raw.take(1)), [(0, None, 1)]);
+}

@@ -82,6 +82,45 @@ fn only_the_message_that_crashes_its_consumer_is_dead_lettered() {
 }
 
 #[test]
+fn a_message_that_keeps_crashing_its_consumer_backs_off_and_returns_alone() {
+    let mut broker = Broker::start(&[]);
+    let mut admin = Raw::hello(broker.address);
+    let options = wire::QueueOptions {
+        max_deliveries: Some(30),
+        retry_backoff_first_ms: Some(3_600_000),
+        retry_backoff_max_ms: Some(3_600_000),
+        ..wire::QueueOptions::default()
+    };
+    admin.create("orders", options);
+    publish_numbers(&mut admin, "orders", 2);
+    let take = |raw: &mut Raw| {
+        raw.consume("orders", "g", 2);
+        raw.take(2).iter().map(|it| (it.seq, it.attempt)).collect::<Vec<_>>()
+    };
+    for attempt in 1..=4 {
+        assert_eq!(take(&mut Raw::hello(broker.address)), [(0, attempt), (1, 1)]);
+        until("the crash is written", || admin.info("orders").in_flight == 0);
+    }
+
+    broker.restart();
+    let mut worker = Raw::hello(broker.address);
+    worker.consume("orders", "g", 2);
+    let innocent = worker.take_one();
+    assert_eq!((innocent.seq, innocent.attempt), (1, 1));
+    assert_eq!(worker.ack(&innocent), []);
+
+    assert!(broker.run(&["message", "retry", "orders", "-g", "g", "--all"]).status.success());
+    let poison = worker.take_one();
+    assert_eq!((poison.seq, poison.attempt), (0, 5));
+    let mut admin = Raw::hello(broker.address);
+    publish_numbers(&mut admin, "orders", 1);
+    assert_eq!(admin.info("orders").in_flight, 1);
+
+    let next = worker.ack(&poison).pop().unwrap_or_else(|| worker.take_one());
+    assert_eq!(next.seq, 2);
+}
+
+#[test]
 fn rolling_restarts_with_full_prefetch_cost_no_attempts() {
     let broker = Broker::start(&[]);
     let mut admin = Raw::hello(broker.address);

@@ -71,6 +71,7 @@ use retention::Retention;
 pub use select::copies::UniqueKey;
 use select::group_dispatch::GroupDispatch;
 use select::groups::Groups;
+use select::history::Histories;
 pub use select::key_batches::KEY_BATCH_MAX;
 use select::meter::InitialRates;
 pub use select::runs::{HeldSettlement, Outcome};
@@ -257,7 +258,7 @@ impl Dispatch {
         live.skipped = group.skipped();
         live.lanes.start = start;
         live.is_controlled = is_controlled(queue, group);
-        live.restore_places(context);
+        live.histories = Histories::restore(context);
 
         // Collected trees are compact, which matters if millions of messages wait for a retry.
         let retries = group.attempts().iter().filter(|(seq, _)| !group.leases.has(**seq));

@@ -13,9 +13,11 @@
 //! | a crash of a sequential consumer, if prefetched | no | none | kept | any |
 //! | a crash of a sequential consumer, if running | used | none | kept | successor |
 //! | a crash of a concurrent consumer | if running | none | forfeited | successor, for the oldest |
+//! | the fourth timeout or crash in a row, or a later one | used | backoff | none | an idle one, alone |
 //!
-//! [`Place`] and [`Recipient`] define the terms of the last two columns. If the last attempt is
-//! used, the queue's `on_failure` applies instead of another delivery.
+//! [`Place`] and [`Recipient`] define the terms of the last two columns, and `deliver/isolation.rs`
+//! delivers a message alone. If the last attempt is used, the queue's `on_failure` applies instead
+//! of another delivery.
 //!
 //! A worker stops gracefully in four steps. It unsubscribes, releases its prefetched messages,
 //! nacks the jobs that outlast its grace period with a delay of 0, and closes its connection.
@@ -32,6 +34,11 @@ use crate::options::OnFailure;
 /// A message with more failed attempts than this never keeps its place, so that one which crashes
 /// every consumer cannot block the others.
 pub(crate) const FAILED_ATTEMPTS_MAX: u32 = 3;
+
+/// A message with more [lost attempts](Verdict::is_lost) in a row than this waits for its backoff,
+/// and is delivered alone. Fewer are retried at once, because a deploy or a failed machine is the
+/// more likely cause.
+pub(crate) const LOST_ATTEMPTS_MAX: u32 = 3;
 
 /// How often a group's oldest message may be released before released messages lose their place.
 ///
@@ -125,6 +132,8 @@ pub(crate) struct Job {
     pub(crate) is_oldest: bool,
     /// Its consumer was the group's only one and sequential, and it has no ordering key.
     pub(crate) is_in_sequence: bool,
+    /// Its batch had other messages too, and returns in parts (`select/failed_batches.rs`).
+    pub(crate) is_in_split_batch: bool,
 }
 
 /// What a consumer was doing with a message when its connection ended.
@@ -162,6 +171,10 @@ pub(crate) struct Facts {
     pub(crate) is_shared_try: bool,
     /// It was granted for 0 ms, which is a way to ask for a nack.
     pub(crate) has_zero_length: bool,
+    /// It has a receipt. Clients of SQS let such a lease time out to ask for a retry at that time.
+    pub(crate) has_receipt: bool,
+    /// How many attempts in a row its message has [lost](Verdict::is_lost) before this one.
+    pub(crate) lost_attempts: u32,
     /// How often the group's oldest message has been released, including this end.
     pub(crate) releases: u32,
     /// Its attempt number has reached `max_deliveries`.
@@ -180,6 +193,9 @@ pub(crate) struct Verdict {
     /// No handler may have finished with the delivery. So the next one reports the same gap in a
     /// stream, and a sole sequential consumer receives no later message before it.
     pub(crate) is_interrupted: bool,
+    /// The attempt is *lost*: a timeout or a crash has ended it. It counts toward
+    /// [`LOST_ATTEMPTS_MAX`], and any other retry resets that count.
+    pub(crate) is_lost: bool,
 }
 
 /// What the delivery uses up.
@@ -312,7 +328,10 @@ fn timeout(facts: Facts) -> Verdict {
     if facts.has_zero_length {
         return failure(Some(0), Isolate::No, facts);
     }
-    let verdict = failure(Some(0), Isolate::LastAttempt(Cause::Expired), facts);
+    if facts.has_receipt {
+        return failure(Some(0), Isolate::LastAttempt(Cause::Expired), facts);
+    }
+    let verdict = lost_attempt(Cause::Expired, false, facts);
     if verdict.is_retry() && facts.consumer != ConsumerState::Fetch {
         return Verdict { place: Place::Provisional, ..verdict };
     }
@@ -322,7 +341,7 @@ fn timeout(facts: Facts) -> Verdict {
 fn crash(job: Job, facts: Facts) -> Verdict {
     match job.activity {
         Activity::Running => {
-            failure(Some(0), Isolate::LastAttempt(Cause::Disconnected), facts).cut_off()
+            lost_attempt(Cause::Disconnected, job.is_in_split_batch, facts).cut_off()
         }
         Activity::WaitingForSlot | Activity::Prefetched => requeue_in_place(facts),
         Activity::BehindInRun => Verdict::requeue(Isolate::RunSingly),
@@ -342,6 +361,14 @@ fn concurrent_crash(job: Job, facts: Facts) -> Verdict {
         Recipient::Any
     };
     Verdict { place: Place::Forfeited, recipient, ..verdict }
+}
+
+/// Returns the verdict for a delivery that a timeout or a crash has ended.
+fn lost_attempt(cause: Cause, is_in_split_batch: bool, facts: Facts) -> Verdict {
+    // The parts of a batch find its bad message, and a backoff would reorder the good ones.
+    let backs_off = facts.lost_attempts >= LOST_ATTEMPTS_MAX && !is_in_split_batch;
+    let delay_ms = if backs_off { None } else { Some(0) };
+    Verdict { is_lost: true, ..failure(delay_ms, Isolate::LastAttempt(cause), facts) }
 }
 
 /// Returns the verdict for a failed delivery: a retry, or `on_failure` after the last attempt.
@@ -371,6 +398,7 @@ impl Verdict {
             recipient: Recipient::Any,
             isolate: Isolate::No,
             is_interrupted: false,
+            is_lost: false,
         }
     }
 

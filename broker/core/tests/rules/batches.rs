@@ -78,6 +78,11 @@ impl Sink {
             self.calls.push(rows);
             self.scenario.take("+0s");
             held.extend(self.scenario.granted());
+            if held.is_empty() {
+                // A row that keeps crashing waits for its backoff.
+                self.scenario.take("+3600s");
+                held.extend(self.scenario.granted());
+            }
         }
 
         self.scenario.seen();
@@ -150,6 +155,20 @@ fn a_bad_row_is_the_only_dead_letter_and_keys_stay_in_order() {
                 }
                 assert_eq!(stored, good, "{what}");
             }
+        }
+    }
+}
+
+#[test]
+fn a_row_that_crashes_its_batch_backs_off_and_the_others_stay_in_order() {
+    for kind in ["batches", "batches concurrent"] {
+        for bad in [0, 17, 39] {
+            let sink = Sink::new(attempts(30), 60, 0, kind).with_bad_row(bad, End::Crashes);
+            assert_eq!(sink.stored, Vec::from_iter((0..60).filter(|row| *row != bad)));
+
+            let last = sink.calls.iter().rposition(|rows| rows != &[bad]).expect("a good row");
+            let crashes = sink.calls[..last].iter().filter(|rows| rows.contains(&bad)).count();
+            assert!(crashes <= 8, "row {bad}, {kind}: {:?}", sink.calls);
         }
     }
 }
@@ -228,16 +247,16 @@ fn only_one_batch_is_cut_when_a_fleet_crashes_twice() {
 }
 
 #[test]
-fn a_crash_loop_dead_letters_one_row_for_every_five_crashes() {
+fn a_crash_loop_sets_one_row_aside_for_every_four_crashes() {
     let sink = Sink::new(attempts(5), SIZE, 0, "batches").with_failures(14, End::Crashes);
-    assert_eq!(sink.stored, Vec::from_iter(2..SIZE));
+    assert_eq!(sink.stored, Vec::from_iter((3..SIZE).chain(0..3)));
 }
 
 #[test]
 fn parts_spare_the_attempts_of_other_rows_if_a_crash_counts_for_the_whole_batch() {
     let sink = Sink::new(attempts(5), SIZE, 0, "batches concurrent").with_failures(4, End::Crashes);
-    assert_eq!(sink.sizes(), [40, 40, 1, 1, 1, 10, 10, 10, 9]);
-    assert_eq!(sink.stored, Vec::from_iter(0..SIZE));
+    assert_eq!(sink.sizes(), [40, 40, 1, 1, 10, 10, 10, 9, 1]);
+    assert_eq!(sink.stored, Vec::from_iter((1..SIZE).chain([0])));
 }
 
 #[test]
@@ -318,6 +337,17 @@ fn a_run_stores_no_attempt_behind_a_dead_letter_that_waits_for_disk_space() {
         let _postponed = scenario.reject_on_full_disk(&run[0]);
         assert_eq!(scenario.turn_in_run(&run[1], outcome), turn, "{outcome:?}");
     }
+}
+
+#[test]
+fn a_reject_that_is_retried_stores_no_attempt_behind_such_a_dead_letter() {
+    let forever = QueueOptions { on_failure: OnFailure::RetryForever, ..attempts(5) };
+    let mut scenario = Scenario::new(forever);
+    scenario.take("publish a/k b/k; lease 30s x4 runs");
+    let run = scenario.granted();
+
+    scenario.withhold_on_full_disk(&run[0]);
+    assert_eq!(scenario.turn_in_run(&run[1], Outcome::Reject), RunTurn::Released);
 }
 
 #[test]

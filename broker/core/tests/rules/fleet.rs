@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use qwerq_core::dispatch::{Bounds, GroupKey, SharedLimit, Subscribe, UniqueKeys};
-use qwerq_core::entry::{AttemptEnded, ItemHead, ItemWriter, PUBLISH_KIND, Settle};
+use qwerq_core::entry::{AttemptEnded, Cause, ItemHead, ItemWriter, PUBLISH_KIND, Settle};
 use qwerq_core::{
     Body, Delivery, Dispatch, Entry, LeaseId, MessageId, Millis, Properties, Proposal, Queue,
     QueueId, QueueOptions, Seq, SessionId, State, SubscriptionKey,
@@ -92,6 +92,8 @@ pub(crate) struct Fleet {
     pub(crate) started: Vec<Delivery>,
     /// The longest time that a worker could have started a job that waited.
     pub(crate) longest_idle_ms: Millis,
+    /// How many crashes in a row have cut off each job.
+    crashes: BTreeMap<(QueueId, Seq), u32>,
     /// How long a settlement takes to become durable.
     pub(crate) commit_ms: Millis,
     /// The settlements that are being written, by the time at which they are applied.
@@ -137,6 +139,7 @@ impl Fleet {
             dispatch: Dispatch::new(&state, 1),
             started: Vec::new(),
             longest_idle_ms: 0,
+            crashes: BTreeMap::new(),
             commit_ms: 0,
             committing: BTreeMap::new(),
             state,
@@ -352,7 +355,9 @@ impl Fleet {
                 && self.workers.values().any(|worker| worker.can_start(job.0))
                 && !self.is_running(*job)
         });
-        if !could_start {
+        // A job that four crashes have cut off waits for its backoff, and takes a whole worker.
+        let has_suspect = self.jobs.keys().any(|job| self.crashes.get(job) >= Some(&4));
+        if !could_start || has_suspect {
             self.busy_at = self.now;
         }
         self.longest_idle_ms = self.longest_idle_ms.max(self.now - self.busy_at);
@@ -365,6 +370,8 @@ impl Fleet {
                 Body::Settle(Settle { queue, group, seqs: vec![seq] })
             }
             Proposal::AttemptEnded { group: GroupKey { queue, group }, ended } => {
+                let crashes = self.crashes.entry((queue, ended.seq)).or_default();
+                *crashes = if ended.cause == Cause::Nack { 0 } else { *crashes + 1 };
                 Body::AttemptEnded(AttemptEnded { queue, group, ended: vec![ended] })
             }
             other => panic!("unexpected proposal: {other:?}"),

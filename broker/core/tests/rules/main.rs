@@ -36,6 +36,7 @@ mod fleet;
 mod flow;
 mod interventions;
 mod packed_rows;
+mod poison;
 #[path = "../support/random.rs"]
 mod random;
 mod receipts;
@@ -917,8 +918,8 @@ fn a_pull_that_gets_a_suspect_gets_only_it() {
 
 #[test]
 fn a_consumer_that_dies_on_one_message_sends_only_that_one_to_the_dead_letters() {
-    let steps =
-        format!("publish a b c; {}letters; lease 60s x10", "lease 60s x10; drop; ".repeat(5));
+    let crashes = "lease 60s x10; drop; +60s; ".repeat(4);
+    let steps = format!("publish a b c; {crashes}lease 60s x10; drop; letters; lease 60s x10");
     let mut scenario = Scenario::new(five_attempts());
     scenario.take(&steps);
     let seen = scenario.seen();

@@ -16,7 +16,7 @@ fn stream() -> QueueOptions {
 
 /// Runs `setup`, and checks only the output of `steps`.
 #[track_caller]
-fn check_after(options: QueueOptions, setup: &str, steps: &str, expected: &str) {
+pub(crate) fn check_after(options: QueueOptions, setup: &str, steps: &str, expected: &str) {
     let mut scenario = Scenario::new(options);
     scenario.take(setup);
     scenario.seen();
@@ -43,6 +43,12 @@ fn a_successor_continues_in_order() {
 }
 
 #[test]
+fn jobs_that_stops_have_cut_off_keep_their_place_through_a_restart() {
+    let setup = "publish a b c d; lease 30s x2; leave; nack a 0s; nack b 0s; close; crash";
+    check_after(stream(), setup, "lease 30s", "a #2; b #2; c #1; d #1");
+}
+
+#[test]
 fn jobs_that_ran_together_alternate_with_new_ones_only_after_a_crash() {
     for (consumer, expected) in [
         ("lease 30s x2 concurrent; drop", "a #2; c #1; b #2; d #1"),
@@ -63,7 +69,7 @@ fn releases_of_a_consumer_that_continues_alternate_with_new_messages() {
 
 #[test]
 fn a_message_loses_its_place_when_it_has_crashed_four_consumers() {
-    for (crashes, expected) in [(3, "a #4; b #1; c #1"), (4, "b #1; a #5; c #1")] {
+    for (crashes, expected) in [(3, "a #4; b #1; c #1"), (4, "b #1; c #1")] {
         let options = QueueOptions { on_failure: OnFailure::RetryForever, ..stream() };
         let setup = format!("publish a b c{}", "; lease 30s x2; drop".repeat(crashes));
         check_after(options, &setup, "lease 30s", expected);

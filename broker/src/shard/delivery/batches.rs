@@ -40,8 +40,9 @@ impl Shard {
         };
 
         // The client takes this confirmation as proof that the message will not come again.
-        let must_be_durable = request.confirm && matches!(outcome, Outcome::Ack | Outcome::Reject);
-        match self.leader.dispatch.turn_in_run(session, lease_id, outcome) {
+        let effect = self.leader.dispatch.effect_of(&self.state, lease_id, outcome);
+        let must_be_durable = request.confirm && matches!(effect, Outcome::Ack | Outcome::Reject);
+        match self.leader.dispatch.turn_in_run(&self.state, session, lease_id, outcome) {
             RunTurn::Now => Ok(true),
             RunTurn::Early if must_be_durable => Ok(true),
             RunTurn::Early => {

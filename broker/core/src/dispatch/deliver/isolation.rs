@@ -1,11 +1,15 @@
 //! Isolation of poison messages. A message whose delivery ended by a timeout or a disconnect may
 //! crash its consumers. So its last attempt is delivered alone, and costs no other message an
-//! attempt.
+//! attempt. So is each attempt after four lost ones in a row (`verdict.rs`).
 //!
 //! An idle consumer receives the suspect at once. Otherwise the least loaded consumer is reserved,
 //! and receives no new messages. It gets the suspect when it is idle, or after one visibility
 //! timeout at the latest. While a suspect is leased, its consumer receives nothing else. A group
 //! isolates one suspect at a time. `select/suspects.rs` decides which messages are suspects.
+//!
+//! A message may be isolated many times, and its backoff may be short. Two rules keep it from
+//! starving the others. Suspects take turns, and one that has crashed alone first lets the other
+//! messages go ahead, for up to one visibility timeout.
 //!
 //! A part of a crashed batch (`select/failed_batches.rs`) is isolated like one suspect: once its
 //! first message is leased to a batcher, the others follow.
@@ -16,7 +20,7 @@
 
 use crate::dispatch::context::Context;
 use crate::dispatch::select::choice::Picked;
-use crate::dispatch::select::suspects::{Isolation, is_suspect};
+use crate::dispatch::select::suspects::Isolation;
 use crate::dispatch::{Delivery, Dispatch, GroupKey};
 use crate::ids::{Millis, Seq, SubscriptionKey};
 use crate::state::State;
@@ -64,7 +68,7 @@ impl Dispatch {
 
         let next = live.pick_suspect(context)?;
         let belongs = live.failed.part_ends.get(&next.seq) == Some(&end)
-            && !is_suspect(context.queue, context.group, next.seq);
+            && !live.is_suspect(context, next.seq);
         belongs.then(|| self.isolate(context, key, to, &next))
     }
 
@@ -86,7 +90,25 @@ impl Dispatch {
         {
             self.unreserve(key);
         }
-        next
+        next.filter(|next| !self.yields(context, key, next.seq))
+    }
+
+    /// Whether a suspect lets the group's next ordinary message go first. Its time for that starts
+    /// when a consumer has credit, because the one that it has crashed may be slow to return.
+    fn yields(&mut self, context: Context<'_>, key: GroupKey, seq: Seq) -> bool {
+        let live = &mut self.groups[&key];
+        let may_yield = live.has_crashed_alone(seq) && live.suspects[&seq].reserved_since.is_none();
+        let Some(consumer) = live.least_loaded().filter(|_| may_yield) else { return false };
+
+        let suspect = live.suspects.get_mut(&seq).expect("the caller has picked it");
+        let since = *suspect.yields_since.get_or_insert(context.now);
+        let until = since.saturating_add(self.subscriptions[&consumer].visibility_timeout_ms);
+        // If the search is interrupted, that for the ordinary message is too, and resumes later.
+        if until <= context.now || matches!(live.pick(context, &mut |_, _| true), Ok(None)) {
+            return false;
+        }
+        self.steps.wake(key, live, until);
+        true
     }
 
     /// Returns the consumer that receives the suspect now. If none is idle, it reserves one.
@@ -138,8 +160,10 @@ impl Dispatch {
         live.isolation = Some(Isolation::Running { counter: delivery.lease_id.counter });
 
         let end = live.failed.part_ends.remove(&suspect.seq);
-        live.failed.current_end =
-            end.filter(|_| !is_suspect(context.queue, context.group, suspect.seq));
+        live.failed.current_end = end.filter(|_| !live.is_suspect(context, suspect.seq));
+        if live.keeps_crashing(suspect.seq) {
+            live.suspects_from = suspect.seq + 1;
+        }
         delivery
     }
 

@@ -57,7 +57,7 @@ impl Dispatch {
                 self.note_crashed_batch(state, subscription, &leases);
             }
 
-            for (position, counter) in leases.into_iter().enumerate() {
+            for (position, &counter) in leases.iter().enumerate() {
                 let activity = if disconnect.is_crash() && self.is_behind_in_run(counter) {
                     Activity::BehindInRun
                 } else if position >= running {
@@ -68,7 +68,11 @@ impl Dispatch {
                     Activity::Running
                 };
                 let is_in_sequence = self.is_in_sequence(state, subscription, counter);
-                let job = Job { activity, is_oldest: position == 0, is_in_sequence };
+                let parts = &self.groups[&subscription.group].failed.part_ends;
+                let is_in_split_batch =
+                    leases.len() > 1 && parts.contains_key(&self.leases[counter].seq);
+                let is_oldest = position == 0;
+                let job = Job { activity, is_oldest, is_in_sequence, is_in_split_batch };
                 let end = End::Disconnect(*disconnect, job);
                 proposals.extend(self.end_lease(state, now, counter, end, ""));
             }

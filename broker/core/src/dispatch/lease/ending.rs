@@ -4,7 +4,8 @@ use std::num::NonZeroU64;
 
 use crate::dispatch::context::Context;
 use crate::dispatch::proposal::{DeadLetter, Ending, Proposal};
-use crate::dispatch::table::record::{Claiming, Lease, Stage};
+use crate::dispatch::select::group_dispatch::GroupDispatch;
+use crate::dispatch::table::record::{Claiming, Holder, Lease, Stage};
 use crate::dispatch::verdict::{
     ConsumerState, Cost, End, Facts, Isolate, Next, Recipient, Verdict, decide,
 };
@@ -56,12 +57,14 @@ impl Dispatch {
         } else {
             ConsumerState::Subscribed
         };
-        let returns = &self.groups[&lease.group].returns;
+        let GroupDispatch { returns, histories, .. } = &self.groups[&lease.group];
         Facts {
             consumer,
             is_recalled: lease.is_recalled,
             is_shared_try: lease.is_shared_try,
             has_zero_length: lease.visibility_timeout_ms == 0,
+            has_receipt: lease.holder == Holder::Receipt,
+            lost_attempts: histories.get(lease.seq).lost_attempts.into(),
             releases: match end {
                 End::Release => returns.after_release(lease.seq).1,
                 _ => returns.releases(),
@@ -81,6 +84,9 @@ impl Dispatch {
             Cost::Release => live.returns.count_release(seq),
             Cost::SharedTry => _ = live.histories.update(seq, |it| it.has_used_shared_try = true),
             Cost::Nothing | Cost::Attempt => {}
+        }
+        if verdict.is_retry() {
+            live.histories.update(seq, |it| it.count_retry(verdict.is_lost));
         }
         if verdict.recipient == Recipient::Successor {
             live.histories.update(seq, |it| it.cut_off_by = NonZeroU64::new(serial));
@@ -145,6 +151,8 @@ impl Dispatch {
             if not_before <= now {
                 live.requeue(seq);
             } else {
+                // A part that waits would keep the group from cutting other batches.
+                live.failed.part_ends.remove(&seq);
                 live.backing_off.insert(seq, not_before);
                 self.retries.insert((not_before, key, seq));
             }

@@ -15,6 +15,8 @@ use crate::dispatch::table::Leases;
 use crate::dispatch::table::record::Lease;
 use crate::dispatch::verdict::{End, Isolate, Next, Verdict};
 use crate::ids::{Seq, SessionId};
+use crate::options::OnFailure;
+use crate::state::State;
 
 /// A number of parts with which each message is a part of its own.
 const SINGLES: usize = usize::MAX;
@@ -54,13 +56,30 @@ impl Dispatch {
 
     /// Decides whether a settlement may take effect. Call it before the method that applies the
     /// outcome, and take the [due settlements](Dispatch::next_due_settlement) afterwards.
-    pub fn turn_in_run(&mut self, session: SessionId, id: LeaseId, outcome: Outcome) -> RunTurn {
+    pub fn turn_in_run(
+        &mut self,
+        state: &State,
+        session: SessionId,
+        id: LeaseId,
+        outcome: Outcome,
+    ) -> RunTurn {
         let Ok(counter) = self.leases.check(session, id) else { return RunTurn::Now };
-        let turn = self.turn_of(counter, outcome);
+        let turn = self.turn_of(counter, self.effect_of(state, id, outcome));
         if turn == RunTurn::Released {
             self.revoke_lease(counter, End::BehindFailure { is_nack: outcome == Outcome::Nack });
         }
         turn
+    }
+
+    /// Returns what an outcome amounts to for the message of a lease. In a queue that retries
+    /// forever a reject is a nack, so it must not take effect before the earlier messages of its run.
+    #[must_use]
+    pub fn effect_of(&self, state: &State, id: LeaseId, outcome: Outcome) -> Outcome {
+        let retries_forever = || {
+            let queue = self.queue_of(id).and_then(|queue| state.queue(queue));
+            queue.is_some_and(|queue| queue.on_failure() == OnFailure::RetryForever)
+        };
+        if outcome == Outcome::Reject && retries_forever() { Outcome::Nack } else { outcome }
     }
 
     /// Keeps an [early](RunTurn::Early) settlement until it is due, or its lease ends.

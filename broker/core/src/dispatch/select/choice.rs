@@ -180,9 +180,11 @@ impl GroupDispatch {
         None
     }
 
-    /// Returns the oldest deliverable suspect.
+    /// Returns the deliverable suspect whose turn it is.
     pub(crate) fn pick_suspect(&self, context: Context<'_>) -> Option<Picked> {
-        let (seq, suspect) = self.suspects.iter().find(|(seq, suspect)| {
+        let from = self.suspects_from;
+        let mut in_turn = self.suspects.range(from..).chain(self.suspects.range(..from));
+        let (seq, suspect) = in_turn.find(|(seq, suspect)| {
             self.lanes.get(suspect.lane).is_open()
                 && !is_settled_or_expired(context, **seq)
                 && self.copies.blocker(**seq).is_none()

@@ -85,7 +85,7 @@ impl GroupDispatch {
         } else if self.needs_isolation(context, seq) {
             self.ready.remove(&seq);
             self.pin_lane(seq, slot);
-            self.suspects.insert(seq, Suspect { lane: slot, reserved_since: None });
+            self.suspects.insert(seq, Suspect::new(slot));
             self.lanes.take(slot, place, true);
             self.lanes.arrange(slot);
         } else {

@@ -14,7 +14,6 @@ use std::collections::BTreeMap;
 
 use crate::dispatch::context::Context;
 use crate::dispatch::select::group_dispatch::GroupDispatch;
-use crate::dispatch::select::suspects::is_suspect;
 use crate::ids::Seq;
 use crate::options::OnFailure;
 
@@ -52,7 +51,7 @@ impl GroupDispatch {
     pub(crate) fn owes_shared_try(&self, context: Context<'_>, seq: Seq) -> bool {
         has_free_tries(context)
             && !self.histories.get(seq).has_used_shared_try
-            && !is_suspect(context.queue, context.group, seq)
+            && !self.is_suspect(context, seq)
     }
 
     /// Records the messages of a crashed batcher, oldest first, and cuts those that were in an

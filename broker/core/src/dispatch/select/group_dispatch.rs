@@ -71,6 +71,8 @@ pub(crate) struct GroupDispatch {
     pub(crate) returns: Returns,
     /// Messages that wait to be delivered alone, or in a part of a crashed batch.
     pub(crate) suspects: BTreeMap<Seq, Suspect>,
+    /// The search for the next suspect starts here, and wraps around.
+    pub(crate) suspects_from: Seq,
     pub(crate) isolation: Option<Isolation>,
     /// Leased messages and their lease's counter.
     pub(crate) leased: SeqMap<u64>,

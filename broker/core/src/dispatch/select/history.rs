@@ -4,8 +4,10 @@
 use std::collections::BTreeMap;
 use std::num::NonZeroU64;
 
-use crate::dispatch::verdict::Place;
-use crate::ids::{Seq, SessionId};
+use crate::dispatch::context::Context;
+use crate::dispatch::verdict::{FAILED_ATTEMPTS_MAX, Place};
+use crate::group::Attempt;
+use crate::ids::{Millis, Seq, SessionId};
 
 /// The history of one message.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -16,12 +18,36 @@ pub(crate) struct History {
     pub(crate) cut_off_by: Option<NonZeroU64>,
     /// How often it was recalled in its current attempt from a slot that looked free.
     pub(crate) bounces: u8,
+    /// How many of its latest attempts in a row a timeout or a crash has ended.
+    pub(crate) lost_attempts: u8,
     /// A connection was lost while it may have been waiting for a shared slot.
     pub(crate) was_lost_waiting: bool,
     /// A batcher held it when it crashed.
     pub(crate) was_in_crashed_batch: bool,
     /// Its shared try has failed.
     pub(crate) has_used_shared_try: bool,
+}
+
+impl History {
+    /// Infers the history of a message from its stored attempts, or `None` if it has none.
+    fn restore(attempt: &Attempt, now: Millis) -> Option<History> {
+        let kept = History { place: Place::Kept, ..History::default() };
+        if attempt.suspect {
+            // Which of its attempts were lost is not stored, so all count.
+            let lost_attempts = u8::try_from(attempt.ended).unwrap_or(u8::MAX);
+            return Some(History { lost_attempts, ..kept });
+        }
+
+        // A job that a graceful stop has cut off is stored like any other nack without a delay.
+        let may_be_cut_off =
+            (1..=FAILED_ATTEMPTS_MAX).contains(&attempt.ended) && attempt.not_before <= now;
+        may_be_cut_off.then_some(kept)
+    }
+
+    /// Counts a lost attempt, or resets that count after any other retry.
+    pub(crate) fn count_retry(&mut self, is_lost: bool) {
+        self.lost_attempts = if is_lost { self.lost_attempts.saturating_add(1) } else { 0 };
+    }
 }
 
 /// The histories of a group's messages. Most messages have none.
@@ -35,11 +61,17 @@ pub(crate) struct Histories {
 }
 
 impl Histories {
-    /// Creates the histories of a rebuilt group, in which these messages keep their place.
-    pub(crate) fn keeping_place(seqs: impl Iterator<Item = Seq>) -> Histories {
+    /// Infers the histories of a rebuilt group from its stored attempts.
+    pub(crate) fn restore(Context { queue, group, now }: Context<'_>) -> Histories {
+        // Pulls with receipts let leases time out on purpose.
+        if queue.options.receipt_key.is_some() {
+            return Histories::default();
+        }
+
+        let attempts = group.attempts().iter();
+        let records = attempts.filter_map(|(seq, it)| Some((*seq, History::restore(it, now)?)));
         // Collecting fills the nodes of a tree, where inserting leaves them half empty.
-        let kept = History { place: Place::Kept, ..History::default() };
-        Histories { records: seqs.map(|seq| (seq, kept)).collect(), avoided: BTreeMap::new() }
+        Histories { records: records.collect(), avoided: BTreeMap::new() }
     }
 
     /// Returns the history of a message.

@@ -4,10 +4,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::dispatch::context::Context;
 use crate::dispatch::lease_id::LeaseId;
 use crate::dispatch::select::group_dispatch::GroupDispatch;
-use crate::dispatch::select::history::Histories;
 use crate::dispatch::verdict::{FAILED_ATTEMPTS_MAX, Place, RELEASES_MAX};
 use crate::group::Group;
 use crate::ids::{Seq, SessionId};
@@ -71,15 +69,6 @@ impl Returns {
 }
 
 impl GroupDispatch {
-    /// Keeps the places of the messages whose consumers had vanished before a restart. Pulls with
-    /// receipts let leases time out on purpose, so their queues are left out.
-    pub(crate) fn restore_places(&mut self, Context { queue, group, .. }: Context<'_>) {
-        if queue.options.receipt_key.is_none() {
-            let suspects = group.attempts().iter().filter(|(_, attempt)| attempt.suspect);
-            self.histories = Histories::keeping_place(suspects.map(|(seq, _)| *seq));
-        }
-    }
-
     /// Records where a returning message goes.
     pub(crate) fn set_place(&mut self, seq: Seq, place: Place) {
         match place {

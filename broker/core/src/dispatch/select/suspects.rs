@@ -3,6 +3,7 @@
 use crate::dispatch::context::Context;
 use crate::dispatch::select::group_dispatch::GroupDispatch;
 use crate::dispatch::select::lanes::Slot;
+use crate::dispatch::verdict::LOST_ATTEMPTS_MAX;
 use crate::group::Group;
 use crate::ids::{Millis, Seq, SubscriptionKey};
 use crate::options::OnFailure;
@@ -15,6 +16,15 @@ pub(crate) struct Suspect {
     /// When a consumer was first reserved for it. A limit may end each reservation at once, so its
     /// wait counts from then.
     pub(crate) reserved_since: Option<Millis>,
+    /// When it first let other messages go ahead.
+    pub(crate) yields_since: Option<Millis>,
+}
+
+impl Suspect {
+    /// Creates a suspect that has just become due.
+    pub(crate) fn new(lane: Slot) -> Suspect {
+        Suspect { lane, reserved_since: None, yields_since: None }
+    }
 }
 
 /// The state of the group's current isolation.
@@ -39,7 +49,23 @@ pub(crate) enum Isolation {
 impl GroupDispatch {
     /// Whether a returned message joins the suspects, to go alone or in a part of a crashed batch.
     pub(crate) fn needs_isolation(&self, context: Context<'_>, seq: Seq) -> bool {
-        is_suspect(context.queue, context.group, seq) || self.failed.part_ends.contains_key(&seq)
+        self.is_suspect(context, seq) || self.failed.part_ends.contains_key(&seq)
+    }
+
+    /// Whether the next delivery of a message must be isolated.
+    pub(crate) fn is_suspect(&self, context: Context<'_>, seq: Seq) -> bool {
+        self.keeps_crashing(seq) || is_last_of_suspect(context.queue, context.group, seq)
+    }
+
+    /// Whether a message has lost so many attempts in a row that each further one is isolated.
+    pub(crate) fn keeps_crashing(&self, seq: Seq) -> bool {
+        u32::from(self.histories.get(seq).lost_attempts) > LOST_ATTEMPTS_MAX
+    }
+
+    /// Whether a message that [keeps crashing](Self::keeps_crashing) has also lost an isolated
+    /// attempt.
+    pub(crate) fn has_crashed_alone(&self, seq: Seq) -> bool {
+        u32::from(self.histories.get(seq).lost_attempts) > LOST_ATTEMPTS_MAX + 1
     }
 
     /// Whether a consumer holds a part of a crashed batch.
@@ -49,9 +75,8 @@ impl GroupDispatch {
     }
 }
 
-/// Whether the next delivery must be isolated: it is the last attempt, and an earlier one ended by
-/// a timeout or a disconnect.
-pub(crate) fn is_suspect(queue: &Queue, group: &Group, seq: Seq) -> bool {
+/// Whether the next attempt is the last, and an earlier one ended by a timeout or a disconnect.
+fn is_last_of_suspect(queue: &Queue, group: &Group, seq: Seq) -> bool {
     !group.attempts().is_empty()
         && queue.on_failure() != OnFailure::RetryForever
         && group.attempts().get(&seq).is_some_and(|attempt| {

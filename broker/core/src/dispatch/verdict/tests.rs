@@ -7,6 +7,8 @@ const FACTS: Facts = Facts {
     is_recalled: false,
     is_shared_try: false,
     has_zero_length: false,
+    has_receipt: false,
+    lost_attempts: LOST_ATTEMPTS_MAX - 1,
     releases: 1,
     is_last_attempt: false,
     on_failure: OnFailure::Dlq,
@@ -18,7 +20,8 @@ const TIMEOUT: End = End::Timeout { is_behind_in_run: false };
 const BROKEN: Hangup = Hangup { is_graceful: false, follows_pause: false, is_draining: false };
 
 fn hang_up(hangup: Hangup, claims: bool, is_concurrent: bool, activity: Activity) -> End {
-    let job = Job { activity, is_oldest: activity == Activity::Running, is_in_sequence: false };
+    let is_oldest = activity == Activity::Running;
+    let job = Job { activity, is_oldest, is_in_sequence: false, is_in_split_batch: false };
     End::Disconnect(hangup.classify(claims, is_concurrent), job)
 }
 
@@ -42,6 +45,10 @@ fn verdicts_for(event: &str) -> Vec<Verdict> {
         one(End::Snooze { delay_ms: Some(100) }, FACTS)
     } else if has("releases") {
         [FACTS, Facts { is_recalled: true, ..FACTS }].map(|it| decide(End::Release, it)).to_vec()
+    } else if has("fourth time in a row") {
+        let crash = |is_concurrent| hang_up(BROKEN, true, is_concurrent, Activity::Running);
+        let facts = Facts { lost_attempts: 3, ..FACTS };
+        [TIMEOUT, crash(false), crash(true)].map(|end| decide(end, facts)).to_vec()
     } else if has("lease expires") {
         one(TIMEOUT, FACTS)
     } else if has("consume loop") {
@@ -81,7 +88,7 @@ fn the_guide_says_when_an_attempt_is_used() {
     let page = std::fs::read_to_string(path).unwrap();
     let section = page.split("\n## ").find(|it| it.starts_with("When an attempt is used")).unwrap();
     let rows = Vec::from_iter(section.lines().filter(|line| line.starts_with("| ")).skip(1));
-    assert_eq!(rows.len(), 16, "each case has a row");
+    assert_eq!(rows.len(), 17, "each case has a row");
 
     for row in rows {
         let [_, event, attempt, next, _] = Vec::from_iter(row.split('|').map(str::trim))[..] else {

@@ -707,7 +707,7 @@ impl Scenario {
     /// Acknowledges or nacks all leases of a batch, in order, as the shard does with key runs.
     pub(crate) fn settle_batch(&mut self, batch: &[Lease], outcome: Outcome) {
         for lease in batch {
-            match self.dispatch.turn_in_run(lease.session, lease.id, outcome) {
+            match self.dispatch.turn_in_run(&self.state, lease.session, lease.id, outcome) {
                 RunTurn::Now if outcome == Outcome::Ack => self.ack(lease),
                 RunTurn::Now => self.nack(lease),
                 RunTurn::Released => {}
@@ -724,8 +724,15 @@ impl Scenario {
         Proposal::DeadLetter(dead_letter)
     }
 
+    /// Withholds a message from its consumer, and postpones its dead letter.
+    pub(crate) fn withhold_on_full_disk(&mut self, lease: &Lease) {
+        let withheld = self.dispatch.withhold(&self.state, self.now, lease.session, lease.id, "");
+        let Ok(Proposal::DeadLetter(dead_letter)) = withheld else { panic!("{withheld:?}") };
+        self.dispatch.postpone(&dead_letter, true);
+    }
+
     pub(crate) fn turn_in_run(&mut self, lease: &Lease, outcome: Outcome) -> RunTurn {
-        self.dispatch.turn_in_run(lease.session, lease.id, outcome)
+        self.dispatch.turn_in_run(&self.state, lease.session, lease.id, outcome)
     }
 
     /// Nacks a lease that was granted; the message may come back at once.

@@ -351,12 +351,15 @@ impl World {
         assert_eq!(self.state.handlers_with_work().count(), 0, "the copying ends");
 
         for group in self.groups_of_reports() {
-            for id in self.pull(group, u32::MAX) {
-                let proposal = self.dispatch.ack(SESSION, id).expect("it was just leased");
-                self.propose(proposal);
+            // A pull that gets a suspect gets nothing else.
+            while let leases @ [_, ..] = &self.pull(group, u32::MAX)[..] {
+                for id in leases {
+                    let proposal = self.dispatch.ack(SESSION, *id).expect("it was just leased");
+                    self.propose(proposal);
+                }
+                self.commit();
             }
         }
-        self.commit();
         for (key, debts) in &self.handlers {
             assert_eq!(debts.owed, BTreeSet::new(), "the handler of {key:?} misses dead letters");
         }

@@ -293,7 +293,7 @@ impl World {
 
     fn apply_settlement(&mut self, settlement: HeldSettlement) -> bool {
         let HeldSettlement { session, lease_id: id, outcome, .. } = settlement;
-        match self.dispatch.turn_in_run(session, id, outcome) {
+        match self.dispatch.turn_in_run(&self.state, session, id, outcome) {
             RunTurn::Now => {}
             RunTurn::Early => {
                 self.dispatch.hold_settlement(settlement);

@@ -40,7 +40,6 @@ impl World {
 
     /// Begins a new epoch, whose clock may have been set back or forward.
     pub(super) fn begin_epoch(&mut self) {
-        self.model.crash();
         self.sessions.clear();
         let wall = if self.dice.one_in(2) {
             self.now - self.dice.below(50_000)
@@ -48,6 +47,7 @@ impl World {
             self.now + self.dice.below(5_000)
         };
         let before = std::mem::replace(&mut self.now, self.state.clock().max(wall));
+        self.model.crash(self.now);
         self.enter(Body::Epoch { epoch: self.state.epoch() + 1 });
 
         if self.dice.one_in(4) {

@@ -1,6 +1,6 @@
 //! Consumers: they subscribe, receive, change their credit, fall silent and disconnect.
 
-use qwerq_core::dispatch::{Bounds, IsReady, Obstacle, Subscribe};
+use qwerq_core::dispatch::{Bounds, GroupKey, IsReady, Obstacle, Subscribe};
 use qwerq_core::{Delivery, Millis, Seq, SessionId, SubscriptionKey};
 
 use super::model::Pull;
@@ -39,7 +39,12 @@ impl World {
     }
 
     pub(super) fn subscribe(&mut self) {
-        let Some(group) = self.any_group() else { return };
+        if let Some(group) = self.any_group() {
+            self.subscribe_to(group);
+        }
+    }
+
+    fn subscribe_to(&mut self, group: GroupKey) {
         let key = SubscriptionKey { session: self.any_session(), number: self.dice.within(1, 3) };
         let concurrency = self.dice.within_u32(1, 3);
         let visibility_timeout_ms = self.dice.within(1, 3_000);
@@ -84,6 +89,28 @@ impl World {
         if let Some(session) = self.dice.pick(&self.sessions).copied() {
             let graceful = self.dice.one_in(3);
             self.end_session(session, graceful);
+        }
+    }
+
+    /// Crashes all consumers several times in a row, as a poison message does.
+    pub(super) fn crash_consumers_repeatedly(&mut self) {
+        self.commit();
+        let Some(group) = self.any_group() else { return };
+        for _ in 0..self.dice.within(4, 9) {
+            for session in self.sessions.clone() {
+                self.end_session(session, false);
+            }
+            self.commit();
+            if self.dice.one_in(2) {
+                self.pass_time();
+                self.commit();
+            }
+            // An idle group may have expired.
+            if !self.model.group_keys().contains(&group) {
+                return;
+            }
+            self.subscribe_to(group);
+            self.deliver();
         }
     }
 
@@ -164,6 +191,7 @@ impl World {
         self.covered.redelivered += u64::from(delivery.attempt > 1);
         self.covered.skipped += delivery.skipped;
         self.covered.isolated += u64::from(self.model.last_is_isolated());
+        self.covered.crashed_alone += u64::from(self.model.lost_before_last() > 4);
     }
 
     /// Explains a random message, and checks the explanation.

@@ -28,6 +28,6 @@ covered! {
     redriven_to_their_group, redriven_to_all, redriven_elsewhere, overtaken_moves,
     with_lane_or_priority, controls, interrupted, paused_by_operator, at_limit, over_rate, lower_priority, other_lanes,
     retried_early, retried_in_flight, rejected_by_operator, dropped_by_operator, holders_passed_over,
-    isolated, pulled, settled_by_anybody, read, missed, ended_readers, explained,
+    isolated, crashed_alone, pulled, settled_by_anybody, read, missed, ended_readers, explained,
     purges, forgotten_keys, seeks, settled_through, arrived_before_others, checkpoints, crashes, lost_entries, ended_subscriptions, entries_for_the_gone,
 }

@@ -51,7 +51,7 @@ impl World {
     /// Applies a worker's settlement, in the order of its key run. Returns whether it took effect.
     pub(super) fn settle(&mut self, settlement: HeldSettlement) -> bool {
         let HeldSettlement { session, lease_id: id, outcome, delay_ms, .. } = settlement;
-        match self.dispatch.turn_in_run(session, id, outcome) {
+        match self.dispatch.turn_in_run(&self.state, session, id, outcome) {
             RunTurn::Now => {}
             RunTurn::Early => {
                 self.dispatch.hold_settlement(settlement);

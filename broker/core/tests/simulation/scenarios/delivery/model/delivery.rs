@@ -133,6 +133,9 @@ impl Model {
         if !suspect && !group.keeps_place(seq) {
             group.last.insert(lane, class);
         }
+        if group.lost_attempts(seq) >= 4 {
+            group.suspects_from = seq + 1;
+        }
         group.interrupted.remove(&seq);
         group.released.remove(&seq);
         group.displaced.remove(&seq);

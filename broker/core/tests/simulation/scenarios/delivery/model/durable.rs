@@ -202,6 +202,11 @@ impl Model {
         group.failed_on.extend(failed.map(|lease| (lease.seq, lease.session)));
         for lease in self.leases.iter().filter(|lease| has_failed(lease)) {
             group.reported_gaps.remove(&lease.seq);
+            if attempt.ended.iter().any(|it| it.seq == lease.seq && it.cause != Cause::Nack) {
+                *group.lost.entry(lease.seq).or_default() += 1;
+            } else {
+                group.lost.remove(&lease.seq);
+            }
             let mut ended = attempt.ended.iter();
             if !lease.is_pulled && ended.any(|it| it.seq == lease.seq && it.cause == Cause::Expired)
             {

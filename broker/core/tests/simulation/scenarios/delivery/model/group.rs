@@ -29,6 +29,10 @@ pub(crate) struct Group {
     pub(crate) displaced: BTreeSet<Seq>,
     /// The messages whose consumer has stopped, each with the serial of that consumer.
     pub(crate) cut_off: BTreeMap<Seq, u64>,
+    /// How many attempts in a row each message has lost to a timeout or a crash.
+    pub(crate) lost: BTreeMap<Seq, u32>,
+    /// The suspects from this position on go before the older ones.
+    pub(crate) suspects_from: Seq,
     /// The oldest message that subscriptions have released, and how often, until it is handled.
     pub(crate) oldest_released: Option<(Seq, u32)>,
     /// The gaps that deliveries have reported, until a handler has seen them.
@@ -78,11 +82,15 @@ pub(crate) enum Idle {
 }
 
 impl Group {
-    /// Drops the volatile state.
-    pub(crate) fn crash(&mut self) {
+    /// Drops the volatile state. All attempts of a suspect then count as lost, and a retry that is
+    /// due may be a job that was cut off.
+    pub(crate) fn crash(&mut self, now: Millis) {
         self.delivered.clear();
         let suspects = self.attempts.iter().filter(|(_, attempt)| attempt.suspect);
-        self.interrupted = suspects.map(|(seq, _)| *seq).collect();
+        self.lost = suspects.map(|(seq, attempt)| (*seq, attempt.ended)).collect();
+        self.suspects_from = 0;
+        let due = self.attempts.iter().filter(|(_, it)| it.ended > 0 && it.not_before <= now);
+        self.interrupted = due.map(|(seq, _)| seq).chain(self.lost.keys()).copied().collect();
         self.released.clear();
         self.displaced.clear();
         self.cut_off.clear();
@@ -96,8 +104,14 @@ impl Group {
         self.idle = Idle::Unknown;
     }
 
+    /// Returns how many attempts in a row a message has lost.
+    pub(crate) fn lost_attempts(&self, seq: Seq) -> u32 {
+        self.lost.get(&seq).copied().unwrap_or(0)
+    }
+
     pub(crate) fn settle(&mut self, seq: Seq) -> bool {
         self.attempts.remove(&seq);
+        self.lost.remove(&seq);
         self.waiting.remove(&seq);
         self.oldest_released.take_if(|(oldest, _)| *oldest == seq);
         self.settled.insert(seq)
@@ -112,6 +126,7 @@ impl Group {
         self.settled.extend(0..to);
         self.oldest_released.take_if(|(oldest, _)| *oldest < to);
         self.attempts.retain(|seq, _| *seq >= to);
+        self.lost.retain(|seq, _| *seq >= to);
         self.waiting.retain(|seq| *seq >= to);
     }
 

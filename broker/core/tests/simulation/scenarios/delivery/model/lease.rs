@@ -115,8 +115,15 @@ impl Model {
         now + full - full / 4..=now + full
     }
 
+    /// A timeout or a crash has ended a delivery. From the fourth in a row on, the retry waits.
+    pub(super) fn lose_attempt(&mut self, now: Millis, lease: &Lease, cause: Cause) -> Expected {
+        let is_at_once = self.group(lease.group).unwrap().lost_attempts(lease.seq) < 3;
+        let not_before = if is_at_once { now..=now } else { self.backoff(now, lease) };
+        self.end_attempt(lease.id, cause, now, not_before, "")
+    }
+
     /// A delivery ended and counts: another try, or failure handling after `max_deliveries`.
-    pub(super) fn end_attempt(
+    fn end_attempt(
         &mut self,
         id: LeaseId,
         cause: Cause,

@@ -106,14 +106,14 @@ impl Model {
     }
 
     /// Drops all leases and connections, without counting attempts. The durable state stays.
-    pub(crate) fn crash(&mut self) {
+    pub(crate) fn crash(&mut self, now: Millis) {
         self.subscriptions.clear();
         self.leases.clear();
         self.ended.clear();
         self.readers.clear();
         self.ended_readers.clear();
         for queue in self.queues.values_mut() {
-            queue.crash();
+            queue.crash(now);
         }
     }
 }

@@ -91,10 +91,10 @@ impl Queue {
     }
 
     /// Drops timers and proposals. Startup checks everything again.
-    pub(crate) fn crash(&mut self) {
+    pub(crate) fn crash(&mut self, now: Millis) {
         self.leaving.clear();
         self.going.clear();
-        self.groups.values_mut().for_each(Group::crash);
+        self.groups.values_mut().for_each(|group| group.crash(now));
     }
 
     pub(crate) fn is_dlq(&self) -> bool {

@@ -172,13 +172,7 @@ impl Model {
             for (nth, lease) in (0_u32..).zip(held) {
                 if nth < concurrency && !graceful {
                     self.interrupt_attempt(&lease);
-                    expected.push(self.end_attempt(
-                        lease.id,
-                        Cause::Disconnected,
-                        now,
-                        now..=now,
-                        "",
-                    ));
+                    expected.push(self.lose_attempt(now, &lease, Cause::Disconnected));
                 } else {
                     self.interrupt_lease(&lease);
                 }

@@ -1,5 +1,6 @@
 //! The rules of suspects. If a message's lease has expired or its consumer has disconnected, its
-//! last attempt is delivered alone, one per group at a time.
+//! last attempt is delivered alone, one per group at a time. So is each attempt after four such ends
+//! in a row.
 
 use qwerq_core::dispatch::GroupKey;
 use qwerq_core::options::OnFailure;
@@ -7,19 +8,26 @@ use qwerq_core::{Millis, Seq};
 
 use super::{Group, Model, Queue, Stored, Subscription};
 
-/// Whether the next delivery is the last one before failure handling, and an earlier attempt ended
-/// by an expiry or a disconnect.
+/// Whether the last four attempts ended by an expiry or a disconnect, or any did and the next one
+/// is the last before failure handling.
 pub(super) fn is_suspect(queue: &Queue, group: &Group, seq: Seq) -> bool {
-    queue.on_failure() != OnFailure::RetryForever
+    let is_last = queue.on_failure() != OnFailure::RetryForever
         && group.attempts.get(&seq).is_some_and(|attempt| {
             attempt.suspect && attempt.ended + 1 >= queue.max_deliveries(group)
-        })
+        });
+    is_last || group.lost_attempts(seq) >= 4
 }
 
 impl Model {
     /// Whether the last delivery was a suspect's.
     pub(crate) fn last_is_isolated(&self) -> bool {
         self.leases.last().expect("a delivery has just been noted").alone
+    }
+
+    /// How many attempts in a row the message of the last delivery had lost.
+    pub(crate) fn lost_before_last(&self) -> u32 {
+        let lease = self.leases.last().expect("a delivery has just been noted");
+        self.group(lease.group).unwrap().lost_attempts(lease.seq)
     }
 
     fn isolates(&self, key: GroupKey) -> bool {
@@ -53,9 +61,10 @@ impl Model {
             !self.isolates(key),
             "{key:?} isolates one suspect at a time, and {seq} is the second"
         );
-        let older =
-            self.deliverable(key, now).into_iter().find(|head| head.is_suspect && head.seq < seq);
-        assert!(older.is_none(), "the suspect {seq} went before {older:?}");
+        let turn = |seq| (seq < self.group(key).unwrap().suspects_from, seq);
+        let mut heads = self.deliverable(key, now).into_iter();
+        let earlier = heads.find(|head| head.is_suspect && turn(head.seq) < turn(seq));
+        assert!(earlier.is_none(), "the suspect {seq} went before {earlier:?}");
 
         let not_before = self.group(key).unwrap().attempts[&seq].not_before;
         let timeouts = self

@@ -42,9 +42,7 @@ impl Model {
                 subscription.silent = true;
             }
         }
-        due.iter()
-            .map(|lease| self.end_attempt(lease.id, Cause::Expired, now, now..=now, ""))
-            .collect()
+        due.iter().map(|lease| self.lose_attempt(now, lease, Cause::Expired)).collect()
     }
 
     /// Ends expired, unleased messages for each group that has not settled them. Without a group,
