@@ -73,7 +73,7 @@ const UNUSED_FIELDS: &[(&str, &[&str])] = &[
     ("GroupInfo", &["owner"]),
     ("Consume", &["filter"]),
     ("Peek", &["start_at", "filter", "with_copies"]),
-    ("Fetched", &["searched"]),
+    ("Fetched", &["searched", "skipped"]),
     ("DeadLetters", &["error", "filter"]),
     ("Purged", &["searched"]),
     ("Redrive", &["end_seq"]),

@@ -129,7 +129,7 @@ words! {
 words! {
     /// What happens to a publish into a full queue.
     OnFull, "on_full", "reject, drop-oldest" {
-        /// It is refused.
+        /// It is refused, unless a stream can delete events that all groups have settled.
         Reject = "reject";
         /// The oldest message that is not leased is deleted.
         DropOldest = "drop-oldest";
@@ -153,16 +153,6 @@ words! {
         Drop = "drop";
         /// It moves to the dead letter queue.
         Dlq = "dlq";
-    }
-}
-
-words! {
-    /// Who reads the copy that a redrive for one group appends to a stream.
-    RedriveScope, "redrive_scope", "stream, group" {
-        /// The group, and also readers without a group, new groups and replays.
-        Stream = "stream";
-        /// Only the group.
-        Group = "group";
     }
 }
 

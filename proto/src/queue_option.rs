@@ -263,8 +263,9 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         name: "on_full",
         flag: Some("on-full"),
         kind: ValueKind::Word("reject|drop-oldest"),
-        default: "reject, drop-oldest for a stream",
-        sentence: "What happens to a publish at --max-messages or --max-bytes.",
+        default: "reject",
+        sentence: "What happens to a publish at --max-messages or --max-bytes. With reject, a \
+            stream first deletes the messages that all groups have settled.",
         field: Field::Text(|options| &mut options.on_full),
         scope: Scope::Queue,
     },
@@ -327,17 +328,6 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         default: "dlq",
         sentence: "What happens to a message that its consumer's contract version would misread.",
         field: Field::Text(|options| &mut options.on_incompatible),
-        scope: Scope::Queue,
-    },
-    QueueOption {
-        number: 37,
-        name: "redrive_scope",
-        flag: Some("redrive-scope"),
-        kind: ValueKind::Word("stream|group"),
-        default: "stream",
-        sentence: "Who reads the copy that a redrive appends to a stream: also replays and new \
-            readers, or only the group that failed.",
-        field: Field::Text(|options| &mut options.redrive_scope),
         scope: Scope::Queue,
     },
     QueueOption {
@@ -627,4 +617,19 @@ pub fn given(options: &QueueOptions) -> Vec<(&'static QueueOption, Value)> {
 fn lower_first(text: &str) -> String {
     let mut chars = text.chars();
     chars.next().map(|first| first.to_lowercase().chain(chars).collect()).unwrap_or_default()
+}
+
+/// The key of the removed option that chose who reads a redriven copy.
+pub const REDRIVE_SCOPE: &str = "redrive_scope";
+
+/// Checks a value of [`REDRIVE_SCOPE`], which must not be ignored if it asks for another behaviour.
+///
+/// # Errors
+/// Returns the reason and the remedy, unless the value is `group`.
+pub fn check_redrive_scope(value: &str) -> Result<(), &'static str> {
+    if value == "group" {
+        return Ok(());
+    }
+    Err("remove the option redrive_scope: only the group that failed reads a redriven copy, and \
+         `qwer-q dlq redrive --all-groups` appends one for every reader")
 }

@@ -55,6 +55,12 @@ pub fn notes(changes: &QueueOptions, queue: &QueueInfo) -> Vec<String> {
             "that is above the limit, so the broker removes the oldest now",
         ),
         (
+            has_new_limit && is_over && options.on_full() == "reject" && options.mode() == "stream",
+            queue.depth,
+            "stored",
+            "that is above the limit, so the broker removes the oldest that all groups have settled",
+        ),
+        (
             changes.max_age_ms() > 0 && options.mode() == "stream",
             queue.depth,
             "stored",

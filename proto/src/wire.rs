@@ -726,6 +726,9 @@ pub struct Fetched {
     /// The scan statistics, if the request had a `filter`.
     #[prost(message, optional, tag = "3")]
     pub searched: ::core::option::Option<Searched>,
+    /// PEEK of a stream, if the reply has `searched` or no message: the deleted messages that no `skipped` of a message reports, up to `next_seq` or the stream's end.
+    #[prost(uint64, tag = "4")]
+    pub skipped: u64,
 }
 /// One step of a search with a `filter`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1321,8 +1324,6 @@ pub struct QueueOptions {
     pub burst: ::core::option::Option<u32>,
     #[prost(uint32, optional, tag = "36")]
     pub lane_burst: ::core::option::Option<u32>,
-    #[prost(string, optional, tag = "37")]
-    pub redrive_scope: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(string, optional, tag = "38")]
     pub on_incompatible: ::core::option::Option<::prost::alloc::string::String>,
 }
@@ -1913,7 +1914,7 @@ pub struct Peek {
     /// those that match.
     #[prost(string, tag = "5")]
     pub filter: ::prost::alloc::string::String,
-    /// Also read the redriven copies that `redrive_scope = group` hides.
+    /// Also read the copies that redrives have appended to a stream for one group.
     #[prost(bool, tag = "6")]
     pub with_copies: bool,
 }

@@ -24,7 +24,7 @@ pub(super) const EXAMPLES: &str = "Restores the data directory of a standalone b
 
 Examples:
   qwer-q restore --from shop.qwerq --check
-  qwer-q restore --from shop.qwerq --data-dir data --schedules from-now
+  qwer-q restore --from shop.qwerq --data-dir data
   zstdcat shop.zst | qwer-q restore --from - --data-dir data --schedules pause";
 
 #[derive(Debug, Args)]
@@ -37,7 +37,7 @@ pub(crate) struct RestoreArgs {
     data_dir: PathBuf,
     /// How to handle scheduled runs that fell due after the backup, which the old broker may
     /// already have published
-    #[arg(long, value_name = "HOW", default_value = "catch-up")]
+    #[arg(long, value_name = "HOW", default_value = "from-now")]
     schedules: SchedulesArg,
     /// Verify the whole file and summarize its contents, without restoring it
     #[arg(long)]
@@ -69,14 +69,6 @@ impl From<SchedulesArg> for Schedules {
 
 pub(crate) fn run(args: RestoreArgs) -> Result<(), Failure> {
     let contents = if args.check { check(&args.from)? } else { restore(&args)? };
-    if matches!(args.schedules, SchedulesArg::CatchUp) && !contents.due_schedules.is_empty() {
-        output::note(format!(
-            "warning: {} will run again for times since the backup. To prevent that, restore into \
-             an empty directory with `--schedules from-now` or `--schedules pause`",
-            counted(contents.due_schedules.len() as u64, "schedule", "schedules")
-        ));
-    }
-
     if !args.check && !contents.damaged.is_empty() {
         dead_letter_damaged(&args.data_dir);
     }

@@ -140,7 +140,7 @@ impl Scene {
             workers: Vec::new(),
             published: 0,
         };
-        scene.run("queue create events --mode stream --redrive-scope group");
+        scene.run("queue create events --mode stream");
         scene.run("group create mail -q events");
         scene.start_workers();
         scene

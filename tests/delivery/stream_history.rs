@@ -6,7 +6,9 @@ use qwerq_proto::{Opcode, wire};
 use serde_json::{Value, json};
 
 use crate::support::broker::Broker;
+use crate::support::child::Finish;
 use crate::support::cli::{contains_all, json_lines, run_ok, stderr, stdout, words};
+use crate::support::http::ask;
 use crate::support::patience::until;
 use crate::support::raw::{Raw, header};
 use crate::support::regions::{EU, drain, fetch, publish, register};
@@ -53,7 +55,7 @@ fn seqs(messages: &[Value]) -> Vec<u64> {
 
 #[test]
 fn only_its_group_reads_a_redriven_copy() {
-    let (mut broker, mut raw) = stream("--redrive-scope group");
+    let (mut broker, mut raw) = stream("");
     publish(&mut raw, "orders", 0..2);
     assert!(!redrive(&broker, 0).contains("warning"));
     redrive(&broker, 2);
@@ -91,39 +93,56 @@ fn only_its_group_reads_a_redriven_copy() {
     run(&broker, &words(&format!("{schedule} --header qwerq-redrive-group=mail")));
 }
 
-#[test]
-fn without_the_option_a_redrive_warns_and_adds_no_headers() {
-    let (broker, mut raw) = stream("--redrive-scope stream");
-    publish(&mut raw, "orders", 0..1);
-    contains_all(&redrive(&broker, 0), &["warning", "queue update orders --redrive-scope group"]);
+/// A QUEUE_CREATE or QUEUE_UPDATE of a client that has the option `redrive_scope`.
+#[derive(prost::Message)]
+struct ScopeRequest {
+    #[prost(string, tag = "1")]
+    name: String,
+    #[prost(message, optional, tag = "2")]
+    options: Option<ScopeOption>,
+}
 
-    let stored = raw.stored("orders");
-    assert_eq!(stored[1].headers, stored[0].headers);
+#[derive(prost::Message)]
+struct ScopeOption {
+    #[prost(string, tag = "37")]
+    redrive_scope: String,
 }
 
 #[test]
-fn removing_the_option_reveals_the_copies_until_it_is_set_again() {
-    let (broker, mut raw) = stream("--redrive-scope group");
-    // The search for the copy takes several steps.
-    publish(&mut raw, "orders", 0..2_500);
-    redrive(&broker, 0);
-    run(&broker, &words("queue update orders --redrive-scope stream"));
-    run(&broker, &words("group create late -q orders --from offset=2499"));
-    let tail = || {
-        let page = get(&broker, "/api/v1/streams/orders/messages?from=offset=2499");
-        seqs(page["messages"].as_array().unwrap())
-    };
-    assert_eq!(tail(), [2_499, 2_500]);
+fn a_request_for_another_redrive_scope_is_refused_with_the_remedy() {
+    let (broker, mut raw) = stream("");
+    for opcode in [Opcode::QueueCreate, Opcode::QueueUpdate] {
+        let request = |scope: &str| ScopeRequest {
+            name: "orders".to_owned(),
+            options: Some(ScopeOption { redrive_scope: scope.to_owned() }),
+        };
+        let _: wire::QueueInfo = raw.ask(opcode, &request("group"), Opcode::QueueInfoResponse);
+        let error: wire::Error = raw.ask(opcode, &request("stream"), Opcode::Error);
+        contains_all(&error.message, &["remove the option redrive_scope"]);
+    }
 
-    run(&broker, &words("queue update orders --redrive-scope group"));
-    assert_eq!(tail(), [2_499]);
-    assert_eq!(drain(&mut raw, "orders", "late"), [2_499]);
-    assert_eq!(broker.metric("qwerq_group_lag{queue=\"orders\",group=\"mail\"}"), 2_500.0);
+    let patch = |scope: &str| {
+        let body = json!({ "redrive_scope": scope }).to_string();
+        let headers = [("Content-Type", "application/json")];
+        ask(broker.http, "PATCH", "/api/v1/queues/orders", &headers, body.as_bytes())
+    };
+    assert_eq!(patch("group").status, 200);
+    contains_all(patch("stream").text(), &["remove the option redrive_scope"]);
+
+    let home = tempfile::tempdir().expect("a temporary directory");
+    let path = home.path().join("qwerq.toml");
+    let apply = |scope: &str| {
+        let file = format!("[[queue]]\nname = 'log'\nmode = 'stream'\nredrive_scope = '{scope}'\n");
+        std::fs::write(&path, file).expect("the directory is ours");
+        broker.command(&["apply"]).current_dir(home.path()).finish()
+    };
+    assert!(apply("group").status.success());
+    contains_all(&stderr(&apply("stream")), &["remove the option redrive_scope"]);
 }
 
 #[test]
 fn a_gap_of_a_group_is_counted_and_noted_but_is_no_problem() {
-    let (mut broker, mut raw) = stream("--max-messages 10");
+    let (mut broker, mut raw) = stream("--max-messages 10 --on-full drop-oldest");
     let counter = "qwerq_group_skipped_total{queue=\"orders\",group=\"mail\"}";
     assert_eq!(broker.metric(counter), 0.0);
     assert_eq!(get(&broker, "/api/v1/status")["notes"], json!([]));
@@ -143,7 +162,7 @@ fn a_gap_of_a_group_is_counted_and_noted_but_is_no_problem() {
 
 #[test]
 fn a_reader_learns_where_it_begins_and_what_it_has_missed() {
-    let (broker, mut raw) = stream("--max-messages 2");
+    let (broker, mut raw) = stream("--max-messages 2 --on-full drop-oldest");
     publish(&mut raw, "orders", 0..7);
     until("retention has run", || raw.info("orders").depth == 2);
     for (at, start, skipped) in [
@@ -173,7 +192,7 @@ fn a_reader_learns_where_it_begins_and_what_it_has_missed() {
 
 #[test]
 fn a_wider_filter_names_the_seek_that_brings_back_its_messages() {
-    let (broker, mut raw) = stream("--redrive-scope group");
+    let (broker, mut raw) = stream("");
     let filter = |filter: &str| {
         run(&broker, &["group", "update", "mail", "-q", "orders", "--where", filter])
     };
@@ -190,7 +209,7 @@ fn a_wider_filter_names_the_seek_that_brings_back_its_messages() {
 
 #[test]
 fn group_expiry_warns_only_of_groups_that_would_lose_their_settings() {
-    let (broker, _raw) = stream("--redrive-scope group");
+    let (broker, _raw) = stream("");
     let expire = words("queue update orders --group-expiry 1h");
     assert!(!run(&broker, &expire).contains("warning"));
 
@@ -203,7 +222,7 @@ fn group_expiry_warns_only_of_groups_that_would_lose_their_settings() {
 
 #[test]
 fn a_seek_into_deleted_history_says_where_the_group_starts() {
-    let (broker, mut raw) = stream("--max-messages 2");
+    let (broker, mut raw) = stream("--max-messages 2 --on-full drop-oldest");
     let seek = |to: &str| run(&broker, &words(&format!("group seek orders -g mail --from {to}")));
     publish(&mut raw, "orders", 0..2);
     assert!(!seek("beginning").contains("warning"));
@@ -228,7 +247,7 @@ fn a_seek_into_deleted_history_says_where_the_group_starts() {
 #[test]
 fn a_seek_names_the_dead_letters_of_its_group_that_it_replays() {
     for named in ["none", "failed"] {
-        let (broker, mut raw) = stream("--redrive-scope group");
+        let (broker, mut raw) = stream("");
         run(&broker, &words("queue create failed"));
         run(&broker, &words(&format!("queue update orders --dead-letter-queue {named}")));
         run(&broker, &words("group create audit -q orders"));
@@ -253,4 +272,81 @@ fn a_seek_names_the_dead_letters_of_its_group_that_it_replays() {
         run(&broker, &words("dlq purge orders -g mail --yes"));
         assert!(!seek("beginning").contains("warning"));
     }
+}
+
+/// Publishes `count` events of 100 bytes, and returns the errors of those that are refused.
+fn refusals(raw: &mut Raw, count: usize) -> Vec<wire::Error> {
+    let results = raw.publish_payloads("log", &vec![&[b'x'; 100][..]; count]);
+    results.into_iter().filter_map(|result| result.error).collect()
+}
+
+#[test]
+fn a_full_stream_refuses_until_its_slowest_group_has_settled_events() {
+    for limit in ["--max-messages 10", "--max-bytes 1000"] {
+        let mut broker = Broker::start(&[]);
+        run(&broker, &words(&format!("queue create log --mode stream {limit}")));
+        run(&broker, &words("group create fast -q log"));
+        run(&broker, &words("group create slow -q log"));
+        assert_eq!(refusals(&mut Raw::hello(broker.address), 10), []);
+        run(&broker, &words("group seek log -g fast --from end --yes"));
+        broker.kill();
+        broker.restart();
+
+        let mut raw = Raw::hello(broker.address);
+        contains_all(&refusals(&mut raw, 1)[0].message, &["is full", "group `slow`"]);
+        contains_all(&stdout(&broker.run(&["status"])), &["unsettled", "slowest group is slow"]);
+
+        run(&broker, &words("group seek log -g slow --from offset=4 --yes"));
+        assert_eq!(refusals(&mut raw, 5).len(), 1);
+        until("the settled events are deleted", || raw.info("log").first_seq == 4);
+
+        run(&broker, &words("group delete slow -q log --yes"));
+        assert_eq!(raw.info("log").depth, 10, "settled events stay while they fit");
+        assert_eq!(broker.metric("qwerq_queue_refusing_fill_ratio{queue=\"log\"}"), 0.4);
+    }
+}
+
+#[test]
+fn a_stream_without_groups_accepts_every_event_and_keeps_the_newest() {
+    let broker = Broker::start(&[]);
+    run(&broker, &words("queue create log --mode stream --max-messages 10"));
+    let mut raw = Raw::hello(broker.address);
+    assert_eq!(refusals(&mut raw, 500), []);
+    until("retention has run", || raw.info("log").first_seq == 490);
+    contains_all(&run_ok(&broker, &["status", "--check"]), &["No problems"]);
+}
+
+#[test]
+fn readers_and_seeks_learn_of_the_events_deleted_behind_an_unsettled_one() {
+    let (broker, mut raw) = stream("--max-messages 4");
+    publish(&mut raw, "orders", 0..1);
+    assert_eq!(fetch(&mut raw, "orders", "mail").len(), 1, "it stays leased");
+    for number in 1..10 {
+        publish(&mut raw, "orders", number..number + 1);
+        assert_eq!(drain(&mut raw, "orders", "mail").len(), 1);
+    }
+    until("retention has run", || raw.info("orders").depth == 4);
+    assert_eq!(broker.metric("qwerq_group_skipped_total{queue=\"orders\",group=\"mail\"}"), 0.0);
+
+    let read = open_reader(&broker, At::Beginning(true)).0.take(4);
+    let read: Vec<_> = read.iter().map(|message| (message.seq, message.skipped)).collect();
+    assert_eq!(read, [(0, 0), (7, 6), (8, 0), (9, 0)]);
+    for (query, skipped) in [
+        ("from=beginning", json!(6)),
+        ("from=offset=3", json!(4)),
+        ("from=offset=0&limit=1", Value::Null),
+        ("from=offset=0&where=total_cents%3C0", json!(6)),
+    ] {
+        let page = get(&broker, &format!("/api/v1/streams/orders/messages?{query}"));
+        assert_eq!(page["skipped"], skipped, "{query}: {page}");
+    }
+
+    let lower = run(&broker, &words("queue update orders --max-messages 1 --dry-run"));
+    contains_all(&lower, &["remove 3 stored messages"]);
+    assert!(!lower.contains("loses"), "{lower}");
+
+    let seek = |to: &str| run(&broker, &words(&format!("group seek orders -g mail --from {to}")));
+    contains_all(&seek("offset=3 --dry-run"), &["starts at offset 7", "the 4 messages before it"]);
+    contains_all(&seek("beginning"), &["warning", "misses 6 messages"]);
+    assert_eq!(drain(&mut raw, "orders", "mail"), [0, 7, 8, 9]);
 }

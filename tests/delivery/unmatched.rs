@@ -349,7 +349,8 @@ fn lowering_a_stream_limit_reports_the_loss_for_each_group() {
         &run_ok(&broker, &["queue", "update", "orders", "--max-messages", "3", "--dry-run"]),
         &counts,
     );
-    let file = "[[queue]]\nname = 'orders'\nmode = 'stream'\nmax_messages = 3\n";
+    let file =
+        "[[queue]]\nname = 'orders'\nmode = 'stream'\non_full = 'drop-oldest'\nmax_messages = 3\n";
     contains_all(&apply(&broker, file, &["--dry-run"]), &counts);
     assert_eq!(raw.info("orders").depth, 10);
     contains_all(

@@ -392,13 +392,14 @@ fn queue_full_explains_when_consuming_would_not_free_space() {
         ..wire::QueueOptions::default()
     };
     raw.create("log", stream);
+    assert!(broker.run(&["group", "create", "audit", "-q", "log"]).status.success());
     raw.create(
         "small",
         wire::QueueOptions { max_bytes: Some(1_000), ..wire::QueueOptions::default() },
     );
     raw.publish_payloads("log", &[b"first"]);
     for (queue, payload, said) in [
-        ("log", &b"second"[..], "max_messages is 1; a stream keeps consumed messages"),
+        ("log", &b"second"[..], "max_messages is 1; group `audit` holds the oldest message"),
         ("small", &[b'x'; 2_000], "max_bytes is 1000; this message alone has 2000 bytes"),
     ] {
         let results = raw.publish_payloads(queue, &[payload]);

@@ -372,11 +372,7 @@ mod slow_serial {
             assert!(compared >= 5, "{compared}");
 
             // The program also ends if the stream's last message is a copy that it does not receive.
-            for line in [
-                "queue update movements --redrive-scope group",
-                "message reject movements -g audit --seq 5",
-                "dlq redrive movements",
-            ] {
+            for line in ["message reject movements -g audit --seq 5", "dlq redrive movements"] {
                 run_ok(&broker, &words(line));
             }
             let mut balances = cargo::without_package(Command::new("cargo"));

@@ -12,11 +12,12 @@ use serde_json::{Value, json};
 use crate::damage::{doctor, find_in_files, findings, flip_bits};
 use crate::support::broker::{Broker, binary};
 use crate::support::child::Finish;
-use crate::support::cli::{contains_all, fails, json_lines, run_ok, stderr, stdout};
+use crate::support::cli::{contains_all, fails, json_lines, run_ok, stderr, stdout, words};
 use crate::support::http::{Answer, ask};
 use crate::support::memory::own_bytes;
 use crate::support::patience::until;
 use crate::support::raw::{Raw, header};
+use crate::support::regions;
 
 const LAST_BACKUP: &str = "qwerq_last_backup_timestamp_seconds";
 
@@ -390,12 +391,13 @@ fn a_restore_lists_overdue_schedules_and_can_pause_or_skip_them() {
     let due = |said: &Value| said["due_schedules"][0]["times"].as_u64().unwrap_or(0);
     until("the schedule has been due twice", || due(&contents(&file, &["--check"])) >= 2);
     contains_all(
-        &stdout(&restore(&file, &["--check"])),
+        &stdout(&restore(&file, &["--check", "--schedules", "catch-up"])),
         &["schedule payout of queue jobs", "will run again"],
     );
-    for (how, is_paused) in [("pause", true), ("from-now", false)] {
+    for (flags, how) in [(&["--schedules", "pause"][..], "pause"), (&[], "from-now")] {
+        let is_paused = how == "pause";
         let home = tempfile::tempdir().expect("a temporary directory");
-        let said = contents(&file, &["--data-dir", text(home.path()), "--schedules", how]);
+        let said = contents(&file, &[&["--data-dir", text(home.path())], flags].concat());
         let restored = Broker::start_via(Vec::new(), home.path().to_owned());
         let schedule =
             json_lines(&restored, &["schedule", "info", "payout", "-q", "jobs", "--json"])
@@ -404,6 +406,75 @@ fn a_restore_lists_overdue_schedules_and_can_pause_or_skip_them() {
         assert!(is_paused || schedule["dropped"].as_u64() >= Some(due(&said)), "{schedule}");
         contains_all(&run_ok(&restored, &["audit", "--json"]), &["backup.restore", how]);
     }
+}
+
+/// Restores a backup, and starts a broker on it.
+fn restored_in(home: &Path, file: &[u8]) -> Broker {
+    contents(file, &["--data-dir", text(home)]);
+    Broker::start_via(Vec::new(), home.to_owned())
+}
+
+#[test]
+fn a_restored_stream_reuses_no_offset_and_has_no_gap() {
+    let run = |broker: &Broker, line: &str| run_ok(broker, &words(line));
+    let publish = |broker: &Broker| {
+        let results = Raw::hello(broker.address).publish_payloads("log", &[&b"event"[..]; 3]);
+        assert!(results.iter().all(|result| result.error.is_none()), "{results:?}");
+        Raw::hello(broker.address).info("log").next_seq
+    };
+    let page = |broker: &Broker, from: u64| -> Value {
+        let path = format!("/api/v1/streams/log/messages?from=offset={from}");
+        serde_json::from_str(&broker.get(&path).1).expect("REST answers with JSON")
+    };
+    let original = Broker::start(&[]);
+    run(&original, "queue create log --mode stream --max-messages 9");
+    publish(&original);
+    run(&original, "group create behind -q log");
+    run(&original, "group create current -q log --from end");
+    let file = piped(&original);
+    let lost = publish(&original);
+
+    let homes = [(); 3].map(|()| tempfile::tempdir().expect("a temporary directory"));
+    let first = restored_in(homes[0].path(), &file);
+    assert_eq!(page(&first, lost)["skipped"], Value::Null);
+    let used = publish(&first);
+    let second = restored_in(homes[1].path(), &file);
+    assert!(Raw::hello(second.address).info("log").next_seq > used);
+    publish(&second);
+
+    let mut third = restored_in(homes[2].path(), &piped(&second));
+    assert!(publish(&third) < 1 << 53);
+    third.kill();
+    assert_eq!(findings(&doctor(homes[2].path(), &[], 0)), [] as [Value; 0]);
+    third.restart();
+    for (from, count) in [(0, 9), (lost, 6), (used, 6)] {
+        let page = page(&third, from);
+        assert_eq!(page["messages"].as_array().map(Vec::len), Some(count), "{page}");
+        assert!(page["skipped"].is_null(), "{page}");
+    }
+
+    let mut raw = Raw::hello(third.address);
+    let lags: Vec<_> = raw.info("log").groups.iter().map(|group| group.lag).collect();
+    assert_eq!(lags, [9, 6]);
+    assert_eq!(
+        json_lines(&third, &words("message list log -g behind --state waiting --json")).len(),
+        9
+    );
+    for (group, count) in [("behind", 9), ("current", 6)] {
+        let messages = regions::fetch(&mut raw, "log", group);
+        assert_eq!(messages.iter().map(|it| it.skipped).collect::<Vec<_>>(), vec![0; count]);
+        let replay = third.run(&words(&format!("group seek log -g {group} --from beginning")));
+        assert!(replay.status.success() && !stderr(&replay).contains("warning"), "{replay:?}");
+        run(&third, &format!("group seek log -g {group} --from end --yes"));
+    }
+    contains_all(&run(&third, "status --check"), &["No problems"]);
+
+    // Retention and the dashboard cross the unused offsets in a few steps.
+    contains_all(&third.get("/queues/log").1, &["event"]);
+    publish(&third);
+    publish(&third);
+    until("the events of both backups are deleted", || raw.info("log").depth == 9);
+    assert_eq!(page(&third, 0)["skipped"], 6);
 }
 
 #[test]

@@ -52,11 +52,15 @@ fn a_stream_keeps_settled_messages_for_other_groups() {
     assert_eq!(other.take(2).iter().map(|delivered| delivered.seq).collect::<Vec<_>>(), [3, 4]);
 }
 
+fn lossy_stream() -> wire::QueueOptions {
+    wire::QueueOptions { on_full: Some("drop-oldest".to_owned()), ..stream() }
+}
+
 #[test]
 fn a_full_stream_drops_its_oldest_messages_and_reports_the_skipped_count() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
-    raw.create("events", wire::QueueOptions { max_messages: Some(10), ..stream() });
+    raw.create("events", wire::QueueOptions { max_messages: Some(10), ..lossy_stream() });
     let _: wire::Done =
         raw.ask(Opcode::GroupCreate, &request("slow", At::Beginning(true)), Opcode::Done);
     publish_numbers(&mut raw, "events", 0..25);
@@ -83,7 +87,7 @@ fn a_full_stream_drops_its_oldest_messages_and_reports_the_skipped_count() {
 fn a_stream_keeps_leased_messages_up_to_twice_its_limit() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
-    raw.create("events", wire::QueueOptions { max_messages: Some(2), ..stream() });
+    raw.create("events", wire::QueueOptions { max_messages: Some(2), ..lossy_stream() });
     publish_numbers(&mut raw, "events", 0..2);
     raw.consume("events", "g", 4);
     let mut taken = raw.take(2);

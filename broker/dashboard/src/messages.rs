@@ -431,15 +431,18 @@ async fn browsed(
     from: Option<u64>,
 ) -> Result<Step, ErrorPage> {
     let queue = listing.queue;
-    let page_before = |seq: u64| seq.saturating_sub(ROWS.into()).max(queue.first_seq);
-    // A stream opens at its end, because people look for the newest messages.
-    let mut next = from.unwrap_or(if listing.head.is_stream {
-        page_before(queue.next_seq)
-    } else {
-        queue.first_seq
-    });
-    let previous =
-        if state == State::Stored { format!("from={}", page_before(next)) } else { String::new() };
+    let mut next = match from {
+        Some(from) => from,
+        // A stream opens at its end, because people look for the newest messages.
+        None if listing.head.is_stream => {
+            search::page_before(visit, queue, queue.next_seq, ROWS).await?
+        }
+        None => queue.first_seq,
+    };
+    let previous = match state {
+        State::Stored => format!("from={}", search::page_before(visit, queue, next, ROWS).await?),
+        _ => String::new(),
+    };
     let mut step =
         Step { previous: (next > queue.first_seq).then_some(previous), ..Step::default() };
     loop {

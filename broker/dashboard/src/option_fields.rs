@@ -13,7 +13,6 @@ const SECTIONS: [(&str, &[&str]); 8] = [
             "retry_backoff",
             "on_failure",
             "dead_letter_queue",
-            "redrive_scope",
         ],
     ),
     (
@@ -63,7 +62,7 @@ pub(super) fn applies(option: &str, is_stream: bool, is_dlq: bool) -> bool {
     match option {
         // The mode is fixed when a queue is created.
         "mode" => false,
-        "max_age_ms" | "redrive_scope" => is_stream,
+        "max_age_ms" => is_stream,
         // A dead letter queue retries without limit and keeps its messages.
         "on_failure" | "dead_letter_queue" | "message_ttl_ms" | "delay_ms" | "find_by" => !is_dlq,
         _ if option.starts_with("lane_") || option.starts_with("keep_finished") => {

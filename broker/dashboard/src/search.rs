@@ -282,6 +282,28 @@ async fn window(
     Ok(is_whole.then_some(messages))
 }
 
+/// Returns where a page of `rows` positions starts that ends with the last message below `before`.
+/// A gap of any width takes at most 64 requests.
+pub(super) async fn page_before(
+    visit: &mut Visit,
+    queue: &wire::QueueInfo,
+    before: u64,
+    rows: u32,
+) -> Result<u64, ErrorPage> {
+    // A message is stored at `low`, and none in `high..before`.
+    let mut low = queue.first_seq;
+    let mut high = before;
+    let mut probe = before.saturating_sub(1);
+    while low + 1 < high {
+        match peek(visit, &queue.name, probe, 1).await?.first().filter(|next| next.seq < before) {
+            Some(next) => low = next.seq,
+            None => high = probe,
+        }
+        probe = low.midpoint(high);
+    }
+    Ok((low + 1).saturating_sub(rows.into()).max(queue.first_seq))
+}
+
 /// Returns up to `max` messages, starting at a position.
 pub(super) async fn peek(
     visit: &mut Visit,

@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 use qwerq_core::options::SchemaMode;
 use qwerq_core::wire_options::options_on_wire;
 use qwerq_proto::queue_option::{
-    AUTO_COUNT, Field, QUEUE_OPTIONS, QueueOption, Value, ValueKind, given,
+    self, AUTO_COUNT, Field, QUEUE_OPTIONS, QueueOption, Value, ValueKind, given,
 };
 use qwerq_proto::wire;
 use serde::de::{Error, MapAccess, Visitor};
@@ -73,6 +73,12 @@ impl<'de> Visitor<'de> for Object {
         let mut options = wire::QueueOptions::default();
         let mut seen = Vec::new();
         while let Some(name) = fields.next_key::<String>()? {
+            if name == queue_option::REDRIVE_SCOPE {
+                let scope: Option<String> = fields.next_value()?;
+                let checked = scope.as_deref().map_or(Ok(()), queue_option::check_redrive_scope);
+                checked.map_err(A::Error::custom)?;
+                continue;
+            }
             let option = QUEUE_OPTIONS.iter().find(|option| option.name == name);
             let option = option.ok_or_else(|| A::Error::unknown_field(&name, &NAMES))?;
             if seen.contains(&option.name) {

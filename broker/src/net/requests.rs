@@ -24,7 +24,7 @@ use crate::metrics::Sender;
 use crate::session::publish::Publish;
 use crate::session::{
     Caller, Claim, Encoded, Item, Items, MemoryPermit, Operation, Outbox, PublishPermit, Request,
-    Requester, Window, action_of, lists, publish,
+    Requester, Window, action_of, lists, publish, reserved_fields,
 };
 use crate::shard::{
     ActivateCommand, Check, Command, FieldLanes, FilterErrors, Protected, PublishCommand,
@@ -214,6 +214,7 @@ async fn dispatch(
     let opcode = Opcode::from_u8(frame.opcode).ok_or_else(|| unknown_opcode(frame.opcode))?;
     let payload = frame.payload;
     lists::check(opcode, &payload).map_err(Refused::Request)?;
+    reserved_fields::check(opcode, &payload).map_err(Refused::Request)?;
 
     // A call or its reply goes straight into another connection's outbox, and takes memory there
     // until it is read.

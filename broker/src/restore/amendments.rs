@@ -1,12 +1,14 @@
-//! Changes made to restored data: an audit record, and schedule adjustments if the operator
-//! requests them.
+//! Changes made to restored data: the next offsets of streams, schedule adjustments, and an audit
+//! record.
 
 use prost::Message;
+use qwerq_core::options::Mode;
 use qwerq_core::schedule::{CATCH_UP_MAX, Change, Key, Missed, Schedule, Times};
 use qwerq_core::{Audited, Body, Entry, Millis, RowChange, State};
 use qwerq_proto::{excerpt, wire};
 use serde::Serialize;
 
+use super::offsets;
 use crate::backup::Manifest;
 use crate::calendar::times_of;
 use crate::clock::logical_now;
@@ -84,6 +86,13 @@ pub(super) fn rows(
     wall: Millis,
 ) -> Vec<RowChange> {
     state.loaded();
+    let streams = state.queues().filter(|queue| queue.options.mode == Mode::Stream);
+    let streams: Vec<_> = streams.map(|stream| (stream.id, stream.next_seq())).collect();
+    for (id, next_seq) in streams {
+        state
+            .continue_stream_at(id, offsets::after_restore(next_seq, manifest.created_at_ms, wall));
+    }
+
     let change = |(key, schedule): (&Key, &Schedule)| {
         let change = match schedules {
             Schedules::CatchUp => return None,

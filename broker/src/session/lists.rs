@@ -125,7 +125,7 @@ fn entries(message: &[u8], path: &[u32]) -> usize {
 
 /// Visits the entries of one field of a message, as far as the decoder could read it.
 #[inline]
-fn each_entry(mut message: &[u8], wanted: u32, mut visit: impl FnMut(&[u8])) {
+pub(super) fn each_entry(mut message: &[u8], wanted: u32, mut visit: impl FnMut(&[u8])) {
     while let Some((&first, after)) = message.split_first() {
         // Fast path for one-byte tags, which prost decodes more slowly.
         let field = if (8..0x80).contains(&first) && first & 7 == WireType::LengthDelimited as u8 {

@@ -16,6 +16,7 @@ mod outbox;
 mod permission;
 pub(crate) mod publish;
 mod request;
+pub(crate) mod reserved_fields;
 mod subscription;
 mod window;
 

@@ -110,13 +110,34 @@ pub(super) fn peeked<'a>(
         })
 }
 
-/// Counts the messages that a PEEK misses because its stream has deleted the offset in `start_at`.
-pub(super) fn gap_before(queue: &Queue, peek: &wire::Peek) -> u64 {
-    match peek.start_at.and_then(|start| start.at) {
-        Some(At::Offset(offset)) if queue.options.mode == Mode::Stream => {
-            queue.count_in_history(offset..queue.next_in_history(offset).unwrap_or(offset))
+/// Counts the messages that a PEEK misses because its stream has deleted them.
+pub(super) struct Gaps<'a> {
+    /// `None` for a queue, whose settled messages are no gap.
+    stream: Option<&'a Queue>,
+    /// The first position that is not counted yet. Only an offset in `start_at` can lie in a gap.
+    from: Option<Seq>,
+    unreported: u64,
+}
+
+impl<'a> Gaps<'a> {
+    pub(super) fn new(queue: &'a Queue, peek: &wire::Peek) -> Gaps<'a> {
+        let from = match peek.start_at.and_then(|start| start.at) {
+            Some(At::Offset(offset)) => Some(offset),
+            _ => None,
+        };
+        Gaps { stream: (queue.options.mode == Mode::Stream).then_some(queue), from, unreported: 0 }
+    }
+
+    /// Adds the gap before `seq`, which is the next stored message or the end of the stream.
+    pub(super) fn reach(&mut self, seq: Seq) {
+        if let Some((stream, from)) = self.stream.zip(self.from.replace(seq + 1)) {
+            self.unreported += stream.count_in_history(from..seq);
         }
-        _ => 0,
+    }
+
+    /// Takes the count since the last call.
+    pub(super) fn take(&mut self) -> u64 {
+        std::mem::take(&mut self.unreported)
     }
 }
 

@@ -40,10 +40,7 @@ impl Shard {
     ) -> Result<(), Fault> {
         let succeeded = handle!(self, requester, operation, {
             QueueCreate(create) => self.committer(context).queue_create(requester, create),
-            QueueUpdate(update) => {
-                let updated = self.committer(context).queue_update(update);
-                updated.and_then(|info| self.hide_earlier_copies(requester, update, info))
-            },
+            QueueUpdate(update) => self.committer(context).queue_update(update),
             QueueDelete(queue) => self.committer(context).queue_delete(requester, &queue.name),
             QueueInfo(queue) => self.view().queue_info(&queue.name),
             QueuePurge(queue) => self.committer(context).queue_purge(requester, &queue.name),

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use qwerq_proto::queue_option::QueueOption;
+use qwerq_proto::queue_option::{QueueOption, REDRIVE_SCOPE, check_redrive_scope};
 use qwerq_proto::{excerpt, name};
 use toml::Spanned;
 use toml::de::DeValue;
@@ -156,6 +156,11 @@ fn queue(table: &mut Table<'_, '_>) -> Option<QueueConfig> {
     let approvals = Approvals::take(table);
     let protect_readers = table.boolean("protect_readers");
     let options = table.options();
+    if let Some(scope) = table.text(REDRIVE_SCOPE)
+        && let Err(help) = check_redrive_scope(scope.get_ref())
+    {
+        table.note(scope.span().start, "this redrive scope no longer exists", help);
+    }
     let [sqs_attributes, sqs_tags] =
         ["sqs_attributes", "sqs_tags"].map(|key| attributes(table, key));
     let groups = each(table.take("group"), Section::Group, table.mistakes, group);

@@ -180,18 +180,10 @@ async fn waiting(client: &Client, args: &ListArgs) -> Result<(), Failure> {
 
     let mut listing = Listing::new(args);
     let mut from = floor.unwrap_or_default();
-    // A peek would pass over the redriven copies that wait for their groups.
-    let hides_copies = info
-        .options
-        .as_ref()
-        .is_some_and(|options| options.mode() == "stream" && options.redrive_scope() == "group");
     while listing.left > 0 && from < info.next_seq {
-        let seqs: Vec<u64> = if hides_copies {
-            (from.max(info.first_seq)..info.next_seq).take(CONCURRENT_REQUESTS as usize).collect()
-        } else {
-            let page = client.peek(queue, from, CONCURRENT_REQUESTS).await;
-            explained(page, client, &args.target).await?.iter().map(|message| message.seq).collect()
-        };
+        let page = client.peek_with_copies(queue, from, CONCURRENT_REQUESTS).await;
+        let page = explained(page, client, &args.target).await?;
+        let seqs: Vec<u64> = page.iter().map(|message| message.seq).collect();
         let Some(last) = seqs.last() else { break };
         from = last + 1;
         for found in join_all(seqs.iter().map(|seq| client.message(queue, group, *seq))).await {

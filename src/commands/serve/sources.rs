@@ -9,6 +9,7 @@ use std::net::IpAddr;
 use std::path::Path;
 
 use qwerq_broker::token::Declared;
+use qwerq_proto::queue_option::{REDRIVE_SCOPE, check_redrive_scope};
 use toml::de::DeTable;
 
 use super::settings::{BROKER_SETTINGS, Settings, queue_default_settings};
@@ -98,7 +99,7 @@ impl Sources {
         }
 
         for (key, value) in table.into_iter().filter(|(key, _)| key != TOKENS) {
-            if !known.contains(&key) {
+            if !known.contains(&key) && key != REDRIVE_SCOPE {
                 return Err(Failure::usage(format!("{name}: no setting is named `{key}`"))
                     .next_step(format!("the keys are {}", known.join(", "))));
             }
@@ -114,6 +115,11 @@ impl Sources {
     /// Combines all sources into the settings.
     pub(crate) fn settings(&mut self) -> Result<Settings, Failure> {
         self.drop_injected_ports();
+        let scope = self.environment.get("QWERQ_REDRIVE_SCOPE").filter(|scope| !scope.is_empty());
+        if let Some(scope) = scope.or(self.file.get(REDRIVE_SCOPE)) {
+            check_redrive_scope(scope).map_err(Failure::usage)?;
+        }
+
         let mut settings = Settings::default();
         if let Some(default) =
             self.environment.get(DEFAULT_DATA_DIR).filter(|path| !path.is_empty())

@@ -146,10 +146,10 @@ fn the_defaults_of_both_brokers_do_not_change_the_options() {
     let broker = Broker::start(&["--max-deliveries", "9"]);
     let other = Broker::start(&["--delay", "1s", "--schema-mode", "strict"]);
     run_ok(&broker, &["queue", "create", "jobs"]);
-    run_ok(&broker, &["queue", "create", "events", "--mode", "stream", "--on-full", "reject"]);
+    run_ok(&broker, &["queue", "create", "events", "--mode", "stream", "--on-full", "drop-oldest"]);
     let (export, _) = export_and_compare(&broker);
     exits_with(0, &broker, &export, &["export", "--all-options", "--force"]);
-    contains_all(&export.read("qwerq.toml"), &["on_incompatible", "redrive_scope"]);
+    contains_all(&export.read("qwerq.toml"), &["on_incompatible", "on_expiry"]);
     apply(&other, &export, &[]);
     assert_eq!(setup(&other), setup(&broker));
 }

@@ -144,7 +144,7 @@ test("options are grouped, named as in qwerq.toml, and marked when changed", asy
   const timeout = retries.getByLabel(/^visibility_timeout(?!_ms)/);
   const changed = page.locator("label:has(.tag)");
   assert.equal(await changed.count(), 0);
-  assert.equal(await page.getByLabel(/^(max_age|redrive_scope)/).count(), 0);
+  assert.equal(await page.getByLabel(/^max_age/).count(), 0);
 
   await timeout.fill("60000");
   await page.keyboard.press("Enter");
@@ -163,7 +163,7 @@ test("options are grouped, named as in qwerq.toml, and marked when changed", asy
   await leads(page, () => page.getByRole("button", { name: "Create" }).click());
   await page.goto("/queues/events/options");
   assert.equal(await changed.count(), 0);
-  assert.equal(await page.getByLabel(/^(max_age|redrive_scope)/).count(), 2);
+  assert.equal(await page.getByLabel(/^max_age/).count(), 1);
   assert.equal(await page.getByLabel(/^(lane_|keep_finished)/).count(), 0);
 });
 

@@ -16,7 +16,7 @@ use crate::admit::rejection::{Obstacle, Rejection};
 use crate::dedup::KeyHash;
 use crate::dedup::retries::{ClientId, Numbers, RetryKey};
 use crate::delayed::DelayedMessage;
-use crate::dispatch::UniqueKey;
+use crate::dispatch::{Held, UniqueKey};
 use crate::ids::{MessageId, Millis, QueueId, Seq};
 use crate::messages::properties::Properties;
 use crate::options::{Mode, OnFull, QueueOptions};
@@ -153,14 +153,19 @@ impl Pending {
     #[inline]
     fn leaves_ample_room(&self, queue: &Queue, size: u64) -> bool {
         let QueueOptions { max_messages, max_bytes, .. } = queue.options;
-        (max_messages == 0 || queue.stored_messages() + self.total_messages < max_messages)
-            && (max_bytes == 0 || queue.stored_bytes() + self.total_bytes + size <= max_bytes)
+        let Held { messages, bytes } = queue.counted();
+        (max_messages == 0 || messages + self.total_messages < max_messages)
+            && (max_bytes == 0 || bytes + self.total_bytes + size <= max_bytes)
     }
 
-    /// Returns the message count and bytes that a queue will have once all batches are applied.
+    /// Returns the messages and bytes that count toward a queue's limits once all batches are
+    /// applied.
     fn stored_after(&self, queue: &Queue) -> (u64, u64) {
-        let mut messages = queue.stored_messages();
-        let mut bytes = queue.stored_bytes();
+        let Held { mut messages, mut bytes } = queue.counted();
+        if queue.options.evicts_settled() && queue.groups.is_empty() {
+            // No group waits for the pending events.
+            return (messages, bytes);
+        }
         let mut freed_messages = 0;
         let mut freed_bytes = 0;
         let mut add = |queues: &PendingQueues| {
@@ -373,9 +378,15 @@ impl Queue {
 
     /// Returns the reason why the queue cannot shrink, for the error message.
     fn obstacle(&self) -> Obstacle {
+        let is_stream = self.options.mode == Mode::Stream;
+        // If no group has a backlog, the pending events are the oldest ones of all groups.
+        let first_group = self.groups.values().next().map(|group| group.name.as_str());
         match self.slowest_group() {
-            _ if self.options.mode == Mode::Stream => Obstacle::Stream,
             Some(group) => Obstacle::Group(group.to_owned()),
+            None if is_stream && self.delayed.count() > 0 => Obstacle::Delayed,
+            None if is_stream => {
+                first_group.map_or(Obstacle::NoGroup, |group| Obstacle::Group(group.to_owned()))
+            }
             None => Obstacle::NoGroup,
         }
     }

@@ -87,15 +87,15 @@ fn lane_in_words(lane: &str) -> String {
 /// The reason why a full queue cannot accept a message.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Obstacle {
-    /// A group has not settled the oldest message.
+    /// A group has not settled the oldest message that counts toward the limit.
     #[error("group `{0}` holds the oldest message")]
     Group(String),
     /// The queue has no group, so nothing is ever settled.
     #[error("it has no consumers")]
     NoGroup,
-    /// A stream keeps the messages that were read.
-    #[error("a stream keeps consumed messages until max_age or on_full = drop-oldest removes them")]
-    Stream,
+    /// No group of a stream has a backlog, but its delayed messages cannot be deleted.
+    #[error("its messages are delayed")]
+    Delayed,
     /// The message, of this size in bytes, would not fit even if the queue were empty.
     #[error("this message alone has {0} bytes")]
     Message(u64),

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use crate::encoding::codec::{DecodeError, Decoder, put_varint};
 use crate::ids::Seq;
 
 /// Disjoint, non-adjacent half-open intervals in ascending order.
@@ -145,6 +146,32 @@ impl IntervalSet {
     #[must_use]
     pub fn count(&self) -> u64 {
         self.count
+    }
+
+    /// Appends the number of intervals, and the distance and length of each.
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
+        put_varint(out, self.len() as u64);
+        let mut last = 0;
+        for interval in self.iter() {
+            put_varint(out, interval.start - last);
+            put_varint(out, interval.end - interval.start);
+            last = interval.end;
+        }
+    }
+
+    /// Adds encoded intervals. `what` names them in an error.
+    pub(crate) fn decode(
+        &mut self,
+        from: &mut Decoder<'_>,
+        what: &'static str,
+    ) -> Result<(), DecodeError> {
+        let mut last: Seq = 0;
+        for _ in 0..from.count(what)? {
+            let start = last.saturating_add(from.varint()?);
+            last = start.saturating_add(from.varint()?);
+            self.insert(start..last);
+        }
+        Ok(())
     }
 }
 

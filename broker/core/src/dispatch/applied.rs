@@ -60,6 +60,7 @@ impl Dispatch {
             Applied::Sought(queue, group) => {
                 let key = GroupKey { queue: *queue, group: *group };
                 self.sought(state, key);
+                self.retention.messages_ended(state, *queue);
                 self.filter_changed(state, now, key);
             }
             Applied::FilterSet(queue, group) => {
@@ -78,6 +79,7 @@ impl Dispatch {
                 if let Some(context) = Context::of(state, key, now) {
                     self.floor_group(state, key, context.group.ack_floor());
                 }
+                self.retention.messages_ended(state, *queue);
             }
             Applied::Queue(queue) | Applied::Controlled(queue, None) => {
                 self.queue_changed(state, *queue)
@@ -96,6 +98,7 @@ impl Dispatch {
                     Some(_) => {}
                 }
                 self.sweeps.restart(*queue);
+                self.retention.messages_ended(state, *queue);
                 self.end_handover(state, *queue);
             }
             Applied::Cancelled { .. }

@@ -4,6 +4,8 @@
 //! The newest messages are kept, as many as the limits allow, whether or not they are leased. An
 //! older message that is leased is kept until its lease ends, unless the queue exceeds twice its
 //! limits or the message is older than twice `max_age`.
+//!
+//! With `on_full = reject`, the limits of a stream remove only events that no group waits for.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -22,8 +24,8 @@ use crate::options::{Mode, OnFull, QueueOptions};
 use crate::queue::Queue;
 use crate::state::State;
 
-/// One check of a queue removes at most this many messages. The next check follows when their
-/// removal is applied.
+/// One check of a queue removes at most this many messages, unless a stream would keep growing. The
+/// next check follows when their removal is applied.
 const REMOVED_PER_CHECK_MAX: usize = 10_000;
 
 /// The schedule of the retention checks.
@@ -36,6 +38,8 @@ pub(crate) struct Retention {
     age_of: FxHashMap<QueueId, Millis>,
     /// Queues that keep messages only because they are leased.
     holding: FxHashSet<QueueId>,
+    /// The lowest usage of each stream since it has had too many settled events for one check.
+    lowest: FxHashMap<QueueId, Held>,
     /// Groups whose use may have changed.
     changed: Vec<GroupKey>,
     /// When each unused group expires.
@@ -57,8 +61,12 @@ impl Retention {
         }
     }
 
-    /// Schedules a check of a queue's records, which may have grown because messages were finished.
+    /// Schedules the checks that finished messages may require: their records have grown, and a
+    /// stream may delete them.
     pub(crate) fn messages_ended(&mut self, state: &State, queue: QueueId) {
+        if state.queue(queue).is_some_and(must_evict_settled) {
+            self.due.insert(queue);
+        }
         if let Some(stream) = state.queue(queue.records()) {
             self.grew(stream);
         }
@@ -104,6 +112,7 @@ impl Retention {
     pub(crate) fn forget(&mut self, queue: QueueId) {
         self.due.remove(&queue);
         self.holding.remove(&queue);
+        self.lowest.remove(&queue);
         self.forget_age(queue);
     }
 
@@ -117,6 +126,44 @@ impl Retention {
         if let Some(at) = self.idle_of.remove(&key) {
             self.idle.remove(&(at, key));
         }
+    }
+
+    /// Adds the oldest settled events of a stream to `gone`, until the rest fits its limits. `gone`
+    /// stays sorted.
+    fn add_settled_surplus(&mut self, stream: &Queue, gone: &mut Vec<Seq>) {
+        let meta = |seq: Seq| stream.messages().get(seq).expect("it is listed");
+        let mut held = Held::by(stream);
+        // A batch can add more events than a check usually removes, so a check also removes all that
+        // the stream has grown by.
+        let lowest = self.lowest.remove(&stream.id).unwrap_or(held);
+        let lowest = Held {
+            messages: lowest.messages.min(held.messages),
+            bytes: lowest.bytes.min(held.bytes),
+        };
+        if !held.evicts_settled(&stream.options) {
+            return;
+        }
+
+        let too_old = gone.len();
+        for seq in &*gone {
+            held.lose(meta(*seq));
+        }
+        let mut from = 0;
+        while held.evicts_settled(&stream.options)
+            && let Some(seq) = stream.next_settled_event(from)
+        {
+            let has_grown = held.messages > lowest.messages || held.bytes > lowest.bytes;
+            if gone.len() >= REMOVED_PER_CHECK_MAX && !has_grown {
+                self.lowest.insert(stream.id, lowest);
+                break;
+            }
+            if gone[..too_old].binary_search(&seq).is_err() {
+                held.lose(meta(seq));
+                gone.push(seq);
+            }
+            from = seq + 1;
+        }
+        gone.sort_unstable();
     }
 
     /// Returns when the next check is due.
@@ -143,7 +190,12 @@ fn drops_oldest(options: &QueueOptions) -> bool {
 
 /// Whether a queue is over its limits and must evict messages.
 fn must_evict(queue: &Queue) -> bool {
-    drops_oldest(&queue.options) && queue.is_over_limits()
+    (drops_oldest(&queue.options) && queue.is_over_limits()) || must_evict_settled(queue)
+}
+
+/// Whether a stream is over its limits, and has events that no group waits for.
+fn must_evict_settled(queue: &Queue) -> bool {
+    Held::by(queue).evicts_settled(&queue.options) && queue.next_settled_event(0).is_some()
 }
 
 /// Returns the maximum age of messages. Only streams have one.
@@ -181,12 +233,20 @@ impl Held {
             || max_age(options).is_some_and(|age| oldest.at.saturating_add(age) <= now)
     }
 
-    /// Whether the usage exceeds the limits multiplied by `times`. Only `on_full = drop-oldest`
-    /// counts.
+    /// Whether a stream with this usage and these options removes its oldest settled event.
+    #[must_use]
+    pub fn evicts_settled(self, options: &QueueOptions) -> bool {
+        options.evicts_settled() && self.is_over(options, 1)
+    }
+
+    /// Whether a queue that drops its oldest messages exceeds its limits multiplied by `times`.
     fn exceeds(self, options: &QueueOptions, times: u64) -> bool {
+        drops_oldest(options) && self.is_over(options, times)
+    }
+
+    fn is_over(self, options: &QueueOptions, times: u64) -> bool {
         let over = |held: u64, max: u64| max != 0 && held > max.saturating_mul(times);
-        drops_oldest(options)
-            && (over(self.messages, options.max_messages) || over(self.bytes, options.max_bytes))
+        over(self.messages, options.max_messages) || over(self.bytes, options.max_bytes)
     }
 }
 
@@ -236,7 +296,8 @@ impl Dispatch {
 
     /// Proposes to remove a queue's surplus messages, or schedules the next check.
     fn trim_queue(&mut self, queue: &Queue, now: Millis, proposals: &mut Vec<Proposal>) {
-        let Surplus { gone, leased, next } = self.surplus(queue, now);
+        let Surplus { mut gone, leased, next } = self.surplus(queue, now);
+        self.retention.add_settled_surplus(queue, &mut gone);
         if leased.is_empty() {
             self.retention.holding.remove(&queue.id);
         } else {
@@ -251,8 +312,10 @@ impl Dispatch {
         }
 
         // The queue is checked again when these removals are applied.
-        let stays = leased.front().map_or(Seq::MAX, |(seq, _)| *seq);
-        let (below, between) = gone.split_at(gone.partition_point(|seq| *seq < stays));
+        let stored =
+            std::iter::successors(Some(queue.first_seq()), |seq| queue.messages().next_at(seq + 1));
+        let leading = gone.iter().zip(stored).take_while(|(gone, stored)| *gone == stored).count();
+        let (below, between) = gone.split_at(leading);
         if let Some(last) = below.last() {
             proposals.push(Proposal::Floor { queue: queue.id, to: last + 1 });
         }

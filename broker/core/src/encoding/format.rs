@@ -9,7 +9,7 @@
 //! # Optional kinds
 //!
 //! A reader refuses an entry or a row of a kind that it does not know, unless the kind is in one of
-//! the ranges below. It skips those. This version writes none.
+//! the ranges below. It skips those.
 //!
 //! Use an optional kind only for data that may be lost or stale, such as a history. Data that
 //! changes a delivery, such as a priority or a schedule, needs a required kind and a new format: a

@@ -28,9 +28,10 @@
 //! | `Q` queue `14` block slot | idempotency keys of that block, from this slot on |
 //! | `Q` queue `15` block | tombstones for a block of 1,024 delayed messages |
 //! | `Q` queue `15` block slot | delayed messages of that block, starting with the one in this slot |
-//! | `Q` queue `16` | the positions of redriven copies, in a stream with `redrive_scope = group` |
+//! | `Q` queue `16` | the positions of a stream's redriven copies |
+//! | `Q` queue `160` | the offsets that restores have left out of a stream; optional |
 //! | `T` name | a token: its format, a hash of its secret, and what it may do |
-//! | `a` to `z`; `Q` queue `128` to `255` | optional rows of later formats, which this version skips: see `format.rs` |
+//! | `a` to `z`; other `Q` queue `128` to `255` | optional rows of later formats, which this version skips: see `format.rs` |
 //!
 //! The records of a queue have the rows `0` and `3`, under the queue's number with the highest bit
 //! set.
@@ -92,6 +93,7 @@ stored_kinds! {
         DelayedBlock = 15,
         HiddenCopies = 16,
         SchemaMarks = 30,
+        UnusedOffsets = 160,
     }
 }
 
@@ -194,6 +196,10 @@ pub(crate) fn hidden_copies(queue: &Queue) -> RowChange {
     } else {
         put(key, |out| queue.encode_hidden_copies(out))
     }
+}
+
+pub(crate) fn unused_offsets(queue: &Queue) -> RowChange {
+    put(queue_key(queue.id, QueueRow::UnusedOffsets), |out| queue.encode_unused_offsets(out))
 }
 
 pub(crate) fn group(queue: &Queue, group: GroupId) -> RowChange {
@@ -377,7 +383,7 @@ impl State {
             Some(RowKind::Queue) => {
                 let id = QueueId(u32::from_be_bytes(at.array()?));
                 let part = at.byte()?;
-                if OPTIONAL_QUEUE_ROWS.contains(&part) {
+                if OPTIONAL_QUEUE_ROWS.contains(&part) && QueueRow::from_byte(part).is_none() {
                     return Ok(());
                 }
 
@@ -450,6 +456,7 @@ impl State {
             queue.delayed.loaded();
             queue.dedup.loaded(queue.next_seq);
             queue.stored_lanes = queue.count_lanes(0);
+            queue.recount_settled_events();
             self.keys_changed(id);
         }
 
@@ -490,6 +497,7 @@ fn load_part(
         }
         QueueRow::SchemaMarks => queue.schemas.decode_marks(from)?,
         QueueRow::HiddenCopies => queue.decode_hidden_copies(from)?,
+        QueueRow::UnusedOffsets => queue.decode_unused_offsets(from)?,
         QueueRow::Delayed => {
             from.version("delayed message version", VERSION)?;
             let key = DelayedKey {

@@ -267,7 +267,7 @@ pub enum Body {
         /// Their positions in that queue.
         seqs: Vec<Seq>,
     },
-    /// Hides the marked copies of a stream that has got `redrive_scope = group` again.
+    /// Hides redriven copies that a change of the redrive scope had revealed. It is only read.
     CopiesHidden {
         /// The stream.
         queue: QueueId,

@@ -3,8 +3,6 @@
 //! It changes nothing. `state/mod.rs` and `state/moves.rs` carry the changes out, and the
 //! simulation compares them with these counts.
 
-use std::ops::Range;
-
 use crate::group::Group;
 use crate::ids::Seq;
 use crate::options::Mode;
@@ -45,8 +43,8 @@ impl Queue {
             .sum();
         let dropped = to.saturating_sub(group.floor) - settled_below;
         let passed: u64 =
-            self.copies_to_pass(group, to).iter().map(|seqs| self.stored_in(seqs)).sum();
-        let replayed = self.stored_in(to..self.next_seq) - passed;
+            self.copies_to_pass(group, to).iter().map(|seqs| self.messages.count_in(seqs)).sum();
+        let replayed = self.messages.count_in(to..self.next_seq) - passed;
         let repeated = replayed.saturating_sub(self.lag(group) - dropped);
         GroupEffect { dropped, removed: self.removable_without(group, to), repeated }
     }
@@ -66,12 +64,6 @@ impl Queue {
         let scattered = above
             .take_while(|seq| *seq < end)
             .filter(|seq| others().all(|other| other.is_settled(*seq)));
-        self.stored_in(0..below_all_floors) + scattered.count() as u64
-    }
-
-    fn stored_in(&self, seqs: Range<Seq>) -> u64 {
-        let missing: u64 =
-            self.messages.gaps(seqs.start, seqs.end).iter().map(|gap| gap.end - gap.start).sum();
-        seqs.end - seqs.start - missing
+        self.messages.count_in(0..below_all_floors) + scattered.count() as u64
     }
 }

@@ -209,12 +209,46 @@ impl Messages {
         self.chunk(chunk).map(|chunk| chunk.present).unwrap_or_default()
     }
 
-    /// Returns the lane of each stored message in `seqs` that has one.
-    pub(crate) fn lanes(&self, seqs: Range<Seq>) -> impl Iterator<Item = u64> {
+    /// Returns the chunks that overlap `seqs`.
+    fn chunks_in(&self, seqs: &Range<Seq>) -> impl Iterator<Item = &Chunk> + use<'_> {
         let first = self.index(seqs.start / CHUNK).unwrap_or_else(|next| next);
         let end = seqs.end;
-        let chunks = self.chunks.range(first..).take_while(move |chunk| chunk.number * CHUNK < end);
-        chunks
+        self.chunks.range(first..).take_while(move |chunk| chunk.number * CHUNK < end)
+    }
+
+    /// Returns the runs of positions in `seqs` that have a message. Runs may be adjacent.
+    pub(crate) fn runs(&self, seqs: Range<Seq>) -> impl Iterator<Item = Range<Seq>> {
+        let runs = self.chunks_in(&seqs).flat_map(Chunk::ranges);
+        runs.map(move |run| run.start.max(seqs.start)..run.end.min(seqs.end))
+            .filter(|run| !run.is_empty())
+    }
+
+    /// Returns the last position below `end` that has a message.
+    #[must_use]
+    pub fn last_below(&self, end: Seq) -> Option<Seq> {
+        self.runs(0..end).last().map(|run| run.end - 1)
+    }
+
+    /// Counts the stored messages in `seqs`.
+    pub(crate) fn count_in(&self, seqs: Range<Seq>) -> u64 {
+        self.runs(seqs).map(|run| run.end - run.start).sum()
+    }
+
+    /// Returns the total size of the stored messages in `seqs`.
+    pub(crate) fn bytes_in(&self, seqs: Range<Seq>) -> u64 {
+        let of_chunk = |chunk: &Chunk| {
+            let first = chunk.number * CHUNK;
+            if seqs.start <= first && first + CHUNK <= seqs.end {
+                return chunk.bytes;
+            }
+            chunk.stored_in(seqs.clone()).map(|at| u64::from(chunk.size(at))).sum()
+        };
+        self.chunks_in(&seqs).map(of_chunk).sum()
+    }
+
+    /// Returns the lane of each stored message in `seqs` that has one.
+    pub(crate) fn lanes(&self, seqs: Range<Seq>) -> impl Iterator<Item = u64> {
+        self.chunks_in(&seqs)
             .flat_map(Chunk::live_lanes)
             .filter(move |(seq, _)| seqs.contains(seq))
             .map(|(_, lane)| lane)
@@ -266,6 +300,7 @@ impl Messages {
         debug_assert!(meta.size != u32::MAX, "a size is far below 4 GiB");
         let (number, at) = split(seq);
         if self.chunks.back().is_none_or(|chunk| chunk.number != number) {
+            self.chunks.pop_back_if(|chunk| chunk.live == 0);
             self.chunks.push_back(Chunk::new(number, meta.at));
         }
 
@@ -288,11 +323,12 @@ impl Messages {
     pub(crate) fn remove(&mut self, seq: Seq) -> bool {
         let (number, at) = split(seq);
         let Ok(index) = self.index(number) else { return false };
+        let is_newest = index + 1 == self.chunks.len();
         let chunk = &mut self.chunks[index];
         let Some(size) = chunk.remove(at) else { return false };
         self.bytes -= u64::from(size);
         self.count -= 1;
-        if chunk.live == 0 && chunk.is_full() {
+        if chunk.live == 0 && (chunk.is_full() || !is_newest) {
             self.memory_bytes -= chunk.counted_bytes;
             self.chunks.remove(index);
         } else if index > 0 && chunk.thin_if_sparse() {
@@ -311,11 +347,11 @@ impl Messages {
             if first >= to {
                 return;
             }
-            if first + CHUNK > to || !chunk.is_full() {
+            if first + CHUNK > to || (!chunk.is_full() && self.chunks.len() == 1) {
                 break;
             }
             let chunk = self.chunks.pop_front().expect("just looked at");
-            self.bytes -= bytes_of(&chunk);
+            self.bytes -= chunk.bytes;
             self.memory_bytes -= chunk.counted_bytes;
             self.count -= chunk.live as u64;
             for range in chunk.ranges() {
@@ -381,11 +417,6 @@ impl Messages {
         self.chunks.push_back(chunk);
         Ok(())
     }
-}
-
-/// Returns the total size of a chunk's messages.
-fn bytes_of(chunk: &Chunk) -> u64 {
-    chunk.stored().map(|at| u64::from(chunk.size(at))).sum()
 }
 
 #[cfg(test)]

@@ -10,7 +10,9 @@ pub mod options;
 pub(crate) mod rate;
 mod redrive_copies;
 pub(crate) mod schema;
+mod settled_events;
 mod stored_options;
+mod unused_offsets;
 pub mod wire_options;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,6 +35,7 @@ use crate::options::{OnFailure, QueueOptions};
 use crate::queue::handler::Handler;
 use crate::queue::lane_counts::LaneCounts;
 use crate::queue::schema::Schemas;
+use crate::queue::settled_events::SettledEvents;
 
 const VERSION: u8 = 1;
 
@@ -61,6 +64,10 @@ pub struct Queue {
     pub(crate) messages: Messages,
     /// The positions of redriven copies, while the queue [hides them](Queue::hides_copies).
     pub(crate) hidden_copies: IntervalSet,
+    /// The offsets that restores have left out of a stream.
+    pub(crate) unused_offsets: IntervalSet,
+    /// Every settlement or removal of a stream's event must update this set.
+    settled_events: SettledEvents,
     /// The number that the next delayed message gets.
     pub(crate) next_delayed: u64,
     pub(crate) delayed: Delayed,
@@ -93,6 +100,8 @@ impl Queue {
             next_seq: 0,
             messages: Messages::default(),
             hidden_copies: IntervalSet::default(),
+            unused_offsets: IntervalSet::default(),
+            settled_events: SettledEvents::default(),
             next_delayed: 0,
             delayed: Delayed::default(),
             relations: Relations::default(),
@@ -334,6 +343,11 @@ impl Queue {
             self.stored_lanes.lanes() > RECOUNTED_LANES_MAX
                 || self.stored_lanes == self.count_lanes(0),
             "queue `{}`: the counts of its lanes differ from its messages",
+            self.name
+        );
+        assert!(
+            self.settled_events == self.all_settled_events(),
+            "stream `{}`: its settled events differ from those of its groups",
             self.name
         );
         assert_eq!(

@@ -5,13 +5,25 @@ use std::collections::BTreeMap;
 
 pub use qwerq_proto::option_value::{
     Against, Compatibility, Direction, Groups, Level, Mode, OnExpiry, OnFailure, OnFull,
-    OnIncompatible, OnInvalid, OnUnmatched, RedriveScope, Rules, SchemaMode, UnknownWord,
+    OnIncompatible, OnInvalid, OnUnmatched, Rules, SchemaMode, UnknownWord,
 };
 
 use crate::queue::rate::Rate;
 
 /// Key-value pairs that a front end stores with a queue. The core does not interpret them.
 pub type Labels = BTreeMap<String, String>;
+
+/// Whether applying a redrive for one group hides its copy from the other readers of a stream.
+///
+/// Users cannot set it. Stored journals have redrives under both values, so the leader sets `Group`
+/// before a stream's first redrive.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RedriveScope {
+    /// The copy is an ordinary event for readers without a group, new groups and replays.
+    Stream,
+    /// Only the group reads the copy.
+    Group,
+}
 
 /// All options of a queue. Durations are in milliseconds, and sizes in bytes.
 ///

@@ -1,5 +1,5 @@
-//! The copies that redrives have appended to a stream for one group. With `redrive_scope = group`
-//! they are no part of the stream's history, so readers, new groups and replays pass over them.
+//! The copies that redrives have appended to a stream for one group. They are no part of the
+//! stream's history, so readers, new groups and replays pass over them.
 //!
 //! Only their positions are stored. Every other group settles a copy when it arrives, so a group
 //! that has not settled one is its recipient.
@@ -7,7 +7,7 @@
 use std::ops::Range;
 
 use crate::collections::interval::IntervalSet;
-use crate::encoding::codec::{DecodeError, Decoder, put_varint};
+use crate::encoding::codec::{DecodeError, Decoder};
 use crate::encoding::format::{self, Format};
 use crate::group::Group;
 use crate::ids::Seq;
@@ -19,7 +19,7 @@ use crate::queue::Queue;
 const RUNS_KEPT: usize = 1_024;
 
 impl Queue {
-    /// Whether it is a stream whose redriven copies only their groups read.
+    /// Whether it is a stream that is [ready](RedriveScope) to hide redriven copies.
     #[must_use]
     pub fn hides_copies(&self) -> bool {
         self.options.mode == Mode::Stream && self.options.redrive_scope == RedriveScope::Group
@@ -42,7 +42,8 @@ impl Queue {
         Some(seq)
     }
 
-    /// Counts the positions in `seqs`, stored or not, that are not hidden copies.
+    /// Counts the positions in `seqs`, stored or not, that are neither hidden copies nor left out
+    /// by a restore.
     #[inline]
     #[must_use]
     pub fn count_in_history(&self, seqs: Range<Seq>) -> u64 {
@@ -50,10 +51,18 @@ impl Queue {
             return 0;
         }
         let mut count = seqs.end - seqs.start;
-        for copies in self.hidden_copies.within(seqs) {
-            count -= copies.end - copies.start;
+        let unused = self.unused_offsets.within(seqs.clone());
+        for outside in self.hidden_copies.within(seqs).chain(unused) {
+            count -= outside.end - outside.start;
         }
         count
+    }
+
+    /// Counts the events of the history in `seqs` that are no longer stored.
+    #[must_use]
+    pub fn count_deleted(&self, seqs: Range<Seq>) -> u64 {
+        let gaps = self.messages.gaps(seqs.start, seqs.end);
+        gaps.into_iter().map(|gap| self.count_in_history(gap)).sum()
     }
 
     /// Returns the hidden copies that a group passes over if it restarts at `from`: all except
@@ -82,13 +91,7 @@ impl Queue {
 
     pub(crate) fn encode_hidden_copies(&self, out: &mut Vec<u8>) {
         out.push(Format::MISREADS.0);
-        put_varint(out, self.hidden_copies.len() as u64);
-        let mut last = 0;
-        for copies in self.hidden_copies.iter() {
-            put_varint(out, copies.start - last);
-            put_varint(out, copies.end - copies.start);
-            last = copies.end;
-        }
+        self.hidden_copies.encode(out);
     }
 
     pub(crate) fn decode_hidden_copies(
@@ -96,12 +99,6 @@ impl Queue {
         from: &mut Decoder<'_>,
     ) -> Result<(), DecodeError> {
         format::format(from, "hidden copies version")?;
-        let mut last: Seq = 0;
-        for _ in 0..from.count("hidden copies")? {
-            let start = last.saturating_add(from.varint()?);
-            last = start.saturating_add(from.varint()?);
-            self.hidden_copies.insert(start..last);
-        }
-        Ok(())
+        self.hidden_copies.decode(from, "hidden copies")
     }
 }

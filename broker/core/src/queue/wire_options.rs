@@ -9,7 +9,7 @@ use qwerq_proto::{
     queue_option, rate, wire,
 };
 
-use crate::options::{Mode, OnFull, SchemaMode, UnknownWord};
+use crate::options::{Mode, SchemaMode, UnknownWord};
 use crate::{QueueOptions, Rate};
 
 /// The largest `max_message_bytes` of a queue: the payload and headers that fit into one frame.
@@ -92,7 +92,6 @@ fields! {
     on_expiry,
     on_unmatched,
     on_incompatible,
-    redrive_scope,
     delay_ms,
     groups,
     group_expiry_ms,
@@ -107,7 +106,7 @@ fields! {
 }
 
 /// Returns `base`, overridden by the options in `given`. By default, a new stream has no message
-/// limit and drops its oldest messages when full. It does not inherit the lane options and
+/// limit. It does not inherit the lane options and
 /// `keep_finished` from `base`.
 ///
 /// # Errors
@@ -127,9 +126,6 @@ pub fn merged(
         options.lane_rate = None;
         options.lane_burst = given.lane_burst();
         options.max_messages = given.max_messages.unwrap_or(0);
-        if given.on_full.is_none() {
-            options.on_full = OnFull::DropOldest;
-        }
     }
 
     if let Some(text) = &given.schema_mode {

@@ -60,6 +60,7 @@ impl State {
             }
             self.dirty.groups.insert((from.queue, *id));
         }
+        queue.recount_settled_events();
         Applied::Rerouted(Rerouted { from: Settle { seqs, ..from }, to })
     }
 

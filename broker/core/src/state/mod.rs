@@ -108,6 +108,7 @@ struct Dirty {
     schemas: BTreeSet<(QueueId, u32)>,
     schema_marks: BTreeSet<QueueId>,
     hidden_copies: BTreeSet<QueueId>,
+    unused_offsets: BTreeSet<QueueId>,
     schedules: BTreeSet<schedule::Key>,
     schedule_progress: BTreeSet<schedule::Key>,
     files: BTreeSet<[u8; 32]>,
@@ -276,6 +277,16 @@ impl State {
     #[must_use]
     pub fn create_group(&self, queue: QueueId, name: &str, floor: Seq) -> Body {
         Body::GroupCreated { queue, group: GroupId(self.next_group), name: name.to_owned(), floor }
+    }
+
+    /// Makes `next_seq` the offset of a stream's next event, unless the stream has passed it. No
+    /// entry does this, so it is only for a restore, which writes the store directly.
+    pub fn continue_stream_at(&mut self, id: QueueId, next_seq: Seq) {
+        let Some(stream) = self.queues.get_mut(&id) else { return };
+        stream.continue_at(next_seq);
+        self.dirty.queues.insert(id);
+        self.dirty.unused_offsets.insert(id);
+        self.dirty.groups.extend(stream.groups.keys().map(|group| (id, *group)));
     }
 
     /// Applies one durable entry, and returns its effect. The same state and entry produce the same
@@ -468,10 +479,11 @@ impl State {
         Applied::Settled(settle)
     }
 
-    /// Removes the messages in `seqs` that every group of the queue has settled.
+    /// Removes the messages in `seqs` that every group of the queue has settled. A stream keeps
+    /// them as settled events.
     fn remove_settled(&mut self, id: QueueId, seqs: impl Iterator<Item = Seq>) {
         let queue = self.queues.get_mut(&id).expect("the caller has just used it");
-        if queue.options.mode == Mode::Stream || queue.groups.is_empty() {
+        if queue.groups.is_empty() {
             return;
         }
         let mut removal = Removal::new(id);
@@ -481,7 +493,9 @@ impl State {
             if !alike.contains(&seq) {
                 (is_settled, alike) = queue.is_settled_by_all(seq);
             }
-            if is_settled && queue.stored_lanes.take(&mut queue.messages, seq) {
+            if is_settled && queue.options.mode == Mode::Stream {
+                queue.add_settled_event(seq);
+            } else if is_settled && queue.stored_lanes.take(&mut queue.messages, seq) {
                 removal.push(seq, &mut self.dirty);
             }
         }
@@ -556,6 +570,7 @@ impl State {
 
         let before = queue.messages.count();
         queue.uncount_lanes_below(to);
+        queue.forget_settled_events_below(to);
         queue.messages.remove_below(to, |seqs| self.dirty.gone.insert(id, seqs));
         Applied::Floored {
             queue: id,
@@ -598,7 +613,11 @@ impl State {
     fn queue_updated(&mut self, now: Millis, id: QueueId, options: QueueOptions) -> Applied {
         self.unlist_dead_letter_source(id);
         let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
+        let changes_mode = queue.options.mode != options.mode;
         queue.options = options;
+        if changes_mode {
+            queue.recount_settled_events();
+        }
         if !queue.hides_copies() && !queue.hidden_copies.is_empty() {
             queue.hidden_copies = IntervalSet::default();
             self.dirty.hidden_copies.insert(id);
@@ -669,6 +688,7 @@ impl State {
         let mut new = Group::new(group, name, queue.next_seq);
         queue.begin_group(&mut new, floor);
         queue.groups.insert(group, new);
+        queue.recount_settled_events();
         self.dirty.groups.insert((id, group));
         Applied::Group(id, group)
     }
@@ -678,6 +698,7 @@ impl State {
         let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
         let Some(gone) = queue.groups.remove(&group) else { return Applied::Nothing };
         queue.group_names.remove(&gone.name);
+        queue.recount_settled_events();
         self.dirty
             .controls
             .extend((gone.controls != Controls::default()).then_some((id, Some(group))));
@@ -811,6 +832,7 @@ impl State {
         );
         rows.extend(dirty.schema_marks.into_iter().filter_map(queue).map(row::schema_marks));
         rows.extend(dirty.hidden_copies.into_iter().filter_map(queue).map(row::hidden_copies));
+        rows.extend(dirty.unused_offsets.into_iter().filter_map(queue).map(row::unused_offsets));
         rows.extend(
             dirty
                 .schedules

@@ -172,11 +172,11 @@ impl State {
         let Some(queue) = self.queues.get_mut(&id) else { return Vec::new() };
         let mut removal = Removal::new(id);
         let mut taken = Vec::with_capacity(seqs.len());
-        for (at, seq) in seqs
-            .iter()
-            .enumerate()
-            .filter(|(_, seq)| queue.stored_lanes.take(&mut queue.messages, **seq))
-        {
+        for (at, seq) in seqs.iter().enumerate() {
+            queue.forget_settled_event(*seq);
+            if !queue.stored_lanes.take(&mut queue.messages, *seq) {
+                continue;
+            }
             taken.push(at);
             removal.push(*seq, &mut self.dirty);
             for group in queue.groups.values_mut().filter(|group| !group.is_settled(*seq)) {
@@ -279,6 +279,7 @@ impl State {
         queue.begin_group(&mut moving, to);
         let floor = moving.floor;
         queue.groups.insert(group, moving);
+        queue.recount_settled_events();
         self.dirty.groups.insert((id, group));
         if queue.options.mode == Mode::Queue && queue.groups.len() == 1 {
             self.forget_keys(id, floor, false);
@@ -293,9 +294,11 @@ impl State {
         let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
         let Some(settling) = queue.groups.get_mut(&group) else { return Applied::Nothing };
         let to = through.saturating_add(1).min(queue.next_seq);
+        let former_floor = settling.floor;
         settling.raise_floor(to);
         settling.acknowledge_gaps(Seq::MAX);
         let floor = settling.floor;
+        queue.add_settled_events(former_floor..to);
         self.dirty.groups.insert((id, group));
         self.remove_settled_below(id, floor);
         Applied::SettledThrough(id, group)

@@ -215,6 +215,7 @@ impl Queue {
         let settled = self.groups.values().map(|group| group.settled_end());
         self.next_seq = settled.fold(self.next_seq.max(self.messages.end()), Seq::max);
         self.next_seq = self.next_seq.max(self.hidden_copies.end().unwrap_or(0));
+        self.next_seq = self.next_seq.max(self.unused_offsets.end().unwrap_or(0));
         self.next_delayed =
             self.delayed.iter().map(|(key, _)| key.number + 1).fold(self.next_delayed, u64::max);
         // Every message that a group has not settled must be stored.

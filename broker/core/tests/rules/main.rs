@@ -44,6 +44,7 @@ mod receipts;
 mod rows;
 mod scenario;
 mod steps;
+mod stream_limits;
 mod streams;
 mod symptoms;
 mod unmatched;

@@ -51,8 +51,6 @@ pub(crate) struct PageWriter {
     pub(crate) scan: Scan,
     /// The end of a stream before the scan began, or `None` for a queue.
     pub(crate) stream_end: Option<u64>,
-    /// The size of the gap before a stream's page, or 0.
-    pub(crate) skipped: u64,
 }
 
 impl PageWriter {
@@ -113,7 +111,7 @@ impl PageWriter {
             messages,
             next: self.scan.next.or(self.offset_at_end()),
             searched: self.scan.searched.clone(),
-            skipped: Some(self.skipped + self.scan.skipped).filter(|skipped| *skipped > 0),
+            skipped: Some(self.scan.skipped).filter(|skipped| *skipped > 0),
         }
     }
 

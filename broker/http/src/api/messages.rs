@@ -389,7 +389,7 @@ pub(crate) async fn look(
     };
     if format == ResponseFormat::Json {
         let scan = Scan::new(from, query.limit, filter)?;
-        let writer = PageWriter { state, session, queue, scan, stream_end: None, skipped: 0 };
+        let writer = PageWriter { state, session, queue, scan, stream_end: None };
         return writer.respond().await;
     }
 

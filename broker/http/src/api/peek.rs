@@ -157,11 +157,10 @@ impl Scan {
 
     /// Adds the matching messages of a reply to `found`, and moves past them.
     fn advance(&mut self, reply: wire::Fetched, found: &mut Vec<wire::Delivered>) {
-        if self.next.is_some()
-            && let Some(first) = reply.messages.first()
-        {
-            self.skipped += first.skipped;
-        }
+        // A page without a filter continues after its last message, so the next page reports a gap
+        // that follows it.
+        let is_passed = reply.searched.is_some() || self.last_found.is_none();
+        let last_gap = if is_passed { reply.skipped } else { 0 };
 
         self.next = if reply.searched.is_some() {
             reply.next_seq
@@ -173,6 +172,7 @@ impl Scan {
 
         for message in reply.messages {
             self.scanned += 1;
+            self.skipped += message.skipped;
             let seq = message.seq;
             if self.filter.matches(&message) {
                 self.missing -= 1;
@@ -187,6 +187,7 @@ impl Scan {
             }
         }
 
+        self.skipped += last_gap;
         match self.next {
             Some(next) if self.scanned < SCANNED_MAX && self.steps < STEPS_MAX => {
                 self.request.from_seq = next;
@@ -227,6 +228,6 @@ mod tests {
             scan.advance(wire::Fetched { messages, ..wire::Fetched::default() }, &mut Vec::new());
             assert_eq!(scan.request.start_at, at(seq + 1));
         }
-        assert_eq!(scan.skipped, 6);
+        assert_eq!(scan.skipped, 9);
     }
 }

@@ -4,7 +4,6 @@
 use axum::extract::State;
 use axum::response::Response;
 use qwerq_broker::token::Right;
-use qwerq_proto::wire::start_at::At;
 use qwerq_proto::{ErrorCode, Opcode, op, wire};
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -40,8 +39,8 @@ pub(crate) struct ReadQuery {
 
 /// Read a stream
 ///
-/// To continue, pass the response's `next` as `from=offset=N`. If retention has deleted that
-/// offset, the page and its first message report the gap in `skipped`.
+/// To continue, pass the response's `next` as `from=offset=N`. If retention has deleted
+/// messages, the page and the message after each gap report their number in `skipped`.
 #[utoipa::path(
     get, path = "/api/v1/streams/{queue}/messages", tag = "streams",
     params(("queue" = String, Path, description = "Name of the queue"), ReadQuery),
@@ -63,10 +62,6 @@ pub(crate) async fn read(
         return Err(Problem::new(ErrorCode::WrongMode, text).detail("queue", &queue));
     }
 
-    let skipped = match start_at.and_then(|start| start.at) {
-        Some(At::Offset(offset)) => info.first_seq.saturating_sub(offset),
-        _ => 0,
-    };
     let from = wire::Peek {
         queue: queue.clone(),
         start_at: Some(start_at.unwrap_or_default()),
@@ -75,5 +70,5 @@ pub(crate) async fn read(
     };
     let scan = Scan::new(from, query.limit, PeekFilter::default())?;
     let stream_end = Some(info.next_seq);
-    PageWriter { state, session, queue, scan, stream_end, skipped }.respond().await
+    PageWriter { state, session, queue, scan, stream_end }.respond().await
 }

@@ -40,7 +40,7 @@ use qwerq_proto::{LEASE_ID_BYTES, MAX_FRAME_BYTES, Opcode, encode_payload_frame,
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::connections::reply;
-use super::lookup::{gap_before, peeked, queue_of};
+use super::lookup::{Gaps, peeked, queue_of};
 use super::{Fault, Shard};
 use crate::limits::{ALLOWANCE_BYTES, DELIVER_BYTES};
 use crate::session::Requester;
@@ -374,15 +374,20 @@ impl Shard {
             }
         };
         let mut fetched = Vec::new();
-        let mut gap = gap_before(queue, peek);
+        let mut gaps = Gaps::new(queue, peek);
         let bytes_max = self.peek_bytes_max(requester.session);
         for (seq, size) in peeked(queue, &self.clock, peek) {
             if !fetched.is_empty() && fetched.len() + size > bytes_max {
                 break;
             }
-            let put =
-                |stored: &[u8]| put_peeked(&mut fetched, seq, std::mem::take(&mut gap), stored);
+            gaps.reach(seq);
+            let put = |stored: &[u8]| put_peeked(&mut fetched, seq, gaps.take(), stored);
             self.payloads.with(queue.id, seq, put)?;
+        }
+        if fetched.is_empty() {
+            gaps.reach(queue.next_seq());
+            let empty = wire::Fetched { skipped: gaps.take(), ..wire::Fetched::default() };
+            fetched = prost::Message::encode_to_vec(&empty);
         }
 
         let mut bytes = Vec::with_capacity(fetched.len() + 16);

@@ -26,7 +26,7 @@ struct Cursor {
     next: Seq,
     /// The end of the queue at the first step.
     end: Seq,
-    /// The number and size of the messages from `next` on.
+    /// The number and size of the messages that remain after the removals below `next`.
     held: Held,
 }
 
@@ -162,7 +162,11 @@ impl Shard {
         while let Some(seq) = queue.messages().next_at(cursor.next).filter(|seq| *seq < cursor.end)
         {
             let facts = queue.messages().get(seq).expect("a stored message has facts");
-            if options.as_ref().is_some_and(|options| cursor.held.evicts(options, facts, now)) {
+            let evicts_settled = options.as_ref().is_some_and(|it| cursor.held.evicts_settled(it));
+            if options.as_ref().is_some_and(|options| cursor.held.evicts(options, facts, now))
+                || (evicts_settled && queue.next_settled_event(seq) == Some(seq))
+            {
+                cursor.held.lose(facts);
                 effect.removed += 1;
                 for group in queue.groups().values().filter(|group| !group.is_settled(seq)) {
                     losses.entry(&group.name).or_default().removed += 1;
@@ -180,11 +184,12 @@ impl Shard {
                 }
                 effect.unmatched += u64::from(is_unmatched);
                 meter.count(facts.size as usize);
+            } else if evicts_settled {
+                meter.count(0);
             } else {
                 break;
             }
 
-            cursor.held.lose(facts);
             cursor.next = seq + 1;
             if meter.is_spent() {
                 effect.next = cursor.write();

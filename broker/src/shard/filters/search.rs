@@ -16,7 +16,7 @@ use crate::shard::connections::reply::{self, Reply};
 use crate::shard::delivery::put_peeked;
 use crate::shard::inspect::View;
 use crate::shard::jobs::budget::{Budget, Meter};
-use crate::shard::lookup::{gap_before, queue_of, start_of, stored_from};
+use crate::shard::lookup::{Gaps, queue_of, start_of, stored_from};
 use crate::shard::{Fault, Shard};
 
 /// Why a filter cannot evaluate some records.
@@ -100,7 +100,7 @@ impl Shard {
             .map_or(peek.from_seq, |start| start_of(queue, &self.clock, Some(start)));
         let mut seqs = stored_from(queue, from, peek.with_copies);
         let mut next = seqs.next();
-        let mut gap = gap_before(queue, peek);
+        let mut gaps = Gaps::new(queue, peek);
         let bytes_max = self.peek_bytes_max(requester.session).min(LISTED_BYTES_MAX);
         let mut found = 0;
         let mut fetched = Vec::new();
@@ -110,9 +110,10 @@ impl Shard {
             && !search.must_end()
             && (found == 0 || fetched.len() + size(seq) <= bytes_max)
         {
+            gaps.reach(seq);
             let read = self.payloads.with(id, seq, |stored| {
                 if search.takes(stored, true) {
-                    put_peeked(&mut fetched, seq, std::mem::take(&mut gap), stored);
+                    put_peeked(&mut fetched, seq, gaps.take(), stored);
                     found += 1;
                 }
             })?;
@@ -122,10 +123,13 @@ impl Shard {
             next = seqs.next();
         }
 
-        let left = next.map_or(0, |next| queue.next_seq() - next);
+        gaps.reach(next.unwrap_or(queue.next_seq()));
+        let skipped = gaps.take();
+        let left = next.map_or(0, |next| queue.count_in_history(next..queue.next_seq()));
         let searched = Some(search.end(&mut self.leader.jobs.budget, left));
         fetched.extend(
-            wire::Fetched { messages: Vec::new(), next_seq: next, searched }.encode_to_vec(),
+            wire::Fetched { messages: Vec::new(), next_seq: next, searched, skipped }
+                .encode_to_vec(),
         );
         let mut bytes = Vec::with_capacity(fetched.len() + 16);
         encode_payload_frame(&mut bytes, Opcode::Fetched, requester.request_id, &fetched);

@@ -99,24 +99,40 @@ fn original_offset(dead_letter: Fields<'_>) -> Option<Seq> {
 
 /// Returns a warning if a stream has deleted messages that the seek asks for.
 fn missing_history(queue: &Queue, group: &str, wanted: At, to: Seq) -> Option<String> {
-    let first = queue.first_seq();
-    if queue.options.mode != Mode::Stream || first == 0 || to > first {
+    if queue.options.mode != Mode::Stream {
         return None;
     }
+    let start = queue.messages().next_at(to).unwrap_or(queue.next_seq());
+    let before = match wanted {
+        At::End(_) => 0,
+        At::Offset(offset) => queue.count_in_history(offset..start),
+        At::Beginning(_) => queue.count_in_history(0..start),
+        // The times of deleted messages are not stored, so those after the previous one may count.
+        At::TimeMs(_) => {
+            let previous = queue.messages().last_below(start);
+            queue.count_in_history(previous.map_or(0, |seq| seq + 1)..start)
+        }
+    };
+    let later = queue.count_deleted(start..queue.next_seq());
 
     let gone = match wanted {
-        At::End(_) => return None,
-        At::Offset(offset) if offset >= first => return None,
-        At::Offset(offset) => format!("the {} before it", messages(first - offset)),
-        At::Beginning(_) => format!("the {} before it", messages(first)),
-        // The times of deleted messages are not stored.
         At::TimeMs(_) => {
             "the messages before it, which may include some since that time".to_owned()
         }
+        _ => format!("the {} before it", messages(before)),
+    };
+    let starts = format!("starts at offset {start}, because the stream has deleted {gone}");
+    let effect = match (before, later) {
+        (0, 0) => return None,
+        (_, 0) => starts,
+        (0, _) => {
+            format!("misses {} that the stream has deleted after offset {start}", messages(later))
+        }
+        _ => format!("{starts}, and misses {} after it", messages(later)),
     };
     Some(format!(
-        "group {group} starts at offset {first}, because the stream has deleted {gone}; to keep \
-         more history, raise `max_bytes`, `max_messages` or `max_age` of {}",
+        "group {group} {effect}; to keep more history, raise `max_bytes`, `max_messages` or \
+         `max_age` of {}",
         queue.name
     ))
 }

@@ -241,8 +241,8 @@ fn fill(queue: &Queue) -> f64 {
     let of = |value: u64, limit: u64| {
         if limit == 0 { 0.0 } else { approximately(value) / approximately(limit) }
     };
-    of(queue.stored_messages(), queue.options.max_messages)
-        .max(of(queue.stored_bytes(), queue.options.max_bytes))
+    let counted = queue.counted();
+    of(counted.messages, queue.options.max_messages).max(of(counted.bytes, queue.options.max_bytes))
 }
 
 #[expect(clippy::cast_precision_loss, reason = "a ratio for people needs no 64 bits")]

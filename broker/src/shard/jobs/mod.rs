@@ -7,7 +7,6 @@
 
 pub(super) mod budget;
 pub(super) mod delayed_search;
-mod earlier_copies;
 pub(super) mod pages;
 pub(super) mod reads;
 mod retries;

@@ -41,14 +41,21 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
 /// Returns the offset after the last movement that a reader receives, or `None` if there is none.
 ///
-/// The stream's last offsets may hold copies that were redriven for one group. Readers pass over
-/// them, and so does `peek`.
+/// The stream's last offsets may have no movement: they hold copies that were redriven for one
+/// group, or a restore has left them out. So this is a binary search.
 async fn end_of_history(client: &Client) -> Result<Option<u64>, qwerq::Error> {
     let stream = client.queue_info("movements").await?;
-    for offset in (stream.first_seq..stream.next_seq).rev() {
-        if let Some(last) = client.peek("movements", offset, 1).await?.first() {
-            return Ok(Some(last.seq + 1));
+    let mut end = None;
+    let mut unknown = stream.first_seq..stream.next_seq;
+    while !unknown.is_empty() {
+        let middle = unknown.start + (unknown.end - unknown.start) / 2;
+        match client.peek("movements", middle, 1).await?.first() {
+            Some(movement) => {
+                unknown.start = movement.seq + 1;
+                end = Some(unknown.start);
+            }
+            None => unknown.end = middle,
         }
     }
-    Ok(None)
+    Ok(end)
 }

@@ -116,7 +116,6 @@ class Admin:
         keep_finished: Duration | None = None,
         keep_finished_bytes: int | None = None,
         find_by: str | None = None,
-        redrive_scope: str | None = None,
         on_incompatible: str | None = None,
     ) -> QueueInfo:
         """Creates a queue, or succeeds if it already exists with the same options.
@@ -145,7 +144,6 @@ class Admin:
             keep_finished_ms=None if keep_finished is None else milliseconds(keep_finished),
             keep_finished_bytes=keep_finished_bytes,
             find_by=find_by,
-            redrive_scope=redrive_scope,
             on_incompatible=on_incompatible,
         )
         message = QueueCreate(name, options)

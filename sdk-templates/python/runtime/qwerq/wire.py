@@ -400,8 +400,7 @@ class QueueOptions:
     find_by: str | None = None
     burst: int | None = None
     lane_burst: int | None = None
-    redrive_scope: str | None = None
-    on_incompatible: str | None = None
+    on_incompatible: str | None = field(default=None, metadata={"number": 38})
 
 
 @dataclass

@@ -542,6 +542,7 @@ async fn fetched_messages_are_leased_and_renewed_like_others() {
                 messages: [1, 2].map(delivered).into(),
                 next_seq: None,
                 searched: None,
+                skipped: 0,
             },
         )
         .await;
@@ -566,7 +567,7 @@ async fn a_dropped_fetch_is_cancelled_and_a_late_answer_goes_back() {
     peer.send(
         Opcode::Fetched,
         id,
-        &wire::Fetched { messages: vec![delivered(1)], next_seq: None, searched: None },
+        &wire::Fetched { messages: vec![delivered(1)], next_seq: None, searched: None, skipped: 0 },
     )
     .await;
     let (_, released) = peer.expect::<wire::Settle>(Opcode::Release).await;
@@ -589,6 +590,7 @@ async fn close_costs_the_oldest_fetched_message_an_attempt_and_leaves_detached_l
                     messages: seqs.map(delivered).collect(),
                     next_seq: None,
                     searched: None,
+                    skipped: 0,
                 },
             )
             .await;
@@ -636,6 +638,7 @@ async fn a_lease_settled_by_id_is_not_released_afterwards() {
                     messages: (1..5).map(delivered).collect(),
                     next_seq: None,
                     searched: None,
+                    skipped: 0,
                 },
             )
             .await;
@@ -727,7 +730,12 @@ async fn a_typed_fetch_decodes_under_its_contract_and_keeps_what_does_not_decode
             peer.send(
                 Opcode::Fetched,
                 id,
-                &wire::Fetched { messages: vec![bad, good], next_seq: None, searched: None },
+                &wire::Fetched {
+                    messages: vec![bad, good],
+                    next_seq: None,
+                    searched: None,
+                    skipped: 0,
+                },
             )
             .await;
         });

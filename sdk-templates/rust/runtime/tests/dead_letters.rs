@@ -51,7 +51,12 @@ async fn every_part_of_a_filter_reaches_the_wire() {
         peer.send(
             Opcode::Fetched,
             id,
-            &wire::Fetched { messages: vec![leaseless(5)], next_seq: Some(6), searched: None },
+            &wire::Fetched {
+                messages: vec![leaseless(5)],
+                next_seq: Some(6),
+                searched: None,
+                skipped: 0,
+            },
         )
         .await;
         asked
@@ -172,7 +177,12 @@ async fn dead_letters_are_typed_and_carry_their_failure_details() {
         peer.send(
             Opcode::Fetched,
             id,
-            &wire::Fetched { messages: vec![letter, broken], next_seq: None, searched: None },
+            &wire::Fetched {
+                messages: vec![letter, broken],
+                next_seq: None,
+                searched: None,
+                skipped: 0,
+            },
         )
         .await;
     });

@@ -29,7 +29,7 @@ async fn a_fetch_that_is_dropped_after_its_answer_gives_the_messages_back() {
     peer.send(
         Opcode::Fetched,
         id,
-        &wire::Fetched { messages: vec![delivered(1)], next_seq: None, searched: None },
+        &wire::Fetched { messages: vec![delivered(1)], next_seq: None, searched: None, skipped: 0 },
     )
     .await;
     settle_down().await;

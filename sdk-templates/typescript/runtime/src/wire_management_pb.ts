@@ -19,7 +19,7 @@ export const file_qwerq_v1_wire: GenFile = /*@__PURE__*/
   wireFile(`Header nameI valueI
 PublishItem payloadL headersK*.Header orderingKeyI ttlMsD7? laneI9 priorityM?
 Done droppedD? removedD? repeatedD?
-QueueOptions modeI? visibilityTimeoutMsD? maxDeliveriesM? onFailureI? retryBackoffFirstMsD? retryBackoffMaxMsD? schemaModeI? onInvalidI? compatibilityI? maxMessagesD? maxBytesD? maxAgeMsD? onFullI? dedupWindowMsD? dedupMaxKeysD? messageTtlMsD? onExpiryI? delayMsD? maxMessageBytesD? groupExpiryMsD? maxUnsettledD? laneByI? laneMaxMessagesD? maxInFlightD? rateI? laneMaxInFlightD? laneRateI? rulesI? groupsI? deadLetterQueueI? onUnmatchedI? keepFinishedMsD? keepFinishedBytesD? findByI? burstM? laneBurstM? redriveScopeI? onIncompatibleI?
+QueueOptions modeI? visibilityTimeoutMsD? maxDeliveriesM? onFailureI? retryBackoffFirstMsD? retryBackoffMaxMsD? schemaModeI? onInvalidI? compatibilityI? maxMessagesD? maxBytesD? maxAgeMsD? onFullI? dedupWindowMsD? dedupMaxKeysD? messageTtlMsD? onExpiryI? delayMsD? maxMessageBytesD? groupExpiryMsD? maxUnsettledD? laneByI? laneMaxMessagesD? maxInFlightD? rateI? laneMaxInFlightD? laneRateI? rulesI? groupsI? deadLetterQueueI? onUnmatchedI? keepFinishedMsD? keepFinishedBytesD? findByI? burstM? laneBurstM? onIncompatibleI38?
 QueueCreate nameI optionsK.QueueOptions
 QueueName nameI
 QueueInfo optionsK2.QueueOptions depthD readyD5 delayedD backingOffD inFlightD
@@ -310,11 +310,6 @@ export type QueueOptions = Message<"qwerq.v1.QueueOptions"> & {
    * @generated from field: optional uint32 lane_burst = 36;
    */
   laneBurst?: number | undefined;
-
-  /**
-   * @generated from field: optional string redrive_scope = 37;
-   */
-  redriveScope?: string | undefined;
 
   /**
    * @generated from field: optional string on_incompatible = 38;

@@ -248,7 +248,7 @@ pub(super) fn defaults_for(mode: &str, of_broker: &wire::QueueOptions) -> wire::
 /// records.
 fn could_delete(option: &QueueOption, pruned: &wire::QueueOptions, info: &wire::QueueInfo) -> bool {
     let is_stream = pruned.mode() == "stream";
-    let messages = if is_stream { info.next_seq - info.first_seq } else { info.depth };
+    let messages = info.depth;
     let drops_oldest = is_stream || pruned.on_full() == "drop-oldest";
     let has_too_many = (1..messages).contains(&pruned.max_messages());
     let is_too_large = (1..info.bytes).contains(&pruned.max_bytes());
@@ -259,7 +259,7 @@ fn could_delete(option: &QueueOption, pruned: &wire::QueueOptions, info: &wire::
         _ if messages == 0 => false,
         "max_messages" => drops_oldest && has_too_many,
         "max_bytes" => drops_oldest && is_too_large,
-        "on_full" => pruned.on_full() == "drop-oldest" && (has_too_many || is_too_large),
+        "on_full" => drops_oldest && (has_too_many || is_too_large),
         "max_age_ms" => is_stream && pruned.max_age_ms() > 0,
         "group_expiry_ms" => pruned.group_expiry_ms() > 0,
         "on_expiry" => pruned.on_expiry() == "drop",

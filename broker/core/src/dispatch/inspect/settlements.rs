@@ -16,9 +16,10 @@ impl Dispatch {
         let Some(group) = queue.groups().get(&key.group) else { return true };
         let options = &queue.options;
         let messages = queue.messages();
+        let counted = queue.counted();
         let is_half = |stored: u64, max: u64| max != 0 && stored >= max / 2;
-        if is_half(queue.stored_messages(), options.max_messages)
-            || is_half(queue.stored_bytes(), options.max_bytes)
+        if is_half(counted.messages, options.max_messages)
+            || is_half(counted.bytes, options.max_bytes)
             || options.lane_max_messages != 0
         {
             return true;

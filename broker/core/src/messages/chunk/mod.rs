@@ -30,6 +30,8 @@ pub(super) struct Chunk {
     /// The number of positions assigned so far, including those of removed messages.
     pub(super) length: usize,
     pub(super) live: usize,
+    /// The total size of the stored messages.
+    pub(super) bytes: u64,
     pub(super) present: Presence,
     /// The position of each slot, in order. It is empty while slots and positions are equal.
     positions: Box<[u16]>,
@@ -61,7 +63,8 @@ impl Chunk {
         Chunk { number, base_time, ..Chunk::default() }
     }
 
-    /// Whether all positions are assigned. Only the newest chunk can be incomplete.
+    /// Whether all positions are assigned. Only the newest chunk can be incomplete, and the last
+    /// one before a restore.
     pub(super) fn is_full(&self) -> bool {
         self.length as u64 == CHUNK
     }
@@ -85,6 +88,15 @@ impl Chunk {
     /// Returns the positions that have a message.
     pub(super) fn stored(&self) -> impl Iterator<Item = usize> {
         self.present.ranges().flatten()
+    }
+
+    /// Returns the positions among the sequence numbers `seqs` that have a message.
+    pub(super) fn stored_in(&self, seqs: Range<Seq>) -> impl Iterator<Item = usize> {
+        let first = self.number * CHUNK;
+        let position = |seq: Seq| {
+            usize::try_from(seq.saturating_sub(first).min(CHUNK)).expect("at most CHUNK")
+        };
+        (position(seqs.start)..position(seqs.end)).filter(|at| self.present.has(*at))
     }
 
     /// Returns the ranges of sequence numbers that have a message.
@@ -169,6 +181,7 @@ impl Chunk {
     pub(super) fn remove(&mut self, at: usize) -> Option<u32> {
         let size = self.present.remove(at).then(|| self.size(at))?;
         self.live -= 1;
+        self.bytes -= u64::from(size);
         Some(size)
     }
 
@@ -262,8 +275,9 @@ impl Chunk {
 
     /// Appends a position, with or without a message.
     fn push_position(&mut self, size: Option<u32>, time: u32) {
-        if size.is_some() {
+        if let Some(size) = size {
             self.present.insert(self.length);
+            self.bytes += u64::from(size);
             self.live += 1;
         }
         self.sizes.push(size.unwrap_or(0));

@@ -100,6 +100,9 @@ impl Committer<'_> {
         }
 
         for ((to, only), (seqs, messages)) in by_destination {
+            if only.is_some() {
+                self.hide_later_copies(to);
+            }
             self.admin().push_moved(Origin::Redriven { from, seqs, to, only }, messages);
         }
         if outcome.redriven > 0 {

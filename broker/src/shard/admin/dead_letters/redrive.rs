@@ -182,7 +182,7 @@ impl Admin<'_> {
             .into_iter()
             .map(|(seq, _, dead_letter)| wire::Delivered { seq: base + seq, ..dead_letter })
             .collect();
-        Ok(wire::Fetched { messages, next_seq: next_page, searched })
+        Ok(wire::Fetched { messages, next_seq: next_page, searched, skipped: 0 })
     }
 
     pub(in crate::shard) fn dead_letters_by_error(
@@ -646,7 +646,7 @@ impl Committer<'_> {
         }
 
         if by_group.keys().any(Option::is_some) {
-            outcome.warnings.extend(self.state().queue(to).and_then(stream_copies::warning));
+            self.hide_later_copies(to);
         }
         for (only, (seqs, messages)) in by_group {
             self.admin()

@@ -295,14 +295,27 @@ impl Client {
     /// # Errors
     /// Fails with `queue-not-found`; see [`Error`].
     pub async fn peek(&self, queue: &str, from_seq: u64, max: u32) -> Result<Vec<Peeked>, Error> {
-        let request = wire::Peek {
-            queue: queue.to_owned(),
-            from_seq,
-            max,
-            start_at: None,
-            filter: String::new(),
-            with_copies: false,
-        };
+        self.peeked(wire::Peek { queue: queue.to_owned(), from_seq, max, ..wire::Peek::default() })
+            .await
+    }
+
+    /// Like [`Client::peek`], but also reads the copies that redrives have appended to a stream for
+    /// one group.
+    ///
+    /// # Errors
+    /// See [`Client::peek`].
+    pub async fn peek_with_copies(
+        &self,
+        queue: &str,
+        from_seq: u64,
+        max: u32,
+    ) -> Result<Vec<Peeked>, Error> {
+        let queue = queue.to_owned();
+        self.peeked(wire::Peek { queue, from_seq, max, with_copies: true, ..wire::Peek::default() })
+            .await
+    }
+
+    async fn peeked(&self, request: wire::Peek) -> Result<Vec<Peeked>, Error> {
         let reply = self.exchange(Encoded::new(op::Peek, &request)).await?;
         let arrivals = Fetched::decode(&reply.payload)?.arrivals;
         Ok(arrivals.into_iter().map(Peeked::new).collect())

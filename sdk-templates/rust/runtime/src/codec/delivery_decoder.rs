@@ -218,7 +218,7 @@ mod tests {
         #[test]
         fn deliveries_decode_as_with_prost(messages in prop::collection::vec(delivered(), 0..4), subscription: u32, next_seq: Option<u64>) {
             let expected: Vec<Arrival> = messages.iter().cloned().map(from_wire).collect();
-            let fetched = wire::Fetched { messages: messages.clone(), next_seq, searched: None }.encode_to_vec().into();
+            let fetched = wire::Fetched { messages: messages.clone(), next_seq, searched: None, skipped: 0 }.encode_to_vec().into();
             let fetched = Fetched::decode(&fetched).unwrap();
             prop_assert_eq!((&fetched.arrivals, fetched.next_seq), (&expected, next_seq));
             let deliver = wire::Deliver { subscription, messages, searched: None, report_begun: false }.encode_to_vec().into();

@@ -14,8 +14,8 @@ impl View<'_> {
         let key = GroupKey { queue: queue.id, group: group.id };
         let settled = self.dispatch.recent_settlements(key, self.clock.now());
         let span_ms = self.ago_ms(settled.since).max(1);
-        let arrived =
-            queue.messages().first_since(settled.since).map_or(0, |first| queue.next_seq() - first);
+        let first = queue.messages().first_since(settled.since);
+        let arrived = first.map_or(0, |first| queue.count_in_history(first..queue.next_seq()));
 
         // A message that is snoozed, released or retried is still in the backlog.
         let finished = settled.finished;

@@ -116,21 +116,27 @@ impl View<'_> {
             format!("{percent}% full")
         });
         let (option, limit) = nearest_limit(queue);
-        report.end_title(": ").text(match option {
-            "max_bytes" => format!(
-                "it has {}, and refuses publishes at {}.",
-                bytes(queue.stored_bytes()),
-                bytes(limit)
-            ),
-            _ => {
-                format!(
-                    "it has {}, and refuses publishes at {}.",
-                    counted(queue.stored_messages(), "message", "messages"),
-                    count(limit)
-                )
+        let is_stream = queue.options.evicts_settled();
+        let held = queue.counted();
+        let (amount, max) = match option {
+            "max_bytes" => (bytes(held.bytes), bytes(limit)),
+            _ => (counted(held.messages, "message", "messages"), count(limit)),
+        };
+        let unsettled = if is_stream { " unsettled" } else { "" };
+        report
+            .end_title(": ")
+            .text(format!("it has {amount}{unsettled}, and refuses publishes at {max}."));
+
+        let slowest = queue.slowest_group().and_then(|name| queue.group(name));
+        if let Some(group) = slowest.filter(|_| is_stream) {
+            report
+                .text(format!(" The slowest group is {}", group.name))
+                .detail("group", &group.name);
+            if let Some(oldest) = arrival(queue, group.ack_floor()) {
+                report.text(format!(", whose oldest message is {} old", age(self.ago_ms(oldest))));
             }
-        });
-        if let Some(oldest) = arrival(queue, 0) {
+            report.text(".");
+        } else if let Some(oldest) = arrival(queue, 0).filter(|_| !is_stream) {
             report.text(format!(" The oldest message is {} old.", age(self.ago_ms(oldest))));
         }
 
@@ -371,7 +377,8 @@ fn nearest_limit(queue: &Queue) -> (&'static str, u64) {
     };
     let max_messages = queue.options.max_messages;
     let max_bytes = queue.options.max_bytes;
-    if share(queue.stored_bytes(), max_bytes) > share(queue.stored_messages(), max_messages) {
+    let held = queue.counted();
+    if share(held.bytes, max_bytes) > share(held.messages, max_messages) {
         ("max_bytes", max_bytes)
     } else {
         ("max_messages", max_messages)

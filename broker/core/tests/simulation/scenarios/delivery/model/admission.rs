@@ -56,15 +56,20 @@ impl Model {
                 .values()
                 .filter_map(|group| Some((queue.unsettled(group).next()?.0, &group.name)));
             let holder = holder.min_by_key(|(oldest, _)| *oldest).map(|(_, name)| name.clone());
-            let obstacle = if options.mode == Mode::Stream {
-                Obstacle::Stream
-            } else {
-                holder.map_or(Obstacle::NoGroup, Obstacle::Group)
+            let is_stream = options.mode == Mode::Stream;
+            let first_group = queue.groups.values().next().map(|group| group.name.clone());
+            let obstacle = match holder {
+                None if is_stream && !queue.delayed.is_empty() => Obstacle::Delayed,
+                None if is_stream => first_group.map_or(Obstacle::NoGroup, Obstacle::Group),
+                holder => holder.map_or(Obstacle::NoGroup, Obstacle::Group),
             };
-            let messages = queue.messages() + u64::try_from(pending.len()).unwrap();
-            let bytes = queue.bytes()
-                + pending.iter().map(|item| u64::from(item.size)).sum::<u64>()
-                + message.size;
+            let awaited = queue.stored.iter().filter(|(seq, _)| !queue.is_dispensable(**seq));
+            let (mut messages, mut bytes) = queue.held(awaited.map(|(_, stored)| stored));
+            if !is_stream || !queue.groups.is_empty() {
+                messages += u64::try_from(pending.len()).unwrap();
+                bytes += pending.iter().map(|item| u64::from(item.size)).sum::<u64>();
+            }
+            bytes += message.size;
             for (limit, value, is_hit) in [
                 ("max_messages", options.max_messages, messages >= options.max_messages),
                 ("max_bytes", options.max_bytes, bytes > options.max_bytes),

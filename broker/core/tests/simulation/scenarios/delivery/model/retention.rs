@@ -3,6 +3,7 @@
 //!
 //! As many of the newest messages stay as fit, whether leased or not, and the newest one always
 //! stays. An older message stays while it is leased, up to twice the limits and twice the age.
+//! With `on_full = reject`, a stream's limits remove only the events that no group waits for.
 
 use std::collections::BTreeSet;
 
@@ -84,6 +85,16 @@ impl Model {
                 left.remove(&seq);
             }
         }
+
+        let (mut messages, mut bytes) = queue.held(left.values());
+        left.retain(|seq, stored| {
+            let stays = queue.fits(messages, bytes, 1) || !queue.is_dispensable(*seq);
+            if !stays {
+                messages -= 1;
+                bytes -= u64::from(stored.size);
+            }
+            stays
+        });
         queue.stored.keys().filter(|seq| !left.contains_key(seq)).copied().collect()
     }
 
@@ -107,7 +118,7 @@ impl Model {
 
 impl Queue {
     /// Returns the count and the bytes of these messages plus the delayed ones.
-    fn held<'a>(&self, stored: impl Iterator<Item = &'a Stored>) -> (u64, u64) {
+    pub(super) fn held<'a>(&self, stored: impl Iterator<Item = &'a Stored>) -> (u64, u64) {
         let sizes = stored
             .map(|stored| stored.size)
             .chain(self.delayed.values().map(|delayed| delayed.size));
@@ -117,10 +128,19 @@ impl Queue {
     /// Whether these amounts are within `times` the limits. It is always true unless the queue
     /// drops its oldest messages.
     fn has_room(&self, messages: u64, bytes: u64, times: u64) -> bool {
+        self.options.on_full != OnFull::DropOldest || self.fits(messages, bytes, times)
+    }
+
+    fn fits(&self, messages: u64, bytes: u64, times: u64) -> bool {
         let within = |held: u64, max: u64| max == 0 || held <= times * max;
-        let options = &self.options;
-        options.on_full != OnFull::DropOldest
-            || (within(messages, options.max_messages) && within(bytes, options.max_bytes))
+        within(messages, self.options.max_messages) && within(bytes, self.options.max_bytes)
+    }
+
+    /// Whether a message is an event that the limits may remove although they drop nothing.
+    pub(super) fn is_dispensable(&self, seq: Seq) -> bool {
+        self.options.mode == Mode::Stream
+            && self.options.on_full == OnFull::Reject
+            && self.groups.values().all(|group| group.settled.contains(&seq))
     }
 
     /// Returns the newest message, and as many before it as fit.
