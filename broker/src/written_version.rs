@@ -76,7 +76,12 @@ pub(crate) fn written_version<'a>(
     registry.get(&owner.name)?.version(record.version).cloned()
 }
 
-/// Returns the difference because of which a payload needs the version that it was written with.
+/// Whether a payload would lose a value or a oneof member if it were given the reader's version.
+pub(crate) fn needs_own_version(reading: &Reading, payload: &[u8]) -> bool {
+    changed_value(reading, payload).is_some() || reading.unknown_member(payload).is_some()
+}
+
+/// Returns the difference because of which the reader gets another value than was written.
 ///
 /// A field that has only become repeated is no such difference. Its value is read as a list of one,
 /// and that is what the filters and JSON consumers of the newer version expect.

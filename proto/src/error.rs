@@ -150,7 +150,7 @@ codes! {
         of it.", clears: true;
     SchemaInvalid = 1104, "schema-invalid", "The descriptor set is not valid.";
     SchemaIncompatible = 1105, "schema-incompatible", "The new version breaks the queue's compatibility rule.";
-    ContractUnknown = 1106, "contract-unknown", "Strict mode: the broker does not know the \
+    ContractUnknown = 1106, "contract-unknown", "The broker does not know the \
         publisher's contract.", clears: true;
     VersionRetired = 1107, "version-retired", "The publisher's version of the contract has been retired.";
     TypeNotFound = 1108, "type-not-found", "The descriptor set holds no message of that name.";

@@ -97,6 +97,10 @@ pub struct Publish {
     /// broker validates against the active version.
     #[prost(bytes = "bytes", tag = "4")]
     pub contract: ::prost::bytes::Bytes,
+    /// See the field of the same name in `Consume`. A publisher sends it until it has received a
+    /// PUBLISH_ACK for this queue and contract on this connection.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub descriptors: ::prost::bytes::Bytes,
 }
 /// One message of a PUBLISH.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2206,6 +2210,9 @@ pub struct ScheduleSet {
     /// misread the payload, the broker re-encodes it.
     #[prost(bytes = "bytes", tag = "16")]
     pub contract: ::prost::bytes::Bytes,
+    /// See the field of the same name in `Consume`.
+    #[prost(bytes = "bytes", tag = "17")]
+    pub descriptors: ::prost::bytes::Bytes,
 }
 /// SCHEDULE_INFO, SCHEDULE_PAUSE, SCHEDULE_RESUME, SCHEDULE_RUN and SCHEDULE_DELETE: names a schedule.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

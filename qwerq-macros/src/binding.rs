@@ -9,7 +9,6 @@ use syn::spanned::Spanned;
 use crate::assertion;
 use crate::descriptors;
 use crate::lock::LockedContract;
-use crate::lock::schema::Field;
 use crate::outline::Scope;
 use crate::queue;
 
@@ -100,18 +99,6 @@ pub(crate) fn returns_results(output: &Type, scope: Scope<'_>, result_type: &str
         const _: () = #check;
         RETURNS
     }}
-}
-
-/// Generates the `Oneofs` table of a contract's message type.
-pub(crate) fn oneofs(Scope { lock, contract }: Scope<'_>) -> TokenStream {
-    let message = lock.message(contract, &contract.message_type);
-    let with_oneof = message.filter(|message| !message.oneofs.is_empty());
-    let rows = with_oneof.into_iter().flat_map(|message| &message.fields).map(|field| {
-        let Field { number, name, oneof, .. } = field;
-        let oneof = oneof.as_deref().unwrap_or_default();
-        quote!((#number, #name, #oneof))
-    });
-    quote!(&[#(#rows),*])
 }
 
 /// Generates an expression that converts the variable `__error` to a `Failure`. If that is not

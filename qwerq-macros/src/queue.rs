@@ -126,7 +126,6 @@ impl Target<'_> {
     ) -> TokenStream {
         let Target { ident, body, layout } = self;
         let contract = scope.map(|scope| scope.contract);
-        let oneofs = scope.map_or_else(|| quote!(&[]), binding::oneofs);
         let fingerprint = fingerprint(contract.map_or(&[0; 32], |contract| &contract.fingerprint));
         let version = contract.map_or(0, |contract| contract.version);
         let descriptors = crate::descriptors::literal(scope);
@@ -152,7 +151,6 @@ impl Target<'_> {
                 const READS: ::core::option::Option<&'static [&'static str]> = #reads;
                 type Message = #body;
                 const DESCRIPTORS: &'static [u8] = #descriptors;
-                const ONEOFS: ::qwerq::__private::Oneofs = #oneofs;
                 const OMITTED_FROM_MESSAGE: #omitted;
             }
         };
@@ -167,7 +165,6 @@ impl Target<'_> {
                         .reading(#reads)
                         .described_by(#descriptors);
                 type Body = #body;
-                const BODY_ONEOFS: ::qwerq::__private::Oneofs = #oneofs;
                 const OMITTED_FROM_BODY: #omitted;
             }
         };

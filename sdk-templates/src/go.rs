@@ -433,7 +433,6 @@ pub const RUNTIME: &[(&str, &str)] = &[
     ("log_hooks.go", include_str!("../go/runtime/log_hooks.go")),
     ("message_id.go", include_str!("../go/runtime/message_id.go")),
     ("named_queue.go", include_str!("../go/runtime/named_queue.go")),
-    ("oneofs.go", include_str!("../go/runtime/oneofs.go")),
     ("opcode.go", include_str!("../go/runtime/opcode.go")),
     ("orphans.go", include_str!("../go/runtime/orphans.go")),
     ("outbox.go", include_str!("../go/runtime/outbox.go")),

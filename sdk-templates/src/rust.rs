@@ -96,8 +96,6 @@ pub struct QueueMember {
     pub message: Vec<String>,
     /// The contract version, or 0 if unknown.
     pub version: u32,
-    /// A tuple for each field of the message, or none if it has no oneof.
-    pub oneofs: Vec<String>,
     /// Whether its messages must implement `ValueRules`.
     pub checks_rules: bool,
     /// The fingerprint's bytes in rows; no rows where it is not known.

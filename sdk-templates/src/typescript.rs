@@ -381,7 +381,6 @@ const RUNTIME: &[(&str, &str)] = &[
     ("transport.ts", include_str!("../typescript/runtime/src/transport.ts")),
     ("turns.ts", include_str!("../typescript/runtime/src/turns.ts")),
     ("unanswered.ts", include_str!("../typescript/runtime/src/unanswered.ts")),
-    ("unknown_members.ts", include_str!("../typescript/runtime/src/unknown_members.ts")),
     ("unreported.ts", include_str!("../typescript/runtime/src/unreported.ts")),
     ("value_error.ts", include_str!("../typescript/runtime/src/value_error.ts")),
     ("value_rules.ts", include_str!("../typescript/runtime/src/value_rules.ts")),

@@ -125,7 +125,9 @@ fn loading_bytes_warns_once_unless_the_type_is_known_to_be_compatible() {
     register(&broker, "same", FIRST);
     register(&broker, "wider", &format!("{FIRST} optional string note = 4;"));
     register(&broker, "swapped", SWAPPED);
-    for (queue, warnings) in [("untyped", 0), ("same", 0), ("wider", 0), ("swapped", 1)] {
+    register(&broker, "renamed", &FIRST.replace("payee", "recipient"));
+    contains_all(&expect_exit(&load(&broker, "swapped", &dumped), 1), &["`Payment.pay"]);
+    for (queue, warnings) in [("untyped", 0), ("same", 0), ("wider", 0), ("renamed", 1)] {
         let piped = with_stdin(&broker, &["queue", "load", queue], &dumped);
         for output in [piped, load(&broker, queue, &dumped)] {
             let said = expect_exit(&output, 0);

@@ -3,7 +3,8 @@
 //!
 //! The payer and the payee swap their numbers between `contract_break/old` and `contract_break/new`.
 //! This file writes with the old version. Each language has a reader, which is generated from the
-//! new version, and prints a line `PATH PAYER` for each payment.
+//! new version, and prints a line `PATH PAYER` for each payment. It also publishes one, which the
+//! broker must refuse unless the new version is registered.
 
 mod reader;
 
@@ -170,6 +171,9 @@ fn check_paths(read: impl Fn(&str, &str) -> Report + Sync) {
             let outcome = report.outcome(path, noun);
             assert_eq!(outcome, expected, "{path}, registered: {is_registered}: {report:#?}");
         }
+        let published = if is_registered { "publish stored" } else { "publish refused" };
+        assert!(report.printed.contains(published), "{published}: {report:#?}");
+
         let withheld = run_ok(&broker, &words("dlq peek refunds --reason incompatible"));
         assert!(withheld.contains("bank.v1.Payment.pay"), "{withheld}");
     }

@@ -23,7 +23,7 @@ fn typescript_implements_a_router_and_keeps_its_jobs_across_a_restart() {
     compile(&modules, folder.path());
 
     let mut tests = Command::new("node");
-    tests.args(["--test", "build/router.test.js", "build/oneof.test.js", "build/service.test.js"]);
+    tests.args(["--test", "build/router.test.js", "build/service.test.js"]);
     succeeds(&mut tests, folder.path(), &broker);
     keeps_its_jobs(Command::new("node").arg("build/worker.js"), folder.path(), broker);
 }

@@ -13,7 +13,7 @@ mod disturbances;
 mod existing_types;
 // Go: the generated client.
 mod go;
-// TypeScript and Python: routers, unknown oneof members, and jobs that outlast a restart.
+// TypeScript and Python: routers, and jobs that outlast a restart.
 mod job_routers;
 // Outboxes of all languages, with the drivers of PostgreSQL.
 mod outbox;

@@ -1,5 +1,7 @@
 //! Stored messages across a contract change: counts, warnings, deliveries and redrives.
 
+mod members;
+mod moves;
 mod schedules;
 mod unregistered;
 
@@ -336,20 +338,13 @@ fn a_redrive_warns_unless_the_types_are_known_to_be_compatible() {
     bank.register("pay", OLD);
     bank.register("wider", &format!("{OLD} string note = 3;"));
     bank.register("stock", "string id = 1; int64 quantity = 2;");
-    for _ in 0..4 {
+    for _ in 0..3 {
         bank.dead_letter();
     }
     assert!(!bank.run("dlq redrive pay -n 1").contains("warning"));
     assert!(!bank.run("dlq redrive pay -n 1 --to wider").contains("warning"));
     let moved = bank.run("dlq redrive pay -n 1 --to stock");
     contains_all(&moved, &["warning: ", "`int64 cents = 2`, but read as `int64 quantity = 2`"]);
-
-    bank.run("queue delete pay --yes");
-    bank.register("pay", NEW);
-    contains_all(
-        &bank.run("dlq redrive pay --all-groups"),
-        &["warning: the type of some messages"],
-    );
 }
 
 #[test]

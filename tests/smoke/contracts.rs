@@ -315,6 +315,7 @@ fn messages_of_a_contract_that_was_never_registered_are_counted() {
             items,
             contract: contract.clone(),
             atomic: false,
+            ..wire::Publish::default()
         });
     }
 

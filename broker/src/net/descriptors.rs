@@ -1,5 +1,5 @@
 //! Compiles the descriptors of a client whose contract the broker does not know, so that the shard
-//! can check the payloads that it sends to this client.
+//! can check the payloads that this client sends and receives.
 //!
 //! The caller has checked the request's permission. Unusable descriptors are ignored, and the client
 //! is then served like one that sends none.

@@ -374,6 +374,12 @@ async fn operate(incoming: Incoming<'_>, request: Encoded<Box<Operation>>) -> Re
         contract,
         descriptors: sent,
         ..
+    })
+    | Operation::ScheduleCreate(wire::ScheduleSet {
+        queue, contract, descriptors: sent, ..
+    })
+    | Operation::ScheduleUpdate(wire::ScheduleSet {
+        queue, contract, descriptors: sent, ..
     }) = &mut *operation
     {
         descriptors::record(shared, requester.session, queue, contract, sent).await;
@@ -481,7 +487,11 @@ async fn publish(
     let (bare, rest) =
         publish::decode(request.payload, items).map_err(|error| incoming.malformed(&error))?;
     // Only the options of an item can need a further permission.
-    let (requester, rest) = incoming.permit(rest, request.claim)?;
+    let (requester, mut rest) = incoming.permit(rest, request.claim)?;
+    if !rest.descriptors.is_empty() {
+        let wire::Publish { queue, contract, descriptors: sent, .. } = &mut rest;
+        descriptors::record(shared, requester.session, queue, contract, sent).await;
+    }
     let publish = Publish::new(bare, rest);
     submit_publish(
         shared,

@@ -190,6 +190,7 @@ mod tests {
             items: vec![item; 300],
             atomic: true,
             contract: vec![1; 32].into(),
+            ..wire::Publish::default()
         };
 
         // Field 15 as a number of 32 bits, and as a group.

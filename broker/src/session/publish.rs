@@ -32,7 +32,7 @@ pub struct Publish {
 impl Publish {
     /// Joins the two results of [`decode`].
     pub(crate) fn new(bare: BareItems, rest: wire::Publish) -> Publish {
-        let wire::Publish { queue, items, atomic, contract } = rest;
+        let wire::Publish { queue, items, atomic, contract, descriptors: _ } = rest;
         Publish { queue, items: Items::new(bare, items), atomic, contract }
     }
 }
@@ -105,12 +105,14 @@ mod tests {
     /// Decodes a request, and converts the result to prost's type.
     fn read(request: Bytes) -> Result<wire::Publish, DecodeError> {
         let (bare, rest) = decode(request, 3)?;
+        let descriptors = rest.descriptors.clone();
         let Publish { queue, items, atomic, contract } = Publish::new(bare, rest);
         let owned = |item: Item<'_>| PublishItem {
             payload: item.payload.to_vec().into(),
             ..item.options().clone()
         };
-        Ok(wire::Publish { queue, items: items.iter().map(owned).collect(), atomic, contract })
+        let items = items.iter().map(owned).collect();
+        Ok(wire::Publish { queue, items, atomic, contract, descriptors })
     }
 
     #[test]
@@ -134,6 +136,7 @@ mod tests {
             items,
             atomic: true,
             contract: vec![1; 4].into(),
+            ..wire::Publish::default()
         }
         .encode_to_vec();
         assert!(decode_usual(&usual.clone().into(), 3).is_some());

@@ -92,12 +92,7 @@ fn contract(
     let type_assertion = (!options.unchecked)
         .then(|| binding::assert_message_type(message, scope, "holds", &contract.message_type));
     let info = binding::consumer_info(scope, message);
-    let oneofs = binding::oneofs(scope);
-    let call = if source.is_some() {
-        TokenStream::new()
-    } else {
-        quote!(.contract(#info).oneofs(#oneofs))
-    };
+    let call = if source.is_some() { TokenStream::new() } else { quote!(.contract(#info)) };
     let result_type =
         contract.result_type.as_ref().filter(|_| source.is_none() && options.may_return_results());
     let returns_results = result_type

@@ -77,7 +77,7 @@ const (
 	ErrSchemaInvalid Code = 1104
 	// ErrSchemaIncompatible: The new version breaks the queue's compatibility rule.
 	ErrSchemaIncompatible Code = 1105
-	// ErrContractUnknown: Strict mode: the broker does not know the publisher's contract.
+	// ErrContractUnknown: The broker does not know the publisher's contract.
 	ErrContractUnknown Code = 1106
 	// ErrVersionRetired: The publisher's version of the contract has been retired.
 	ErrVersionRetired Code = 1107

@@ -1,5 +1,6 @@
 // Describes a contract's types to the broker. A broker that does not know the contract's
-// fingerprint needs them to notice that this program would misread a message.
+// fingerprint needs them to notice that this program would misread a message, or that its own
+// messages would be misread.
 
 package qwerq
 
@@ -23,6 +24,17 @@ type declaredContract struct {
 
 // The encoded descriptors of each pair of a message type and its reply type.
 var describedTypes sync.Map
+
+// A nil pointer of each contract's message type, by fingerprint.
+var declaredMessages sync.Map
+
+// publishedDescriptors returns the descriptors of the messages that are published to a destination,
+// or nil if it has no typed handle.
+func publishedDescriptors(to destination) []byte {
+	declared, _ := declaredMessages.Load(to.contract)
+	message, _ := declared.(proto.Message)
+	return declareContract(to, message, nil).descriptors
+}
 
 // declareContract returns the declaration of a contract. reply is nil if it has no reply or result
 // type.

@@ -35,6 +35,8 @@ type publishQueue struct {
 	// Provisional messages with a lower retry key number are not resent. A check ends resending for
 	// all that are pending here, so that none overtakes a message that has failed.
 	resendsFrom uint64
+	// The number of the last session on which the broker has confirmed a publish with descriptors.
+	describedIn uint64
 }
 
 type batch struct {

@@ -53,7 +53,6 @@ type Queue[M proto.Message] struct {
 	prototype M
 	// A nil pointer of the result type, or nil if the contract has none.
 	result proto.Message
-	oneofs *oneofWatch
 	// Set by WithRetryKeys.
 	retryKeys bool
 }
@@ -61,7 +60,11 @@ type Queue[M proto.Message] struct {
 // NewQueue returns a typed handle for a contract's queue. It is called by generated code.
 func NewQueue[M proto.Message](client *Client, contract *Contract) *Queue[M] {
 	to := destination{contract.Queue, string(contract.fingerprint())}
-	return &Queue[M]{client: client, contract: contract, to: to, oneofs: &oneofWatch{}}
+	q := &Queue[M]{client: client, contract: contract, to: to}
+	if _, ok := declaredMessages.Load(to.contract); !ok && to.contract != "" {
+		declaredMessages.Store(to.contract, q.prototype)
+	}
+	return q
 }
 
 // Contract returns the contract that the code was generated from.
@@ -235,7 +238,6 @@ func (q *Queue[M]) typed(d *Delivery, read parts) (*Message[M], error) {
 	if err := read.unmarshal(d.Payload, body); err != nil {
 		return &Message[M]{Delivery: d}, &DecodeError{Queue: d.Queue, Seq: d.Seq, MessageType: q.contract.MessageType, cause: err}
 	}
-	q.oneofs.check(d, body, read)
 	return &Message[M]{d, body}, nil
 }
 

@@ -175,6 +175,7 @@ func (s *session) onPublishAck(r *request, f frame, now time.Time) error {
 			return s.depose(said)
 		}
 	}
+	r.publishQueue.describedIn = s.number
 	if ack.ContractUnknown {
 		s.logUnknownContract(r.publishQueue.queue)
 	}

@@ -108,6 +108,7 @@ func (q *Queue[M]) UpsertSchedule(ctx context.Context, name string, body M, opti
 		return Schedule[M]{}, err
 	}
 	set.Queue, set.Name, set.Payload, set.Contract = q.Name(), name, &payload, []byte(q.to.contract)
+	set.Descriptors = q.declared().descriptors
 
 	var info wireScheduleInfo
 	err = q.client.exchange(ctx, scheduleRequest(opScheduleCreate), set, opScheduleInfoResponse, &info)

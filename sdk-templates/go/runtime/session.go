@@ -33,8 +33,12 @@ const (
 	turnEvery = time.Millisecond
 )
 
+var sessionsBegun atomic.Uint64
+
 type session struct {
 	client *Client
+	// Distinguishes it from the other sessions of this process. It is never 0.
+	number uint64
 	// Where the broker was reached.
 	address string
 	conn    net.Conn
@@ -91,6 +95,7 @@ func (c *Client) newSession(l *link) *session {
 	s := &session{
 		client: c, address: l.address, conn: l.conn, reader: l.reader, agreed: l.agreed, began: now, heardAt: now, saidAt: now,
 		broken: make(chan error, 1), sent: map[uint32]*request{}, leases: map[*lease]struct{}{}, reports: map[*lease]Progress{},
+		number: sessionsBegun.Add(1),
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -445,7 +450,11 @@ func (s *session) sendPublishes() {
 			continue
 		}
 		b.sent = true
-		s.send(&request{id: c.nextRequest(), op: opPublish, kind: kindPublish, payload: l.payload(b), publishQueue: l, batch: b})
+		payload := l.payload(b)
+		if l.describedIn != s.number {
+			payload = appendString(payload, 5, string(publishedDescriptors(l.destination)))
+		}
+		s.send(&request{id: c.nextRequest(), op: opPublish, kind: kindPublish, payload: payload, publishQueue: l, batch: b})
 	}
 }
 

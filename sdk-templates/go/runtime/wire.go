@@ -37,10 +37,11 @@ type wireHeader struct {
 }
 
 type wirePublish struct {
-	Queue    string             `wire:"1,queue"`
-	Items    []*wirePublishItem `wire:"2,items"`
-	Atomic   bool               `wire:"3,atomic"`
-	Contract []byte             `wire:"4,contract"`
+	Queue       string             `wire:"1,queue"`
+	Items       []*wirePublishItem `wire:"2,items"`
+	Atomic      bool               `wire:"3,atomic"`
+	Contract    []byte             `wire:"4,contract"`
+	Descriptors []byte             `wire:"5,descriptors"`
 }
 
 type wirePublishItem struct {
@@ -858,6 +859,7 @@ type wireScheduleSet struct {
 	JitterMS        *uint64       `wire:"14,jitter_ms"`
 	FromCode        bool          `wire:"15,from_code"`
 	Contract        []byte        `wire:"16,contract"`
+	Descriptors     []byte        `wire:"17,descriptors"`
 }
 
 type wireScheduleName struct {

@@ -93,11 +93,8 @@ impl DumpedContract {
     }
 }
 
-/// A payload in JSON, and the contract version that decoded it.
-pub(super) struct Body {
-    pub(super) json: Box<RawValue>,
-    pub(super) schema_version: u32,
-}
+/// A payload in JSON.
+pub(super) type Body = Box<RawValue>;
 
 /// The line of a message.
 #[derive(Debug, Serialize, Deserialize)]
@@ -128,7 +125,7 @@ pub(super) struct Entry {
     parts: Option<DumpedParts>,
     #[serde(skip_serializing_if = "Option::is_none")]
     part: Option<DumpedPart>,
-    /// Informational only: it lets a script tell the shapes of bodies apart.
+    /// It lets a script tell the shapes of bodies apart, and `load` find the type of bytes.
     #[serde(skip_serializing_if = "Option::is_none")]
     schema_version: Option<u32>,
     #[serde(default, deserialize_with = "keep_null", skip_serializing_if = "Option::is_none")]
@@ -151,6 +148,10 @@ pub(super) struct Dumped {
     pub(super) latest_due_at: Option<SystemTime>,
     /// SQS-specific data stored with the message.
     pub(super) attachment: Option<Vec<u8>>,
+    /// Whether the dump has its payload as bytes instead of a body.
+    pub(super) is_bytes: bool,
+    /// The version that accepted it, if its line has one.
+    pub(super) schema_version: Option<u32>,
 }
 
 impl Entry {
@@ -173,8 +174,8 @@ impl Entry {
             parts: None,
             part: None,
             payload_base64: body.is_none().then(|| BASE64.encode(&message.payload)),
-            schema_version: body.as_ref().map(|body| body.schema_version),
-            body: body.map(|body| body.json),
+            schema_version: Some(message.schema_version).filter(|version| *version != 0),
+            body,
         }
     }
 
@@ -250,6 +251,8 @@ impl Entry {
             expires_at: at(self.expires_at)?,
             latest_due_at: at(self.latest_due_at)?,
             attachment,
+            is_bytes: self.body.is_none(),
+            schema_version: self.schema_version,
         })
     }
 }

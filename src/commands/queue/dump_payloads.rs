@@ -128,7 +128,7 @@ impl Payloads {
                 format!("`body` lacks the unknown {omitted}; a dump without --bodies keeps it");
             self.warn(warning, message);
         }
-        Ok(Body { json, schema_version: message.schema_version })
+        Ok(json)
     }
 
     fn warn(&mut self, mut warning: String, message: &Peeked) {

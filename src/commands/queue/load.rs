@@ -1,5 +1,5 @@
 //! `qwer-q queue load`: publishes the messages of a dump in their order. `dump_file.rs` reads the
-//! lines.
+//! lines, and `load_input.rs` checks them first.
 //!
 //! Only one atomic publish is in flight at a time, and the first refusal stops the load. The queue
 //! therefore always holds a prefix of the dump, and `--skip` resumes after it. Idempotency keys
@@ -7,18 +7,19 @@
 
 use std::collections::BTreeSet;
 use std::fs::File;
-use std::io::{self, IsTerminal, Seek, SeekFrom};
-use std::os::fd::AsFd;
+use std::io::{self, IsTerminal};
 use std::time::{Duration, SystemTime};
 
 use clap::Args;
 use indicatif::ProgressBar;
 use qwerq::{Error, ErrorCode, Message, Published, Publisher};
 use qwerq_proto::name;
+use qwerq_proto::option_value::Mode;
 use qwerq_proto::queue_option::AUTO_COUNT;
 use serde::Serialize;
 
 use super::dump_file::{Dumped, Read, Reader};
+use super::load_input::checked_stdin;
 use super::load_keys::Keys;
 use super::load_target::Target;
 use super::messages;
@@ -84,16 +85,19 @@ pub(super) async fn run(args: LoadArgs) -> Result<(), Failure> {
     }
     let client = args.broker.builder().reconnect(args.reconnect.policy()).connect().await?;
     let new_queue = NewQueue::lookup(&client, queue).await;
-    let target = Target::fetch(&client, queue).await?;
+    // The queue may be new, and the token may only be allowed to publish.
+    let info = client.queue_info(queue).await;
+    let options = info.as_ref().ok().and_then(|info| info.options.as_ref());
+    let mode = options.and_then(|options| options.mode().parse().ok()).unwrap_or(Mode::Queue);
+    let target = Target::fetch(&client, queue, mode).await?;
 
-    // Another thread reads the file, so that the connection stays alive however large it is.
-    let checked = tokio::task::spawn_blocking(|| check_file(target)).await;
-    let target = checked
+    // Another thread reads the input, so that the connection stays alive however large it is.
+    let check = move || checked_stdin(&target, args.skip).map(|input| (target, input));
+    let (target, input) = tokio::task::spawn_blocking(check)
+        .await
         .expect("checking does not panic")
         .map_err(|failure| failure.context("nothing was loaded"))?;
 
-    // The queue may be new, and the token may only be allowed to publish.
-    let info = client.queue_info(queue).await;
     let may_have_delayed = info.as_ref().map_or_else(
         |error| error.code() != Some(ErrorCode::QueueNotFound),
         |info| info.delayed > 0,
@@ -112,7 +116,7 @@ pub(super) async fn run(args: LoadArgs) -> Result<(), Failure> {
         broker_headers: BTreeSet::new(),
         progress: progress::counter("{spinner} {human_pos} messages, {per_sec}", true),
     };
-    let outcome = load.all(args.skip).await;
+    let outcome = load.all(input, args.skip).await;
     load.progress.finish_and_clear();
     if !load.broker_headers.is_empty() {
         let names = Vec::from_iter(load.broker_headers).join(", ");
@@ -147,31 +151,6 @@ pub(super) async fn run(args: LoadArgs) -> Result<(), Failure> {
         }
     }
     output.flush()
-}
-
-/// If stdin is a file, validates all of it and rewinds, so that a truncated or damaged file loads
-/// nothing, and warnings about its contracts come before the first publish.
-fn check_file(mut target: Target) -> Result<Target, Failure> {
-    let unreadable = |error: io::Error| Failure::failed(format!("cannot read stdin: {error}"));
-    let mut file = File::from(io::stdin().as_fd().try_clone_to_owned().map_err(unreadable)?);
-    if !file.metadata().map_err(unreadable)?.is_file() {
-        return Ok(target);
-    }
-
-    let start = file.stream_position().map_err(unreadable)?;
-    let mut reader = Reader::new(target.encoder.clone());
-    for (number, line) in
-        (1..).zip(text::Lines::new(file.try_clone().map_err(unreadable)?, text::JSON_BYTES_MAX))
-    {
-        if !line.as_ref().is_ok_and(|line| line.trim().is_empty())
-            && let Read::End(contracts) = reader.read(number, line, &mut |_| false)?
-        {
-            target.warn_if_incompatible(&contracts);
-        }
-    }
-    reader.finish()?;
-    file.seek(SeekFrom::Start(start)).map_err(unreadable)?;
-    Ok(target)
 }
 
 /// Message counts by outcome.
@@ -243,9 +222,9 @@ struct Load {
 }
 
 impl Load {
-    async fn all(&mut self, skip: u64) -> Result<(), Failure> {
+    async fn all(&mut self, input: File, skip: u64) -> Result<(), Failure> {
         let interruption = Interruption::catch();
-        let mut lines = reading::lines(io::stdin(), text::JSON_BYTES_MAX);
+        let mut lines = reading::lines(input, text::JSON_BYTES_MAX);
         let mut reader = Reader::new(self.target.encoder.clone());
         let mut keys = Keys::default();
         let mut number = 0;
@@ -318,10 +297,7 @@ impl Load {
                         None => self.counts.expired += 1,
                     }
                 }
-                Read::End(contracts) => {
-                    self.target.warn_if_incompatible(&contracts);
-                    self.send_batch().await?;
-                }
+                Read::End(_) => self.send_batch().await?,
             }
         }
 

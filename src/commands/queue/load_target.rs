@@ -4,10 +4,12 @@
 use std::collections::HashSet;
 
 use qwerq::{Client, Schema};
-use qwerq_contracts::{Answer, Contract};
+use qwerq_contracts::compatibility::Reading;
+use qwerq_contracts::{Answer, Contract, Unknown};
 use qwerq_proto::excerpt;
+use qwerq_proto::option_value::Mode;
 
-use super::dump_file::DumpedContract;
+use super::dump_file::{Dumped, DumpedContract};
 use crate::broker::stored_types::fetch;
 use crate::broker::{self, contract::JsonContract};
 use crate::failure::Failure;
@@ -15,15 +17,30 @@ use crate::output;
 
 /// The target queue's active contract.
 pub(super) struct Target {
-    schema: Option<Schema>,
+    active: Option<(Schema, Contract)>,
+    mode: Mode,
     /// The encoder of bodies, or the reason why there is none.
     pub(super) encoder: Result<JsonContract, String>,
-    /// The fingerprints that were already compared.
-    compared: HashSet<String>,
+}
+
+/// A contract in a dump that is not known to be compatible with the target's.
+pub(super) struct Source {
+    /// Its type and version, for the user.
+    name: String,
+    version: u32,
+    /// The contract and the target's reading of it, unless the dump does not describe it.
+    types: Option<(Contract, Reading)>,
+}
+
+impl Source {
+    /// Whether [`Target::check`] may refuse one of its payloads.
+    pub(super) fn may_be_misread(&self) -> bool {
+        self.types.as_ref().is_some_and(|(_, it)| it.may_misread() || it.lacks_members())
+    }
 }
 
 impl Target {
-    pub(super) async fn fetch(client: &Client, queue: &str) -> Result<Target, Failure> {
+    pub(super) async fn fetch(client: &Client, queue: &str, mode: Mode) -> Result<Target, Failure> {
         let schema = fetch(client, queue, None)
             .await
             .map_err(|error| broker::failure(error, Some(queue)))?;
@@ -31,42 +48,87 @@ impl Target {
             Some(schema) => JsonContract::new(&schema.descriptor_set, &schema.version.message_type),
             None => Err(format!("queue {queue} has no contract that this token can read")),
         };
-        Ok(Target { schema, encoder, compared: HashSet::new() })
+        let active = schema.and_then(|schema| {
+            let message_type = &schema.version.message_type;
+            let contract = Contract::restore(&schema.descriptor_set, message_type, Answer::None);
+            Some((schema, contract.ok()?))
+        });
+        Ok(Target { active, mode, encoder })
     }
 
-    /// Warns once about each of `sources` whose bytes the target may misread.
-    pub(super) fn warn_if_incompatible(&mut self, sources: &[DumpedContract]) {
-        let Some(schema) = &self.schema else { return };
-        for source in sources {
-            if !self.compared.insert(source.fingerprint.clone()) || reads(schema, source) {
-                continue;
-            }
+    pub(super) fn has_contract(&self) -> bool {
+        self.active.is_some()
+    }
 
-            let (origin, remedy) = if source.message_type.is_empty() {
-                ("an unknown type".to_owned(), "check the loaded messages with `qwer-q peek`")
-            } else {
-                let origin = format!("{} v{}", excerpt(&source.message_type), source.version);
-                (origin, "to convert them by field name, load a dump made with --bodies instead")
+    /// Returns `None` if the target is known to read every payload of `dumped` correctly.
+    pub(super) fn compare(&self, dumped: &DumpedContract) -> Option<Source> {
+        let (schema, reader) = self.active.as_ref()?;
+        if dumped.fingerprint == hex::encode(&schema.version.fingerprint) {
+            return None;
+        }
+        let types = dumped.restore().map(|writer| {
+            let reading = reader.reading(&writer, None);
+            (writer, reading)
+        });
+        if types.as_ref().is_some_and(|(_, reading)| reading.is_exact()) {
+            return None;
+        }
+
+        let name = if dumped.message_type.is_empty() {
+            "an unknown type".to_owned()
+        } else {
+            format!("{} v{}", excerpt(&dumped.message_type), dumped.version)
+        };
+        Some(Source { name, version: dumped.version, types })
+    }
+
+    /// Refuses the message with that number if the target would misread it. A message without a
+    /// version may have been written with any of the `sources` that accepts it.
+    pub(super) fn check(
+        &self,
+        sources: &[Source],
+        number: u64,
+        dumped: &Dumped,
+    ) -> Result<(), Failure> {
+        let Some((schema, reader)) = &self.active else { return Ok(()) };
+        let payload = &dumped.message.payload;
+        for source in sources {
+            if dumped.is_bytes
+                && dumped.schema_version.is_none_or(|version| version == source.version)
+                && let Some((writer, reading)) = &source.types
+                && writer.validate(payload, Unknown::Accept).is_ok()
+                && let Some(difference) = reader.first_loss(writer, reading, self.mode, payload)
+            {
+                let text = format!(
+                    "queue {} would misread message {number} of the dump, a payload of {}: {difference}",
+                    schema.version.queue, source.name
+                );
+                return Err(Failure::failed(text).next_step(
+                    "to convert the messages by field name, load a dump made with --bodies instead",
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Warns once about each of `sources`, whose payloads have passed [`Target::check`].
+    pub(super) fn warn_of<'a>(&self, sources: impl Iterator<Item = &'a Source>) {
+        let Some((schema, _)) = &self.active else { return };
+        let target = &schema.version;
+        let mut names = HashSet::new();
+        for source in sources.filter(|source| names.insert(&source.name)) {
+            let consequence = match source.types {
+                Some(_) => {
+                    "so fields may be renamed or ignored; to convert them by field name, load a \
+                     dump made with --bodies instead"
+                }
+                None => "so their values may change; check the loaded messages with `qwer-q peek`",
             };
-            let target = &schema.version;
             output::note(format!(
-                "warning: the dump has payloads of {origin}, which is not known to be compatible \
-                 with {} v{} of queue {}, so their values may change; {remedy}",
-                target.message_type, target.version, target.queue
+                "warning: the dump has payloads of {}, which is not known to be compatible with {} \
+                 v{} of queue {}, {consequence}",
+                source.name, target.message_type, target.version, target.queue
             ));
         }
-    }
-}
-
-/// Returns whether `target` is known to decode the payloads of `source` correctly.
-fn reads(target: &Schema, source: &DumpedContract) -> bool {
-    if source.fingerprint == hex::encode(&target.version.fingerprint) {
-        return true;
-    }
-    let reader =
-        Contract::restore(&target.descriptor_set, &target.version.message_type, Answer::None);
-    match (reader, source.restore()) {
-        (Ok(reader), Some(writer)) => reader.reading(&writer, None).is_exact(),
-        _ => false,
     }
 }

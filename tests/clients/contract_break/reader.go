@@ -42,6 +42,12 @@ func main() {
 	}
 	fmt.Println("reply", must(q.Quotes.Call(ctx, &bankv1.Payment{})).Payer)
 
+	if _, err := q.Payments.Publish(ctx, &bankv1.Payment{Payer: "ann"}); errors.Is(err, qwerq.ErrContractUnknown) {
+		fmt.Println("publish refused")
+	} else {
+		fmt.Println("publish", must("stored", err))
+	}
+
 	serving, stop := context.WithCancel(ctx)
 	defer stop()
 	err := q.Quotes.Serve(serving, func(_ context.Context, request *bankv1.Payment) (*bankv1.Payment, error) {

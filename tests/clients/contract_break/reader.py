@@ -26,6 +26,12 @@ async def main(finished_id: str) -> None:
             print("schedule", schedule.body.payer)
         print("reply", (await q.quotes.call(Payment())).payer)
 
+        try:
+            await q.payments.publish(Payment(payer="ann"))
+            print("publish stored")
+        except queues.qwerq.RefusedError:
+            print("publish refused")
+
         payers = asyncio.Queue[str]()
 
         async def answer(request: queues.qwerq.Request[Payment]) -> Payment:

@@ -59,6 +59,13 @@ async fn read(address: &str, finished_id: MessageId) -> Result<Vec<String>, Box<
     }
     lines.push(format!("reply {}", queues.quotes().call(&Payment::default()).await?.payer));
 
+    let payment = Payment { payer: "ann".into(), ..Payment::default() };
+    match payments.publish(&payment).await {
+        Ok(_) => lines.push("publish stored".to_owned()),
+        Err(qwerq::Error::Refused(_)) => lines.push("publish refused".to_owned()),
+        Err(error) => return Err(error.into()),
+    }
+
     let mut responder = queues.quotes().responder(ServeOptions::default()).await?;
     let call = responder.next().await.ok_or("no call")??;
     lines.push(format!("request {}", call.body.payer));

@@ -22,6 +22,9 @@ for (const schedule of await q.payments.schedules()) {
 }
 console.log("reply", (await q.quotes.call({})).payer);
 
+const published = q.payments.publish({ payer: "ann" }).then(() => "stored");
+console.log("publish", await published.catch(() => "refused"));
+
 const payer = await new Promise<string>((resolve) => {
   q.quotes.serve((request) => {
     resolve(request.payer);

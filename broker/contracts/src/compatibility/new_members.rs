@@ -1,7 +1,7 @@
 //! Finds members that were added to an existing oneof.
 //!
-//! This is compatible on the wire, but an old reader sees the oneof as unset, and may acknowledge a
-//! message that it has not handled. So it is a warning for the known readers of that oneof.
+//! This is compatible on the wire, but an old reader cannot handle such a message: a queue withholds
+//! it, and in a stream the oneof looks unset. So it is a warning for the known readers of that oneof.
 
 use std::collections::BTreeMap;
 
@@ -56,7 +56,9 @@ impl NewMembers {
             path: path.clone(),
             after: declaration.clone(),
             new_place: places.of(path).map(|place| place.to_string()).unwrap_or_default(),
-            what: "A oneof has a new member, which old readers see as unset.".to_owned(),
+            what: "A oneof has a new member. A queue retries such messages until a newer consumer \
+                takes them; other readers see the oneof as unset."
+                .to_owned(),
             instead: "deploy these clients before anybody publishes the member, or use a job \
                 router"
                 .to_owned(),

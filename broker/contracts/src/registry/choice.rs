@@ -7,6 +7,7 @@ use qwerq_proto::{ErrorCode, wire};
 
 use super::{ContractVersion, QueueContract};
 use crate::Unknown;
+use crate::compatibility::Difference;
 
 /// The version that validates the client's payloads.
 #[derive(Debug)]
@@ -55,6 +56,18 @@ fn contract_unknown(queue: &str) -> wire::Error {
          it: qwer-q contract register -q {queue} -p FILE -m TYPE"
     );
     ErrorCode::ContractUnknown.with(text).detail("queue", queue)
+}
+
+/// Returns the error for a payload that `version` would misread, because the contract of its sender
+/// is not registered.
+#[must_use]
+pub fn sender_is_misread(queue: &str, version: u32, difference: &Difference) -> wire::Error {
+    let text = format!(
+        "queue `{queue}` does not know the contract that the client was generated from, and its \
+         version {version} would misread the message: {difference}. Register the client's contract \
+         with `qwer-q apply`, or regenerate the client with `qwer-q gen`"
+    );
+    ErrorCode::ContractUnknown.with(text).detail("queue", queue).detail("path", &difference.path)
 }
 
 fn version_retired(queue: &str, version: u32) -> wire::Error {

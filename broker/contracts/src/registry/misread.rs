@@ -102,6 +102,19 @@ impl Misread {
         )
     }
 
+    /// Returns the error of the failed attempt, if the difference is a oneof member that the consumer
+    /// lacks.
+    #[must_use]
+    pub fn member_error(&self) -> String {
+        let Misread { written, read, difference, .. } = self;
+        let reader = Misread::version_text("version", *read);
+        format!(
+            "the message has the oneof member `{}`, which a consumer of {reader} lacks; deploy a \
+             consumer of contract version {written}",
+            difference.path
+        )
+    }
+
     /// Returns the warning for the reader's log.
     #[must_use]
     pub fn warning(&self, queue: &str) -> String {

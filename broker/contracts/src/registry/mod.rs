@@ -4,6 +4,7 @@
 //! version. Contracts with the same fingerprint share their tables.
 
 mod choice;
+mod deleted;
 mod filters;
 mod misread;
 mod readings;
@@ -21,7 +22,7 @@ use qwerq_proto::option_value::Rules;
 use rustc_hash::FxBuildHasher;
 
 pub use self::{
-    choice::Choice,
+    choice::{Choice, sender_is_misread},
     misread::{MISREAD_WARNING_BYTES_MAX, Misread, Route},
     rules::Side,
 };
@@ -38,6 +39,7 @@ pub struct Registry {
     /// The shared tables, by fingerprint. This mutex also serializes writers; readers never take
     /// it.
     tables: Mutex<HashMap<Fingerprint, Weak<Tables>>>,
+    deleted: deleted::Deleted,
     filters: filters::RecentFilters,
     readings: readings::Readings,
     unregistered: unregistered::Unregistered,
@@ -145,6 +147,7 @@ impl Default for Registry {
         Registry {
             shards: (0..SHARDS).map(|_| ArcSwap::default()).collect(),
             tables: Mutex::default(),
+            deleted: Default::default(),
             filters: Default::default(),
             readings: Default::default(),
             unregistered: Default::default(),
@@ -172,6 +175,7 @@ impl Registry {
         for shard in &self.shards {
             shard.store(Arc::default());
         }
+        self.deleted.clear();
     }
 
     /// Adds or replaces a version of a queue's contract, and activates it if `active` is set.
@@ -243,6 +247,7 @@ impl Registry {
         let mut next = Shard::clone(&shard.load());
         let removed = next.remove(queue)?;
         shard.store(Arc::new(next));
+        self.deleted.add(queue, &removed);
         tables.retain(|_, tables| tables.strong_count() > 0);
         Some(removed)
     }

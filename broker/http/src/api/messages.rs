@@ -206,8 +206,13 @@ pub(crate) async fn publish(
                 return Err(first.after(&text).detail("index", at));
             }
 
-            let publish =
-                wire::Publish { queue, items: Vec::new(), atomic: query.atomic, contract };
+            let publish = wire::Publish {
+                queue,
+                items: Vec::new(),
+                atomic: query.atomic,
+                contract,
+                ..wire::Publish::default()
+            };
             publish_many(&mut session, publish, items).await.map(IntoResponse::into_response)
         }
     }
@@ -219,7 +224,13 @@ async fn publish_one(
     Converted { item, violation }: Converted,
     contract: Bytes,
 ) -> Result<Json<Published>, Problem> {
-    let publish = wire::Publish { queue, items: vec![item], atomic: false, contract };
+    let publish = wire::Publish {
+        queue,
+        items: vec![item],
+        atomic: false,
+        contract,
+        ..wire::Publish::default()
+    };
     let ack =
         send(session, publish, violation.into_iter().map(|violation| (0, violation)).collect())
             .await?;

@@ -139,7 +139,13 @@ async fn publish(
     let ack = call
         .session
         .publish_existing(
-            wire::Publish { queue: name.queue, items, atomic: false, contract },
+            wire::Publish {
+                queue: name.queue,
+                items,
+                atomic: false,
+                contract,
+                ..wire::Publish::default()
+            },
             violations,
         )
         .await?;

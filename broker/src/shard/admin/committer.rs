@@ -143,6 +143,11 @@ impl Committer<'_> {
         (&*self.shard.leader.clients.who(session)?.name == COMMAND_LINE).then_some(session)
     }
 
+    /// Returns the connection of the request, if a client has made it.
+    pub(super) fn session(&self) -> Option<SessionId> {
+        self.context.session
+    }
+
     /// Records that `contract` has encoded the bodies that `apply` has updated ahead of it.
     pub(super) fn attribute_bodies(&mut self, queue: &str, contract: &Contract) {
         if let Some(command) = self.command_line()

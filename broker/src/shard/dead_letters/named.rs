@@ -14,7 +14,7 @@ use crate::session::RESERVED_HEADER;
 use crate::session::item::priority_of;
 use crate::shard::inspect::View;
 use crate::shard::publish::relations::PARTS_HEADERS;
-use crate::written_version::{changed_value, contract_queue, version_owner, written_version};
+use crate::written_version::{contract_queue, needs_own_version, version_owner, written_version};
 
 /// The history of a message that has been a dead letter before.
 #[derive(Default)]
@@ -83,7 +83,7 @@ fn translated_version(
     let contract = registry.get(&target.name)?;
     let read = contract.by_fingerprint(written.contract.fingerprint()).or(contract.active())?;
     let reading = registry.reading(&read.contract, &written.contract, None);
-    changed_value(&reading, &message.payload).is_none().then_some(read.version)
+    (!needs_own_version(&reading, &message.payload)).then_some(read.version)
 }
 
 /// Prepares a stored message of `source` for dead letter headers. Removes any earlier ones, and

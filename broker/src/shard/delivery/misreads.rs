@@ -1,8 +1,9 @@
 //! Checks each delivery against the contract version that its consumer was generated from.
 //!
 //! A message that the consumer would misread is dead-lettered, or delivered with a warning if the
-//! queue has `on_incompatible = "deliver"`. The check runs while the message is copied into its
-//! frame, so it needs no further read. docs/adr/contracts/0090 explains the design.
+//! queue has `on_incompatible = "deliver"`. One with a oneof member that the consumer lacks is
+//! retried, except in a stream. The check runs while the message is copied into its frame, so it
+//! needs no further read. docs/adr/contracts/0090 explains the design.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -13,14 +14,15 @@ use qwerq_contracts::registry::{
     ContractVersion, MISREAD_WARNING_BYTES_MAX, Misread, Registry, Route,
 };
 use qwerq_core::dispatch::Reading;
-use qwerq_core::options::OnIncompatible;
+use qwerq_core::options::{Mode, OnIncompatible};
 use qwerq_core::stored::Fields;
 use qwerq_core::{
     Delivery, LeaseId, Millis, Queue, QueueId, Seq, SessionId, State, SubscriptionKey,
 };
-use qwerq_proto::wire;
+use qwerq_proto::{Opcode, wire};
 use rustc_hash::FxHashMap;
 
+use super::settle::Settlement;
 use crate::dead_letter::{CONTRACT_QUEUE, FAILED_AT};
 use crate::limits::MESSAGE_BYTES_MAX;
 use crate::metrics::MisreadStats;
@@ -42,7 +44,9 @@ pub(in crate::shard) struct Misreads {
     consumers: FxHashMap<SessionId, FxHashMap<u64, TypedConsumer>>,
     /// The findings that [`Shard::handle_misreads`] has not seen yet.
     found: Vec<Found>,
-    /// Whether this turn has proposed dead letters, which the next turn must commit.
+    /// The position in `found` of each message that is to be retried.
+    retried: FxHashMap<(SubscriptionKey, Seq), usize>,
+    /// Whether this turn has proposed dead letters or retries, which the next turn must commit.
     pub(super) has_withheld: bool,
 }
 
@@ -81,6 +85,8 @@ pub(super) struct Outgoing {
     pub(super) seq: Seq,
     /// `None` for a reader without a group.
     pub(super) lease: Option<LeaseId>,
+    /// The previous message of its key run.
+    follows: Option<Seq>,
 }
 
 /// The parts of the shard that a check reads.
@@ -100,21 +106,32 @@ impl Outgoing {
 
 impl From<&Delivery> for Outgoing {
     fn from(delivery: &Delivery) -> Outgoing {
-        let Delivery { subscription, queue, seq, lease_id, .. } = *delivery;
-        Outgoing { to: subscription, queue, seq, lease: Some(lease_id) }
+        let Delivery { subscription, queue, seq, lease_id, follows, .. } = *delivery;
+        Outgoing { to: subscription, queue, seq, lease: Some(lease_id), follows }
     }
 }
 
 impl From<&Reading> for Outgoing {
     fn from(reading: &Reading) -> Outgoing {
-        Outgoing { to: reading.subscription, queue: reading.queue, seq: reading.seq, lease: None }
+        let Reading { subscription, queue, seq, .. } = *reading;
+        Outgoing { to: subscription, queue, seq, lease: None, follows: None }
     }
 }
 
 struct Found {
     message: Outgoing,
     misread: Misread,
-    is_withheld: bool,
+    action: Action,
+}
+
+/// What happens to a message that its consumer does not read correctly.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Action {
+    /// It is delivered with a warning.
+    Warn,
+    DeadLetter,
+    /// Its attempt fails, so that another consumer can get it.
+    Retry,
 }
 
 impl TypedConsumer {
@@ -149,33 +166,44 @@ impl TypedConsumer {
             versions_to_compare(state, registry, client, numbering_queue(state, queue), message)?;
 
         let reading = registry.reading(&reader.contract, &writer.contract, self.fields.as_ref());
+        let may_lack_member =
+            reading.lacks_members() && public_queue(state, queue).options.mode != Mode::Stream;
         if let Some(version) = own_version
             && !reading.may_misread()
+            && !may_lack_member
         {
             self.readable.push(version);
         }
-        let payload = message.payload().0;
-        let mut difference = reading.misread(payload)?;
 
-        let mut is_withheld =
-            outgoing.can_withhold(queue) && queue.options.on_incompatible == OnIncompatible::Dlq;
-        if is_withheld && reader.version == 0 {
+        let payload = message.payload().0;
+        let can_withhold = outgoing.can_withhold(queue);
+        let mut misread = reading.misread(payload);
+        let mut is_dead_letter = misread.is_some()
+            && can_withhold
+            && queue.options.on_incompatible == OnIncompatible::Dlq;
+        if is_dead_letter && reader.version == 0 {
             // Nobody has approved this break, so only a proven change keeps a message from its
-            // handler. A publisher with the same contract stores its messages under the active
+            // handler. A publisher with the same contract may store its messages under the active
             // version, although this consumer reads them correctly.
             let fields = self.fields.as_deref();
             let change = reader.contract.first_change(&writer.contract, &reading, fields, payload);
-            is_withheld = change.is_some() && !clients.has_publisher(queue.id, self.fingerprint);
-            difference = change.unwrap_or(difference);
+            is_dead_letter = change.is_some() && !clients.has_publisher(queue.id, self.fingerprint);
+            misread = change.or(misread);
         }
 
+        let member = if may_lack_member { reading.unknown_member(payload) } else { None };
+        let (action, difference) = match member {
+            _ if is_dead_letter => (Action::DeadLetter, misread?),
+            Some(member) if can_withhold => (Action::Retry, member),
+            _ => (Action::Warn, misread.or(member)?),
+        };
         let misread = Misread {
             route: Route::Message,
             written: writer.version,
             read: reader.version,
             difference: difference.clone(),
         };
-        Some(Found { message: outgoing, misread, is_withheld })
+        Some(Found { message: outgoing, misread, action })
     }
 }
 
@@ -264,11 +292,22 @@ impl Misreads {
         let Some(consumer) = session.and_then(|session| session.get_mut(&message.to.number)) else {
             return unchanged;
         };
-        let Some(found) = consumer.check(around, message, Fields::of(stored)) else {
-            return unchanged;
+        // A message must not overtake the previous one of its ordering key. Its nack is released
+        // like any other that follows a failure in a key run, and costs no attempt.
+        let found = match message.follows.and_then(|seq| self.retried.get(&(message.to, seq))) {
+            Some(&at) => Some(Found {
+                message,
+                misread: self.found[at].misread.clone(),
+                action: Action::Retry,
+            }),
+            None => consumer.check(around, message, Fields::of(stored)),
         };
+        let Some(found) = found else { return unchanged };
+        if found.action == Action::Retry {
+            self.retried.insert((message.to, message.seq), self.found.len());
+        }
 
-        let bytes = if found.is_withheld {
+        let bytes = if found.action != Action::Warn {
             None
         } else if consumer.warned.admits(found.misread.written, stored.len()) {
             let queue = around.state.queue(message.queue).expect("a message comes from a queue");
@@ -290,24 +329,37 @@ fn public_queue<'a>(state: &'a State, queue: &'a Queue) -> &'a Queue {
 }
 
 impl Shard {
-    /// Dead-letters the messages that were withheld, and records the others for `status`. Returns
-    /// the number of dead letters.
+    /// Dead-letters or retries the messages that were withheld, and records the others for `status`.
+    /// Returns the number of withheld messages.
     pub(super) fn handle_misreads(&mut self, now: Millis) -> usize {
+        if self.leader.misreads.found.is_empty() {
+            return 0;
+        }
+        self.leader.misreads.retried.clear();
+
         let mut withheld = 0;
-        for Found { message, misread, is_withheld } in
-            std::mem::take(&mut self.leader.misreads.found)
-        {
-            let Some(lease) = message.lease.filter(|_| is_withheld) else {
-                self.note_misread(now, message, misread);
-                continue;
-            };
-            let dispatch = &mut self.leader.dispatch;
+        for Found { message, misread, action } in std::mem::take(&mut self.leader.misreads.found) {
             let session = message.to.session;
-            if let Ok(proposal) =
-                dispatch.withhold(&self.state, now, session, lease, &misread.error())
-            {
-                self.propose(now, proposal);
-                withheld += 1;
+            match (action, message.lease) {
+                (Action::DeadLetter, Some(lease)) => {
+                    let dispatch = &mut self.leader.dispatch;
+                    if let Ok(proposal) =
+                        dispatch.withhold(&self.state, now, session, lease, &misread.error())
+                    {
+                        self.propose(now, proposal);
+                        withheld += 1;
+                    }
+                }
+                (Action::Retry, Some(lease)) => {
+                    let nack =
+                        wire::Settle { reason: misread.member_error(), ..Default::default() };
+                    let settlement = Settlement::new(now, session, Opcode::Nack, &nack, false);
+                    // An error means that the lease has ended, or that its dead letter waits for
+                    // disk space.
+                    _ = self.apply_settlement(&settlement, lease);
+                    withheld += 1;
+                }
+                _ => self.note_misread(now, message, misread),
             }
         }
         self.leader.misreads.has_withheld |= withheld > 0;

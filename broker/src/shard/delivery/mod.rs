@@ -98,7 +98,7 @@ pub(super) struct DeliverFrames {
     /// same reason, CONSUME_ACK waits while the group sorts that backlog into lanes, or its filter
     /// has not yet found a match in it.
     unanswered: BTreeMap<SubscriptionKey, (Requester, wire::ConsumeAck, Seq)>,
-    /// Whether the last turn stopped at a limit or found a message to dead-letter. If so, the next
+    /// Whether the last turn stopped at a limit or has withheld a message. If so, the next
     /// turn follows at once.
     pub(super) has_more: bool,
 }

@@ -10,6 +10,7 @@ mod entries;
 mod invalid;
 mod keys;
 pub(super) mod lane;
+mod misreads;
 mod new_queues;
 mod parts;
 mod refusals;
@@ -37,6 +38,7 @@ use crate::session::item::priority_of;
 use crate::session::publish::Publish;
 use entries::Written;
 use lane::assign_lanes;
+use misreads::refuse_misreads;
 use rules::enforce_rules;
 
 /// The decisions that apply to all items of one publish.
@@ -108,14 +110,19 @@ impl Shard {
     }
 
     /// Repeats the connection's checks where the queue's contract, value rules or `lane_by` have
-    /// changed since, assigns the lanes, and counts the violations in the metrics.
+    /// changed since, refuses payloads that would be misread, assigns the lanes, and counts the
+    /// violations in the metrics.
     fn finish_validation(
         &mut self,
         queue: QueueId,
         command: &mut PublishCommand,
     ) -> Result<(), wire::Error> {
         let target = self.state.queue(queue).expect("just found or created");
+        let had_contract = command.schema_version != 0;
         self.validate_if_contract_is_new(queue, command)?;
+        if command.contract_unknown || !had_contract && command.schema_version != 0 {
+            refuse_misreads(&self.deps.registry, target, command);
+        }
         enforce_rules(&self.deps, &mut self.leader.rule_time, target, command)?;
         assign_lanes(&self.deps, target, command)?;
 

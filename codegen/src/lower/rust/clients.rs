@@ -6,7 +6,7 @@ use qwerq_sdk_templates::rust::{
     Accessor, ClientsFile, QueueMember, RpcGroup, RpcHandler, RpcMember,
 };
 
-use super::{docs, external::ExternalTypes, ident, layout, oneofs, rename::Names, routers};
+use super::{docs, external::ExternalTypes, ident, layout, rename::Names, routers};
 use crate::ir::{
     ClientModel, Model,
     clients::{Member, Service, ServiceRpc},
@@ -37,7 +37,6 @@ pub(super) fn view(
     };
     let groups = groups(model, &path);
     let routers = routers::view(model, &|name| path(name, "super::super::"), settings);
-    let oneofs = oneofs::tables(schema);
     let members = model.members.iter().map(|member @ Member { contract, words }| {
         let result = |result: &String| {
             let name = assignment("const RESULT_TYPE: &'static str", &format!("{result:?}"));
@@ -55,7 +54,6 @@ pub(super) fn view(
                 settings,
             ),
             contract: ident::camel(words),
-            oneofs: oneofs.get(&contract.message_type).cloned().unwrap_or_default(),
             queue: contract.queue.clone(),
             queue_constant: assignment(
                 "const QUEUE: &'static str",

@@ -14,7 +14,6 @@ mod external;
 mod ident;
 mod layout;
 mod messages;
-mod oneofs;
 mod outline;
 mod rename;
 mod routers;

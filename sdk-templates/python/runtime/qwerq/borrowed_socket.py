@@ -142,7 +142,7 @@ class BorrowedSocket:
     ) -> Published | None:
         """As `Queue.publish`. None: nothing was sent, and the event loop has to publish it."""
         line = self._publisher.known_queue(queue.name, queue._fingerprint)
-        if line is None:
+        if line is None or line.description(self._session.token):
             return None
         payload = queue._encode(message)
         limit, began = None if timeout is None else seconds(timeout), monotonic()

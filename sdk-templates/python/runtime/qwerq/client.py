@@ -184,8 +184,6 @@ class Client:
         self._loop = asyncio.get_running_loop()
         self._process = os.getpid()
         self._last_number = 0
-        # The possible new oneof members that were logged, by queue.
-        self._unknown_members: dict[str, set[str]] = {}
         self.admin = Admin(self._connection)
 
     @property

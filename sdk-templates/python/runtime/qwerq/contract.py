@@ -12,7 +12,7 @@ from functools import partial
 from types import WrapperDescriptorType
 from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar, cast
 
-from .descriptors import describe
+from .descriptors import declare, describe
 from .errors import invalid
 from .reads import cut, parts_of
 from .subset_mark import INCOMPLETE, MARKED_SERIALIZERS, hide_mark
@@ -83,6 +83,11 @@ class BaseContract(Generic[M, Group, Body, Records]):
         renamed = copy(self)
         renamed.queue = name
         return renamed
+
+    def _declare(self) -> None:
+        """Lets publishes with this fingerprint find the descriptors."""
+        if self.fingerprint:
+            declare(self.fingerprint, self._descriptors)
 
     def _descriptors(self) -> bytes:
         """The encoded types, for a broker that does not know the fingerprint."""

@@ -40,7 +40,6 @@ class Source:
     """The queue name and decoder shared by the messages of a subscription or request."""
 
     __slots__ = (
-        "check",
         "dead_letter_handler",
         "decode",
         "errors",
@@ -59,8 +58,6 @@ class Source:
         self.dead_letter_handler = ""
         # Where a test broker collects the exceptions of handlers.
         self.errors: Errors | None = None
-        # Called for each decoded message; see `unknown_members`.
-        self.check: Callable[[StoredMessage[Any]], None] | None = None
 
 
 class StoredMessage(Generic[T]):
@@ -144,8 +141,6 @@ class StoredMessage(Generic[T]):
                     error,
                 ) from error
             self._body = body
-            if source.check is not None:
-                source.check(self)
         result: T = body
         return result
 

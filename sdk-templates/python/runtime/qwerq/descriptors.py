@@ -1,23 +1,37 @@
 """Describes a contract's types to the broker.
 
 A broker that does not know the contract's fingerprint needs them to notice that this program would
-misread a message. It ignores them otherwise.
+misread a message, or that its own messages would be misread. It ignores them otherwise.
 """
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from functools import lru_cache
 from typing import Any
 
 from .codec import encode
 from .wire import Descriptors, FieldDescriptor, TypeDescriptor
 
-__all__ = ["describe"]
+__all__ = ["declare", "describe", "descriptors_of"]
 
 _BYTES_MAX = 64 << 10
 """A broker ignores larger descriptors."""
 
 _OPTIONAL, _REQUIRED, _REPEATED = 1, 2, 3
+
+_declared: dict[bytes, Callable[[], bytes]] = {}
+
+
+def declare(fingerprint: bytes, descriptors: Callable[[], bytes]) -> None:
+    """Records how to get the descriptors of a contract, which are encoded on first use."""
+    _declared[fingerprint] = descriptors
+
+
+def descriptors_of(fingerprint: bytes) -> bytes:
+    """Returns the descriptors of a declared contract, or else empty bytes."""
+    descriptors = _declared.get(fingerprint)
+    return b"" if descriptors is None else descriptors()
 
 
 @lru_cache(maxsize=1024)

@@ -11,6 +11,7 @@ from collections.abc import Callable, Generator, Sequence
 from typing import Any
 
 from .codec import utf8
+from .descriptors import descriptors_of
 from .errors import QwerqError, copy_to_raise
 from .publish import Published
 from .report import warn
@@ -217,6 +218,9 @@ class PublishQueue:
         name = utf8(queue, "the name of the queue")
         self._head = b"\x0a" + write(len(name)) + name
         self._tail = b"\x22" + write(len(contract)) + contract if contract else b""
+        self._contract = contract
+        # The `Session.token` of the last session on which the broker has confirmed a publish.
+        self.described_in: object = None
         # Whether this buffer is in `Work.publish_queues`.
         self.is_listed = False
         # Whether the unknown contract warning was logged.
@@ -291,6 +295,11 @@ class PublishQueue:
     def payload(self, items: Sequence[bytes], atomic: bool = False) -> bytes:
         """The message of the PUBLISH."""
         return b"".join((self._head, *items, b"\x18\x01" if atomic else b"", self._tail))
+
+    def description(self, token: object) -> bytes:
+        """Returns the encoded `descriptors` field, unless the session with `token` has sent it."""
+        descriptors = b"" if self.described_in is token else descriptors_of(self._contract)
+        return b"\x2a" + write(len(descriptors)) + descriptors if descriptors else b""
 
     def _cut(self, limit: int = BATCH_BYTES_MAX) -> Batch | None:
         """The entries that the next frame carries."""

@@ -49,6 +49,7 @@ class SentPublish:
                 "malformed-message",
                 f"PUBLISH_ACK has {len(results)} results for {len(entries)} messages",
             )
+        self.queue.described_in = session.token
         deposed = next(
             (
                 result

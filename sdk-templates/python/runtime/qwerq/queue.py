@@ -52,7 +52,6 @@ from .subscription import (
 )
 from .type_parameters import Body, Group, KeepsRecords, Records
 from .unawaited import watched
-from .unknown_members import member_check
 from .wire import (
     CancelDelayed,
     Control,
@@ -119,6 +118,7 @@ class BaseQueue(Generic[T, Group, Body, Records]):
             self.contract: AnyContract | None = queue
             """The generated contract, or None for a queue of raw bytes."""
             self._fingerprint = queue.fingerprint
+            queue._declare()
             self._encode = lambda message: encode_message(kind, cast(Any, message))
             self._message_type = type_name(kind)
         else:
@@ -468,7 +468,7 @@ class BaseQueue(Generic[T, Group, Body, Records]):
     ) -> Subscription[Body]:
         options = self._with_reads(options)
         number = self._client._next_number()
-        source = self._delivery_source(options.get("reads"))
+        source = self._source(options.get("reads"))
         return Subscription(
             self._client._connection,
             number,
@@ -647,7 +647,7 @@ class BaseQueue(Generic[T, Group, Body, Records]):
         )
         request = Request(opcode.FETCH, encode(message), opcode.FETCHED, may_wait=True)
         payload, session = await self._client._connection.request(request)
-        source = self._delivery_source(reads)
+        source = self._source(reads)
         messages: list[Message[Body]] = []
         for at, end in decode_fetched(payload).messages:
             fetched: Message[Body] = Message(source)
@@ -721,8 +721,9 @@ class BaseQueue(Generic[T, Group, Body, Records]):
             await client.queue("reports").upsert_schedule("acme", b"acme", cron="0 3 * * *")
         """
         payload = self._encode(body)
+        contract = (self._fingerprint, self._descriptors())
         return await upsert_schedule(
-            self._client.admin, self.name, name, body, payload, options, self._fingerprint
+            self._client.admin, self.name, name, body, payload, options, contract
         )
 
     @watched
@@ -746,13 +747,6 @@ class BaseQueue(Generic[T, Group, Body, Records]):
     def _source(self, reads: Sequence[str] | None) -> Source:
         decode = raw if self.contract is None else decoder(self.contract.message, reads)
         return Source(self.name, decode, self._message_type)
-
-    def _delivery_source(self, reads: Sequence[str] | None) -> Source:
-        source = self._source(reads)
-        if self.contract is not None:
-            logged = self._client._unknown_members.setdefault(self.name, set())
-            source.check = member_check(self.contract.message, reads, logged)
-        return source
 
     def __repr__(self) -> str:
         return f"<Queue {self.name!r} of {self._message_type}>"

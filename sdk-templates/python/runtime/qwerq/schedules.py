@@ -106,9 +106,13 @@ async def upsert_schedule(
     body: T,
     payload: bytes,
     options: ScheduleOptions,
-    contract: bytes,
+    contract: tuple[bytes, bytes],
 ) -> Schedule[T]:
-    """Implements `Queue.upsert_schedule`. `payload` is `body` as `contract` encodes it."""
+    """Implements `Queue.upsert_schedule`.
+
+    `payload` is the encoded `body`, and `contract` has the fingerprint and descriptors of its type.
+    """
+    fingerprint, descriptors = contract
     if unknown := options.keys() - ScheduleOptions.__annotations__.keys():
         raise TypeError(f"unknown schedule option: {', '.join(sorted(unknown))}")
     if (options.get("cron") is None) == (options.get("every") is None):
@@ -131,7 +135,8 @@ async def upsert_schedule(
         ttl_ms=_optional_ms(options.get("ttl")),
         jitter_ms=_optional_ms(options.get("jitter")),
         from_code=True,
-        contract=contract,
+        contract=fingerprint,
+        descriptors=descriptors,
     )
 
     # The reply omits the message.

@@ -109,6 +109,8 @@ class Session(asyncio.Protocol):
         # Whether a settlement is unconfirmed, or a request was lost with the connection.
         self.is_unconfirmed = False
         # PUBLISH frames without an answer, and their bytes.
+        # Identifies this session without keeping it alive.
+        self.token = object()
         self.publishing = 0
         self.publishing_bytes = 0
         # When the broker last answered something.
@@ -444,6 +446,7 @@ class Session(asyncio.Protocol):
             if batch is None:
                 continue
             payload = queue.payload([entry.item for entry in batch.entries], batch.atomic)
+            payload += queue.description(self.token)
             if len(payload) + 4 > agreed.max_frame_bytes:
                 resolve_all(
                     self.work, batch.entries, too_large(len(payload), agreed.max_frame_bytes - 4)

@@ -175,6 +175,7 @@ class Publish:
     items: list[PublishItem] = field(default_factory=list[PublishItem])
     atomic: bool = False
     contract: bytes = b""
+    descriptors: bytes = b""
 
 
 @dataclass
@@ -634,6 +635,7 @@ class ScheduleSet:
     jitter_ms: int | None = None
     from_code: bool = False
     contract: bytes = b""
+    descriptors: bytes = b""
 
 
 @dataclass

@@ -227,7 +227,6 @@ pub mod named_calls {
 #[doc(hidden)]
 pub mod __private {
     pub use crate::call::named::MethodQueues;
-    pub use crate::contract::oneofs::Oneofs;
     pub use crate::contract::outline::{Comparison, Outline, UnknownFields, compare};
     pub use crate::contract::schema_type::is_same;
     pub use crate::contract::subset::{OmittedField, omitted_below, require_whole, whole_reply};
@@ -248,4 +247,7 @@ pub mod __private {
     pub use crate::router::builder::JobsBuilder;
     pub use crate::rpc::error::CallError;
     pub use crate::worker::attempt::Attempting;
+
+    /// The type of `Contract::ONEOFS`.
+    pub type Oneofs = &'static [(u32, &'static str, &'static str)];
 }

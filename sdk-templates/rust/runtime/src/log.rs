@@ -24,9 +24,6 @@ const LINES_MAX: usize = 128;
 /// A lower limit for handler failures, so that they cannot crowd out other warnings.
 const FAILURES_MAX: usize = 64;
 
-/// The maximum number of unknown oneof members that are logged per queue.
-const UNKNOWN_MEMBERS_MAX: usize = 16;
-
 /// The placeholder for lines over the limit.
 const LEFT_OUT: &str = "there are too many different warnings; some are left out";
 
@@ -39,8 +36,6 @@ pub(crate) struct Log {
     lines: Unpoisoned<HashMap<String, Repeats>>,
     /// The lines that are written only once.
     written: Unpoisoned<HashSet<String>>,
-    /// The field numbers that were logged as unknown oneof members, by queue.
-    unknown_members: Unpoisoned<HashMap<&'static str, Vec<u32>>>,
 }
 
 #[derive(Debug)]
@@ -60,12 +55,7 @@ pub(crate) struct LoggedAttempt<'a> {
 
 impl Log {
     pub(crate) fn new(to_stderr: bool) -> Log {
-        Log {
-            to_stderr,
-            lines: Unpoisoned::default(),
-            written: Unpoisoned::default(),
-            unknown_members: Unpoisoned::default(),
-        }
+        Log { to_stderr, lines: Unpoisoned::default(), written: Unpoisoned::default() }
     }
 
     pub(crate) fn warn(&self, text: fmt::Arguments<'_>) {
@@ -156,30 +146,6 @@ impl Log {
              with, so messages are not validated against it; register it with `qwer-q apply`, or \
              regenerate the code with `qwer-q gen`"
         ));
-    }
-
-    /// Warns once per queue and field that the field may be a new member of `oneof`.
-    pub(crate) fn unknown_member(
-        &self,
-        queue: &'static str,
-        message_type: &str,
-        id: MessageId,
-        number: u32,
-        oneof: &str,
-    ) {
-        let mut queues = self.unknown_members.lock();
-        let logged = queues.entry(queue).or_default();
-        if logged.len() >= UNKNOWN_MEMBERS_MAX || logged.contains(&number) {
-            return;
-        }
-        logged.push(number);
-        drop(queues);
-
-        let line = format!(
-            "queue {queue}: message {id} has unknown field {number} and no known member of oneof \
-             {message_type}.{oneof}; it may be a new member: regenerate and deploy this consumer"
-        );
-        self.write(&line, None);
     }
 
     /// Writes the counts that are due, and forgets the lines that were not repeated.

@@ -162,8 +162,8 @@ export function itemSize(item: Item): number {
 }
 
 /** The message of a PUBLISH, put together from encoded items. */
-export function encodePublish(queue: string, contract: Uint8Array, items: readonly Item[], atomic: boolean): Uint8Array {
-  const rest = encode(PublishSchema, { queue, contract, atomic });
+export function encodePublish(queue: string, contract: Uint8Array, items: readonly Item[], atomic: boolean, descriptors?: Uint8Array): Uint8Array {
+  const rest = encode(PublishSchema, { queue, contract, atomic, descriptors });
   const size = items.reduce((sum, item) => sum + itemSize(item), rest.length);
   const bytes = new Uint8Array(size);
   bytes.set(rest);

@@ -3,7 +3,7 @@
 
 import { DisconnectedError, type QwerqError } from "./errors.js";
 import { type Item, type Published, itemSize } from "./publish.js";
-import type { Work } from "./request.js";
+import type { Fingerprint, Work } from "./request.js";
 import { RETRY_BUDGET_MS } from "./retry_key.js";
 
 /** Messages of one PUBLISH at most. */
@@ -44,7 +44,7 @@ export interface Batch {
 /** The way out of one queue, under one contract. */
 export class Batcher {
   readonly queue: string;
-  readonly contract: Uint8Array;
+  readonly contract: Fingerprint;
   /** Waits in the connection's list of batchers with work. */
   listed = false;
   /**

@@ -26,7 +26,6 @@ import { type Processed, type ResultWriter, returning } from "./results.js";
 import { type Schedule, type ScheduleInput, type ScheduleOptions, Schedules } from "./schedules.js";
 import type { Declared, Status, StatusOptions } from "./status.js";
 import type { ConsumeOptions, Subscription } from "./subscription.js";
-import { UnknownMembers } from "./unknown_members.js";
 
 /** What generated code says about a queue. */
 export interface ContractInfo {
@@ -60,7 +59,6 @@ export class Queue<D extends DescMessage, Result = unknown> {
   readonly #encode: Encode;
   readonly #fingerprint: Fingerprint;
   readonly #decodeResult: Decode<Result>;
-  readonly #unknownMembers: UnknownMembers;
   #log: Log | undefined;
   #hasRetryKeys = false;
   /** Creates a handle of the same class. */
@@ -82,7 +80,6 @@ export class Queue<D extends DescMessage, Result = unknown> {
     this.#schema = schema;
     this.#encode = encoder(schema, contract.strict, client.logger);
     this.#fingerprint = described(fingerprintBytes(contract), schema, result);
-    this.#unknownMembers = new UnknownMembers(schema, client.logger);
   }
 
   // These three are static, because a new instance method would break users' fakes and subclasses.
@@ -289,7 +286,7 @@ export class Queue<D extends DescMessage, Result = unknown> {
   }
 
   #deliveryDecoder(reads: readonly string[] | undefined): Decode<MessageShape<D>> {
-    return this.#unknownMembers.watch(decoder(this.#schema, reads, this.contract.strict), partsOf(this.#schema, reads));
+    return decoder(this.#schema, reads, this.contract.strict);
   }
 
   #reads(): { reads?: readonly string[] } {

@@ -118,7 +118,7 @@ function markUnread(schema: DescMessage, value: unknown, parts: Parts, dropped: 
 }
 
 /** Returns the values of a message-typed field, whether it is singular, a list or a map. */
-export function valuesOf(message: Fields, { fieldKind, localName, oneof }: DescField): unknown[] {
+function valuesOf(message: Fields, { fieldKind, localName, oneof }: DescField): unknown[] {
   if (oneof !== undefined) {
     const selected = message[oneof.localName] as Fields;
     return selected["case"] === localName ? [selected["value"]] : [];

@@ -7,6 +7,7 @@ import { invalid, ignoreCode } from "./errors.js";
 import { checkFlowOptions } from "./flow_control.js";
 import * as Opcode from "./opcode.js";
 import { type HeadersInit, wireHeaders } from "./publish.js";
+import type { Fingerprint } from "./request.js";
 import {
   DoneSchema,
   type ScheduleInfo,
@@ -98,7 +99,7 @@ export class Schedules<T> {
   readonly #client: Client;
   readonly #queue: string;
   readonly #decode: Decode<T>;
-  readonly #contract: Uint8Array;
+  readonly #contract: Fingerprint;
   readonly #warn: (warning: string) => void;
 
   constructor(
@@ -140,6 +141,7 @@ export class Schedules<T> {
       replacesHeaders: true,
       fromCode: true,
       contract: this.#contract,
+      descriptors: this.#contract.descriptors,
     };
     const info = await this.#client.request(
       Opcode.ScheduleCreate,

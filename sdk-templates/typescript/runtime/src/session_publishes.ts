@@ -12,6 +12,8 @@ import type { Work } from "./request.js";
 export class Publishes {
   readonly #work: Work;
   readonly #exchange: Exchange;
+  /** The batchers whose descriptors the broker has received on this connection. */
+  readonly #described = new WeakSet<Batcher>();
   #publishing = 0;
   #publishingBytes = 0;
 
@@ -52,7 +54,8 @@ export class Publishes {
 
   #sendPublish(batcher: Batcher, batch: Batch): void {
     const items = batch.entries.map((entry) => entry.item);
-    const payload = encodePublish(batcher.queue, batcher.contract, items, batch.atomic);
+    const descriptors = this.#described.has(batcher) ? undefined : batcher.contract.descriptors;
+    const payload = encodePublish(batcher.queue, batcher.contract, items, batch.atomic, descriptors);
     if (!this.#exchange.fits(payload)) {
       resolveAll(batch, tooLarge(payload.length));
       return;
@@ -79,6 +82,7 @@ export class Publishes {
       resolveAll(batch, new DisconnectedError(true));
       throw new ProtocolError("malformed-message", "PUBLISH_ACK has too few or too many results");
     }
+    this.#described.add(batcher);
     const deposed = results.find((result): result is QwerqError => result instanceof Error && result.code === "not-leader");
     if (deposed !== undefined) {
       const rest = this.survivors(batcher, batch, new DisconnectedError(true));

@@ -3,9 +3,7 @@ package shop
 import (
 	"context"
 	"errors"
-	"log/slog"
 	"os"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -99,39 +97,5 @@ func TestOptionsForAnotherRoutersJobAreRefused(t *testing.T) {
 	q.Photos.Implement(&worker, &studio{}, qwerq.ForJob(q.Keywords.PauseJob, qwerq.Concurrency(1)))
 	if err := worker.Run(t.Context()); !errors.Is(err, qwerq.ErrInvalidArgument) {
 		t.Error(err)
-	}
-}
-
-func TestAnUnknownOneofMemberIsLoggedOnce(t *testing.T) {
-	const known, unknown = "\x12\x00", "\x3a\x00"
-	for name, test := range map[string]struct {
-		payload, reads string
-		warnings       int
-	}{
-		"alone":                   {unknown, "", 1},
-		"nested":                  {known + "\x22\x02" + unknown, "", 1},
-		"in a subset":             {unknown, "kind", 1},
-		"outside a subset":        {unknown, "user", 0},
-		"beside a known member":   {unknown + known, "", 0},
-		"beside an unread member": {unknown + known, "erased", 0},
-		"absent":                  {"", "", 0},
-	} {
-		t.Run(name, func(t *testing.T) {
-			var log strings.Builder
-			broker := qwerqtest.NewBroker(t)
-			q := dial(t, broker.Address(), qwerq.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
-			var options []qwerq.ConsumeOption
-			if test.reads != "" {
-				options = append(options, qwerq.Reads(test.reads))
-			}
-			go q.Events.Handle(t.Context(), func(context.Context, *qwerq.Message[*photosv1.Event]) error { return nil }, options...)
-
-			message := qwerqtest.Message{Payload: []byte(test.payload)}
-			handled := broker.DeliverAll("events", message, message)
-			warnings := strings.Count(log.String(), "unknown field 7 and no known member of oneof photos.v1.Event.kind")
-			if warnings != test.warnings || handled[0].Settlement != qwerqtest.Acked {
-				t.Errorf("%+v: %s", handled, &log)
-			}
-		})
 	}
 }

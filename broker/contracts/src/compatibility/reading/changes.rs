@@ -1,6 +1,8 @@
 //! Decodes a payload with both versions, and compares the values. A field that has moved changes
 //! nothing in a message that does not set it.
 
+use qwerq_proto::option_value::Mode;
+
 use super::decoded::{Culprit, Decoded, Value, Walk};
 use super::pair::{Field, Pair, confuses_time_and_duration, numbered};
 use super::{Difference, Reading};
@@ -27,6 +29,21 @@ impl Contract {
         let mut walk = Walk::new(writer.tables(), self.tables(), payload);
         let path = walk.compare(root, &[Value::Message(payload)]).err()?;
         Some(reading.at(&path, misread))
+    }
+
+    /// Returns the reason why a payload of `writer` must not be stored as one of this version: a
+    /// value would change, or a oneof would look unset. A stream accepts the latter, because its
+    /// readers ignore event types on purpose. `reading` must cover all fields.
+    #[must_use]
+    pub fn first_loss<'r>(
+        &self,
+        writer: &Contract,
+        reading: &'r Reading,
+        mode: Mode,
+        payload: &[u8],
+    ) -> Option<&'r Difference> {
+        let change = self.first_change(writer, reading, None, payload);
+        if mode == Mode::Stream { change } else { change.or(reading.unknown_member(payload)) }
     }
 }
 

@@ -33,6 +33,8 @@ struct Comparison<'a> {
     misread_pairs: Vec<(usize, usize)>,
     /// For each pair, the pairs that contain it in a field outside a oneof.
     containers: HashMap<usize, Vec<usize>>,
+    /// The indexes of the reading's unknown members, by their full name.
+    member_numbers: HashMap<String, usize>,
     visits: usize,
     /// The number of differences for each effect.
     found: [usize; 5],
@@ -49,6 +51,7 @@ pub(super) fn compare<'a>(writer: &'a Tables, reader: &'a Tables, root: Pair<'a>
         compared_enums: HashMap::new(),
         misread_pairs: Vec::new(),
         containers: HashMap::new(),
+        member_numbers: HashMap::new(),
         visits: 0,
         found: [0; 5],
         reading: Reading::default(),
@@ -67,6 +70,9 @@ pub(super) fn compare<'a>(writer: &'a Tables, reader: &'a Tables, root: Pair<'a>
     let mut reading = comparison.reading;
     if reading.always_misread.is_some() || !reading.may_misread() {
         reading.checks = PayloadChecks::default();
+    }
+    if !reading.lacks_members() {
+        reading.member_checks = PayloadChecks::default();
     }
     reading
 }
@@ -131,6 +137,39 @@ impl<'a> Comparison<'a> {
                 }
             }
         }
+        self.find_unknown_members(pair);
+    }
+
+    /// Records the members that the reader lacks in the oneofs that it reads. It reads a oneof if it
+    /// reads one of its members, or a member of its own oneof with that name.
+    fn find_unknown_members(&mut self, pair: Pair<'a>) {
+        let mut read_oneofs = HashSet::new();
+        for read in fields(self.reader, pair.read).filter(|it| pair.part_below(*it).is_some()) {
+            let written = numbered(self.writer, pair.written, read.info.number);
+            read_oneofs.extend(written.and_then(Field::oneof_name));
+            read_oneofs.extend(read.oneof_name());
+        }
+
+        for written in fields(self.writer, pair.written) {
+            let number = written.info.number;
+            let is_read = written.oneof_name().is_some_and(|oneof| read_oneofs.contains(oneof));
+            if !is_read || self.reader.find_field(pair.read, number).is_some() {
+                continue;
+            }
+
+            let members = &mut self.reading.unknown_members;
+            let difference = *self.member_numbers.entry(written.path()).or_insert_with(|| {
+                members.push(Difference {
+                    effect: Effect::Dropped,
+                    path: written.path(),
+                    written: written.declaration(),
+                    read: String::new(),
+                });
+                members.len() - 1
+            });
+            let check = Check::Absent { difference };
+            self.reading.member_checks.0.insert((self.current, number), check);
+        }
     }
 
     /// Decides which payloads the misread fields affect.
@@ -193,6 +232,8 @@ impl<'a> Comparison<'a> {
                 if written.info.oneof.is_none() || read.info.oneof.is_none() {
                     self.containers.entry(inner).or_default().push(self.current);
                 }
+                let field = (self.current, read.info.number);
+                self.reading.member_checks.0.insert(field, Check::Message(inner));
                 Some(Check::Message(inner))
             }
             (FieldKind::Enum, FieldKind::Enum) => return self.compare_enums(written, read),

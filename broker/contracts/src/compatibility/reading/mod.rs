@@ -35,6 +35,9 @@ pub struct Reading {
     /// The index of a difference that affects every payload.
     always_misread: Option<usize>,
     checks: PayloadChecks,
+    /// The writer's oneof members that the reader lacks, although it reads their oneof.
+    unknown_members: Vec<Difference>,
+    member_checks: PayloadChecks,
     /// Whether the types were too large to compare completely.
     is_partial: bool,
 }
@@ -91,9 +94,10 @@ impl Contract {
 impl Reading {
     /// Estimates the memory that it has allocated, in bytes.
     pub(crate) fn memory_bytes(&self) -> usize {
-        let mut bytes = self.checks.0.capacity() * size_of::<((usize, u32), narrowing::Check)>();
+        let checks = self.checks.0.capacity() + self.member_checks.0.capacity();
+        let mut bytes = checks * size_of::<((usize, u32), narrowing::Check)>();
         for Difference { path, written, read, .. } in
-            self.differences.iter().chain(&self.gained_presence)
+            self.differences.iter().chain(&self.gained_presence).chain(&self.unknown_members)
         {
             bytes += size_of::<Difference>() + path.len() + written.len() + read.len();
         }
@@ -124,6 +128,22 @@ impl Reading {
         }
         let index = self.always_misread.or_else(|| self.checks.first_failure(payload))?;
         self.differences.get(index)
+    }
+
+    /// Whether there are payloads for which [`Reading::unknown_member`] finds a member.
+    #[must_use]
+    pub fn lacks_members(&self) -> bool {
+        !self.unknown_members.is_empty()
+    }
+
+    /// Returns a oneof member, at any depth, that the payload has and the reader lacks. The reader
+    /// would see that oneof as unset.
+    #[must_use]
+    pub fn unknown_member(&self, payload: &[u8]) -> Option<&Difference> {
+        if !self.lacks_members() {
+            return None;
+        }
+        self.unknown_members.get(self.member_checks.first_failure(payload)?)
     }
 
     /// Returns the most serious difference.

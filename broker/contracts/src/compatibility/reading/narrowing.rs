@@ -1,5 +1,5 @@
 //! Finds the values in a payload that do not fit the reader's narrower type, and the oneof
-//! members that the reader misreads.
+//! members that the reader misreads or lacks.
 
 use std::collections::HashMap;
 use std::ops::RangeInclusive;
@@ -18,7 +18,7 @@ pub(super) enum Check {
     Range { written: Integer, read: Integer, difference: usize },
     /// The bytes must be UTF-8.
     Text { difference: usize },
-    /// The field must be absent, because the reader misreads its message type.
+    /// The field must be absent, because the reader lacks it or misreads its message type.
     Absent { difference: usize },
     /// The field holds a message of this pair.
     Message(usize),

@@ -121,7 +121,7 @@ impl<'a> Field<'a> {
         self.tables.declarations.default(self.index)
     }
 
-    fn oneof_name(self) -> Option<&'a str> {
+    pub(super) fn oneof_name(self) -> Option<&'a str> {
         let oneof = self.info.oneof?;
         self.tables.declarations.oneof_name(self.tables.message_of(self.index), oneof)
     }

@@ -1,6 +1,6 @@
-//! Chooses the contract version of a message that moves into a queue, and warns if the move may
-//! change its meaning. Bytes of one type often parse as another, so validation alone proves little.
-//! It also warns a client that lists dead letters of a version that it misreads.
+//! Chooses the contract version of a message that moves into a queue, and refuses the move if it
+//! would change a value. Bytes of one type often parse as another, so validation alone proves
+//! little. It also warns a client that lists dead letters of a version that it misreads.
 
 use std::sync::Arc;
 
@@ -8,13 +8,15 @@ use prost::Message as _;
 use qwerq_contracts::registry::{ContractVersion, Route};
 use qwerq_core::dispatch::Reason;
 use qwerq_core::{Queue, QueueId};
-use qwerq_proto::wire;
+use qwerq_proto::{ErrorCode, wire};
 
 use crate::dead_letter::{REASON, SOURCE_QUEUE};
 use crate::shard::admin::{Admin, Planner};
 use crate::shard::delivery::misreads::{Warned, versions_to_compare};
 use crate::shard::inspect::dead_letters::source_name;
-use crate::written_version::{Versioned, changed_value, written_version};
+use crate::written_version::{
+    Versioned, changed_value, contract_queue, needs_own_version, written_version,
+};
 
 /// The maximum number of warnings in one reply.
 const WARNINGS_MAX: usize = 10;
@@ -51,6 +53,9 @@ impl Admin<'_> {
 impl Planner<'_> {
     /// Validates a message of `from` against the contract of `queue`. Returns the active version if
     /// that reads it correctly, or else the version that originally accepted it.
+    ///
+    /// # Errors
+    /// The message is invalid, or `queue` lacks its version and may misread it.
     pub(super) fn version_after_move(
         &self,
         from: QueueId,
@@ -62,7 +67,10 @@ impl Planner<'_> {
         let Some(active) = contract.active() else { return Ok(0) };
         let written = self.version_before_move(from, message);
         let own =
-            written.and_then(|written| contract.by_fingerprint(written.contract.fingerprint()));
+            written.as_ref().and_then(|it| contract.by_fingerprint(it.contract.fingerprint()));
+        if own.is_none() {
+            self.check_is_read_correctly(from, (queue, active), written.as_deref(), message)?;
+        }
 
         let unknown = self.view.deps.policies.unknown(&queue.name);
         let number = own.map_or(message.schema_version, |own| own.version);
@@ -78,7 +86,7 @@ impl Planner<'_> {
             let reading = registry.reading(&active.contract, &own.contract, None);
             // The consumer that could not read it need not have had the active version.
             let was_withheld = message.header(REASON) == Some(Reason::Incompatible.word());
-            if was_withheld || changed_value(&reading, &message.payload).is_some() {
+            if was_withheld || needs_own_version(&reading, &message.payload) {
                 return Ok(number);
             }
             // After a rollback, only the newer version describes all of its fields.
@@ -87,6 +95,49 @@ impl Planner<'_> {
             }
         }
         Ok(active.version)
+    }
+
+    /// Refuses a message of `from` that the active version of a queue would misread, or whose own
+    /// version is no longer known. A message that no contract has accepted has no type to compare.
+    fn check_is_read_correctly(
+        &self,
+        from: QueueId,
+        (queue, active): (&Queue, &ContractVersion),
+        written: Option<&ContractVersion>,
+        message: &wire::Delivered,
+    ) -> Result<(), wire::Error> {
+        let name = &queue.name;
+        let Some(holder) = self.view.state.queue(from) else { return Ok(()) };
+        let Some(owner) = contract_queue(holder, message) else { return Ok(()) };
+        let registry = &self.view.deps.registry;
+        let refusal = |text: String| ErrorCode::SchemaIncompatible.with(text).detail("queue", name);
+
+        let Some(written) = written else {
+            return Err(refusal(format!(
+                "the message was written with a contract of `{owner}` that has been deleted, so \
+                 `{name}` may misread it. If the type has not changed, copy it with `qwer-q queue \
+                 dump {} | qwer-q queue load {name}`",
+                holder.name
+            )));
+        };
+        let reading = registry.reading(&active.contract, &written.contract, None);
+        let mode = queue.options.mode;
+        let loss = active.contract.first_loss(&written.contract, &reading, mode, &message.payload);
+        let Some(difference) = loss else { return Ok(()) };
+
+        let is_deleted = written_version(self.view.state, registry, holder, message).is_none();
+        let remedy = if is_deleted {
+            "Its contract has been deleted: register that as a version of this queue, or redrive \
+             the message with a corrected payload"
+                .to_owned()
+        } else {
+            format!(
+                "Convert it with `qwer-q queue dump {} --bodies` and `qwer-q queue load`",
+                holder.name
+            )
+        };
+        let text = format!("`{name}` would misread the message: {difference}. {remedy}");
+        Err(refusal(text).detail("path", &difference.path))
     }
 
     /// Adds a warning unless the contract of `to` is known to read a message of `from` correctly.
@@ -123,9 +174,9 @@ impl Planner<'_> {
                 && message.header(SOURCE_QUEUE) == Some(name);
             return (!was_invalid_here).then(|| {
                 format!(
-                    "the type of some messages is unknown, because they had no contract or it was \
-                     deleted. `{name}` reads their bytes as {read_type}; check the values with \
-                     `qwer-q peek {name}`"
+                    "the type of some messages is unknown, because no contract has accepted them. \
+                     `{name}` reads their bytes as {read_type}; check the values with `qwer-q peek \
+                     {name}`"
                 )
             });
         };
@@ -159,6 +210,9 @@ impl Planner<'_> {
         message: &wire::Delivered,
     ) -> Option<Arc<ContractVersion>> {
         let state = self.view.state;
-        written_version(state, &self.view.deps.registry, state.queue(from)?, message)
+        let registry = &self.view.deps.registry;
+        let holder = state.queue(from)?;
+        written_version(state, registry, holder, message)
+            .or_else(|| registry.deleted_version(contract_queue(holder, message)?, message.mark()))
     }
 }

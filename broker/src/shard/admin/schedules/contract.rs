@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use qwerq_contracts::compatibility::Conversion;
+use qwerq_contracts::registry::sender_is_misread;
 use qwerq_contracts::{Contract, Fingerprint, Unknown};
 use qwerq_core::options::Rules;
 use qwerq_core::schedule::{Change, Definition, Template};
@@ -75,6 +76,29 @@ impl Committer<'_> {
                 self.commit()?;
             }
             self.push(update);
+        }
+        Ok(())
+    }
+
+    /// Refuses the payload of a client whose contract is not registered, if the active version
+    /// would misread it.
+    pub(super) fn check_unregistered_body(
+        &self,
+        set: &wire::ScheduleSet,
+    ) -> Result<(), wire::Error> {
+        let registry = &self.deps().registry;
+        if let Some(payload) = &set.payload
+            && let Some(session) = self.session()
+            && let Some(queue) = self.state().queue_named(&set.queue)
+            && let Some(contract) = registry.get(&set.queue)
+            && contract.is_unknown(&set.contract)
+            && let Some(active) = contract.active()
+            && let Some(own) = registry.sender_version(session.0, &set.queue, &set.contract)
+            && let reading = registry.reading(&active.contract, &own.contract, None)
+            && let Some(difference) =
+                active.contract.first_loss(&own.contract, &reading, queue.options.mode, payload)
+        {
+            return Err(sender_is_misread(&set.queue, active.version, difference));
         }
         Ok(())
     }

@@ -27,6 +27,7 @@ impl Committer<'_> {
     ) -> Handled<wire::ScheduleInfo> {
         self.commit()?;
         let mut definition = self.check_new_schedule(set)?;
+        self.check_unregistered_body(set)?;
         let warning = self.planner().convert_from_client(set, &mut definition.message);
         let info = self.create_schedule(set, definition)?;
         self.note_body(set, None);
@@ -106,6 +107,7 @@ impl Committer<'_> {
         self.commit()?;
         let (_, known) = self.view().schedule_of(&set.queue, &set.name)?;
         let mut definition = definition_of(set, Some(&known.definition), self.clock().wall())?;
+        self.check_unregistered_body(set)?;
         let warning = self.planner().convert_from_client(set, &mut definition.message);
         let info = self.replace_schedule(set, definition)?;
         if set.payload.is_some() {

@@ -69,22 +69,5 @@ pub mod contracts {
         const FINGERPRINT: [u8; 32] = [0; 32];
         const VERSION: u32 = 0;
         type Message = super::super::edition::v1::Features;
-        #[rustfmt::skip]
-        const ONEOFS: ::qwerq::__private::Oneofs = &[
-            (1, "explicit", ""),
-            (2, "implicit", ""),
-            (3, "required", ""),
-            (4, "packed", ""),
-            (5, "expanded", ""),
-            (6, "prefixed", ""),
-            (7, "delimited", ""),
-            (8, "delimited_list", ""),
-            (9, "by_name", ""),
-            (10, "a", "choice"),
-            (11, "b", "choice"),
-            (12, "at", ""),
-            (13, "with_default", ""),
-            (14, "kind", ""),
-        ];
     }
 }

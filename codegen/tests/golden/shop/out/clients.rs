@@ -98,18 +98,6 @@ pub mod contracts {
             \x18\x01\x12H\n\x12shop.v1.Order.Kind\x12\x12\n\x10KIND_UNSPECIFIED\x12\r\n\tKIND_GI\
             FT\x10\x01\x12\x0f\n\x0bKIND_SAMPLE\x10\x02\
         ";
-        #[rustfmt::skip]
-        const ONEOFS: ::qwerq::__private::Oneofs = &[
-            (1, "customer_id", ""),
-            (2, "lines", ""),
-            (3, "placed_at", ""),
-            (4, "kind", ""),
-            (5, "card", "payment"),
-            (6, "cash", "payment"),
-            (7, "discounts", ""),
-            (8, "express", ""),
-            (11, "old_note", ""),
-        ];
     }
 
     /// The contract of queue `pricing.get_quote`.

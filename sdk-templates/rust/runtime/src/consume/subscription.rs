@@ -107,10 +107,6 @@ pub struct Subscription {
 }
 
 impl Subscription {
-    pub(crate) fn log(&self) -> &crate::log::Log {
-        &self.client.shared().log
-    }
-
     /// The subscription exists before the broker has agreed, so that a dropped future unsubscribes.
     pub(crate) async fn open(
         client: &Client,

@@ -3,7 +3,6 @@
 //! [`Contract::Message`] is a prost message, and generic code relies on that. So such structs
 //! implement these traits instead, as does every implementor of the former.
 
-use crate::contract::oneofs::Oneofs;
 use crate::contract::subset::OmittedField;
 use crate::contract::value_rules::{PayloadCheck, payload_check};
 use crate::contract::{CallContract, Contract, ContractInfo, ResultContract};
@@ -19,10 +18,6 @@ pub trait AnyContract: 'static {
     const CONTRACT: ContractInfo;
     /// The Rust type of the message.
     type Body: Payload + 'static;
-
-    /// The message's fields, for detecting unknown oneof members.
-    #[doc(hidden)]
-    const BODY_ONEOFS: Oneofs;
 
     /// Finds a `subset` in an outgoing message.
     #[doc(hidden)]
@@ -72,7 +67,6 @@ impl<C: Contract> AnyContract for C {
             .reading(C::READS)
             .described_by(C::DESCRIPTORS);
     type Body = C::Message;
-    const BODY_ONEOFS: Oneofs = C::ONEOFS;
     const OMITTED_FROM_BODY: OmittedField<C::Message> = C::OMITTED_FROM_MESSAGE;
     const PAYLOAD_CHECK: Option<PayloadCheck> = payload_check::<C>();
 }

@@ -5,7 +5,6 @@
 
 pub(crate) mod any;
 pub(crate) mod declared;
-pub(crate) mod oneofs;
 pub(crate) mod outline;
 pub(crate) mod schema_type;
 pub(crate) mod subset;
@@ -16,7 +15,6 @@ use std::fmt;
 use bytes::Bytes;
 
 use crate::contract::any::AnyContract;
-use crate::contract::oneofs::Oneofs;
 use crate::contract::subset::OmittedField;
 use crate::contract::value_rules::RuleCheck;
 
@@ -46,9 +44,9 @@ pub trait Contract: 'static {
     #[doc(hidden)]
     const DESCRIPTORS: &'static [u8] = &[];
 
-    /// The message's fields, for detecting unknown oneof members.
+    /// Unused. Previously generated code sets it, and must still compile.
     #[doc(hidden)]
-    const ONEOFS: Oneofs = &[];
+    const ONEOFS: crate::__private::Oneofs = &[];
 
     /// Finds a `subset` in an outgoing message.
     #[doc(hidden)]
@@ -97,7 +95,7 @@ pub struct ContractInfo {
     pub version: u32,
     /// The fields that a consumer reads, or `None` for all fields.
     pub reads: Option<&'static [&'static str]>,
-    descriptors: &'static [u8],
+    pub(crate) descriptors: &'static [u8],
 }
 
 /// Ignores the descriptors, which the fingerprint stands for.

@@ -4,7 +4,8 @@
 //! `session` takes batches as soon as the connection can carry them, so there is no linger timer.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, OnceLock};
 
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -26,6 +27,10 @@ pub(crate) const BATCH_BYTES_MAX: usize = 256 * 1024;
 pub(crate) struct PublishQueue {
     pub(crate) queue: String,
     pub(crate) contract: Option<[u8; 32]>,
+    /// The contract's encoded descriptors, once a typed handle uses this queue.
+    pub(crate) descriptors: OnceLock<&'static [u8]>,
+    /// The number of the last session on which the broker has confirmed a publish with them.
+    pub(crate) described_in: AtomicU64,
     state: Unpoisoned<Waiting>,
 }
 
@@ -98,7 +103,13 @@ impl Waiting {
 
 impl PublishQueue {
     pub(crate) fn new(queue: String, contract: Option<[u8; 32]>) -> PublishQueue {
-        PublishQueue { queue, contract, state: Unpoisoned::default() }
+        PublishQueue {
+            queue,
+            contract,
+            descriptors: OnceLock::new(),
+            described_in: AtomicU64::new(0),
+            state: Unpoisoned::default(),
+        }
     }
 
     /// Appends messages and their window costs to batches of at most `frame_room` bytes, calling

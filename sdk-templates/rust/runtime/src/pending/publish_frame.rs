@@ -22,6 +22,7 @@ mod publish {
     pub(super) const ITEMS: u32 = 2;
     pub(super) const ATOMIC: u32 = 3;
     pub(super) const CONTRACT: u32 = 4;
+    pub(super) const DESCRIPTORS: u32 = 5;
 }
 
 /// Protobuf fields of `PublishItem`.
@@ -210,7 +211,11 @@ fn encode_bytes(field: u32, value: &[u8], out: &mut impl BufMut) {
 }
 
 /// Bytes of the PUBLISH that carries `batch`.
-pub(crate) fn payload_len(publish_queue: &PublishQueue, batch: &Batch) -> usize {
+pub(crate) fn payload_len(
+    publish_queue: &PublishQueue,
+    batch: &Batch,
+    descriptors: &[u8],
+) -> usize {
     let contract = publish_queue
         .contract
         .as_ref()
@@ -220,6 +225,7 @@ pub(crate) fn payload_len(publish_queue: &PublishQueue, batch: &Batch) -> usize 
         + batch.items.len()
         + atomic
         + contract
+        + bytes_len(publish::DESCRIPTORS, descriptors)
 }
 
 /// Appends the PUBLISH that carries `batch`; `payload_bytes` is its [`payload_len`].
@@ -228,6 +234,7 @@ pub(crate) fn encode(
     id: u32,
     publish_queue: &PublishQueue,
     batch: &Batch,
+    descriptors: &[u8],
     payload_bytes: usize,
 ) {
     out.reserve(payload_bytes + 16);
@@ -240,6 +247,7 @@ pub(crate) fn encode(
     if let Some(contract) = &publish_queue.contract {
         encode_bytes(publish::CONTRACT, contract, out);
     }
+    encode_bytes(publish::DESCRIPTORS, descriptors, out);
 }
 
 /// A decoded PUBLISH_ACK.
@@ -414,6 +422,7 @@ mod tests {
         fn a_publish_encodes_as_with_prost(
             messages in prop::collection::vec(message(), 1..4),
             contract: Option<[u8; 32]>,
+            descriptors: Vec<u8>,
             queue in "[a-z]{1,250}",
         ) {
             let publish_queue = PublishQueue::new(queue.clone(), contract);
@@ -422,10 +431,12 @@ mod tests {
                 items: messages.iter().map(to_wire).collect(),
                 atomic: true,
                 contract: contract.map_or_else(Bytes::new, |contract| Bytes::copy_from_slice(&contract)),
+                descriptors: descriptors.clone().into(),
             };
             let batch = Batch::atomic(messages.into_iter(), None);
             let mut out = BytesMut::new();
-            encode(&mut out, 7, &publish_queue, &batch, payload_len(&publish_queue, &batch));
+            let bytes = payload_len(&publish_queue, &batch, &descriptors);
+            encode(&mut out, 7, &publish_queue, &batch, &descriptors, bytes);
             let frame = FrameDecoder::new(u32::MAX).decode(&mut out).unwrap().unwrap();
             prop_assert_eq!((frame.request_id, out.len()), (Some(7), 0));
             prop_assert_eq!(wire::Publish::decode(frame.payload).unwrap(), expected);

@@ -77,6 +77,12 @@ impl Publisher {
         Publisher { value_rules, ..self }
     }
 
+    /// Sets the descriptors with which a broker checks the payloads of an unknown contract.
+    pub(crate) fn described_by(self, descriptors: &'static [u8]) -> Publisher {
+        self.publish_queue.descriptors.get_or_init(|| descriptors);
+        self
+    }
+
     /// Returns a publisher with the same settings for another queue.
     pub(crate) fn named(&self, queue: &str, contract: Option<[u8; 32]>) -> Publisher {
         Publisher {

@@ -23,12 +23,10 @@ use crate::consume_options::ConsumeOptions;
 use crate::contract::ContractInfo;
 use crate::contract::any::AnyContract;
 use crate::contract::declared::Declared;
-use crate::contract::oneofs::{self, Oneofs};
 use crate::contract::subset::{OmittedField, encode_whole};
 use crate::error::{DecodeError, Error};
 use crate::lease::delivery::Delivery;
 use crate::lease::settlement::Settlement;
-use crate::log::Log;
 use crate::message::{Message, PublishOptions, Published};
 use crate::payload::Payload;
 use crate::publish::all::{self, BatchError, Outgoing};
@@ -53,7 +51,6 @@ pub struct Queue<M> {
     publisher: Publisher,
     contract: ContractInfo,
     omitted: OmittedField<M>,
-    oneofs: Oneofs,
 }
 
 impl Client {
@@ -69,8 +66,9 @@ impl<M: Payload> Queue<M> {
         let contract = ContractInfo::of::<C>();
         let publisher = client
             .publisher_under(contract.queue, contract.known_fingerprint())
+            .described_by(contract.descriptors)
             .with_value_rules(C::PAYLOAD_CHECK);
-        Queue { publisher, contract, omitted: C::OMITTED_FROM_BODY, oneofs: C::BODY_ONEOFS }
+        Queue { publisher, contract, omitted: C::OMITTED_FROM_BODY }
     }
 
     /// Returns the contract that this handle was made for.
@@ -242,12 +240,7 @@ impl<M: Payload> Queue<M> {
             .client()
             .consume_reading(queue, options, Declared::of(&self.contract))
             .await?;
-        Ok(TypedSubscription {
-            inner,
-            contract: self.contract,
-            oneofs: self.oneofs,
-            message: PhantomData,
-        })
+        Ok(TypedSubscription { inner, contract: self.contract, message: PhantomData })
     }
 
     /// Pulls and decodes messages; see [`Client::fetch`]. A message that fails to decode is
@@ -265,11 +258,7 @@ impl<M: Payload> Queue<M> {
             .client()
             .fetch_reading(self.queue_name(), options, Declared::of(&self.contract))
             .await?;
-        let log = &self.publisher.client().shared().log;
-        Ok(deliveries
-            .into_iter()
-            .map(|delivery| Typed::decode(delivery, &self.contract, self.oneofs, log))
-            .collect())
+        Ok(deliveries.into_iter().map(|delivery| Typed::decode(delivery, &self.contract)).collect())
     }
 
     /// Encodes a message, unless it is or contains a subset, or a field does not convert.
@@ -324,7 +313,6 @@ impl<M> fmt::Debug for Queue<M> {
 pub struct TypedSubscription<M> {
     inner: Subscription,
     contract: ContractInfo,
-    oneofs: Oneofs,
     message: PhantomData<fn() -> M>,
 }
 
@@ -335,7 +323,7 @@ impl<M: Payload> TypedSubscription<M> {
             Ok(delivery) => delivery,
             Err(error) => return Some(Err(ReceiveError::Client(error))),
         };
-        let decoded = Typed::decode(delivery, &self.contract, self.oneofs, self.inner.log());
+        let decoded = Typed::decode(delivery, &self.contract);
         Some(decoded.map_err(ReceiveError::Undecodable))
     }
 
@@ -373,17 +361,9 @@ pub struct Typed<M> {
 }
 
 impl<M: Payload> Typed<M> {
-    fn decode(
-        delivery: Delivery,
-        contract: &ContractInfo,
-        fields: Oneofs,
-        log: &Log,
-    ) -> Result<Typed<M>, Box<Undecodable>> {
+    fn decode(delivery: Delivery, contract: &ContractInfo) -> Result<Typed<M>, Box<Undecodable>> {
         match M::decode_payload(delivery.payload.clone()) {
-            Ok(body) => {
-                oneofs::check(log, contract, fields, delivery.id, &delivery.payload);
-                Ok(Typed { body, delivery })
-            }
+            Ok(body) => Ok(Typed { body, delivery }),
             Err(source) => {
                 let queue = delivery.queue().to_owned();
                 let seq = delivery.seq;

@@ -19,7 +19,8 @@ impl<M> Queue<M> {
     /// ```
     #[must_use]
     pub fn named(&self, name: &str) -> Queue<M> {
-        Queue { publisher: self.publisher.named(name, self.contract.known_fingerprint()), ..*self }
+        let publisher = self.publisher.named(name, self.contract.known_fingerprint());
+        Queue { publisher: publisher.described_by(self.contract.descriptors), ..*self }
     }
 
     /// Creates the queue called `name` with the options and the contract that this queue has on the

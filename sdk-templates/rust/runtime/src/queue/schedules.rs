@@ -214,6 +214,7 @@ impl<M: Payload> Queue<M> {
             replaces_headers: true,
             from_code: true,
             contract: self.contract().fingerprint_to_wire(),
+            descriptors: self.contract().descriptors_to_wire(),
             ..options.request
         };
 

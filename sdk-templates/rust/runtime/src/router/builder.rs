@@ -80,6 +80,5 @@ impl<H: Send + Sync + 'static> JobsBuilder<H> {
         };
         Worker::new(std::any::type_name::<H>(), C::CONTRACT.queue, |_| Ok(()), attempt)
             .contract(ContractInfo::of::<C>())
-            .oneofs(C::BODY_ONEOFS)
     }
 }

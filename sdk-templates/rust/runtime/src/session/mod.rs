@@ -9,6 +9,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
@@ -71,6 +72,8 @@ pub(crate) struct Agreed {
 
 #[derive(Debug)]
 pub(crate) struct Session {
+    /// Distinguishes it from the other sessions of this process. It is never 0.
+    number: u64,
     shared: Arc<Shared>,
     leases: Arc<Leases>,
     recent: RecentSettlements,
@@ -108,6 +111,8 @@ pub(crate) struct Session {
     /// Whether the broker has confirmed everything during shutdown.
     confirmed: bool,
 }
+
+static NEXT_NUMBER: AtomicU64 = AtomicU64::new(1);
 
 /// A correlated frame that has not been answered.
 #[derive(Debug)]
@@ -179,6 +184,7 @@ impl Session {
             sent: HashMap::new(),
             publishing: 0,
             publishing_bytes: 0,
+            number: NEXT_NUMBER.fetch_add(1, std::sync::atomic::Ordering::Relaxed),
             unconfirmed: false,
             unconfirmed_ack: false,
             later: Vec::new(),

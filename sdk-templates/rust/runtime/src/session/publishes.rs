@@ -2,6 +2,7 @@
 //! PUBLISH_ACK becomes their results. `publish_frame` has the bytes of both frames.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use qwerq_proto::ErrorCode;
 use tokio::time::Instant;
@@ -50,7 +51,13 @@ impl Session {
     }
 
     fn send_publish(&mut self, publish_queue: Arc<PublishQueue>, batch: Batch) {
-        let bytes = publish_frame::payload_len(&publish_queue, &batch);
+        let descriptors = match publish_queue.descriptors.get() {
+            Some(descriptors) if publish_queue.described_in.load(Relaxed) != self.number => {
+                *descriptors
+            }
+            _ => &[],
+        };
+        let bytes = publish_frame::payload_len(&publish_queue, &batch, descriptors);
         if bytes + 4 > self.agreed.max_frame_bytes as usize {
             let text = format!(
                 "a publish of {bytes} bytes exceeds the broker's frame limit; send a smaller \
@@ -62,7 +69,7 @@ impl Session {
 
         let id = self.shared.next_request();
         let before = self.out.len();
-        publish_frame::encode(&mut self.out, id, &publish_queue, &batch, bytes);
+        publish_frame::encode(&mut self.out, id, &publish_queue, &batch, descriptors, bytes);
         self.queued += (self.out.len() - before) as u64;
         self.publishing += 1;
         self.publishing_bytes += batch.items.len();
@@ -85,6 +92,7 @@ impl Session {
             )));
         }
 
+        publish_queue.described_in.store(self.number, Relaxed);
         if ack.contract_unknown {
             self.shared.log.contract_unknown(&publish_queue.queue);
         }

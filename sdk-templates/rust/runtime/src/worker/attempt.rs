@@ -12,7 +12,6 @@ use std::time::Duration;
 
 use tracing::{Instrument as _, Level, Span};
 
-use crate::contract::oneofs;
 use crate::field::unknown::may_be_newer;
 use crate::handler::ctx::Ctx;
 use crate::handler::failure::Failure;
@@ -151,11 +150,6 @@ pub(crate) async fn settle(
     // Keys count only from here: on one thread, handlers that never yield run in order.
     let _keys = running_keys.and_then(|keys| keys.begin(&ctx, &shared.log));
     let unfinished = Unfinished(&ctx, &worker);
-    if let Some(contract) = &worker.contract {
-        for message in ctx.messages() {
-            oneofs::check(&shared.log, contract, worker.oneofs, message.id(), message.payload());
-        }
-    }
     // Hooks would count a dead letter as another attempt of its job.
     let no_hooks = HookList::default();
     let hooks = if worker.handles_dead_letters { &no_hooks } else { &shared.settings.hooks };

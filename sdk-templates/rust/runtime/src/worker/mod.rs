@@ -12,7 +12,6 @@ use std::time::Duration;
 use crate::codec::wire_time::YEAR;
 use crate::consume_options::{Batching, ConsumeOptions, PREFETCH_MAX, StartAt};
 use crate::contract::ContractInfo;
-use crate::contract::oneofs::Oneofs;
 use crate::handler::ctx::Ctx;
 use crate::handler::stack::Origin;
 use crate::log::Log;
@@ -62,7 +61,6 @@ pub struct Worker {
     /// The queue that it consumes instead of the declared one.
     pub(crate) named: Option<String>,
     pub(crate) contract: Option<ContractInfo>,
-    pub(crate) oneofs: Oneofs,
     pub(crate) options: ConsumeOptions,
     /// How long a handler may run: at least 1 ms, at most a year.
     pub(crate) timeout: Option<Duration>,
@@ -108,7 +106,6 @@ impl Worker {
             queue,
             named: None,
             contract: None,
-            oneofs: &[],
             options,
             timeout: None,
             job_timeout: None,
@@ -129,13 +126,6 @@ impl Worker {
     pub fn contract(mut self, contract: ContractInfo) -> Worker {
         self.options.contract = contract.known_fingerprint();
         self.contract = Some(contract);
-        self
-    }
-
-    #[doc(hidden)]
-    #[must_use]
-    pub fn oneofs(mut self, oneofs: Oneofs) -> Worker {
-        self.oneofs = oneofs;
         self
     }
 

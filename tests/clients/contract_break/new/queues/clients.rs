@@ -104,18 +104,6 @@ pub mod contracts {
             \x12\r\n\x05nanos\x10\x02\x18\x05\x20\x01\x129\n\x14bank.v1.Payment.Kind\x12\x12\n\
             \x10KIND_UNSPECIFIED\x12\r\n\tKIND_CARD\x10\x01\x1a\x0fbank.v1.Payment\
         ";
-        #[rustfmt::skip]
-        const ONEOFS: ::qwerq::__private::Oneofs = &[
-            (2, "payer", ""),
-            (1, "payee", ""),
-            (3, "kind", ""),
-            (4, "fee", ""),
-            (5, "kinds", ""),
-            (6, "parts", ""),
-            (7, "due", ""),
-            (8, "invoice", "reference"),
-            (9, "order", "reference"),
-        ];
     }
 
     impl ::qwerq::ResultContract for Payments {
@@ -151,18 +139,6 @@ pub mod contracts {
             \x12\r\n\x05nanos\x10\x02\x18\x05\x20\x01\x129\n\x14bank.v1.Payment.Kind\x12\x12\n\
             \x10KIND_UNSPECIFIED\x12\r\n\tKIND_CARD\x10\x01\x1a\x0fbank.v1.Payment\
         ";
-        #[rustfmt::skip]
-        const ONEOFS: ::qwerq::__private::Oneofs = &[
-            (2, "payer", ""),
-            (1, "payee", ""),
-            (3, "kind", ""),
-            (4, "fee", ""),
-            (5, "kinds", ""),
-            (6, "parts", ""),
-            (7, "due", ""),
-            (8, "invoice", "reference"),
-            (9, "order", "reference"),
-        ];
     }
 
     impl ::qwerq::CallContract for Quotes {
@@ -198,17 +174,5 @@ pub mod contracts {
             \x12\r\n\x05nanos\x10\x02\x18\x05\x20\x01\x129\n\x14bank.v1.Payment.Kind\x12\x12\n\
             \x10KIND_UNSPECIFIED\x12\r\n\tKIND_CARD\x10\x01\
         ";
-        #[rustfmt::skip]
-        const ONEOFS: ::qwerq::__private::Oneofs = &[
-            (2, "payer", ""),
-            (1, "payee", ""),
-            (3, "kind", ""),
-            (4, "fee", ""),
-            (5, "kinds", ""),
-            (6, "parts", ""),
-            (7, "due", ""),
-            (8, "invoice", "reference"),
-            (9, "order", "reference"),
-        ];
     }
 }

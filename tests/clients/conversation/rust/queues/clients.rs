@@ -294,23 +294,6 @@ pub mod contracts {
             \r\n\tCOLOR_RED\x10\x01\x12\x12\n\nCOLOR_LAST\x10\xff\xff\xff\xff\x07\x12\x13\n\x0bC\
             OLOR_FIRST\x10\x80\x80\x80\x80\x08\
         ";
-        #[rustfmt::skip]
-        const ONEOFS: ::qwerq::__private::Oneofs = &[
-            (1, "name", ""),
-            (2, "scalars", ""),
-            (3, "optionals", ""),
-            (4, "lists", ""),
-            (5, "maps", ""),
-            (6, "well_known", ""),
-            (7, "text", "choice"),
-            (8, "number", "choice"),
-            (9, "color", "choice"),
-            (10, "raw", "choice"),
-            (11, "nothing", "choice"),
-            (12, "real", "choice"),
-            (13, "inner", ""),
-            (14, "filling", ""),
-        ];
     }
 
     /// The contract of queue `again.python`.
@@ -428,23 +411,6 @@ pub mod contracts {
             \r\n\tCOLOR_RED\x10\x01\x12\x12\n\nCOLOR_LAST\x10\xff\xff\xff\xff\x07\x12\x13\n\x0bC\
             OLOR_FIRST\x10\x80\x80\x80\x80\x08\
         ";
-        #[rustfmt::skip]
-        const ONEOFS: ::qwerq::__private::Oneofs = &[
-            (1, "name", ""),
-            (2, "scalars", ""),
-            (3, "optionals", ""),
-            (4, "lists", ""),
-            (5, "maps", ""),
-            (6, "well_known", ""),
-            (7, "text", "choice"),
-            (8, "number", "choice"),
-            (9, "color", "choice"),
-            (10, "raw", "choice"),
-            (11, "nothing", "choice"),
-            (12, "real", "choice"),
-            (13, "inner", ""),
-            (14, "filling", ""),
-        ];
     }
 
     /// The contract of queue `again.rust`.
@@ -562,23 +528,6 @@ pub mod contracts {
             \r\n\tCOLOR_RED\x10\x01\x12\x12\n\nCOLOR_LAST\x10\xff\xff\xff\xff\x07\x12\x13\n\x0bC\
             OLOR_FIRST\x10\x80\x80\x80\x80\x08\
         ";
-        #[rustfmt::skip]
-        const ONEOFS: ::qwerq::__private::Oneofs = &[
-            (1, "name", ""),
-            (2, "scalars", ""),
-            (3, "optionals", ""),
-            (4, "lists", ""),
-            (5, "maps", ""),
-            (6, "well_known", ""),
-            (7, "text", "choice"),
-            (8, "number", "choice"),
-            (9, "color", "choice"),
-            (10, "raw", "choice"),
-            (11, "nothing", "choice"),
-            (12, "real", "choice"),
-            (13, "inner", ""),
-            (14, "filling", ""),
-        ];
     }
 
     /// The contract of queue `again.typescript`.
@@ -696,23 +645,6 @@ pub mod contracts {
             \r\n\tCOLOR_RED\x10\x01\x12\x12\n\nCOLOR_LAST\x10\xff\xff\xff\xff\x07\x12\x13\n\x0bC\
             OLOR_FIRST\x10\x80\x80\x80\x80\x08\
         ";
-        #[rustfmt::skip]
-        const ONEOFS: ::qwerq::__private::Oneofs = &[
-            (1, "name", ""),
-            (2, "scalars", ""),
-            (3, "optionals", ""),
-            (4, "lists", ""),
-            (5, "maps", ""),
-            (6, "well_known", ""),
-            (7, "text", "choice"),
-            (8, "number", "choice"),
-            (9, "color", "choice"),
-            (10, "raw", "choice"),
-            (11, "nothing", "choice"),
-            (12, "real", "choice"),
-            (13, "inner", ""),
-            (14, "filling", ""),
-        ];
     }
 
     /// The contract of queue `ask.go`.
@@ -830,23 +762,6 @@ pub mod contracts {
             \r\n\tCOLOR_RED\x10\x01\x12\x12\n\nCOLOR_LAST\x10\xff\xff\xff\xff\x07\x12\x13\n\x0bC\
             OLOR_FIRST\x10\x80\x80\x80\x80\x08\x1a\x1aconversation.v1.Everything\
         ";
-        #[rustfmt::skip]
-        const ONEOFS: ::qwerq::__private::Oneofs = &[
-            (1, "name", ""),
-            (2, "scalars", ""),
-            (3, "optionals", ""),
-            (4, "lists", ""),
-            (5, "maps", ""),
-            (6, "well_known", ""),
-            (7, "text", "choice"),
-            (8, "number", "choice"),
-            (9, "color", "choice"),
-            (10, "raw", "choice"),
-            (11, "nothing", "choice"),
-            (12, "real", "choice"),
-            (13, "inner", ""),
-            (14, "filling", ""),
-        ];
     }
 
     impl ::qwerq::CallContract for AskGo {
@@ -969,23 +884,6 @@ pub mod contracts {
             \r\n\tCOLOR_RED\x10\x01\x12\x12\n\nCOLOR_LAST\x10\xff\xff\xff\xff\x07\x12\x13\n\x0bC\
             OLOR_FIRST\x10\x80\x80\x80\x80\x08\x1a\x1aconversation.v1.Everything\
         ";
-        #[rustfmt::skip]
-        const ONEOFS: ::qwerq::__private::Oneofs = &[
-            (1, "name", ""),
-            (2, "scalars", ""),
-            (3, "optionals", ""),
-            (4, "lists", ""),
-            (5, "maps", ""),
-            (6, "well_known", ""),
-            (7, "text", "choice"),
-            (8, "number", "choice"),
-            (9, "color", "choice"),
-            (10, "raw", "choice"),
-            (11, "nothing", "choice"),
-            (12, "real", "choice"),
-            (13, "inner", ""),
-            (14, "filling", ""),
-        ];
     }
 
     impl ::qwerq::CallContract for AskPython {
@@ -1108,23 +1006,6 @@ pub mod contracts {
             \r\n\tCOLOR_RED\x10\x01\x12\x12\n\nCOLOR_LAST\x10\xff\xff\xff\xff\x07\x12\x13\n\x0bC\
             OLOR_FIRST\x10\x80\x80\x80\x80\x08\x1a\x1aconversation.v1.Everything\
         ";
-        #[rustfmt::skip]
-        const ONEOFS: ::qwerq::__private::Oneofs = &[
-            (1, "name", ""),
-            (2, "scalars", ""),
-            (3, "optionals", ""),
-            (4, "lists", ""),
-            (5, "maps", ""),
-            (6, "well_known", ""),
-            (7, "text", "choice"),
-            (8, "number", "choice"),
-            (9, "color", "choice"),
-            (10, "raw", "choice"),
-            (11, "nothing", "choice"),
-            (12, "real", "choice"),
-            (13, "inner", ""),
-            (14, "filling", ""),
-        ];
     }
 
     impl ::qwerq::CallContract for AskRust {
@@ -1247,23 +1128,6 @@ pub mod contracts {
             \r\n\tCOLOR_RED\x10\x01\x12\x12\n\nCOLOR_LAST\x10\xff\xff\xff\xff\x07\x12\x13\n\x0bC\
             OLOR_FIRST\x10\x80\x80\x80\x80\x08\x1a\x1aconversation.v1.Everything\
         ";
-        #[rustfmt::skip]
-        const ONEOFS: ::qwerq::__private::Oneofs = &[
-            (1, "name", ""),
-            (2, "scalars", ""),
-            (3, "optionals", ""),
-            (4, "lists", ""),
-            (5, "maps", ""),
-            (6, "well_known", ""),
-            (7, "text", "choice"),
-            (8, "number", "choice"),
-            (9, "color", "choice"),
-            (10, "raw", "choice"),
-            (11, "nothing", "choice"),
-            (12, "real", "choice"),
-            (13, "inner", ""),
-            (14, "filling", ""),
-        ];
     }
 
     impl ::qwerq::CallContract for AskTypescript {
@@ -1386,23 +1250,6 @@ pub mod contracts {
             \r\n\tCOLOR_RED\x10\x01\x12\x12\n\nCOLOR_LAST\x10\xff\xff\xff\xff\x07\x12\x13\n\x0bC\
             OLOR_FIRST\x10\x80\x80\x80\x80\x08\
         ";
-        #[rustfmt::skip]
-        const ONEOFS: ::qwerq::__private::Oneofs = &[
-            (1, "name", ""),
-            (2, "scalars", ""),
-            (3, "optionals", ""),
-            (4, "lists", ""),
-            (5, "maps", ""),
-            (6, "well_known", ""),
-            (7, "text", "choice"),
-            (8, "number", "choice"),
-            (9, "color", "choice"),
-            (10, "raw", "choice"),
-            (11, "nothing", "choice"),
-            (12, "real", "choice"),
-            (13, "inner", ""),
-            (14, "filling", ""),
-        ];
     }
 
     /// The contract of queue `from.go`.
@@ -1520,23 +1367,6 @@ pub mod contracts {
             \r\n\tCOLOR_RED\x10\x01\x12\x12\n\nCOLOR_LAST\x10\xff\xff\xff\xff\x07\x12\x13\n\x0bC\
             OLOR_FIRST\x10\x80\x80\x80\x80\x08\
         ";
-        #[rustfmt::skip]
-        const ONEOFS: ::qwerq::__private::Oneofs = &[
-            (1, "name", ""),
-            (2, "scalars", ""),
-            (3, "optionals", ""),
-            (4, "lists", ""),
-            (5, "maps", ""),
-            (6, "well_known", ""),
-            (7, "text", "choice"),
-            (8, "number", "choice"),
-            (9, "color", "choice"),
-            (10, "raw", "choice"),
-            (11, "nothing", "choice"),
-            (12, "real", "choice"),
-            (13, "inner", ""),
-            (14, "filling", ""),
-        ];
     }
 
     /// The contract of queue `from.python`.
@@ -1654,23 +1484,6 @@ pub mod contracts {
             \r\n\tCOLOR_RED\x10\x01\x12\x12\n\nCOLOR_LAST\x10\xff\xff\xff\xff\x07\x12\x13\n\x0bC\
             OLOR_FIRST\x10\x80\x80\x80\x80\x08\
         ";
-        #[rustfmt::skip]
-        const ONEOFS: ::qwerq::__private::Oneofs = &[
-            (1, "name", ""),
-            (2, "scalars", ""),
-            (3, "optionals", ""),
-            (4, "lists", ""),
-            (5, "maps", ""),
-            (6, "well_known", ""),
-            (7, "text", "choice"),
-            (8, "number", "choice"),
-            (9, "color", "choice"),
-            (10, "raw", "choice"),
-            (11, "nothing", "choice"),
-            (12, "real", "choice"),
-            (13, "inner", ""),
-            (14, "filling", ""),
-        ];
     }
 
     /// The contract of queue `from.rust`.
@@ -1788,23 +1601,6 @@ pub mod contracts {
             \r\n\tCOLOR_RED\x10\x01\x12\x12\n\nCOLOR_LAST\x10\xff\xff\xff\xff\x07\x12\x13\n\x0bC\
             OLOR_FIRST\x10\x80\x80\x80\x80\x08\
         ";
-        #[rustfmt::skip]
-        const ONEOFS: ::qwerq::__private::Oneofs = &[
-            (1, "name", ""),
-            (2, "scalars", ""),
-            (3, "optionals", ""),
-            (4, "lists", ""),
-            (5, "maps", ""),
-            (6, "well_known", ""),
-            (7, "text", "choice"),
-            (8, "number", "choice"),
-            (9, "color", "choice"),
-            (10, "raw", "choice"),
-            (11, "nothing", "choice"),
-            (12, "real", "choice"),
-            (13, "inner", ""),
-            (14, "filling", ""),
-        ];
     }
 
     /// The contract of queue `from.typescript`.
@@ -1922,22 +1718,5 @@ pub mod contracts {
             \r\n\tCOLOR_RED\x10\x01\x12\x12\n\nCOLOR_LAST\x10\xff\xff\xff\xff\x07\x12\x13\n\x0bC\
             OLOR_FIRST\x10\x80\x80\x80\x80\x08\
         ";
-        #[rustfmt::skip]
-        const ONEOFS: ::qwerq::__private::Oneofs = &[
-            (1, "name", ""),
-            (2, "scalars", ""),
-            (3, "optionals", ""),
-            (4, "lists", ""),
-            (5, "maps", ""),
-            (6, "well_known", ""),
-            (7, "text", "choice"),
-            (8, "number", "choice"),
-            (9, "color", "choice"),
-            (10, "raw", "choice"),
-            (11, "nothing", "choice"),
-            (12, "real", "choice"),
-            (13, "inner", ""),
-            (14, "filling", ""),
-        ];
     }
 }

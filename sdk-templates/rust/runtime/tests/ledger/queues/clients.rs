@@ -318,34 +318,6 @@ pub mod contracts {
             \x0f\n\x0bSTATUS_OPEN\x10\x01\x12\x0f\n\x0bSTATUS_PAID\x10\x02\x12)\n\x19google.prot\
             obuf.NullValue\x12\x0c\n\nNULL_VALUE\
         ";
-        #[rustfmt::skip]
-        const ONEOFS: ::qwerq::__private::Oneofs = &[
-            (1, "id", ""),
-            (2, "raw_id", ""),
-            (3, "parent", ""),
-            (4, "related", ""),
-            (5, "wrapped_id", ""),
-            (6, "cents", ""),
-            (7, "splits", ""),
-            (8, "host", ""),
-            (9, "digest", ""),
-            (10, "status", ""),
-            (11, "history", ""),
-            (12, "reviews", ""),
-            (13, "accounts", ""),
-            (14, "owner", ""),
-            (15, "payee", ""),
-            (16, "signers", ""),
-            (17, "card", "method"),
-            (18, "transfer", "method"),
-            (19, "pending", "method"),
-            (20, "times", ""),
-            (21, "metadata", ""),
-            (22, "extra", ""),
-            (23, "tags", ""),
-            (24, "scalars", ""),
-            (25, "blob", ""),
-        ];
     }
 
     /// The contract of queue `ledger.legacy`.
@@ -424,10 +396,5 @@ pub mod contracts {
             ranch\x10\x02\x18\x0b\x20\x01*\x10ledger.v1.Branch2\x04node\n4\n\x10ledger.v1.Branch\
             \x12\x20\n\x08children\x10\x01\x18\x0b\x20\x03*\x0eledger.v1.Tree\
         ";
-        #[rustfmt::skip]
-        const ONEOFS: ::qwerq::__private::Oneofs = &[
-            (1, "leaf", "node"),
-            (2, "branch", "node"),
-        ];
     }
 }

@@ -361,13 +361,6 @@ pub mod contracts {
             ed\x10\x02\x18\t\x20\x012\x04kind\x12\x14\n\x06erased\x10\x03\x18\t\x20\x012\x04kind\
             \x12\x1f\n\x06causes\x10\x04\x18\x0b\x20\x03*\x0fphotos.v1.Event\
         ";
-        #[rustfmt::skip]
-        const ONEOFS: ::qwerq::__private::Oneofs = &[
-            (1, "user", ""),
-            (2, "uploaded", "kind"),
-            (3, "erased", "kind"),
-            (4, "causes", ""),
-        ];
     }
 
     /// The contract of queue `keywords.clone`.
