@@ -1340,6 +1340,10 @@ pub struct QueueCreate {
     /// Its options. An absent one has the broker's default.
     #[prost(message, optional, tag = "2")]
     pub options: ::core::option::Option<QueueOptions>,
+    /// The queue's contract and groups follow in further requests. If this request creates the queue,
+    /// its consumers wait until this connection closes, for at most 10 seconds.
+    #[prost(bool, tag = "3")]
+    pub sets_up: bool,
 }
 /// QUEUE_UPDATE: changes options of a queue. Stored messages keep their time to live, their delay and the time of their next attempt.
 #[derive(Eq, Hash)]

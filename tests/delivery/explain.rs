@@ -55,7 +55,7 @@ fn create(raw: &mut Raw, options: wire::QueueOptions) {
     raw.send(
         Opcode::QueueCreate,
         None,
-        &wire::QueueCreate { name: QUEUE.to_owned(), options: Some(options) },
+        &wire::QueueCreate { name: QUEUE.to_owned(), options: Some(options), sets_up: false },
     );
     let _: wire::QueueInfo = raw.expect(Opcode::QueueInfoResponse);
 }

@@ -188,7 +188,11 @@ fn a_fetch_resolves_its_group_by_the_same_rules_as_a_consumer() {
             mode: Some(mode.to_owned()),
             ..wire::QueueOptions::default()
         });
-        raw.send(Opcode::QueueCreate, None, &wire::QueueCreate { name: name.to_owned(), options });
+        raw.send(
+            Opcode::QueueCreate,
+            None,
+            &wire::QueueCreate { name: name.to_owned(), options, sets_up: false },
+        );
         let _: wire::QueueInfo = raw.expect(Opcode::QueueInfoResponse);
     }
 

@@ -383,7 +383,7 @@ fn another_client_does_not_wait_behind_many_purges_with_a_costly_filter() {
         &mut frames,
         Opcode::QueueCreate,
         None,
-        &wire::QueueCreate { name: "last".to_owned(), options: None },
+        &wire::QueueCreate { name: "last".to_owned(), options: None, sets_up: false },
     );
     assert!(raw.write(&frames));
     let first: wire::Purged = raw.expect(Opcode::QueuePurged);

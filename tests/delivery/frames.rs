@@ -211,7 +211,7 @@ fn invalid_names_are_refused_in_every_request() {
         raw.send(
             Opcode::QueueCreate,
             None,
-            &wire::QueueCreate { name: name.to_owned(), options: None },
+            &wire::QueueCreate { name: name.to_owned(), options: None, sets_up: false },
         );
         raw.expect_error("invalid-name");
     }

@@ -34,7 +34,8 @@ fn a_thousand_new_queues_do_not_take_a_commit_each() {
 
     assert!(answers(&mut raw, QUEUES as usize).iter().all(|frame| is(frame, Opcode::PublishAck)));
     for number in 0..QUEUES {
-        let create = wire::QueueCreate { name: format!("created.{number}"), options: None };
+        let create =
+            wire::QueueCreate { name: format!("created.{number}"), options: None, sets_up: false };
         raw.send(Opcode::QueueCreate, Some(number), &create);
     }
 
@@ -64,7 +65,7 @@ fn requests_pipelined_behind_the_first_publish_see_the_new_queue() {
     raw.send(
         Opcode::QueueCreate,
         Some(7),
-        &wire::QueueCreate { name: "orders".to_owned(), options: Some(other) },
+        &wire::QueueCreate { name: "orders".to_owned(), options: Some(other), sets_up: false },
     );
     let opcodes = [
         Opcode::PublishAck,

@@ -8,7 +8,11 @@ use wire::start_at::At;
 fn create(raw: &mut Raw, name: &str, mode: &str) {
     let options =
         Some(wire::QueueOptions { mode: Some(mode.to_owned()), ..wire::QueueOptions::default() });
-    raw.send(Opcode::QueueCreate, None, &wire::QueueCreate { name: name.to_owned(), options });
+    raw.send(
+        Opcode::QueueCreate,
+        None,
+        &wire::QueueCreate { name: name.to_owned(), options, sets_up: false },
+    );
     let _: wire::QueueInfo = raw.expect(Opcode::QueueInfoResponse);
 }
 

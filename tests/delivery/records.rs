@@ -349,7 +349,7 @@ fn streams_and_dead_letter_queues_refuse_keep_finished() {
     raw.send(
         Opcode::QueueCreate,
         None,
-        &wire::QueueCreate { name: "s".to_owned(), options: Some(stream) },
+        &wire::QueueCreate { name: "s".to_owned(), options: Some(stream), sets_up: false },
     );
     contains_all(&raw.expect_error("wrong-mode").message, &["max_age"]);
     finish(&mut raw, "q", b"x", Opcode::Reject);

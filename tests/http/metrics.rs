@@ -410,6 +410,7 @@ mod slow {
             let create = wire::QueueCreate {
                 name: format!("a-queue-with-a-name-of-some-length.{number}"),
                 options: None,
+                sets_up: false,
             };
             raw.send(Opcode::QueueCreate, None, &create);
             // Answers are read as they come, so that neither side's buffers fill.

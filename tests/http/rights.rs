@@ -154,7 +154,7 @@ pub(crate) fn send(raw: &mut Raw, opcode: Opcode, id: u32) -> bool {
             raw.send(opcode, id, &named);
         }
         Opcode::QueueCreate => {
-            raw.send(opcode, id, &wire::QueueCreate { name: queue, options: None })
+            raw.send(opcode, id, &wire::QueueCreate { name: queue, options: None, sets_up: false })
         }
         Opcode::QueueUpdate => raw.send(
             opcode,

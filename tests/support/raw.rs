@@ -258,7 +258,8 @@ impl Raw {
     /// Creates a queue.
     #[track_caller]
     pub fn create(&mut self, name: &str, options: wire::QueueOptions) -> wire::QueueInfo {
-        let create = wire::QueueCreate { name: name.to_owned(), options: Some(options) };
+        let create =
+            wire::QueueCreate { name: name.to_owned(), options: Some(options), sets_up: false };
         self.ask(Opcode::QueueCreate, &create, Opcode::QueueInfoResponse)
     }
 

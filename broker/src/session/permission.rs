@@ -41,6 +41,8 @@ pub enum Need {
     Outcome,
     /// `manage` for the queue, or for any of its groups.
     AnyManager,
+    /// As [`Need::AnyManager`], or else `contract` and `look` for the queue.
+    Applier,
     /// This permission for the queue. `admin` is not tied to a queue.
     Right(Right),
 }
@@ -100,7 +102,10 @@ impl Caller {
                     self.principal.demand_manager(queue, Some(&other.group))?;
                 }
             }
-            Need::AnyManager => self.principal.demand_manager(queue, None)?,
+            Need::Applier
+                if self.principal.may(Right::Contract, queue)
+                    && self.principal.may(Right::Look, queue) => {}
+            Need::AnyManager | Need::Applier => self.principal.demand_manager(queue, None)?,
             Need::Right(right) => self.principal.demand(right, queue)?,
             Need::Any => self.principal.demand_any(queue)?,
             Need::Outcome

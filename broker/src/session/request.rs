@@ -255,10 +255,14 @@ pub(super) fn with_options<'a>(
 }
 
 /// A consumer may be deployed before the queue's owner, so the manager of a group may create its
-/// queue with the default options.
+/// queue with the default options. The defaults of `apply` have declared groups. They are open to
+/// a token that registers contracts too, since a registration can also create the queue.
 fn creating<'a>(create: &'a wire::QueueCreate, claim: Claim<'a>) -> Claim<'a> {
     let options = create.options.as_ref().filter(|given| **given != wire::QueueOptions::default());
+    let declared = Some("declared".to_owned());
+    let of_apply = wire::QueueOptions { groups: declared, ..wire::QueueOptions::default() };
     match options {
+        Some(given) if *given == of_apply => Claim { need: Need::Applier, ..claim },
         Some(_) => with_options(options, claim),
         None => Claim { need: Need::AnyManager, ..claim },
     }

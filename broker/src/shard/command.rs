@@ -91,6 +91,12 @@ impl PublishCommand {
         if own.is_empty() { &self.publish.contract } else { own }
     }
 
+    /// Whether the publish or one of its items names a contract.
+    pub(crate) fn is_typed(&self) -> bool {
+        let mut items = self.publish.items.with_options();
+        !self.publish.contract.is_empty() || items.any(|(_, item)| !item.contract.is_empty())
+    }
+
     /// Reads each item's lane from the field `path`. Returns `None` if the contract lacks it.
     pub(crate) fn read_lanes(&self, contract: &QueueContract, path: &str) -> Option<Vec<String>> {
         let payloads = self.publish.items.iter().map(|item| item.payload);

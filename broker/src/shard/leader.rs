@@ -20,6 +20,7 @@ use super::connections::reply::Reply;
 use super::dead_letters::postponed::Postponed;
 use super::delivery::DeliverFrames;
 use super::delivery::drain::Drain;
+use super::delivery::early::Early;
 use super::delivery::failed_attempts::FailedAttempts;
 use super::delivery::fetch::Fetches;
 use super::delivery::misreads::Misreads;
@@ -62,6 +63,7 @@ pub(super) struct Leader {
     pub(super) pauses: PauseDetector,
     pub(super) drain: Option<Drain>,
     pub(super) fetches: Fetches,
+    pub(super) early: Early,
     pub(super) misreads: Misreads,
     pub(super) filters: Filters,
     pub(super) postponed: Postponed,
@@ -109,6 +111,7 @@ impl Leader {
             pauses: PauseDetector::default(),
             drain: None,
             fetches: Fetches::default(),
+            early: Early::default(),
             misreads: Misreads::default(),
             filters: Filters::default(),
             postponed: Postponed::default(),

@@ -216,6 +216,7 @@ impl ThreadedShard {
             Operation::QueueCreate(wire::QueueCreate {
                 name: queue.to_owned(),
                 options: Some(options),
+                sets_up: false,
             }),
         ));
         let _: wire::QueueInfo = self.answer(Opcode::QueueInfoResponse).await;

@@ -149,6 +149,11 @@ const TIMERS: &[Timer] = &[
         due: |shard| shard.may_resume_dead_letters().then_some(Due::Now),
         action: Action::Batch(|shard, now| Ok(shard.resume_dead_letters(now))),
     },
+    // Consumers wait until their queue is ready.
+    Timer {
+        due: |shard| shard.leader.early.next_check.map(Due::At),
+        action: Action::Batch(Shard::serve_early_requests),
+    },
     // A waiting fetch times out.
     Timer {
         due: |shard| shard.leader.fetches.next_deadline().map(Due::At),

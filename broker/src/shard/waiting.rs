@@ -63,6 +63,11 @@ impl Waiting {
         self.by_reason.contains_key(&reason)
     }
 
+    /// Whether any command of this session waits.
+    pub(super) fn has_commands_of(&self, session: SessionId) -> bool {
+        self.sessions.contains_key(&session)
+    }
+
     /// Returns the reason for which earlier commands of the same session wait, if `command` must
     /// not overtake them.
     #[inline]

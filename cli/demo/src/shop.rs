@@ -65,7 +65,11 @@ impl Shop {
             };
             storefront.ask(
                 Opcode::QueueCreate,
-                &wire::QueueCreate { name: queue.name.to_owned(), options: Some(options) },
+                &wire::QueueCreate {
+                    name: queue.name.to_owned(),
+                    options: Some(options),
+                    sets_up: false,
+                },
             )?;
             contracts.insert(queue.name, storefront.register(&for_queue(&contract, queue))?);
             let label = router::split(queue.name)

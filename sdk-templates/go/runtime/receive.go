@@ -346,6 +346,8 @@ func (s *session) onStatement(said *wireError) error {
 		s.endSubscription(*said.Subscription, err)
 	case Code(said.Code).protocol():
 		return err
+	case said.Details["waiting"] != "":
+		s.client.reportBeforeClose(brokerWarning(said.Details["queue"], said.Message))
 	default:
 		go s.client.log.report(line{event: "the broker refused a one-way frame", why: err.Error()})
 	}

@@ -284,6 +284,7 @@ async fn read_broker(client: &Client, queues: &[wanted::Queue]) -> Result<Found,
         names.contains(queue) || removed_jobs::siblings(queues, queue).next().is_some()
     };
     let mut found = setup::read(client, wants).await?;
+    found.defaults.groups = steps::own_defaults().groups;
     found.others.extend(found.queues.keys().filter(|it| !names.contains(it.as_str())).cloned());
     found.others.sort();
     found.others.retain(|queue| !name::is_dlq(queue));

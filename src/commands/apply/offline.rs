@@ -109,6 +109,7 @@ fn dry_run(base: &[Queue]) -> Run<'_> {
 async fn mistakes(run: &Run<'_>, base: &[Queue], queues: &[Queue]) -> Result<Diagnostics, Failure> {
     let mut found =
         Found { defaults: on_wire(&QueueOptions::for_new_queues()), ..Found::default() };
+    found.defaults.groups = super::steps::own_defaults().groups;
     for queue in base {
         let plan = run.plan(queue, &found).await?;
         // A queue with a mistake was never applied in this form.

@@ -15,6 +15,11 @@ use crate::broker::setup::{HOLDING_GROUP, pipelined};
 /// expires.
 const PAUSE: Duration = Duration::from_secs(60);
 
+/// Returns the options in which a queue that `apply` creates differs from the broker's defaults.
+pub(super) fn own_defaults() -> wire::QueueOptions {
+    wire::QueueOptions { groups: Some("declared".to_owned()), ..wire::QueueOptions::default() }
+}
+
 /// The order of steps. Steps in the same phase do not depend on each other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Phase {
@@ -116,12 +121,13 @@ pub(super) async fn check_permissions(
     let needed: BTreeSet<_> = steps.iter().flat_map(|(_, step)| step.permissions()).collect();
     let manages_queue = needed.contains(&Permission::ManageQueue);
     let manages_group = needed.iter().any(|it| matches!(it, Permission::ManageGroup(_)));
+    let registers = steps.iter().any(|(_, step)| matches!(step, Step::Register(_)));
 
     for permission in needed {
         match permission {
             Permission::ManageGroup(_) if manages_queue => {}
             Permission::ManageGroup(group) => client.check_may_manage_group(queue, group).await?,
-            Permission::CreateQueue if manages_queue || manages_group => {}
+            Permission::CreateQueue if manages_queue || manages_group || registers => {}
             Permission::CreateQueue | Permission::ManageQueue => {
                 client.check_may_manage(queue).await?
             }
@@ -136,7 +142,8 @@ pub(super) async fn check_permissions(
 enum Permission<'a> {
     ManageQueue,
     ManageGroup(&'a str),
-    /// Creating the queue without options, which the manager of any of its groups may do.
+    /// Creating the queue without options from the file. The manager of any of its groups may do
+    /// that, and so may a token that registers its contract.
     CreateQueue,
     Publish,
 }
@@ -145,7 +152,7 @@ impl Step {
     fn permissions(&self) -> Vec<Permission<'_>> {
         match self {
             Step::Register(_) => Vec::new(),
-            Step::CreateQueue(options) if **options == wire::QueueOptions::default() => {
+            Step::CreateQueue(options) if **options == own_defaults() => {
                 vec![Permission::CreateQueue]
             }
             Step::CreateQueue(_)
@@ -187,7 +194,7 @@ impl Step {
         let group = |name: &str| Target::queue(queue).group(name);
         match self {
             Step::CreateQueue(options) => {
-                client.create_queue(queue, (**options).clone()).await.map(drop)
+                client.begin_queue(queue, (**options).clone()).await.map(drop)
             }
             Step::UpdateQueue(options) if options.mode.is_some() => {
                 client.update_queue_and_mode(queue, (**options).clone()).await.map(drop)

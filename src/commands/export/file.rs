@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use qwerq::Schema;
 use qwerq_core::QueueOptions;
-use qwerq_core::options::SchemaMode;
+use qwerq_core::options::{Groups, SchemaMode};
 use qwerq_core::wire_options::{merged, options_on_wire};
 use qwerq_proto::controls::{NO_FILTER, named};
 use qwerq_proto::{name, wire};
@@ -236,6 +236,8 @@ impl File {
             wire::QueueOptions { mode: options.mode.clone(), ..wire::QueueOptions::default() };
         let of_queues = QueueOptions::for_new_queues();
         let defaults = merged(&of_queues, &mode, true).unwrap_or_else(|_| of_queues.clone());
+        // `apply` creates a queue with declared groups.
+        let defaults = QueueOptions { groups: Groups::Declared, ..defaults };
         let mut keys = match with_defaults {
             true => toml_keys::of_options(options, defaults.retry_backoff_max_ms),
             // Compare with a stream's own defaults, but still list its mode.

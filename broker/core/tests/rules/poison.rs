@@ -14,7 +14,11 @@ fn patient() -> QueueOptions {
 }
 
 fn with_backoff(ms: u64) -> QueueOptions {
-    QueueOptions { retry_backoff_first_ms: ms, retry_backoff_max_ms: ms, ..QueueOptions::default() }
+    QueueOptions {
+        retry_backoff_first_ms: ms,
+        retry_backoff_max_ms: ms,
+        ..QueueOptions::for_new_queues()
+    }
 }
 
 /// A queue that never gives up, and has no backoff.

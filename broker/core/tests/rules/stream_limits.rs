@@ -61,7 +61,8 @@ impl Stream {
 
 #[test]
 fn a_million_events_pass_stuck_ones_and_the_group_misses_none() {
-    let mut stream = Stream::new(QueueOptions { max_messages: 200_000, ..QueueOptions::default() });
+    let mut stream =
+        Stream::new(QueueOptions { max_messages: 200_000, ..QueueOptions::for_new_queues() });
     for _ in 0..10_000 {
         stream.turn(100, 10, |seq| seq % 10 == 0);
         assert!(stream.queue().stored_messages() <= 200_000);
@@ -75,14 +76,16 @@ fn a_million_events_pass_stuck_ones_and_the_group_misses_none() {
 
 #[test]
 fn batches_beyond_the_size_of_a_check_do_not_grow_the_stream() {
-    let mut stream = Stream::new(QueueOptions { max_messages: 50_000, ..QueueOptions::default() });
+    let mut stream =
+        Stream::new(QueueOptions { max_messages: 50_000, ..QueueOptions::for_new_queues() });
     for _ in 0..15 {
         stream.turn(40_000, 10, |seq| seq == 0);
         assert!(stream.queue().stored_messages() <= 50_000 + 2 * 40_000);
     }
 
     // Few large events replace many small ones.
-    let mut stream = Stream::new(QueueOptions { max_bytes: 400_000, ..QueueOptions::default() });
+    let mut stream =
+        Stream::new(QueueOptions { max_bytes: 400_000, ..QueueOptions::for_new_queues() });
     stream.turn(400_000, 1, |seq| seq == 0);
     for _ in 0..15 {
         stream.turn(1, 50_000, |_| false);

@@ -117,7 +117,7 @@ pub(crate) async fn create(
     Path(name): Path<String>,
     JsonBody(options): JsonBody<QueueOptions>,
 ) -> Result<Json<Queue>, Problem> {
-    let create = wire::QueueCreate { name, options: Some(options.into()) };
+    let create = wire::QueueCreate { name, options: Some(options.into()), sets_up: false };
     let queue = session.ask(op::QueueCreate, &create).await?;
     with_controls(&mut session, queue).await.map(Json)
 }

@@ -173,8 +173,8 @@ impl Committer<'_> {
     }
 
     /// Whether the first use of a queue may create it.
-    pub(super) fn may_create_queue(&self, name: &str) -> Result<(), wire::Error> {
-        self.shard.may_create(name)
+    pub(super) fn may_create_queue(&self, name: &str, is_typed: bool) -> Result<(), wire::Error> {
+        self.shard.may_create_for(name, is_typed)
     }
 
     /// Adds a new queue to the batch. The shard runs `command` again after the commit.

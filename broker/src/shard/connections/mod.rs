@@ -139,6 +139,7 @@ impl Shard {
         self.detect_pause(now);
         self.client_gone(session, now);
         self.forget_fetches(session);
+        self.leader.early.closed(session, now);
         self.leader.jobs.end(session);
         self.leader.backups.closed(session);
         self.leader.cursors.dumps.closed(session);

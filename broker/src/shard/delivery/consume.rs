@@ -32,6 +32,9 @@ impl Shard {
         requester: Requester,
         consume: &wire::Consume,
     ) -> Result<(), Fault> {
+        if self.hold_consume(requester, consume) {
+            return Ok(());
+        }
         if consume.role() == Role::Serve {
             return self.serve_calls(requester, consume);
         }
@@ -289,7 +292,9 @@ impl Shard {
             bytes: or_default(credit.prefetch_bytes, PREFETCH_BYTES_DEFAULT),
         };
         // Credit may arrive for a subscription that has just ended. That is no error.
-        let _ = self.leader.dispatch.credit(key, bounds) || self.deps.calls.credit(key, bounds);
+        let _ = self.leader.dispatch.credit(key, bounds)
+            || self.deps.calls.credit(key, bounds)
+            || self.leader.early.credit(session, credit);
     }
 
     /// Handles UNSUBSCRIBE for a subscription of any role.
@@ -302,16 +307,23 @@ impl Shard {
             SubscriptionKey { session: requester.session, number: unsubscribe.subscription.into() };
         let keep = unsubscribe.keep_leases;
         self.send_deferred_ack(key);
+        let subscription = unsubscribe.subscription;
+        let held = self.leader.early.unsubscribe(requester.session, subscription);
+        if let Some(consumer) = held {
+            // An error would make the client report a failure, although it has only stopped.
+            let ack = wire::ConsumeAck { subscription, ..wire::ConsumeAck::default() };
+            self.leader.replies.push(reply::frame(consumer, Opcode::ConsumeAck, &ack));
+        }
+
         self.mark_leaving_consumer(key);
         self.leader.filters.tails.ended(key);
         self.leader.misreads.ended(key);
         self.leader.replies.push(
-            if self.leader.dispatch.unsubscribe(key, keep) || self.deps.calls.unsubscribe(key, keep)
+            if held.is_some()
+                || self.leader.dispatch.unsubscribe(key, keep)
+                || self.deps.calls.unsubscribe(key, keep)
             {
-                let ended = wire::SubscriptionEnded {
-                    subscription: unsubscribe.subscription,
-                    reason: None,
-                };
+                let ended = wire::SubscriptionEnded { subscription, reason: None };
                 reply::frame(requester, Opcode::SubscriptionEnded, &ended)
             } else {
                 reply::error(
@@ -369,12 +381,17 @@ pub(super) fn ack_for(
 /// The error for a consumer whose group does not exist and may not be created. `others` names the
 /// groups that it could use.
 fn not_declared(queue: &str, group: &str, others: Option<String>) -> wire::Error {
-    let choice =
-        others.map_or_else(String::new, |others| format!("use one of its groups ({others}), or "));
+    let entry = format!("{{ name = \"{group}\" }}");
+    let remedy = match others {
+        Some(others) => {
+            format!("use one of its groups ({others}), or add `{entry}` to its `group`")
+        }
+        None => format!("add the line `group = [{entry}]` to its table"),
+    };
     let text = format!(
-        "queue `{queue}` has no group `{group}`, and its groups must be declared; {choice}declare \
-         it with `[[queue.group]]` in qwerq.toml and `qwer-q apply`, or with `qwer-q group create \
-         {group} -q {queue}`"
+        "queue `{queue}` has no group `{group}`, and its groups must be declared; {remedy} in \
+         qwerq.toml, and run `qwer-q apply` (`qwer-q dev` does that by itself); without the file, \
+         run `qwer-q group create {group} -q {queue}`"
     );
     ErrorCode::GroupNotDeclared.with(text).detail("queue", queue).detail("group", group)
 }

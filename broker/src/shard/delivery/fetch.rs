@@ -214,6 +214,9 @@ impl Shard {
         fetch: &wire::Fetch,
         receipts: Option<WithReceipts>,
     ) {
+        if receipts.is_none() && self.hold_fetch(requester, fetch) {
+            return;
+        }
         if fetch.detached {
             self.note_detached(requester.session);
         }
@@ -500,6 +503,11 @@ impl Shard {
             requester.session == session && requester.request_id == Some(cancel.request_id)
         };
         let cancelled = ErrorCode::Cancelled.with("the client sent CANCEL");
+        if let Some(requester) = self.leader.early.cancel(session, cancel.request_id) {
+            self.leader.replies.push(reply::error(requester, &cancelled));
+            return;
+        }
+
         for reply in self.leader.pipeline.replies().chain([&mut self.leader.replies]).flatten() {
             if let Reply::Fetch(fetch) = reply
                 && is_match(&fetch.requester)

@@ -6,12 +6,14 @@
 //! `read.rs` subscriptions without a group, and `serve.rs` those of responders. `transit.rs` keeps
 //! leases alive until their messages arrive, and `recalls.rs` takes messages back. `drain.rs` and
 //! `claims.rs` carry running jobs over a restart. `misreads.rs` compares the contract versions of
-//! each message and its consumer. `batches.rs` serves batch handlers.
+//! each message and its consumer. `batches.rs` serves batch handlers, and `early.rs` holds
+//! consumers until their queue is ready.
 
 mod batches;
 mod claims;
 pub(super) mod consume;
 pub(super) mod drain;
+pub(super) mod early;
 pub(super) mod failed_attempts;
 pub(super) mod fetch;
 mod group_permissions;

@@ -22,6 +22,8 @@ struct Named<'a> {
     /// An empty name means the default group.
     group: &'a str,
     start_at: Option<&'a wire::StartAt>,
+    /// The fingerprint of a typed consumer, or else empty.
+    contract: &'a [u8],
 }
 
 /// A queue or group that must be created before a valid request can run.
@@ -42,23 +44,33 @@ fn named(command: &Command) -> Option<Named<'_>> {
                 queue: &consume.queue,
                 group: &consume.group,
                 start_at: consume.start_at.as_ref(),
+                contract: &consume.contract,
             })
         }
         Command::Fetch(_, fetch) | Command::Receive(_, fetch, _) => Some(Named {
             queue: &fetch.queue,
             group: &fetch.group,
             start_at: fetch.start_at.as_ref(),
+            contract: &fetch.contract,
         }),
         Command::Operation(_, operation) => match &**operation {
             Operation::GroupCreate(create) => Some(Named {
                 queue: &create.queue,
                 group: &create.group,
                 start_at: create.start_at.as_ref(),
+                contract: &[],
             }),
             _ => None,
         },
         _ => None,
     }
+}
+
+/// Whether a consumer may create the group `name`. A queue with declared groups allows only the
+/// default group, as its first one.
+fn may_create_group(queue: &Queue, name: &str) -> bool {
+    let is_default = name.is_empty() || name == DEFAULT_GROUP;
+    queue.options.groups == Groups::Auto || is_default && queue.groups().is_empty()
 }
 
 impl Shard {
@@ -68,8 +80,12 @@ impl Shard {
         &'a self,
         command: &'a Command,
     ) -> Option<Missing<'a>> {
-        let Named { queue, group, start_at } = named(command)?;
+        let Named { queue, group, start_at, contract } = named(command)?;
         let is_consumer = !matches!(command, Command::Operation(..));
+        if is_consumer && self.delay_for(queue, contract).is_some() {
+            return None;
+        }
+
         let missing = match self.state.queue_named(queue) {
             None if is_consumer
                 && !matches!(command, Command::Receive(..))
@@ -77,7 +93,7 @@ impl Shard {
             {
                 Missing::Queue(queue)
             }
-            Some(queue) if is_consumer && queue.options.groups == Groups::Declared => return None,
+            Some(queue) if is_consumer && !may_create_group(queue, group) => return None,
             Some(queue)
                 if group.is_empty() && queue.groups().is_empty() && !self.is_stream(queue.id) =>
             {

@@ -52,6 +52,8 @@ impl Shard {
 
     /// Whether the connection has a subscription of that number, in any role.
     pub(super) fn has_subscription(&self, key: SubscriptionKey) -> bool {
-        self.leader.dispatch.has_subscription(key) || self.deps.calls.has_responder(key)
+        self.leader.dispatch.has_subscription(key)
+            || self.deps.calls.has_responder(key)
+            || self.leader.early.has_subscription(key.session, key.number)
     }
 }

@@ -115,8 +115,11 @@ async fn only_the_busiest_queues_and_those_with_problems_get_a_series() {
     let options =
         wire::QueueOptions { mode: Some("stream".to_owned()), ..wire::QueueOptions::default() };
     for number in 0..QUEUES_MAX + 100 {
-        let create =
-            wire::QueueCreate { name: format!("s{number}"), options: Some(options.clone()) };
+        let create = wire::QueueCreate {
+            name: format!("s{number}"),
+            options: Some(options.clone()),
+            sets_up: false,
+        };
         stepped.send(Command::operation(CLIENT, Operation::QueueCreate(create)));
     }
 

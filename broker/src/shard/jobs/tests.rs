@@ -15,6 +15,7 @@ async fn with_a_large_message(data: &std::path::Path) -> Stepped {
         Operation::QueueCreate(wire::QueueCreate {
             name: "orders".to_owned(),
             options: Some(options),
+            sets_up: false,
         }),
     ));
     stepped.publish(

@@ -212,7 +212,7 @@ impl Shard {
         }
         if command.may_create {
             self.memory.check_not_full()?;
-            self.may_create(queue).map(|()| None)
+            self.may_create_for(queue, command.is_typed()).map(|()| None)
         } else {
             Err(queue_not_found(queue))
         }

@@ -42,6 +42,25 @@ impl Shard {
         }
     }
 
+    /// Like [`Shard::may_create`], for a request that is typed if it names a contract. Such a
+    /// request creates no queue, because the queue would lack the contract, mode and groups that
+    /// the program expects.
+    pub(in crate::shard) fn may_create_for(
+        &self,
+        queue: &str,
+        is_typed: bool,
+    ) -> Result<(), wire::Error> {
+        self.may_create(queue)?;
+        if !is_typed {
+            return Ok(());
+        }
+        let text = format!(
+            "there is no queue `{queue}`, and a typed client does not create one; declare it in \
+             qwerq.toml, and run `qwer-q apply`"
+        );
+        Err(ErrorCode::QueueNotFound.with(text).detail("queue", queue))
+    }
+
     /// Adds a new queue to the batch, and makes the command that needs it wait for the commit.
     pub(in crate::shard) fn wait_for_queue(
         &mut self,
@@ -50,13 +69,13 @@ impl Shard {
         body: Body,
     ) -> Result<(), Fault> {
         let context = RequestContext::of(&command);
-        self.push_queue(context, name.to_owned(), body);
+        self.push_queue(&command, name.to_owned(), body);
         self.leader.waiting.push(Reason::Creation, context, command);
         Ok(())
     }
 
     /// Adds the entry that creates a queue, unless the batch already has one for that name.
-    fn push_queue(&mut self, context: RequestContext, name: String, mut body: Body) {
+    fn push_queue(&mut self, command: &Command, name: String, mut body: Body) {
         let before = u32::try_from(self.leader.waiting.new_queues.len()).expect("a batch is small");
         if self.leader.waiting.new_queues.insert(name) {
             // Each entry names its queue's id, so that the other queues keep their ids if the
@@ -64,13 +83,17 @@ impl Shard {
             if let Body::QueueCreated { queue, .. } = &mut body {
                 queue.0 += before;
             }
-            self.audit_log(context).push_change(body);
+            self.audit_log(RequestContext::of(command)).push_change(body);
+            if let Command::Operation(requester, operation) = command
+                && let Operation::QueueCreate(create) = &**operation
+            {
+                self.note_setup(requester.session, create);
+            }
         }
     }
 
     /// Adds the queue that a waiting command will create to the batch, if there is one.
     pub(in crate::shard) fn create_queue_for(&mut self, command: &Command) {
-        let context = RequestContext::of(command);
         let with_defaults = |name: &str| {
             (
                 name.to_owned(),
@@ -96,7 +119,7 @@ impl Shard {
             _ => None,
         };
         if let Some((name, body)) = wanted {
-            self.push_queue(context, name, body);
+            self.push_queue(command, name, body);
         }
     }
 

@@ -21,7 +21,7 @@ from .frame import Frame, encode_frame
 from .lease import ACK, Note
 from .publish_batch import BATCH_BYTES_MAX, Batch, PublishQueue
 from .publish_sent import SentPublish, in_time, put_back, resolve_all
-from .report import BLOCKED_ADVICE, warn, warn_of_contract
+from .report import BLOCKED_ADVICE, warn, warn_of_contract, warn_once
 from .request import CallRequest, Receiver, Request, Sent, Work, expect
 from .responder import give_back
 from .time_limit import within
@@ -595,6 +595,8 @@ class Session(asyncio.Protocol):
             self._end_subscription(wire.subscription, wire)
         elif isinstance(error, ProtocolError):
             raise error
+        elif "waiting" in error.details:
+            warn_once(error.message, queue=error.details.get("queue", ""))
         # Others are about frames that have no answer.
 
     def depose(self, details: Mapping[str, str]) -> None:

@@ -496,6 +496,8 @@ export class Session {
     }
     if (stated.code === "not-leader") {
       this.#depose(stated);
+    } else if (error.details["waiting"] !== undefined) {
+      this.#work.log.warnFromBroker(error.details["queue"] ?? "", error.message);
     }
   }
 

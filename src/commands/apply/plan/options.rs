@@ -10,7 +10,7 @@ use qwerq_proto::queue_option::{QUEUE_OPTIONS, given};
 use qwerq_proto::{change_effect, queue_update, wire};
 
 use super::{Change, Kind, Loss, Planner, differences};
-use crate::commands::apply::steps::{Phase, Step};
+use crate::commands::apply::steps::{Phase, Step, own_defaults};
 use crate::commands::toml_keys;
 
 /// An option that names a field of the contract.
@@ -74,6 +74,9 @@ impl Planner<'_> {
                 .unwrap_or_else(|_| self.options_before.clone());
         }
 
+        if now.is_none() {
+            self.options_before.groups = Groups::Declared;
+        }
         self.options = self.options_before.clone();
         let mut changes = wire::QueueOptions::default();
         for (_, given) in &self.wanted.options {
@@ -139,10 +142,9 @@ impl Planner<'_> {
         }
 
         let Some(found) = self.found else {
-            // A registration creates its queue, and needs no `manage` permission.
-            if !self.has_new_contract || changes != wire::QueueOptions::default() {
-                self.step(Phase::Queue, Step::CreateQueue(Box::new(changes)));
-            }
+            let mut options = own_defaults();
+            overlay(&mut options, &changes);
+            self.step(Phase::Queue, Step::CreateQueue(Box::new(options)));
             return self.plan.changes.push(change);
         };
 

@@ -233,10 +233,6 @@ impl Planner<'_> {
             (None, Some(_)) => Phase::Members,
         };
 
-        // Otherwise the registration would create the queue, before it can be claimed.
-        if phase == Phase::NewOwner && self.plan.steps.iter().all(|(it, _)| *it != Phase::Queue) {
-            self.step(Phase::Queue, Step::CreateQueue(Box::default()));
-        }
         let change = wire::OwnerChange { from: from.to_owned(), to: to.to_owned() };
         self.step(phase, Step::ChangeOwner(subject.group.map(str::to_owned), change));
     }

@@ -91,7 +91,7 @@ impl Committer<'_> {
         }
 
         if self.state().queue_named(&set.queue).is_none() {
-            self.may_create_queue(&set.queue)?;
+            self.may_create_queue(&set.queue, !set.contract.is_empty())?;
         }
         let definition = definition_of(set, None, self.clock().wall())?;
         if self.view().schedule_of(&set.queue, &set.name).is_err() {

@@ -51,7 +51,8 @@ impl Scene {
             retry_backoff_max_ms: Some(3_600_000),
             ..options
         };
-        let create = wire::QueueCreate { name: "jobs".to_owned(), options: Some(options) };
+        let create =
+            wire::QueueCreate { name: "jobs".to_owned(), options: Some(options), sets_up: false };
         scene.operate(Operation::QueueCreate(create)).await;
         scene
     }

@@ -324,6 +324,7 @@ mod tests {
             Operation::QueueCreate(wire::QueueCreate {
                 name: "old".to_owned(),
                 options: Some(options),
+                sets_up: false,
             }),
         ));
         let credit = |stepped: &Stepped, prefetch| {

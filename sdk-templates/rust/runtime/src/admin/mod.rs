@@ -130,7 +130,23 @@ impl Client {
         queue: &str,
         options: QueueOptions,
     ) -> Result<QueueInfo, Error> {
-        let request = wire::QueueCreate { name: queue.to_owned(), options: Some(options) };
+        let request =
+            wire::QueueCreate { name: queue.to_owned(), options: Some(options), sets_up: false };
+        self.ask(op::QueueCreate, &request).await
+    }
+
+    /// Like [`Client::create_queue`], for a queue whose contract and groups follow. Its consumers
+    /// wait until this client closes, for at most 10 seconds.
+    ///
+    /// # Errors
+    /// Fails like [`Client::create_queue`].
+    pub async fn begin_queue(
+        &self,
+        queue: &str,
+        options: QueueOptions,
+    ) -> Result<QueueInfo, Error> {
+        let request =
+            wire::QueueCreate { name: queue.to_owned(), options: Some(options), sets_up: true };
         self.ask(op::QueueCreate, &request).await
     }
 

@@ -207,6 +207,10 @@ impl Session {
                     self.depose(&error);
                     Ok(())
                 }
+                Error::Refused(notice) if notice.detail("waiting").is_some() => {
+                    self.shared.log.warn_once(format_args!("{}", notice.message));
+                    Ok(())
+                }
                 error => {
                     self.shared.log.warn(format_args!(
                         "the broker refused a fire-and-forget request: {error}"

@@ -242,7 +242,11 @@ mod tests {
                 on_failure: Some("retry-forever".to_owned()).filter(|_| !is_finished),
                 ..wire::QueueOptions::default()
             };
-            let create = wire::QueueCreate { name: "jobs".to_owned(), options: Some(options) };
+            let create = wire::QueueCreate {
+                name: "jobs".to_owned(),
+                options: Some(options),
+                sets_up: false,
+            };
             scene.stepped.send(Command::operation(CLIENT, Operation::QueueCreate(create)));
             for _ in 0..400 {
                 scene.publish();
