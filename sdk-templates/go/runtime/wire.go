@@ -257,6 +257,7 @@ type wireFetched struct {
 	Messages []*wireDelivered `wire:"1,messages"`
 	NextSeq  *uint64          `wire:"2,next_seq"`
 	Searched *wireSearched    `wire:"3,searched"`
+	Skipped  uint64           `wire:"4,skipped"`
 }
 
 type wireSearched struct {
@@ -507,13 +508,13 @@ type wireQueueOptions struct {
 	FindBy              *string `wire:"34,find_by"`
 	Burst               *uint32 `wire:"35,burst"`
 	LaneBurst           *uint32 `wire:"36,lane_burst"`
-	RedriveScope        *string `wire:"37,redrive_scope"`
 	OnIncompatible      *string `wire:"38,on_incompatible"`
 }
 
 type wireQueueCreate struct {
 	Name    string            `wire:"1,name"`
 	Options *wireQueueOptions `wire:"2,options"`
+	SetsUp  bool              `wire:"3,sets_up"`
 }
 
 type wireQueueUpdate struct {

@@ -408,6 +408,7 @@ class QueueOptions:
 class QueueCreate:
     name: str = ""
     options: QueueOptions | None = None
+    sets_up: bool = False
 
 
 @dataclass

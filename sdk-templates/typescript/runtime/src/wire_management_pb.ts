@@ -20,7 +20,7 @@ export const file_qwerq_v1_wire: GenFile = /*@__PURE__*/
 PublishItem payloadL headersK*.Header orderingKeyI ttlMsD7? laneI9 priorityM?
 Done droppedD? removedD? repeatedD?
 QueueOptions modeI? visibilityTimeoutMsD? maxDeliveriesM? onFailureI? retryBackoffFirstMsD? retryBackoffMaxMsD? schemaModeI? onInvalidI? compatibilityI? maxMessagesD? maxBytesD? maxAgeMsD? onFullI? dedupWindowMsD? dedupMaxKeysD? messageTtlMsD? onExpiryI? delayMsD? maxMessageBytesD? groupExpiryMsD? maxUnsettledD? laneByI? laneMaxMessagesD? maxInFlightD? rateI? laneMaxInFlightD? laneRateI? rulesI? groupsI? deadLetterQueueI? onUnmatchedI? keepFinishedMsD? keepFinishedBytesD? findByI? burstM? laneBurstM? onIncompatibleI38?
-QueueCreate nameI optionsK.QueueOptions
+QueueCreate nameI optionsK.QueueOptions setsUpH
 QueueName nameI
 QueueInfo optionsK2.QueueOptions depthD readyD5 delayedD backingOffD inFlightD
 Control queueI groupI laneI? pauseK.PauseFor|change resumeH|change
@@ -28,7 +28,7 @@ PauseFor forMsD?
 Controlled pauseK.Pause
 Pause groupI untilMsD?
 Controls pauseK2.Pause
-ScheduleSet queueI nameI cronI? everyMsD? tzI? missedI? payloadL? headersK*.Header replacesHeadersH orderingKeyI? laneI? priorityM? ttlMsD? jitterMsD? fromCodeH contractL
+ScheduleSet queueI nameI cronI? everyMsD? tzI? missedI? payloadL? headersK*.Header replacesHeadersH orderingKeyI? laneI? priorityM? ttlMsD? jitterMsD? fromCodeH contractL descriptorsL
 ScheduleName queueI nameI contractL
 ScheduleList queueI afterI
 ScheduleListResponse schedulesK*.ScheduleInfo nextI
@@ -337,6 +337,11 @@ export type QueueCreate = Message<"qwerq.v1.QueueCreate"> & {
    * @generated from field: qwerq.v1.QueueOptions options = 2;
    */
   options?: QueueOptions | undefined;
+
+  /**
+   * @generated from field: bool sets_up = 3;
+   */
+  setsUp: boolean;
 };
 
 /**
@@ -605,6 +610,11 @@ export type ScheduleSet = Message<"qwerq.v1.ScheduleSet"> & {
    * @generated from field: bytes contract = 16;
    */
   contract: Uint8Array;
+
+  /**
+   * @generated from field: bytes descriptors = 17;
+   */
+  descriptors: Uint8Array;
 };
 
 /**
