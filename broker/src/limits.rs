@@ -59,6 +59,10 @@ pub(crate) const DEAD_LETTER_OVERHEAD_BYTES: usize = 12 << 10;
 /// The maximum size of an attachment: opaque bytes that a front end stores with a message.
 pub const ATTACHMENT_BYTES_MAX: usize = 3 << 20;
 
+/// The maximum size of the record that `apply` keeps for the file that declares a queue. The records
+/// of all other files of that queue share the same amount.
+pub(crate) const DECLARATION_BYTES_MAX: usize = 256 << 10;
+
 /// The maximum number of labels of a queue.
 pub(crate) const LABELS_MAX: usize = 128;
 

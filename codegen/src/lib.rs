@@ -23,7 +23,7 @@ mod parallel;
 pub use compile::service;
 pub use config::file_map;
 pub use folder::buf_gen;
-pub use ir::{file_paths, groups, removed_rpcs, routers, settings};
+pub use ir::{file_paths, groups, routers, settings};
 pub use output::members;
 
 use std::collections::BTreeMap;

@@ -1202,6 +1202,9 @@ pub struct SchemaVersion {
     /// not record the name.
     #[prost(string, tag = "13")]
     pub token: ::prost::alloc::string::String,
+    /// `qwer-q apply` has removed the queue's rpc from its service or router.
+    #[prost(bool, tag = "14")]
+    pub rpc_removed: bool,
 }
 /// SCHEMA_LIST: asks for contracts.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1388,7 +1391,7 @@ pub struct QueueList {
     /// Only queues of this mode: `queue` or `stream`.
     #[prost(string, tag = "4")]
     pub mode: ::prost::alloc::string::String,
-    /// The reply also has `labels` and `defaults`.
+    /// The reply also has `labels`, `defaults` and `declarations`.
     #[prost(bool, tag = "5")]
     pub with_setup: bool,
 }
@@ -1411,6 +1414,9 @@ pub struct QueueListResponse {
     /// With `with_setup`: the options that a new queue gets.
     #[prost(message, optional, tag = "5")]
     pub defaults: ::core::option::Option<QueueOptions>,
+    /// With `with_setup`: the declarations of the listed queues. Queues without any are omitted.
+    #[prost(message, repeated, tag = "6")]
+    pub declarations: ::prost::alloc::vec::Vec<QueueDeclarations>,
 }
 /// The labels of a queue.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1621,7 +1627,7 @@ pub struct Control {
     /// Other groups of the queue to update atomically with this one.
     #[prost(message, repeated, tag = "8")]
     pub others: ::prost::alloc::vec::Vec<GroupUpdate>,
-    #[prost(oneof = "control::Change", tags = "4, 5, 6, 9")]
+    #[prost(oneof = "control::Change", tags = "4, 5, 6, 9, 10")]
     pub change: ::core::option::Option<control::Change>,
 }
 /// Nested message and enum types in `Control`.
@@ -1641,6 +1647,10 @@ pub mod control {
         /// `others`.
         #[prost(message, tag = "9")]
         Owner(super::OwnerChange),
+        /// Records what a file declares of the queue. It cannot be combined with other fields than
+        /// `queue`. Until all nodes of a cluster are upgraded, the reply is `unsupported`.
+        #[prost(message, tag = "10")]
+        Declare(super::Declaration),
     }
 }
 /// Replaces the owner of a queue or group. The broker only records owners; `qwer-q apply` respects
@@ -1654,6 +1664,31 @@ pub struct OwnerChange {
     /// The new owner. Empty removes the owner.
     #[prost(string, tag = "2")]
     pub to: ::prost::alloc::string::String,
+}
+/// What `qwer-q apply` has recorded about a queue for one file. It is deleted with the queue.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Declaration {
+    /// Empty for the file that declares the queue itself, whose record needs `manage` or `contract`.
+    /// Otherwise a name for a file that declares only groups, whose record needs `manage` for a group.
+    #[prost(string, tag = "1")]
+    pub slot: ::prost::alloc::string::String,
+    /// The record, which only `apply` interprets. Empty deletes it. At most 256 KiB, and as much for
+    /// all named slots together.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub content: ::prost::bytes::Bytes,
+    /// The file had an rpc for this queue, and no longer has it. Counts only in the empty slot.
+    #[prost(bool, tag = "3")]
+    pub rpc_removed: bool,
+}
+/// The declarations of a queue.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueDeclarations {
+    /// The name of the queue.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// Its declarations, sorted by slot.
+    #[prost(message, repeated, tag = "2")]
+    pub declarations: ::prost::alloc::vec::Vec<Declaration>,
 }
 /// One group's part of an atomic update.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -59,6 +59,7 @@ pub use messages::id_cache::IdCache;
 pub use messages::properties::{Priority, Properties};
 pub use messages::{MessageMeta, Messages};
 pub use queue::Queue;
+pub use queue::declaration::Declaration;
 pub use queue::handler::{Handler, Letters};
 pub use queue::lane_census::{LaneCensus, LaneCount};
 pub use queue::options;

@@ -304,6 +304,10 @@ pub(crate) fn action_of_change(change: &wire::ClusterChange) -> &'static str {
 
 /// Each kind of CONTROL has its own audit name. One about groups needs `manage` only for those.
 fn kind_of_control<'a>(control: &'a wire::Control, claim: Claim<'a>) -> Claim<'a> {
+    // The shard demands more for the record of the queue itself.
+    if let Some(wire::control::Change::Declare(_)) = control.change {
+        return Claim { need: Need::Applier, action: Some(action_of_control(control)), ..claim };
+    }
     Claim {
         action: Some(action_of_control(control)),
         group: if_named(&control.group),
@@ -322,7 +326,12 @@ pub(crate) fn action_of_control(control: &wire::Control) -> &'static str {
     match control.change {
         Some(wire::control::Change::Pause(_)) => pause,
         Some(wire::control::Change::Resume(_)) => resume,
-        Some(wire::control::Change::Update(_) | wire::control::Change::Owner(_)) | None => update,
+        Some(
+            wire::control::Change::Update(_)
+            | wire::control::Change::Owner(_)
+            | wire::control::Change::Declare(_),
+        )
+        | None => update,
     }
 }
 

@@ -48,7 +48,7 @@ impl Shard {
             RecordsPurge(queue) => self.committer(context).records_purge(requester, &queue.name),
             QueueList(list) => self.view().queue_list(requester, list),
             GroupCreate(group) => self.planner().group_create(group, context.created_group),
-            Control(control) => self.committer(context).control(control),
+            Control(control) => self.committer(context).control(requester, control),
             ControlsGet(queue) => self.view().controls_get(requester, &queue.name),
             LaneList(list) => {
                 let (reader, cursors) = self.reader_with_cursors();

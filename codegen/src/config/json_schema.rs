@@ -80,8 +80,6 @@ pub fn json_schema() -> String {
         "additionalProperties": false,
         "properties": {
             "owner": text("The team that owns the queues and groups that this file declares."),
-            "protect_readers": flag("Refuse a contract change that breaks a client known to the \
-                broker."),
             "from": described(one_or_more, "The folder of .proto files, a list of folders, or an \
                 image built by buf or protoc."),
             "include": texts("Additional folders to search for imports."),
@@ -158,7 +156,6 @@ fn shape(shape: Shape) -> Value {
         Shape::Text => json!({ "type": "string" }),
         Shape::Word(words) => json!({ "enum": words }),
         Shape::Duration => duration(&format!("0|{SPAN}")),
-        Shape::Boolean => json!({ "type": "boolean" }),
         Shape::Approvals => {
             let pattern = r"^\s*(([0-9a-fA-F]{12,64}|[\w.:-]+:[0-9a-fA-F]{16})(\s+|$))*$";
             let one = json!({ "type": "string", "pattern": pattern });

@@ -15,7 +15,6 @@ pub(super) enum Shape {
     Word(&'static [&'static str]),
     /// Text such as `30s`, or `0`.
     Duration,
-    Boolean,
     /// A string of approved breaks, or a list of such strings.
     Approvals,
     /// A priority.
@@ -102,13 +101,6 @@ const QUEUE: &[Key] = &[
         "The intended breaking changes, as `apply` and `contract breaking` print them. Other \
          changes are checked as usual.",
         &["force", "allow_break", "approved_break"],
-    ),
-    key(
-        "protect_readers",
-        Shape::Boolean,
-        "Refuse a contract change that breaks a client known to the broker. Default: the value at \
-         the top of the file.",
-        &[],
     ),
     key(
         "sqs_attributes",

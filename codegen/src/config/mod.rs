@@ -63,7 +63,6 @@ pub struct Config {
 #[serde(deny_unknown_fields)]
 struct Keys {
     owner: Option<Spanned<String>>,
-    protect_readers: Option<bool>,
     from: Option<Texts>,
     #[serde(default)]
     include: Vec<PathBuf>,
@@ -260,12 +259,6 @@ impl Config {
     #[must_use]
     pub fn owner(&self) -> Option<&str> {
         self.keys.owner.as_ref().map(|owner| owner.get_ref().as_str())
-    }
-
-    /// Returns the top-level `protect_readers`, which a `[[queue]]` may override.
-    #[must_use]
-    pub fn protect_readers(&self) -> Option<bool> {
-        self.keys.protect_readers
     }
 
     /// Returns the `[[infer]]` tables.

@@ -30,8 +30,6 @@ pub struct QueueConfig {
     pub proto: Option<Spanned<String>>,
     /// The key `approve_break`.
     pub approvals: Approvals,
-    /// The key `protect_readers`, which overrides the one at the top of the file.
-    pub protect_readers: Option<bool>,
     /// The queue options. For a service, they apply to each of its queues.
     pub options: Options,
     /// The key `sqs_attributes`, with each value as text.
@@ -154,7 +152,6 @@ fn queue(table: &mut Table<'_, '_>) -> Option<QueueConfig> {
         ["name", "message", "reply", "result", "service", "jobs", "proto"]
             .map(|key| table.text(key));
     let approvals = Approvals::take(table);
-    let protect_readers = table.boolean("protect_readers");
     let options = table.options();
     if let Some(scope) = table.text(REDRIVE_SCOPE)
         && let Err(help) = check_redrive_scope(scope.get_ref())
@@ -210,7 +207,6 @@ fn queue(table: &mut Table<'_, '_>) -> Option<QueueConfig> {
         carried,
         proto,
         approvals,
-        protect_readers,
         options,
         sqs_attributes,
         sqs_tags,

@@ -105,16 +105,6 @@ impl<'i> Table<'i, '_> {
         text
     }
 
-    /// A value that must be `true` or `false`.
-    pub(super) fn boolean(&mut self, key: &str) -> Option<bool> {
-        let value = self.take(key)?;
-        let boolean = value.get_ref().as_bool();
-        if boolean.is_none() {
-            self.wrong_type(key, &value, "true or false", "write it without quotes");
-        }
-        boolean
-    }
-
     /// Text or a whole number, as the flag of the same name would get it.
     pub(super) fn flag_value(&mut self, key: &str) -> Option<Spanned<String>> {
         let value = self.take(key)?;

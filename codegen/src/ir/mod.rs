@@ -17,7 +17,6 @@ pub(crate) mod merge;
 pub(crate) mod naming;
 mod part;
 mod reconcile;
-pub mod removed_rpcs;
 mod retention;
 pub mod routers;
 mod rpc;

@@ -86,7 +86,7 @@ impl Methods {
     }
 }
 
-pub(super) fn unary_methods(descriptor_set: &[u8]) -> Vec<Method> {
+fn unary_methods(descriptor_set: &[u8]) -> Vec<Method> {
     let mut methods = Vec::new();
     for file in ServiceFiles::decode(descriptor_set).unwrap_or_default().file {
         if file.service.is_empty() {

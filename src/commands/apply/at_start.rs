@@ -1,10 +1,11 @@
 //! `serve --apply`: applies qwerq.toml to this process's broker before it reports ready.
 //!
 //! Runs the same steps as `qwer-q apply`, without `--prune`, `--force` and `--take-over`. Because
-//! no operator reviews the plan, it skips rollbacks, changes that would remove stored messages, and
-//! declarations that conflict with the broker's state (see `drift`). Only an invalid file stops the
+//! no operator reviews the plan, it skips rollbacks, and whatever `apply` would refuse
+//! (see `drift`). Only an invalid file stops the
 //! broker. Each cluster node applies its file through the leader.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -16,10 +17,15 @@ use qwerq_proto::{COMMAND_LINE, ErrorCode};
 use qwerq_text::quantity::counted;
 use tokio::time::sleep;
 
-use super::plan::{Compiled, Plan, Run, TakeOver, callers, removed_jobs};
+use super::check::Check;
+use super::force::Force;
+use super::history::History;
+use super::plan::{Compiled, Plan, Run, TakeOver};
+use super::record::Settings;
 use super::registry::Registry;
 use super::report::Report;
 use super::{PLANS_MAX, drift, offline, steps, wanted};
+use crate::commands::r#gen::inference::{self, RequiredFields};
 use crate::failure::Failure;
 
 /// Maximum attempts on a cluster node. A leader change makes an attempt fail.
@@ -35,13 +41,16 @@ const LOGGED_EVERY: u32 = 20;
 pub(crate) struct StartFile {
     path: PathBuf,
     queues: Vec<wanted::Queue>,
+    required: RequiredFields,
 }
 
 impl StartFile {
     pub(crate) fn read(path: &Path) -> Result<StartFile, Failure> {
         let queues = super::read(path, &mut Report::to_log(path))
             .map_err(|failure| stopped(failure, path))?;
-        Ok(StartFile { path: path.to_owned(), queues })
+        // The broker must start even if a model is ahead of its .proto file.
+        let required = inference::required_fields(path).unwrap_or_default();
+        Ok(StartFile { path: path.to_owned(), queues, required })
     }
 
     /// Applies the file. A cluster node waits indefinitely for a leader.
@@ -72,7 +81,7 @@ impl StartFile {
         let run = Run {
             broker: Registry::Live(&client),
             compiled: Compiled::default(),
-            forced: &[],
+            forced: Force::default(),
             take_over: TakeOver::default(),
             has_token: false,
             is_dry: false,
@@ -81,32 +90,42 @@ impl StartFile {
         };
         let mut report = Report::to_log(&self.path);
         let mut queues = self.queues.clone();
-        let mut skipped = Vec::new();
+        let mut skipped: Vec<Skipped> = Vec::new();
         let mut races = 0;
         loop {
-            let found = super::read_broker(&client, &queues).await?;
-            let mut plans = super::plan_all(&run, &queues, &found).await?;
+            let found = &super::read_broker(&client, &self.queues).await?;
+            let history = &History::read(&self.queues, found, true);
+            let removes_from =
+                |queue: &str| !history.is_rollback && skipped.iter().all(|it| it.queue != queue);
+            for queue in &mut queues {
+                let removes = removes_from(&queue.name);
+                queue.recorded =
+                    if removes { history.recorded(&queue.name) } else { Settings::new() };
+            }
+            let mut departures = history.departures();
+            departures.retain(|departure| removes_from(&departure.queue));
+
+            let required = &self.required;
+            let check =
+                Check { client: &client, run: &run, queues: &queues, required, found, history };
+            let review = check.review(&departures).await?;
             if skipped.is_empty() {
-                self.refuse_invalid(&plans, &mut report).await?;
+                self.refuse_invalid(&review.plans, &mut report).await?;
             }
 
             let known = skipped.len();
-            drift::skip_conflicts(&mut queues, &plans, &mut skipped);
+            drift::skip_conflicts(&mut queues, &review, history, &mut skipped);
             if skipped.len() > known {
                 continue;
             }
 
-            // A node with an older file must not take newer job types out of their router.
-            for queue in removed_jobs::plan(&run, &self.queues, &found, &mut plans, false) {
-                tracing::warn!(
-                    "--apply: the file has no rpc for {queue}; `qwer-q apply` removes \
-                    it from its router"
-                );
-            }
-
-            report.callers = callers::find(&client, &self.queues, &found).await;
-            report.plans(&plans, &found)?;
+            let plans = review.plans;
+            report.plans(&plans)?;
             let Some((queue, error)) = super::execute_plans(&client, &plans).await else {
+                if !history.is_rollback {
+                    let skipped = skipped.iter().map(|it| it.queue.as_str()).collect();
+                    history.write(&client, &run, &plans, &BTreeSet::new(), &skipped).await?;
+                }
                 let changes = plans.iter().map(|plan| plan.changes.len() as u64).sum();
                 report.summary(&format!("made {}", counted(changes, "change", "changes")))?;
                 break;

@@ -51,7 +51,7 @@ fn apply_command(run: &Run<'_>, config: &str) -> String {
     if run.prunes {
         command += " --prune";
     }
-    for (flag, queues) in [("--force", run.forced), ("--take-over", run.take_over.0)] {
+    for (flag, queues) in [("--force", run.forced.0), ("--take-over", run.take_over.0)] {
         for queue in queues {
             command += &format!(" {flag} {}", shell_word(queue));
         }

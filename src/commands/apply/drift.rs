@@ -1,57 +1,111 @@
-//! Removes the declarations that `serve --apply` must skip because the broker has changed since the
-//! file was written. The caller then plans the rest again.
+//! Removes the declarations that `serve --apply` must skip, because `apply` would refuse them or
+//! they are a rollback. The caller then plans the rest again.
 
 use qwerq_broker::problems::Skipped;
 use qwerq_codegen::diagnostic::Place;
 
-use super::plan::{Kind, Loss, Plan};
+use super::check::Review;
+use super::check::harm::{Harm, Origin};
+use super::history::History;
+use super::plan::{Action, Kind, Loss, Plan};
 use super::wanted::{Group, Queue, Schedule};
 use crate::input::setting::Setting;
 
 /// The subject reported when a whole queue is skipped.
 const WHOLE_QUEUE: &str = "all of its settings";
 
-/// Removes the cause of each plan's first conflict, and appends it to `skipped`. Later conflicts
-/// may only be its consequences. `plans` has one plan for each of `queues`.
-pub(super) fn skip_conflicts(queues: &mut Vec<Queue>, plans: &[Plan], skipped: &mut Vec<Skipped>) {
-    let mut plans = plans.iter();
+/// The subject reported for what has left the file.
+const REMOVAL: &str = "the removal of what the file no longer has";
+
+/// What to skip of one queue.
+enum Conflict {
+    Whole,
+    /// The declarations at these places.
+    At(Vec<Place>),
+    /// Only what has left the file.
+    Removal,
+}
+
+/// Removes the cause of each queue's first conflict, and appends it to `skipped`. Later conflicts
+/// may only be its consequences. The caller removes nothing from a queue in `skipped`.
+pub(super) fn skip_conflicts(
+    queues: &mut Vec<Queue>,
+    review: &Review,
+    history: &History<'_>,
+    skipped: &mut Vec<Skipped>,
+) {
+    let harm_of = |queue: &str| {
+        review.refused.iter().chain(&review.accepted).find(|harm| harm.queue == queue)
+    };
+    let (own, former) = review.plans.split_at(queues.len());
+    for plan in former {
+        if let Some(harm) = harm_of(&plan.queue) {
+            let subject = REMOVAL.to_owned();
+            skipped.push(Skipped { queue: plan.queue.clone(), subject, reason: harm.summary() });
+        }
+    }
+
+    let mut plans = own.iter();
     queues.retain_mut(|queue| {
-        let Some((places, reason)) = plans.next().and_then(|plan| first_conflict(queue, plan))
+        let plan = plans.next().expect("each queue has a plan");
+        let Some((conflict, reason)) = first_conflict(queue, plan, harm_of(&queue.name), history)
         else {
             return true;
         };
-        let removed = remove(queue, &places);
+        let is_first = skipped.iter().all(|earlier| earlier.queue != queue.name);
+        let removed = match conflict {
+            Conflict::At(places) => remove(queue, &places),
+            Conflict::Removal if is_first => vec![REMOVAL.to_owned()],
+            Conflict::Removal | Conflict::Whole => Vec::new(),
+        };
         let subject = if removed.is_empty() { WHOLE_QUEUE.to_owned() } else { removed.join(", ") };
         skipped.push(Skipped { queue: queue.name.clone(), subject, reason });
         !removed.is_empty()
     });
 }
 
-/// Returns the places of the declarations that cannot be applied, and the reason.
-fn first_conflict(queue: &Queue, plan: &Plan) -> Option<(Vec<Place>, String)> {
+/// Returns what cannot be applied, and the reason.
+fn first_conflict(
+    queue: &Queue,
+    plan: &Plan,
+    harm: Option<&Harm>,
+    history: &History<'_>,
+) -> Option<(Conflict, String)> {
     let contract = queue.contract.as_ref().map(|contract| contract.place.clone());
     if let Some((active, older)) = plan.rolls_back {
         let reason = format!("the file has version {older}, and version {active} is active");
-        return Some((Vec::from_iter(contract), reason));
+        return Some((Conflict::At(Vec::from_iter(contract)), reason));
+    }
+    if history.is_rollback && history.has_changed(&queue.name) && !plan.changes.is_empty() {
+        return Some((Conflict::Whole, "the file would undo the last `apply`".to_owned()));
     }
     if let Some(mistake) = plan.mistakes.iter().min_by_key(|mistake| mistake.place != contract) {
-        return Some((Vec::from_iter(mistake.place.clone()), mistake.message.clone()));
+        let places = Vec::from_iter(mistake.place.clone());
+        return Some((Conflict::At(places), mistake.message.clone()));
     }
 
-    let (loss, reason) = plan.losses.first()?;
-    let options =
-        |names: &[&str]| names.iter().filter_map(|name| queue.place_of(name)).cloned().collect();
-    let places = match loss {
-        Loss::Limits => options(&["max_messages", "max_bytes", "max_age_ms", "on_full"]),
-        Loss::Records => options(&["keep_finished_ms", "keep_finished_bytes"]),
-        Loss::Filters => {
+    let harm = harm?;
+    let places: Vec<Place> = match harm.origin {
+        Origin::Contract => Vec::from_iter(contract),
+        Origin::Setting(Loss::Filters) => {
             let groups = plan.changes.iter().filter(|change| {
                 change.kind == Kind::Group && change.values.iter().any(|value| value.key == "where")
             });
             groups.map(|change| change.place.clone()).collect()
         }
+        Origin::Setting(loss) => {
+            loss.options().iter().filter_map(|name| queue.place_of(name)).cloned().collect()
+        }
+        Origin::Queue => Vec::new(),
+        // A new group may be the old one under another name.
+        Origin::Group => {
+            let new = (plan.changes.iter())
+                .filter(|change| change.kind == Kind::Group && change.action == Action::Create);
+            new.map(|change| change.place.clone()).collect()
+        }
     };
-    Some((places, reason.clone()))
+    let conflict = if places.is_empty() { Conflict::Removal } else { Conflict::At(places) };
+    Some((conflict, harm.summary()))
 }
 
 /// Removes the declarations at `places`, and returns their names. A group or schedule is removed as

@@ -1,36 +1,32 @@
-//! The flag `--force`, which lets a contract break its queue's compatibility rule.
+//! The flag `--force`, which accepts the harm that a change does to some queues.
 
-use clap::Args;
+use qwerq_codegen::config::matches;
+use qwerq_proto::excerpt;
 
+use super::wanted;
+use crate::broker::setup::Found;
 use crate::broker::suggestion;
 use crate::failure::Failure;
 
-/// The queues whose contracts may break their rule.
-#[derive(Debug, Args)]
-pub(super) struct ForceArgs {
-    /// Register this queue's contract even if it breaks the compatibility rule; can be repeated
-    #[arg(long = "force", value_name = "QUEUE")]
-    pub(super) queues: Vec<String>,
-}
+/// The patterns of `--force`.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Force<'a>(pub(super) &'a [String]);
 
-impl ForceArgs {
-    /// Fails if `--force` names a queue for which the file declares no contract.
-    pub(super) fn check<'a>(
-        &self,
-        with_contract: impl Iterator<Item = &'a String>,
-    ) -> Result<(), Failure> {
-        let known: Vec<String> = with_contract.cloned().collect();
-        let Some(unknown) = self.queues.iter().find(|queue| !known.contains(queue)) else {
-            return Ok(());
-        };
-        let step = suggestion::similar_names(unknown, &known).map_or_else(
-            || "name a queue that has `message`".to_owned(),
-            |name| format!("did you mean {name}?"),
-        );
-        Err(Failure::usage(format!(
-            "--force: the file declares no contract for a queue named \
-            `{unknown}`"
-        ))
-        .next_step(step))
+impl Force<'_> {
+    pub(super) fn includes(self, queue: &str) -> bool {
+        self.0.iter().any(|pattern| matches(pattern, queue))
+    }
+
+    /// Refuses a pattern that matches no queue of the file or the broker.
+    pub(super) fn check(self, queues: &[wanted::Queue], found: &Found) -> Result<(), Failure> {
+        let declared = queues.iter().map(|queue| &queue.name);
+        let known: Vec<String> = declared.chain(found.others.keys()).cloned().collect();
+        let is_used = |pattern: &&String| known.iter().any(|queue| matches(pattern, queue));
+        let Some(unknown) = self.0.iter().find(|pattern| !is_used(pattern)) else { return Ok(()) };
+
+        let step = suggestion::similar_names(unknown, &known)
+            .map_or_else(|| "correct the name".to_owned(), |name| format!("did you mean {name}?"));
+        let text = format!("--force: there is no queue `{}`", excerpt(unknown));
+        Err(Failure::usage(text).next_step(step))
     }
 }

@@ -3,10 +3,12 @@
 
 use std::path::Path;
 
+use super::force::Force;
 use super::plan::{Compiled, Run, TakeOver};
 use super::registry::Registry;
 use super::report::Report;
 use crate::broker::{self, BrokerArgs};
+use crate::commands::r#gen::inference::RequiredFields;
 use crate::commands::r#gen::repository;
 use crate::failure::Failure;
 
@@ -20,19 +22,19 @@ pub(crate) fn run(config: &Path, broker: &BrokerArgs) -> Result<(), Failure> {
 
     let mut report = Report::in_development(config, broker);
     let queues = super::read(config, &mut report)?;
-    let names: Vec<String> = queues.iter().map(|queue| queue.name.clone()).collect();
+    let all = ["*".to_owned()];
     broker::block_on(async {
         let client = broker.connect().await?;
         let run = Run {
             broker: Registry::Live(&client),
             compiled: Compiled::default(),
-            forced: &names,
-            take_over: TakeOver(&names),
+            forced: Force(&all),
+            take_over: TakeOver(&all),
             has_token: false,
             is_dry: false,
             is_check: false,
             prunes: true,
         };
-        super::apply(&client, &run, &queues, &mut report).await
+        super::apply(&client, &run, &queues, &RequiredFields::new(), &mut report).await
     })
 }

@@ -1,9 +1,9 @@
 //! `qwer-q apply`: makes a broker match qwerq.toml.
 //!
-//! `wanted` parses the file's values. `plan` compares each queue with the broker and validates the
-//! final state, `report` prints the result, and `steps` changes the broker. Nothing changes until
-//! all validation has passed. `offline` runs the same validation without a broker, and `check` also
-//! looks for the clients and messages that a deployment would break.
+//! `wanted` parses the file's values, and `history` finds what has left the file. `plan` compares
+//! each queue with the broker and validates the final state, and `check` looks for the clients and
+//! messages that this would harm. Only then does `steps` change the broker. `report` prints the
+//! result, and `offline` runs the same validation without a broker.
 
 mod at_start;
 mod check;
@@ -11,11 +11,13 @@ mod conversion;
 mod dead_letter_queues;
 mod drift;
 mod force;
+mod history;
 pub(super) mod in_development;
 mod mistakes;
 pub(super) mod offline;
 mod plan;
 mod print_options;
+mod record;
 mod registry;
 mod relinking;
 mod repeats;
@@ -31,27 +33,31 @@ use qwerq::Client;
 use qwerq_broker::{SCHEDULES_BYTES_MAX, SCHEDULES_MAX};
 use qwerq_codegen::config::CONFIG;
 use qwerq_proto::{name, size};
+use qwerq_text::quantity::counted;
 
 pub(super) use self::at_start::StartFile;
-use self::check::Check;
-use self::force::ForceArgs;
+use self::check::{Check, Review};
+use self::force::Force;
+use self::history::History;
 use self::mistakes::Mistakes;
 pub(super) use self::plan::BACKLOG_ADVICE;
-use self::plan::{Action, Kind, Plan, Run, TakeOver, Undeclared, callers, removed_jobs};
+use self::plan::{Action, Kind, Plan, Run, TakeOver, Undeclared};
 use self::registry::Registry;
 use self::report::Report;
 pub(super) use self::report::annotation;
 use crate::broker::setup::{self, Found, pipelined};
 use crate::broker::{self, BrokerArgs};
-use crate::commands::r#gen::{inference, repository};
+use crate::commands::r#gen::inference::{self, RequiredFields};
+use crate::commands::r#gen::repository;
 use crate::failure::Failure;
 use crate::output::annotation::Where;
 
 /// Text that `--help` prints after the flags.
-pub(super) const EXAMPLES: &str = "The whole file is validated before anything changes. Settings \
-    that are not in the file are listed, and left unchanged without --prune. No queue or group \
-    is deleted. A lower limit or a new filter can remove messages or records, so run --dry-run \
-    first.
+pub(super) const EXAMPLES: &str =
+    "The whole file is checked before anything changes. A change that \
+    would break a known client, or delete or strand stored messages, is refused without --force. \
+    Options, filters and schedules that have left the file are removed. Those that were made by \
+    hand are listed, and stay without --prune. No queue or group is deleted.
 
 Exit codes: 0 the broker matches the file, 1 failed or refused, 2 usage error or invalid file, 3 \
     cannot reach the broker, 4 with --dry-run: something differs. With --check, 0 means that \
@@ -61,7 +67,7 @@ Examples:
   qwer-q apply
   qwer-q apply --dry-run                        # show what would change
   qwer-q apply --check --annotations github     # in a pull request
-  qwer-q apply --prune                          # also reset undeclared options
+  qwer-q apply --prune                          # also reset what was set by hand
   qwer-q apply --force orders                   # an intended break
   qwer-q apply --take-over orders               # become its owner";
 
@@ -76,15 +82,16 @@ pub(crate) struct ApplyArgs {
     /// Print the plan without applying it; exit with 4 if there are changes
     #[arg(long)]
     dry_run: bool,
-    /// Change nothing; exit with 1 if the broker would refuse the file, or if a known client or a
-    /// stored message would break. Needs only the `look` permission
+    /// Change nothing; exit with 1 if `apply` would refuse the file. Needs only the `look`
+    /// permission
     #[arg(long, conflicts_with = "dry_run")]
     check: bool,
-    /// For declared queues, reset options and remove filters and schedules that are not in the file
+    /// For declared queues, also remove the options, filters and schedules that were made by hand
     #[arg(long)]
     prune: bool,
-    #[command(flatten)]
-    force: ForceArgs,
+    /// Accept the breaks and the loss of messages in this queue; * is a wildcard. Can be repeated
+    #[arg(long, value_name = "QUEUE")]
+    force: Vec<String>,
     /// Give this queue or router to the file's `owner`, with the groups that the file declares on
     /// it; * is a wildcard. Can be repeated
     #[arg(long, value_name = "QUEUE")]
@@ -104,22 +111,12 @@ pub(crate) struct ApplyArgs {
 
 pub(crate) fn run(args: &ApplyArgs) -> Result<(), Failure> {
     let mut report = Report::new(args);
-    if !args.check {
-        inference::warn_of_drift(&args.config);
-    }
     let queues = read(&args.config, &mut report)?;
     if args.print_options {
         return print_options::run(&queues);
     }
 
-    // A check can also force a removed rpc, which only the broker knows.
-    let required = if args.check {
-        Some(inference::required_fields(&args.config)?)
-    } else {
-        let typed = queues.iter().filter(|queue| queue.contract.is_some());
-        args.force.check(typed.map(|queue| &queue.name))?;
-        None
-    };
+    let required = inference::required_fields(&args.config)?;
     let take_over = TakeOver(&args.take_over);
     take_over.check(&queues)?;
 
@@ -128,18 +125,14 @@ pub(crate) fn run(args: &ApplyArgs) -> Result<(), Failure> {
         let run = Run {
             broker: Registry::Live(&client),
             compiled: plan::Compiled::default(),
-            forced: &args.force.queues,
+            forced: Force(&args.force),
             take_over,
             has_token: args.broker.has_token(),
             is_dry: args.dry_run || args.check,
             is_check: args.check,
             prunes: args.prune,
         };
-        if let Some(required) = &required {
-            let check = Check { client: &client, run: &run, queues: &queues, required };
-            return check.run(&args.force, &mut report).await;
-        }
-        apply(&client, &run, &queues, &mut report).await
+        apply(&client, &run, &queues, &required, &mut report).await
     })
 }
 
@@ -172,23 +165,35 @@ fn read(config: &Path, report: &mut Report) -> Result<Vec<wanted::Queue>, Failur
     if mistakes.is_empty() { Ok(queues) } else { Err(report.mistakes(&mistakes.sorted(), wrong())) }
 }
 
+/// Checks the file, and then changes the broker unless the run is dry.
 async fn apply(
     client: &Client,
     run: &Run<'_>,
     queues: &[wanted::Queue],
+    required: &RequiredFields,
     report: &mut Report,
 ) -> Result<(), Failure> {
-    let (mut plans, found) =
-        validated_plans(client, run, queues, report, "nothing is changed").await?;
-    report.callers = callers::find(client, queues, &found).await;
-    report.plans(&plans, &found)?;
+    let found = &read_broker(client, queues).await?;
+    run.forced.check(queues, found)?;
+    let history = &History::read(queues, found, false);
+    let mut queues = queues.to_vec();
+    for queue in &mut queues {
+        queue.recorded = history.recorded(&queue.name);
+    }
 
-    let changes = match plans.iter().map(|plan| plan.changes.len()).sum() {
-        0 => return report.summary(&unchanged(&report.config, &plans, &found.others)),
-        1 => "1 change".to_owned(),
-        count => format!("{count} changes"),
-    };
-    if run.is_dry {
+    let check = Check { client, run, queues: &queues, required, found, history };
+    let review = check.pass(report, "nothing is changed").await?;
+    report.plans(&review.plans)?;
+    report.accepted(&review.accepted)?;
+
+    let count = review.plans.iter().map(|plan| plan.changes.len() as u64).sum();
+    let changes = counted(count, "change", "changes");
+    if run.is_check {
+        let except = if review.accepted.is_empty() { "" } else { ", apart from the warnings" };
+        let verdict = format!("{changes}; nothing that the broker knows would break{except}");
+        return report.summary(&verdict);
+    }
+    if run.is_dry && count > 0 {
         let failure =
             Failure::differs(format!("the broker differs from {} by {changes}", report.config));
         return Err(failure.next_step(if run.prunes {
@@ -198,35 +203,44 @@ async fn apply(
         }));
     }
 
-    let mut made = 1;
-    while let Some((queue, error)) = execute_plans(client, &plans).await {
-        if !steps::is_conflict(&error) || made == PLANS_MAX {
-            let failure = broker::failure(error, Some(&queue))
-                .context(format!("queue {queue} does not match the file yet"));
-            return Err(failure.context(
-                "completed changes are kept, and the next `qwer-q apply` applies the rest",
-            ));
-        }
-        plans = validated_plans(
-            client,
-            run,
-            queues,
-            report,
-            "another client changed the broker during this run",
-        )
-        .await?
-        .0;
-        made += 1;
+    if !run.is_dry {
+        change(&check, &review, report).await?;
+        history.write(client, run, &review.plans, &review.forced, &BTreeSet::new()).await?;
     }
-    report.summary(&format!("made {changes}"))?;
+    report.summary(&match count {
+        0 => unchanged(&report.config, &review.plans),
+        _ => format!("made {changes}"),
+    })?;
     Ok(client.close().await?)
 }
 
+/// Executes the plans. If another client changes the same queues meanwhile, checks and plans again.
+async fn change(check: &Check<'_>, first: &Review, report: &mut Report) -> Result<(), Failure> {
+    let mut outcome = execute_plans(check.client, &first.plans).await;
+    for _ in 1..PLANS_MAX {
+        if outcome.as_ref().is_none_or(|(_, error)| !steps::is_conflict(error)) {
+            break;
+        }
+        let found = &read_broker(check.client, check.queues).await?;
+        let again = Check { found, ..*check };
+        let review =
+            again.pass(report, "another client changed the broker during this run").await?;
+        outcome = execute_plans(check.client, &review.plans).await;
+    }
+
+    let Some((queue, error)) = outcome else { return Ok(()) };
+    Err(broker::failure(error, Some(&queue))
+        .context(format!("queue {queue} does not match the file yet"))
+        .context("completed changes are kept, and the next `qwer-q apply` applies the rest"))
+}
+
 /// Returns the summary line for a run without changes.
-fn unchanged(file: &str, plans: &[Plan], others: &[String]) -> String {
+fn unchanged(file: &str, plans: &[Plan]) -> String {
     let mut undeclared = plans.iter().flat_map(|plan| &plan.undeclared).peekable();
-    let has_kept = plans.iter().any(|plan| !plan.kept.is_empty() || plan.has_unnamed_mode);
-    if undeclared.peek().is_none() && others.is_empty() && !has_kept {
+    let has_kept = plans
+        .iter()
+        .any(|plan| !plan.kept.is_empty() || plan.has_unnamed_mode || plan.leftover.is_some());
+    if undeclared.peek().is_none() && !has_kept {
         return format!("the broker matches {file}; nothing to change");
     }
     let advice = if plans.iter().any(|plan| plan.skips_pruning) {
@@ -239,55 +253,12 @@ fn unchanged(file: &str, plans: &[Plan], others: &[String]) -> String {
     format!("nothing to change, but the broker has more than {file} names{advice}")
 }
 
-/// Returns the plans of all queues and the broker's state. Fails if the broker would refuse a step,
-/// with a message that ends in `consequence`.
-async fn validated_plans(
-    client: &Client,
-    run: &Run<'_>,
-    queues: &[wanted::Queue],
-    report: &mut Report,
-    consequence: &str,
-) -> Result<(Vec<Plan>, Found), Failure> {
-    let found = read_broker(client, queues).await?;
-    let mut plans = plan_all(run, queues, &found).await?;
-    let mistakes = take_mistakes(&mut plans);
-    if mistakes.is_empty() {
-        for queue in removed_jobs::plan(run, queues, &found, &mut plans, true) {
-            if !run.is_dry {
-                let allowed = client.check_may_manage(queue).await;
-                allowed
-                    .map_err(|error| broker::failure(error, Some(queue)).context(consequence))?;
-            }
-        }
-        return Ok((plans, found));
-    }
-
-    report.breaks(&plans)?;
-    let mut failure = report.mistakes(
-        &mistakes.sorted(),
-        Failure::failed(format!("the broker would refuse this; {consequence}")),
-    );
-    if let Some(broker) = &report.broker
-        && let Some(text) = conversion::instructions(&plans, run, &report.config, broker)
-    {
-        failure = failure.excerpt(text);
-    }
-    Err(failure)
-}
-
-/// Reads the broker's state of the queues, of possible former job types of their routers, and of
-/// the `.dlq` queues of both.
+/// Reads the broker's state. The file's queues and their `.dlq` queues are the selected ones.
 async fn read_broker(client: &Client, queues: &[wanted::Queue]) -> Result<Found, Failure> {
     let names: BTreeSet<&str> = queues.iter().map(|queue| queue.name.as_str()).collect();
-    let wants = |queue: &str| {
-        let queue = queue.strip_suffix(name::DLQ_SUFFIX).unwrap_or(queue);
-        names.contains(queue) || removed_jobs::siblings(queues, queue).next().is_some()
-    };
+    let wants = |queue: &str| names.contains(queue.strip_suffix(name::DLQ_SUFFIX).unwrap_or(queue));
     let mut found = setup::read(client, wants).await?;
     found.defaults.groups = steps::own_defaults().groups;
-    found.others.extend(found.queues.keys().filter(|it| !names.contains(it.as_str())).cloned());
-    found.others.sort();
-    found.others.retain(|queue| !name::is_dlq(queue));
     Ok(found)
 }
 

@@ -13,8 +13,10 @@ use qwerq_core::QueueOptions;
 use qwerq_core::options::Level;
 use qwerq_proto::wire;
 
+use super::force::Force;
 use super::mistakes::Mistakes;
 use super::plan::{Compiled, Plan, Run, TakeOver, on_wire};
+use super::record::Table;
 use super::registry::{Registry, Stored};
 use super::steps::Step;
 use super::wanted::{self, Given, Queue};
@@ -78,8 +80,8 @@ impl Declared {
             }
         }
 
-        let run = Run { forced, prunes, ..dry_run(&base.queues) };
-        let mut found = mistakes(&run, &base.queues, &self.queues).await?;
+        let run = Run { forced: Force(forced), prunes, ..dry_run(&base.queues) };
+        let mut found = mistakes(&run, &base.queues, &mut self.queues).await?;
         found.0.extend(warnings);
         Ok(found)
     }
@@ -90,14 +92,14 @@ pub(super) async fn mistakes_of_file(mut queues: Vec<Queue>) -> Result<Diagnosti
     for queue in &mut queues {
         remove_unchecked(queue);
     }
-    mistakes(&dry_run(&[]), &[], &queues).await
+    mistakes(&dry_run(&[]), &[], &mut queues).await
 }
 
 fn dry_run(base: &[Queue]) -> Run<'_> {
     Run {
         broker: Registry::Offline(base),
         compiled: Compiled::default(),
-        forced: &[],
+        forced: Force::default(),
         take_over: TakeOver::default(),
         has_token: false,
         is_dry: true,
@@ -106,7 +108,11 @@ fn dry_run(base: &[Queue]) -> Run<'_> {
     }
 }
 
-async fn mistakes(run: &Run<'_>, base: &[Queue], queues: &[Queue]) -> Result<Diagnostics, Failure> {
+async fn mistakes(
+    run: &Run<'_>,
+    base: &[Queue],
+    queues: &mut [Queue],
+) -> Result<Diagnostics, Failure> {
     let mut found =
         Found { defaults: on_wire(&QueueOptions::for_new_queues()), ..Found::default() };
     found.defaults.groups = super::steps::own_defaults().groups;
@@ -115,6 +121,9 @@ async fn mistakes(run: &Run<'_>, base: &[Queue], queues: &[Queue]) -> Result<Dia
         // A queue with a mistake was never applied in this form.
         if plan.mistakes.is_empty() {
             let setup = state_after(queue, plan);
+            if let Some(later) = queues.iter_mut().find(|later| later.name == queue.name) {
+                later.recorded = Table::of(queue, &setup.options).settings;
+            }
             found.schedules += setup.schedules.len();
             found.queues.insert(queue.name.clone(), setup);
         }

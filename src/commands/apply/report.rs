@@ -8,29 +8,23 @@ use qwerq_codegen::diagnostic::{Diagnostic, Diagnostics, Place, Severity};
 use qwerq_contracts::compatibility::{describe, is_break};
 use qwerq_json::Finding;
 use qwerq_proto::controls::named;
-use qwerq_proto::{Excerpt, printable, router};
+use qwerq_proto::{Excerpt, printable};
 use qwerq_text::quantity::counted;
 use serde_json::{Value, json};
 
 use super::ApplyArgs;
 use super::check::harm::Harm;
-use super::plan::callers::Callers;
-use super::plan::removed_jobs::Leftover;
 use super::plan::{Action, Change, Kept, Kind, Plan, Undeclared};
 use super::repeats::{self, PrintedDiffs, Shared};
 use crate::broker::BrokerArgs;
-use crate::broker::setup::Found;
 use crate::commands::contract::{print_findings, repository_top};
 use crate::commands::toml_keys;
 use crate::failure::Failure;
 use crate::output::annotation::{Annotator, Spot};
-use crate::output::{Output, note};
+use crate::output::{Output, note, note_lines};
 
 /// Maximum number of mistakes that an error lists.
 const MISTAKES_MAX: usize = 50;
-
-/// Maximum number of undeclared queues that a plan lists.
-const OTHERS_MAX: usize = 20;
 
 pub(super) struct Report {
     output: Output,
@@ -46,8 +40,6 @@ pub(super) struct Report {
     pub(super) config: String,
     /// The connection flags for suggested commands. `None` while the broker is starting.
     pub(super) broker: Option<BrokerArgs>,
-    /// The callers of undeclared rpcs, by queue.
-    pub(super) callers: BTreeMap<String, Callers>,
 }
 
 impl Kind {
@@ -104,7 +96,6 @@ impl Report {
             folders: Vec::new(),
             config: args.config.display().to_string(),
             broker: Some(args.broker.clone()),
-            callers: BTreeMap::new(),
         }
     }
 
@@ -119,7 +110,6 @@ impl Report {
             folders: Vec::new(),
             config: config.display().to_string(),
             broker: None,
-            callers: BTreeMap::new(),
         }
     }
 
@@ -142,7 +132,7 @@ impl Report {
     }
 
     /// Prints the changes, and then the broker's settings that are not in the file.
-    pub(super) fn plans(&mut self, plans: &[Plan], found: &Found) -> Result<(), Failure> {
+    pub(super) fn plans(&mut self, plans: &[Plan]) -> Result<(), Failure> {
         self.changes(plans)?;
 
         let is_json = self.is_json;
@@ -166,34 +156,8 @@ impl Report {
 
         self.kept_settings(plans)?;
 
-        let others = &found.others;
-        let shown = if self.is_json { others.len() } else { OTHERS_MAX };
-        for queue in others.iter().take(shown) {
-            self.undeclared(
-                queue,
-                &Undeclared {
-                    kind: Kind::Queue,
-                    name: String::new(),
-                    key: None,
-                    guards_messages: false,
-                },
-            )?;
-        }
-
-        if others.len() > shown {
-            self.line(format!(
-                "? {} more queues are not in {}, and stay",
-                others.len() - shown,
-                self.config
-            ))?;
-        }
-
-        self.other_routers(&found.other_jobs)?;
-        self.removed_rpcs()?;
         for plan in plans {
-            if let Some(leftover) = &plan.leftover {
-                self.leftover(&plan.queue, leftover)?;
-            }
+            plan.leftover.map_or(Ok(()), |backlog| self.leftover(&plan.queue, backlog))?;
         }
 
         let mut printed = BTreeSet::new();
@@ -282,7 +246,29 @@ impl Report {
         Ok(())
     }
 
-    /// Prints what `--check` has found.
+    /// Prints the harms that do not stop the run.
+    pub(super) fn accepted(&mut self, harms: &[Harm]) -> Result<(), Failure> {
+        for harm in harms {
+            let title = format!("{} ({})", harm.rule, harm.queue);
+            let text = harm.describe();
+            if self.is_json {
+                note_lines(format!("warning: {text}"));
+                continue;
+            }
+            self.output.lines(&format!("warning: {text}"))?;
+            if let Some(annotator) = &self.annotator {
+                self.output.line(annotator.line(
+                    "warning",
+                    Some(spot(&harm.place)),
+                    &title,
+                    &text,
+                ))?;
+            }
+        }
+        self.output.flush()
+    }
+
+    /// Prints the harms that stop the run.
     pub(super) fn harms(&mut self, harms: &[Harm]) -> Result<(), Failure> {
         for harm in harms {
             if self.is_json {
@@ -323,66 +309,35 @@ impl Report {
         self.output.line(annotator.line("warning", Some(spot(place)), title, text))
     }
 
-    /// Prints the backlog of each router that the file lacks, such as that of a renamed service.
-    fn other_routers(&mut self, backlogs: &BTreeMap<String, u64>) -> Result<(), Failure> {
-        let mut routers: BTreeMap<&str, u64> = BTreeMap::new();
-        for (queue, backlog) in backlogs.iter().filter(|_| !self.is_json) {
-            if let Some((router, _)) = router::split(queue) {
-                *routers.entry(router).or_default() += backlog;
-            }
-        }
-        routers.into_iter().take(OTHERS_MAX).try_for_each(|(router, backlog)| {
-            let jobs = counted(backlog, "waiting job", "waiting jobs");
-            self.line(format!("? router {router} is not in {}, and stays with {jobs}", self.config))
-        })
-    }
-
-    /// Warns about each removed rpc that has callers. `--json` lists them with the undeclared queue.
-    fn removed_rpcs(&mut self) -> Result<(), Failure> {
-        if self.is_json {
-            return Ok(());
-        }
-        for (queue, callers) in std::mem::take(&mut self.callers) {
-            if let Some(place) = &callers.removed_from {
-                self.warning(place, "removed rpc", &callers.warning(&queue))?;
-            }
-        }
-        Ok(())
-    }
-
-    fn leftover(&mut self, queue: &str, leftover: &Leftover) -> Result<(), Failure> {
+    /// Prints a queue that the file no longer has.
+    fn leftover(&mut self, queue: &str, backlog: u64) -> Result<(), Failure> {
         if self.is_json {
             return self.output.json(&json!({
                 "action": "undeclared",
-                "kind": "job",
+                "kind": "queue",
                 "queue": queue,
                 "name": null,
-                "waiting": leftover.waiting,
-                "dead": leftover.dead,
-                "schedules": leftover.schedules.len(),
+                "waiting": backlog,
             }));
         }
-        self.warning(&leftover.place, "removed job type", &leftover.describe(queue))
+        let with = match backlog {
+            0 => String::new(),
+            _ => format!(" with {}", counted(backlog, "waiting message", "waiting messages")),
+        };
+        self.line(format!("? queue {queue} is not in {}, and stays{with}", self.config))
     }
 
     fn undeclared(&mut self, queue: &str, undeclared: &Undeclared) -> Result<(), Failure> {
         let Undeclared { kind, name, key, .. } = undeclared;
-        let callers = self.callers.get(queue).filter(|_| *kind == Kind::Queue);
         if self.is_json {
             let mut object = json!({"action": "undeclared", "kind": kind.word(), "queue": queue, "name": (!name.is_empty()).then_some(name)});
             if let Some((key, value)) = key {
                 (object["key"], object["value"]) = (json!(key), json!(value));
             }
-            if let Some(callers) = callers {
-                object["callers"] = json!(callers.names);
-            }
             return self.output.json(&object);
         }
 
-        let mut line = undeclared_line(undeclared, &kind.subject(name, queue), &self.config);
-        if let Some(callers) = callers.filter(|callers| callers.removed_from.is_none()) {
-            line += &format!("; it is used by {}", callers.list());
-        }
+        let line = undeclared_line(undeclared, &kind.subject(name, queue), &self.config);
         self.line(line + self.remedy(undeclared))
     }
 
@@ -390,7 +345,7 @@ impl Report {
     /// line there names the remedy.
     fn remedy(&self, undeclared: &Undeclared) -> &'static str {
         if self.is_log && undeclared.can_be_pruned() {
-            "; if you have deleted or renamed it, run `qwer-q apply --prune`"
+            "; `qwer-q apply --prune` removes it"
         } else {
             ""
         }

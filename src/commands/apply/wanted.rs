@@ -16,12 +16,12 @@ use qwerq_contracts::Fingerprint;
 use qwerq_core::options::Level;
 use qwerq_proto::controls::{INHERIT, NO_FILTER};
 use qwerq_proto::queue_option::QueueOption;
-use qwerq_proto::{duration, excerpt, name, wire};
+use qwerq_proto::{duration, excerpt, name, router, wire};
 use qwerq_sqs::declared::Declared;
 use toml::Spanned;
 
 use super::mistakes::Mistakes;
-use super::plan::removed_jobs;
+use super::record::Settings;
 use crate::broker::setup::HOLDING_GROUP;
 use crate::broker::{suggestion, valid_name};
 use crate::commands::r#gen::repository::Repository;
@@ -56,12 +56,13 @@ pub(super) struct Queue {
     /// Whether the file declares no contract, and the lock has one from a broker.
     pub(super) has_downloaded_contract: bool,
     pub(super) approvals: Approvals,
-    pub(super) protect_readers: Option<bool>,
     pub(super) options: Vec<GivenOption>,
     /// The SQS attributes and tags, or `None` if the file sets none.
     pub(super) sqs: Option<Given<Declared>>,
     pub(super) groups: Vec<Group>,
     pub(super) schedules: Vec<Schedule>,
+    /// What the file declared at its last run. Those that it no longer has are removed.
+    pub(super) recorded: Settings,
 }
 
 /// How much of a queue the file declares.
@@ -110,6 +111,31 @@ pub(super) enum ScheduleKey {
     Ttl(u64),
 }
 
+impl ScheduleKey {
+    /// Returns its key in the file. `cron` also stands for `every`, and `body` for every payload.
+    pub(super) fn name(&self) -> &'static str {
+        match self {
+            ScheduleKey::Cron(_) | ScheduleKey::Every(_) => "cron",
+            ScheduleKey::Body(_) | ScheduleKey::Payload(_) => "body",
+            ScheduleKey::Tz(_) => "tz",
+            ScheduleKey::Missed(_) => "missed",
+            ScheduleKey::Jitter(_) => "jitter",
+            ScheduleKey::Headers(_) => "headers",
+            ScheduleKey::Key(_) => "key",
+            ScheduleKey::Lane(_) => "lane",
+            ScheduleKey::Priority(_) => "priority",
+            ScheduleKey::Ttl(_) => "ttl",
+        }
+    }
+}
+
+impl Schedule {
+    /// Whether it has the key with this [name](ScheduleKey::name).
+    pub(super) fn has_key(&self, name: &str) -> bool {
+        self.keys.iter().any(|key| key.value.name() == name)
+    }
+}
+
 impl Group {
     /// Whether it has more than a name. The resets that `--prune` adds do not count.
     pub(super) fn has_settings(&self) -> bool {
@@ -154,7 +180,6 @@ impl Queue {
     fn override_with(&mut self, own: Queue) {
         override_options(&mut self.options, own.options);
         self.approvals.extend(own.approvals);
-        self.protect_readers = own.protect_readers.or(self.protect_readers);
         match (&mut self.sqs, own.sqs) {
             (Some(inherited), Some(Given { value, .. })) => {
                 inherited.value.attributes.extend(value.attributes);
@@ -214,7 +239,6 @@ pub(super) fn queues(repository: &Repository, mistakes: &mut Mistakes) -> Vec<Qu
                     known.contract = queue.contract;
                     known.is_rpc = queue.is_rpc;
                     known.approvals.extend(queue.approvals);
-                    known.protect_readers = known.protect_readers.or(queue.protect_readers);
                 } else {
                     let what =
                         format!("the queue `{}` is also declared at {}", queue.name, known.place);
@@ -225,10 +249,8 @@ pub(super) fn queues(repository: &Repository, mistakes: &mut Mistakes) -> Vec<Qu
     }
 
     let owner = repository.files.iter().find_map(Config::owner);
-    let protect_readers = repository.files.iter().find_map(Config::protect_readers);
     for queue in &mut queues {
         queue.owner = owner.map(str::to_owned);
-        queue.protect_readers = queue.protect_readers.or(protect_readers);
     }
 
     if let Some(config) = repository.files.first() {
@@ -254,7 +276,8 @@ fn set_extents(queues: &mut [Queue], config: &Config) {
             continue;
         }
         // The queue of an rpc that was removed from the file's router is still its own.
-        let was_own_job = removed_jobs::siblings(queues, &queue.name).next().is_some();
+        let was_own_job =
+            queues.iter().any(|job| job.router.is_some() && prefix(job) == prefix(queue));
         // A merge conflict in the lock must not expose another team's settings to `--prune`.
         let is_from_broker = queue.has_downloaded_contract || downloaded.is_none();
         // Without the descriptor file, `--prune` also skips a queue that the lock does not list,
@@ -264,6 +287,10 @@ fn set_extents(queues: &mut [Queue], config: &Config) {
         let is_foreign = is_spared && !(was_own_job && queue.groups.is_empty());
         queues[at].extent = if is_foreign { Extent::Foreign } else { Extent::Groups };
     }
+}
+
+fn prefix(queue: &Queue) -> Option<&str> {
+    router::split(&queue.name).map(|(prefix, _)| prefix)
 }
 
 struct Reader<'a> {
@@ -340,11 +367,11 @@ impl Reader<'_> {
                 extent: Extent::Queue,
                 has_downloaded_contract: false,
                 approvals: table.approvals.clone(),
-                protect_readers: table.protect_readers,
                 options: options.clone(),
                 sqs: sqs.clone(),
                 groups,
                 schedules,
+                recorded: Settings::new(),
             });
         }
         queues

@@ -4,7 +4,7 @@
 //! The check runs locally. Generated code both publishes and consumes, so both directions are
 //! checked regardless of the queue's rule. It needs only the permissions of `gen`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use clap::Args;
 use qwerq::{Client, ErrorCode, Schema, SchemaFinding, SchemaVersion};
@@ -42,10 +42,6 @@ pub(super) struct VerifyArgs {
     /// Exit with 0 instead of 4 if the contracts differ but are compatible
     #[arg(long)]
     allow_compatible: bool,
-    /// Also exit with 5 if a selected rpc was removed from its service, and warn about a removed
-    /// job type. Each service must be registered as a whole, from one repository
-    #[arg(long)]
-    removed_rpcs: bool,
     /// Print one JSON object per queue
     #[arg(long)]
     json: bool,
@@ -108,19 +104,14 @@ impl Checked {
         }
     }
 
-    /// Notes that the queue's rpc is gone. A job type only gets a warning, because the workers that
-    /// drain its queue need the client.
-    fn note_removal(&mut self, is_call: bool) {
-        let (effect, instead) = if is_call {
-            self.standing = Standing::Breaking;
-            ("its calls fail", "stop calling it, and list only the remaining rpcs in `queues`")
-        } else {
-            ("nobody runs its jobs", "stop publishing it, and drain its queue")
-        };
+    /// Notes that `apply` has removed the queue's rpc.
+    fn note_removal(&mut self) {
+        self.standing = Standing::Breaking;
+        let instead = "stop using it, and list only the remaining rpcs in `queues`";
         self.what = format!("{}; its rpc was removed from the service", self.what);
         self.removed_rpc = Some(SchemaFinding {
-            breaks_old_readers: is_call,
-            ..removed_rpcs::finding(&self.queue, effect, instead)
+            breaks_old_readers: true,
+            ..removed_rpcs::finding(&self.queue, "nobody serves it", instead)
         });
     }
 
@@ -152,8 +143,7 @@ pub(super) fn run(args: &VerifyArgs) -> Result<(), Failure> {
         output.line(format!("{}: {}", one.queue, one.what))?;
         print_findings(&one.findings, &mut output)?;
         if let Some(finding) = &one.removed_rpc {
-            let heading = if is_break(finding) { "break" } else { "warning" };
-            output.lines(&format!("{heading}: {}", removed_rpcs::describe(finding)))?;
+            output.lines(&format!("break: {}", removed_rpcs::describe(finding)))?;
         }
     }
 
@@ -172,7 +162,7 @@ pub(super) fn run(args: &VerifyArgs) -> Result<(), Failure> {
         } else {
             "run `qwer-q gen`, and commit the result"
         })),
-        Standing::Breaking if worst.removed_rpc.as_ref().is_some_and(is_break) => {
+        Standing::Breaking if worst.removed_rpc.is_some() => {
             Err(Failure::breaks(format!("the rpc of {} was removed from its service", worst.queue))
                 .next_step(
                     "list only the rpcs that you still call in the output's `queues`, and run \
@@ -198,11 +188,6 @@ async fn check_all(args: &VerifyArgs, plan: &Plan, lock: &Lock) -> Result<Vec<Ch
     let is_selected = |queue: &str| {
         lock.contract(queue).is_some() && plan.wants(queue) && plan.fetches(queue, lock)
     };
-    let removed = if args.removed_rpcs {
-        removed_rpcs::find(&client, &versions, is_selected).await?
-    } else {
-        BTreeSet::new()
-    };
     let active: BTreeMap<String, SchemaVersion> =
         versions.into_iter().map(|version| (version.queue.clone(), version)).collect();
     let mut checked = Vec::new();
@@ -223,8 +208,8 @@ async fn check_all(args: &VerifyArgs, plan: &Plan, lock: &Lock) -> Result<Vec<Ch
             one.standing = one.standing.max(Standing::Compatible);
             one.what = format!("{}; {change}", one.what);
         }
-        if removed.contains(&one.queue) {
-            one.note_removal(!active[&one.queue].reply_type.is_empty());
+        if is_selected(&one.queue) && active.get(&one.queue).is_some_and(|it| it.rpc_removed) {
+            one.note_removal();
         }
     }
 

@@ -146,14 +146,6 @@ fn print_next_steps(dir: &Path, scaffold: &Scaffold) -> Result<(), Failure> {
     let config = dir.strip_prefix(".").unwrap_or(dir).join(CONFIG);
     let config = shell_word(&config.to_string_lossy());
     output.line(format!("  qwer-q serve --apply {config} --auto-create false"))?;
-    output.line(
-        "After you delete or rename a setting in the file, remove it from that broker too:",
-    )?;
-    if config == CONFIG {
-        output.line("  qwer-q apply --prune")?;
-    } else {
-        output.line(format!("  qwer-q apply --prune --config {config}"))?;
-    }
     for edit in &scaffold.edits {
         output.line("")?;
         output.line(&edit.instruction)?;

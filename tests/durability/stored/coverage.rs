@@ -15,7 +15,11 @@ use super::fixture::Fixture;
 use crate::support::tool;
 
 /// The kinds that no release has written yet. The next release's fixtures empty this list.
-const UNRELEASED: &[Kind] = &[Kind::Entry(EntryKind::FormatRaised.byte())];
+const UNRELEASED: &[Kind] = &[
+    Kind::Entry(EntryKind::FormatRaised.byte()),
+    Kind::Entry(EntryKind::Declared.byte()),
+    Kind::QueueRow(8),
+];
 
 /// The kinds of a cluster's journal records: the start of a term, a membership, and a turn.
 const RAFT_RECORDS: [u8; 3] = [64, 65, TURN];

@@ -20,6 +20,7 @@
 //! | `Q` queue `5` due number | a delayed message: size, properties, delay key; until the queue's rows are packed |
 //! | `Q` queue `6` client | publishes that a client may send again |
 //! | `Q` queue `7` group | controls of a group, or without one of the queue: pause, own options, exceptions for lanes |
+//! | `Q` queue `8` slot | what `apply` has recorded about the queue for one file |
 //! | `Q` queue `10` name | a schedule: its times, its message, whether it is paused |
 //! | `Q` queue `11` name | the progress of a schedule: its last time, its last run, its counts |
 //! | `Q` queue `12` due number | a relation of a message: its latest time, its set of parts, or the set that it is a part of; due 0: by position |
@@ -56,6 +57,7 @@ use crate::history::seen_clients;
 use crate::history::wall_clock::WallClock;
 use crate::ids::{GroupId, MessageId, QueueId};
 use crate::queue::Queue;
+use crate::queue::declaration::Declaration;
 use crate::queue::handled::{self, Handled};
 use crate::queue::schema::{SchemaFile, SchemaRecord};
 use crate::schedule;
@@ -85,6 +87,7 @@ stored_kinds! {
         Delayed = 5,
         Retries = 6,
         Controls = 7,
+        Declaration = 8,
         Schedule = 10,
         ScheduleProgress = 11,
         Relation = 12,
@@ -215,6 +218,14 @@ pub(crate) fn controls(queue: &Queue, group: Option<GroupId>) -> RowChange {
     key.extend(group.iter().flat_map(|group| group.0.to_be_bytes()));
     match queue.controls(group).filter(|controls| **controls != Controls::default()) {
         Some(controls) => put(key, |out| controls.encode(out)),
+        None => RowChange::Delete { key },
+    }
+}
+
+pub(crate) fn declaration(queue: &Queue, slot: &str) -> RowChange {
+    let key = keyed(queue.id, QueueRow::Declaration, slot.as_bytes());
+    match queue.declarations.get(slot) {
+        Some(declaration) => put(key, |out| declaration.encode(out)),
         None => RowChange::Delete { key },
     }
 }
@@ -494,6 +505,10 @@ fn load_part(
             };
             let text = std::str::from_utf8(from.rest()).map_err(|_| DecodeError::Utf8)?;
             queue.dedup.load_single(text, remembered);
+        }
+        QueueRow::Declaration => {
+            let slot = std::str::from_utf8(at.rest()).map_err(|_| DecodeError::Utf8)?;
+            queue.declarations.insert(slot.to_owned(), Declaration::decode(from)?);
         }
         QueueRow::SchemaMarks => queue.schemas.decode_marks(from)?,
         QueueRow::HiddenCopies => queue.decode_hidden_copies(from)?,

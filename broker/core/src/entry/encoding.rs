@@ -163,6 +163,11 @@ impl Entry {
                 put_varint(out, u64::from(group.0));
                 put_bytes(out, expression.as_bytes());
             }
+            Body::Declared { queue, slot, declaration } => {
+                put_varint(out, u64::from(queue.0));
+                put_bytes(out, slot.as_bytes());
+                declaration.encode(out);
+            }
             Body::SchemaFile { hash, bytes } => {
                 out.extend_from_slice(hash);
                 put_bytes(out, bytes);
@@ -339,6 +344,11 @@ impl Body {
                 queue: queue(from)?,
                 group: group(from)?,
                 expression: from.text()?.to_owned(),
+            },
+            EntryKind::Declared => Body::Declared {
+                queue: queue(from)?,
+                slot: from.text()?.to_owned(),
+                declaration: crate::Declaration::decode(from)?,
             },
             EntryKind::FilteredOut => Body::FilteredOut(Settle {
                 queue: queue(from)?,
@@ -546,6 +556,11 @@ mod tests {
             Body::SchemaFile { hash: [7; 32], bytes: vec![1, 2, 3] },
             Body::SchemaActive { queue: QueueId(1), version: 2 },
             Body::SchemaRetired { queue: QueueId(1), version: 2 },
+            Body::Declared {
+                queue: QueueId(1),
+                slot: "file".to_owned(),
+                declaration: crate::Declaration { is_rpc_removed: true, content: [7].into() },
+            },
             Body::SchemaDeleted { queue: QueueId(1) },
             Body::SchemaRefreshed {
                 queue: QueueId(1),

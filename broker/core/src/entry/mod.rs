@@ -182,6 +182,15 @@ pub enum Body {
         /// The version.
         record: SchemaRecord,
     },
+    /// Replaces one of the records that `apply` keeps about a queue.
+    Declared {
+        /// The queue.
+        queue: QueueId,
+        /// See [`Queue::declarations`](crate::Queue::declarations).
+        slot: String,
+        /// The new record.
+        declaration: crate::Declaration,
+    },
     /// Activates another version, even if it was retired.
     SchemaActive {
         /// The queue.

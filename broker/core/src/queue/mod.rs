@@ -1,6 +1,7 @@
 //! One queue's durable state: options, stored messages, groups, remembered idempotency keys,
 //! contract.
 
+pub(crate) mod declaration;
 pub(crate) mod handled;
 pub(crate) mod handler;
 pub(crate) mod lane_census;
@@ -32,6 +33,7 @@ use crate::group::Group;
 use crate::ids::{GroupId, MessageId, Millis, QueueId, Seq};
 use crate::messages::Messages;
 use crate::options::{OnFailure, QueueOptions};
+use crate::queue::declaration::Declaration;
 use crate::queue::handler::Handler;
 use crate::queue::lane_counts::LaneCounts;
 use crate::queue::schema::Schemas;
@@ -81,6 +83,8 @@ pub struct Queue {
     pub(crate) retries: Retries,
     pub(crate) schemas: Schemas,
     pub(crate) controls: Controls,
+    /// The records of `apply`, by slot.
+    pub(crate) declarations: BTreeMap<String, Declaration>,
     /// Set if this is the hidden queue with the reports of a dead letter handler.
     pub(crate) handler: Option<Box<Handler>>,
 }
@@ -113,6 +117,7 @@ impl Queue {
             retries: Retries::default(),
             schemas: Schemas::default(),
             controls: Controls::default(),
+            declarations: BTreeMap::new(),
             handler: None,
         }
     }

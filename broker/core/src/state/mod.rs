@@ -49,6 +49,7 @@ use crate::ids::{GroupId, Millis, QueueId, Seq};
 use crate::messages::{CHUNK, MessageMeta};
 use crate::options::{Mode, QueueOptions};
 use crate::queue::Queue;
+use crate::queue::declaration::Declaration;
 use crate::queue::handled::Handled;
 use crate::queue::schema::{SchemaFile, SchemaRecord};
 use crate::schedule::{self, Schedules};
@@ -107,6 +108,7 @@ struct Dirty {
     retries: BTreeSet<(QueueId, ClientId)>,
     schemas: BTreeSet<(QueueId, u32)>,
     schema_marks: BTreeSet<QueueId>,
+    declarations: BTreeSet<(QueueId, String)>,
     hidden_copies: BTreeSet<QueueId>,
     unused_offsets: BTreeSet<QueueId>,
     schedules: BTreeSet<schedule::Key>,
@@ -332,6 +334,7 @@ impl State {
             Body::FilterSet { queue, group, expression } => {
                 self.filter_set(queue, group, &expression)
             }
+            Body::Declared { queue, slot, declaration } => self.declared(queue, slot, declaration),
             Body::FilteredOut(settle) => self.filtered_out(settle),
             Body::Rerouted(rerouted) => self.rerouted(rerouted),
             Body::SchemaFile { hash, bytes } => {
@@ -720,6 +723,18 @@ impl State {
         Applied::Group(id, group)
     }
 
+    /// Replaces or deletes a record of `apply`.
+    fn declared(&mut self, id: QueueId, slot: String, declaration: Declaration) -> Applied {
+        let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
+        if declaration.content.is_empty() {
+            queue.declarations.remove(&slot);
+        } else {
+            queue.declarations.insert(slot.clone(), declaration);
+        }
+        self.dirty.declarations.insert((id, slot));
+        Applied::Nothing
+    }
+
     /// Adds and activates a contract version. A known fingerprint activates the existing version.
     fn schema_version(&mut self, id: QueueId, mut record: SchemaRecord) -> Applied {
         let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
@@ -831,6 +846,9 @@ impl State {
                 .filter_map(|(id, version)| Some(row::schema(queue(id)?, version))),
         );
         rows.extend(dirty.schema_marks.into_iter().filter_map(queue).map(row::schema_marks));
+        for (id, slot) in dirty.declarations {
+            rows.extend(queue(id).map(|queue| row::declaration(queue, &slot)));
+        }
         rows.extend(dirty.hidden_copies.into_iter().filter_map(queue).map(row::hidden_copies));
         rows.extend(dirty.unused_offsets.into_iter().filter_map(queue).map(row::unused_offsets));
         rows.extend(

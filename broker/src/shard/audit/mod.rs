@@ -270,6 +270,7 @@ impl AuditLog<'_> {
             | Body::Schedule { .. }
             | Body::Removed { .. }
             | Body::CopiesHidden { .. }
+            | Body::Declared { .. }
             | Body::Cancelled { .. }
             | Body::SettledThrough { .. }
             | Body::KeysForgotten { .. }

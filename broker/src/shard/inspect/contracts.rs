@@ -141,6 +141,7 @@ pub(in crate::shard) fn version_on_wire(
         registered_by: client.to_owned(),
         token: token.to_owned(),
         owner: owner_of(queue).to_owned(),
+        rpc_removed: queue.is_rpc_removed(),
         active: queue.schemas().active().is_some_and(|active| active.version == record.version),
         retired: queue.schemas().is_retired(record.version),
         router: service.cloned().unwrap_or_default(),

@@ -59,6 +59,7 @@ impl View<'_> {
         let mut queues = Vec::new();
         let mut controls = Vec::new();
         let mut labels = Vec::new();
+        let mut declarations = Vec::new();
         let mut bytes = 0;
         let config = &self.deps.config;
         let defaults =
@@ -82,22 +83,32 @@ impl View<'_> {
             let own_labels = list.with_setup.then(|| labels_on_wire(queue)).flatten();
             bytes +=
                 own_labels.as_ref().map_or(0, |labels| labels.encoded_len() + QUEUE_TAGS_BYTES);
+            let declared = list.with_setup.then(|| declarations_on_wire(queue)).flatten();
+            bytes += declared.as_ref().map_or(0, |it| it.encoded_len() + QUEUE_TAGS_BYTES);
             if bytes > bytes_max && !queues.is_empty() {
                 let next = queues
                     .last()
                     .map_or_else(String::new, |queue: &wire::QueueInfo| queue.name.clone());
-                return Ok(wire::QueueListResponse { queues, next, controls, labels, defaults });
+                return Ok(wire::QueueListResponse {
+                    queues,
+                    next,
+                    controls,
+                    labels,
+                    defaults,
+                    declarations,
+                });
             }
 
             queues.push(info);
             controls.extend(set);
             labels.extend(own_labels);
+            declarations.extend(declared);
         }
 
         let is_more = found.next().is_some();
         let next =
             queues.last().filter(|_| is_more).map_or_else(String::new, |queue| queue.name.clone());
-        Ok(wire::QueueListResponse { queues, next, controls, labels, defaults })
+        Ok(wire::QueueListResponse { queues, next, controls, labels, defaults, declarations })
     }
 
     fn info(&self, queue: &Queue) -> wire::QueueInfo {
@@ -213,4 +224,18 @@ pub(in crate::shard) fn labels_on_wire(queue: &Queue) -> Option<wire::QueueLabel
         .map(|(name, value)| wire::Header { name: name.clone(), value: value.clone() })
         .collect();
     (!labels.is_empty()).then(|| wire::QueueLabels { queue: queue.name.to_string(), labels })
+}
+
+/// Returns a queue's records of `apply`, or `None` if it has none.
+fn declarations_on_wire(queue: &Queue) -> Option<wire::QueueDeclarations> {
+    let declarations: Vec<_> = queue
+        .declarations()
+        .map(|(slot, declaration)| wire::Declaration {
+            slot: slot.to_owned(),
+            content: bytes::Bytes::from_owner(Arc::clone(&declaration.content)),
+            rpc_removed: declaration.is_rpc_removed,
+        })
+        .collect();
+    let queue = queue.name.to_string();
+    (!declarations.is_empty()).then_some(wire::QueueDeclarations { queue, declarations })
 }

@@ -9,7 +9,7 @@ use std::future::Future;
 use futures_util::{StreamExt, stream};
 use qwerq::Client;
 use qwerq_core::options::Labels;
-use qwerq_proto::{ErrorCode, router, wire};
+use qwerq_proto::{ErrorCode, wire};
 
 use crate::failure::Failure;
 
@@ -24,16 +24,25 @@ const IN_FLIGHT_MAX: usize = 64;
 pub struct Found {
     /// The selected queues, by name.
     pub queues: BTreeMap<String, Setup>,
-    /// The names of the other queues.
-    pub others: Vec<String>,
-    /// The backlog of each other queue that is a job type and is not empty.
-    pub other_jobs: BTreeMap<String, u64>,
-    /// The other queues that are calls or job types.
-    pub other_rpcs: Vec<wire::QueueInfo>,
+    /// The other queues, by name. Their schedules have no message.
+    pub others: BTreeMap<String, Setup>,
     /// Total number of schedules across all queues.
     pub schedules: usize,
     /// Default options for new queues.
     pub defaults: wire::QueueOptions,
+}
+
+impl Found {
+    /// Looks up a queue, whether it was selected or not.
+    #[must_use]
+    pub fn any(&self, queue: &str) -> Option<&Setup> {
+        self.queues.get(queue).or_else(|| self.others.get(queue))
+    }
+
+    /// Returns all queues.
+    pub fn all(&self) -> impl Iterator<Item = &Setup> {
+        self.queues.values().chain(self.others.values())
+    }
 }
 
 /// The configuration of one queue.
@@ -43,6 +52,8 @@ pub struct Setup {
     /// The options in force.
     pub options: wire::QueueOptions,
     pub labels: Labels,
+    /// What earlier runs of `apply` have recorded.
+    pub declarations: Vec<wire::Declaration>,
     pub groups: BTreeMap<String, Group>,
     pub schedules: BTreeMap<String, Schedule>,
 }
@@ -77,21 +88,30 @@ pub async fn pipelined<T>(requests: impl IntoIterator<Item = impl Future<Output 
 
 /// Reads the broker's configuration for the queues whose names satisfy `wants`.
 pub async fn read(client: &Client, wants: impl Fn(&str) -> bool) -> Result<Found, Failure> {
-    let wire::QueueListResponse { queues, controls, labels, defaults, .. } =
+    let wire::QueueListResponse { queues, controls, labels, defaults, declarations, .. } =
         client.list_queues_with_setup().await?;
-    let (listed, others): (Vec<_>, Vec<_>) =
-        qwerq_proto::controls::paired(queues, controls).partition(|(info, _)| wants(&info.name));
-    let mut queues: BTreeMap<_, _> = listed
-        .into_iter()
+    let mut all: BTreeMap<_, _> = qwerq_proto::controls::paired(queues, controls)
         .map(|(info, controls)| (info.name.clone(), setup(info, controls)))
         .collect();
     for wire::QueueLabels { queue, labels } in labels {
-        if let Some(queue) = queues.get_mut(&queue) {
+        if let Some(queue) = all.get_mut(&queue) {
             queue.labels = labels.into_iter().map(|label| (label.name, label.value)).collect();
         }
     }
+    for wire::QueueDeclarations { queue, declarations } in declarations {
+        if let Some(queue) = all.get_mut(&queue) {
+            queue.declarations = declarations;
+        }
+    }
+    let (mut queues, mut others): (BTreeMap<_, _>, BTreeMap<_, _>) =
+        all.into_iter().partition(|(name, _)| wants(name));
 
     let schedules = client.list_schedules(None).await?;
+    for listed in &schedules {
+        if let Some(queue) = others.get_mut(&listed.queue) {
+            queue.schedules.insert(listed.name.clone(), schedule(listed.clone()));
+        }
+    }
     let wanted = schedules.iter().filter(|schedule| queues.contains_key(&schedule.queue));
     for info in
         pipelined(wanted.map(|schedule| client.schedule_info(&schedule.queue, &schedule.name)))
@@ -114,24 +134,7 @@ pub async fn read(client: &Client, wants: impl Fn(&str) -> bool) -> Result<Found
         }
     }
 
-    let other_jobs = others
-        .iter()
-        .filter(|(info, _)| info.depth > 0 && router::name_of(info).is_some())
-        .map(|(info, _)| (info.name.clone(), info.depth))
-        .collect();
-    Ok(Found {
-        queues,
-        other_jobs,
-        other_rpcs: others.iter().map(|(info, _)| info).filter(|it| is_rpc(it)).cloned().collect(),
-        others: others.into_iter().map(|(info, _)| info.name).collect(),
-        schedules: schedules.len(),
-        defaults: defaults.unwrap_or_default(),
-    })
-}
-
-/// Returns whether a queue is a call or a job type.
-pub fn is_rpc(info: &wire::QueueInfo) -> bool {
-    info.contract.as_ref().is_some_and(|it| !it.reply_type.is_empty() || !it.router.is_empty())
+    Ok(Found { queues, others, schedules: schedules.len(), defaults: defaults.unwrap_or_default() })
 }
 
 fn setup(info: wire::QueueInfo, controls: wire::Controls) -> Setup {

@@ -7,7 +7,6 @@ use qwerq::SchemaFinding;
 use qwerq_contracts::Contract;
 use qwerq_contracts::compatibility::{
     Difference, Effect, REUSED_NUMBER_RULE, Reader, Reading, Rule, Verdict, is_advisory,
-    rule_for_readers,
 };
 use qwerq_contracts::registry::Side;
 use qwerq_core::options::{Compatibility, Direction, Level};
@@ -87,10 +86,6 @@ fn find_readers(
         let rule = Compatibility { level, direction: Direction::Forward, ..queue_rule };
         let mut findings = verdict.new_breaks(&reader, rule);
         findings.retain(|it| RESERVATIONS.iter().all(|rule| rule.id() != it.rule));
-        if wanted.protect_readers == Some(true) {
-            // `apply` would refuse these, even if they change no value.
-            findings.extend(verdict.new_breaks(&reader, rule_for_readers(queue_rule)));
-        }
 
         let mut paths = BTreeSet::new();
         findings.retain(|finding| !is_advisory(finding) && paths.insert(finding.path.clone()));

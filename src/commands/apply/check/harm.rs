@@ -9,6 +9,8 @@ use qwerq_contracts::compatibility::{Difference, REQUIRED_FIELD_RULE, ago};
 use qwerq_proto::{printable, wire};
 use serde_json::{Value, json};
 
+use crate::commands::apply::plan::Loss;
+use crate::commands::apply::wanted;
 use crate::commands::contract::now_ms;
 
 /// The maximum number of clients in the text of one harm. JSON lists them all.
@@ -50,8 +52,20 @@ impl Cause {
     }
 }
 
+/// The part of the file that causes a harm.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::commands::apply) enum Origin {
+    Contract,
+    Setting(Loss),
+    /// The removal of a queue or an rpc.
+    Queue,
+    /// The removal of a group.
+    Group,
+}
+
 #[derive(Debug)]
 pub(in crate::commands::apply) struct Harm {
+    pub(in crate::commands::apply) origin: Origin,
     pub(in crate::commands::apply) queue: String,
     pub(in crate::commands::apply) rule: String,
     pub(super) path: String,
@@ -102,6 +116,7 @@ impl Harm {
     pub(super) fn new(queue: &str, place: &Place, cause: Cause) -> Harm {
         let Cause { rule, path, what, instead } = cause;
         Harm {
+            origin: Origin::Contract,
             queue: queue.to_owned(),
             rule,
             path,
@@ -115,6 +130,59 @@ impl Harm {
         }
     }
 
+    /// A setting that deletes stored data. `what` counts that data.
+    pub(super) fn of_loss(queue: &wanted::Queue, loss: Loss, what: &str) -> Harm {
+        let (rule, instead) = match loss {
+            Loss::Limits => ("limit-deletes", "check the value, or lower it when less is stored"),
+            Loss::Records => ("records-erased", "check the value, or purge the records first"),
+            Loss::Filters => ("filter-skips", "check the filter, or let the group catch up first"),
+            Loss::Groups => ("group-expires", "check the value, or start the group's consumers"),
+        };
+        let cause = Cause {
+            rule: rule.to_owned(),
+            path: queue.name.clone(),
+            what: what.to_owned(),
+            instead: instead.to_owned(),
+        };
+        let place = loss.options().iter().find_map(|name| queue.place_of(name));
+        let harm = Harm::new(&queue.name, place.unwrap_or(&queue.place), cause);
+        Harm { origin: Origin::Setting(loss), ..harm }
+    }
+
+    pub(super) fn deletes_messages(&self) -> bool {
+        matches!(self.origin, Origin::Setting(loss) if loss != Loss::Records)
+    }
+
+    /// Whether it is a consequence of this break of the compatibility rule.
+    pub(super) fn follows_from(&self, finding: &wire::SchemaFinding) -> bool {
+        let is_inside = |outer: &str| {
+            self.path
+                .strip_prefix(outer)
+                .is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+        };
+        // A changed enum value is misread in each field that has the enum as its type.
+        let has_changed_enum = finding.rule.starts_with("enum-")
+            && finding.path.rsplit('.').nth(1).is_some_and(|name| {
+                self.what.split(|c: char| !c.is_alphanumeric() && c != '_').any(|it| it == name)
+            });
+        self.origin == Origin::Contract && (is_inside(&finding.path) || has_changed_enum)
+    }
+
+    pub(super) fn affects_anything(&self) -> bool {
+        !(self.clients.is_empty() && self.messages.is_empty() && self.schedules.is_empty())
+    }
+
+    pub(super) fn add_backlog(&mut self, waiting: u64, delayed: u64) {
+        if waiting + delayed > 0 {
+            self.messages.push(wire::SchemaCount { waiting, delayed, ..Default::default() });
+        }
+    }
+
+    /// Returns the cause, without what it affects.
+    pub(in crate::commands::apply) fn summary(&self) -> String {
+        printable::line(&format!("{}: {} [{}]", self.path, self.what, self.rule)).to_string()
+    }
+
     /// Adds a client, unless it was the last one added.
     pub(super) fn add_client(&mut self, client: &wire::SchemaClient) {
         if self.clients.last() != Some(client) {
@@ -124,7 +192,7 @@ impl Harm {
 
     /// Formats it on several lines. Control characters in names are escaped.
     pub(in crate::commands::apply) fn describe(&self) -> String {
-        let mut lines = vec![format!("{}: {} [{}]", self.path, self.what, self.rule)];
+        let mut lines = vec![self.summary()];
 
         let now = now_ms(SystemTime::now());
         let mut clients: Vec<_> = self.clients.iter().collect();

@@ -1,24 +1,26 @@
-//! `apply --check`: whether the file can be applied and its code deployed, without harm to the
-//! clients and messages that the broker knows.
+//! The check that precedes every change: whether the file can be applied and its code deployed,
+//! without harm to the clients and messages that the broker knows. `apply --check` stops after it.
 //!
-//! It plans like a dry run, and then looks for harms in `clients`, `stored` and `rpcs`. Every
+//! It plans the run, and then looks for harms in `clients`, `stored` and `departures`. Every
 //! comparison runs locally, so the verdict is the same for each token that may look.
 
 mod clients;
+mod departures;
 pub(super) mod harm;
-mod rpcs;
 mod stored;
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use qwerq::Client;
 use qwerq_contracts::compatibility::{REUSED_NUMBER_RULE, is_break};
 use qwerq_text::quantity::counted;
 
-use self::harm::Harms;
-use super::plan::{FORGOTTEN_CLIENTS, Plan, Run, callers, removed_jobs};
+use self::harm::{Harm, Harms};
+use super::history::{Departure, History};
+use super::plan::{self, Plan, Run};
 use super::report::Report;
-use super::wanted;
+use super::{conversion, steps, wanted};
 use crate::broker::{self, setup::Found};
-use crate::commands::apply::force::ForceArgs;
 use crate::commands::r#gen::inference::RequiredFields;
 use crate::failure::Failure;
 
@@ -26,71 +28,69 @@ use crate::failure::Failure;
 pub(super) struct Check<'a> {
     pub(super) client: &'a Client,
     pub(super) run: &'a Run<'a>,
+    /// The file's queues, with their recorded settings.
     pub(super) queues: &'a [wanted::Queue],
     pub(super) required: &'a RequiredFields,
+    pub(super) found: &'a Found,
+    pub(super) history: &'a History<'a>,
+}
+
+/// The result of a check.
+#[derive(Default)]
+pub(super) struct Review {
+    /// The plans of the file's queues in its order, followed by those of its former queues.
+    pub(super) plans: Vec<Plan>,
+    /// The harms that stop the run.
+    pub(super) refused: Vec<Harm>,
+    /// The harms that are forced, approved, or part of a rollback.
+    pub(super) accepted: Vec<Harm>,
+    /// The queues with a forced or approved break.
+    pub(super) forced: BTreeSet<String>,
 }
 
 impl Check<'_> {
-    pub(super) async fn run(&self, force: &ForceArgs, report: &mut Report) -> Result<(), Failure> {
-        let found = super::read_broker(self.client, self.queues).await?;
-        let typed = self.queues.iter().filter(|queue| queue.contract.is_some());
-        let rpcs = callers::undeclared_rpcs(self.queues, &found);
-        force.check(typed.map(|it| &it.name).chain(rpcs.iter().map(|(it, _)| &it.name)))?;
-
-        let mut plans = super::plan_all(self.run, self.queues, &found).await?;
-        let mistakes = super::take_mistakes(&mut plans);
-        removed_jobs::plan(self.run, self.queues, &found, &mut plans, true);
-        let mut harms = self.contract_harms(&found, &mut plans).await?;
-        harms.extend(self.rpc_harms(&found, &plans).await?);
-
-        if mistakes.is_empty() {
-            // The plan names the callers of the rpcs that may be another team's.
-            report.callers = callers::find(self.client, self.queues, &found).await;
-            report.callers.retain(|queue, _| harms.iter().all(|harm| harm.queue != *queue));
-            report.plans(&plans, &found)?;
-        } else {
-            report.breaks(&plans)?;
-        }
-        report.harms(&harms)?;
-        if let Some(queue) = self.queue_with_forgotten_clients(&found).await {
-            report.warning(&queue.place, "qwer-q apply", FORGOTTEN_CLIENTS)?;
+    pub(super) async fn review(&self, departures: &[Departure]) -> Result<Review, Failure> {
+        let mut plans = super::plan_all(self.run, self.queues, self.found).await?;
+        let mut harms = self.contract_harms(&mut plans).await?;
+        for (queue, plan) in self.queues.iter().zip(&plans) {
+            harms.extend(plan.losses.iter().map(|(loss, what)| Harm::of_loss(queue, *loss, what)));
         }
 
-        if !mistakes.is_empty() {
-            let failure = Failure::failed("`qwer-q apply` would refuse this");
-            return Err(report.mistakes(&mistakes.sorted(), failure));
+        if let Some(first) = self.queues.first() {
+            let place = &first.place;
+            plan::departures::plan(self.history, departures, self.found, place, &mut plans);
+            harms.extend(self.departure_harms(departures, place).await?);
         }
-        if let Some(first) = harms.first() {
-            let breaks = counted(harms.len() as u64, "break", "breaks");
-            let failure = Failure::failed(format!("this is not safe to deploy: {breaks}"));
-            return Err(failure.next_step(format!(
-                "follow the `instead` suggestion, or accept the breaks with `--force {}`",
-                first.queue
-            )));
-        }
+        Ok(self.judge(plans, harms))
+    }
 
-        let changes = plans.iter().map(|plan| plan.changes.len() as u64).sum();
-        let except = if force.queues.is_empty() { "" } else { ", apart from the forced queues" };
-        report.summary(&format!(
-            "{}; nothing that the broker knows would break{except}",
-            counted(changes, "change", "changes")
-        ))
+    /// Decides which harms stop the run.
+    fn judge(&self, plans: Vec<Plan>, harms: Vec<Harm>) -> Review {
+        let mut review = Review::default();
+        let by_queue: BTreeMap<&str, &Plan> = plans.iter().map(|it| (&*it.queue, it)).collect();
+        for harm in harms {
+            let plan = by_queue[harm.queue.as_str()];
+            let is_approved = plan.approved_breaks.iter().any(|it| harm.follows_from(it));
+            if self.history.is_undone_by(plan) && !harm.deletes_messages() {
+                review.accepted.push(harm);
+            } else if is_approved || self.run.forced.includes(&harm.queue) {
+                review.forced.insert(harm.queue.clone());
+                review.accepted.push(harm);
+            } else {
+                review.refused.push(harm);
+            }
+        }
+        Review { plans, ..review }
     }
 
     /// Finds the harms of the new contracts, and removes the plans' warnings that they replace.
-    async fn contract_harms(
-        &self,
-        found: &Found,
-        plans: &mut [Plan],
-    ) -> Result<Vec<harm::Harm>, Failure> {
+    async fn contract_harms(&self, plans: &mut [Plan]) -> Result<Vec<Harm>, Failure> {
+        let found = self.found;
         let mut all = Vec::new();
         for (wanted, plan) in self.queues.iter().zip(plans) {
             let (Some(contract), Some(candidate)) = (&wanted.contract, &plan.new_contract) else {
                 continue;
             };
-            if self.run.forced.contains(&wanted.name) {
-                continue;
-            }
 
             let mut harms = Harms::new(&wanted.name, &contract.place, &candidate.contract);
             let refused = |error| broker::failure(error, Some(&wanted.name));
@@ -113,10 +113,50 @@ impl Check<'_> {
         Ok(all)
     }
 
-    /// Returns a declared queue if the broker had to forget clients. That holds for all its queues.
-    async fn queue_with_forgotten_clients(&self, found: &Found) -> Option<&wanted::Queue> {
-        let queue = self.queues.iter().find(|queue| found.queues.contains_key(&queue.name))?;
-        let known = self.client.known_clients(&queue.name).await.ok()?;
-        known.forgot_clients.then_some(queue)
+    /// Reviews the file, and fails with a report if it must not be applied. The message of a run
+    /// that would change the broker ends in `consequence`.
+    pub(super) async fn pass(
+        &self,
+        report: &mut Report,
+        consequence: &str,
+    ) -> Result<Review, Failure> {
+        let run = self.run;
+        let mut review = self.review(&self.history.departures()).await?;
+        let mistakes = super::take_mistakes(&mut review.plans);
+        if !mistakes.is_empty() {
+            report.breaks(&review.plans)?;
+            report.harms(&review.refused)?;
+            let failure = Failure::failed(if run.is_check {
+                "`qwer-q apply` would refuse this".to_owned()
+            } else {
+                format!("the broker would refuse this; {consequence}")
+            });
+            let failure = report.mistakes(&mistakes.sorted(), failure);
+            let instructions = (report.broker.as_ref())
+                .and_then(|it| conversion::instructions(&review.plans, run, &report.config, it));
+            return Err(match instructions {
+                Some(text) => failure.excerpt(text),
+                None => failure,
+            });
+        }
+
+        if let Some(first) = review.refused.first() {
+            report.plans(&review.plans)?;
+            report.harms(&review.refused)?;
+            let breaks = counted(review.refused.len() as u64, "break", "breaks");
+            let ending = if run.is_check { String::new() } else { format!("; {consequence}") };
+            let failure = Failure::failed(format!("this is not safe to deploy: {breaks}{ending}"));
+            return Err(failure.next_step(format!(
+                "follow the `instead` suggestion, or accept the breaks with `--force {}`",
+                first.queue
+            )));
+        }
+
+        // Planning has checked the permissions for the file's own queues.
+        for plan in review.plans.iter().skip(self.queues.len()).filter(|_| !run.is_dry) {
+            let allowed = steps::check_permissions(self.client, &plan.queue, &plan.steps).await;
+            allowed.map_err(|it| broker::failure(it, Some(&plan.queue)).context(consequence))?;
+        }
+        Ok(review)
     }
 }

@@ -43,6 +43,9 @@ impl Planner<'_> {
         self.plan.is_break_approved =
             stale_version.is_none() && wanted.approvals.covers(&breaks, scope);
         self.is_forced |= self.plan.is_break_approved;
+        if self.plan.is_break_approved {
+            self.plan.approved_breaks = counted.iter().filter(|it| is_break(it)).cloned().collect();
+        }
         if self.plan.is_break_approved && change.findings.iter().any(is_break) {
             change.notes.push("the file approves this break".to_owned());
         }

@@ -7,16 +7,11 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use qwerq::{SchemaFinding, SchemaVersion, SourceFile};
-use qwerq_contracts::compatibility::{
-    Candidate, REUSED_NUMBER_RULE, Verdict, is_break, is_stricter_rule,
-};
+use qwerq_contracts::compatibility::{Candidate, Verdict, is_break, is_stricter_rule};
 use qwerq_contracts::{Answer, Contract, proto_text};
 use qwerq_core::options::{Against, Level, Rules};
 use qwerq_proto::wire::SchemaRegister;
-use qwerq_proto::{
-    DEAD_LETTER_RULE, ErrorCode, FILTER_RULE, FIND_RULE, LANE_RULE, ONEOF_MEMBER_RULE,
-    SCHEDULE_RULE, STORED_RULE,
-};
+use qwerq_proto::{ErrorCode, ONEOF_MEMBER_RULE, STORED_RULE};
 use toml::Value;
 
 use super::{Change, Kind, Planner, Run, differences};
@@ -26,6 +21,11 @@ use crate::broker::setup::Setup;
 use crate::commands::apply::registry::Stored;
 use crate::commands::apply::steps::{Phase, Step};
 use crate::commands::contract::file_diffs;
+
+/// The warning that the broker's list of clients is incomplete.
+const FORGOTTEN_CLIENTS: &str = "the broker had to forget clients, because it saw over 10,000 uses \
+    of queues in the last 30 days, so a client that would break may be missing; give all replicas \
+    of a service one client name, rather than that of their pod";
 
 /// A compiled contract.
 pub(in crate::commands::apply) struct Typed {
@@ -231,11 +231,12 @@ impl Planner<'_> {
         });
         self.plan.new_contract.clone_from(&self.contract);
         self.plan.usage = self.usage(run, &versions, known).await?;
-        let mut checked = self.ask_broker(run, new).await?;
-        if let (Some(checked), Some(_)) = (&mut checked, &self.plan.usage) {
-            // `warn_of_reused_numbers` finds these too, and knows the clients that have stopped.
-            checked.findings.retain(|finding| finding.rule != REUSED_NUMBER_RULE);
+        if self.plan.usage.as_ref().is_some_and(|usage| usage.forgot_clients) {
+            self.warn(&place, FORGOTTEN_CLIENTS.to_owned());
         }
+
+        let mut checked = self.ask_broker(run, new).await?;
+        let is_refused_by_broker = checked.iter().flat_map(|it| &it.findings).any(is_break);
         let about_stored = match &mut checked {
             Some(checked) => checked.findings.extract_if(.., |it| it.rule == STORED_RULE).collect(),
             None => self.stored_findings(run, &versions).await?,
@@ -271,32 +272,17 @@ impl Planner<'_> {
                     file_diffs((&old.sources, old.version.version), (&new.sources, number));
             }
 
-            // Prefer the broker's findings, which also name the affected clients. They only apply
-            // if the queue's compatibility rule stays the same.
-            change.findings = match checked {
-                Some(checked)
-                    if self.options.compatibility == self.options_before.compatibility =>
-                {
-                    checked.findings
-                }
-                checked => {
-                    let mut findings = self.compare(run, &versions, known).await?;
-                    let of_broker = checked.into_iter().flat_map(|checked| checked.findings);
-                    findings.extend(of_broker.filter(|finding| finding.rule == ONEOF_MEMBER_RULE));
-                    findings
-                }
-            };
-
-            // Other steps of the plan resolve these findings.
-            change.findings.retain(|finding| {
-                ![DEAD_LETTER_RULE, LANE_RULE, FIND_RULE, FILTER_RULE, SCHEDULE_RULE]
-                    .contains(&finding.rule.as_str())
-            });
+            // The verdict must not depend on whether the token may ask the broker, so its findings
+            // only add warnings.
+            change.findings = self.compare(run, &versions, known).await?;
+            let of_broker = checked.into_iter().flat_map(|checked| checked.findings);
+            change.findings.extend(of_broker.filter(|it| it.rule == ONEOF_MEMBER_RULE));
         }
 
-        // The broker treats a return to an earlier version as a breaking change if it drops a field
-        // that was added since. `apply` allows such a rollback, so its request must set `force`.
-        let needs_force = known.is_some() && change.findings.iter().any(is_break);
+        // The broker refuses some changes that the check accepts, such as a rollback that drops an
+        // added field. Their request must set `force`.
+        let needs_force =
+            is_refused_by_broker || known.is_some() && change.findings.iter().any(is_break);
         self.judge_breaks(run, &versions, known, &mut change).await?;
         self.warn_of_reused_numbers(&mut change);
 
@@ -373,7 +359,7 @@ impl Planner<'_> {
         counted.sort_by_key(|version| !version.active);
         let numbers: Vec<u32> = counted.iter().map(|version| version.version).collect();
         let mut rolled_back = Vec::new();
-        if run.is_check && known.is_none() && self.holds_messages() {
+        if known.is_none() && self.holds_messages() {
             let newer = versions.iter().filter(|it| Some(&it.version) > numbers.first());
             for version in newer.filter(|it| !it.retired && !numbers.contains(&it.version)) {
                 counted.push(version);

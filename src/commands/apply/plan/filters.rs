@@ -2,12 +2,18 @@
 //!
 //! `groups.rs` has planned each group alone.
 
-use qwerq::Client;
+use std::time::SystemTime;
+
+use qwerq::{Client, Error};
+use qwerq_core::QueueOptions;
+use qwerq_core::options::Mode;
 use qwerq_proto::{change_effect, wire};
+use qwerq_text::quantity::counted;
 
 use super::options::on_wire;
 use super::{Kind, Loss, Planner};
 use crate::commands::apply::steps::{Phase, Step};
+use crate::commands::contract::now_ms;
 
 /// Maximum number of groups per request.
 const GROUPS_MAX: usize = qwerq_broker::LIST_ENTRIES_MAX;
@@ -23,25 +29,25 @@ impl Planner<'_> {
     /// Counts the stored messages that the new limits and filters would remove, and adds notes to
     /// the plan.
     pub(super) async fn count_losses(&mut self, client: &Client) {
-        let Some(found) = self.found.filter(|found| found.info.depth > 0) else { return };
+        let Some(found) = self.found else { return };
+        // A stream also stores the events that all of its groups have settled.
+        let history = found.info.next_seq - found.info.first_seq;
+        let stored = if self.options.mode == Mode::Stream { history } else { found.info.depth };
+        if stored == 0 {
+            return;
+        }
+
         let preview = || wire::ChangePreview {
             queue: self.wanted.name.clone(),
             ..wire::ChangePreview::default()
         };
         let mut notes = Vec::new();
-        if limits(&self.options) != limits(&self.options_before) {
-            let counted = client
-                .preview_change(wire::ChangePreview {
-                    options: Some(limits(&self.options)),
-                    ..preview()
-                })
-                .await;
+        if let Some(options) = lower_limits(&self.options_before, &self.options) {
+            let request = wire::ChangePreview { options: Some(options), ..preview() };
+            let counted = client.preview_change(request).await;
             let losses = match counted {
                 Ok(effect) => change_effect::of_limits(&effect),
-                Err(_) => vec![format!(
-                    "lower limits may remove some of the {} stored messages",
-                    found.info.depth
-                )],
+                Err(_) => vec![format!("lower limits may remove some of {stored} stored messages")],
             };
             notes.push((Kind::Queue, losses));
         }
@@ -59,11 +65,13 @@ impl Planner<'_> {
             .iter()
             .filter_map(|group| group.update.as_ref())
             .any(|changes| !changes.filter().is_empty());
-        if sets_filter {
+        if sets_filter && found.info.depth > 0 {
+            let is_backlog_at_risk = is_backlog_at_risk(&found.info, &groups);
             let counted = client.preview_change(wire::ChangePreview { groups, ..preview() }).await;
             let losses = match counted {
                 Ok(effect) => change_effect::of_filters(&effect),
                 // A filter may need the new contract.
+                Err(_) if !is_backlog_at_risk => Vec::new(),
                 Err(_) => vec![format!(
                     "the new filters may take any of the {} stored messages from their groups",
                     found.info.depth
@@ -84,6 +92,26 @@ impl Planner<'_> {
                 change.notes.extend(notes);
             }
         }
+    }
+
+    /// Finds the groups with a backlog that a shorter `group_expiry` would delete.
+    pub(super) async fn count_expiring_groups(&mut self, client: &Client) -> Result<(), Error> {
+        let expiry_ms = self.options.group_expiry_ms;
+        let is_shorter = is_lower(self.options_before.group_expiry_ms, expiry_ms);
+        let Some(found) = self.found.filter(|_| is_shorter) else { return Ok(()) };
+
+        let clients = client.schema_clients(&self.wanted.name).await?;
+        for group in found.info.groups.iter().filter(|it| it.lag > 0 && it.consumers == 0) {
+            let consumers = clients.iter().filter(|it| it.group == group.name);
+            let used_ms =
+                consumers.map(|it| it.last_seen_ms).fold(found.info.created_at_ms, u64::max);
+            if used_ms.saturating_add(expiry_ms) <= now_ms(SystemTime::now()) {
+                let backlog = counted(group.lag, "waiting message", "waiting messages");
+                let text = format!("group_expiry deletes group {} with {backlog}", group.name);
+                self.plan.losses.push((Loss::Groups, text));
+            }
+        }
+        Ok(())
     }
 
     /// Merges all steps that create a group or set a filter into one step.
@@ -109,16 +137,40 @@ impl Planner<'_> {
     }
 }
 
-/// Returns only the options that can remove stored messages.
-fn limits(options: &qwerq_core::QueueOptions) -> wire::QueueOptions {
-    let wire::QueueOptions { max_messages, max_bytes, max_age_ms, on_full, .. } = on_wire(options);
-    wire::QueueOptions {
+/// Whether a limit becomes stricter. 0 means unlimited.
+fn is_lower(before: u64, after: u64) -> bool {
+    after > 0 && (before == 0 || after < before)
+}
+
+/// Returns the options that can remove stored messages, if one of them becomes stricter.
+fn lower_limits(before: &QueueOptions, after: &QueueOptions) -> Option<wire::QueueOptions> {
+    let [old, new] = [before, after].map(on_wire);
+    let is_age_lower = is_lower(old.max_age_ms(), new.max_age_ms());
+    let is_stricter = is_age_lower
+        || is_lower(old.max_messages(), new.max_messages())
+        || is_lower(old.max_bytes(), new.max_bytes())
+        || old.on_full != new.on_full;
+
+    let wire::QueueOptions { max_messages, max_bytes, max_age_ms, on_full, .. } = new;
+    is_stricter.then(|| wire::QueueOptions {
         max_messages,
         max_bytes,
-        max_age_ms,
+        // The events that reach the old age at this moment are no loss of the change.
+        max_age_ms: if is_age_lower { max_age_ms } else { Some(0) },
         on_full,
         ..wire::QueueOptions::default()
+    })
+}
+
+/// Whether these filters could take a stored message from its group, or leave it without any.
+fn is_backlog_at_risk(queue: &wire::QueueInfo, updates: &[wire::GroupUpdate]) -> bool {
+    let has_filter =
+        |it: &wire::GroupUpdate| it.update.as_ref().is_some_and(|it| !it.filter().is_empty());
+    if queue.groups.is_empty() {
+        return updates.iter().all(has_filter);
     }
+    let mut waiting = queue.groups.iter().filter(|group| group.lag > 0);
+    waiting.any(|group| updates.iter().any(|it| it.group == group.name && has_filter(it)))
 }
 
 /// Whether a step creates a group or sets a filter in one of the phases for groups.

@@ -5,8 +5,8 @@
 //! contract, and plans any steps that must precede the contract change.
 
 mod breaks;
-pub(super) mod callers;
 mod contract;
+pub(super) mod departures;
 mod filters;
 mod group_start;
 mod group_warnings;
@@ -15,8 +15,6 @@ mod mode;
 mod new_members;
 mod options;
 mod owners;
-mod readers;
-pub(super) mod removed_jobs;
 mod reused_numbers;
 mod router;
 mod schedules;
@@ -41,13 +39,14 @@ use toml::Value;
 pub(crate) use self::breaks::BACKLOG_ADVICE;
 pub(super) use self::contract::{Compiled, Typed};
 pub(super) use self::options::on_wire;
-pub(super) use self::owners::TakeOver;
-pub(super) use self::readers::FORGOTTEN_CLIENTS;
+pub(super) use self::owners::{TakeOver, is_another_owner};
 use self::undeclared::Pruning;
 pub(super) use self::undeclared::{Kept, Undeclared};
 pub(super) use self::usage::Usage;
 use super::dead_letter_queues::Link;
+use super::force::Force;
 use super::mistakes::Mistakes;
+use super::record::Setting;
 use super::registry::Registry;
 use super::steps::{self, Phase, Step};
 use super::wanted;
@@ -73,7 +72,7 @@ pub(super) enum Kind {
 pub(super) enum Action {
     Create,
     Update,
-    /// Deletes a schedule because of `--prune`, or the holding group left by an interrupted run.
+    /// Deletes a schedule, or the holding group left by an interrupted run.
     Delete,
 }
 
@@ -138,6 +137,20 @@ pub(super) enum Loss {
     Limits,
     Records,
     Filters,
+    /// `group_expiry` deletes a group with its backlog.
+    Groups,
+}
+
+impl Loss {
+    /// Returns the names of the queue's options that can cause it.
+    pub(super) fn options(self) -> &'static [&'static str] {
+        match self {
+            Loss::Limits => &["max_age_ms", "max_messages", "max_bytes", "on_full"],
+            Loss::Records => &["keep_finished_ms", "keep_finished_bytes"],
+            Loss::Filters => &[],
+            Loss::Groups => &["group_expiry_ms"],
+        }
+    }
 }
 
 /// The plan for one queue.
@@ -155,8 +168,8 @@ pub(super) struct Plan {
     pub(super) has_unnamed_mode: bool,
     /// Whether `--prune` skips some of them, because the queue may be another team's.
     pub(super) skips_pruning: bool,
-    /// The work that is left in the queue, if its rpc was removed from a router.
-    pub(super) leftover: Option<removed_jobs::Leftover>,
+    /// The backlog of the queue, if the file no longer has it.
+    pub(super) leftover: Option<u64>,
     /// Whether the file declares the queue as a job type of a router.
     pub(super) is_job: bool,
     /// Whether a client seems to have created and used a plain queue where the file has a stream.
@@ -165,6 +178,8 @@ pub(super) struct Plan {
     pub(super) refreshes_files: bool,
     /// Whether `approve_break` allows its new contract to break the compatibility rule.
     pub(super) is_break_approved: bool,
+    /// The breaks that this approval covers.
+    pub(super) approved_breaks: Vec<SchemaFinding>,
     /// Warnings, which do not stop the run.
     pub(super) warnings: Vec<(Place, String)>,
     /// The warning about `group_expiry`. `--json` omits it, because scripts expect an empty stderr
@@ -182,7 +197,7 @@ pub(super) struct Plan {
     pub(super) new_contract: Option<Rc<Typed>>,
     /// The clients and messages that a new version of the contract meets.
     pub(super) usage: Option<Usage>,
-    /// For `--check`: each schedule that keeps its body, and what the new contract does to it.
+    /// Each schedule that keeps its body, and what the new contract does to it.
     pub(super) kept_bodies: Vec<(String, Conversion)>,
     /// The queue's final options, or `None` if the file does not declare the queue.
     options: Option<QueueOptions>,
@@ -208,16 +223,15 @@ impl Plan {
 pub(super) struct Run<'a> {
     pub(super) broker: Registry<'a>,
     pub(super) compiled: Compiled,
-    pub(super) forced: &'a [String],
+    pub(super) forced: Force<'a>,
     pub(super) take_over: TakeOver<'a>,
     /// Whether the user has given a token, which may lack some permissions.
     pub(super) has_token: bool,
     /// A dry run needs only the `look` permission.
     pub(super) is_dry: bool,
-    /// Whether this dry run is `--check`, which asks the broker for no verdict, and computes each
-    /// one itself.
+    /// Whether this dry run is `--check`, which sends no request that needs more than `look`.
     pub(super) is_check: bool,
-    /// Whether to reset or remove settings that the file does not declare.
+    /// Whether to also reset or remove the settings that the file has never declared.
     pub(super) prunes: bool,
 }
 
@@ -281,7 +295,7 @@ impl Run<'_> {
             contract_before: None,
             contract: None,
             has_new_contract: false,
-            is_forced: self.forced.contains(&wanted.name),
+            is_forced: self.forced.includes(&wanted.name),
             is_taken_over,
             is_guest,
             may_change_mode,
@@ -332,8 +346,6 @@ impl Run<'_> {
         planner.plan.link =
             Link::of(planner.wanted, planner.found.map(|found| &found.info), &planner.options);
         planner.plan_contract(self).await?;
-        planner.protect_readers(self).await?;
-        planner.warn_of_leftover_rule();
         if self.prunes {
             planner.warn_of_spared_settings(&broker.defaults);
         }
@@ -349,13 +361,12 @@ impl Run<'_> {
         if let Some(client) = self.broker.client() {
             planner.check_new_members(client).await;
             planner.count_losses(client).await;
+            planner.count_expiring_groups(client).await?;
         }
 
         planner.change_groups_together();
         planner.plan_schedules();
-        if self.is_check {
-            planner.note_kept_bodies();
-        }
+        planner.note_kept_bodies();
         if let Some(client) = self.broker.client() {
             planner.plan_owners(client, self.is_dry).await?;
         }
@@ -386,6 +397,11 @@ impl Planner<'_> {
     /// Returns the location of the contract in the file, or else that of the queue.
     fn place_of_contract(&self) -> Place {
         self.wanted.contract.as_ref().map_or(&self.wanted.place, |contract| &contract.place).clone()
+    }
+
+    /// Whether the run removes this setting of the queue, provided that the file does not have it.
+    fn removes(&self, setting: &Setting) -> bool {
+        self.prunes || !self.is_guest && self.wanted.recorded.contains(setting)
     }
 
     fn is_strict(&self) -> bool {

@@ -63,16 +63,8 @@ fn has_same_owner(wanted: &wanted::Queue, found: Option<&Setup>) -> bool {
 }
 
 /// Whether `stored` names an owner, and it is not the file's.
-pub(super) fn is_another_owner(stored: &str, of_file: Option<&str>) -> bool {
+pub(in crate::commands::apply) fn is_another_owner(stored: &str, of_file: Option<&str>) -> bool {
     !stored.is_empty() && of_file != Some(stored)
-}
-
-/// Returns the warning for a file without `owner` that changes an owned queue or group.
-pub(super) fn keyless_warning(subject: &str, owner: &str) -> String {
-    format!(
-        "this changes {subject}, which `{owner}` owns; if that is this team, add `owner = \
-         \"{owner}\"` to the top of the file"
-    )
 }
 
 /// The queue itself, or one of its groups.
@@ -150,7 +142,7 @@ impl Planner<'_> {
     }
 
     /// Refuses to declare another owner's queue, or to change another owner's group. A file without
-    /// `owner` only gets a warning.
+    /// `owner` may declare them as long as it changes nothing.
     fn respect_owner(&mut self, subject: &Subject<'_>, owner: &str) {
         let is_changed = self.plan.changes.iter().any(|change| subject.is_changed_by(change));
         let queue = &self.wanted.name;
@@ -177,12 +169,19 @@ impl Planner<'_> {
                 );
             }
             None if is_changed => {
-                // All job types of a router share one warning.
+                // All job types of a router share one mistake.
                 let name = match (router, subject.group) {
                     (Some(router), None) => format!("router {router}"),
                     _ => named(handle, group, None),
                 };
-                self.warn(subject.place, keyless_warning(&name, owner));
+                self.plan.mistakes.note(
+                    subject.place,
+                    format!("this changes {name}, which `{owner}` owns"),
+                    format!(
+                        "if that is this team, add `owner = \"{owner}\"` to the top of the file; \
+                         otherwise leave its settings to `{owner}`, or use `--take-over {handle}`"
+                    ),
+                );
             }
             None => {}
         }

@@ -58,10 +58,9 @@ impl Planner<'_> {
         }
 
         let other = broker
-            .queues
-            .iter()
-            .filter(|(name, _)| split(name).is_some_and(|(prefix, _)| prefix == router))
-            .filter_map(|(_, sibling)| sibling.labels.get(LABEL))
+            .all()
+            .filter(|it| split(&it.info.name).is_some_and(|(prefix, _)| prefix == router))
+            .filter_map(|sibling| sibling.labels.get(LABEL))
             .find(|label| *label != service);
         if let Some(other) = other {
             let text = format!(

@@ -14,6 +14,7 @@ use toml::Value;
 use super::contract::Typed;
 use super::{Action, Change, Kind, Planner, differences};
 use crate::broker::setup::Schedule;
+use crate::commands::apply::record::Setting;
 use crate::commands::apply::steps::{Phase, Step};
 use crate::commands::apply::wanted::{self, Given, ScheduleKey};
 use crate::commands::toml_keys;
@@ -31,7 +32,7 @@ impl Planner<'_> {
         let begins_to_enforce =
             self.options.rules == Rules::Enforce && self.options_before.rules != Rules::Enforce;
         for (name, schedule) in found {
-            if self.prunes && !schedule.is_from_code {
+            if self.removes(&Setting::Schedule(name.clone())) && !schedule.is_from_code {
                 let change = Change::new(false, Kind::Schedule, name, &wanted.place, Vec::new());
                 self.plan.changes.push(Change { action: Action::Delete, ..change });
                 self.step(Phase::Clear, Step::DeleteSchedule(name.clone()));
@@ -101,13 +102,8 @@ impl Planner<'_> {
         let kept = before.payload.as_ref().map(|body| self.payload_after_contract(body));
         let is_reencoded = kept != before.payload;
 
-        // Keep the existing payload if the file's body is equivalent.
-        let has_body = wanted.keys.iter().any(|key| matches!(key.value, ScheduleKey::Body(_)));
-        let base = if self.prunes {
-            wire::ScheduleSet { payload: kept.filter(|_| has_body), ..new() }
-        } else {
-            wire::ScheduleSet { payload: kept, ..before.clone() }
-        };
+        let mut base = wire::ScheduleSet { payload: kept, ..before.clone() };
+        self.reset_keys(wanted, &mut base);
         let validated = self
             .with_keys(&base, &wanted.keys)
             .and_then(|after| self.check_message(wanted, &after).map(|()| after));
@@ -201,6 +197,21 @@ impl Planner<'_> {
             }
         }
         self.plan.changes.push(change);
+    }
+
+    /// Clears the keys that the run removes from a schedule.
+    fn reset_keys(&self, wanted: &wanted::Schedule, set: &mut wire::ScheduleSet) {
+        let resets =
+            |key| !wanted.has_key(key) && self.removes(&Setting::of_schedule(&wanted.name, key));
+        set.tz.take_if(|_| resets("tz"));
+        set.missed.take_if(|_| resets("missed"));
+        set.jitter_ms.take_if(|_| resets("jitter"));
+        set.payload.take_if(|_| resets("body"));
+        set.ordering_key.take_if(|_| resets("key"));
+        set.lane.take_if(|_| resets("lane"));
+        set.priority.take_if(|_| resets("priority"));
+        set.ttl_ms.take_if(|_| resets("ttl"));
+        set.headers.retain(|_| !resets("headers"));
     }
 
     /// Returns `before` with the file's keys applied, as the broker would store it. An error is

@@ -7,8 +7,9 @@ use qwerq_sqs::declared::Declared;
 
 use super::options::on_wire;
 use super::{Planner, differences};
+use crate::commands::apply::record::Setting;
 use crate::commands::apply::steps::{Phase, Step};
-use crate::commands::apply::wanted::Given;
+use crate::commands::apply::wanted::{self, Given};
 use crate::commands::toml_keys;
 
 impl Planner<'_> {
@@ -19,14 +20,18 @@ impl Planner<'_> {
         let (stored, options_before) =
             self.found.map_or((&none, &options), |found| (&found.labels, &found.options));
         let before = Declared::of(stored, options_before);
+        // A changed option can invalidate an attribute.
+        let all = Declared::of(stored, &options);
+        let kept = match (self.prunes, self.is_guest) {
+            (true, _) => Declared::default(),
+            (false, true) => all.clone(),
+            (false, false) => made_by_hand(wanted, all.clone()),
+        };
         let (mut declared, place) = match &wanted.sqs {
             Some(Given { value, place }) => (value.clone(), place),
-            None if self.prunes => (Declared::default(), &wanted.place),
+            None if self.prunes || kept != all => (Declared::default(), &wanted.place),
             None => return,
         };
-
-        // A changed option can invalidate an attribute.
-        let kept = if self.prunes { Declared::default() } else { Declared::of(stored, &options) };
         declared.attributes = kept.attributes.into_iter().chain(declared.attributes).collect();
         declared.tags = kept.tags.into_iter().chain(declared.tags).collect();
         let labels = match declared.labels(&wanted.name, &options) {
@@ -53,4 +58,12 @@ impl Planner<'_> {
         self.step(Phase::Lanes, Step::UpdateLabels(set, removed));
         self.plan.change_queue(&wanted.place, values);
     }
+}
+
+/// Removes the attributes and tags that the file has declared at its last run.
+pub(super) fn made_by_hand(wanted: &wanted::Queue, mut all: Declared) -> Declared {
+    let recorded = &wanted.recorded;
+    all.attributes.retain(|name, _| !recorded.contains(&Setting::SqsAttribute(name.clone())));
+    all.tags.retain(|name, _| !recorded.contains(&Setting::SqsTag(name.clone())));
+    all
 }

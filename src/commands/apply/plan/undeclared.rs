@@ -1,5 +1,5 @@
-//! Finds settings of a declared queue that exist on the broker but not in the file. The plan lists
-//! them, or with `--prune` resets them to their defaults.
+//! Finds settings of a declared queue that exist on the broker but not in the file. The plan resets
+//! those that the file has declared before. It lists the others, or resets them with `--prune`.
 //!
 //! It plans no step. `schedules.rs` and `sqs.rs` prune their subjects themselves.
 
@@ -7,6 +7,7 @@ use std::time::SystemTime;
 
 use qwerq_core::QueueOptions;
 use qwerq_core::wire_options::merged;
+use qwerq_proto::name::DEFAULT_GROUP;
 use qwerq_proto::queue_option::{QueueOption, ValueKind, given};
 use qwerq_proto::{change_effect, router, wire};
 use qwerq_sqs::declared::Declared;
@@ -14,9 +15,11 @@ use toml::Value;
 
 use super::options::{on_wire, overlay};
 use super::owners::is_another_owner;
+use super::sqs::made_by_hand;
 use super::{Kind, Planner};
 use crate::broker::setup::{Group, HOLDING_GROUP, Setup};
-use crate::commands::apply::wanted::{self, Extent, Given, GivenOption, ScheduleKey};
+use crate::commands::apply::record::{Record, Setting, Settings};
+use crate::commands::apply::wanted::{self, Extent, Given, GivenOption};
 use crate::commands::toml_keys;
 
 /// A setting that is not in the file and is left unchanged.
@@ -62,7 +65,7 @@ pub(super) struct Pruning {
     pub(super) is_taken_over: bool,
 }
 
-/// Returns the undeclared settings that are left unchanged. When pruning, adds defaults for the
+/// Returns the undeclared settings that are left unchanged, and adds defaults for the
 /// others to `wanted`.
 ///
 /// `defaults` are the broker's. For a guest, only the declared groups are considered.
@@ -81,17 +84,22 @@ pub(super) fn find(
     }
 
     let owner = wanted.owner.as_deref();
+    let records: Vec<Record> = Record::all(found).collect();
+    let recorded = &wanted.recorded;
     for (name, group) in found.groups.iter().filter(|(name, _)| *name != HOLDING_GROUP) {
-        let is_foreign = owner.is_some() && is_another_owner(&group.owner, owner);
+        let is_foreign = is_another_owner(&group.owner, owner);
+        let is_declared_elsewhere = !recorded.contains(&Setting::Group(name.clone()))
+            && records.iter().any(|record| record.has_group(name));
+        // The workers of a router create this group on each job type.
+        let is_implied = wanted.router.is_some() && name == DEFAULT_GROUP;
         match wanted.groups.iter_mut().find(|declared| declared.name == *name) {
             Some(_) if is_foreign && !pruning.is_taken_over => {}
-            Some(declared) if prunes => prune_group(declared, group),
-            Some(declared) => unchanged.extend(undeclared_in_group(
-                declared,
-                group,
-                found.options.retry_backoff_max_ms(),
-            )),
-            None if is_guest || is_foreign => {}
+            Some(declared) => {
+                reset_group(declared, group, |setting| prunes || recorded.contains(setting));
+                let longest_wait_ms = found.options.retry_backoff_max_ms();
+                unchanged.extend(undeclared_in_group(declared, group, longest_wait_ms));
+            }
+            None if is_guest || is_foreign || is_declared_elsewhere || is_implied => {}
             // Its consumers may be those of another repository, so it keeps its filter and its
             // options.
             None => unchanged.push(Undeclared::new(Kind::Group, name)),
@@ -102,8 +110,11 @@ pub(super) fn find(
         unchanged.extend(undeclared_in_sqs(wanted, found));
         for (name, schedule) in &found.schedules {
             match wanted.schedules.iter().find(|declared| declared.name == *name) {
-                Some(declared) => unchanged.extend(undeclared_in_schedule(declared, &schedule.set)),
+                Some(declared) => {
+                    unchanged.extend(undeclared_in_schedule(declared, &schedule.set, recorded));
+                }
                 None if schedule.is_from_code => {}
+                None if recorded.contains(&Setting::Schedule(name.clone())) => {}
                 None => unchanged.push(Undeclared::new(Kind::Schedule, name)),
             }
         }
@@ -220,7 +231,9 @@ fn options(
     let mut unchanged = Vec::new();
     for (option, value) in differing {
         let guards_messages = could_delete(option, &pruned, &found.info);
-        if prunes && !guards_messages {
+        // The check refuses the reset of the file's own option if it does delete something.
+        let is_recorded = wanted.recorded.contains(&Setting::option(option, &found.options));
+        if is_recorded || prunes && !guards_messages {
             wanted.options.push((
                 option,
                 Given { value: Some(fields(option, &defaults)), place: wanted.place.clone() },
@@ -281,39 +294,42 @@ fn undeclared_in_group(
     filter.into_iter().chain(keys.map(|key| Undeclared::option(&wanted.name, key))).collect()
 }
 
-fn prune_group(wanted: &mut wanted::Group, found: &Group) {
+/// Adds the resets of a group's undeclared settings that `resets` selects.
+fn reset_group(wanted: &mut wanted::Group, found: &Group, resets: impl Fn(&Setting) -> bool) {
+    let place = &wanted.place;
     for (option, _) in unnamed(&wanted.options, &found.options) {
-        wanted.options.push((option, Given { value: None, place: wanted.place.clone() }));
+        if resets(&Setting::of_group(&wanted.name, option, &found.options)) {
+            wanted.options.push((option, Given { value: None, place: place.clone() }));
+        }
     }
-    wanted
-        .filter
-        .get_or_insert_with(|| Given { value: String::new(), place: wanted.place.clone() });
+    if wanted.filter.is_none() && resets(&Setting::filter(&wanted.name, &found.filter)) {
+        wanted.filter = Some(Given { value: String::new(), place: place.clone() });
+    }
 }
 
 fn undeclared_in_sqs(wanted: &wanted::Queue, found: &Setup) -> impl Iterator<Item = Undeclared> {
     let named =
         wanted.sqs.as_ref().map(|sqs| toml_keys::of_each_in_sqs(&sqs.value)).unwrap_or_default();
-    let keys = toml_keys::of_each_in_sqs(&Declared::of(&found.labels, &found.options)).into_iter();
+    let stored = made_by_hand(wanted, Declared::of(&found.labels, &found.options));
+    let keys = toml_keys::of_each_in_sqs(&stored).into_iter();
     keys.filter(move |(key, _)| named.iter().all(|(other, _)| other != key))
         .map(|key| Undeclared::option("", key))
 }
 
-fn undeclared_in_schedule(wanted: &wanted::Schedule, found: &wire::ScheduleSet) -> Vec<Undeclared> {
-    let names = |given: &Given<ScheduleKey>, key: &str| match given.value {
-        ScheduleKey::Cron(_) | ScheduleKey::Every(_) => matches!(key, "cron" | "every"),
-        ScheduleKey::Body(_) | ScheduleKey::Payload(_) => matches!(key, "body" | "hex"),
-        ScheduleKey::Tz(_) => key == "tz",
-        ScheduleKey::Missed(_) => key == "missed",
-        ScheduleKey::Jitter(_) => key == "jitter",
-        ScheduleKey::Headers(_) => key == "headers",
-        ScheduleKey::Key(_) => key == "key",
-        ScheduleKey::Lane(_) => key == "lane",
-        ScheduleKey::Priority(_) => key == "priority",
-        ScheduleKey::Ttl(_) => key == "ttl",
+fn undeclared_in_schedule(
+    wanted: &wanted::Schedule,
+    found: &wire::ScheduleSet,
+    recorded: &Settings,
+) -> Vec<Undeclared> {
+    let is_made_by_hand = |(key, _): &(String, Value)| {
+        let name = match key.as_str() {
+            "every" => "cron",
+            "hex" => "body",
+            key => key,
+        };
+        !wanted.has_key(name) && !recorded.contains(&Setting::of_schedule(&wanted.name, name))
     };
-    let unnamed = toml_keys::of_new_schedule(found, None)
-        .into_iter()
-        .filter(|(key, _)| !wanted.keys.iter().any(|given| names(given, key)));
+    let unnamed = toml_keys::of_new_schedule(found, None).into_iter().filter(is_made_by_hand);
     let shown = |(key, value): (String, Value)| match key.as_str() {
         "body" | "hex" => ("body".to_owned(), None),
         "headers" => (key, None),

@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use qwerq::SchemaVersion;
 use qwerq_contracts::compatibility::{OtherVersion, ReusedNumber};
-use qwerq_proto::{COMMAND_LINE, ErrorCode, wire};
+use qwerq_proto::{COMMAND_LINE, wire};
 
 use super::{Planner, Run, Typed};
 use crate::commands::contract::stored_counts;
@@ -24,7 +24,7 @@ pub(in crate::commands::apply) struct Usage {
     pub(in crate::commands::apply) clients: Vec<wire::SchemaClient>,
     /// Whether the broker had to forget clients.
     pub(super) forgot_clients: bool,
-    /// The stored messages by version. Only `--check` counts them.
+    /// The stored messages by version, unless the token may not count them.
     pub(in crate::commands::apply) counts: Option<wire::SchemaCounts>,
 }
 
@@ -63,8 +63,8 @@ impl Usage {
 }
 
 impl Planner<'_> {
-    /// Returns `None` if there is no broker or no active version, or if the token may not list the
-    /// clients. `known` is the number of the file's contract if it is among the `versions`.
+    /// Returns `None` if there is no broker or no active version.
+    /// `known` is the number of the file's contract if it is among the `versions`.
     pub(super) async fn usage(
         &self,
         run: &Run<'_>,
@@ -79,18 +79,13 @@ impl Planner<'_> {
             return Ok(None);
         };
         let wire::SchemaClients { mut clients, forgot_clients } =
-            match client.known_clients(queue).await {
-                Err(error) if !run.is_check && error.code() == Some(ErrorCode::Forbidden) => {
-                    return Ok(None);
-                }
-                listed => listed?,
-            };
+            client.known_clients(queue).await?;
         remove_replaced_builds(&mut clients);
         clients.retain(|it| {
             Some(it.version) != known && it.contract != candidate.contract.fingerprint()[..]
         });
 
-        let counts = if run.is_check { stored_counts(client, queue).await? } else { None };
+        let counts = stored_counts(client, queue).await?;
         let mut used: BTreeSet<u32> = clients.iter().map(|it| it.version).collect();
         used.extend(counts.iter().flat_map(|counts| &counts.versions).map(|it| it.version));
 
@@ -118,7 +113,7 @@ impl Planner<'_> {
 }
 
 /// Removes the stopped clients that will not return: the command line, and each build whose service
-/// is connected in the same role and group. The broker does the same for `protect_readers`.
+/// is connected in the same role and group.
 fn remove_replaced_builds(clients: &mut Vec<wire::SchemaClient>) {
     let service = |it: &wire::SchemaClient| (it.client.clone(), it.role.clone(), it.group.clone());
     let running: BTreeSet<_> = clients.iter().filter(|it| it.connected).map(service).collect();

@@ -18,7 +18,7 @@ use qwerq_proto::wire::control::Change;
 use qwerq_proto::{ErrorCode, LANE_BYTES_MAX, secret, wire};
 
 use super::own_options;
-use crate::session::action_of_control;
+use crate::session::{Requester, action_of_control};
 use crate::shard::admin::Planner;
 use crate::shard::admin::committer::Committer;
 use crate::shard::admin::groups::filter::check_filters_together;
@@ -85,12 +85,16 @@ impl Committer<'_> {
     /// Handles CONTROL.
     pub(in crate::shard) fn control(
         &mut self,
+        requester: Requester,
         request: &wire::Control,
     ) -> Handled<wire::Controlled> {
         // A new group must start after all earlier publishes.
         self.commit()?;
         if let Some(Change::Owner(change)) = &request.change {
             return self.change_owner(request, change);
+        }
+        if let Some(Change::Declare(declaration)) = &request.change {
+            return self.declare(requester, request, declaration);
         }
 
         let (request, note) = self.planner().with_stored_lane(request);
@@ -405,7 +409,7 @@ fn changed(
             }
             Ok(Settings { options, ..before })
         }
-        Some(Change::Resume(false) | Change::Owner(_)) | None => {
+        Some(Change::Resume(false) | Change::Owner(_) | Change::Declare(_)) | None => {
             refused("no action was specified: set `pause`, `resume` or `update`")
         }
     }

@@ -83,7 +83,7 @@ impl Planner<'_> {
                 exception.limits != OwnLimits::default()
                     && changes.set.as_ref().is_none_or(|set| given(set).is_empty())
             }
-            Some(Change::Pause(_) | Change::Owner(_)) | None => false,
+            Some(Change::Pause(_) | Change::Owner(_) | Change::Declare(_)) | None => false,
         }
     }
 }

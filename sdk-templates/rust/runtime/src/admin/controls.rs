@@ -100,6 +100,15 @@ impl Client {
         self.control(target, Change::Owner(change)).await.map(drop)
     }
 
+    /// Stores a record of `qwer-q apply`.
+    ///
+    /// # Errors
+    /// Fails with `unsupported` until all nodes of a cluster are upgraded; see [`Error`].
+    #[doc(hidden)]
+    pub async fn declare(&self, queue: &str, declaration: wire::Declaration) -> Result<(), Error> {
+        self.control(&Target::queue(queue), Change::Declare(declaration)).await.map(drop)
+    }
+
     async fn control(&self, target: &Target, change: Change) -> Result<wire::Controlled, Error> {
         self.ask(op::Control, &target.request(change)).await
     }
@@ -164,6 +173,7 @@ impl Client {
             all.queues.extend(listed.queues);
             all.controls.extend(listed.controls);
             all.labels.extend(listed.labels);
+            all.declarations.extend(listed.declarations);
             if listed.next.is_empty() {
                 return Ok(wire::QueueListResponse { defaults: listed.defaults, ..all });
             }

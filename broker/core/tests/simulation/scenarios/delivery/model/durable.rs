@@ -125,6 +125,7 @@ impl Model {
             | Body::SchemaVersion { .. }
             | Body::SchemaActive { .. }
             | Body::SchemaRetired { .. }
+            | Body::Declared { .. }
             | Body::SchemaDeleted { .. }
             | Body::SchemaRefreshed { .. } => {
                 unreachable!("the simulation has no contracts")

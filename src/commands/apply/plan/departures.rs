@@ -1,0 +1,58 @@
+//! Plans what happens to a queue or rpc that has left the file. It loses the file's schedules and
+//! leaves its router, but keeps its messages, groups and options.
+
+use qwerq_codegen::diagnostic::Place;
+use qwerq_proto::router::LABEL;
+
+use super::{Action, Change, Kind, Plan};
+use crate::broker::setup::Found;
+use crate::commands::apply::history::{Departure, History, Subject};
+use crate::commands::apply::steps::{Phase, Step};
+
+/// Extends `plans` by the departures, and by the file's earlier queues, which the report lists.
+/// `place` stands for the whole file.
+pub(in crate::commands::apply) fn plan(
+    history: &History<'_>,
+    departures: &[Departure],
+    found: &Found,
+    place: &Place,
+    plans: &mut Vec<Plan>,
+) {
+    for plan in plans.iter_mut().filter(|plan| history.restores_rpc(&plan.queue)) {
+        plan.note_on_queue(place, "the file has its rpc again");
+    }
+    for former in history.former_queues() {
+        let leftover = Some(former.info.depth);
+        plans.push(Plan { queue: former.info.name.clone(), leftover, ..Plan::default() });
+    }
+
+    for Departure { queue, subject, schedules } in departures {
+        let at = plans.iter().position(|plan| plan.queue == *queue).unwrap_or_else(|| {
+            plans.push(Plan { queue: queue.clone(), ..Plan::default() });
+            plans.len() - 1
+        });
+        let plan = &mut plans[at];
+        match subject {
+            Subject::Group(_) => continue,
+            Subject::Queue => plan.note_on_queue(place, "it has left the file"),
+            Subject::Rpc => plan.note_on_queue(place, "its rpc has left the file"),
+        }
+
+        for name in schedules {
+            let change = Change::new(false, Kind::Schedule, name, place, Vec::new());
+            plan.changes.push(Change { action: Action::Delete, ..change });
+            plan.steps.push((Phase::Clear, Step::DeleteSchedule(name.clone())));
+        }
+        if let Some(service) = found.any(queue).and_then(|setup| setup.labels.get(LABEL)) {
+            plan.leave_router(place, service);
+        }
+    }
+}
+
+impl Plan {
+    fn note_on_queue(&mut self, place: &Place, note: &str) {
+        self.change_queue(place, Vec::new());
+        let changes = self.changes.iter_mut().filter(|change| change.kind == Kind::Queue);
+        changes.for_each(|change| change.notes.push(note.to_owned()));
+    }
+}
