@@ -46,8 +46,6 @@ pub(crate) struct Rpc {
 pub(super) struct Method {
     /// The name of its service, in snake case.
     service: String,
-    /// The name of its service, with the package.
-    pub(super) full_service: String,
     pub(super) descriptor: MethodDescriptorProto,
     comment: String,
 }
@@ -96,15 +94,9 @@ fn unary_methods(descriptor_set: &[u8]) -> Vec<Method> {
         let mut comments = method_comments(&file.source_code_info);
         for (service_at, service) in file.service.into_iter().enumerate() {
             let name = service.name().to_snake_case();
-            let full_service = qualified(&file.package, service.name());
             for (at, descriptor) in service.method.into_iter().enumerate() {
                 let comment = comments.remove(&(index(service_at), index(at))).unwrap_or_default();
-                methods.push(Method {
-                    service: name.clone(),
-                    full_service: full_service.clone(),
-                    descriptor,
-                    comment,
-                });
+                methods.push(Method { service: name.clone(), descriptor, comment });
             }
         }
     }

@@ -70,6 +70,8 @@ pub(super) enum Step {
     /// Creates and changes groups in one step.
     UpdateGroups(Vec<wire::GroupUpdate>),
     PauseGroup(String),
+    /// Pauses a group until somebody resumes it.
+    StopGroup(String),
     ResumeGroup(String),
     CreateSchedule(Box<wire::ScheduleSet>),
     UpdateSchedule(Box<wire::ScheduleSet>),
@@ -165,6 +167,7 @@ impl Step {
             | Step::CreateGroup(group, ..)
             | Step::UpdateGroup(group, _)
             | Step::PauseGroup(group)
+            | Step::StopGroup(group)
             | Step::ResumeGroup(group) => vec![Permission::ManageGroup(group)],
             Step::UpdateGroups(updates) => {
                 updates.iter().map(|update| Permission::ManageGroup(&update.group)).collect()
@@ -231,6 +234,7 @@ impl Step {
                 client.update_groups(queue, groups.clone()).await.map(drop)
             }
             Step::PauseGroup(name) => client.pause(&group(name), Some(PAUSE)).await.map(drop),
+            Step::StopGroup(name) => client.pause(&group(name), None).await.map(drop),
             Step::ResumeGroup(name) => client.resume(&group(name)).await.map(drop),
             Step::CreateSchedule(set) => client.create_schedule(set).await.map(drop),
             Step::UpdateSchedule(set) => client.update_schedule(set).await.map(drop),

@@ -1,5 +1,5 @@
 //! The verdict of `apply --check` agrees with what happens to generated Python clients when the
-//! change is forced through.
+//! change is forced through. `tests/gen/apply/settings.rs` has the same table for settings.
 
 use std::io::{BufRead, BufReader, Lines, Write};
 use std::path::Path;
@@ -170,7 +170,9 @@ fn deploy(python: &Path, user: User, history: &str) -> (Option<String>, Option<S
         let output = broker.command(args).current_dir(project.path("")).finish();
         (output.status.code(), stdout(&output) + &stderr(&output))
     };
-    let apply = |project: &Project| assert_eq!(qwerq(project, &["apply"]).0, Some(0), "{history}");
+    let apply = |project: &Project| {
+        assert_eq!(qwerq(project, &["apply", "--force", "*"]).0, Some(0), "{history}")
+    };
     let start = |project: &Project, name: &str| Service::start(python, &broker, project, name);
     let queue = if history.contains("Get") { "desk.get" } else { "orders" };
     let subset = if let Consumer(subset) = user { subset } else { "" };
@@ -213,7 +215,8 @@ fn deploy(python: &Path, user: User, history: &str) -> (Option<String>, Option<S
     // What the old service received before the change, it must still receive.
     let received = start(projects.last().expect("a row has versions"), "probe").run("fields");
     let sent = old.run("fields");
-    apply(&changed);
+    assert_eq!(qwerq(&changed, &["apply"]).0, code, "{history}");
+    assert_eq!(qwerq(&changed, &["apply", "--force", "*"]).0, Some(0), "{history}");
     drop(responder);
     let mut new = start(&changed, "new");
     let outcome = match user {

@@ -1,4 +1,4 @@
-//! `approve_break`, `protect_readers`, and a compatibility rule that was switched off.
+//! `approve_break`, and the protection of known readers.
 
 use qwerq_codegen::lock::Lock;
 use qwerq_proto::{Opcode, wire};
@@ -89,40 +89,19 @@ fn an_approval_lets_one_break_pass_both_checks() {
 }
 
 #[test]
-fn a_leftover_rule_none_is_warned_of_until_it_is_pruned() {
-    let broker = Broker::start(&[]);
-    assert!(!apply(&broker, &orders("", "compatibility = 'none'", TOTAL), &[]).contains("warning"));
-
-    let project = orders("", "", TOTAL);
-    contains_all(&apply(&broker, &project, &[]), &["warning: the broker still has `compatibility"]);
-    assert!(!apply(&broker, &project, &["--prune"]).contains("warning"));
-}
-
-#[test]
 fn protected_readers_stop_a_change_under_every_rule() {
-    let protects = "protect_readers = true";
     let reserved = "reserved 3; reserved 'total_cents';";
     for rule in ["wire-json", "wire,backward", "none"] {
         let broker = Broker::start(&[]);
         let keys = format!("compatibility = '{rule}'");
-        apply(&broker, &orders(protects, &keys, TOTAL), &[]);
+        apply(&broker, &orders("", &keys, TOTAL), &[]);
         let _billing = reader(&broker);
 
-        for project in [
-            orders(protects, &keys, reserved),
-            orders("", &format!("{keys}\n{protects}"), reserved),
-        ] {
-            let said = exits_with(1, &broker, &project, &["apply"]);
-            contains_all(
-                &said,
-                &["breaks `billing` at shop.v1.Order.total_cents", "--force orders"],
-            );
-        }
-        let exempt = orders(protects, &format!("{keys}\nprotect_readers = false"), reserved);
-        exits_with(4, &broker, &exempt, &["apply", "--dry-run"]);
+        let said = exits_with(1, &broker, &orders("", &keys, reserved), &["apply"]);
+        contains_all(&said, &["break: shop.v1.Order.total_cents", "`billing`", "--force orders"]);
 
-        apply(&broker, &orders(protects, &keys, &format!("{TOTAL} string note = 9;")), &[]);
-        apply(&broker, &orders(protects, &keys, reserved), &["--force", "orders"]);
+        apply(&broker, &orders("", &keys, &format!("{TOTAL} string note = 9;")), &[]);
+        apply(&broker, &orders("", &keys, reserved), &["--force", "orders"]);
     }
 }
 
@@ -130,7 +109,7 @@ fn protected_readers_stop_a_change_under_every_rule() {
 fn an_updated_reader_replaces_its_earlier_build() {
     let broker = Broker::start(&[]);
     apply(&broker, &orders("", "", TOTAL), &[]);
-    let removed = orders("protect_readers = true", "", "reserved 3; reserved 'total_cents';");
+    let removed = orders("", "", "reserved 3; reserved 'total_cents';");
 
     let earlier = reader(&broker);
     let _updated = reader_of(&broker, Some(wire::Reads { fields: vec!["id".to_owned()] }), &[]);
@@ -143,16 +122,19 @@ fn an_updated_reader_replaces_its_earlier_build() {
 }
 
 #[test]
-fn an_approved_break_waits_for_protected_readers() {
+fn an_approval_accepts_the_harm_of_only_its_own_break() {
     let broker = Broker::start(&[]);
     apply(&broker, &orders("", "", TOTAL), &[]);
     let text = "string total_cents = 3;";
     let said = exits_with(1, &broker, &orders("", "", text), &["apply"]);
-    let approved = orders("protect_readers = true", approval(&said), text);
-    exits_with(4, &broker, &approved, &["apply", "--dry-run"]);
-
+    let approved = orders("", approval(&said), text);
     let _billing = reader(&broker);
-    contains_all(&exits_with(1, &broker, &approved, &["apply"]), &["breaks `billing`"]);
+    exits_with(0, &broker, &approved, &["apply", "--check"]);
+
+    let more = orders("", approval(&said), text);
+    more.edit("order.proto", "Customer customer = 2;", "reserved 2; reserved 'customer';");
+    contains_all(&exits_with(1, &broker, &more, &["apply"]), &["break: shop.v1.Order.customer"]);
+    contains_all(&apply(&broker, &approved, &[]), &["warning: shop.v1.Order.total_cents"]);
 }
 
 /// Returns the fingerprint that a client generated from the project would declare.
@@ -178,29 +160,28 @@ fn a_fingerprint_approves_only_its_own_contract() {
 fn a_reader_built_from_the_new_contract_does_not_block_it() {
     let broker = Broker::start(&[]);
     apply(&broker, &orders("", "", TOTAL), &[]);
-    let removed = orders("protect_readers = true", "", "reserved 3; reserved 'total_cents';");
+    let removed = orders("", "", "reserved 3; reserved 'total_cents';");
 
     let _updated = reader_of(&broker, None, &fingerprint(&broker, &removed));
-    assert!(!apply(&broker, &removed, &[]).contains("breaks `billing`"));
+    assert!(!apply(&broker, &removed, &[]).contains("`billing`"));
 }
 
 #[test]
 fn a_reader_that_is_already_broken_blocks_only_further_breaks() {
     for keys in ["", "compatibility = 'none'"] {
         let broker = Broker::start(&[]);
-        let project = orders("protect_readers = true", keys, TOTAL);
+        let project = orders("", keys, TOTAL);
         apply(&broker, &project, &[]);
         drop(reader_of(&broker, None, &fingerprint(&broker, &project)));
         project.edit("order.proto", TOTAL, "string total_cents = 3;");
         apply(&broker, &project, &["--force", "orders"]);
 
         project.edit("order.proto", "string total", "string note = 9; optional string total");
-        let said = apply(&broker, &project, &[]);
-        assert_eq!(said.matches("breaks `billing`").count(), 1, "{said}");
+        apply(&broker, &project, &[]);
 
         project.edit("order.proto", "Customer customer = 2;", "reserved 2; reserved 'customer';");
         let said = exits_with(1, &broker, &project, &["apply"]);
-        contains_all(&said, &["breaks `billing` at shop.v1.Order.customer\n"]);
+        contains_all(&said, &["break: shop.v1.Order.customer: ", "`billing`"]);
     }
 }
 

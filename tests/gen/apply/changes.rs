@@ -126,13 +126,12 @@ fn apply_keeps_pauses_positions_due_times_and_undeclared_settings() {
     contains_all(
         &said,
         &[
-            "? queue theirs is",
             "? max_messages = 7 of queue",
             "? max_deliveries = 2 of group",
             "? priority = 9 of schedule",
         ],
     );
-    assert!(!said.contains("close-the-day"), "{said}");
+    assert!(!said.contains("close-the-day") && !said.contains("theirs"), "{said}");
 
     let all = setup(&broker);
     contains_all(&all["queue orders"], &["max_messages: Some(7)", "max_deliveries: Some(11)"]);
@@ -253,7 +252,7 @@ fn a_repository_declares_its_group_on_the_queue_of_another_one() {
     let ours = Project::new(file);
     apply(&broker, &theirs, &[]);
     contains_all(&apply(&broker, &ours, &[]), &["made 1 change\n"]);
-    contains_all(&apply(&broker, &theirs, &[]), &["? group large of orders", "nothing to change"]);
+    contains_all(&apply(&broker, &theirs, &[]), &["the broker matches"]);
     ours.ok(&broker.broker(), &[]);
     ours.ok(NOBODY, &["--check"]);
     contains_all(&ours.read("queues/clients.rs"), &["pub fn orders("]);
@@ -356,19 +355,11 @@ fn the_plan_names_an_expiry_and_a_filter_that_make_a_group_miss_messages() {
     );
     let file = file.replace("1h", "none");
     project.write("qwerq.toml", &file);
-    contains_all(
-        &apply(&broker, &project, &[]),
-        &["? filter of group large of orders is not in qwerq.toml, and stays"],
-    );
-    project.write("qwerq.toml", &format!("{file}where = \"none\"\n"));
-    assert_eq!(
-        apply(&broker, &project, &[]),
-        "~ group large of orders\n-   where = \"total_cents > 100\"\nmade 1 change\n"
-    );
+    contains_all(&apply(&broker, &project, &[]), &["-   where = \"total_cents > 100\""]);
 }
 
 #[test]
-fn prune_resets_removed_settings_and_deletes_no_message() {
+fn prune_resets_settings_of_another_declarer_and_deletes_no_message() {
     let bare = "[[queue]]\nname = \"orders\"\nmessage = \"shop.v1.Order\"\n[[queue.group]]\nname \
         = \"billing\"\n";
     let file = FILE
@@ -379,7 +370,7 @@ fn prune_resets_removed_settings_and_deletes_no_message() {
     let project = shop(&file);
     apply(&broker, &project, &[]);
     run_ok(&broker, &["publish", "orders", r#"{"id":"o-1"}"#]);
-    project.write("qwerq.toml", bare);
+    project.write("qwerq.toml", &format!("owner = 'shop'\n{bare}"));
     contains_all(
         &apply(&broker, &project, &[]),
         &["? lane_by = ", "? rate = ", "? filter of", "? schedule nightly", "--prune"],

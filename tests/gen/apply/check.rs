@@ -99,7 +99,8 @@ fn a_broken_reader_is_named_in_text_json_and_annotations() {
     let readme = Page::read("README.md");
     let shown = readme.blocks().into_iter().find(|it| it.text.starts_with("break: ")).unwrap();
     assert!(said.ends_with(&shown.text), "{said}");
-    exits_with(4, &broker, &removed, &words("apply --dry-run"));
+    exits_with(1, &broker, &removed, &words("apply --dry-run"));
+    exits_with(1, &broker, &removed, &["apply"]);
     exits_with(0, &broker, &removed, &words("apply --check --force orders"));
     exits_with(2, &broker, &removed, &words("apply --check --force order"));
     assert_eq!(trail(&broker), before);
@@ -119,7 +120,7 @@ fn a_broken_reader_is_named_in_text_json_and_annotations() {
     );
 
     // What is already broken does not count.
-    apply(&broker, &removed, &[]);
+    apply(&broker, &removed, &["--force", "orders"]);
     exits_with(0, &broker, &orders("", &format!("{RESERVED} string note = 4;")), &CHECK);
 }
 
@@ -136,13 +137,12 @@ fn a_token_that_may_only_look_gets_the_same_verdicts() {
     assert!(run(ADMIN, &main, "apply").status.success());
     let _billing = consumer(&broker, "billing", &main);
 
-    let protected = "compatibility = 'source'\nprotect_readers = true";
     for (keys, fields, code) in [
         ("", "int64 total_cents = 3; string note = 4;", 0),
         ("", "int64 amount = 3;", 0),
         ("", RESERVED, 1),
         ("", "string total_cents = 3;", 1),
-        (protected, "int64 amount = 3;", 1),
+        ("compatibility = 'source'", "int64 amount = 3;", 1),
         ("lane_by = 'nothing'", TOTAL, 1),
     ] {
         let project = orders(keys, fields);
@@ -158,7 +158,7 @@ fn a_token_that_may_only_look_gets_the_same_verdicts() {
 
 #[test]
 fn a_reused_number_fails_the_check_and_is_a_warning_elsewhere() {
-    for keys in ["", "compatibility = 'wire'", "protect_readers = true"] {
+    for keys in ["", "compatibility = 'wire'"] {
         let broker = Broker::start(&[]);
         let (discounts, _kiosk) = roll_back_tips(&broker, keys);
         let register = words("contract register orders -p order.proto -m shop.v1.Order");
@@ -181,7 +181,7 @@ fn roll_back_tips(broker: &Broker, keys: &str) -> (Project, Raw) {
 /// Checks what `apply` says about a number that is reused after a rollback.
 fn check_reused_number(broker: &Broker, keys: &str) {
     let (discounts, kiosk) = roll_back_tips(broker, keys);
-    for (args, code) in [("apply --check", 1), ("apply --dry-run", 4)] {
+    for (args, code) in [("apply --check", 1), ("apply", 1)] {
         let said = exits_with(code, broker, &discounts, &words(args));
         contains_all(&said, &["tip_cents", "kiosk", "contract retire orders --version 2"]);
     }
@@ -198,8 +198,6 @@ fn check_reused_number(broker: &Broker, keys: &str) {
 
     disconnect(broker, kiosk, "orders");
     contains_all(&exits_with(1, broker, &later, &CHECK), &["`kiosk` 1.4 publishes to orders"]);
-    let plan = exits_with(4, broker, &later, &words("apply --dry-run"));
-    contains_all(&plan, &["warning: shop.v1.Order.discount_cents", "[number-reused]"]);
     run_ok(broker, &words("contract retire orders --version 2"));
     exits_with(0, broker, &later, &CHECK);
 }
@@ -213,7 +211,9 @@ fn a_rolled_back_field_can_return_under_a_corrected_name() {
     let _billing = consumer(&broker, "billing", &misspelled);
     apply(&broker, &orders("", ""), &[]);
 
-    let said = exits_with(0, &broker, &orders("", "int64 tip_cents = 2;"), &["apply"]);
+    let corrected = orders("", "int64 tip_cents = 2;");
+    exits_with(1, &broker, &corrected, &["apply"]);
+    let said = apply(&broker, &corrected, &["--force", "orders"]);
     assert_eq!(said.matches("[number-reused]").count(), 1, "{said}");
 }
 
@@ -362,7 +362,8 @@ fn a_removed_rpc_fails_the_check_once_if_it_is_used() {
         exits_with(0, &broker, &renamed, &words("apply --check --force wallet.charge"));
         exits_with(0, &broker, &wallet(key, "Charge"), &CHECK);
 
-        apply(&broker, &renamed, &[]);
+        exits_with(1, &broker, &renamed, &["apply"]);
+        apply(&broker, &renamed, &["--force", "wallet.*"]);
         exits_with(0, &broker, &wallet(key, "Debit Notify Refund"), &CHECK);
     }
 }
@@ -394,7 +395,7 @@ fn a_renamed_or_deleted_service_fails_the_check_but_another_teams_does_not() {
         let said = exits_with(1, &broker, &project("bank", services), &CHECK);
         contains_all(&said, &["break: wallet.get: ", "`shop` 1.4 calls"]);
     }
-    apply(&broker, &project("bank", ""), &[]);
+    apply(&broker, &project("bank", ""), &["--force", "wallet.get"]);
     exits_with(0, &broker, &project("bank", ""), &CHECK);
 }
 
@@ -447,9 +448,9 @@ fn an_rpc_that_was_registered_on_its_own_is_generated_and_verified_like_any_othe
 }
 
 #[test]
-fn on_request_verify_fails_for_a_removed_call_and_warns_about_a_removed_job_type() {
-    let verify = words("gen verify --allow-compatible --removed-rpcs");
-    for (key, code) in [("service", 5), ("jobs", 0)] {
+fn verify_fails_for_a_removed_call_or_job_type() {
+    let verify = words("gen verify --allow-compatible");
+    for key in ["service", "jobs"] {
         let broker = Broker::start(&[]);
         apply(&broker, &wallet(key, "Charge Notify"), &[]);
         let web =
@@ -458,13 +459,12 @@ fn on_request_verify_fails_for_a_removed_call_and_warns_about_a_removed_job_type
 
         apply(&broker, &wallet(key, "Debit Notify"), &[]);
         contains_all(
-            &exits_with(code, &broker, &web, &verify),
+            &exits_with(5, &broker, &web, &verify),
             &["wallet.charge: the rpc was removed"],
         );
         exits_with(0, &broker, &web, &["gen"]);
         web.run_in("", 0, &words("gen --check"));
-        assert!(!exits_with(0, &broker, &web, &words("gen verify")).contains("removed"));
-        contains_all(&exits_with(code, &broker, &web, &verify), &["[rpc-removed]"]);
+        contains_all(&exits_with(5, &broker, &web, &verify), &["[rpc-removed]"]);
 
         let config = web.read("qwerq.toml");
         web.write("qwerq.toml", &config.replace("'wallet.*'", "'wallet.debit', 'wallet.notify'"));
@@ -477,10 +477,10 @@ fn on_request_verify_fails_for_a_removed_call_and_warns_about_a_removed_job_type
 }
 
 #[test]
-fn the_check_and_protected_readers_report_forgotten_clients() {
+fn the_check_and_the_plan_report_forgotten_clients() {
     let broker = Broker::start(&[]);
     apply(&broker, &orders("", TOTAL), &[]);
-    let changed = orders("protect_readers = true", RESERVED);
+    let changed = orders("", RESERVED);
     let reports = || {
         let plan = exits_with(4, &broker, &changed, &words("apply --dry-run"));
         [plan, exits_with(0, &broker, &changed, &CHECK)].map(|it| it.contains("had to forget"))

@@ -17,6 +17,8 @@ mod defaults;
 mod drift;
 // Exporting unusual contracts and schedules, also into a folder that has files.
 mod export;
+// Removed settings, rollbacks, and several files of one owner.
+mod history;
 // A file with one mistake.
 mod mistakes;
 // `contract breaking` predicts what `apply` refuses.
@@ -35,6 +37,8 @@ mod removed_rpcs;
 mod repositories;
 // Job routers: overrides, removed rpcs, export, other repositories and the command line.
 mod routers;
+// The verdicts on changed settings.
+mod settings;
 // Warnings about the filters and start positions of a stream's groups.
 mod streams;
 

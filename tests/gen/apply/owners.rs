@@ -113,13 +113,15 @@ fn another_owner_is_refused_until_it_takes_the_queue_over() {
 }
 
 #[test]
-fn a_file_without_an_owner_is_warned_and_can_release_the_queue() {
+fn a_file_without_an_owner_is_refused_but_can_release_the_queue() {
     let broker = Broker::start(&[]);
     apply(&broker, &orders("owner = 'shop'", ""), &[]);
     assert!(!apply(&broker, &orders("", ""), &[]).contains("warning"));
 
     let keyless = orders("", "max_deliveries = 2");
-    contains_all(&apply(&broker, &keyless, &["--prune"]), &["warning: this changes queue orders"]);
+    for flags in ["apply", "apply --check", "apply --force *"] {
+        contains_all(&exits_with(1, &broker, &keyless, &words(flags)), &["which `shop` owns"]);
+    }
     assert_eq!(info(&broker, "orders")["owner"], "shop");
     apply(&broker, &keyless, &["--take-over", "*"]);
     assert_eq!(info(&broker, "orders")["owner"], Value::Null);
@@ -144,7 +146,7 @@ fn owners_are_shown_and_exported() {
 }
 
 #[test]
-fn replacing_another_teams_router_fails_with_an_owner_and_warns_without() {
+fn replacing_another_teams_router_fails_with_or_without_an_owner() {
     let broker = Broker::start(&[]);
     let mail = router("owner = 'mail'", "mail", "Send");
     apply(&broker, &mail, &[]);
@@ -153,8 +155,8 @@ fn replacing_another_teams_router_fails_with_an_owner_and_warns_without() {
     contains_all(&exits_with(1, &broker, &media, &["apply"]), &["jobs.cleanup is owned by `mail`"]);
     exits_with(0, &broker, &mail, &["apply", "--dry-run"]);
 
-    let said = apply(&broker, &router("", "media", "Resize"), &[]);
-    contains_all(&said, &["warning: media.Jobs replaces mail.Jobs", "router jobs, which `mail`"]);
+    let said = exits_with(1, &broker, &router("", "media", "Resize"), &["apply"]);
+    contains_all(&said, &["router jobs, which `mail`"]);
     apply(&broker, &media, &["--take-over", "jobs"]);
     assert_eq!(info(&broker, "jobs.cleanup")["owner"], "media");
 }

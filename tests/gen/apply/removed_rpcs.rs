@@ -4,7 +4,8 @@ use qwerq_proto::{Opcode, wire};
 
 use super::{apply, exits_with};
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, words};
+use crate::support::cli::{contains_all, fails, words};
+use crate::support::http::ask;
 use crate::support::project::Project;
 use crate::support::raw::Raw;
 
@@ -42,8 +43,7 @@ fn check(key: &str, effect: &str, use_charge: impl Fn(&mut Raw)) {
             &[&["contract", "breaking", "--against", &base], flags].concat(),
         )
     };
-    let plan = |project: &Project| exits_with(4, &broker, project, &words("apply --dry-run"));
-    let warning = "warning: new workers will not serve wallet.charge, which is used by `test`";
+    let plan = |project: &Project| exits_with(1, &broker, project, &["apply"]);
 
     for (from, to) in [("Charge", "Debit"), ("rpc Charge", "//"), ("Wallet", "Purse")] {
         let after = wallet(key, from, to);
@@ -53,17 +53,15 @@ fn check(key: &str, effect: &str, use_charge: impl Fn(&mut Raw)) {
                 &["warning: wallet.charge: ", effect, "remaining callers"],
             );
         }
-        let plan = plan(&after);
-        contains_all(&plan, &[warning]);
-        assert_eq!(plan.matches("will not serve").count(), 1, "{plan}");
+        contains_all(&plan(&after), &["break: wallet.charge: ", effect, "`test`"]);
     }
 
     let same_prefix = wallet(&format!("name = 'wallet'\n{key}"), "Wallet", "Purse");
     contains_all(&breaking(&same_prefix, "qwerq.toml", &[]), &["nothing breaks"]);
 
-    let other_team = plan(&wallet(&format!("name = 'other'\n{key}"), "bank", "shop"));
-    contains_all(&other_team, &["and stays; it is used by `test`"]);
-    assert!(!other_team.contains("warning"), "{other_team}");
+    let other_team = wallet(&format!("name = 'other'\n{key}"), "bank", "shop");
+    let plan = exits_with(4, &broker, &other_team, &words("apply --dry-run"));
+    assert!(!plan.contains("wallet"), "{plan}");
 
     let renamed = wallet(key, "Charge", "Debit");
     contains_all(&breaking(&renamed, "qwerq.toml", &["--json"]), &["rpc-removed"]);
@@ -71,8 +69,9 @@ fn check(key: &str, effect: &str, use_charge: impl Fn(&mut Raw)) {
         &breaking(&renamed, "qwerq.toml", &["--annotations", "github"]),
         &["::warning title=rpc-removed"],
     );
-    contains_all(&apply(&broker, &renamed, &["--json"]), &[r#""callers":["test"]"#]);
-    contains_all(&apply(&broker, &renamed, &[]), &[warning]);
+    let forced = apply(&broker, &renamed, &["--force", "wallet.charge"]);
+    contains_all(&forced, &["warning: wallet.charge: ", "`test`"]);
+    contains_all(&apply(&broker, &renamed, &[]), &["? queue wallet.charge is not in qwerq.toml"]);
 }
 
 #[test]
@@ -89,4 +88,23 @@ fn a_removed_job_type_is_reported_with_its_publishers() {
     check("jobs", "nobody runs its jobs", |publisher| {
         publisher.publish_payloads("wallet.charge", &[b""]);
     });
+}
+
+#[test]
+fn calls_from_the_command_line_and_from_rest_count() {
+    for is_rest in [false, true] {
+        let broker = Broker::start(&[]);
+        apply(&broker, &wallet("service", "", ""), &[]);
+        if is_rest {
+            let json = [("Content-Type", "application/json")];
+            let answer =
+                ask(broker.http, "POST", "/api/v1/queues/wallet.charge/call", &json, b"{}");
+            answer.problem(424, "no-responders");
+        } else {
+            contains_all(&fails(&broker, 1, &words("call wallet.charge {}")), &["no-responders"]);
+        }
+
+        let removed = wallet("service", "rpc Charge", "//");
+        contains_all(&exits_with(1, &broker, &removed, &["apply"]), &["calls wallet.charge"]);
+    }
 }

@@ -113,14 +113,13 @@ fn a_renamed_rpc_keeps_its_jobs_and_a_rollback_restores_it() {
     run_ok(&broker, &words("publish photos.erase {}"));
     run_ok(&broker, &words("publish photos.erase {} --delay 1h"));
     project.edit("photos.proto", "Erase", "Destroy");
-    let warning = "photos.erase has no rpc any more, but still has 2 waiting jobs and 1 active";
-    let plan = exits_with(4, &broker, &project, &words("apply --dry-run"));
-    contains_all(&plan, &[warning, "`photos.erase` matches no rpc", "1 more job type of photos"]);
-    contains_all(&plan, &["stop the old workers and run `qwer-q queue delete photos.erase`"]);
+    let plan = exits_with(1, &broker, &project, &words("apply --dry-run"));
+    contains_all(&plan, &["1 waiting, 1 delayed in photos.erase", "schedule: yearly"]);
+    contains_all(&plan, &["`photos.erase` matches no rpc", "1 more job type of photos"]);
     assert_eq!(jobs(&broker), "erase resize sweep");
 
     project.write("qwerq.toml", ROUTER);
-    contains_all(&apply(&broker, &project, &["--prune"]), &[warning]);
+    contains_all(&apply(&broker, &project, &["--force", "photos.erase"]), &["- schedule yearly"]);
     contains_all(&apply(&broker, &project, &["--json"]), &["\"waiting\":2"]);
     assert_eq!(jobs(&broker), "destroy resize sweep");
     let (exported, _) = export_and_compare(&broker);
@@ -141,8 +140,8 @@ fn a_renamed_service_keeps_its_queues_if_it_keeps_the_prefix() {
     project.edit("photos.proto", "rpc Sweep", "//");
     project.edit("qwerq.toml", "Photos", "Pictures");
     contains_all(
-        &exits_with(4, &broker, &project, &words("apply --dry-run")),
-        &["router photos is not in qwerq.toml, and stays with 1 waiting job"],
+        &exits_with(1, &broker, &project, &words("apply --dry-run")),
+        &["break: photos.erase: ", "1 waiting in photos.erase"],
     );
 
     project.edit("qwerq.toml", "jobs", "name = 'photos'\njobs");
@@ -341,13 +340,20 @@ fn a_plan_prints_a_change_shared_by_job_types_once() {
 }
 
 #[test]
-fn a_renamed_job_type_gets_the_command_that_stops_its_schedule() {
+fn a_renamed_job_type_takes_its_schedule_along() {
     let (broker, project) = applied(&[ROUTER, OVERRIDE].concat());
     project.edit("photos.proto", "Erase", "Remove");
     project.edit("qwerq.toml", "photos.erase", "photos.remove");
 
-    let command = "schedule delete yearly -q photos.erase";
-    contains_all(&apply(&broker, &project, &["--prune"]), &[&format!("`qwer-q {command}`")]);
-    run_ok(&broker, &words(command));
-    assert!(!apply(&broker, &project, &[]).contains("warning"));
+    contains_all(
+        &apply(&broker, &project, &[]),
+        &["+ schedule yearly of photos.remove", "- schedule yearly of photos.erase"],
+    );
+}
+
+#[test]
+fn a_plan_omits_the_default_groups_of_job_types() {
+    let (broker, project) = applied(ROUTER);
+    run_ok(&broker, &words("group create default -q photos.erase"));
+    contains_all(&apply(&broker, &project, &[]), &["the broker matches"]);
 }

@@ -112,7 +112,6 @@ fn the_printed_production_command_refuses_misspelled_queues_and_groups() {
     let project = Project::empty();
     let folder = project.folder.path().to_str().expect("a path in UTF-8");
     let printed = project.run_in(".", 0, &["init", folder, "--lang", "python"]);
-    project.edit("qwerq.toml", "# protect_readers", "protect_readers");
 
     let flags = printed.lines().find_map(|line| line.strip_prefix("  qwer-q serve "));
     let broker = Broker::start(&words(flags.expect("`init` prints the command")));

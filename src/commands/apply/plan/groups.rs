@@ -13,6 +13,7 @@ use qwerq_proto::{duration, wire};
 use super::options::{overlay, part};
 use super::{Action, Change, Kind, Planner, differences};
 use crate::broker::setup::{Group, HOLDING_GROUP};
+use crate::commands::apply::record::Setting;
 use crate::commands::apply::steps::{Phase, Step};
 use crate::commands::apply::wanted::{self, Given};
 use crate::commands::toml_keys::{self, Keys};
@@ -41,6 +42,11 @@ impl Planner<'_> {
         let mut filters: Vec<&str> =
             undeclared.clone().map(|(_, group)| group.filter.as_str()).collect();
         for (name, group) in undeclared {
+            let has_left = wanted.recorded.contains(&Setting::filter(name, &group.filter));
+            if has_left && self.why_broken(&group.filter).is_some() {
+                self.stop_group(name, group);
+                continue;
+            }
             self.check_kept_filter(
                 &wanted.name,
                 name,
@@ -70,6 +76,22 @@ impl Planner<'_> {
         }));
         self.check_filters(&filters);
         self.hold_messages(found);
+    }
+
+    /// Removes the filter of a group that has left the file together with the field that the filter
+    /// reads, as in a rollback. Its remaining consumers must not receive the other messages.
+    fn stop_group(&mut self, name: &str, group: &Group) {
+        self.step(Phase::Hold, Step::StopGroup(name.to_owned()));
+        self.step(Phase::Clear, Step::UpdateGroup(name.to_owned(), filter_only("")));
+
+        let values = differences(&[("where".to_owned(), group.filter.as_str().into())], &[]);
+        let note = format!(
+            "the contract lacks a field of its filter, so the group is paused; delete it, or \
+             declare it again and run `qwer-q group resume {name} -q {}`",
+            self.wanted.name
+        );
+        let change = Change::new(false, Kind::Group, name, &self.wanted.place, values);
+        self.plan.changes.push(Change { notes: vec![note], ..change });
     }
 
     fn plan_group(&mut self, wanted: &wanted::Group, found: Option<&Group>) {

@@ -24,7 +24,7 @@ pub(in crate::commands::apply) struct TakeOver<'a>(pub(in crate::commands::apply
 
 impl TakeOver<'_> {
     /// Whether a pattern matches the queue, or names the router of a job type.
-    pub(super) fn includes(self, queue: &str, is_job: bool) -> bool {
+    pub(in crate::commands::apply) fn includes(self, queue: &str, is_job: bool) -> bool {
         let router = router::split(queue).filter(|_| is_job).map(|(router, _)| router);
         self.0.iter().any(|pattern| matches(pattern, queue) || router == Some(pattern.as_str()))
     }
