@@ -355,7 +355,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         name: "groups",
         flag: Some("groups"),
         kind: ValueKind::Word("auto|declared"),
-        default: "auto",
+        default: "auto, declared for a queue from qwerq.toml",
         sentence: "Whether the first consumer of a group creates it, or the group must be created \
             in advance.",
         field: Field::Text(|options| &mut options.groups),

@@ -78,7 +78,7 @@ pub(crate) struct Settings {
     pub(crate) tls_cluster_ca: Option<PathBuf>,
     pub(crate) durability: DurabilityMode,
     pub(crate) fsync_interval: Duration,
-    /// Whether the first publish or consume creates the queue.
+    /// Whether the first untyped publish or consume creates the queue.
     pub(crate) auto_create: bool,
     /// Additional accepted values of the HTTP Host header.
     pub(crate) allowed_hosts: Vec<String>,
@@ -339,7 +339,7 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
         short: None,
         placeholder: "true|false",
         default: "true",
-        doc: "Whether the first publish or consume creates the queue.",
+        doc: "Whether the first untyped publish or consume creates the queue.",
         set: |s, text| {
             store(&mut s.auto_create, one_of(text, &["true", "false"]).map(|t| t == "true"))
         },

@@ -15,6 +15,8 @@ mod dead_letter_queues;
 mod defaults;
 // Rollbacks, and `serve --apply` on a broker that has changed.
 mod drift;
+// Programs that start before `apply`, or with an undeclared group.
+mod early_programs;
 // Exporting unusual contracts and schedules, also into a folder that has files.
 mod export;
 // A file with one mistake.
