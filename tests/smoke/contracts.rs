@@ -302,6 +302,7 @@ fn messages_of_a_contract_that_was_never_registered_are_counted() {
     let mut raw = Raw::hello(broker.address);
     let known = raw.info("orders").contract.expect("a contract").fingerprint;
     let unknown = Bytes::from(vec![7; 32]);
+    raw.create("plain", wire::QueueOptions::default());
     for (queue, contract) in [
         ("orders", &known),
         ("orders", &Bytes::new()),

@@ -195,8 +195,8 @@ fn filter_pauses_at_a_million_gaps_until_consumers_close_some() {
     let state = State::default();
     let GroupKey { queue, group } = Halved::KEY;
     let mut halved = Halved { dispatch: Dispatch::new(&state, 1), state };
-    halved
-        .commit(halved.state.create_queue("q", QueueOptions { mode: Mode::Stream, ..dropping() }));
+    let options = QueueOptions { mode: Mode::Stream, max_messages: 0, ..dropping() };
+    halved.commit(halved.state.create_queue("q", options));
     halved.commit(halved.state.create_group(queue, "g", 0));
     halved.commit(Body::FilterSet { queue, group, expression: "even".to_owned() });
     let item = Item {
