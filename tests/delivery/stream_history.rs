@@ -307,6 +307,29 @@ fn a_full_stream_refuses_until_its_slowest_group_has_settled_events() {
 }
 
 #[test]
+fn a_replay_of_a_stream_at_its_limit_stops_no_publisher_and_loses_no_event() {
+    let seek = ["group create new -q log --from end", "group seek log -g new --from beginning"];
+    for commands in [&["group create new -q log"][..], &seek] {
+        let mut broker = Broker::start(&[]);
+        run(&broker, &words("queue create log --mode stream --max-messages 10"));
+        assert_eq!(refusals(&mut Raw::hello(broker.address), 10), []);
+        for command in commands {
+            run(&broker, &words(command));
+        }
+        assert_eq!(refusals(&mut Raw::hello(broker.address), 4), []);
+        broker.terminate();
+        broker.restart();
+
+        // Only the new events fill the stream.
+        let mut raw = Raw::hello(broker.address);
+        assert_eq!(refusals(&mut raw, 7).len(), 1);
+        let replay = json_lines(&broker, &words("consume log -g new --count 20 --json"));
+        assert_eq!(seqs(&replay), Vec::from_iter(0..20));
+        until("the stream is back at its limit", || raw.info("log").depth == 10);
+    }
+}
+
+#[test]
 fn a_stream_without_groups_accepts_every_event_and_keeps_the_newest() {
     let broker = Broker::start(&[]);
     run(&broker, &words("queue create log --mode stream --max-messages 10"));

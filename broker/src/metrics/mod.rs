@@ -105,6 +105,8 @@ pub struct Metrics {
     pub unknown_contracts: Warnings,
     /// Accepted messages that break a value rule.
     pub rule_warnings: Warnings,
+    /// Consumers that have had to wait for a missing queue.
+    early_consumers: Warnings,
     /// Calls that wait for their reply.
     pub calls_in_flight: Gauge,
     calls: [Counter; CallOutcome::ALL.len()],
@@ -193,6 +195,7 @@ impl Default for Metrics {
             records_evicted: Counter::default(),
             unknown_contracts: Warnings::default(),
             rule_warnings: Warnings::default(),
+            early_consumers: Warnings::default(),
             calls_in_flight: Gauge::default(),
             calls: Default::default(),
             queue_calls: QueueCalls::default(),

@@ -93,6 +93,18 @@ impl Metrics {
         );
     }
 
+    /// Logs that a consumer waits for `queue`, which must be a valid name.
+    pub(crate) fn note_early_consumer(&self, queue: &str, client: &str) {
+        if self.early_consumers.add(queue, 1).is_some() {
+            tracing::warn!(
+                queue,
+                client = &*excerpt(client),
+                "a consumer waits for a queue that does not exist, and its worker handles nothing \
+                 meanwhile; create the queue with `qwer-q apply`"
+            );
+        }
+    }
+
     /// Records and counts the accepted messages of one request that break a value rule. `broken`
     /// holds each violation with its payload.
     pub(crate) fn note_broken_rules(&self, sent: Sent<'_>, broken: &[(&wire::Error, &[u8])]) {

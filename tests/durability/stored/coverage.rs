@@ -15,7 +15,8 @@ use super::fixture::Fixture;
 use crate::support::tool;
 
 /// The kinds that no release has written yet. The next release's fixtures empty this list.
-const UNRELEASED: &[Kind] = &[Kind::Entry(EntryKind::FormatRaised.byte())];
+const UNRELEASED: &[Kind] =
+    &[Kind::Entry(EntryKind::FormatRaised.byte()), Kind::QueueRow(160), Kind::QueueRow(161)];
 
 /// The kinds of a cluster's journal records: the start of a term, a membership, and a turn.
 const RAFT_RECORDS: [u8; 3] = [64, 65, TURN];

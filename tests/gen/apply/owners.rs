@@ -184,6 +184,15 @@ fn merely_naming_a_queue_or_a_declared_group_claims_neither() {
 }
 
 #[test]
+fn a_group_of_a_queue_that_is_declared_by_default_belongs_to_its_file() {
+    let broker = Broker::start(&[]);
+    apply(&broker, &orders("owner = 'shop'", "group = [{ name = 'billing' }]"), &[]);
+
+    let other = Project::new(&format!("owner = 'other'\n{CONSUMER}"));
+    contains_all(&exits_with(1, &broker, &other, &["apply"]), &["billing", "`shop`"]);
+}
+
+#[test]
 fn a_token_for_one_group_applies_that_group_and_nothing_else() {
     let broker = Broker::protected(&[]);
     let token = token(&broker, "--manage orders:billing");

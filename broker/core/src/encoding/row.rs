@@ -30,6 +30,7 @@
 //! | `Q` queue `15` block slot | delayed messages of that block, starting with the one in this slot |
 //! | `Q` queue `16` | the positions of a stream's redriven copies |
 //! | `Q` queue `160` | the offsets that restores have left out of a stream; optional |
+//! | `Q` queue `161` | the events of a stream that were settled before a replay began; optional |
 //! | `T` name | a token: its format, a hash of its secret, and what it may do |
 //! | `a` to `z`; other `Q` queue `128` to `255` | optional rows of later formats, which this version skips: see `format.rs` |
 //!
@@ -94,6 +95,7 @@ stored_kinds! {
         HiddenCopies = 16,
         SchemaMarks = 30,
         UnusedOffsets = 160,
+        ReplayedEvents = 161,
     }
 }
 
@@ -200,6 +202,15 @@ pub(crate) fn hidden_copies(queue: &Queue) -> RowChange {
 
 pub(crate) fn unused_offsets(queue: &Queue) -> RowChange {
     put(queue_key(queue.id, QueueRow::UnusedOffsets), |out| queue.encode_unused_offsets(out))
+}
+
+pub(crate) fn replayed_events(queue: &Queue) -> RowChange {
+    let key = queue_key(queue.id, QueueRow::ReplayedEvents);
+    if queue.is_replayed() {
+        put(key, |out| queue.encode_replayed_events(out))
+    } else {
+        RowChange::Delete { key }
+    }
 }
 
 pub(crate) fn group(queue: &Queue, group: GroupId) -> RowChange {
@@ -498,6 +509,7 @@ fn load_part(
         QueueRow::SchemaMarks => queue.schemas.decode_marks(from)?,
         QueueRow::HiddenCopies => queue.decode_hidden_copies(from)?,
         QueueRow::UnusedOffsets => queue.decode_unused_offsets(from)?,
+        QueueRow::ReplayedEvents => queue.decode_replayed_events(from)?,
         QueueRow::Delayed => {
             from.version("delayed message version", VERSION)?;
             let key = DelayedKey {

@@ -346,7 +346,7 @@ impl Queue {
             self.name
         );
         assert!(
-            self.settled_events == self.all_settled_events(),
+            self.are_settled_events_exact(),
             "stream `{}`: its settled events differ from those of its groups",
             self.name
         );

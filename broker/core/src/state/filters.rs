@@ -61,6 +61,7 @@ impl State {
             self.dirty.groups.insert((from.queue, *id));
         }
         queue.recount_settled_events();
+        self.dirty.replayed_events.extend(queue.is_replayed().then_some(from.queue));
         Applied::Rerouted(Rerouted { from: Settle { seqs, ..from }, to })
     }
 

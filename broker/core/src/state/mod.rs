@@ -109,6 +109,7 @@ struct Dirty {
     schema_marks: BTreeSet<QueueId>,
     hidden_copies: BTreeSet<QueueId>,
     unused_offsets: BTreeSet<QueueId>,
+    replayed_events: BTreeSet<QueueId>,
     schedules: BTreeSet<schedule::Key>,
     schedule_progress: BTreeSet<schedule::Key>,
     files: BTreeSet<[u8; 32]>,
@@ -687,8 +688,10 @@ impl State {
         // It is the recipient of no redriven copy, like a group that has settled everything.
         let mut new = Group::new(group, name, queue.next_seq);
         queue.begin_group(&mut new, floor);
+        queue.settle_events_without_groups();
         queue.groups.insert(group, new);
         queue.recount_settled_events();
+        self.dirty.replayed_events.extend(queue.is_replayed().then_some(id));
         self.dirty.groups.insert((id, group));
         Applied::Group(id, group)
     }
@@ -833,6 +836,7 @@ impl State {
         rows.extend(dirty.schema_marks.into_iter().filter_map(queue).map(row::schema_marks));
         rows.extend(dirty.hidden_copies.into_iter().filter_map(queue).map(row::hidden_copies));
         rows.extend(dirty.unused_offsets.into_iter().filter_map(queue).map(row::unused_offsets));
+        rows.extend(dirty.replayed_events.into_iter().filter_map(queue).map(row::replayed_events));
         rows.extend(
             dirty
                 .schedules

@@ -280,6 +280,7 @@ impl State {
         let floor = moving.floor;
         queue.groups.insert(group, moving);
         queue.recount_settled_events();
+        self.dirty.replayed_events.extend(queue.is_replayed().then_some(id));
         self.dirty.groups.insert((id, group));
         if queue.options.mode == Mode::Queue && queue.groups.len() == 1 {
             self.forget_keys(id, floor, false);

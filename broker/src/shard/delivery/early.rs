@@ -198,6 +198,8 @@ impl Shard {
         self.leader.early.held.entry(session).or_default().push(held);
         self.leader.early.check_by(self.clock.now() + CHECK_INTERVAL_MS);
         if delay == Delay::Missing {
+            let client = self.sessions.get(session).map_or("", |session| &session.client);
+            self.deps.metrics.note_early_consumer(queue, client);
             let notice = waiting_notice(queue);
             self.send(session, |out| encode_frame(out, Opcode::Error, None, &notice));
         }

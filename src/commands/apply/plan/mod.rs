@@ -241,6 +241,8 @@ struct Planner<'a> {
     is_taken_over: bool,
     /// Whether the queue is another team's, so that the file changes only its own groups on it.
     is_guest: bool,
+    /// Whether the table sets `groups = "declared"`, as an owner does that lists others' groups.
+    lists_all_groups: bool,
     /// Whether the mode may change: the queue has never held a message.
     may_change_mode: bool,
     /// Whether the settings of the queue itself are pruned.
@@ -260,6 +262,9 @@ impl Run<'_> {
         // Without a broker, assume that the queue has held messages.
         let may_change_mode = self.broker.client().is_some()
             && found.is_some_and(|found| mode::may_change(wanted, found, is_taken_over));
+
+        let mut options = wanted.options.iter().filter_map(|(_, given)| given.value.as_ref());
+        let lists_all_groups = options.any(|option| option.groups() == "declared");
 
         let mut wanted = wanted.clone();
         let mut undeclared = Vec::new();
@@ -284,6 +289,7 @@ impl Run<'_> {
             is_forced: self.forced.contains(&wanted.name),
             is_taken_over,
             is_guest,
+            lists_all_groups,
             may_change_mode,
             prunes: self.prunes && !is_guest,
             plan: Plan {

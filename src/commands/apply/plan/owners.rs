@@ -6,7 +6,6 @@
 use qwerq::Client;
 use qwerq_codegen::config::matches;
 use qwerq_codegen::diagnostic::Place;
-use qwerq_core::options::Groups;
 use qwerq_proto::controls::named;
 use qwerq_proto::{ErrorCode, excerpt, router, wire};
 use toml::Value;
@@ -107,8 +106,7 @@ impl Planner<'_> {
             owner: found.map(|found| found.info.owner.as_str()),
         };
 
-        // With `groups = "declared"`, the queue's owner lists the groups of its consumers too.
-        let lists_consumers = !self.is_guest && self.options.groups == Groups::Declared;
+        let lists_consumers = !self.is_guest && self.lists_all_groups;
         let groups = wanted.groups.iter().map(|group| Subject {
             is_only_listed: lists_consumers && !group.has_settings(),
             group: Some(&group.name),

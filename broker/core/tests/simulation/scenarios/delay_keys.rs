@@ -131,7 +131,7 @@ impl World {
         };
         world.enter(world.state.create_queue("reminders", options), Vec::new());
         world.commit();
-        for step in 0..STEPS {
+        for _ in 0..STEPS {
             match world.dice.below(100) {
                 0..30 => world.publish(),
                 30..42 => world.cancel(),

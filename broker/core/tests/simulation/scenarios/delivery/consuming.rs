@@ -5,6 +5,7 @@ use qwerq_core::{Delivery, Millis, Seq, SessionId, SubscriptionKey};
 
 use super::model::Pull;
 use super::{World, count};
+use crate::harness::Scenario;
 
 impl World {
     pub(super) fn any_session(&mut self) -> SessionId {

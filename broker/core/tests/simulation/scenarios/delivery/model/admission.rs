@@ -63,7 +63,7 @@ impl Model {
                 None if is_stream => first_group.map_or(Obstacle::NoGroup, Obstacle::Group),
                 holder => holder.map_or(Obstacle::NoGroup, Obstacle::Group),
             };
-            let awaited = queue.stored.iter().filter(|(seq, _)| !queue.is_dispensable(**seq));
+            let awaited = queue.stored.iter().filter(|(seq, _)| queue.counts(**seq));
             let (mut messages, mut bytes) = queue.held(awaited.map(|(_, stored)| stored));
             if !is_stream || !queue.groups.is_empty() {
                 messages += u64::try_from(pending.len()).unwrap();

@@ -281,6 +281,7 @@ impl Model {
         let group = GroupId(group.0.max(self.next_group));
         self.next_group = group.0 + 1;
         let settled = queue.settled_at_start(floor);
+        queue.note_settled_events();
         queue.stored.range(..floor).for_each(|(_, stored)| self.ledger.discarded(stored.message));
         queue.groups.insert(group, Group { name: name.to_owned(), settled, ..Group::default() });
         Applied::Group(id, group)

@@ -228,6 +228,7 @@ impl Model {
     pub(super) fn seek(&mut self, id: QueueId, group: GroupId, to: Seq) -> Applied {
         let Some(queue) = self.queues.get_mut(&id) else { return Applied::Nothing };
         let settled = queue.settled_at_start(to);
+        queue.note_settled_events();
         let Some(seeking) = queue.groups.get_mut(&group) else { return Applied::Nothing };
         seeking.reset(settled);
         queue.stored.range(..to).for_each(|(_, stored)| self.ledger.discarded(stored.message));

@@ -24,6 +24,8 @@ pub(crate) struct Queue {
     pub(crate) leaving: BTreeSet<Seq>,
     /// Messages whose removal retention has proposed.
     pub(crate) going: BTreeSet<Seq>,
+    /// Events that no group waited for when a group was added or moved.
+    pub(crate) once_settled: BTreeSet<Seq>,
     pub(crate) controls: Controls,
     /// It has stored a message with a lane or a priority.
     pub(crate) has_used_lanes: bool,
@@ -80,6 +82,7 @@ impl Queue {
             keys: Vec::new(),
             leaving: BTreeSet::new(),
             going: BTreeSet::new(),
+            once_settled: BTreeSet::new(),
             controls: Controls::default(),
             has_used_lanes: false,
         }

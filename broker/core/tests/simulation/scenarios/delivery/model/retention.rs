@@ -137,10 +137,28 @@ impl Queue {
     }
 
     /// Whether a message is an event that the limits may remove although they drop nothing.
-    pub(super) fn is_dispensable(&self, seq: Seq) -> bool {
-        self.options.mode == Mode::Stream
-            && self.options.on_full == OnFull::Reject
-            && self.groups.values().all(|group| group.settled.contains(&seq))
+    fn is_dispensable(&self, seq: Seq) -> bool {
+        self.spares_unsettled() && self.is_settled_by_all(seq)
+    }
+
+    /// Whether a message counts toward a refusal.
+    pub(super) fn counts(&self, seq: Seq) -> bool {
+        let was_settled = self.is_settled_by_all(seq) || self.once_settled.contains(&seq);
+        !(self.spares_unsettled() && was_settled)
+    }
+
+    /// Remembers the settled events, before a group may reopen them.
+    pub(super) fn note_settled_events(&mut self) {
+        let settled = self.stored.keys().copied().filter(|seq| self.is_settled_by_all(*seq));
+        self.once_settled.extend(Vec::from_iter(settled));
+    }
+
+    fn spares_unsettled(&self) -> bool {
+        self.options.mode == Mode::Stream && self.options.on_full == OnFull::Reject
+    }
+
+    fn is_settled_by_all(&self, seq: Seq) -> bool {
+        self.groups.values().all(|group| group.settled.contains(&seq))
     }
 
     /// Returns the newest message, and as many before it as fit.
