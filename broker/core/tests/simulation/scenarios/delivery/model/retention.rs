@@ -138,18 +138,18 @@ impl Queue {
 
     /// Whether a message is an event that the limits may remove although they drop nothing.
     fn is_dispensable(&self, seq: Seq) -> bool {
-        self.spares_unsettled() && self.is_settled_by_all(seq)
+        self.spares_unsettled() && self.is_needed_by_no_group(seq)
     }
 
     /// Whether a message counts toward a refusal.
     pub(super) fn counts(&self, seq: Seq) -> bool {
-        let was_settled = self.is_settled_by_all(seq) || self.once_settled.contains(&seq);
+        let was_settled = self.is_needed_by_no_group(seq) || self.once_settled.contains(&seq);
         !(self.spares_unsettled() && was_settled)
     }
 
     /// Remembers the settled events, before a group may reopen them.
     pub(super) fn note_settled_events(&mut self) {
-        let settled = self.stored.keys().copied().filter(|seq| self.is_settled_by_all(*seq));
+        let settled = self.stored.keys().copied().filter(|seq| self.is_needed_by_no_group(*seq));
         self.once_settled.extend(Vec::from_iter(settled));
     }
 
@@ -157,7 +157,7 @@ impl Queue {
         self.options.mode == Mode::Stream && self.options.on_full == OnFull::Reject
     }
 
-    fn is_settled_by_all(&self, seq: Seq) -> bool {
+    fn is_needed_by_no_group(&self, seq: Seq) -> bool {
         self.groups.values().all(|group| group.settled.contains(&seq))
     }
 
