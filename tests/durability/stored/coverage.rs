@@ -19,6 +19,8 @@ const UNRELEASED: &[Kind] = &[
     Kind::Entry(EntryKind::FormatRaised.byte()),
     Kind::Entry(EntryKind::Declared.byte()),
     Kind::QueueRow(8),
+    Kind::QueueRow(160),
+    Kind::QueueRow(161),
 ];
 
 /// The kinds of a cluster's journal records: the start of a term, a membership, and a turn.
