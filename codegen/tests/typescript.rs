@@ -69,7 +69,7 @@ const UNUSED_FIELDS: &[(&str, &[&str])] = &[
     ("MessageStatusResponse", &["result_version", "published_at_ms", "due_at_ms", "ended_at_ms"]),
     ("QueueOptions", &["groups", "dead_letter_queue", "on_unmatched"]),
     ("QueueUpdate", &["labels", "removed_labels", "changes_mode"]),
-    ("QueueInfo", &["unmatched", "unmatched_dropped", "records", "owner"]),
+    ("QueueInfo", &["unmatched", "unmatched_dropped", "records", "owner", "origin"]),
     ("GroupInfo", &["owner"]),
     ("Consume", &["filter"]),
     ("Peek", &["start_at", "filter", "with_copies"]),
@@ -85,7 +85,7 @@ const UNUSED_FIELDS: &[(&str, &[&str])] = &[
     ("SchemaRegister", &["rules"]),
     ("SchemaResponse", &["value_rules", "rules", "rule_warnings", "schema_mode"]),
     ("SchemaSelect", &["compatibility_for"]),
-    ("SchemaClients", &["forgot_clients"]),
+    ("SchemaClients", &["forgot_clients", "copies", "unlisted_copies"]),
     ("Explanation", &["next"]),
 ];
 
@@ -97,7 +97,7 @@ const MANAGEMENT_FIELDS: &[(&str, &[&str])] = &[
     ("Controls", &["pause"]),
     ("Done", &["dropped", "removed", "repeated"]),
     ("PublishItem", &["payload", "headers", "ordering_key", "ttl_ms", "lane", "priority"]),
-    ("QueueCreate", &[]),
+    ("QueueCopy", &[]),
     ("QueueInfo", &["options", "depth", "ready", "delayed", "backing_off", "in_flight"]),
     ("QueueName", &[]),
     ("QueueOptions", &[]),

@@ -901,9 +901,9 @@ pub struct SchemaRegister {
     /// Check the version and change nothing.
     #[prost(bool, tag = "7")]
     pub dry_run: bool,
-    /// `known-clients`: refuse only a change that breaks a client that the broker knows. Empty or
-    /// `everybody`: refuse what the queue's rule refuses. `readers`: like `known-clients`, but also
-    /// under the rule `none`, and however briefly the broker has tracked its clients.
+    /// Empty: refuse what the queue's rule refuses. `everybody`: also refuse a change that breaks a
+    /// known reader of the queue or of its copies, whatever the rule allows. `known-clients`: refuse
+    /// only a change that breaks a client that the broker knows. `readers` means `everybody`.
     #[prost(string, tag = "8")]
     pub compatibility_for: ::prost::alloc::string::String,
     /// Sets the queue's option `rules` in the same step. If empty, it stays as it is.
@@ -1084,6 +1084,12 @@ pub struct SchemaClients {
     /// may be incomplete.
     #[prost(bool, tag = "2")]
     pub forgot_clients: bool,
+    /// The copies of this queue that the token may look at. Each has clients of its own.
+    #[prost(string, repeated, tag = "3")]
+    pub copies: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The number of further copies: the token may not look at them, or they do not fit into the reply.
+    #[prost(uint64, tag = "4")]
+    pub unlisted_copies: u64,
 }
 /// A client of a queue.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1345,6 +1351,19 @@ pub struct QueueCreate {
     #[prost(bool, tag = "3")]
     pub sets_up: bool,
 }
+/// QUEUE_COPY: creates a queue with the options and the contract of another one, in one step. A queue
+/// that exists keeps its options, and gets the other one's active version. That fails with
+/// `schema-incompatible` if it is a breaking change, unless the queue returns to a version that it
+/// has had.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueCopy {
+    /// The name of the copy. It needs `manage`, and `contract` if the origin has a contract.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The queue to copy. It needs `look`.
+    #[prost(string, tag = "2")]
+    pub origin: ::prost::alloc::string::String,
+}
 /// QUEUE_UPDATE: changes options of a queue. Stored messages keep their time to live, their delay and the time of their next attempt.
 #[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1482,6 +1501,9 @@ pub struct QueueInfo {
     /// The owner of the queue. Empty if it has none.
     #[prost(string, tag = "18")]
     pub owner: ::prost::alloc::string::String,
+    /// The queue of which QUEUE_COPY has made this one a copy. Empty if it is no copy.
+    #[prost(string, tag = "19")]
+    pub origin: ::prost::alloc::string::String,
 }
 /// A consumer group's statistics.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

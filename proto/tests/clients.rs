@@ -16,8 +16,8 @@ pub(crate) const MADE: &str = "Made from the crate qwerq-proto by `cargo xtask b
 const PYTHON_MESSAGES: &str = "Hello HelloAck Header Error Parts Part PublishItem Publish \
     PublishResult PublishAck StartAt Reads Consume ConsumeAck Credit Settle Recall RefusedLease \
     Settled Fetch Unsubscribe SubscriptionEnded Done GoAway Call CallResponse Cancel QueueOptions \
-    QueueCreate QueueName QueueInfo Searched Purged GroupRequest CommitOffset Peek CancelDelayed \
-    DelayedCancelled DeadLetters Redrive Redriven ClusterMember ClusterStatusResponse \
+    QueueCreate QueueCopy QueueName QueueInfo Searched Purged GroupRequest CommitOffset Peek \
+    CancelDelayed DelayedCancelled DeadLetters Redrive Redriven ClusterMember ClusterStatusResponse \
     MessageStatus MessageStatusResponse Progress PauseFor OptionChanges Control Pause Controlled \
     Controls ScheduleSet ScheduleName ScheduleList ScheduleTime ScheduleRun ScheduleInfo \
     ScheduleListResponse SourceFile SchemaRegister SchemaGet SchemaVersion SchemaResponse \

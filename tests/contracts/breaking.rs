@@ -121,6 +121,19 @@ fn annotations_name_the_file_of_the_repository() {
 }
 
 #[test]
+fn annotations_mark_a_compile_error_in_a_checkout_below_the_workspace() {
+    let repository = orders_repository();
+    repository.edit("proto/shop/v1/order.proto", "int32 qty", "Quantity qty");
+    let mut command = Command::new(binary());
+    command.args(["contract", "breaking", "--against", "main", "--annotations", "github"]);
+    let workspace = repository.path().parent().expect("it is in a folder");
+    let output = command.current_dir(repository.path()).env("GITHUB_WORKSPACE", workspace).finish();
+
+    assert_eq!(output.status.code(), Some(2), "{output:?}");
+    contains_all(&stdout(&output), &["::error file=proto/shop/v1/order.proto,line=6,", "Quantity"]);
+}
+
+#[test]
 fn moved_files_and_added_or_removed_queues_are_not_breaks() {
     let repository = orders_repository();
     repository.git(&["mv", "proto", "contracts"]);

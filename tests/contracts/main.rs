@@ -7,6 +7,8 @@ mod breaking;
 mod bundled;
 // Which new versions are refused, and the text of the refusal.
 mod compatibility;
+// Queues from `create_named`: creation, later versions, permissions and `status`.
+mod copies;
 // Protobuf editions.
 mod editions;
 // `contract infer`.
@@ -15,10 +17,14 @@ mod infer;
 mod infer_defaults;
 // `contract infer` with Rust types or a JSON Schema.
 mod infer_models;
+// The command line and REST refuse a version that breaks a known reader.
+mod known_readers;
 // Valid and broken payloads of public schemas.
 mod real_schemas;
 // Parallel registrations and unusual input.
 mod registration;
+// JSON with the key of a removed field.
+mod reserved_keys;
 // The result type of a contract, and the results in acks.
 mod results;
 // How the option `rules` applies a contract's value rules.

@@ -77,8 +77,8 @@ pub(crate) fn answer(raw: &mut Raw, id: u32) -> Result<(), wire::Error> {
     }
 }
 
-/// The tokens to try: one for each permission, two with two permissions, and one for another queue.
-const TOKENS: [(&str, &[(&str, &str)]); 12] = [
+/// The tokens to try: one for each permission, three with several permissions, and one for another queue.
+const TOKENS: [(&str, &[(&str, &str)]); 13] = [
     ("publish", &[("publish", "orders*")]),
     ("consume", &[("consume", "orders*")]),
     ("call", &[("call", "orders*")]),
@@ -90,6 +90,7 @@ const TOKENS: [(&str, &[(&str, &str)]); 12] = [
     ("admin.s", &[("admin", "")]),
     ("both", &[("consume", "orders*"), ("look", "orders*")]),
     ("owner", &[("manage", "orders*"), ("publish", "orders*")]),
+    ("copier", &[("manage", "orders*"), ("look", "orders*"), ("contract", "orders*")]),
     ("other", &[("publish", "others")]),
 ];
 
@@ -99,7 +100,7 @@ fn needed(allowed: &[&str]) -> String {
     let single: Vec<&str> = allowed
         .iter()
         .copied()
-        .filter(|name| !["manage", "admin.s", "both", "owner", "other"].contains(name))
+        .filter(|name| !["manage", "admin.s", "both", "owner", "copier", "other"].contains(name))
         .collect();
     match single[..] {
         _ if allowed.len() == TOKENS.len() => "any token".to_owned(),
@@ -112,6 +113,7 @@ fn needed(allowed: &[&str]) -> String {
         [] if has("manage") => "`manage`".to_owned(),
         [] if has("both") => "`consume` and `look`".to_owned(),
         [] if has("owner") => "`manage` and `publish`".to_owned(),
+        [] if has("copier") => "`manage`, `contract` and `look`".to_owned(),
         [] if allowed == ["admin.s"] => "`admin`".to_owned(),
         _ => panic!("the page has no words for {allowed:?}"),
     }
@@ -155,6 +157,9 @@ pub(crate) fn send(raw: &mut Raw, opcode: Opcode, id: u32) -> bool {
         }
         Opcode::QueueCreate => {
             raw.send(opcode, id, &wire::QueueCreate { name: queue, options: None, sets_up: false })
+        }
+        Opcode::QueueCopy => {
+            raw.send(opcode, id, &wire::QueueCopy { name: queue.clone(), origin: queue })
         }
         Opcode::QueueUpdate => raw.send(
             opcode,
@@ -439,6 +444,7 @@ fn table(
         "`contract`",
         "`manage`",
         "`manage` and `publish`",
+        "`manage`, `contract` and `look`",
         "`admin`",
     ];
     let mut rows: BTreeMap<usize, [Vec<String>; 2]> = BTreeMap::new();

@@ -4,26 +4,18 @@
 //! It holds the validation tables, the fingerprint, and the raw files for the store. Queues,
 //! versions and the active contract are tracked by `registry`, and durably by the core.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use prost_reflect::DescriptorPool;
 use sha2::{Digest as _, Sha256};
 
 use crate::descriptors::{
-    descriptor_set,
-    error::SchemaError,
-    find::find_message,
-    limits::check_size,
-    link,
-    option_order::link_sorted,
-    pool::{self, PoolError, descriptor_pool},
-    reduced,
-    rules::{self, Breach},
-    schema::LinkedFiles,
-    split,
+    descriptor_set, error::SchemaError, find::find_message, pool::descriptor_pool, reduced,
+    rules::Breach,
 };
 use crate::registry::Side;
+use crate::stored_files::{StoredFiles, fingerprint_in, refused};
 use crate::validator::{Unknown, check, exact::explain, tables::Tables, violation::Violation};
 use crate::value_rules::ValueRules;
 use crate::{Answer, Fingerprint, canonical, stated_rules};
@@ -49,115 +41,6 @@ pub struct Contract {
     breach: Option<Arc<Breach>>,
 }
 
-/// Previously accepted files, linked once for all contracts whose types they define.
-#[derive(Debug)]
-pub struct StoredFiles {
-    schema: LinkedFiles,
-    raw_files: Vec<Bytes>,
-    /// The same files with the maps in their options sorted, or `None` if they already are.
-    sorted: OnceLock<Option<LinkedFiles>>,
-}
-
-impl StoredFiles {
-    /// Links the raw files of a contract, imports included.
-    ///
-    /// # Errors
-    /// As [`Contract::restore`].
-    pub fn link(raw_files: &[Bytes]) -> Result<StoredFiles, SchemaError> {
-        let schema = link::link(raw_files)?;
-        Ok(StoredFiles { schema, raw_files: raw_files.to_vec(), sorted: OnceLock::new() })
-    }
-
-    /// Links the files of a descriptor set.
-    ///
-    /// # Errors
-    /// As [`Contract::restore`].
-    pub fn of_set(descriptor_set: Bytes) -> Result<StoredFiles, SchemaError> {
-        StoredFiles::link(&split(descriptor_set)?)
-    }
-
-    /// The import paths of the files.
-    pub fn names(&self) -> impl Iterator<Item = &str> {
-        self.schema.files.iter().map(|file| file.name.as_str())
-    }
-
-    /// Returns the fingerprint of the contract with these types.
-    ///
-    /// # Errors
-    /// Fails if the files do not define the types.
-    pub fn fingerprint<'a>(
-        &self,
-        message_type: &str,
-        answer: impl Into<Answer<'a>>,
-    ) -> Result<Fingerprint, SchemaError> {
-        fingerprint_in(&self.schema, message_type, answer.into())
-    }
-
-    /// Returns the [sorted fingerprint](Contract::sorted_fingerprint) of the contract with these
-    /// types.
-    ///
-    /// # Errors
-    /// Fails if the files do not define the types.
-    pub fn sorted_fingerprint<'a>(
-        &self,
-        message_type: &str,
-        answer: impl Into<Answer<'a>>,
-    ) -> Result<Fingerprint, SchemaError> {
-        fingerprint_in(self.sorted().unwrap_or(&self.schema), message_type, answer.into())
-    }
-
-    /// Returns the encoded `qwerq.v1.Descriptors` that a client of the contract with these types
-    /// sends. They are empty if a broker would ignore them because of their size.
-    ///
-    /// # Errors
-    /// Fails if the files do not define the types.
-    pub fn client_descriptors(
-        &self,
-        message_type: &str,
-        answer_type: Option<&str>,
-    ) -> Result<Vec<u8>, SchemaError> {
-        let message = find_message(&self.schema, message_type)?;
-        let reply = answer_type.map(|name| find_message(&self.schema, name)).transpose()?;
-        Ok(reduced::encode(&self.schema, message, reply))
-    }
-
-    fn sorted(&self) -> Option<&LinkedFiles> {
-        self.sorted.get_or_init(|| link_sorted(&self.schema, &self.raw_files)).as_ref()
-    }
-
-    /// Returns the name of each predefined rule that these types use, with a hash of its
-    /// expressions, which the fingerprint does not cover. Contracts with the same fingerprint list
-    /// the rules in the same order.
-    ///
-    /// # Errors
-    /// Fails if the files do not define the types.
-    pub fn predefined_rules<'a>(
-        &self,
-        message_type: &str,
-        answer: impl Into<Answer<'a>>,
-    ) -> Result<Vec<(String, [u8; 32])>, SchemaError> {
-        let answer: Answer<'_> = answer.into();
-        let roots = [Some(message_type), answer.name()]
-            .into_iter()
-            .flatten()
-            .map(|name| find_message(&self.schema, name));
-        Ok(stated_rules::predefined(&self.schema, &roots.collect::<Result<Vec<_>, _>>()?))
-    }
-
-    /// Builds the contract with a known fingerprint, for validation only. It has no files.
-    ///
-    /// # Errors
-    /// As [`Contract::restore`].
-    pub fn contract<'a>(
-        &self,
-        message_type: &str,
-        answer: impl Into<Answer<'a>>,
-        fingerprint: Fingerprint,
-    ) -> Result<Contract, SchemaError> {
-        Contract::of_types(self, message_type, answer.into(), Some(fingerprint))
-    }
-}
-
 /// One file of a contract's descriptor set.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ContractFile {
@@ -179,18 +62,11 @@ impl Contract {
         message_type: &str,
         answer: impl Into<Answer<'a>>,
     ) -> Result<Contract, SchemaError> {
-        let raw_files = split(Bytes::copy_from_slice(descriptor_set))?;
-        check_size(&raw_files)?;
-        let files = StoredFiles::link(&raw_files)?;
-        let schema = &files.schema;
-        let breach = rules::linked_breaches(&raw_files, schema)?.into_iter().next().map(Arc::new);
+        let files = StoredFiles::of_new_set(descriptor_set)?;
+        let breach = files.breach()?;
         let contract =
             Contract { breach, ..Contract::of_files(&files, message_type, answer.into())? };
-        // Lowering can lose features that only editions have. That limits the JSON mapping, but
-        // does not refuse the contract.
-        if !schema.files.iter().any(|file| file.syntax.is_edition()) {
-            pool::check(contract.files.iter().map(|file| &file.content)).map_err(refused)?;
-        }
+        files.check_pool()?;
         Ok(contract)
     }
 
@@ -214,20 +90,12 @@ impl Contract {
         answer: Answer<'_>,
     ) -> Result<Contract, SchemaError> {
         let mut contract = Contract::of_types(files, message_type, answer, None)?;
-        contract.files = files
-            .names()
-            .zip(&files.raw_files)
-            .map(|(name, content)| ContractFile {
-                name: name.to_owned(),
-                hash: Sha256::digest(content).into(),
-                content: content.clone(),
-            })
-            .collect();
+        contract.files = files.hashed().to_vec();
         Ok(contract)
     }
 
     /// Builds a contract without its files, and computes its fingerprint unless one is passed.
-    fn of_types(
+    pub(crate) fn of_types(
         files: &StoredFiles,
         message_type: &str,
         answer: Answer<'_>,
@@ -479,22 +347,5 @@ impl Contract {
 
     pub(crate) fn tables(&self) -> &Arc<Tables> {
         &self.tables
-    }
-}
-
-fn fingerprint_in(
-    schema: &LinkedFiles,
-    message_type: &str,
-    answer: Answer<'_>,
-) -> Result<Fingerprint, SchemaError> {
-    let message = find_message(schema, message_type)?;
-    let reply = answer.name().map(|name| find_message(schema, name)).transpose()?;
-    Ok(canonical::fingerprint(schema, message, reply, answer.is_result()))
-}
-
-fn refused(error: PoolError) -> SchemaError {
-    match error {
-        PoolError::LinkedFiles(error) => error,
-        error => SchemaError::Rejected { reason: error.to_string() },
     }
 }

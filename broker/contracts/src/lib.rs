@@ -47,6 +47,7 @@ mod raw_fields;
 pub mod registry;
 mod sorted_maps;
 mod stated_rules;
+mod stored_files;
 mod validator;
 mod value_rules;
 mod values;
@@ -56,7 +57,7 @@ pub use self::{
     answer::Answer,
     canonical::{default_json_name, unescape_bytes_default},
     cel::{EXPRESSION_BYTES_MAX, error::ExpressionError, selection::narrows_filter},
-    contract::{Contract, ContractFile, StoredFiles},
+    contract::{Contract, ContractFile},
     descriptors::{
         descriptor_set,
         edition_files::EditionFiles,
@@ -71,6 +72,7 @@ pub use self::{
     },
     filter::{Filter, FilterConflict},
     lane_field::{LaneField, NoLaneField},
+    stored_files::StoredFiles,
     validator::{
         Unknown,
         violation::{RuleDetail, Violation, ViolationKind},

@@ -214,6 +214,10 @@ pub struct QueueStats {
     pub misreads: Vec<MisreadStats>,
     /// Its last responder left a moment ago, and may come back.
     pub awaits_responder: bool,
+    /// It is the copy of another queue, so its responder is a replica that may be gone for good.
+    pub is_copy: bool,
+    /// It has had copies but no responder, so it may only be their template.
+    pub is_template: bool,
     /// How late the most overdue schedule is.
     pub schedule_overdue_ms: u64,
     /// The largest amount by which the wall clock is behind a schedule's last run.

@@ -12,6 +12,7 @@ mod descriptors;
 mod filters;
 mod hello;
 mod phase;
+mod recent_files;
 pub(crate) mod requests;
 mod rules;
 mod running_time;
@@ -67,6 +68,7 @@ pub(crate) struct Shared {
     pub(crate) metrics: Arc<Metrics>,
     /// Compiled contracts.
     pub(crate) registry: Arc<Registry>,
+    recent_files: Arc<recent_files::RecentFiles>,
     /// How each queue validates payloads.
     pub(crate) policies: Arc<Policies>,
     /// Calls in flight.
@@ -115,6 +117,8 @@ impl Shared {
         shard: Sender<Command>,
     ) -> Shared {
         let budget = Arc::new(Budget::new(config.memory_budget).within(&metrics.headroom));
+        let recent_files = Arc::<recent_files::RecentFiles>::default();
+        budget.add_cache(recent_files.clone());
         let to_shard = shard.clone();
         metrics
             .denials
@@ -126,6 +130,7 @@ impl Shared {
             broker_id: Arc::default(),
             metrics,
             registry,
+            recent_files,
             policies,
             calls,
             connections: Arc::default(),

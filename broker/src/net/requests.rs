@@ -4,6 +4,7 @@
 //! `session/request.rs` defines the request types and the permission that each one needs.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use prost::{DecodeError, Message};
@@ -27,13 +28,13 @@ use crate::session::{
     Requester, Window, action_of, lists, publish, reserved_fields,
 };
 use crate::shard::{
-    ActivateCommand, Check, Command, FieldLanes, FilterErrors, Protected, PublishCommand,
+    ActivateCommand, Check, Command, CopyCommand, FieldLanes, FilterErrors, Protected, PublishCommand,
     RegisterCommand, Traced, compare, for_each_item,
 };
 use crate::traces::{Context, TRACEPARENT};
 use qwerq_contracts::compatibility::Candidate;
 use qwerq_contracts::registry::QueueContract;
-use qwerq_contracts::{Answer, Contract, SchemaError};
+use qwerq_contracts::{Answer, Contract, SchemaError, StoredFiles};
 
 use super::rules::{self, TimeSlice};
 use super::{Shared, cluster, descriptors, filters};
@@ -279,6 +280,10 @@ async fn route(
         Request::SchemaActivate(request) => {
             let (requester, select) = incoming.read(request)?;
             activate_schema(shared, requester, select).await?;
+        }
+        Request::QueueCopy(request) => {
+            let (requester, copy) = incoming.read(request)?;
+            copy_queue(shared, requester, copy).await?;
         }
         Request::ClusterStatus(request) => cluster::status(shared, incoming.read(request)?.0),
         Request::ClusterChange(request) => {
@@ -642,7 +647,7 @@ async fn register_schema(
         compatibility_for,
         rules,
     } = register;
-    let protected = Protected::of_request(&compatibility_for)?;
+    let protected = Protected::of_request(&compatibility_for, force)?;
     let rules =
         Some(rules).filter(|word| !word.is_empty()).map(|word| excerpt(&word).parse()).transpose();
     let rules = rules.map_err(|error: UnknownWord| {
@@ -663,13 +668,16 @@ async fn register_schema(
         return Err(Refused::Request(ErrorCode::InvalidArgument.with(text)));
     }
 
-    let memory = qwerq_contracts::compile_memory(&descriptor_set);
+    let memory = shared.recent_files.memory_for(&descriptor_set);
     let _permit = match shared.lifecycle.phase() {
         // A refusal would make `serve --apply` fail, and a full broker could then never restart.
         super::Phase::Starting => shared.budget.take_for_contract(memory).await,
         _ => shared.budget.try_take_for_contract(memory).await.map_err(Refused::Request)?,
     };
+    let recent = Arc::clone(&shared.recent_files);
     let compile = move || {
+        let files = StoredFiles::of_new_set(&descriptor_set)?;
+        recent.keep(&descriptor_set, &files);
         Contract::compile(&descriptor_set, &message_type, Answer::of(&reply_type, &result_type))
     };
     // A large contract takes a while to compile, and must not block other connections.
@@ -711,7 +719,7 @@ async fn activate_schema(
     requester: Requester,
     select: wire::SchemaSelect,
 ) -> Result<(), Refused> {
-    let protected = Protected::of_request(&select.compatibility_for)?;
+    let protected = Protected::of_request(&select.compatibility_for, select.force)?;
     let command = |check| {
         Command::SchemaActivate(Box::new(ActivateCommand {
             requester,
@@ -729,6 +737,37 @@ async fn activate_schema(
         None => Arc::default(),
     };
     compare_versions(shared, None, filters, command).await
+}
+
+/// Handles QUEUE_COPY: checks the filters of the copy's groups against the origin's active version,
+/// and has the shard do the rest. It starts again if that version changes meanwhile.
+async fn copy_queue(
+    shared: &Arc<Shared>,
+    requester: Requester,
+    copy: wire::QueueCopy,
+) -> Result<(), Refused> {
+    loop {
+        let version = shared.registry.get(&copy.origin).and_then(|it| it.active().cloned());
+        let filters = match &version {
+            Some(version) => filters::errors_under(shared, &copy.name, &version.contract).await,
+            None => Arc::default(),
+        };
+        let is_outdated = Arc::new(AtomicBool::new(false));
+        let command = |check| {
+            Command::QueueCopy(Box::new(CopyCommand {
+                requester,
+                copy: copy.clone(),
+                version: version.clone(),
+                is_outdated: Arc::clone(&is_outdated),
+                check,
+            }))
+        };
+
+        compare_versions(shared, None, filters, command).await?;
+        if !is_outdated.load(Ordering::Acquire) {
+            return Ok(());
+        }
+    }
 }
 
 /// Sends a command, compares the versions that the shard asks for, and sends the command again with
@@ -751,7 +790,15 @@ async fn compare_versions(
         // The shard has replied to the client, or has stopped.
         let Ok(comparison) = answer.await else { return Ok(()) };
         let own = Arc::clone(&own);
-        let compared = blocking(move || compare(&comparison, own.as_ref().as_ref())).await;
+        let recent = Arc::clone(&shared.recent_files);
+        let compared = blocking(move || {
+            if let Some(active) = comparison.bases.first() {
+                let set = qwerq_contracts::descriptor_set(&active.files);
+ recent.keep(&set, &StoredFiles::link(&active.files)?);
+            }
+            compare(&comparison, own.as_ref().as_ref())
+        })
+        .await;
         verdict = Some(
             compared
                 .unwrap_or_else(|| Err(ErrorCode::Internal.with("the versions cannot be compared")))

@@ -75,9 +75,7 @@ pub(crate) fn check_queue(
     let found = [
         dlq.filter(|dlq| dlq.depth > 0)
             .map(|dlq| Problem::DeadLetters { recent: dlq.arrived_lately, stored: dlq.depth }),
-        // A queue with a reply type may also be used as a plain queue, and then it needs no
-        // responder.
-        (responders == Some(0) && queue.has_no_messages() && !queue.awaits_responder)
+        (responders == Some(0) && surroundings.needs_responder(queue))
             .then_some(Problem::NoResponder),
         (queue.is_paused || queue.paused_groups > 0)
             .then_some(Problem::Paused((!queue.is_paused).then_some(queue.paused_groups))),

@@ -268,6 +268,12 @@ fn creating<'a>(create: &'a wire::QueueCreate, claim: Claim<'a>) -> Claim<'a> {
     }
 }
 
+/// A copy shows the options and the contract of its origin. The shard demands the permissions that
+/// depend on those (`shard/admin/queues/copies.rs`).
+fn copying<'a>(copy: &'a wire::QueueCopy, claim: Claim<'a>) -> Claim<'a> {
+    Claim { besides: Some((Right::Look, &copy.origin)), ..claim }
+}
+
 /// An update needs `publish` for any dead letter queue that it names.
 fn updating<'a>(update: &'a wire::QueueUpdate, claim: Claim<'a>) -> Claim<'a> {
     with_options(update.options.as_ref(), claim)

@@ -2,6 +2,7 @@
 //! handled in order.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 
 use qwerq_core::SessionId;
@@ -184,29 +185,45 @@ pub struct ActivateCommand {
     pub check: Check,
 }
 
+/// A request to create or update the copy of a queue.
+#[derive(Debug)]
+pub struct CopyCommand {
+    /// The connection and request to reply to.
+    pub requester: Requester,
+    /// The request.
+    pub copy: wire::QueueCopy,
+    /// The origin's active version, for which the connection has prepared `check`.
+    pub version: Option<Arc<ContractVersion>>,
+    /// If another version is active by now, the shard sets this instead of replying.
+    pub is_outdated: Arc<AtomicBool>,
+    /// The progress of the compatibility check.
+    pub check: Check,
+}
+
 /// Which clients a breaking change must affect for the broker to refuse a version.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Protected {
-    /// Any client that relies on the queue's compatibility rule.
+    /// Any client that relies on the queue's compatibility rule. A program that registers its own
+    /// contract at startup gets this, because its previous build is always a known reader.
     #[default]
+    Rule,
+    /// Those, and every reader that the broker knows, whatever the rule allows.
     Everybody,
     /// A client that the broker knows.
     KnownClients,
-    /// A reader that the broker knows, whatever the queue's rule allows. Unlike `KnownClients`, it
-    /// does not fall back to the rule while the broker may not know every client.
-    Readers,
 }
 
 impl Protected {
-    /// Parses the `compatibility_for` field of a request.
+    /// Parses the `compatibility_for` field of a request. With `force`, no reader is compared.
     ///
     /// # Errors
     /// When the value is unknown.
-    pub fn of_request(word: &str) -> Result<Protected, wire::Error> {
+    pub fn of_request(word: &str, force: bool) -> Result<Protected, wire::Error> {
         match word {
-            "" | "everybody" => Ok(Protected::Everybody),
+            "" => Ok(Protected::Rule),
+            "everybody" | "readers" if force => Ok(Protected::Rule),
+            "everybody" | "readers" => Ok(Protected::Everybody),
             "known-clients" => Ok(Protected::KnownClients),
-            "readers" => Ok(Protected::Readers),
             _ => Err(ErrorCode::InvalidArgument.with(format!(
                 "compatibility is for `everybody` or for `known-clients`, not for `{word}`"
             ))),
@@ -320,6 +337,8 @@ pub enum Command {
     Register(Box<RegisterCommand>),
     /// SCHEMA_ACTIVATE.
     SchemaActivate(Box<ActivateCommand>),
+    /// QUEUE_COPY.
+    QueueCopy(Box<CopyCommand>),
     /// A read that belongs to no session.
     Query(Query),
     /// A spare segment was written.
@@ -352,6 +371,7 @@ impl Command {
             Command::Publish(command) => Some(command.requester),
             Command::Register(command) => Some(command.requester),
             Command::SchemaActivate(command) => Some(command.requester),
+            Command::QueueCopy(command) => Some(command.requester),
             Command::Settle(requester, _, settle) => settle.confirm.then_some(*requester),
             Command::Progress(requester, progress) => progress.confirm.then_some(*requester),
             Command::Consume(requester, _)

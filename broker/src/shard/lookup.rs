@@ -31,6 +31,12 @@ pub(crate) fn queue_not_found(name: &str) -> wire::Error {
         .detail("queue", name)
 }
 
+/// Returns the copies of a queue. Only a queue that has had one costs a search.
+pub(super) fn copies_of<'a>(state: &'a State, origin: &'a Queue) -> impl Iterator<Item = &'a Queue> {
+    let queues = origin.options.is_copied.then(|| state.queues()).into_iter().flatten();
+    queues.filter(|queue| *queue.options.origin == *origin.name)
+}
+
 /// Returns the contract version that a fingerprint names. Unlike the state, the registry also knows
 /// the sorted fingerprint of each version.
 pub(super) fn version_with<'a>(

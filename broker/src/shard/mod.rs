@@ -82,7 +82,7 @@ pub(crate) use crate::dead_letter::{ATTEMPTS, FIRST_FAILED_AT, SOURCE_QUEUE};
 pub use admin::contracts::compatibility::compare;
 pub(crate) use audit::denials::denied_to;
 pub use command::{
-    ActivateCommand, Check, Command, Compare, ConsumerInfo, FieldLanes, FilterErrors, Protected,
+    ActivateCommand, Check, Command, Compare, ConsumerInfo, CopyCommand, FieldLanes, FilterErrors, Protected,
     PublishCommand, RegisterCommand, RulesChecked, Traced, WithReceipts,
 };
 pub(crate) use connections::reply::for_each_item;
@@ -385,6 +385,7 @@ impl Shard {
             }
             Command::Register(command) => self.register_contract(context, *command)?,
             Command::SchemaActivate(command) => self.activate_contract(context, *command)?,
+            Command::QueueCopy(command) => self.copy_queue(context, *command)?,
             Command::Query(query) => query.answer(self)?,
             Command::Spare(outcome) => {
                 if let Some(journal) = self.log.journal()

@@ -9,7 +9,7 @@ use qwerq_core::dispatch::Intervention;
 use qwerq_proto::op::{self, Operation as _};
 use qwerq_proto::{Opcode, wire};
 
-use super::command::{ActivateCommand, RegisterCommand};
+use super::command::{ActivateCommand, CopyCommand, RegisterCommand};
 use super::connections::reply::{self, Handled, NoReply, deferred};
 use super::context::RequestContext;
 use super::inspect::stored_impact::ImpactJob;
@@ -63,7 +63,7 @@ impl Shard {
             SchemaGet(get) => self.view().schema_get(get),
             SchemaList(list) => self.view().schema_list(requester, list),
             SchemaRetire(select) => self.committer(context).schema_retire(select),
-            SchemaClients(queue) => self.view().schema_clients(&queue.name),
+            SchemaClients(queue) => self.view().schema_clients(requester, &queue.name),
             ClientList(list) => self.view().client_list(requester, list),
             SchemaCounts(queue) => {
                 self.start_read(requester, self.view().schema_counts(requester, &queue.name))
@@ -180,6 +180,17 @@ impl Shard {
         let impact = self.view().rollback_impact(requester, &command.select);
         let handled = self.committer(context).schema_activate(command);
         self.respond_with_impact(requester, handled, impact)
+    }
+
+    /// Runs a QUEUE_COPY.
+    pub(super) fn copy_queue(
+        &mut self,
+        context: RequestContext,
+        command: CopyCommand,
+    ) -> Result<(), Fault> {
+        let requester = command.requester;
+        let handled = self.committer(context).queue_copy(command);
+        self.respond(requester, Opcode::Done, handled).map(drop)
     }
 
     /// Replies to a contract change, once `impact` has added its warnings.

@@ -12,7 +12,8 @@ use prost_reflect::MessageDescriptor;
 use qwerq_broker::front_end::{Broker, Cache, LocalSession};
 use qwerq_proto::{ErrorCode, Opcode, op, wire};
 
-use qwerq_contracts::json::{JsonError, Transcoder};
+use qwerq_contracts::Unknown;
+use qwerq_contracts::json::{JsonError, Transcoder, decode_for};
 use qwerq_contracts::registry::ContractVersion;
 use qwerq_contracts::{Fingerprint, compile_memory, message_descriptor};
 
@@ -43,6 +44,8 @@ pub struct Typed {
     pub version: Arc<ContractVersion>,
     /// Its types.
     pub types: Arc<Types>,
+    /// How its queue treats unknown fields.
+    unknown: Unknown,
 }
 
 /// Recently loaded types, by contract fingerprint.
@@ -120,7 +123,8 @@ impl TypeCache {
             // The box keeps the future of every JSON request small.
             None => Box::pin(self.load(session, queue, version)).await?,
         };
-        Ok(Typed { version: Arc::clone(version), types })
+        let unknown = session.broker().unknown_fields(queue);
+        Ok(Typed { version: Arc::clone(version), types, unknown })
     }
 
     /// Builds and caches the types of a version. It may wait for memory, but is never refused for
@@ -201,7 +205,10 @@ impl Typed {
 
     fn transcode(&self, transcoder: &Transcoder, json: &[u8]) -> Result<Bytes, wire::Error> {
         crate::json_lists::check_payload(json)?;
-        transcoder.decode(json).map_err(|error| {
+        if let Some(payload) = transcoder.try_decode(json) {
+            return Ok(payload);
+        }
+        decode_for(transcoder.descriptor(), json, self.unknown).map_err(|error| {
             violation(&error)
                 .detail("type", transcoder.descriptor().full_name())
                 .detail("version", self.version.version)

@@ -48,6 +48,8 @@ macro_rules! opcode_table {
                 Cancel = 0x5d, "CANCEL", client, Cancel { needs: Nothing };
                 SchemaActivate = 0x70, "SCHEMA_ACTIVATE", client, SchemaSelect -> SchemaResponse
                     { repeat: always, needs: Right(Contract), queue: queue, audit: "contract.activate" };
+                QueueCopy = 0x77, "QUEUE_COPY", client, QueueCopy -> Done
+                    { repeat: always, needs: Right(Manage), queue: name, also: copying, audit: "queue.copy" };
                 ClusterStatus = 0x78, "CLUSTER_STATUS", client, ClusterStatus -> ClusterStatusResponse { repeat: always, needs: Nothing };
                 ClusterChange = 0x7a, "CLUSTER_CHANGE", client, ClusterChange -> Done
                     { repeat: always, id: always, needs: Right(Admin), also: kind_of_change };

@@ -20,7 +20,7 @@ use super::plan::{Action, Change, Kept, Kind, Plan, Undeclared};
 use super::repeats::{self, PrintedDiffs, Shared};
 use crate::broker::BrokerArgs;
 use crate::broker::setup::Found;
-use crate::commands::contract::{print_findings, repository_top};
+use crate::commands::contract::print_findings;
 use crate::commands::toml_keys;
 use crate::failure::Failure;
 use crate::output::annotation::{Annotator, Spot};
@@ -93,7 +93,7 @@ impl Report {
             .parent()
             .filter(|folder| *folder != Path::new(""))
             .unwrap_or(Path::new("."));
-        let annotator = args.annotations.map(|_| Annotator::new(|| repository_top(folder)));
+        let annotator = args.annotations.map(|_| Annotator::new(folder));
         Report {
             output: Output::stdout(),
             is_json: args.json,

@@ -31,7 +31,6 @@ use crate::broker;
 use crate::failure::Failure;
 
 pub(crate) use self::value_rules::now_ms;
-pub(crate) use breaking::repository_top;
 pub(crate) use diff::file_diffs;
 pub(crate) use finding::print as print_findings;
 pub(crate) use history::stored_counts;

@@ -2,15 +2,15 @@
 
 use clap::{Args, ValueEnum};
 use qwerq::{Client, Error, Schema};
-use qwerq_proto::wire::SchemaRegister;
+use qwerq_proto::wire::{SchemaRegister, SchemaSelect};
 
 use crate::failure::Failure;
 use crate::output::Output;
 
 #[derive(Debug, Clone, Copy, Args)]
 pub(super) struct ProtectedArgs {
-    /// Which breaking changes to refuse: all that the queue's compatibility rule forbids, or only
-    /// those that affect a client seen in the last 30 days
+    /// Which breaking changes to refuse: those that affect a client seen in the last 30 days and
+    /// those that the queue's compatibility rule forbids, or only the former
     #[arg(long, value_enum, value_name = "WHOM", default_value_t)]
     compatibility_for: Protected,
 }
@@ -29,12 +29,9 @@ impl ProtectedArgs {
         schema: SchemaRegister,
         rules: Option<&str>,
     ) -> Result<Schema, Error> {
-        let compatibility_for =
-            if self.compatibility_for == Protected::KnownClients { "known-clients" } else { "" }
-                .to_owned();
         client
             .register_contract(&SchemaRegister {
-                compatibility_for,
+                compatibility_for: self.word(),
                 rules: rules.unwrap_or_default().to_owned(),
                 ..schema
             })
@@ -48,11 +45,15 @@ impl ProtectedArgs {
         version: u32,
         force: bool,
     ) -> Result<Schema, Error> {
+        let queue = queue.to_owned();
+        let select = SchemaSelect { queue, version, force, compatibility_for: self.word() };
+        client.activate_contract(&select).await
+    }
+
+    fn word(self) -> String {
         match self.compatibility_for {
-            Protected::KnownClients if !force => {
-                client.activate_schema_for_known_clients(queue, version).await
-            }
-            _ => client.activate_schema(queue, version, force).await,
+            Protected::Everybody => "everybody".to_owned(),
+            Protected::KnownClients => "known-clients".to_owned(),
         }
     }
 }

@@ -63,7 +63,6 @@ pub(super) async fn run(args: ValidateArgs) -> Result<(), Failure> {
     } else {
         Unknown::Accept
     };
-    let set = &schema.descriptor_set;
     let version = &schema.version;
     let contract = restore(&schema)?;
 
@@ -80,7 +79,7 @@ pub(super) async fn run(args: ValidateArgs) -> Result<(), Failure> {
     let payload = match message {
         Message::Json(json) => {
             let contract =
-                contract::JsonContract::new(set, &version.message_type).map_err(Failure::failed)?;
+                contract::JsonContract::of(&schema).map_err(Failure::failed)?;
             contract.encode_input(json).map_err(Failure::failed)?
         }
         Message::Bytes(bytes) => bytes,

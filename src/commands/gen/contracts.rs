@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use qwerq::SourceFile;
@@ -257,7 +258,7 @@ pub(super) fn sorted_fingerprint(contract: &ContractSource) -> Option<[u8; 32]> 
 
 /// Links contracts as the registry does. Contracts often share files, which are linked only once.
 #[derive(Default)]
-pub(super) struct Linked(BTreeMap<usize, Vec<(Bytes, StoredFiles)>>);
+pub(super) struct Linked(BTreeMap<usize, Vec<(Bytes, Arc<StoredFiles>)>>);
 
 impl Linked {
     /// Returns whether the contract's descriptors have the fingerprint that it states.

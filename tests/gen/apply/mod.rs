@@ -9,6 +9,8 @@ mod changes;
 mod check;
 // An auto-created queue that should have been a stream.
 mod conversion;
+// The check counts the clients and messages of the queues from `create_named`.
+mod copies;
 // Queues that name each other for their dead letters.
 mod dead_letter_queues;
 // The defaults of a new queue, and the values of a stored one.
@@ -35,6 +37,8 @@ mod removed_rpcs;
 mod repositories;
 // Job routers: overrides, removed rpcs, export, other repositories and the command line.
 mod routers;
+// The check reads stored messages if its verdict depends on their values.
+mod stored_values;
 // Warnings about the filters and start positions of a stream's groups.
 mod streams;
 

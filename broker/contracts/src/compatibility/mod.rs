@@ -17,6 +17,7 @@ mod declaration;
 mod enumeration;
 mod field;
 mod inherited;
+mod known_readers;
 mod message;
 mod new_members;
 mod oneof;
@@ -32,7 +33,7 @@ mod stricter;
 mod verdict;
 mod walk;
 
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 
@@ -40,7 +41,8 @@ pub use self::{
     change::{Breaks, Change, Layer},
     clients::ago,
     inherited::ALREADY_BROKEN_RULE,
-    reading::{Additions, Conversion, Difference, Effect, Reading},
+    known_readers::{MISREAD_RULE, ReaderVersions, json_level},
+    reading::{Additions, Conversion, Difference, Effect, Reading, RemovedChoices},
     reads::Reader,
     reused_numbers::{OtherVersion, REUSED_NUMBER_RULE, ReusedNumber},
     rule::Rule,
@@ -48,18 +50,18 @@ pub use self::{
     stored::{VersionUsers, new_harms},
     verdict::{
         Candidate, REQUIRED_FIELD_RULE, Verdict, allow_rollback, describe, is_advisory, is_break,
-        is_stricter_rule, rule_for_readers,
+        is_stricter_rule,
     },
 };
-use crate::descriptors::{find::find_message, link, schema::LinkedFiles, split};
+use crate::descriptors::{find::find_message, schema::LinkedFiles, split};
 use crate::value_rules::stricter::RulesOfVersion;
-use crate::{Answer, Contract, SchemaError};
+use crate::{Answer, Contract, SchemaError, StoredFiles};
 
 /// One version of a contract, ready to be compared with another.
 #[derive(Debug)]
 pub struct Version {
-    raw_files: Vec<Bytes>,
-    schema: LinkedFiles,
+    files: Arc<StoredFiles>,
+    schema: Arc<LinkedFiles>,
     message: u32,
     /// The reply type, or the result type.
     reply: Option<u32>,
@@ -90,12 +92,13 @@ impl Version {
         message_type: &str,
         answer: impl Into<Answer<'a>>,
     ) -> Result<Version, SchemaError> {
-        let schema = link::link(&raw_files)?;
+        let files = StoredFiles::link(&raw_files)?;
+        let schema = Arc::clone(&files.schema);
         let message = find_message(&schema, message_type)?;
         let answer: Answer<'_> = answer.into();
         let reply = answer.name().map(|name| find_message(&schema, name)).transpose()?;
         Ok(Version {
-            raw_files,
+            files,
             schema,
             message,
             reply,
@@ -106,13 +109,13 @@ impl Version {
 
     fn rules(&self) -> &RulesOfVersion {
         let roots: Vec<u32> = [Some(self.message), self.reply].into_iter().flatten().collect();
-        self.rules.get_or_init(|| RulesOfVersion::of(&self.schema, &self.raw_files, &roots))
+        self.rules.get_or_init(|| RulesOfVersion::of(&self.schema, &self.files.raw_files, &roots))
     }
 
     /// The source locations of this version's definitions.
     #[must_use]
-    pub fn places(&self) -> SourceLocations {
-        SourceLocations::read(&self.raw_files)
+    pub fn places(&self) -> &SourceLocations {
+        self.files.places()
     }
 }
 
@@ -131,7 +134,7 @@ impl Contract {
     #[must_use]
     pub fn place_of(&self, full_name: &str) -> String {
         let files: Vec<Bytes> = self.files().iter().map(|file| file.content.clone()).collect();
-        let place = SourceLocations::read(&files).of(full_name);
+        let place = StoredFiles::link(&files).ok().and_then(|files| files.places().of(full_name));
         place.map(|place| place.to_string()).unwrap_or_default()
     }
 }

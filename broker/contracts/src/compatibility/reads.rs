@@ -26,6 +26,8 @@ pub struct Reader {
     pub fields: Option<Vec<String>>,
     /// The filter of the client's group. Empty if the client receives all messages.
     pub filter: String,
+    /// Whether the client may read JSON. A generated client names its contract, and never does.
+    pub may_use_json: bool,
 }
 
 /// A tree of the field paths that a client reads.

@@ -1,8 +1,7 @@
 //! Finds the clients to which a new field's number means something else, as after a rollback.
 //!
-//! This is only a warning, because the field may have returned under a corrected name. The broker
-//! warns while one of the clients is connected. `apply` runs the same check, so that it also works
-//! with a token that may only look.
+//! A field that returns under a corrected name looks the same, so that change must be forced.
+//! `apply` runs the same check as the broker, so that it also works with a token that may only look.
 
 use std::collections::BTreeMap;
 
@@ -125,7 +124,7 @@ impl ReusedNumber {
             after: self.difference.read.clone(),
             what: format!(
                 "Its number may have another meaning for the clients of version {}. If you \
-                 have only corrected its name, ignore this.",
+                 have only corrected its name, it is safe to force.",
                 self.version
             ),
             instead: self.remedy(queue),

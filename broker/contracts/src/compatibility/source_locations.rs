@@ -51,7 +51,7 @@ const ENUM_VALUE: i32 = 2;
 
 impl SourceLocations {
     /// Reads the locations of raw files; a file that does not decode has none.
-    pub(super) fn read(raw_files: &[Bytes]) -> SourceLocations {
+    pub(crate) fn read(raw_files: &[Bytes]) -> SourceLocations {
         let mut places = SourceLocations::default();
         for raw in raw_files {
             if let Ok(file) = FileDescriptorProto::decode(raw.as_ref()) {

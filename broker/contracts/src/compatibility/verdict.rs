@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use qwerq_proto::option_value::{Against, Compatibility, Direction, Level};
+use qwerq_proto::option_value::{Compatibility, Direction, Level};
 use qwerq_proto::{ONEOF_MEMBER_RULE, printable, wire};
 
 use super::inherited::{ALREADY_BROKEN_RULE, Active};
@@ -91,7 +91,6 @@ impl Verdict {
         readers: &[Reader],
     ) -> Result<Verdict, SchemaError> {
         let new = candidate.link()?;
-        let mut new_places = None;
         let mut compared = Vec::with_capacity(bases.len());
         let mut noticed = BTreeMap::new();
         let mut added_fields = HashSet::new();
@@ -106,7 +105,7 @@ impl Verdict {
             let warnings: Vec<Arc<[_]>> = oneofs
                 .iter()
                 .map(|it| {
-                    it.warnings(base.version, new_places.get_or_insert_with(|| new.places())).into()
+                    it.warnings(base.version, new.places()).into()
                 })
                 .collect();
             let mut findings = Vec::with_capacity(changes.len());
@@ -118,11 +117,11 @@ impl Verdict {
                     _ => vec![false; changes.len()],
                 };
                 let old_places = old.places();
-                let new_places = new_places.get_or_insert_with(|| new.places());
+                let new_places = new.places();
                 findings.extend(changes.into_iter().zip(inherited).map(
                     |(change, is_inherited)| Finding {
                         is_inherited,
-                        old_place: change.old_place(&old_places),
+                        old_place: change.old_place(old_places),
                         new_place: change.new_place(new_places),
                         change,
                     },
@@ -156,12 +155,16 @@ impl Verdict {
         Ok(Verdict { compared, noticed, added_fields, new_members })
     }
 
+    /// Whether the candidate was compared with this version.
+    #[must_use]
+    pub fn has_base(&self, version: u32) -> bool {
+        self.compared.iter().any(|(compared, _)| *compared == version)
+    }
+
     /// Whether the verdict covers all of these versions and readers.
     #[must_use]
     pub fn covers(&self, versions: &[u32], readers: &[Reader]) -> bool {
-        let compared = versions
-            .iter()
-            .all(|version| self.compared.iter().any(|(compared, _)| compared == version));
+        let compared = versions.iter().all(|version| self.has_base(*version));
         // Inherited changes and reused fields are relative to the first version.
         let first = self.compared.first().map(|(version, _)| version);
         compared
@@ -304,21 +307,6 @@ impl Finding {
             clients: Vec::new(),
             further_clients: 0,
         }
-    }
-}
-
-/// Returns the rule that `protect_readers` applies to a queue with this `rule`. Running readers need
-/// forward compatibility, even if the queue's own rule does not require it.
-#[must_use]
-pub fn rule_for_readers(rule: Compatibility) -> Compatibility {
-    match (rule.level, rule.direction) {
-        (Level::None, _) => Compatibility {
-            level: Level::WireJson,
-            direction: Direction::Full,
-            against: Against::Last,
-        },
-        (_, Direction::Backward) => Compatibility { direction: Direction::Full, ..rule },
-        _ => rule,
     }
 }
 

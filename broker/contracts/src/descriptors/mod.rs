@@ -21,7 +21,7 @@ pub(crate) mod reduced;
 pub(crate) mod rules;
 pub(crate) mod schema;
 
-use std::collections::HashSet;
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -36,7 +36,8 @@ pub(crate) fn split(descriptor_set: Bytes) -> Result<Vec<Bytes>, SchemaError> {
     if set.file.is_empty() {
         return Err(SchemaError::Empty);
     }
-    let mut seen = HashSet::new();
+    // Unlike a hash, a comparison does not read the whole file.
+    let mut seen = BTreeSet::new();
     Ok(set.file.into_iter().filter(|file| seen.insert(file.clone())).collect())
 }
 

@@ -14,6 +14,7 @@ mod error;
 mod field;
 mod field_mask;
 mod omitted;
+mod reserved;
 mod rounding;
 mod scalar;
 pub mod schema;
@@ -26,6 +27,8 @@ mod zero_enums;
 
 use bytes::Bytes;
 use prost_reflect::MessageDescriptor;
+
+use crate::Unknown;
 
 pub use self::{
     added_fields::can_replace,
@@ -45,6 +48,23 @@ pub use self::{
 /// they would be lost.
 pub fn decode(descriptor: &MessageDescriptor, text: &[u8]) -> Result<Bytes, JsonError> {
     decode_tree(descriptor, &Json::parse(text)?)
+}
+
+/// Like [`decode`], for a queue that treats unknown fields as `unknown` says. If it accepts them, a
+/// key whose name the type reserves is ignored, so that removing a field stops no publisher.
+///
+/// # Errors
+/// Fails if the text is not JSON or does not match the type.
+pub fn decode_for(
+    descriptor: &MessageDescriptor,
+    text: &[u8],
+    unknown: Unknown,
+) -> Result<Bytes, JsonError> {
+    let mut json = Json::parse(text)?;
+    if unknown == Unknown::Accept {
+        reserved::remove_keys(descriptor, &mut json)?;
+    }
+    decode_tree(descriptor, &json)
 }
 
 /// Like [`decode`], for JSON that was already parsed, such as a part of a larger document.

@@ -380,8 +380,8 @@ fn change_has_a_source_location_in_both_versions() {
         .map(|change| {
             format!(
                 "{} {}",
-                change.old_place(&old_places).unwrap(),
-                change.new_place(&new_places).unwrap()
+                change.old_place(old_places).unwrap(),
+                change.new_place(new_places).unwrap()
             )
         })
         .collect();
@@ -408,7 +408,7 @@ fn changed_map_value_is_reported_at_the_map_field() {
         (&*change.before, &*change.after),
         ("map<string, int32> prices = 3", "map<string, string> prices = 3")
     );
-    assert_eq!(change.new_place(&new.places()).unwrap().to_string(), "s.proto:4:3");
+    assert_eq!(change.new_place(new.places()).unwrap().to_string(), "s.proto:4:3");
 }
 
 #[test]

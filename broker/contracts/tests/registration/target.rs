@@ -63,9 +63,8 @@ pub(crate) fn registration(bytes: &[u8]) -> bool {
             "{name} breaks nobody's {name}"
         );
 
-        let places = version.places();
         // Reading the source locations must not panic.
-        drop(places);
+        let _ = version.places();
         if let Ok(pool) = contract.pool()
             && let Some(descriptor) = pool.get_message_by_name(&name)
         {

@@ -82,6 +82,9 @@ impl Format {
     /// Adds the options `redrive_scope` and `on_incompatible`.
     pub(crate) const MISREADS: Format = Format(12);
 
+    /// Adds the origin of a queue that is a copy.
+    pub(crate) const COPIES: Format = Format(14);
+
     /// The newest format that the last release reads. A cluster writes it during a rolling upgrade.
     pub const PREVIOUS: Format = Format(13);
 

@@ -117,6 +117,10 @@ pub struct QueueOptions {
     /// The random key with which the shard signs [receipts](crate::dispatch::Receipt), or `None` if
     /// it has issued none yet. It is never sent to clients.
     pub receipt_key: Option<[u8; 16]>,
+    /// The name of the queue that this one is a copy of, or empty. It needs the newest format.
+    pub origin: String,
+    /// Whether the queue has ever had a copy. It needs the newest format.
+    pub is_copied: bool,
 }
 
 /// The default of `dedup_max_keys`, which users write as `auto`. Unlike other values,
@@ -181,6 +185,8 @@ impl QueueOptions {
             find_by: String::new(),
             labels: Labels::new(),
             receipt_key: None,
+            origin: String::new(),
+            is_copied: false,
         }
     }
 

@@ -71,6 +71,8 @@ fn layout(options: &mut QueueOptions, codec: &mut Codec<'_, '_>) -> Result<(), D
     codec.optional(Format::RECEIPTS, &mut options.receipt_key, has_receipt_key)?;
     codec.list(Format::RECEIPTS, &mut labels, label_count)?;
     codec.field(Format::RECORDS, &mut options.find_by)?;
+    codec.field(Format::COPIES, &mut options.origin)?;
+    codec.field(Format::COPIES, &mut options.is_copied)?;
 
     options.mode = mode.mode;
     options.rules = if rules == Rules::Off && mode.warns { Rules::Warn } else { rules };
@@ -80,7 +82,8 @@ fn layout(options: &mut QueueOptions, codec: &mut Codec<'_, '_>) -> Result<(), D
 
 impl QueueOptions {
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
-        let format = Format::PREVIOUS;
+        let has_copy_fields = self.is_copied || !self.origin.is_empty();
+        let format = if has_copy_fields { Format::COPIES } else { Format::PREVIOUS };
         out.push(format.0);
         layout(&mut self.clone(), &mut Codec::Write(format, out)).expect("only reading fails");
     }
@@ -228,7 +231,9 @@ mod tests {
                 on_incompatible: OnIncompatible::Dlq,
                 ..QueueOptions::frozen()
             };
-            for options in [QueueOptions { rules, ..QueueOptions::frozen() }, full] {
+            let copy = QueueOptions { origin: "orders".to_owned(), ..full.clone() };
+            let origin = QueueOptions { is_copied: true, ..full.clone() };
+            for options in [QueueOptions { rules, ..QueueOptions::frozen() }, full, copy, origin] {
                 let mut bytes = vec![0xff];
                 options.encode(&mut bytes);
                 let mut from = Decoder::new(&bytes[1..]);

@@ -125,6 +125,11 @@ impl FromRequest<HttpState> for ProposedContract {
     }
 }
 
+/// Returns the `compatibility_for` to send for the given one. By default, known readers count too.
+pub(super) fn protected(given: &str) -> String {
+    if given.is_empty() { "everybody" } else { given }.to_owned()
+}
+
 async fn read(
     state: &HttpState,
     queue: String,
@@ -140,7 +145,7 @@ async fn read(
             reply_type: query.reply_type.unwrap_or_default(),
             result_type: query.result_type.unwrap_or_default(),
             force: query.force,
-            compatibility_for: query.compatibility_for,
+            compatibility_for: protected(&query.compatibility_for),
             rules: query.rules,
             ..wire::SchemaRegister::default()
         });
@@ -153,7 +158,7 @@ async fn read(
         reply_type: candidate.reply_type.clone().unwrap_or_default(),
         result_type: candidate.result_type.clone().unwrap_or_default(),
         force: candidate.force,
-        compatibility_for: candidate.compatibility_for.clone(),
+        compatibility_for: protected(&candidate.compatibility_for),
         rules: candidate.rules.clone(),
         ..wire::SchemaRegister::default()
     };
@@ -243,7 +248,8 @@ impl ServiceCandidate {
                 sources: sources.to_vec(),
                 force,
                 rules: rules.clone(),
-                ..wire::SchemaRegister::default()
+                compatibility_for: protected(""),
+..wire::SchemaRegister::default()
             };
         Ok((contracts.into_iter().map(registration), warnings))
     }

@@ -354,6 +354,7 @@ pub(crate) async fn activate(
     JsonBody(activation): JsonBody<Activation>,
 ) -> Result<Json<Registered>, Problem> {
     let Activation { force, compatibility_for } = activation;
+    let compatibility_for = super::candidate::protected(&compatibility_for);
     let select = wire::SchemaSelect { queue, version: number(&version)?, force, compatibility_for };
     let activated = session.ask(op::SchemaActivate, &select).await?;
     Ok(Json(Registered { existed: true, ..activated.into() }))

@@ -91,6 +91,7 @@ pub(in crate::shard) fn audit_action(command: &Command) -> Option<(&'static str,
         Command::SchemaActivate(activate) => {
             (Action::SchemaActivate.name(), &*activate.select.queue)
         }
+        Command::QueueCopy(command) => (Action::QueueCopy.name(), &*command.copy.name),
         _ => return None,
     };
     Some((action, queue.into()))

@@ -65,8 +65,11 @@ fn changed(
     let labels = labels.map(|name| {
         value(&format!("label {}", secret::hidden(name)), label(before, name), label(after, name))
     });
+    let origin =
+        (before.origin != after.origin).then(|| value("origin", &before.origin, &after.origin));
     pairs
         .map(|((option, before), (_, after))| value(option.name, before, after))
+        .chain(origin)
         .chain(labels)
         .collect()
 }

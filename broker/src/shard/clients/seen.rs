@@ -17,11 +17,13 @@ use super::records::{Build, REMEMBERED_MAX, Record, Records, Seen, is_expired, i
 use super::stored::StoredClients;
 use crate::calls::CallUse;
 use crate::clock::Clock;
+use crate::limits::LISTED_BYTES_MAX;
+use crate::session::Requester;
 use crate::shard::Shard;
 use crate::shard::connections::reply::Handled;
 use crate::shard::inspect::View;
-use crate::shard::lookup::queue_of;
-use crate::shard::lookup::version_with;
+use crate::shard::lookup::{copies_of, queue_of, version_with};
+use crate::token::Right;
 
 /// The maximum number of fields that a consumer may declare, and their total size. A consumer that
 /// declares more counts as reading all fields.
@@ -329,7 +331,7 @@ impl Clients {
 }
 
 /// A client with one of its uses of a queue.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(in crate::shard) struct SeenClient {
     pub(in crate::shard) client: ClientName,
     pub(in crate::shard) what: Use,
@@ -445,13 +447,31 @@ impl View<'_> {
         self.clients.of(&self.deps.registry, queue, &self.deps.calls.uses_of(&queue.name), now)
     }
 
-    pub(in crate::shard) fn schema_clients(&self, name: &str) -> Handled<wire::SchemaClients> {
+    pub(in crate::shard) fn schema_clients(
+        &self,
+        requester: Requester,
+        name: &str,
+    ) -> Handled<wire::SchemaClients> {
         let now = self.clock.now();
-        let clients = self.clients_of(queue_of(self.state, name)?, now);
-        Ok(wire::SchemaClients {
+        let queue = queue_of(self.state, name)?;
+        let clients = self.clients_of(queue, now);
+        let mut reply = wire::SchemaClients {
             clients: clients.into_iter().map(|seen| seen.on_wire(self.clock)).collect(),
             forgot_clients: self.clients.records.has_forgotten(now),
-        })
+            ..wire::SchemaClients::default()
+        };
+
+        let principal = self.principal(requester)?;
+        let mut bytes = 0;
+        for copy in copies_of(self.state, queue) {
+            if bytes < LISTED_BYTES_MAX && principal.may(Right::Look, &copy.name) {
+                bytes += copy.name.len();
+                reply.copies.push(copy.name.to_string());
+            } else {
+                reply.unlisted_copies += 1;
+            }
+        }
+        Ok(reply)
     }
 }
 

@@ -137,6 +137,7 @@ impl View<'_> {
             unmatched_dropped: stats.activity.unmatched_dropped.count,
             records: self.records_info(queue),
             owner: owners::owner_of(queue).to_owned(),
+            origin: queue.options.origin.clone(),
         }
     }
 

@@ -52,6 +52,7 @@ impl View<'_> {
                 && self.state.dead_letter_sources(&queue.name).next().is_some(),
             is_stream,
             is_job,
+            is_copy: !queue.options.origin.is_empty(),
             is_former_job: !is_job && has_label(router::FORMER_LABEL),
             depth: queue.stored_messages(),
             bytes: queue.stored_bytes(),
@@ -101,6 +102,7 @@ impl View<'_> {
 
         if stats.schema_version != 0 && stats.has_no_messages() {
             let left = self.clients.last_responder(queue.id);
+            stats.is_template = queue.options.is_copied && left.is_none();
             stats.awaits_responder =
                 left.is_some_and(|(_, at)| now < at.max(self.dispatch.began_at()) + GRACE_MS);
         }

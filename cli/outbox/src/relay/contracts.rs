@@ -151,7 +151,7 @@ async fn fetch_encoder(
     fingerprint: &Fingerprint,
 ) -> Result<JsonContract, Error> {
     let schema = broker.schema_by_fingerprint(queue, fingerprint).await?;
-    JsonContract::new(&schema.descriptor_set, &schema.version.message_type).map_err(|why| {
+    JsonContract::of(&schema).map_err(|why| {
         ErrorCode::SchemaInvalid.with(format!("cannot read the contract: {why}")).into()
     })
 }

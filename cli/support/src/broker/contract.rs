@@ -7,6 +7,7 @@ use std::sync::Once;
 
 use prost_reflect::MessageDescriptor;
 use qwerq::Client;
+use qwerq_contracts::Unknown;
 use qwerq_contracts::json::{self, Json, JsonError, Rounded};
 use qwerq_contracts::message_descriptor;
 use qwerq_proto::{ErrorCode, name};
@@ -18,6 +19,8 @@ use crate::output;
 #[derive(Debug, Clone)]
 pub struct JsonContract {
     message: MessageDescriptor,
+    /// How its queue treats unknown fields.
+    unknown: Unknown,
 }
 
 impl JsonContract {
@@ -36,7 +39,7 @@ impl JsonContract {
         // A publish to a dead letter queue is refused by the broker, not for its JSON.
         let queue = queue.strip_suffix(name::DLQ_SUFFIX).unwrap_or(queue);
         match client.schema(queue, version).await {
-            Ok(schema) => JsonContract::new(&schema.descriptor_set, &schema.version.message_type)
+            Ok(schema) => JsonContract::of(&schema)
                 .map(Some)
                 .map_err(|why| unreadable(queue, &why)),
             Err(error) => match error.code() {
@@ -46,9 +49,17 @@ impl JsonContract {
         }
     }
 
+    /// Returns the message type of a version that was looked up, with its queue's `schema_mode`.
+    pub fn of(schema: &qwerq::Schema) -> Result<JsonContract, String> {
+        let unknown = if schema.schema_mode == "strict" { Unknown::Refuse } else { Unknown::Accept };
+        let contract = JsonContract::new(&schema.descriptor_set, &schema.version.message_type)?;
+        Ok(JsonContract { unknown, ..contract })
+    }
+
+    /// Returns a type that refuses every unknown key, also a reserved one.
     pub fn new(descriptor_set: &[u8], message_type: &str) -> Result<JsonContract, String> {
         message_descriptor(descriptor_set, message_type)
-            .map(|message| JsonContract { message })
+            .map(|message| JsonContract { message, unknown: Unknown::Refuse })
             .map_err(|error| error.to_string())
     }
 
@@ -62,8 +73,9 @@ impl JsonContract {
     }
 
     /// Encodes protobuf JSON as a payload. Unknown fields are errors, because they would be lost.
+    /// A permissive queue ignores those that the type reserves.
     pub fn encode(&self, text: &str) -> Result<Vec<u8>, String> {
-        let payload = json::decode(&self.message, text.as_bytes());
+        let payload = json::decode_for(&self.message, text.as_bytes(), self.unknown);
         payload.map(Vec::from).map_err(|error| format!("not a {}: {error}", self.message_type()))
     }
 

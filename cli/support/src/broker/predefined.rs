@@ -3,6 +3,7 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use qwerq::Schema;
@@ -13,7 +14,7 @@ pub type Rules = Vec<(String, [u8; 32])>;
 
 /// Extracts predefined rules from contracts, and caches the linked files that contracts share.
 #[derive(Default)]
-pub struct Predefined(RefCell<BTreeMap<Bytes, Option<StoredFiles>>>);
+pub struct Predefined(RefCell<BTreeMap<Bytes, Option<Arc<StoredFiles>>>>);
 
 impl Predefined {
     /// Returns the predefined rules of a contract. Unreadable descriptors yield no rules; compiling

@@ -26,16 +26,15 @@ pub struct Annotator {
 }
 
 impl Annotator {
-    /// Creates an annotator. `top` locates the repository root when running outside a workflow.
-    pub fn new(top: impl FnOnce() -> Option<PathBuf>) -> Annotator {
-        let workspace =
-            std::env::var_os("GITHUB_WORKSPACE").filter(|path| !path.is_empty()).map(PathBuf::from);
-        Annotator {
-            root: workspace
-                .and_then(|path| path.canonicalize().ok())
-                .or_else(top)
-                .unwrap_or_default(),
-        }
+    /// Creates an annotator for the repository that contains `folder`. A workflow may have checked it
+    /// out into a folder of its workspace. Without git, the workspace itself is the repository.
+    pub fn new(folder: &Path) -> Annotator {
+        let workspace = std::env::var_os("GITHUB_WORKSPACE");
+        let workspace = workspace.and_then(|path| Path::new(&path).canonicalize().ok());
+        let folder = Path::new(".").join(folder).canonicalize().unwrap_or_default();
+        let is_top = |it: &&Path| Some(*it) == workspace.as_deref() || it.join(".git").exists();
+        let top = folder.ancestors().find(is_top).map(Path::to_owned);
+        Annotator { root: top.or(workspace).unwrap_or_default() }
     }
 
     /// Formats one annotation. `kind` is `error`, `warning` or `notice`.

@@ -50,6 +50,7 @@ __all__ = [
     "PublishItem",
     "PublishResult",
     "Purged",
+    "QueueCopy",
     "QueueCreate",
     "QueueInfo",
     "QueueName",
@@ -408,6 +409,13 @@ class QueueOptions:
 class QueueCreate:
     name: str = ""
     options: QueueOptions | None = None
+    sets_up: bool = False
+
+
+@dataclass
+class QueueCopy:
+    name: str = ""
+    origin: str = ""
 
 
 @dataclass

@@ -67,6 +67,7 @@ export const SchemaClients = 0x73;
 export const SchemaClientsResponse = 0x74;
 export const Audit = 0x75;
 export const AuditRecords = 0x76;
+export const QueueCopy = 0x77;
 export const ClusterStatus = 0x78;
 export const ClusterStatusResponse = 0x79;
 export const ClusterChange = 0x7a;

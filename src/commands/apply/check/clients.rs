@@ -6,11 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use qwerq::SchemaFinding;
 use qwerq_contracts::Contract;
 use qwerq_contracts::compatibility::{
-    Difference, Effect, REUSED_NUMBER_RULE, Reader, Reading, Rule, Verdict, is_advisory,
-    rule_for_readers,
+    Difference, Effect, MISREAD_RULE, REUSED_NUMBER_RULE, Reader, ReaderVersions, Rule, Verdict,
+    is_advisory, json_level,
 };
 use qwerq_contracts::registry::Side;
-use qwerq_core::options::{Compatibility, Direction, Level};
+use qwerq_core::options::Level;
 use qwerq_proto::wire;
 
 use super::harm::{Cause, Harms};
@@ -25,15 +25,6 @@ const KEEP_FIELD: &str = "keep the field as it is, and add one under a new numbe
 const REMOVALS: [Rule; 3] =
     [Rule::FieldNumberNotReserved, Rule::FieldNameNotReserved, Rule::FieldRemoved];
 
-/// The rules that protect future versions, and change no value for a running client.
-const RESERVATIONS: [Rule; 5] = [
-    Rule::EnumValueNumberNotReserved,
-    Rule::EnumValueNameNotReserved,
-    Rule::ReservedNumberReleased,
-    Rule::ReservedNameReleased,
-    Rule::ExtensionRangeRemoved,
-];
-
 pub(super) fn find(
     wanted: &wanted::Queue,
     plan: &Plan,
@@ -41,11 +32,28 @@ pub(super) fn find(
     required: &RequiredFields,
     harms: &mut Harms<'_>,
 ) -> Result<(), Failure> {
+    find_in(&wanted.name, plan, usage, required, harms)?;
+    for (name, copy) in &usage.copies {
+        let mut of_copy = harms.for_copy(name);
+        find_in(name, plan, copy, required, &mut of_copy)?;
+        harms.add_copy(of_copy);
+    }
+    Ok(())
+}
+
+/// Finds the broken clients of one queue, which is the declared one or a copy.
+fn find_in(
+    queue: &str,
+    plan: &Plan,
+    usage: &Usage,
+    required: &RequiredFields,
+    harms: &mut Harms<'_>,
+) -> Result<(), Failure> {
     for reused in usage.reused_numbers() {
-        let harm = harms.with(&reused_number(&reused.difference, &reused.remedy(&wanted.name)));
+        let harm = harms.with(&reused_number(&reused.difference, &reused.remedy(queue)));
         harm.clients.extend(reused.clients);
     }
-    find_readers(wanted, plan, usage, harms)?;
+    find_readers(queue, plan, usage, harms)?;
     find_writers(plan, usage, required, harms);
     Ok(())
 }
@@ -56,57 +64,59 @@ pub(super) fn reused_number(difference: &Difference, instead: &str) -> Cause {
 }
 
 fn find_readers(
-    wanted: &wanted::Queue,
+    queue: &str,
     plan: &Plan,
     usage: &Usage,
     harms: &mut Harms<'_>,
 ) -> Result<(), Failure> {
     // Clients that read the same fields of one version are checked once.
-    let mut kinds: BTreeMap<(Reader, bool), Vec<&wire::SchemaClient>> = BTreeMap::new();
+    let mut kinds: BTreeMap<Reader, Vec<&wire::SchemaClient>> = BTreeMap::new();
     for client in &usage.clients {
         let reader = Reader {
             version: usage.version_of(client),
             replies: sends_requests(client),
             fields: client.reads.as_ref().map(|reads| reads.fields.clone()),
             filter: String::new(),
+            may_use_json: may_use_json(client),
         };
-        kinds.entry((reader, may_use_json(client))).or_default().push(client);
+        kinds.entry(reader).or_default().push(client);
+    }
+    if kinds.is_empty() {
+        return Ok(());
     }
 
-    let readers: Vec<Reader> = kinds.keys().map(|(reader, _)| reader.clone()).collect();
+    let readers: Vec<Reader> = kinds.keys().cloned().collect();
     let others: BTreeSet<u32> = readers.iter().map(|reader| reader.version).collect();
     let versions =
         [usage.active].into_iter().chain(others.into_iter().filter(|it| *it != usage.active));
     let bases: Vec<_> = versions.filter_map(|it| Some(usage.version(it)?.candidate(it))).collect();
     let verdict = Verdict::check(&usage.candidate.candidate(0), &bases, &readers)
-        .map_err(|error| Failure::failed(format!("{}: cannot compare: {error}", wanted.name)))?;
+        .map_err(|error| Failure::failed(format!("{queue}: cannot compare: {error}")))?;
 
     let queue_rule = plan.options().compatibility;
-    for ((reader, may_use_json), clients) in kinds {
-        let level = if may_use_json { json_level(queue_rule) } else { Level::Wire };
-        let rule = Compatibility { level, direction: Direction::Forward, ..queue_rule };
-        let mut findings = verdict.new_breaks(&reader, rule);
-        findings.retain(|it| RESERVATIONS.iter().all(|rule| rule.id() != it.rule));
-        if wanted.protect_readers == Some(true) {
-            // `apply` would refuse these, even if they change no value.
-            findings.extend(verdict.new_breaks(&reader, rule_for_readers(queue_rule)));
-        }
-
-        let mut paths = BTreeSet::new();
-        findings.retain(|finding| !is_advisory(finding) && paths.insert(finding.path.clone()));
-        let mut causes: Vec<_> = findings.iter().map(|it| of_finding(it, &clients)).collect();
-        if causes.is_empty() {
-            let misreads = misread_by_reader(usage, &reader);
-            causes.extend(misreads.iter().map(|it| Cause::misread(it, KEEP_FIELD)));
-        }
-        for cause in causes {
-            harms.with(&cause).clients.extend(clients.iter().copied().cloned());
+    for (reader, clients) in kinds {
+        let Some(own) = usage.version(reader.version) else { continue };
+        let versions = ReaderVersions {
+            candidate: &usage.candidate.contract,
+            active: &usage.active_version().contract,
+            own: &own.contract,
+        };
+        let findings = versions.harms(&verdict, &reader, queue_rule);
+        for finding in findings.iter().filter(|finding| !is_advisory(finding)) {
+            let harm = harms.with(&of_finding(finding, &clients));
+            harm.clients.extend(clients.iter().copied().cloned());
         }
     }
     Ok(())
 }
 
 fn of_finding(finding: &SchemaFinding, clients: &[&wire::SchemaClient]) -> Cause {
+    if finding.rule == MISREAD_RULE {
+        let SchemaFinding { path, before: read, after: written, .. } = finding.clone();
+        let difference = Difference { effect: Effect::Misread, path, written, read };
+        return Cause::misread(&difference, &finding.instead);
+    }
+
     let is_removal = REMOVALS.iter().any(|rule| rule.id() == finding.rule);
     let reads_everything = clients.iter().any(|it| it.role == "consume" && it.reads.is_none());
     let (rule, what, instead) = if is_removal {
@@ -123,37 +133,6 @@ fn of_finding(finding: &SchemaFinding, clients: &[&wire::SchemaClient]) -> Cause
         instead += "; a consumer reads every field, unless it declares a `subset`";
     }
     Cause { rule: rule.to_owned(), path: finding.path.clone(), what, instead }
-}
-
-/// Returns the values of the candidate that a reader gets wrong, although the wire format allows the
-/// change. For example, a `Timestamp` may become a `Duration`.
-fn misread_by_reader(usage: &Usage, reader: &Reader) -> Vec<Difference> {
-    let Some(own) = usage.version(reader.version) else { return Vec::new() };
-    let side = if reader.replies { Side::Reply } else { Side::Message };
-    let reading =
-        |writer: &Contract| own.contract.reading_of(side, writer, reader.fields.as_deref());
-    let candidate = &usage.candidate.contract;
-    let active = &usage.active_version().contract;
-
-    // A reused number has a harm of its own.
-    let reused = candidate.additions(side, active, &own.contract, None).reused;
-    let today = reading(active);
-    let by_active = active.reading_of(side, &own.contract, None);
-    let is_new = |misread: &&Difference| {
-        let is_same = |it: &Difference| it.effect == Effect::Misread && it.read == misread.read;
-        misread.effect == Effect::Misread
-            && !today.differences().iter().any(is_same)
-            && reused.iter().all(|it| it.written != misread.read)
-            && !is_restored(misread, &by_active)
-    };
-    reading(candidate).differences().iter().filter(is_new).cloned().collect()
-}
-
-/// Whether a field that the active version has dropped returns under another number, which takes
-/// nothing more from its readers.
-fn is_restored(misread: &Difference, by_active: &Reading) -> bool {
-    let mut dropped = by_active.differences().iter().filter(|it| it.effect == Effect::Dropped);
-    dropped.any(|it| it.written == misread.read)
 }
 
 fn find_writers(plan: &Plan, usage: &Usage, required: &RequiredFields, harms: &mut Harms<'_>) {
@@ -212,10 +191,4 @@ fn sends_requests(client: &wire::SchemaClient) -> bool {
 /// A generated client names its contract, and exchanges binary payloads. Others may use JSON.
 fn may_use_json(client: &wire::SchemaClient) -> bool {
     client.contract.is_empty()
-}
-
-/// Returns the level that protects a client which may use JSON. The rule `wire` declares that the
-/// queue has none.
-fn json_level(rule: Compatibility) -> Level {
-    if rule.level == Level::Wire { Level::Wire } else { Level::WireJson }
 }

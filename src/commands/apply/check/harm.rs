@@ -5,7 +5,7 @@ use std::time::SystemTime;
 
 use qwerq_codegen::diagnostic::Place;
 use qwerq_contracts::Contract;
-use qwerq_contracts::compatibility::{Difference, REQUIRED_FIELD_RULE, ago};
+use qwerq_contracts::compatibility::{Difference, MISREAD_RULE, REQUIRED_FIELD_RULE, ago};
 use qwerq_proto::{printable, wire};
 use serde_json::{Value, json};
 
@@ -31,7 +31,7 @@ impl Cause {
         let written =
             if written.is_empty() { "nothing".to_owned() } else { format!("`{written}`") };
         Cause {
-            rule: "misread".to_owned(),
+            rule: MISREAD_RULE.to_owned(),
             path: path.clone(),
             what: format!("{written} would be read as `{read}`"),
             instead: instead.to_owned(),
@@ -64,6 +64,8 @@ pub(in crate::commands::apply) struct Harm {
     pub(super) clients: Vec<wire::SchemaClient>,
     pub(super) messages: Vec<wire::SchemaCount>,
     pub(super) schedules: Vec<String>,
+    /// The same harm in the copies of the queue.
+    copies: Vec<Harm>,
 }
 
 /// The harms of one queue's new contract.
@@ -93,6 +95,22 @@ impl<'a> Harms<'a> {
         })
     }
 
+    /// Starts the harms of one of the queue's copies, which [`Harms::add_copy`] takes back.
+    pub(super) fn for_copy<'b>(&self, name: &'b str) -> Harms<'b>
+    where
+        'a: 'b,
+    {
+        Harms::new(name, self.place, self.candidate)
+    }
+
+    pub(super) fn add_copy(&mut self, copy: Harms<'_>) {
+        for harm in copy.found.into_values() {
+            let [rule, path, what, instead] =
+                [&harm.rule, &harm.path, &harm.what, &harm.instead].map(String::clone);
+            self.with(&Cause { rule, path, what, instead }).copies.push(harm);
+        }
+    }
+
     pub(super) fn into_list(self) -> Vec<Harm> {
         self.found.into_values().collect()
     }
@@ -112,6 +130,7 @@ impl Harm {
             clients: Vec::new(),
             messages: Vec::new(),
             schedules: Vec::new(),
+            copies: Vec::new(),
         }
     }
 
@@ -127,17 +146,34 @@ impl Harm {
         let mut lines = vec![format!("{}: {} [{}]", self.path, self.what, self.rule)];
 
         let now = now_ms(SystemTime::now());
-        let mut clients: Vec<_> = self.clients.iter().collect();
-        clients.sort_by_key(|it| (!it.connected, std::cmp::Reverse(it.last_seen_ms)));
-        lines.extend(clients.iter().take(CLIENTS_MAX).map(|it| self.describe_client(it, now)));
+        let mut clients: Vec<_> = self.all_clients().collect();
+        clients.sort_by_key(|(_, it)| (!it.connected, std::cmp::Reverse(it.last_seen_ms)));
+        let named = clients.iter().take(CLIENTS_MAX);
+        lines.extend(named.map(|(harm, client)| harm.describe_client(client, now)));
         if clients.len() > CLIENTS_MAX {
             lines.push(format!("and {} more clients", clients.len() - CLIENTS_MAX));
         }
 
         lines.extend(self.messages.iter().map(|count| self.describe_messages(count)));
+        let mut of_copies = self.all_messages().skip(self.messages.len());
+        let named = of_copies.by_ref().take(CLIENTS_MAX);
+        lines.extend(named.map(|(harm, count)| harm.describe_messages(count)));
+        lines.extend(of_copies.next().map(|_| "and more messages in other copies".to_owned()));
         lines.extend(self.schedules.iter().map(|it| format!("schedule: {it} of {}", self.queue)));
         lines.push(format!("instead: {}", self.instead));
         lines.iter().map(|line| printable::line(line)).collect::<Vec<_>>().join("\n    ")
+    }
+
+    /// Returns the clients of the queue and of its copies, each with the harm of its own queue.
+    fn all_clients(&self) -> impl Iterator<Item = (&Harm, &wire::SchemaClient)> {
+        let harms = [self].into_iter().chain(&self.copies);
+        harms.flat_map(|harm| harm.clients.iter().map(move |client| (harm, client)))
+    }
+
+    /// Like [`Harm::all_clients`], for the messages.
+    fn all_messages(&self) -> impl Iterator<Item = (&Harm, &wire::SchemaCount)> {
+        let harms = [self].into_iter().chain(&self.copies);
+        harms.flat_map(|harm| harm.messages.iter().map(move |count| (harm, count)))
     }
 
     fn describe_client(&self, client: &wire::SchemaClient, now: u64) -> String {
@@ -175,16 +211,21 @@ impl Harm {
     }
 
     pub(in crate::commands::apply) fn json(&self) -> Value {
-        let client = |client: &wire::SchemaClient| {
+        let client = |(harm, client): (&Harm, &wire::SchemaClient)| {
             qwerq_json::SchemaClient::from(wire::ClientUse {
-                queue: self.queue.clone(),
+                queue: harm.queue.clone(),
                 client: Some(client.clone()),
                 ..wire::ClientUse::default()
             })
         };
-        let messages = |it: &wire::SchemaCount| {
+        let messages = |(harm, it): (&Harm, &wire::SchemaCount)| {
             let wire::SchemaCount { version, waiting, delayed, dead } = it;
-            json!({"version": version, "waiting": waiting, "delayed": delayed, "dead": dead})
+            let mut count =
+                json!({"version": version, "waiting": waiting, "delayed": delayed, "dead": dead});
+            if harm.queue != self.queue {
+                count["copy"] = harm.queue.as_str().into();
+            }
+            count
         };
         json!({
             "action": "break",
@@ -195,8 +236,8 @@ impl Harm {
             "help": self.instead,
             "file": self.place.file,
             "line": self.place.line_column.map(|at| at.0),
-            "clients": self.clients.iter().map(client).collect::<Vec<_>>(),
-            "messages": self.messages.iter().map(messages).collect::<Vec<_>>(),
+            "clients": self.all_clients().map(client).collect::<Vec<_>>(),
+            "messages": self.all_messages().map(messages).collect::<Vec<_>>(),
             "schedules": self.schedules,
         })
     }

@@ -7,6 +7,7 @@
 mod clients;
 pub(super) mod harm;
 mod rpcs;
+mod scan;
 mod stored;
 
 use qwerq::Client;

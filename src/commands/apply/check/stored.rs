@@ -1,26 +1,28 @@
 //! Finds the stored messages and schedules that new code would misread or could not decode. A field
-//! that they merely lose is no harm.
+//! that they merely lose is no harm, unless it is the member of a oneof or the value of an enum.
 
-use qwerq::Peeked;
-use qwerq_contracts::compatibility::{Conversion, Effect};
+use std::collections::BTreeMap;
+
+use qwerq_contracts::compatibility::{Conversion, Difference, Effect, Reading};
 use qwerq_contracts::registry::Side;
 use qwerq_contracts::{Contract, Unknown};
-use qwerq_proto::name::DLQ_SUFFIX;
 use qwerq_proto::{ErrorCode, STORED_RULE, wire};
+use qwerq_text::quantity::counted;
 
 use super::Check;
 use super::clients::{new_differences, reused_number};
 use super::harm::{Cause, Harms};
+use super::scan::{Place, Scanned, scan};
 use crate::commands::apply::plan::{Plan, Typed, Usage};
 use crate::output::note;
 
-/// How many waiting, delayed and dead messages each are read, if the verdict depends on their values.
-const SAMPLE_MAX: usize = 10_000;
-
-/// The number of messages to request at once.
-const PAGE: u32 = 500;
-
 const DRAIN: &str = "drain these messages first, or add a field under a new number";
+
+/// The id of the harm that stored messages have a removed oneof member or enum value.
+const CHOICE_RULE: &str = "choice-removed";
+
+/// How the candidate reads one version, with the differences that only some payloads suffer from.
+type Probes = BTreeMap<u32, (Reading, Vec<Difference>)>;
 
 impl Check<'_> {
     pub(super) async fn stored_harms(
@@ -30,8 +32,34 @@ impl Check<'_> {
         harms: &mut Harms<'_>,
     ) -> Result<(), qwerq::Error> {
         self.schedule_harms(plan, usage, harms);
+        self.message_harms(&plan.queue, usage, harms).await?;
+        for (name, copy) in &usage.copies {
+            let mut of_copy = harms.for_copy(name);
+            match self.message_harms(name, copy, &mut of_copy).await {
+                Err(error) if error.code() == Some(ErrorCode::QueueNotFound) => {}
+                checked => checked?,
+            }
+            harms.add_copy(of_copy);
+        }
+
+        if usage.unlisted_copies > 0 {
+            note(format!(
+                "warning: the token may not look at {} of {}, whose clients and messages are \
+                 therefore not checked; give it `look` for the names of `create_named`",
+                counted(usage.unlisted_copies, "copy", "copies"),
+                plan.queue
+            ));
+        }
+        Ok(())
+    }
+
+    async fn message_harms(
+        &self,
+        queue: &str,
+        usage: &Usage,
+        harms: &mut Harms<'_>,
+    ) -> Result<(), qwerq::Error> {
         let Some(counts) = &usage.counts else {
-            let queue = &plan.queue;
             note(format!("warning: the token may not check the messages of {queue}"));
             return Ok(());
         };
@@ -41,14 +69,31 @@ impl Check<'_> {
             // The newest messages are the ones that were not counted.
             stored.push(wire::SchemaCount { version: usage.active, ..Default::default() });
         }
-        for count in stored {
+        let mut probes = Probes::new();
+        for count in &stored {
             let Some(writer) = usage.version(count.version) else { continue };
             for cause in self.addition_causes(usage, &writer.contract) {
-                harms.with(&cause).messages.push(count);
+                harms.with(&cause).messages.push(*count);
             }
-            self.misread_harms(&plan.queue, usage, &writer.contract, count, harms).await?;
+
+            let mut new = new_differences(usage, Side::Message, &writer.contract);
+            new.retain(|difference| difference.effect <= Effect::Narrowed);
+            let reading = usage.candidate.contract.reading(&writer.contract, None);
+            if reading.misread(&[]).is_some() {
+                // A difference that affects even an empty payload affects all of them.
+                for difference in new.iter().filter(|it| it.effect == Effect::Misread) {
+                    harms.with(&Cause::misread(difference, DRAIN)).messages.push(*count);
+                }
+            } else if !new.is_empty() {
+                probes.insert(count.version, (reading, new));
+            }
         }
-        Ok(())
+
+        if stored.is_empty() {
+            return Ok(());
+        }
+        let has_dead = stored.iter().any(|count| count.dead > 0);
+        self.value_harms(queue, usage, &probes, has_dead, harms).await
     }
 
     /// Returns the new fields that reuse a number of `writer`, or are required and missing in it.
@@ -64,42 +109,41 @@ impl Check<'_> {
         causes
     }
 
-    async fn misread_harms(
+    /// Reads the messages if the verdict depends on their values: for a narrower type, a change
+    /// inside a oneof, and a removed oneof member or enum value.
+    async fn value_harms(
         &self,
         queue: &str,
         usage: &Usage,
-        writer: &Contract,
-        count: wire::SchemaCount,
+        probes: &Probes,
+        has_dead: bool,
         harms: &mut Harms<'_>,
     ) -> Result<(), qwerq::Error> {
-        let mut new = new_differences(usage, Side::Message, writer);
-        new.retain(|difference| difference.effect <= Effect::Narrowed);
-        if new.is_empty() {
-            return Ok(());
-        }
+        let removed = usage.candidate.contract.removed_choices(&usage.active_version().contract);
+        let misreads = probes.values().flat_map(|(_, new)| new);
+        let Some(suspect) = misreads.chain(removed.first()).next() else { return Ok(()) };
 
-        // A difference that affects even an empty payload affects all of them.
-        let reading = usage.candidate.contract.reading(writer, None);
-        if reading.misread(&[]).is_some() {
-            for difference in new.iter().filter(|it| it.effect == Effect::Misread) {
-                harms.with(&Cause::misread(difference, DRAIN)).messages.push(count);
+        let mut hits = BTreeMap::new();
+        let count_hits = |place: Place, version: u32, payload: &[u8]| {
+            let misread = probes.get(&version).and_then(|(reading, new)| {
+                reading.misread(payload).filter(|it| new.contains(it))
+            });
+            let lost = || removed.first_in(payload).filter(|_| version != 0);
+            if let Some(difference) = misread.or_else(lost) {
+                let zero = wire::SchemaCount { version, ..Default::default() };
+                let key = (version, &difference.path, &difference.written);
+                place.count_in(&mut hits.entry(key).or_insert((difference, zero)).1);
             }
-            return Ok(());
-        }
-
-        // A narrower type, or a change inside a oneof, affects only some.
-        let mut first = None;
-        let is_misread = |message: &Peeked| {
-            let is_written = message.schema_version == count.version;
-            let found =
-                reading.misread(&message.payload).filter(|it| is_written && new.contains(it));
-            first = first.or(found);
-            found.is_some()
         };
-        let misread = self.count_sample(queue, is_misread).await?;
-        if let Some(difference) = first {
-            let count = wire::SchemaCount { version: count.version, ..misread };
-            harms.with(&Cause::misread(difference, DRAIN)).messages.push(count);
+        let scanned = scan(self.client, queue, has_dead, count_hits).await?;
+
+        for (difference, count) in hits.values() {
+            harms.with(&value_cause(difference)).messages.push(*count);
+        }
+        if let Scanned::Partly(why) = scanned
+            && hits.is_empty()
+        {
+            harms.with(&unread_cause(&suspect.path, &why));
         }
         Ok(())
     }
@@ -128,8 +172,14 @@ impl Check<'_> {
         harms: &mut Harms<'_>,
     ) -> Result<(), qwerq::Error> {
         let contract = &candidate.contract;
-        let is_invalid = |it: &Peeked| contract.validate(&it.payload, Unknown::Accept).is_err();
-        let invalid = self.count_sample(queue, is_invalid).await?;
+        let mut invalid = wire::SchemaCount::default();
+        let count_invalid = |place: Place, _, payload: &[u8]| {
+            if contract.validate(payload, Unknown::Accept).is_err() {
+                place.count_in(&mut invalid);
+            }
+        };
+        let scanned = scan(self.client, queue, false, count_invalid).await?;
+
         if invalid != wire::SchemaCount::default() {
             let cause = Cause {
                 rule: STORED_RULE.to_owned(),
@@ -138,57 +188,31 @@ impl Check<'_> {
                 instead: "drain them before you start typed consumers".to_owned(),
             };
             harms.with(&cause).messages.push(invalid);
+        } else if let Scanned::Partly(why) = scanned {
+            harms.with(&unread_cause(contract.message_type(), &why));
         }
         Ok(())
     }
+}
 
-    /// Counts the messages that `is_hit` selects, among the first of each kind.
-    async fn count_sample(
-        &self,
-        queue: &str,
-        mut is_hit: impl FnMut(&Peeked) -> bool,
-    ) -> Result<wire::SchemaCount, qwerq::Error> {
-        let dead = match self.count_live(&format!("{queue}{DLQ_SUFFIX}"), &mut is_hit).await {
-            Err(error)
-                if matches!(
-                    error.code(),
-                    Some(ErrorCode::QueueNotFound | ErrorCode::Forbidden)
-                ) =>
-            {
-                0
-            }
-            counted => counted?,
-        };
-        let waiting = self.count_live(queue, &mut is_hit).await?;
-
-        let mut delayed = 0;
-        let mut read = 0;
-        let mut after = None;
-        while read < SAMPLE_MAX {
-            let page = self.client.peek_delayed(queue, after.as_deref(), PAGE).await?;
-            read += page.messages.len();
-            delayed += page.messages.iter().filter(|it| is_hit(&it.message)).count() as u64;
-            let Some(next) = page.next else { break };
-            after = Some(next);
-        }
-        Ok(wire::SchemaCount { version: 0, waiting, delayed, dead })
+fn value_cause(difference: &Difference) -> Cause {
+    if difference.effect != Effect::Dropped {
+        return Cause::misread(difference, DRAIN);
     }
+    Cause {
+        rule: CHOICE_RULE.to_owned(),
+        path: difference.path.clone(),
+        what: format!("`{}` is removed, but stored messages have it", difference.written),
+        instead: "keep it until these messages are handled, or purge them".to_owned(),
+    }
+}
 
-    async fn count_live(
-        &self,
-        queue: &str,
-        is_hit: &mut impl FnMut(&Peeked) -> bool,
-    ) -> Result<u64, qwerq::Error> {
-        let mut hits = 0;
-        let mut read = 0;
-        let mut from = 0;
-        while read < SAMPLE_MAX {
-            let messages = self.client.peek(queue, from, PAGE).await?;
-            let Some(last) = messages.last() else { break };
-            from = last.seq + 1;
-            read += messages.len();
-            hits += messages.iter().filter(|message| is_hit(message)).count() as u64;
-        }
-        Ok(hits)
+/// The cause if no harmed message was found, but not all could be read.
+fn unread_cause(path: &str, why: &str) -> Cause {
+    Cause {
+        rule: STORED_RULE.to_owned(),
+        path: path.to_owned(),
+        what: format!("the change may harm stored messages that cannot be checked: {why}"),
+        instead: "drain them first, or force the change if none of them is affected".to_owned(),
     }
 }

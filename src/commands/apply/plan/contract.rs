@@ -25,7 +25,6 @@ use crate::broker::predefined::{self, Predefined};
 use crate::broker::setup::Setup;
 use crate::commands::apply::registry::Stored;
 use crate::commands::apply::steps::{Phase, Step};
-use crate::commands::contract::file_diffs;
 
 /// A compiled contract.
 pub(in crate::commands::apply) struct Typed {
@@ -60,6 +59,7 @@ pub(in crate::commands::apply) struct Compiled {
     predefined: Predefined,
     /// The .proto text of each stored descriptor set. All job types of a router have the same one.
     printed: RefCell<BTreeMap<Bytes, Rc<[SourceFile]>>>,
+    pub(super) texts: super::sources::Texts,
 }
 
 /// A fingerprint, and the predefined rules, which the fingerprint does not cover.
@@ -267,8 +267,7 @@ impl Planner<'_> {
                 format!("version {version} becomes active again; is this checkout up to date?")
             }));
             if !old.sources.is_empty() && !new.sources.is_empty() {
-                change.diffs =
-                    file_diffs((&old.sources, old.version.version), (&new.sources, number));
+                change.diffs = run.compiled.texts.diffs(old, new, number);
             }
 
             // Prefer the broker's findings, which also name the affected clients. They only apply

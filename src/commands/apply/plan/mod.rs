@@ -7,6 +7,7 @@
 mod breaks;
 pub(super) mod callers;
 mod contract;
+mod copies;
 mod filters;
 mod group_start;
 mod group_warnings;

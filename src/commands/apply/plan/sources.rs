@@ -1,6 +1,11 @@
 //! Refreshes the files of a contract whose fingerprint is unchanged. Their comments and their other
 //! types also reach the code that is generated from the broker.
 
+use std::cell::{OnceCell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use bytes::Bytes;
 use qwerq::SourceFile;
 use qwerq_contracts::Contract;
 use qwerq_proto::{ErrorCode, wire::SchemaRegister};
@@ -10,6 +15,42 @@ use crate::commands::apply::registry::Stored;
 use crate::commands::apply::steps::{Phase, Step};
 use crate::commands::contract::file_diffs;
 use crate::output;
+
+/// The comparisons of one run, by the two descriptor sets. All job types of a router have the same
+/// files, which are compared once.
+#[derive(Default)]
+pub(super) struct Texts(RefCell<BTreeMap<[Bytes; 2], Rc<TextPair>>>);
+
+/// The stored and the new source files of a contract.
+#[derive(Default)]
+struct TextPair {
+    old: Vec<SourceFile>,
+    new: Vec<SourceFile>,
+    is_current: OnceCell<bool>,
+    /// By the two version numbers in their headers.
+    diffs: RefCell<BTreeMap<[u32; 2], Vec<String>>>,
+}
+
+impl Texts {
+    /// Returns the diffs from a stored version to the files of the version `number`.
+    pub(super) fn diffs(&self, old: &Stored, new: &SchemaRegister, number: u32) -> Vec<String> {
+        let pair = self.pair(old, new);
+        let version = old.version.version;
+        let compare = || file_diffs((&old.sources, version), (&new.sources, number));
+        pair.diffs.borrow_mut().entry([version, number]).or_insert_with(compare).clone()
+    }
+
+    fn pair(&self, old: &Stored, new: &SchemaRegister) -> Rc<TextPair> {
+        let mut pairs = self.0.borrow_mut();
+        let pair =
+            pairs.entry([old.descriptor_set.clone(), new.descriptor_set.clone()]).or_default();
+        if pair.old != old.sources || pair.new != new.sources {
+            let [old, new] = [&old.sources, &new.sources].map(Vec::clone);
+            *pair = Rc::new(TextPair { old, new, ..TextPair::default() });
+        }
+        Rc::clone(pair)
+    }
+}
 
 impl Planner<'_> {
     pub(super) async fn plan_refresh(
@@ -43,7 +84,7 @@ impl Planner<'_> {
             Change::new(false, Kind::Contract, "", &self.place_of_contract(), Vec::new());
         change.notes.push(format!("only its files change, so it stays version {version}"));
         if !stored.sources.is_empty() && !new.sources.is_empty() {
-            change.diffs = file_diffs((&stored.sources, version), (&new.sources, version));
+            change.diffs = run.compiled.texts.diffs(stored, new, version);
         }
 
         self.plan.changes.push(change);
@@ -69,7 +110,8 @@ fn is_current(stored: &Stored, new: &SchemaRegister, compiled: &Compiled) -> boo
         new.sources.iter().all(|new| old.iter().any(|old| is_same_text(old, new)))
     };
     // `export` prints the descriptors if it cannot use the registered text.
-    has_all(&stored.sources) || has_all(&compiled.printed(&stored.descriptor_set))
+    let compare = || has_all(&stored.sources) || has_all(&compiled.printed(&stored.descriptor_set));
+    *compiled.texts.pair(stored, new).is_current.get_or_init(compare)
 }
 
 /// Ignores formatting and a different import root, as after `export`. A new root alone is no reason

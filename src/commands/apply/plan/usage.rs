@@ -18,14 +18,18 @@ pub(in crate::commands::apply) struct Usage {
     /// The number of the active version.
     pub(in crate::commands::apply) active: u32,
     /// The active version, and those of the clients and the counted messages.
-    versions: BTreeMap<u32, Rc<Typed>>,
-    retired: BTreeSet<u32>,
+    pub(super) versions: BTreeMap<u32, Rc<Typed>>,
+    pub(super) retired: BTreeSet<u32>,
     /// The known clients that were not generated from the candidate.
     pub(in crate::commands::apply) clients: Vec<wire::SchemaClient>,
     /// Whether the broker had to forget clients.
     pub(super) forgot_clients: bool,
     /// The stored messages by version. Only `--check` counts them.
     pub(in crate::commands::apply) counts: Option<wire::SchemaCounts>,
+    /// The same for each copy of the queue, by name.
+    pub(in crate::commands::apply) copies: Vec<(String, Usage)>,
+    /// The number of further copies, which the token may not look at.
+    pub(in crate::commands::apply) unlisted_copies: u64,
 }
 
 impl Usage {
@@ -78,7 +82,7 @@ impl Planner<'_> {
         else {
             return Ok(None);
         };
-        let wire::SchemaClients { mut clients, forgot_clients } =
+        let wire::SchemaClients { mut clients, forgot_clients, copies, unlisted_copies } =
             match client.known_clients(queue).await {
                 Err(error) if !run.is_check && error.code() == Some(ErrorCode::Forbidden) => {
                     return Ok(None);
@@ -105,7 +109,7 @@ impl Planner<'_> {
             }
         }
 
-        Ok(Some(Usage {
+        let mut usage = Usage {
             candidate: Rc::clone(candidate),
             active: active.version,
             versions: compiled,
@@ -113,13 +117,17 @@ impl Planner<'_> {
             clients,
             forgot_clients,
             counts,
-        }))
+            copies: Vec::new(),
+            unlisted_copies,
+        };
+        usage.copies = usage.of_copies(run, client, &copies).await?;
+        Ok(Some(usage))
     }
 }
 
 /// Removes the stopped clients that will not return: the command line, and each build whose service
-/// is connected in the same role and group. The broker does the same for `protect_readers`.
-fn remove_replaced_builds(clients: &mut Vec<wire::SchemaClient>) {
+/// is connected in the same role and group. The broker does the same.
+pub(super) fn remove_replaced_builds(clients: &mut Vec<wire::SchemaClient>) {
     let service = |it: &wire::SchemaClient| (it.client.clone(), it.role.clone(), it.group.clone());
     let running: BTreeSet<_> = clients.iter().filter(|it| it.connected).map(service).collect();
     clients

@@ -1,5 +1,7 @@
 //! Findings as annotations that mark the lines of a pull request.
 
+use std::path::Path;
+
 use qwerq_codegen::diagnostic::Diagnostics;
 use qwerq_contracts::compatibility::{describe, is_break};
 
@@ -11,13 +13,23 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::output::annotation::{Annotator, Spot};
 
+/// Marks the errors because of which the contracts in `folder` cannot be read.
+pub(super) fn print_errors(folder: &Path, errors: &Diagnostics) -> Result<(), Failure> {
+    let annotator = Annotator::new(folder);
+    let mut output = Output::stdout();
+    for error in &errors.0 {
+        output.line(annotation(&annotator, error))?;
+    }
+    output.flush()
+}
+
 pub(super) fn print(
     contracts: &Snapshot,
     checked: &[Checked],
     mistakes: &Diagnostics,
     output: &mut Output,
 ) -> Result<(), Failure> {
-    let annotator = Annotator::new(|| super::revision::top(contracts.folder()));
+    let annotator = Annotator::new(contracts.folder());
     for (finding, queues) in by_finding(checked) {
         let is_refused =
             |one: &Checked| one.standing == Standing::Breaking && queues.contains(&&*one.queue);

@@ -54,7 +54,7 @@ pub(super) struct Snapshot {
 impl Source {
     /// Returns the source configured in a qwerq.toml, or else the lock in its directory. Returns
     /// `None` if neither exists.
-    pub(super) fn of_config(path: &Path) -> Result<Option<Source>, Failure> {
+    pub(super) fn of_config(path: &Path) -> Result<Option<Source>, Unreadable> {
         let folder = path
             .parent()
             .filter(|parent| *parent != Path::new(""))
@@ -76,7 +76,7 @@ impl Source {
         dir: &Path,
         includes: &[PathBuf],
         excluded: &[String],
-    ) -> Result<Source, Failure> {
+    ) -> Result<Source, Unreadable> {
         let queues = Box::new(queues_of(dir)?.excluding(excluded));
         Ok(Source::Files {
             folder: dir.to_owned(),
@@ -87,11 +87,11 @@ impl Source {
     }
 
     /// Loads the contracts. Returns `None` if the source is a lock that does not exist.
-    pub(super) fn read(&self) -> Result<Option<Snapshot>, Failure> {
+    pub(super) fn read(&self) -> Result<Option<Snapshot>, Unreadable> {
         match self {
             Source::Lock(folder) => {
                 let lock =
-                    Lock::read(folder).map_err(|error| Failure::failed(error.to_string()))?;
+                    Lock::read(folder).map_err(|error| Unreadable { failure: Failure::failed(error.to_string()), errors: Diagnostics::default() })?;
                 let of = |lock: Lock| Snapshot {
                     queues: lock.contracts().to_vec(),
                     routers: lock.routers,
@@ -152,17 +152,30 @@ fn rule_of(config: &Config, table: usize) -> Result<Option<Compatibility>, Diagn
     })
 }
 
-pub(super) fn config(path: &Path) -> Result<Option<Config>, Failure> {
+pub(super) fn config(path: &Path) -> Result<Option<Config>, Unreadable> {
     Config::of(path, text::file(path)).map_err(|found| wrong(path, &found))
 }
 
-fn queues_of(dir: &Path) -> Result<Config, Failure> {
+fn queues_of(dir: &Path) -> Result<Config, Unreadable> {
     Ok(config(&dir.join(CONFIG))?.unwrap_or_default())
 }
 
-fn wrong(path: &Path, found: &Diagnostics) -> Failure {
-    Failure::failed(format!("the contracts of {} cannot be read", path.display()))
-        .excerpt(found.to_string())
+fn wrong(path: &Path, found: &Diagnostics) -> Unreadable {
+    let failure = Failure::failed(format!("the contracts of {} cannot be read", path.display()));
+    Unreadable { failure: failure.excerpt(found.to_string()), errors: found.clone() }
+}
+
+/// Why a revision's contracts cannot be read, with the errors that annotations can mark.
+#[derive(Debug)]
+pub(super) struct Unreadable {
+    failure: Failure,
+    pub(super) errors: Diagnostics,
+}
+
+impl From<Unreadable> for Failure {
+    fn from(unreadable: Unreadable) -> Failure {
+        unreadable.failure
+    }
 }
 
 impl Snapshot {

@@ -13,7 +13,7 @@ mod required_fields;
 mod revision;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 use clap::Args;
@@ -22,6 +22,7 @@ use qwerq_codegen::config::{CONFIG, Config, matches};
 use qwerq_codegen::contract::ContractSource;
 use qwerq_codegen::diagnostic::Diagnostics;
 use qwerq_codegen::lock::LOCK;
+use qwerq_contracts::StoredFiles;
 use qwerq_contracts::compatibility::{REQUIRED_FIELD_RULE, Verdict, is_break};
 use qwerq_core::QueueOptions;
 use qwerq_core::options::Compatibility;
@@ -30,8 +31,7 @@ use qwerq_text::quantity::counted;
 use serde_json::{Value, json};
 
 use self::against::Project;
-use self::contracts::{Snapshot, Source, candidate};
-pub(crate) use self::revision::top as repository_top;
+use self::contracts::{Snapshot, Source, Unreadable, candidate};
 use super::finding;
 use crate::commands::apply::offline::Declared;
 use crate::commands::r#gen::inference::{self, RequiredFields};
@@ -215,14 +215,19 @@ fn compare(args: &BreakingArgs) -> Result<(Snapshot, against::Base, Vec<Checked>
         None => inference::required_fields(&args.config)?,
     };
 
+    let annotated = |unreadable: Unreadable| {
+        let folder = args.from.as_deref().or(args.config.parent()).unwrap_or(Path::new(""));
+        let printed = args.annotations.map(|_| annotation::print_errors(folder, &unreadable.errors));
+        printed.and_then(Result::err).unwrap_or_else(|| unreadable.into())
+    };
     let (project, source) = match &args.from {
         Some(folder) => {
-            (Project::Folder(folder), Some(Source::of_folder(folder, &args.includes, &[])?))
+            (Project::Folder(folder), Source::of_folder(folder, &args.includes, &[]).map(Some))
         }
-        None => (Project::Config(&args.config), Source::of_config(&args.config)?),
+        None => (Project::Config(&args.config), Source::of_config(&args.config)),
     };
-    let source = source.ok_or_else(|| nothing(args))?;
-    let now = source.read()?.ok_or_else(|| nothing(args))?;
+    let source = source.map_err(annotated)?.ok_or_else(|| nothing(args))?;
+    let now = source.read().map_err(annotated)?.ok_or_else(|| nothing(args))?;
     let base = against::find(&args.against, project, &source)?;
     let queues = now.paired_with(&base.contracts);
 
@@ -245,6 +250,13 @@ fn compare(args: &BreakingArgs) -> Result<(Snapshot, against::Base, Vec<Checked>
         Source::Files { .. } => None,
     };
     let mut checked = Vec::new();
+    // Holding the linked files spares linking them again for each queue that shares them.
+    let contracts = queues.iter().flat_map(|(_, before, after)| before.iter().chain(after));
+    let mut sets = BTreeSet::new();
+    let shared: BTreeSet<_> =
+        contracts.map(|it| it.descriptor_set.clone()).filter(|it| !sets.insert(it.clone())).collect();
+    let _linked: Vec<_> = shared.into_iter().map(StoredFiles::of_set).collect();
+
     for (queue, before, after) in queues {
         let rule = rule_of(&queue, &args.compatibility, now.rules.get(&queue).copied());
         let is_requested = args.compatibility.iter().any(|it| matches(&it.pattern, &queue));

@@ -69,12 +69,6 @@ struct Listing {
     links: Vec<Blob>,
 }
 
-/// The root of the repository that a folder is in.
-pub(crate) fn top(folder: &Path) -> Option<PathBuf> {
-    let top = git(folder, &["rev-parse", "--show-toplevel"]).ok()?;
-    Path::new(&top).canonicalize().ok()
-}
-
 impl Revision {
     /// Resolves `name` in the repository of `folder`. A branch that exists only at `origin` is
     /// found too.

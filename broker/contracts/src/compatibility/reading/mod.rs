@@ -6,10 +6,12 @@
 //!
 //! `compare.rs` compares the types, and `narrowing.rs` quickly rules out single payloads.
 //! `changes.rs` compares a payload's values, and `convert.rs` re-encodes them for the reader.
-//! `additions.rs` compares three versions, to find reused numbers.
+//! `additions.rs` compares three versions, to find reused numbers. `choices.rs` finds the
+//! payloads that have a removed oneof member or enum value.
 
 mod additions;
 mod changes;
+mod choices;
 mod compare;
 mod convert;
 mod decoded;
@@ -22,6 +24,7 @@ use super::reads::Part;
 use crate::Contract;
 use crate::registry::Side;
 pub use additions::Additions;
+pub use choices::RemovedChoices;
 pub use convert::Conversion;
 use narrowing::PayloadChecks;
 use pair::Pair;

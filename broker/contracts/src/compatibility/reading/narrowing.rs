@@ -20,6 +20,8 @@ pub(super) enum Check {
     Text { difference: usize },
     /// The field must be absent, because the reader lacks it or misreads its message type.
     Absent { difference: usize },
+    /// The enum must have none of these numbers, each of which has its own `difference`.
+    Excluded(HashMap<i128, usize>),
     /// The field holds a message of this pair.
     Message(usize),
 }
@@ -48,6 +50,12 @@ impl PayloadChecks {
                 {
                     return Some(*difference);
                 }
+                (Some(Check::Excluded(numbers)), value) => {
+                    let found = Integer::ENUM.find(value, |number| numbers.contains_key(&number));
+                    if let Some(number) = found {
+                        return Some(numbers[&number]);
+                    }
+                }
                 _ => {}
             }
         }
@@ -73,6 +81,8 @@ pub(super) enum Encoding {
 }
 
 impl Integer {
+    const ENUM: Integer = Integer { encoding: Encoding::Varint, bits: 32, is_signed: true };
+
     pub(super) fn from_kind(kind: FieldKind) -> Option<Integer> {
         let (encoding, bits, is_signed) = match kind {
             FieldKind::Varint(VarintKind::Bool) => (Encoding::Varint, 1, false),
@@ -119,13 +129,19 @@ impl Integer {
 
     /// Whether a value of this type, or each value of a packed list, is in `range`.
     fn is_within(self, value: RawValue<'_>, range: &RangeInclusive<i128>) -> bool {
+        self.find(value, |number| !range.contains(&number)).is_none()
+    }
+
+    /// Returns a value of this type if it is wanted, or the first such value of a packed list.
+    fn find(self, value: RawValue<'_>, is_wanted: impl Fn(i128) -> bool) -> Option<i128> {
         let mut encoded: &[u8] = match &value {
-            RawValue::Varint(raw) => return range.contains(&self.decode(*raw)),
+            RawValue::Varint(raw) => return Some(self.decode(*raw)).filter(|it| is_wanted(*it)),
             RawValue::Fixed32(bytes) => bytes,
             RawValue::Fixed64(bytes) => bytes,
             RawValue::Bytes(bytes) | RawValue::Group(bytes) => bytes,
         };
-        std::iter::from_fn(|| self.take(&mut encoded)).all(|raw| range.contains(&self.decode(raw)))
+        let numbers = std::iter::from_fn(|| self.take(&mut encoded));
+        numbers.map(|raw| self.decode(raw)).find(|it| is_wanted(*it))
     }
 
     /// Removes the first number from `encoded`.

@@ -7,14 +7,15 @@
 
 use std::collections::BTreeSet;
 
-use qwerq_contracts::Fingerprint;
+use qwerq_contracts::Contract;
 use qwerq_contracts::compatibility::{
-    Candidate, Reader, Verdict, describe, is_advisory, is_break, is_stricter_rule, rule_for_readers,
+    Candidate, Reader, ReaderVersions, Verdict, describe, is_advisory, is_break, is_stricter_rule,
 };
 use qwerq_core::Queue;
 use qwerq_core::options::{Against, Compatibility, Level, Rules};
 use qwerq_proto::{ErrorCode, Excerpt, printable, wire};
 
+use super::impact::ReadingClients;
 use crate::shard::admin::Planner;
 use crate::shard::clients::seen::ClientName;
 use crate::shard::command::{Check, Protected};
@@ -37,6 +38,8 @@ pub(in crate::shard::admin) struct Checked {
     /// Breaking changes and warnings.
     pub(in crate::shard::admin) findings: Vec<wire::SchemaFinding>,
     pub(in crate::shard::admin) refused: bool,
+    /// Whether the known clients have decided, and not the queue's rule.
+    pub(in crate::shard::admin) is_for_clients: bool,
     /// The readers that the version breaks.
     pub(in crate::shard::admin) broken: BTreeSet<ClientName>,
     /// The clients that declared that they read none of the broken fields, if the queue's rule
@@ -67,23 +70,35 @@ impl Planner<'_> {
         &self,
         queue: &Queue,
         known: Option<u32>,
-        fingerprint: &Fingerprint,
+        candidate: &Contract,
         protected: Protected,
         rules: Rules,
         check: &Check,
     ) -> Progress {
         let now = self.view.clock.now();
-        let rule = match protected {
-            Protected::Readers => rule_for_readers(queue.options.compatibility),
-            Protected::Everybody | Protected::KnownClients => queue.options.compatibility,
+        let rule = queue.options.compatibility;
+        let fingerprint = candidate.fingerprint();
+        let Some(active) = queue.schemas().active().map(|it| it.version).filter(|it| Some(*it) != known)
+        else {
+            return Progress::Done(Checked::default());
         };
-        let versions = base_versions(queue, known, rule);
-        if versions.is_empty() {
+
+        // The readers of what a rollback takes back do not stop it.
+        let is_guarded = protected == Protected::Everybody && known.is_none_or(|it| it > active);
+        let mut guarded = if is_guarded { self.current_clients(queue, now) } else { Vec::new() };
+        guarded.retain(|seen| Some(seen.version) != known);
+        if rule.level == Level::None && guarded.is_empty() {
             return Progress::Done(Checked::default());
         }
 
-        let readers = self.reading_clients(queue, known, fingerprint, protected, now);
-        let wanted = readers.wanted();
+        let clients = match protected {
+            Protected::KnownClients => self.clients_with_copies(queue, now),
+            Protected::Rule | Protected::Everybody => self.view.clients_of(queue, now),
+        };
+        let readers = ReadingClients::of(queue, clients, known, fingerprint);
+        let guarded_readers = ReadingClients::of(queue, guarded.clone(), known, fingerprint);
+        let wanted = [readers.wanted(), guarded_readers.wanted()].concat();
+        let versions = base_versions(queue, known, rule);
         let mut rolled_back = self.rolled_back_versions(queue);
         rolled_back.retain(|version| known.is_none() && !versions.contains(version));
         let mut bases = [&versions[..], &rolled_back].concat();
@@ -103,23 +118,34 @@ impl Planner<'_> {
         // Only the value rules of the active version currently apply to publishers.
         findings.retain(|finding| !is_stricter_rule(finding) || finding.version == versions[0]);
         findings.splice(0..0, verdict.reused_fields(&rolled_back, rule));
+        findings.retain(|_| rule.level != Level::None);
         let by_rule = findings.iter().any(is_break);
-        let broken = readers.check(verdict, rule, protected, &mut findings, now);
-        let checked = Checked { findings, refused: by_rule, broken, ..Checked::default() };
-        let mut checked = match (protected, self.view.incomplete_reason(now)) {
-            (Protected::Everybody, _) => checked,
-            (Protected::Readers, _) => Checked { refused: !checked.broken.is_empty(), ..checked },
-            (Protected::KnownClients, Some(reason)) => {
-                Checked { untrusted_because: reason, ..checked }
-            }
-            (Protected::KnownClients, None) if !checked.broken.is_empty() => {
-                Checked { refused: true, ..checked }
-            }
-            (Protected::KnownClients, None) => {
-                let trusted = if by_rule { readers.names() } else { Vec::new() };
-                Checked { refused: false, trusted, ..checked }
-            }
+        let mut checked = if is_guarded && !by_rule {
+            let breaks = |reader: &Reader| self.harms(queue, candidate, verdict, reader);
+            let broken = guarded_readers.check(verdict, breaks, &mut findings, now);
+            let reused = self.reused_numbers(queue, candidate, guarded);
+            let refused = !broken.is_empty() || !reused.is_empty();
+            findings.extend(reused);
+            Checked { findings, refused, is_for_clients: refused, broken, ..Checked::default() }
+        } else {
+            let breaks = |reader: &Reader| match protected {
+                Protected::KnownClients => verdict.new_breaks(reader, rule),
+                Protected::Rule | Protected::Everybody => verdict.breaks(reader, rule),
+            };
+            let broken = readers.check(verdict, breaks, &mut findings, now);
+            Checked { findings, refused: by_rule, broken, ..Checked::default() }
         };
+
+        if protected == Protected::KnownClients {
+            checked.untrusted_because = self.view.incomplete_reason(now).unwrap_or_default();
+            checked.is_for_clients = checked.untrusted_because.is_empty();
+            if checked.is_for_clients {
+                checked.refused = !checked.broken.is_empty();
+            }
+            if by_rule && !checked.refused {
+                checked.trusted = readers.names();
+            }
+        }
 
         // Stricter rules break publishers only if the rules were already enforced. A request that
         // starts enforcing them intends these refusals.
@@ -131,6 +157,23 @@ impl Planner<'_> {
             checked.findings.sort_by_key(|finding| (!is_break(finding), is_stricter_rule(finding)));
         }
         Progress::Done(checked)
+    }
+
+    /// Returns what the candidate newly breaks for a reader, whatever the queue's rule allows.
+    fn harms(
+        &self,
+        queue: &Queue,
+        candidate: &Contract,
+        verdict: &Verdict,
+        reader: &Reader,
+    ) -> Vec<wire::SchemaFinding> {
+        let contract = self.view.deps.registry.get(&queue.name).unwrap_or_default();
+        let Some((active, own)) = contract.active().zip(contract.version(reader.version)) else {
+            return Vec::new();
+        };
+        let versions =
+            ReaderVersions { candidate, active: &active.contract, own: &own.contract };
+        versions.harms(verdict, reader, queue.options.compatibility)
     }
 
     /// Returns the versions that are newer than the active one and not retired, if the queue or its
@@ -160,9 +203,6 @@ impl Planner<'_> {
 fn base_versions(queue: &Queue, known: Option<u32>, rule: Compatibility) -> Vec<u32> {
     let schemas = queue.schemas();
     let active = schemas.active().map(|record| record.version);
-    if rule.level == Level::None || (active.is_some() && active == known) {
-        return Vec::new();
-    }
     let mut versions: Vec<u32> = active.into_iter().collect();
     if rule.against == Against::All {
         let others = schemas.versions().iter().rev().map(|record| record.version);
@@ -178,10 +218,9 @@ fn base_versions(queue: &Queue, known: Option<u32>, rule: Compatibility) -> Vec<
 pub(in crate::shard::admin) fn refusal(
     queue: &Queue,
     checked: &Checked,
-    protected: Protected,
     clients: Option<String>,
 ) -> Option<wire::Error> {
-    let for_clients = protected != Protected::Everybody && checked.untrusted_because.is_empty();
+    let for_clients = checked.is_for_clients;
     let hits = |finding: &wire::SchemaFinding| {
         !is_advisory(finding) && finding.clients.iter().any(|client| client.breaks)
     };

@@ -5,7 +5,6 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 
 use qwerq_contracts::Fingerprint;
 use qwerq_contracts::compatibility::{Reader, Verdict, is_advisory, is_break};
-use qwerq_core::options::Compatibility;
 use qwerq_core::{Millis, Queue};
 use qwerq_proto::{ONEOF_MEMBER_RULE, wire};
 
@@ -13,6 +12,7 @@ use super::compatibility::Checked;
 use crate::shard::Protected;
 use crate::shard::admin::Planner;
 use crate::shard::clients::seen::{ClientName, Role, SeenClient};
+use crate::shard::lookup::{copies_of, version_with};
 
 /// Maximum number of items that one message lists by name.
 const NAMED_MAX: usize = 20;
@@ -28,23 +28,16 @@ const VERSIONS_MAX: usize = 20;
 /// The clients of a queue that read its messages or replies.
 pub(in crate::shard) struct ReadingClients(Vec<(SeenClient, Reader)>);
 
-impl Planner<'_> {
-    /// The clients that read the queue. `fingerprint` is the candidate's, and `known` is its
-    /// version if it is registered already.
-    pub(in crate::shard) fn reading_clients(
-        &self,
+impl ReadingClients {
+    /// Selects the readers among a queue's `clients`. `fingerprint` is the candidate's, and `known`
+    /// is its version if it is registered already.
+    pub(super) fn of(
         queue: &Queue,
+        mut clients: Vec<SeenClient>,
         known: Option<u32>,
         fingerprint: &Fingerprint,
-        protected: Protected,
-        now: Millis,
     ) -> ReadingClients {
-        let schemas = queue.schemas();
-        let Some(active) = schemas.active() else { return ReadingClients(Vec::new()) };
-        let mut clients = self.view.clients_of(queue, now);
-        if protected == Protected::Readers {
-            remove_replaced_builds(&mut clients);
-        }
+        let Some(active) = queue.schemas().active() else { return ReadingClients(Vec::new()) };
         // A client may be deployed before the contract that it was generated from.
         clients.retain(|seen| seen.what.contract.as_ref() != Some(fingerprint));
 
@@ -71,16 +64,40 @@ impl Planner<'_> {
                 replies: matches!(seen.what.role, Role::Call | Role::Publish),
                 fields: seen.what.reads.as_ref().map(|fields| fields.to_vec()),
                 filter: filter_for(queue, &seen.what.role).unwrap_or_default().to_owned(),
+                may_use_json: seen.what.contract.is_none(),
             };
             readers.push((seen, reader));
         }
         ReadingClients(readers)
     }
+}
+
+impl Planner<'_> {
+    /// Returns the clients of a queue and of its copies, all with the queue's version numbers.
+    pub(super) fn clients_with_copies(&self, queue: &Queue, now: Millis) -> Vec<SeenClient> {
+        let mut clients = self.view.clients_of(queue, now);
+        for copy in copies_of(self.view.state, queue) {
+            for seen in self.view.clients_of(copy, now) {
+                let declared = seen.what.contract.as_ref();
+                let record = declared.and_then(|it| version_with(&self.view.deps.registry, queue, it));
+                clients.push(SeenClient { version: record.map_or(0, |it| it.version), ..seen });
+            }
+        }
+        clients
+    }
+
+    /// Like [`Self::clients_with_copies`], without the stopped clients that will not return.
+    pub(super) fn current_clients(&self, queue: &Queue, now: Millis) -> Vec<SeenClient> {
+        let mut clients = self.clients_with_copies(queue, now);
+        remove_replaced_builds(&mut clients);
+        clients.retain(SeenClient::is_service);
+        clients
+    }
 
     /// Lists the clients that the breaking changes affect: readers and writers of an old version.
     /// Omits consumers whose declared fields are not broken, and omits writers if only known
     /// clients are protected.
-    pub(super) fn clients_hit(
+    pub(in crate::shard::admin) fn clients_hit(
         &self,
         queue: &Queue,
         fingerprint: &Fingerprint,
@@ -89,7 +106,7 @@ impl Planner<'_> {
         now: Millis,
     ) -> Option<String> {
         let readers = checked.findings.iter().any(|finding| finding.breaks_old_readers);
-        let writers = protected == Protected::Everybody
+        let writers = protected != Protected::KnownClients
             && checked.findings.iter().any(|finding| finding.breaks_new_readers);
         let has_reply = queue.schemas().active().is_some_and(|active| active.reply_type.is_some());
         let mut hit = Vec::new();
@@ -133,8 +150,7 @@ impl ReadingClients {
     pub(in crate::shard) fn check(
         &self,
         verdict: &Verdict,
-        rule: Compatibility,
-        protected: Protected,
+        breaks_of: impl Fn(&Reader) -> Vec<wire::SchemaFinding>,
         findings: &mut Vec<wire::SchemaFinding>,
         now: Millis,
     ) -> BTreeSet<ClientName> {
@@ -156,10 +172,7 @@ impl ReadingClients {
         let mut hit: Vec<Vec<usize>> = vec![Vec::new(); findings.len()];
         let mut broken_kinds = BTreeSet::new();
         for (kind, reader) in kinds.iter().enumerate() {
-            let breaks = match protected {
-                Protected::Everybody => verdict.breaks(reader, rule),
-                Protected::Readers | Protected::KnownClients => verdict.new_breaks(reader, rule),
-            };
+            let breaks = breaks_of(reader);
             if !breaks.iter().all(is_advisory) {
                 broken_kinds.insert(kind);
             }
@@ -334,13 +347,8 @@ mod tests {
             Verdict::check(&version(0, "string"), &[version(1, "int32")], &readers.wanted())
                 .expect("they can be compared");
         let mut findings = verdict.findings(&[1], queue.options.compatibility);
-        let broken = readers.check(
-            &verdict,
-            queue.options.compatibility,
-            Protected::Everybody,
-            &mut findings,
-            0,
-        );
+        let breaks = |reader: &Reader| verdict.breaks(reader, queue.options.compatibility);
+        let broken = readers.check(&verdict, breaks, &mut findings, 0);
         assert_eq!((broken.len(), findings.len()), (CLIENTS, FIELDS));
         for finding in &findings {
             let hit = if finding.path == "M.f1" { CLIENTS } else { CLIENTS / 2 };

@@ -3,6 +3,8 @@
 //!
 //! `versions.rs` activates, retires and deletes versions. `compatibility.rs` checks compatibility.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use qwerq_contracts::registry::ContractVersion;
 use qwerq_contracts::{Answer, Contract, Fingerprint, SchemaError, StoredFiles};
@@ -15,18 +17,19 @@ use tokio::sync::oneshot;
 
 use super::compatibility::{Progress, refusal};
 use super::value_rules::{check_rules_are_valid, with_rules};
+use crate::session::Requester;
 use crate::shard::Fault;
 use crate::shard::admin::Planner;
 use crate::shard::admin::committer::Committer;
 use crate::shard::admin::queues::field_options::{check_keeps_fields, missing_field_findings};
-use crate::shard::command::{Compare, Protected, RegisterCommand};
+use crate::shard::command::{Compare, FilterErrors, Protected, RegisterCommand};
 use crate::shard::connections::reply::{Handled, NoReply};
 use crate::shard::inspect::contracts::{registered_by, version_on_wire};
 use crate::shard::lookup::{check_new_queue, version_with};
 
 /// Asks the connection to compare versions. The command comes back with the verdict, unless the
 /// connection is gone.
-pub(super) fn compare_first<T>(
+pub(in crate::shard::admin) fn compare_first<T>(
     wanted: Option<oneshot::Sender<Box<Compare>>>,
     compare: Compare,
 ) -> Handled<T> {
@@ -70,13 +73,14 @@ impl Committer<'_> {
         // `force` does not skip these checks. A dry run without it reports them as findings
         // instead.
         if !command.dry_run || command.force {
-            self.planner().check_dependents(queue, command, rules)?;
+            let filters = &command.check.filters;
+            self.planner().check_dependents(queue, &command.contract, rules, filters, command.force)?;
         }
 
         let checked = match self.planner().check(
             queue,
             known,
-            fingerprint,
+            &command.contract,
             command.protected,
             rules,
             &command.check,
@@ -93,7 +97,7 @@ impl Committer<'_> {
             command.protected,
             self.clock().now(),
         );
-        let refused = refusal(queue, &checked, command.protected, clients);
+        let refused = refusal(queue, &checked, clients);
         let rule_warnings = Vec::from_iter(without_effect);
         let mut response = wire::SchemaResponse {
             existed: known.is_some(),
@@ -101,10 +105,8 @@ impl Committer<'_> {
             notes,
             ..checked.on_wire(queue)
         };
-        // The check for `protect_readers` omits this warning, because `apply` would take it for a
-        // broken reader and refuse the contract.
-        if known.is_none() && command.protected != Protected::Readers {
-            response.findings.extend(self.planner().reused_numbers(queue, &command.contract));
+        if known.is_none() && command.protected != Protected::Everybody {
+            response.findings.extend(self.planner().reuse_warnings(queue, &command.contract));
         }
         let response = with_rules(response, &command.contract, rules);
         if command.dry_run {
@@ -245,17 +247,18 @@ impl Committer<'_> {
 
 impl Planner<'_> {
     /// Refuses a contract that breaks a field option, a dead letter queue, a schedule or a filter.
-    fn check_dependents(
+    pub(in crate::shard::admin) fn check_dependents(
         &self,
         queue: &Queue,
-        command: &RegisterCommand,
+        contract: &Contract,
         rules: Rules,
+        filters: &FilterErrors,
+        force: bool,
     ) -> Result<(), wire::Error> {
-        let contract = &command.contract;
         check_keeps_fields(queue, contract)?;
         self.check_dead_letter_contracts(queue, contract.message_type(), contract.fingerprint())?;
         self.check_accepts_schedules(queue, contract, rules)?;
-        self.check_keeps_filters(queue, contract, &command.check.filters, command.force)
+        self.check_keeps_filters(queue, contract, filters, force)
     }
 
     /// Completes the reply to a dry run with the version that the contract would get, and with the
@@ -327,10 +330,6 @@ impl Planner<'_> {
 
     fn new_record(&self, queue: &Queue, command: &RegisterCommand) -> SchemaRecord {
         let contract = &command.contract;
-        let by =
-            self.view.sessions.get(command.requester.session).map(|session| {
-                registered_by(&session.client.to_string(), &session.caller.principal)
-            });
         SchemaRecord {
             version: queue.schemas().next_version(),
             message_type: contract.message_type().to_owned(),
@@ -340,8 +339,15 @@ impl Planner<'_> {
             files: contract.files().iter().map(|file| file.hash).collect(),
             sources: sources(command),
             registered_at: self.view.clock.wall(),
-            registered_by: by.unwrap_or_default(),
+            registered_by: self.registrant(command.requester),
         }
+    }
+
+    /// Returns the text that records who has registered a version.
+    pub(in crate::shard::admin) fn registrant(&self, requester: Requester) -> String {
+        let session = self.view.sessions.get(requester.session);
+        let by = session.map(|it| registered_by(&it.client.to_string(), &it.caller.principal));
+        by.unwrap_or_default()
     }
 
     /// Compiles all stored contracts at startup. Each is compiled once, however many queues use it,
@@ -355,7 +361,7 @@ impl Planner<'_> {
 
         stored.sort_by(|(_, a), (_, b)| a.files.cmp(&b.files));
         let mut compiled: FxHashMap<Fingerprint, (&[[u8; 32]], Contract)> = FxHashMap::default();
-        let mut linked: Option<(&[[u8; 32]], StoredFiles)> = None;
+        let mut linked: Option<(&[[u8; 32]], Arc<StoredFiles>)> = None;
         for (queue, record) in stored {
             let fault = |error: SchemaError| Fault::Contract {
                 queue: queue.name.to_string(),
@@ -430,8 +436,6 @@ fn text_hash(text: &str) -> [u8; 32] {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use prost::Message as _;
     use protox::prost_reflect::prost_types::FileDescriptorSet;
     use qwerq_proto::Opcode;

@@ -1,4 +1,4 @@
-//! Warns about a new version that reuses a field number while a client of the old field is connected.
+//! Finds the clients to which the number of a new field means something else.
 
 use std::collections::BTreeSet;
 
@@ -9,25 +9,32 @@ use qwerq_core::options::Level;
 use qwerq_proto::wire;
 
 use crate::shard::admin::Planner;
+use crate::shard::clients::seen::SeenClient;
 
 impl Planner<'_> {
-    /// Returns a warning for each field number that `candidate` adds, but that a connected client
+    /// Like [`Self::reused_numbers`], for the connected clients of a queue that has a rule.
+    pub(super) fn reuse_warnings(
+        &self,
+        queue: &Queue,
+        candidate: &Contract,
+    ) -> Vec<wire::SchemaFinding> {
+        let mut clients = self.view.clients_of(queue, self.view.clock.now());
+        clients.retain(|seen| seen.connected && queue.options.compatibility.level != Level::None);
+        self.reused_numbers(queue, candidate, clients)
+    }
+
+    /// Returns a finding for each field number that `candidate` adds, but that one of the `clients`
     /// knows as another field from its own version.
     pub(super) fn reused_numbers(
         &self,
         queue: &Queue,
         candidate: &Contract,
+        clients: Vec<SeenClient>,
     ) -> Vec<wire::SchemaFinding> {
         let Some(contracts) = self.view.deps.registry.get(&queue.name) else { return Vec::new() };
-        let is_checked = queue.options.compatibility.level != Level::None;
-        let Some(active) = contracts.active().filter(|_| is_checked) else { return Vec::new() };
-
-        let mut clients = Vec::new();
-        for seen in self.view.clients_of(queue, self.view.clock.now()) {
-            if seen.connected && seen.version != active.version {
-                clients.push(seen.on_wire(self.view.clock));
-            }
-        }
+        let Some(active) = contracts.active() else { return Vec::new() };
+        let others = clients.into_iter().filter(|seen| seen.version != active.version);
+        let clients: Vec<_> = others.map(|seen| seen.on_wire(self.view.clock)).collect();
 
         let mut findings = Vec::new();
         let versions: BTreeSet<u32> = clients.iter().map(|client| client.version).collect();
@@ -38,8 +45,7 @@ impl Planner<'_> {
                 is_retired: contracts.is_retired(stored.version),
             };
             for reused in other.reused_numbers(candidate, &active.contract, &clients) {
-                // The time matters only for clients that have left.
-                findings.push(reused.warning(&queue.name, 0));
+                findings.push(reused.warning(&queue.name, self.view.clock.wall()));
             }
         }
         findings

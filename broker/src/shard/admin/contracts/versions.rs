@@ -36,10 +36,13 @@ impl Committer<'_> {
             &command.check.filters,
             select.force,
         )?;
+        let contract = self.deps().registry.get(&queue.name).unwrap_or_default();
+        let selected =
+            contract.version(select.version).ok_or_else(|| no_such_version(queue, select.version))?;
         let checked = match self.planner().check(
             queue,
             Some(select.version),
-            &version.fingerprint,
+            &selected.contract,
             command.protected,
             queue.options.rules,
             &command.check,
@@ -59,30 +62,17 @@ impl Committer<'_> {
             self.clock().now(),
         );
         if let Some(error) =
-            refusal(queue, &checked, command.protected, clients).filter(|_| !select.force)
+            refusal(queue, &checked, clients).filter(|_| !select.force)
         {
             return Err(error.into());
         }
 
         let id = queue.id;
-        let mut response = checked.on_wire(queue);
-        if let Some(version) = self
-            .deps()
-            .registry
-            .get(&queue.name)
-            .as_ref()
-            .and_then(|contract| contract.version(select.version))
-        {
-            response = with_rules(response, &version.contract, queue.options.rules);
-        }
-
+        let response = with_rules(checked.on_wire(queue), &selected.contract, queue.options.rules);
         if queue.schemas().active().is_none_or(|active| active.version != select.version) {
             self.commit()?;
             self.push_change(Body::SchemaActive { queue: id, version: select.version });
-            let contract = self.deps().registry.get(&select.queue);
-            if let Some(selected) = contract.as_ref().and_then(|it| it.version(select.version)) {
-                self.push_schedule_bodies(id, &selected.contract)?;
-            }
+            self.push_schedule_bodies(id, &selected.contract)?;
             self.commit()?;
             self.follow_active(id, select.version);
         }

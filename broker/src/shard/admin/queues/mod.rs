@@ -1,6 +1,7 @@
 //! Creates, updates, purges and deletes queues, and manages their labels, pauses and limits.
 
 pub(super) mod control;
+mod copies;
 pub(super) mod field_options;
 pub(super) mod labels;
 pub(super) mod lane_names;

@@ -487,8 +487,16 @@ impl Client {
             force,
             compatibility_for: compatibility_for.to_owned(),
         };
-        let response = self.ask(op::SchemaActivate, &request).await?;
-        Schema::from_wire(response)
+        self.activate_contract(&request).await
+    }
+
+    /// Activates a version from a raw protocol request, which exposes every option. The request may
+    /// gain fields in later versions.
+    ///
+    /// # Errors
+    /// See [`Client::activate_schema`].
+    pub async fn activate_contract(&self, request: &wire::SchemaSelect) -> Result<Schema, Error> {
+        Schema::from_wire(self.ask(op::SchemaActivate, request).await?)
     }
 
     /// Retires a contract version. The broker refuses publishes that use it until it is activated

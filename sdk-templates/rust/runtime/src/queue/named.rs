@@ -1,6 +1,6 @@
 //! Uses a declared queue's contract under another name, and creates such queues at run time.
 
-use qwerq_proto::{ErrorCode, wire};
+use qwerq_proto::{op, wire};
 
 use crate::client::Client;
 use crate::error::Error;
@@ -44,64 +44,6 @@ impl<M> Queue<M> {
 
 /// Creates queue `name` like queue `declared`; see [`Queue::create_named`].
 pub(crate) async fn create_named(client: &Client, declared: &str, name: &str) -> Result<(), Error> {
-    let mut options = client.queue_info(declared).await?.options.unwrap_or_default();
-    // Groups are not copied, so consumers must be able to create theirs.
-    options.groups = Some("auto".to_owned());
-    let mode = options.mode.clone();
-
-    if let Err(error) = client.create_queue(name, options).await {
-        if error.code() != Some(ErrorCode::QueueExists) {
-            return Err(error);
-        }
-        // An existing queue keeps its options, but this fails if it has the wrong mode.
-        client.create_queue(name, wire::QueueOptions { mode, ..Default::default() }).await?;
-    }
-
-    match copy_contract(client, declared, name).await {
-        // The copy of a queue without a contract has none either.
-        Err(error) if error.code() == Some(ErrorCode::SchemaNotFound) => Ok(()),
-        copied => copied,
-    }
-}
-
-/// Registers the active version of `declared` for queue `name`.
-///
-/// A queue without a contract also gets the earlier versions, so that it recognizes programs that
-/// were generated from them. That history may contain approved breaks, so it is forced.
-async fn copy_contract(client: &Client, declared: &str, name: &str) -> Result<(), Error> {
-    let is_new = client.schema_versions(name).await?.is_empty();
-    let history = if is_new { client.schema_versions(declared).await? } else { Vec::new() };
-    for version in history {
-        if version.active || version.retired {
-            continue;
-        }
-        match copy_version(client, declared, Some(version.version), name, true).await {
-            // An earlier version may lack a field that the current options need.
-            Ok(()) | Err(Error::Refused(_)) => {}
-            Err(error) => return Err(error),
-        }
-    }
-    copy_version(client, declared, None, name, is_new).await
-}
-
-async fn copy_version(
-    client: &Client,
-    declared: &str,
-    version: Option<u32>,
-    name: &str,
-    force: bool,
-) -> Result<(), Error> {
-    let schema = client.schema(declared, version).await?;
-    let request = wire::SchemaRegister {
-        queue: name.to_owned(),
-        descriptor_set: schema.descriptor_set,
-        sources: schema.sources,
-        message_type: schema.version.message_type,
-        reply_type: schema.version.reply_type,
-        result_type: schema.version.result_type,
-        force,
-        ..wire::SchemaRegister::default()
-    };
-    client.register_contract(&request).await?;
-    Ok(())
+    let request = wire::QueueCopy { name: name.to_owned(), origin: declared.to_owned() };
+    client.ask(op::QueueCopy, &request).await.map(drop)
 }

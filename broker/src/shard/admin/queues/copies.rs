@@ -1,0 +1,291 @@
+//! QUEUE_COPY: creates a queue with the options and the contract of another one, its *origin*, or
+//! gives an existing copy the origin's active version.
+//!
+//! The shard runs it as one command, so any number of replicas may send it at once. The options
+//! `origin` and `is_copied` link the two queues, for the checks of a new contract and for `status`.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use qwerq_contracts::compatibility::{Verdict, allow_rollback, is_break};
+use qwerq_contracts::registry::ContractVersion;
+use qwerq_core::options::Groups;
+use qwerq_core::wire_options::{merged, options_on_wire};
+use qwerq_core::{Body, Format, Queue, QueueId, QueueOptions, SchemaRecord};
+use qwerq_proto::{ErrorCode, wire};
+
+use crate::session::Requester;
+use crate::shard::Fault;
+use crate::shard::admin::Planner;
+use crate::shard::admin::committer::Committer;
+use crate::shard::admin::contracts::compatibility::{Checked, Progress, refusal};
+use crate::shard::admin::contracts::register::compare_first;
+use crate::shard::admin::contracts::value_rules::check_rules_are_valid;
+use crate::shard::command::{Check, Compare, CopyCommand, Protected};
+use crate::shard::connections::reply::{Handled, NoReply};
+use crate::shard::lookup::{check_new_queue, queue_of, version_with};
+use crate::token::Right;
+
+/// The bytes of a version's entry without its lists, and those of one hash with its framing.
+const RECORD_BYTES: usize = 4 << 10;
+const HASH_BYTES: usize = 40;
+
+/// A version of the origin, as the copy stores it.
+struct CopiedVersion {
+    record: SchemaRecord,
+    compiled: Arc<ContractVersion>,
+    is_retired: bool,
+}
+
+/// How the contract of a copy changes.
+struct ContractChange {
+    added: Vec<CopiedVersion>,
+    /// The copy's number of the version that becomes active.
+    active: u32,
+    compiled: Arc<ContractVersion>,
+}
+
+impl Committer<'_> {
+    pub(in crate::shard) fn queue_copy(&mut self, mut command: CopyCommand) -> Handled<wire::Done> {
+        // The batch may create one of the two queues.
+        self.commit()?;
+        let wanted = command.check.wanted.take();
+        let CopyCommand { requester, copy: wire::QueueCopy { name, origin }, check, .. } = &command;
+        let active = self.deps().registry.get(origin).and_then(|it| it.active().cloned());
+        if active.as_ref().map(Arc::as_ptr) != command.version.as_ref().map(Arc::as_ptr) {
+            command.is_outdated.store(true, Ordering::Release);
+            return Err(NoReply::Deferred);
+        }
+
+        check_new_queue(name)?;
+        let planner = self.planner();
+        let origin = queue_of(self.state(), origin)?;
+        let copy = self.state().queue_named(name);
+        planner.demand_for_copy(*requester, name, origin)?;
+        let mut options = planner.options_of_copy(name, copy, origin)?;
+        if let (Some(copy), Some(active)) = (copy, &active)
+            && let Some(compare) = planner.check_copy(copy, origin, active, check)?
+        {
+            return compare_first(wanted, compare);
+        }
+        let change = active.and_then(|it| planner.contract_change(*requester, copy, origin, it));
+
+        let marked_origin = planner.link(name, &mut options, origin);
+        let (id, body) = match copy {
+            Some(copy) if copy.options == options => (copy.id, None),
+            Some(copy) => (copy.id, Some(Body::QueueUpdated { queue: copy.id, options })),
+            None => {
+                let body = self.state().create_queue(name, options);
+                let Body::QueueCreated { queue, .. } = body else { unreachable!("it creates one") };
+                (queue, Some(body))
+            }
+        };
+        for body in marked_origin.into_iter().chain(body) {
+            self.push_change(body);
+        }
+        match change {
+            Some(change) => self.commit_contract(id, name, change)?,
+            None => self.commit()?,
+        }
+        self.planner().follow_policy(name);
+        Ok(wire::Done::default())
+    }
+
+    /// Commits the batch together with a copy's new versions. Their files are stored already.
+    fn commit_contract(
+        &mut self,
+        id: QueueId,
+        name: &str,
+        ContractChange { added, active, compiled }: ContractChange,
+    ) -> Result<(), Fault> {
+        for CopiedVersion { record, .. } in &added {
+            let paths: usize = record.sources.iter().map(|(path, _)| path.len()).sum();
+            if !self.has_room(RECORD_BYTES + paths + record.contents().count() * HASH_BYTES) {
+                self.commit()?;
+            }
+            self.push(Body::SchemaVersion { queue: id, record: record.clone() });
+        }
+        self.push_change(Body::SchemaActive { queue: id, version: active });
+        for retired in added.iter().filter(|added| added.is_retired) {
+            self.push(Body::SchemaRetired { queue: id, version: retired.record.version });
+        }
+        if self.state().queue(id).is_some() {
+            self.push_schedule_bodies(id, &compiled.contract)?;
+        }
+        self.commit()?;
+
+        let registry = &self.deps().registry;
+        for CopiedVersion { record, compiled, is_retired } in added {
+            let SchemaRecord { version, registered_at, .. } = record;
+            let contract = compiled.contract.clone();
+            let installed = ContractVersion { version, registered_at, contract };
+            registry.install(name, installed, version == active);
+            if is_retired {
+                registry.retire(name, version);
+            }
+        }
+        self.follow_active(id, active);
+        Ok(())
+    }
+}
+
+impl Planner<'_> {
+    /// Demands the permissions that it would take to set the copy up by hand.
+    fn demand_for_copy(&self, requester: Requester, name: &str, origin: &Queue) -> Handled<()> {
+        let principal = self.view.principal(requester)?;
+        if origin.schemas().active().is_some() {
+            principal.demand(Right::Contract, name)?;
+        }
+        if !origin.options.dead_letter_queue.is_empty() {
+            principal.demand(Right::Publish, &origin.options.dead_letter_queue)?;
+        }
+        Ok(())
+    }
+
+    /// Returns the options of the copy. One that exists keeps its own.
+    fn options_of_copy(
+        &self,
+        name: &str,
+        copy: Option<&Queue>,
+        origin: &Queue,
+    ) -> Result<QueueOptions, wire::Error> {
+        match copy {
+            Some(copy) if copy.options.mode == origin.options.mode => Ok(copy.options.clone()),
+            Some(copy) => Err(ErrorCode::QueueExists
+                .with(format!(
+                    "`{name}` exists as a {}, but `{}` is a {}; choose another name, or delete it",
+                    copy.options.mode, origin.name, origin.options.mode
+                ))
+                .detail("queue", name)),
+            None => {
+                // The wire form omits the labels and the secrets of the origin.
+                let config = &self.view.deps.config;
+                let given = options_on_wire(&origin.options, config.schema_mode);
+                let options = merged(&config.queue_defaults, &given, true)?;
+                self.check_dead_letter_queue(name, &options.dead_letter_queue)?;
+                // Groups are not copied, so consumers must be able to create theirs.
+                Ok(QueueOptions { groups: Groups::Auto, ..options })
+            }
+        }
+    }
+
+    /// Records the origin in the copy's `options`, and returns the entry that marks the origin if it
+    /// needs one. The copy of a copy gets that one's origin.
+    ///
+    /// A cluster before its format gate records nothing, because replicas must still start. The
+    /// first request after the gate makes up for it.
+    fn link(&self, name: &str, options: &mut QueueOptions, origin: &Queue) -> Option<Body> {
+        let state = self.view.state;
+        let origin = state.queue_named(&origin.options.origin).unwrap_or(origin);
+        if state.format() < Format::NEWEST || *origin.name == *name {
+            return None;
+        }
+
+        options.origin = origin.name.to_string();
+        let options = QueueOptions { is_copied: true, ..origin.options.clone() };
+        (!origin.options.is_copied).then_some(Body::QueueUpdated { queue: origin.id, options })
+    }
+
+    /// Checks that an existing copy may get the origin's `active` version. Returns the comparison
+    /// that the connection must run first, if there is one.
+    fn check_copy(
+        &self,
+        copy: &Queue,
+        origin: &Queue,
+        active: &ContractVersion,
+        check: &Check,
+    ) -> Result<Option<Compare>, wire::Error> {
+        let contract = &active.contract;
+        let fingerprint = contract.fingerprint();
+        let rules = copy.options.rules;
+        let known = version_with(&self.view.deps.registry, copy, fingerprint);
+        if known.is_some() && known == copy.schemas().active() {
+            return Ok(None);
+        }
+        check_rules_are_valid(&copy.name, false, contract, rules)?;
+        self.check_dependents(copy, contract, rules, &check.filters, false)?;
+        if known.is_some() {
+            return Ok(None);
+        }
+
+        let protected = Protected::Rule;
+        let previous = previous_version(copy);
+        let checked = match self.check(copy, None, contract, protected, rules, check) {
+            Progress::Done(checked) => checked,
+            Progress::Compare(mut bases, readers) => {
+                let missing = previous.filter(|it| bases.iter().all(|base| base.version != *it));
+                bases.extend(missing.map(|version| self.candidate(copy, version)));
+                let candidate = Some(self.candidate(origin, active.version));
+                return Ok(Some(Compare { candidate, bases, readers }));
+            }
+        };
+        if let Some((previous, verdict)) = previous.zip(check.verdict.as_ref())
+            && follows_rollback(copy, previous, verdict, &checked)
+        {
+            return Ok(None);
+        }
+
+        let now = self.view.clock.now();
+        let clients = self.clients_hit(copy, fingerprint, &checked, protected, now);
+        refusal(copy, &checked, clients).map_or(Ok(None), Err)
+    }
+
+    /// Returns what gives the copy the origin's `active` version, or `None` if it has it already. A
+    /// copy without a contract gets all versions, so that it recognizes the programs of each.
+    fn contract_change(
+        &self,
+        requester: Requester,
+        copy: Option<&Queue>,
+        origin: &Queue,
+        active: Arc<ContractVersion>,
+    ) -> Option<ContractChange> {
+        let registry = &self.view.deps.registry;
+        if let Some(copy) = copy
+            && let Some(known) = version_with(registry, copy, active.contract.fingerprint())
+        {
+            let change =
+                ContractChange { added: Vec::new(), active: known.version, compiled: active };
+            return (copy.schemas().active() != Some(known)).then_some(change);
+        }
+
+        let is_typed = copy.is_some_and(|copy| !copy.schemas().versions().is_empty());
+        let first = copy.map_or(1, |copy| copy.schemas().next_version());
+        let contract = registry.get(&origin.name)?;
+        let wanted = contract.versions().iter().filter(|it| !is_typed || Arc::ptr_eq(it, &active));
+
+        let mut change =
+            ContractChange { added: Vec::new(), active: first, compiled: Arc::clone(&active) };
+        for (version, compiled) in (first..).zip(wanted) {
+            let stored = origin.schemas().version(compiled.version)?;
+            let record = SchemaRecord {
+                version,
+                registered_at: self.view.clock.wall(),
+                registered_by: self.registrant(requester),
+                ..SchemaRecord::clone(stored)
+            };
+            if compiled.version == active.version {
+                change.active = version;
+            }
+            let is_retired = origin.schemas().is_retired(compiled.version);
+            change.added.push(CopiedVersion { record, compiled: Arc::clone(compiled), is_retired });
+        }
+        Some(change)
+    }
+}
+
+/// Returns the version before the active one, without the retired ones.
+fn previous_version(queue: &Queue) -> Option<u32> {
+    let schemas = queue.schemas();
+    let active = schemas.active()?.version;
+    let mut versions = schemas.versions().iter().rev().map(|record| record.version);
+    versions.find(|version| *version < active && !schemas.is_retired(*version))
+}
+
+/// Whether the new version is a compatible successor of the copy's `previous` one, and only lacks
+/// what its active one has added. The copy has then missed a rollback, or the version that it led to.
+fn follows_rollback(copy: &Queue, previous: u32, verdict: &Verdict, checked: &Checked) -> bool {
+    let mut to_active = checked.findings.clone();
+    allow_rollback(&mut to_active);
+    let to_previous = verdict.findings(&[previous], copy.options.compatibility);
+    verdict.has_base(previous) && !to_active.iter().chain(&to_previous).any(is_break)
+}
