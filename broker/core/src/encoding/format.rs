@@ -85,6 +85,9 @@ impl Format {
     /// Adds the records of `apply`.
     pub const DECLARATIONS: Format = Format(14);
 
+    /// Adds the origin of a queue that is a copy.
+    pub(crate) const COPIES: Format = Format(14);
+
     /// The newest format that the last release reads. A cluster writes it during a rolling upgrade.
     pub const PREVIOUS: Format = Format(13);
 

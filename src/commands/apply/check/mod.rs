@@ -7,6 +7,7 @@
 mod clients;
 mod departures;
 pub(super) mod harm;
+mod scan;
 mod stored;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -20,7 +20,6 @@ use crate::broker::predefined::{self, Predefined};
 use crate::broker::setup::Setup;
 use crate::commands::apply::registry::Stored;
 use crate::commands::apply::steps::{Phase, Step};
-use crate::commands::contract::file_diffs;
 
 /// The warning that the broker's list of clients is incomplete.
 const FORGOTTEN_CLIENTS: &str = "the broker had to forget clients, because it saw over 10,000 uses \
@@ -60,6 +59,7 @@ pub(in crate::commands::apply) struct Compiled {
     predefined: Predefined,
     /// The .proto text of each stored descriptor set. All job types of a router have the same one.
     printed: RefCell<BTreeMap<Bytes, Rc<[SourceFile]>>>,
+    pub(super) texts: super::sources::Texts,
 }
 
 /// A fingerprint, and the predefined rules, which the fingerprint does not cover.
@@ -268,8 +268,7 @@ impl Planner<'_> {
                 format!("version {version} becomes active again; is this checkout up to date?")
             }));
             if !old.sources.is_empty() && !new.sources.is_empty() {
-                change.diffs =
-                    file_diffs((&old.sources, old.version.version), (&new.sources, number));
+                change.diffs = run.compiled.texts.diffs(old, new, number);
             }
 
             // The verdict must not depend on whether the token may ask the broker, so its findings

@@ -6,6 +6,7 @@
 
 mod breaks;
 mod contract;
+mod copies;
 pub(super) mod departures;
 mod filters;
 mod group_start;
