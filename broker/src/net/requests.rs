@@ -794,7 +794,7 @@ async fn compare_versions(
         let compared = blocking(move || {
             if let Some(active) = comparison.bases.first() {
                 let set = qwerq_contracts::descriptor_set(&active.files);
- recent.keep(&set, &StoredFiles::link(&active.files)?);
+                recent.keep(&set, &StoredFiles::link(&active.files)?);
             }
             compare(&comparison, own.as_ref().as_ref())
         })

@@ -11,7 +11,6 @@ use prost_types::{MethodDescriptorProto, ServiceDescriptorProto, SourceCodeInfo}
 use super::comments;
 use super::locations::{FILE_SERVICE, SERVICE_METHOD, index};
 use crate::contract::ContractSource;
-use crate::descriptor::qualified;
 
 /// A FileDescriptorSet that decodes only the services.
 #[derive(Clone, PartialEq, Message)]

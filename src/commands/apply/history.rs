@@ -121,17 +121,33 @@ impl<'a> History<'a> {
         recorded.map(|it| &it.table.digest) != self.tables.get(queue).map(|it| &it.digest)
     }
 
-    /// Whether the plan only undoes what the last run did to its queue without force.
-    pub(super) fn is_undone_by(&self, plan: &Plan) -> bool {
-        let record = self.records.get(&plan.queue);
-        if record.is_some_and(|it| it.is_forced && it.run == last_run(&self.records)) {
-            return false;
-        }
+    /// Whether the file only undoes what the last run did to the queue without force.
+    pub(super) fn rolls_back(&self, queue: &str) -> bool {
+        self.is_rollback && !self.was_forced(queue) && !self.has_foreign_version(queue)
+    }
 
-        // If no record goes back that far, the versions of the contract still show a rollback.
+    /// Like [`History::rolls_back`]. If no record goes back that far, the versions of the contract
+    /// still show a rollback.
+    pub(super) fn is_undone_by(&self, plan: &Plan) -> bool {
+        let queue = &plan.queue;
         let is_previous = plan.rolls_back.is_some_and(|(active, older)| older + 1 == active);
-        let is_unknown = before(&self.records).is_empty() && self.has_changed(&plan.queue);
-        self.is_rollback || is_previous && is_unknown
+        let is_unknown = before(&self.records).is_empty() && self.has_changed(queue);
+        self.rolls_back(queue) || is_previous && is_unknown && !self.was_forced(queue)
+    }
+
+    fn was_forced(&self, queue: &str) -> bool {
+        self.records.get(queue).is_some_and(|it| it.is_forced && it.run == last_run(&self.records))
+    }
+
+    /// Whether the file would replace a version that somebody has registered since its last run.
+    fn has_foreign_version(&self, queue: &str) -> bool {
+        let declared = self.tables.get(queue).and_then(|table| table.contract.as_ref());
+        let active = self.found.any(queue).and_then(|setup| setup.info.contract.as_ref());
+        let Some((declared, active)) = declared.zip(active) else { return false };
+
+        let active = record::digest([&active.fingerprint]);
+        let recorded = self.records.get(queue).and_then(|it| it.table.contract.as_ref());
+        *declared != active && recorded != Some(&active)
     }
 
     /// Returns the queues, rpcs and groups that have left the file since its last run.

@@ -179,6 +179,7 @@ async fn apply(
     let mut queues = queues.to_vec();
     for queue in &mut queues {
         queue.recorded = history.recorded(&queue.name);
+        queue.is_rollback = history.rolls_back(&queue.name);
     }
 
     let check = Check { client, run, queues: &queues, required, found, history };

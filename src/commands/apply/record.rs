@@ -82,6 +82,8 @@ pub(super) struct Table {
     pub(super) is_rpc: bool,
     /// The message type of its contract, if it declares one.
     pub(super) message_type: Option<String>,
+    /// The digest of that contract's fingerprint.
+    pub(super) contract: Option<String>,
     pub(super) settings: Settings,
 }
 
@@ -113,6 +115,7 @@ impl Table {
             is_whole: queue.extent == Extent::Queue,
             is_rpc: queue.is_rpc,
             message_type: queue.contract.as_ref().map(|it| it.value.0.message_type.clone()),
+            contract: queue.contract.as_ref().map(|it| digest([it.value.1])),
             settings,
         }
     }

@@ -63,6 +63,8 @@ pub(super) struct Queue {
     pub(super) schedules: Vec<Schedule>,
     /// What the file declared at its last run. Those that it no longer has are removed.
     pub(super) recorded: Settings,
+    /// Whether the file only undoes what its last run did to the queue without force.
+    pub(super) is_rollback: bool,
 }
 
 /// How much of a queue the file declares.
@@ -372,6 +374,7 @@ impl Reader<'_> {
                 groups,
                 schedules,
                 recorded: Settings::new(),
+                is_rollback: false,
             });
         }
         queues

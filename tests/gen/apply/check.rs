@@ -157,7 +157,7 @@ fn a_token_that_may_only_look_gets_the_same_verdicts() {
 }
 
 #[test]
-fn a_reused_number_fails_the_check_and_is_a_warning_elsewhere() {
+fn a_reused_number_is_refused_while_a_client_has_the_old_field() {
     for keys in ["", "compatibility = 'wire'"] {
         let broker = Broker::start(&[]);
         let (discounts, _kiosk) = roll_back_tips(&broker, keys);

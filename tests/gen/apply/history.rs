@@ -268,6 +268,31 @@ fn a_rollback_fails_if_it_deletes_messages_or_undoes_a_forced_break() {
 }
 
 #[test]
+fn a_rollback_may_break_the_rule_unless_its_version_was_forced() {
+    let broker = Broker::start(&[]);
+    let retyped = |keys: &str| {
+        let project = orders(keys);
+        project.edit("order.proto", "int64 total_cents", "string total_cents");
+        project
+    };
+    let first = orders("");
+    apply(&broker, &first, &[]);
+    apply(&broker, &retyped("compatibility = 'none'\n"), &[]);
+    exits_with(0, &broker, &first, &["apply", "--check"]);
+    contains_all(&apply(&broker, &first, &[]), &["warning: shop.v1.Order.total_cents"]);
+
+    apply(&broker, &retyped(""), &["--force", "orders"]);
+    exits_with(1, &broker, &first, &["apply"]);
+    apply(&broker, &first, &["--force", "orders"]);
+
+    // A version that was registered by hand is not part of the last deployment.
+    apply(&broker, &with_note(orders("")), &[]);
+    let register = words("contract register orders -p order.proto -m shop.v1.Order --force");
+    exits_with(0, &broker, &retyped(""), &register);
+    exits_with(1, &broker, &first, &["apply"]);
+}
+
+#[test]
 fn serve_apply_removes_only_what_it_has_declared_and_skips_a_rollback() {
     let schedules = |names: &[&str]| -> String {
         names.iter().map(|name| NIGHTLY.replace("nightly", name)).collect()

@@ -249,7 +249,7 @@ impl ServiceCandidate {
                 force,
                 rules: rules.clone(),
                 compatibility_for: protected(""),
-..wire::SchemaRegister::default()
+                ..wire::SchemaRegister::default()
             };
         Ok((contracts.into_iter().map(registration), warnings))
     }

@@ -67,7 +67,8 @@ impl Check<'_> {
 
     /// Decides which harms stop the run.
     fn judge(&self, plans: Vec<Plan>, harms: Vec<Harm>) -> Review {
-        let mut review = Review::default();
+        let forced = plans.iter().filter(|plan| plan.forces_break).map(|plan| plan.queue.clone());
+        let mut review = Review { forced: forced.collect(), ..Review::default() };
         let by_queue: BTreeMap<&str, &Plan> = plans.iter().map(|it| (&*it.queue, it)).collect();
         for harm in harms {
             let plan = by_queue[harm.queue.as_str()];

@@ -1,5 +1,5 @@
 //! Refuses a new contract that breaks the queue's rule, unless `--force` or `approve_break` allows
-//! it.
+//! it, or the file is a rollback.
 
 use qwerq::{SchemaFinding, SchemaVersion};
 use qwerq_codegen::config::ApprovalScope;
@@ -23,6 +23,14 @@ impl Planner<'_> {
         change: &mut Change,
     ) -> Result<(), qwerq::Error> {
         let wanted = self.wanted;
+        if wanted.is_rollback && known.is_some() {
+            // The rule may allow a change, such as a looser value rule, and forbid its reverse.
+            for finding in &mut change.findings {
+                (finding.breaks_new_readers, finding.breaks_old_readers) = (false, false);
+            }
+            return Ok(());
+        }
+
         let queue = &wanted.name;
         let rule = self.options.compatibility;
         let mut counted = change.findings.clone();
@@ -50,6 +58,7 @@ impl Planner<'_> {
             change.notes.push("the file approves this break".to_owned());
         }
         if self.is_forced {
+            self.plan.forces_break = counted.iter().any(is_break);
             return Ok(());
         }
 

@@ -181,6 +181,8 @@ pub(super) struct Plan {
     pub(super) is_break_approved: bool,
     /// The breaks that this approval covers.
     pub(super) approved_breaks: Vec<SchemaFinding>,
+    /// Whether its new contract breaks the compatibility rule, by force or with an approval.
+    pub(super) forces_break: bool,
     /// Warnings, which do not stop the run.
     pub(super) warnings: Vec<(Place, String)>,
     /// The warning about `group_expiry`. `--json` omits it, because scripts expect an empty stderr

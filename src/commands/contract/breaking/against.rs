@@ -142,7 +142,7 @@ fn source_at(path: &Path, project: Project<'_>, now: &Source) -> Result<Source, 
             if project.path().is_relative() && same.is_file() { same } else { path.join(CONFIG) };
         return match Source::of_config(&config)? {
             Some(source) => Ok(source),
-            None => Source::of_folder(path, includes(now), excluded(now)),
+            None => Ok(Source::of_folder(path, includes(now), excluded(now))?),
         };
     }
     let folder = path.parent().filter(|parent| *parent != Path::new("")).unwrap_or(Path::new("."));
@@ -218,7 +218,7 @@ fn same_place(
         .map(|dir| checkout.place_of(dir).unwrap_or_else(|| dir.clone()))
         .collect();
     if let Project::Folder(_) = project {
-        return place.is_dir().then(|| Source::of_folder(&place, &includes, &[])).transpose();
+        return Ok(place.is_dir().then(|| Source::of_folder(&place, &includes, &[])).transpose()?);
     }
     if let Some(source) = Source::of_config(&place)? {
         return Ok(Some(source));
@@ -248,7 +248,7 @@ fn same_place(
     let there = checkout
         .place_of(dir)
         .filter(|dir| qwerq_codegen::folder::files(dir).is_ok_and(|files| !files.is_empty()));
-    there.map(|dir| Source::of_folder(&dir, &includes, excluded(now))).transpose()
+    Ok(there.map(|dir| Source::of_folder(&dir, &includes, excluded(now))).transpose()?)
 }
 
 /// Reads the contracts of a source. If the .proto files do not compile or are not in the
@@ -260,7 +260,7 @@ fn read(
     revision: &Revision,
     project: Project<'_>,
 ) -> Result<Option<Snapshot>, Failure> {
-    let Source::Files { folder, dir, includes, queues } = source else { return source.read() };
+    let Source::Files { folder, dir, includes, queues } = source else { return Ok(source.read()?) };
     let includes = includes.iter().map(|dir| checkout.import_dir(dir)).collect();
     let failure = match checkout.resolved(dir) {
         Ok(dir) => {
@@ -268,7 +268,7 @@ fn read(
                 .read()
             {
                 Ok(contracts) => return Ok(contracts),
-                Err(failure) => failure,
+                Err(unreadable) => unreadable.into(),
             }
         }
         // Otherwise the current files would be compared with themselves.

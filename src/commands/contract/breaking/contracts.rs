@@ -90,8 +90,10 @@ impl Source {
     pub(super) fn read(&self) -> Result<Option<Snapshot>, Unreadable> {
         match self {
             Source::Lock(folder) => {
-                let lock =
-                    Lock::read(folder).map_err(|error| Unreadable { failure: Failure::failed(error.to_string()), errors: Diagnostics::default() })?;
+                let lock = Lock::read(folder).map_err(|error| Unreadable {
+                    failure: Failure::failed(error.to_string()),
+                    errors: Diagnostics::default(),
+                })?;
                 let of = |lock: Lock| Snapshot {
                     queues: lock.contracts().to_vec(),
                     routers: lock.routers,
