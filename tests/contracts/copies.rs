@@ -65,8 +65,14 @@ fn a_copy_has_the_options_versions_and_origin_also_after_restarts() {
         for name in ["acme", "acme.eu"] {
             let info = raw.info(name);
             let options = info.options.expect("a queue has options");
-            assert_eq!((&*info.origin, options.max_deliveries(), options.groups()), ("orders", 7, "auto"));
-            assert_eq!(history(&broker, name), [(1, false, true), (2, true, false), (3, false, false)]);
+            assert_eq!(
+                (&*info.origin, options.max_deliveries(), options.groups()),
+                ("orders", 7, "auto")
+            );
+            assert_eq!(
+                history(&broker, name),
+                [(1, false, true), (2, true, false), (3, false, false)]
+            );
         }
         let name = wire::QueueName { name: "orders".to_owned() };
         let known: wire::SchemaClients =

@@ -46,7 +46,10 @@ fn is_refused(broker: &Broker, fields: &str, parts: &[&str]) {
     let body = json!({"files": {"order.proto": order(fields)}}).to_string();
     let headers = [("content-type", "application/json")];
     let post = |path| ask(broker.http, "POST", path, &headers, body.as_bytes());
-    contains_all(&post("/api/v1/schemas/orders").problem(409, "schema-incompatible").to_string(), parts);
+    contains_all(
+        &post("/api/v1/schemas/orders").problem(409, "schema-incompatible").to_string(),
+        parts,
+    );
     assert_eq!(post("/api/v1/schemas/orders/check").ok()["refused"], true);
 }
 

@@ -80,7 +80,8 @@ impl StoredFiles {
     /// As [`Contract::compile`].
     pub fn of_new_set(descriptor_set: &[u8]) -> Result<Arc<StoredFiles>, SchemaError> {
         let raw_files = split(Bytes::copy_from_slice(descriptor_set))?;
-        if let Some(checked) = StoredFiles::find(&raw_files).filter(|it| it.breach.get().is_some()) {
+        if let Some(checked) = StoredFiles::find(&raw_files).filter(|it| it.breach.get().is_some())
+        {
             return Ok(checked);
         }
         check_size(&raw_files)?;

@@ -28,8 +28,8 @@ use crate::session::{
     Requester, Window, action_of, lists, publish, reserved_fields,
 };
 use crate::shard::{
-    ActivateCommand, Check, Command, CopyCommand, FieldLanes, FilterErrors, Protected, PublishCommand,
-    RegisterCommand, Traced, compare, for_each_item,
+    ActivateCommand, Check, Command, CopyCommand, FieldLanes, FilterErrors, Protected,
+    PublishCommand, RegisterCommand, Traced, compare, for_each_item,
 };
 use crate::traces::{Context, TRACEPARENT};
 use qwerq_contracts::compatibility::Candidate;

@@ -32,7 +32,10 @@ pub(crate) fn queue_not_found(name: &str) -> wire::Error {
 }
 
 /// Returns the copies of a queue. Only a queue that has had one costs a search.
-pub(super) fn copies_of<'a>(state: &'a State, origin: &'a Queue) -> impl Iterator<Item = &'a Queue> {
+pub(super) fn copies_of<'a>(
+    state: &'a State,
+    origin: &'a Queue,
+) -> impl Iterator<Item = &'a Queue> {
     let queues = origin.options.is_copied.then(|| state.queues()).into_iter().flatten();
     queues.filter(|queue| *queue.options.origin == *origin.name)
 }

@@ -82,8 +82,8 @@ pub(crate) use crate::dead_letter::{ATTEMPTS, FIRST_FAILED_AT, SOURCE_QUEUE};
 pub use admin::contracts::compatibility::compare;
 pub(crate) use audit::denials::denied_to;
 pub use command::{
-    ActivateCommand, Check, Command, Compare, ConsumerInfo, CopyCommand, FieldLanes, FilterErrors, Protected,
-    PublishCommand, RegisterCommand, RulesChecked, Traced, WithReceipts,
+    ActivateCommand, Check, Command, Compare, ConsumerInfo, CopyCommand, FieldLanes, FilterErrors,
+    Protected, PublishCommand, RegisterCommand, RulesChecked, Traced, WithReceipts,
 };
 pub(crate) use connections::reply::for_each_item;
 pub(crate) use delivery::receipts::REDEEMED;

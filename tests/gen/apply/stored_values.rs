@@ -60,7 +60,8 @@ fn reject(broker: &Broker, queue: &str, body: &str) {
 fn only_the_queues_own_letters_in_a_shared_dead_letter_queue_count() {
     for is_typed in [false, true] {
         let broker = Broker::start(&[]);
-        let register = |queue, fields| crate::support::project::register(&broker, queue, fields, &[]);
+        let register =
+            |queue, fields| crate::support::project::register(&broker, queue, fields, &[]);
         run_ok(&broker, &words("queue create failed"));
         for queue in ["orders", "refunds"] {
             // The dead letter queue then has other version numbers.

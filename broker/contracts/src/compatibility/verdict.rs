@@ -102,12 +102,8 @@ impl Verdict {
                 added_fields = &field_paths(&new) - &field_paths(&old);
             }
             let (changes, oneofs) = walk::walk(&old, &new)?;
-            let warnings: Vec<Arc<[_]>> = oneofs
-                .iter()
-                .map(|it| {
-                    it.warnings(base.version, new.places()).into()
-                })
-                .collect();
+            let warnings: Vec<Arc<[_]>> =
+                oneofs.iter().map(|it| it.warnings(base.version, new.places()).into()).collect();
             let mut findings = Vec::with_capacity(changes.len());
             if !changes.is_empty() {
                 let inherited = match &active {

@@ -60,9 +60,8 @@ fn remove_from(
     // The key may have been the member of a oneof, whose loss would leave an event of no kind.
     let with_value = removed.iter().find(|(_, value)| *value != Json::Null);
     if let Some((key, _)) = with_value.filter(|_| is_complete)
-        && let Some(unset) = message
-            .oneofs()
-            .find(|it| !it.is_synthetic() && !set_oneofs.contains(it.name()))
+        && let Some(unset) =
+            message.oneofs().find(|it| !it.is_synthetic() && !set_oneofs.contains(it.name()))
     {
         return Err(JsonError::new(format!(
             "{} has removed this field, and no member of its oneof `{}` is set; leave the key out, \

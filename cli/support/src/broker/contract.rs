@@ -39,9 +39,9 @@ impl JsonContract {
         // A publish to a dead letter queue is refused by the broker, not for its JSON.
         let queue = queue.strip_suffix(name::DLQ_SUFFIX).unwrap_or(queue);
         match client.schema(queue, version).await {
-            Ok(schema) => JsonContract::of(&schema)
-                .map(Some)
-                .map_err(|why| unreadable(queue, &why)),
+            Ok(schema) => {
+                JsonContract::of(&schema).map(Some).map_err(|why| unreadable(queue, &why))
+            }
             Err(error) => match error.code() {
                 Some(ErrorCode::SchemaNotFound | ErrorCode::QueueNotFound) => Ok(None),
                 _ => Err(error.into()),
@@ -51,7 +51,8 @@ impl JsonContract {
 
     /// Returns the message type of a version that was looked up, with its queue's `schema_mode`.
     pub fn of(schema: &qwerq::Schema) -> Result<JsonContract, String> {
-        let unknown = if schema.schema_mode == "strict" { Unknown::Refuse } else { Unknown::Accept };
+        let unknown =
+            if schema.schema_mode == "strict" { Unknown::Refuse } else { Unknown::Accept };
         let contract = JsonContract::new(&schema.descriptor_set, &schema.version.message_type)?;
         Ok(JsonContract { unknown, ..contract })
     }

@@ -135,7 +135,11 @@ impl<V: FnMut(Place, u32, &[u8])> Scan<'_, V> {
     }
 
     /// A dead letter queue with a contract of its own has other numbers for the same versions.
-    async fn version_of(&mut self, holder: &str, mark: VersionMark<'_>) -> Result<u32, qwerq::Error> {
+    async fn version_of(
+        &mut self,
+        holder: &str,
+        mark: VersionMark<'_>,
+    ) -> Result<u32, qwerq::Error> {
         let first = self.versions_of(holder).await?.first();
         let typed_since = first.map(|it| if it.version == 1 { it.registered_at_ms } else { 0 });
         let Some(owner) = mark.owner(holder, typed_since).filter(|_| !mark.is_invalid) else {

@@ -125,9 +125,9 @@ impl Check<'_> {
 
         let mut hits = BTreeMap::new();
         let count_hits = |place: Place, version: u32, payload: &[u8]| {
-            let misread = probes.get(&version).and_then(|(reading, new)| {
-                reading.misread(payload).filter(|it| new.contains(it))
-            });
+            let misread = probes
+                .get(&version)
+                .and_then(|(reading, new)| reading.misread(payload).filter(|it| new.contains(it)));
             let lost = || removed.first_in(payload).filter(|_| version != 0);
             if let Some(difference) = misread.or_else(lost) {
                 let zero = wire::SchemaCount { version, ..Default::default() };

@@ -218,7 +218,10 @@ fn same_place(
         .map(|dir| checkout.place_of(dir).unwrap_or_else(|| dir.clone()))
         .collect();
     if let Project::Folder(_) = project {
-        return Ok(place.is_dir().then(|| Source::of_folder(&place, &includes, &[])).transpose()?);
+        return Ok(place
+            .is_dir()
+            .then(|| Source::of_folder(&place, &includes, &[]))
+            .transpose()?);
     }
     if let Some(source) = Source::of_config(&place)? {
         return Ok(Some(source));

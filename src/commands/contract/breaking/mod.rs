@@ -217,7 +217,8 @@ fn compare(args: &BreakingArgs) -> Result<(Snapshot, against::Base, Vec<Checked>
 
     let annotated = |unreadable: Unreadable| {
         let folder = args.from.as_deref().or(args.config.parent()).unwrap_or(Path::new(""));
-        let printed = args.annotations.map(|_| annotation::print_errors(folder, &unreadable.errors));
+        let printed =
+            args.annotations.map(|_| annotation::print_errors(folder, &unreadable.errors));
         printed.and_then(Result::err).unwrap_or_else(|| unreadable.into())
     };
     let (project, source) = match &args.from {
@@ -253,8 +254,10 @@ fn compare(args: &BreakingArgs) -> Result<(Snapshot, against::Base, Vec<Checked>
     // Holding the linked files spares linking them again for each queue that shares them.
     let contracts = queues.iter().flat_map(|(_, before, after)| before.iter().chain(after));
     let mut sets = BTreeSet::new();
-    let shared: BTreeSet<_> =
-        contracts.map(|it| it.descriptor_set.clone()).filter(|it| !sets.insert(it.clone())).collect();
+    let shared: BTreeSet<_> = contracts
+        .map(|it| it.descriptor_set.clone())
+        .filter(|it| !sets.insert(it.clone()))
+        .collect();
     let _linked: Vec<_> = shared.into_iter().map(StoredFiles::of_set).collect();
 
     for (queue, before, after) in queues {

@@ -97,7 +97,12 @@ impl RemovedChoices {
 
     fn add(&mut self, field: Field<'_>, written: String) -> usize {
         let path = field.path();
-        self.removed.push(Difference { effect: Effect::Dropped, path, written, read: String::new() });
+        self.removed.push(Difference {
+            effect: Effect::Dropped,
+            path,
+            written,
+            read: String::new(),
+        });
         self.removed.len() - 1
     }
 }

@@ -78,7 +78,8 @@ impl Planner<'_> {
         let now = self.view.clock.now();
         let rule = queue.options.compatibility;
         let fingerprint = candidate.fingerprint();
-        let Some(active) = queue.schemas().active().map(|it| it.version).filter(|it| Some(*it) != known)
+        let Some(active) =
+            queue.schemas().active().map(|it| it.version).filter(|it| Some(*it) != known)
         else {
             return Progress::Done(Checked::default());
         };
@@ -171,8 +172,7 @@ impl Planner<'_> {
         let Some((active, own)) = contract.active().zip(contract.version(reader.version)) else {
             return Vec::new();
         };
-        let versions =
-            ReaderVersions { candidate, active: &active.contract, own: &own.contract };
+        let versions = ReaderVersions { candidate, active: &active.contract, own: &own.contract };
         versions.harms(verdict, reader, queue.options.compatibility)
     }
 

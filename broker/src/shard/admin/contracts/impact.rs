@@ -79,7 +79,8 @@ impl Planner<'_> {
         for copy in copies_of(self.view.state, queue) {
             for seen in self.view.clients_of(copy, now) {
                 let declared = seen.what.contract.as_ref();
-                let record = declared.and_then(|it| version_with(&self.view.deps.registry, queue, it));
+                let record =
+                    declared.and_then(|it| version_with(&self.view.deps.registry, queue, it));
                 clients.push(SeenClient { version: record.map_or(0, |it| it.version), ..seen });
             }
         }

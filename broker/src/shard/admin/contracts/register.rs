@@ -74,7 +74,13 @@ impl Committer<'_> {
         // instead.
         if !command.dry_run || command.force {
             let filters = &command.check.filters;
-            self.planner().check_dependents(queue, &command.contract, rules, filters, command.force)?;
+            self.planner().check_dependents(
+                queue,
+                &command.contract,
+                rules,
+                filters,
+                command.force,
+            )?;
         }
 
         let checked = match self.planner().check(

@@ -37,8 +37,9 @@ impl Committer<'_> {
             select.force,
         )?;
         let contract = self.deps().registry.get(&queue.name).unwrap_or_default();
-        let selected =
-            contract.version(select.version).ok_or_else(|| no_such_version(queue, select.version))?;
+        let selected = contract
+            .version(select.version)
+            .ok_or_else(|| no_such_version(queue, select.version))?;
         let checked = match self.planner().check(
             queue,
             Some(select.version),
@@ -61,9 +62,7 @@ impl Committer<'_> {
             command.protected,
             self.clock().now(),
         );
-        if let Some(error) =
-            refusal(queue, &checked, clients).filter(|_| !select.force)
-        {
+        if let Some(error) = refusal(queue, &checked, clients).filter(|_| !select.force) {
             return Err(error.into());
         }
 
