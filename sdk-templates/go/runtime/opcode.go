@@ -68,6 +68,7 @@ const (
 	opSchemaClientsResponse opcode = 0x74
 	opAudit                 opcode = 0x75
 	opAuditRecords          opcode = 0x76
+	opQueueCopy             opcode = 0x77
 	opClusterStatus         opcode = 0x78
 	opClusterStatusResponse opcode = 0x79
 	opClusterChange         opcode = 0x7a
@@ -201,6 +202,7 @@ var opcodeNames = map[opcode]string{
 	opSchemaClientsResponse: "SCHEMA_CLIENTS_RESPONSE",
 	opAudit:                 "AUDIT",
 	opAuditRecords:          "AUDIT_RECORDS",
+	opQueueCopy:             "QUEUE_COPY",
 	opClusterStatus:         "CLUSTER_STATUS",
 	opClusterStatusResponse: "CLUSTER_STATUS_RESPONSE",
 	opClusterChange:         "CLUSTER_CHANGE",

@@ -396,8 +396,10 @@ type wireSchemaSelect struct {
 }
 
 type wireSchemaClients struct {
-	Clients       []*wireSchemaClient `wire:"1,clients"`
-	ForgotClients bool                `wire:"2,forgot_clients"`
+	Clients        []*wireSchemaClient `wire:"1,clients"`
+	ForgotClients  bool                `wire:"2,forgot_clients"`
+	Copies         []string            `wire:"3,copies"`
+	UnlistedCopies uint64              `wire:"4,unlisted_copies"`
 }
 
 type wireSchemaClient struct {
@@ -444,6 +446,7 @@ type wireSchemaVersion struct {
 	Router         string `wire:"11,router"`
 	Owner          string `wire:"12,owner"`
 	Token          string `wire:"13,token"`
+	RpcRemoved     bool   `wire:"14,rpc_removed"`
 }
 
 type wireSchemaList struct {
@@ -517,6 +520,11 @@ type wireQueueCreate struct {
 	SetsUp  bool              `wire:"3,sets_up"`
 }
 
+type wireQueueCopy struct {
+	Name   string `wire:"1,name"`
+	Origin string `wire:"2,origin"`
+}
+
 type wireQueueUpdate struct {
 	Name          string            `wire:"1,name"`
 	Options       *wireQueueOptions `wire:"2,options"`
@@ -538,11 +546,12 @@ type wireQueueList struct {
 }
 
 type wireQueueListResponse struct {
-	Queues   []*wireQueueInfo   `wire:"1,queues"`
-	Next     string             `wire:"2,next"`
-	Controls []*wireControls    `wire:"3,controls"`
-	Labels   []*wireQueueLabels `wire:"4,labels"`
-	Defaults *wireQueueOptions  `wire:"5,defaults"`
+	Queues       []*wireQueueInfo         `wire:"1,queues"`
+	Next         string                   `wire:"2,next"`
+	Controls     []*wireControls          `wire:"3,controls"`
+	Labels       []*wireQueueLabels       `wire:"4,labels"`
+	Defaults     *wireQueueOptions        `wire:"5,defaults"`
+	Declarations []*wireQueueDeclarations `wire:"6,declarations"`
 }
 
 type wireQueueLabels struct {
@@ -569,6 +578,7 @@ type wireQueueInfo struct {
 	UnmatchedDropped uint64             `wire:"16,unmatched_dropped"`
 	Records          *wireRecordsInfo   `wire:"17,records"`
 	Owner            string             `wire:"18,owner"`
+	Origin           string             `wire:"19,origin"`
 }
 
 type wireGroupInfo struct {
@@ -629,11 +639,23 @@ type wireControl struct {
 	CreateAt *wireStartAt       `wire:"7,create_at"`
 	Others   []*wireGroupUpdate `wire:"8,others"`
 	Owner    *wireOwnerChange   `wire:"9,owner"`
+	Declare  *wireDeclaration   `wire:"10,declare"`
 }
 
 type wireOwnerChange struct {
 	From string `wire:"1,from"`
 	To   string `wire:"2,to"`
+}
+
+type wireDeclaration struct {
+	Slot       string `wire:"1,slot"`
+	Content    []byte `wire:"2,content"`
+	RpcRemoved bool   `wire:"3,rpc_removed"`
+}
+
+type wireQueueDeclarations struct {
+	Queue        string             `wire:"1,queue"`
+	Declarations []*wireDeclaration `wire:"2,declarations"`
 }
 
 type wireGroupUpdate struct {

@@ -78,6 +78,7 @@ var messageOf = map[string]any{
 	"PROGRESS":                wireProgress{},
 	"PUBLISH":                 wirePublish{},
 	"PUBLISH_ACK":             wirePublishAck{},
+	"QUEUE_COPY":              wireQueueCopy{},
 	"QUEUE_CREATE":            wireQueueCreate{},
 	"QUEUE_DELETE":            wireQueueName{},
 	"QUEUE_INFO":              wireQueueName{},

@@ -20,7 +20,7 @@ export const file_qwerq_v1_wire: GenFile = /*@__PURE__*/
 PublishItem payloadL headersK*.Header orderingKeyI ttlMsD7? laneI9 priorityM?
 Done droppedD? removedD? repeatedD?
 QueueOptions modeI? visibilityTimeoutMsD? maxDeliveriesM? onFailureI? retryBackoffFirstMsD? retryBackoffMaxMsD? schemaModeI? onInvalidI? compatibilityI? maxMessagesD? maxBytesD? maxAgeMsD? onFullI? dedupWindowMsD? dedupMaxKeysD? messageTtlMsD? onExpiryI? delayMsD? maxMessageBytesD? groupExpiryMsD? maxUnsettledD? laneByI? laneMaxMessagesD? maxInFlightD? rateI? laneMaxInFlightD? laneRateI? rulesI? groupsI? deadLetterQueueI? onUnmatchedI? keepFinishedMsD? keepFinishedBytesD? findByI? burstM? laneBurstM? onIncompatibleI38?
-QueueCreate nameI optionsK.QueueOptions setsUpH
+QueueCopy nameI originI
 QueueName nameI
 QueueInfo optionsK2.QueueOptions depthD readyD5 delayedD backingOffD inFlightD
 Control queueI groupI laneI? pauseK.PauseFor|change resumeH|change
@@ -325,30 +325,25 @@ export const QueueOptionsSchema: GenMessage<QueueOptions> = /*@__PURE__*/
   messageDesc(file_qwerq_v1_wire, 3);
 
 /**
- * @generated from message qwerq.v1.QueueCreate
+ * @generated from message qwerq.v1.QueueCopy
  */
-export type QueueCreate = Message<"qwerq.v1.QueueCreate"> & {
+export type QueueCopy = Message<"qwerq.v1.QueueCopy"> & {
   /**
    * @generated from field: string name = 1;
    */
   name: string;
 
   /**
-   * @generated from field: qwerq.v1.QueueOptions options = 2;
+   * @generated from field: string origin = 2;
    */
-  options?: QueueOptions | undefined;
-
-  /**
-   * @generated from field: bool sets_up = 3;
-   */
-  setsUp: boolean;
+  origin: string;
 };
 
 /**
- * Describes the message qwerq.v1.QueueCreate.
- * Use `create(QueueCreateSchema)` to create a new message.
+ * Describes the message qwerq.v1.QueueCopy.
+ * Use `create(QueueCopySchema)` to create a new message.
  */
-export const QueueCreateSchema: GenMessage<QueueCreate> = /*@__PURE__*/
+export const QueueCopySchema: GenMessage<QueueCopy> = /*@__PURE__*/
   messageDesc(file_qwerq_v1_wire, 4);
 
 /**
