@@ -229,7 +229,7 @@ fn same_place(
 
     match checkout.gone(project.path().file_name().unwrap_or_default())[..] {
         // The file was moved.
-        [moved] => return Source::of_config(&checkout.folder().join(moved)),
+        [moved] => return Ok(Source::of_config(&checkout.folder().join(moved))?),
         [] => {}
         [first, ..] => {
             let failure = Failure::failed(format!(
