@@ -55,7 +55,8 @@ fn a_copy_has_the_options_versions_and_origin_also_after_restarts() {
     copy(&broker, "acme");
     try_copy(&mut Raw::hello(broker.address), "acme", "acme.eu").expect("a copy can be copied");
 
-    let stops: [fn(&mut Broker); 3] = [|_| {}, Broker::kill, |broker| drop(broker.terminate())];
+    let stops: [fn(&mut Broker); 3] =
+        [|_| {}, Broker::kill, |broker| assert!(broker.terminate().success())];
     for (round, stop) in stops.into_iter().enumerate() {
         stop(&mut broker);
         if round > 0 {

@@ -227,7 +227,7 @@ impl<'a> History<'a> {
     /// Whether the file has an rpc for the queue again.
     pub(super) fn restores_rpc(&self, queue: &str) -> bool {
         self.records.get(queue).is_some_and(|record| record.is_rpc_removed)
-            && self.tables.get(queue).is_some_and(|table| table.message_type.is_some())
+            && self.tables.get(queue).is_some_and(|table| table.is_rpc)
     }
 
     /// Whether the file has a schedule of this name on a queue that it did not declare before.
@@ -407,14 +407,18 @@ fn shared(records: &Records, tables: &Tables<'_>) -> usize {
     live(records).filter(is_shared).count()
 }
 
-/// Whether a recorded file that shares no name with this one has, for each of its tables, a twin
-/// here that the broker does not have yet.
+/// Whether a recorded file that shares no name with this one reappears in the queues that the broker
+/// does not have yet: with a twin for each of its tables, or with an rpc under another prefix.
 fn is_renamed(records: &Records, tables: &Tables<'_>, found: &Found, owner: &str) -> bool {
     let old: Vec<_> = live(records).collect();
     if old.iter().any(|(_, record)| record.table.is_whole) {
         let new: Vec<_> = tables.iter().filter(|(queue, _)| found.any(queue).is_none()).collect();
         let has_twin = |old: &Table| new.iter().any(|(_, new)| is_twin(old, new, owner));
-        return old.iter().all(|(_, record)| !record.table.is_whole || has_twin(&record.table));
+        let has_moved = |(queue, record): &(&str, &Record)| {
+            new.iter().any(|(name, new)| is_same_rpc((queue, &record.table), (name, new)))
+        };
+        return old.iter().all(|(_, record)| !record.table.is_whole || has_twin(&record.table))
+            || old.iter().any(has_moved);
     }
 
     // Without an owner, this is what another team's first consumer looks like.
@@ -431,12 +435,23 @@ fn is_renamed(records: &Records, tables: &Tables<'_>, found: &Found, owner: &str
 /// Whether two tables look like one queue under two names.
 fn is_twin(old: &Table, new: &Table, owner: &str) -> bool {
     if old.message_type.is_some() {
-        return old.message_type == new.message_type
-            && record::groups(&old.settings).eq(record::groups(&new.settings))
+        let has_same_names = record::groups(&old.settings).eq(record::groups(&new.settings))
             && record::schedules(&old.settings).eq(record::schedules(&new.settings));
+        return old.message_type == new.message_type && (has_same_names || !owner.is_empty());
     }
     // The same options alone are common between teams.
     let has_names =
         record::groups(&old.settings).chain(record::schedules(&old.settings)).count() > 0;
     old.digest == new.digest && (has_names || !owner.is_empty())
+}
+
+/// Whether two queues are rpcs with the same method and request type. Unrelated services share the
+/// well-known types, so those do not count.
+fn is_same_rpc((old_name, old): (&str, &Table), (new_name, new): (&str, &Table)) -> bool {
+    let [old_method, new_method] = [old_name, new_name].map(|name| name.rsplit('.').next());
+    let own_type = old.message_type.as_ref().filter(|name| !name.starts_with("google.protobuf."));
+    old.is_rpc
+        && new.is_rpc
+        && old_method == new_method
+        && own_type.is_some_and(|name| new.message_type.as_ref() == Some(name))
 }

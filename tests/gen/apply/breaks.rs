@@ -32,6 +32,8 @@ fn reader(broker: &Broker) -> Raw {
 
 /// Connects the service `billing`, which declares its contract and the fields that it reads.
 fn reader_of(broker: &Broker, reads: Option<wire::Reads>, fingerprint: &[u8]) -> Raw {
+    // It exists already if this is not the first reader.
+    broker.run(&["group", "create", "billing", "-q", "orders"]);
     let mut raw = Raw::connect(broker.address);
     let hello = wire::Hello {
         min_protocol: qwerq_proto::PROTOCOL_VERSION,

@@ -371,6 +371,7 @@ fn prune_resets_settings_of_another_declarer_and_deletes_no_message() {
     apply(&broker, &project, &[]);
     run_ok(&broker, &["publish", "orders", r#"{"id":"o-1"}"#]);
     project.write("qwerq.toml", &format!("owner = 'shop'\n{bare}"));
+    apply(&broker, &project, &[]);
     contains_all(
         &apply(&broker, &project, &[]),
         &["? lane_by = ", "? rate = ", "? filter of", "? schedule nightly", "--prune"],

@@ -139,7 +139,7 @@ fn a_token_that_may_only_look_gets_the_same_verdicts() {
 
     for (keys, fields, code) in [
         ("", "int64 total_cents = 3; string note = 4;", 0),
-        ("", "int64 amount = 3;", 0),
+        ("compatibility = 'wire'", "int64 amount = 3;", 0),
         ("", RESERVED, 1),
         ("", "string total_cents = 3;", 1),
         ("compatibility = 'source'", "int64 amount = 3;", 1),
@@ -162,7 +162,7 @@ fn a_reused_number_is_refused_while_a_client_has_the_old_field() {
         let broker = Broker::start(&[]);
         let (discounts, _kiosk) = roll_back_tips(&broker, keys);
         let register = words("contract register orders -p order.proto -m shop.v1.Order");
-        contains_all(&exits_with(0, &broker, &discounts, &register), &["[number-reused]", "kiosk"]);
+        contains_all(&exits_with(1, &broker, &discounts, &register), &["[number-reused]", "kiosk"]);
 
         check_reused_number(&Broker::start(&[]), keys);
     }
@@ -488,6 +488,7 @@ fn the_check_and_the_plan_report_forgotten_clients() {
     assert_eq!(reports(), [false, false]);
 
     // Each contract that a client names is one more use.
+    run_ok(&broker, &words("queue create other"));
     let mut pod = connect(&broker, "pod");
     for number in 0..=10_000_u32 {
         let publish = wire::Publish {

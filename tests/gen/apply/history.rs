@@ -9,6 +9,7 @@ use crate::support::cli::{contains_all, json_lines, run_ok, stdout, words};
 use crate::support::project::Project;
 use crate::support::raw::Raw;
 
+const ADMIN: &str = "the admin token";
 const BILLING: &str = "[[queue.group]]\nname = 'billing'\n";
 const NIGHTLY: &str = "[[queue.schedule]]\nname = 'nightly'\nevery = '1d'\nbody = { id = 'a' }\n";
 
@@ -160,6 +161,20 @@ fn a_similar_file_deletes_no_schedule_without_force() {
     contains_all(&exits_with(1, &broker, &file("", "live"), &["apply"]), &["its own `owner`"]);
     apply(&broker, &file("owner = 'live'\n", "live"), &[]);
     assert!(has_schedule(&broker, "nightly of staging"));
+}
+
+#[test]
+fn an_owner_cannot_rename_its_only_queue_together_with_its_schedule() {
+    let broker = Broker::start(&[]);
+    let file = |name: &str, schedule: &str| {
+        let schedule = NIGHTLY.replace("nightly", schedule);
+        shop(&["owner = 'shop'\n", &queue(name, "shop.v1.Order"), &schedule].concat())
+    };
+    apply(&broker, &file("orders", "nightly"), &[]);
+    let renamed = file("sales", "daily");
+    contains_all(&exits_with(1, &broker, &renamed, &["apply"]), &["schedule: nightly of orders"]);
+    apply(&broker, &renamed, &["--force", "orders"]);
+    assert!(!has_schedule(&broker, "nightly of orders"));
 }
 
 #[test]
@@ -342,9 +357,11 @@ fn serve_apply_skips_a_break_of_a_reader_and_a_renamed_group() {
 
 #[test]
 fn the_manager_of_a_group_cannot_write_the_record_of_its_queue() {
-    let broker = Broker::protected(&[]);
-    apply(&broker, &orders(BILLING), &[]);
-    let token = run_ok(&broker, &words("token create ci --manage orders:billing"));
+    let broker = Broker::start(&["--auth-token", ADMIN]);
+    let project = orders(BILLING);
+    exits_with(0, &broker, &project, &["apply", "--auth-token", ADMIN]);
+    let create = ["token", "create", "ci", "--manage", "orders:billing", "--auth-token", ADMIN];
+    let token = stdout(&broker.run(&create));
     let mut raw = Raw::connect(broker.address);
     let hello = wire::Hello {
         min_protocol: qwerq_proto::PROTOCOL_VERSION,

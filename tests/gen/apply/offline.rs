@@ -69,17 +69,21 @@ fn an_undeclared_dead_letter_queue_is_a_warning_because_another_team_may_own_it(
 }
 
 #[test]
-fn a_setting_removed_from_the_file_still_applies_until_it_is_pruned() {
+fn a_setting_leaves_the_file_together_with_its_field() {
     let broker = Broker::start(&[]);
     let base = project();
     let branch = project();
     apply(&broker, &base, &[]);
-    branch.edit("qwerq.toml", "lane_by = 'customer.id'\n", "");
     branch.edit("order.proto", "Customer customer = 2;", WITHOUT_CUSTOMER);
     let against = base.path("").display().to_string();
-    for command in [&["contract", "breaking", "--against", &against][..], &["apply"]] {
-        contains_all(&exits_with(1, &broker, &branch, command), &["takes its lanes from"]);
-        exits_with(0, &broker, &branch, &[command, &["--prune"]].concat());
+    let commands = [&["contract", "breaking", "--against", &against][..], &["apply"]];
+    for command in commands {
+        exits_with(1, &broker, &branch, command);
+    }
+
+    branch.edit("qwerq.toml", "lane_by = 'customer.id'\n", "");
+    for command in commands {
+        exits_with(0, &broker, &branch, command);
     }
 }
 

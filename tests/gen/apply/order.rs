@@ -96,7 +96,8 @@ fn project(proto: &str, file: &str) -> Project {
 /// A queue whose lanes, filters and schedules use the fields `lane` and `other`.
 fn config_with_fields(queue: &str, lane: &str, other: &str, value: &str) -> String {
     format!(
-        "[[queue]]\nname = \"{queue}\"\nmessage = \"M\"\nschema_mode = \"strict\"\nlane_by = \
+        "owner = \"{queue}\"\n\
+         [[queue]]\nname = \"{queue}\"\nmessage = \"M\"\nschema_mode = \"strict\"\nlane_by = \
          \"{lane}\"\n[[queue.group]]\nname = \"g\"\nwhere = \"{other} == {value}\"\n\
          [[queue.schedule]]\nname = \"s\"\nevery = \"1d\"\nbody = {{ {other} = {value} }}\n"
     )

@@ -35,18 +35,19 @@ fn records_and_results_are_applied_and_exported() {
 }
 
 #[test]
-fn a_plan_warns_that_it_erases_records_and_prune_erases_none() {
+fn apply_erases_records_only_with_force() {
     let broker = Broker::start(&[]);
     let project = shop(FILE);
     apply(&broker, &project, &[]);
     run_ok(&broker, &["publish", "orders", r#"{"id":"a"}"#]);
     run_ok(&broker, &["consume", "orders", "-n", "1"]);
     project.edit("qwerq.toml", "\"7d\"", "\"none\"");
-    contains_all(
-        &exits_with(4, &broker, &project, &["apply", "--dry-run"]),
-        &["erases the queue's 1 record"],
-    );
+    contains_all(&exits_with(1, &broker, &project, &["apply"]), &["erases the queue's 1 record"]);
     project.edit("qwerq.toml", "keep_finished = \"none\"\n", "");
+    contains_all(&exits_with(1, &broker, &project, &["apply"]), &["[records-erased]"]);
+
+    // The value that another file has declared is not reset at all.
+    project.write("qwerq.toml", &format!("owner = 'shop'\n{}", project.read("qwerq.toml")));
     contains_all(
         &apply(&broker, &project, &["--prune"]),
         &["keep_finished = \"7d\"", "only the file can reset it"],

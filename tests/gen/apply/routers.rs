@@ -103,6 +103,8 @@ fn overrides_apply_key_by_key_in_either_order_and_survive_an_export() {
         &exits_with(0, &broker, &part, &words("export -q photos.erase")),
         &["separate queues"],
     );
+    // Without an owner of its own, it would be the router's file after most rpcs were removed.
+    part.write("qwerq.toml", &format!("owner = 'eraser'\n{}", part.read("qwerq.toml")));
     apply(&broker, &part, &[]);
     assert_eq!(jobs(&broker), "erase resize sweep");
 }
@@ -213,7 +215,7 @@ fn another_repository_generates_the_same_router_with_a_publishers_token() {
     contains_all(&exits_with(0, &broker, &owner, &["gen"]), &["emitted as `pause_job`"]);
     apply(&broker, &owner, &[]);
     contains_all(
-        &exits_with(4, &broker, &user, &words("gen verify")),
+        &exits_with(5, &broker, &user, &words("gen verify")),
         &["router lacks this job type"],
     );
     exits_with(0, &broker, &user, &["gen"]);
