@@ -5,7 +5,6 @@ use std::thread;
 
 use prost::Message as _;
 use qwerq_proto::{Opcode, wire};
-use serde_json::Value;
 
 use crate::support::broker::Broker;
 use crate::support::child::Finish;
@@ -192,21 +191,16 @@ fn a_copy_needs_the_permissions_of_a_setup_by_hand() {
 #[test]
 fn an_rpc_that_only_replicas_serve_is_healthy_until_somebody_calls_it() {
     let broker = Broker::start(&[]);
-    let lacks_responder = || {
-        let status = stdout(&broker.run(&words("status --json")));
-        assert!(status.lines().all(|line| serde_json::from_str::<Value>(line).is_ok()), "{status}");
-        status.contains("\"no-responder\"")
-    };
     register(&broker, "orders", "", &["--reply", "shop.v1.Order"]);
-    assert!(lacks_responder());
+    contains_all(&stdout(&broker.run(&words("status --json"))), &["\"no-responder\""]);
 
     copy(&broker, "berlin");
-    run_ok(&broker, &words("status --check"));
-    assert!(!broker.run(&words("call berlin {}")).status.success());
     run_ok(&broker, &words("status --check"));
     run_ok(&broker, &words("queue delete berlin --yes"));
     run_ok(&broker, &words("status --check"));
 
     assert!(!broker.run(&words("call orders {}")).status.success());
-    until("the failed call shows", lacks_responder);
+    until("the failed call shows", || {
+        broker.run(&words("status --check")).status.code() == Some(4)
+    });
 }

@@ -5,7 +5,7 @@ use qwerq_proto::{Opcode, wire};
 use serde_json::json;
 
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, fails, json_lines, run_ok, words};
+use crate::support::cli::{contains_all, fails, json_lines, run_ok, stderr, stdout, words};
 use crate::support::http::ask;
 use crate::support::patience::until;
 use crate::support::project::{Project, order, register};
@@ -39,7 +39,9 @@ fn is_refused(broker: &Broker, fields: &str, parts: &[&str]) {
     let file = project.path("order.proto");
     for verb in ["register", "check"] {
         let args = ["contract", verb, "orders", "-m", "Order", "-p", file.to_str().unwrap()];
-        let said = project.exits_with(1, &broker.broker(), &args);
+        let output = broker.run(&args);
+        assert_eq!(output.status.code(), Some(1), "{output:?}");
+        let said = stdout(&output) + &stderr(&output);
         contains_all(&said, &[parts, &["clients that the broker knows"]].concat());
     }
 
@@ -106,7 +108,10 @@ fn activating_a_later_version_needs_force_if_it_breaks_a_reader() {
     register(&broker, "orders", TOTAL, &["--force"]);
     let _billing = billing(&broker, "orders", None);
 
-    contains_all(&fails(&broker, 1, &words("contract rollback orders --to 2")), &["`billing`"]);
+    contains_all(
+        &fails(&broker, 1, &words("contract rollback orders --version 2")),
+        &["`billing`"],
+    );
     let path = "/api/v1/schemas/orders/versions/2/activate";
     let post = |body| ask(broker.http, "POST", path, &[("content-type", "application/json")], body);
     post(b"{}").problem(409, "schema-incompatible");

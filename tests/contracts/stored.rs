@@ -190,7 +190,7 @@ fn looking_is_enough_for_a_plan_and_not_needed_for_a_registration() {
     bank.broker.limit(&["--look", "pay"]);
     let mut plan = bank.broker.command(&words("apply --dry-run --force pay"));
     let plan = plan.current_dir(&bank.folder).output().expect("it starts");
-    contains_all(&(stdout(&plan) + &stderr(&plan)), &["version 1: 1 waiting message"]);
+    contains_all(&(stdout(&plan) + &stderr(&plan)), &["1 waiting in pay (contract version 1)"]);
 
     bank.broker.limit(&["--contract", "pay"]);
     assert!(!bank.register("pay", NEW).contains("waiting"));

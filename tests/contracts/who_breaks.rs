@@ -272,10 +272,10 @@ fn check_and_register_name_the_known_clients() {
     // The rule allows removing a field that is then reserved, but a consumer still reads it.
     let reserved = ORDER.replace("  string email = 6;\n", "  reserved 6;\n  reserved \"email\";\n");
     let checked = fixture.check(&reserved, &[]);
-    assert!(checked.status.success(), "{}", stderr(&checked));
+    assert_eq!(checked.status.code(), Some(1), "{}", stderr(&checked));
     contains_all(
         &stdout(&checked),
-        &["warning: shop.v1.Order.email: ", "breaks `mailer` 1.4 (reads `email`, connected)"],
+        &["shop.v1.Order.email: ", "breaks `mailer` 1.4 (reads `email`, connected)"],
     );
     let refused = fixture.check(&reserved, &["--compatibility-for", "known-clients"]);
     assert_eq!(refused.status.code(), Some(1));

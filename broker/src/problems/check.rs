@@ -75,8 +75,7 @@ pub(crate) fn check_queue(
     let found = [
         dlq.filter(|dlq| dlq.depth > 0)
             .map(|dlq| Problem::DeadLetters { recent: dlq.arrived_lately, stored: dlq.depth }),
-        (responders == Some(0) && surroundings.needs_responder(queue))
-            .then_some(Problem::NoResponder),
+        (responders == Some(0) && needs_responder(queue)).then_some(Problem::NoResponder),
         (queue.is_paused || queue.paused_groups > 0)
             .then_some(Problem::Paused((!queue.is_paused).then_some(queue.paused_groups))),
         (queue.unmatched_lately > 0).then_some(Problem::Unmatched(queue.unmatched_lately)),
@@ -104,6 +103,12 @@ pub(crate) fn check_queue(
         .collect();
     problems.sort_by_key(|problem| Reverse(problem.weight()));
     Checked { is_part: false, dead_letters: dlq.map_or(0, |dlq| dlq.depth), problems, responders }
+}
+
+/// Whether a queue with a reply type must have a responder. It need not if it is used as a plain
+/// queue, belongs to a replica, or is the template of replicas. Failed calls are reported anyway.
+fn needs_responder(queue: &QueueStats) -> bool {
+    queue.has_no_messages() && !queue.awaits_responder && !queue.is_copy && !queue.is_template
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Queue information that the shard's statistics lack: responders and publisher errors.
 
 use std::cmp::Reverse;
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use qwerq_contracts::registry::Registry;
@@ -20,8 +20,6 @@ pub struct Surroundings {
     refusals: HashMap<String, Vec<wire::Refusal>>,
     now: u64,
     responders: HashMap<String, u64>,
-    /// The queues whose calls have failed lately.
-    failing_calls: HashSet<String>,
 }
 
 impl Surroundings {
@@ -33,10 +31,7 @@ impl Surroundings {
         let now = now_ms();
         let refused = metrics.publishes_refused_lately();
         let refusals = metrics.refusals_since(now.saturating_sub(COUNTS_MS));
-        let faults = metrics.queue_calls.faults(metrics.uptime());
-        let failing_calls = faults.into_iter().map(|faults| faults.queue).collect();
-        let registry = Arc::clone(registry);
-        Surroundings { registry, refused, refusals, now, responders, failing_calls }
+        Surroundings { registry: Arc::clone(registry), refused, refusals, now, responders }
     }
 
     /// Collects only the refusals of one queue.
@@ -70,13 +65,6 @@ impl Surroundings {
             .get(&*queue.name)
             .copied()
             .or_else(|| (queue.schema_version != 0 && can_be_called()).then_some(0))
-    }
-
-    /// Whether it is a problem if a queue with a reply type has no responder. It is none if the queue
-    /// is used as a plain one, belongs to a replica, or is a template that nobody calls.
-    pub(super) fn needs_responder(&self, queue: &QueueStats) -> bool {
-        let is_unused = queue.is_template && !self.failing_calls.contains(&*queue.name);
-        queue.has_no_messages() && !queue.awaits_responder && !queue.is_copy && !is_unused
     }
 
     pub(super) fn publisher_problems(&self, queue: &QueueStats) -> Vec<Problem> {
