@@ -45,11 +45,13 @@ fn the_later_commands_work_in_the_documented_container() {
     let broker = Broker::start_with(&flags, &[("QWERQ_AUTH_TOKEN", TOKEN)]);
     let workdir = in_root(values(&options, "-w").first().unwrap_or(&"/"));
 
-    let inline = ["qwer-q status", "qwer-q token create ops --admin", "qwer-q apply"];
-    assert!(inline.iter().all(|command| page.contains(&format!("{command}`"))));
-    let in_blocks: Vec<&str> = page.lines().filter(|line| line.starts_with("qwer-q ")).collect();
-    assert!(!in_blocks.is_empty());
-    for line in inline.into_iter().chain(in_blocks) {
+    for line in [
+        "qwer-q status",
+        "qwer-q token create ops --admin",
+        "qwer-q apply",
+        "qwer-q apply --prune --dry-run",
+    ] {
+        assert!(page.contains(&format!("{line}`")), "{line}");
         let mut exec = Command::new(binary());
         exec.args(&words(line)[1..]).current_dir(&workdir);
         for variable in values(&options, "-e") {

@@ -77,8 +77,8 @@ pub(crate) fn answer(raw: &mut Raw, id: u32) -> Result<(), wire::Error> {
     }
 }
 
-/// The tokens to try: one for each permission, three with several permissions, and one for another queue.
-const TOKENS: [(&str, &[(&str, &str)]); 13] = [
+/// The tokens to try: one for each permission, two with two permissions, and one for another queue.
+const TOKENS: [(&str, &[(&str, &str)]); 12] = [
     ("publish", &[("publish", "orders*")]),
     ("consume", &[("consume", "orders*")]),
     ("call", &[("call", "orders*")]),
@@ -90,7 +90,6 @@ const TOKENS: [(&str, &[(&str, &str)]); 13] = [
     ("admin.s", &[("admin", "")]),
     ("both", &[("consume", "orders*"), ("look", "orders*")]),
     ("owner", &[("manage", "orders*"), ("publish", "orders*")]),
-    ("copier", &[("manage", "orders*"), ("look", "orders*"), ("contract", "orders*")]),
     ("other", &[("publish", "others")]),
 ];
 
@@ -100,7 +99,7 @@ fn needed(allowed: &[&str]) -> String {
     let single: Vec<&str> = allowed
         .iter()
         .copied()
-        .filter(|name| !["manage", "admin.s", "both", "owner", "copier", "other"].contains(name))
+        .filter(|name| !["manage", "admin.s", "both", "owner", "other"].contains(name))
         .collect();
     match single[..] {
         _ if allowed.len() == TOKENS.len() => "any token".to_owned(),
@@ -113,7 +112,6 @@ fn needed(allowed: &[&str]) -> String {
         [] if has("manage") => "`manage`".to_owned(),
         [] if has("both") => "`consume` and `look`".to_owned(),
         [] if has("owner") => "`manage` and `publish`".to_owned(),
-        [] if has("copier") => "`manage`, `contract` and `look`".to_owned(),
         [] if allowed == ["admin.s"] => "`admin`".to_owned(),
         _ => panic!("the page has no words for {allowed:?}"),
     }
@@ -444,7 +442,6 @@ fn table(
         "`contract`",
         "`manage`",
         "`manage` and `publish`",
-        "`manage`, `contract` and `look`",
         "`admin`",
     ];
     let mut rows: BTreeMap<usize, [Vec<String>; 2]> = BTreeMap::new();

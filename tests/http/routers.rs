@@ -37,7 +37,7 @@ pub(crate) fn apply_router(broker: &Broker, jobs: usize) {
     fs::write(folder.path().join("photos.proto"), proto).expect("a writable folder");
     fs::write(folder.path().join("qwerq.toml"), CONFIG).expect("a writable folder");
 
-    let applied = broker.command(&["apply"]).current_dir(folder.path()).finish();
+    let applied = broker.command(&["apply", "--force", "*"]).current_dir(folder.path()).finish();
     assert!(applied.status.success(), "{applied:?}");
 }
 

@@ -32,8 +32,6 @@ fn reader(broker: &Broker) -> Raw {
 
 /// Connects the service `billing`, which declares its contract and the fields that it reads.
 fn reader_of(broker: &Broker, reads: Option<wire::Reads>, fingerprint: &[u8]) -> Raw {
-    // It exists already if this is not the first reader.
-    broker.run(&["group", "create", "billing", "-q", "orders"]);
     let mut raw = Raw::connect(broker.address);
     let hello = wire::Hello {
         min_protocol: qwerq_proto::PROTOCOL_VERSION,
@@ -46,7 +44,6 @@ fn reader_of(broker: &Broker, reads: Option<wire::Reads>, fingerprint: &[u8]) ->
     raw.consume_as(&wire::Consume {
         subscription: 1,
         queue: "orders".to_owned(),
-        group: "billing".to_owned(),
         prefetch: 1,
         reads,
         contract: fingerprint.to_vec().into(),
