@@ -148,7 +148,7 @@ fn messages(shell: &mut Shell) {
     shell.leaves_depth("dlq purge jobs --yes", "jobs.dlq", 0);
     shell.leaves_depth("queue purge jobs --yes", "jobs", 0);
 
-    shell.run(0, "publish jobs sum --delay 1h --delay-key may --parts 2");
+    shell.run(0, "publish jobs sum --delay 1h --delay-key may --parts 2 --accept-failures");
     shell.run(0, "message release jobs --delay-key may");
     shell.run(1, "cancel jobs --delay-key june --json");
     let warning = shell.run(0, "queue dump jobs");

@@ -17,7 +17,7 @@ use crate::support::{go, node, python, root};
 
 /// The test brokers do not check value rules.
 const EXPECTED: &str = "\
-before 5 5 -1
+before no-responders no-responders no-responders
 created 5 schema-violation schema-violation
 declared no-responders schema-violation no-responders
 deleted no-responders no-responders no-responders

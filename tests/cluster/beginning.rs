@@ -64,8 +64,8 @@ fn a_new_cluster_confirms_nothing_before_a_majority_votes() {
     let answer = publish_by_rest(&nodes, 1);
     assert_eq!(answer.status, 503);
     contains_all(answer.text(), &[reason]);
-    for command in [&["cluster", "status"][..], &["status"]] {
-        let output = nodes.run(1, command);
+    for command in [["cluster", "status"], ["status", "--check"]] {
+        let output = nodes.run(1, &command);
         assert!(!output.status.success(), "{output:?}");
         contains_all(&(stdout(&output) + &stderr(&output)), &[reason]);
     }

@@ -179,6 +179,7 @@ fn cli_rest_dashboard_and_metrics_follow_changes_to_the_cluster() {
         until("each node has said its version", || {
             let text = ended(&nodes.run(id, &["cluster", "status"]), 0);
             text.lines()
+                .skip(1)
                 .filter(|row| row.contains(concat!(" ", env!("CARGO_PKG_VERSION"), " ")))
                 .count()
                 == 3

@@ -22,7 +22,8 @@ fn the_next_leader_has_the_filters() {
     nodes.until("the snapshot is in its place", |nodes| {
         nodes.log(2).contains("has replaced this node's files")
     });
-    let update = ["group", "update", "large", "-q", "orders", "--where", "total_cents > 200"];
+    let update =
+        ["group", "update", "large", "-q", "orders", "--where", "total_cents > 200", "--yes"];
     nodes.until("a leader changes the filter", |nodes| {
         nodes.run(nodes.leader(), &update).status.success()
     });

@@ -16,7 +16,7 @@ fn operator_changes_to_messages_and_their_audit_records_survive_a_failover() {
     worker.consume("q", "g", 3);
     worker.take(3);
     run(&nodes, "group pause g -q q");
-    for change in ["drop q -g g --seq 0", "reject q -g g --seq 1", "retry q -g g --seq 2"] {
+    for change in ["drop q -g g --seq 0 --yes", "reject q -g g --seq 1", "retry q -g g --seq 2"] {
         run(&nodes, &format!("message {change}"));
     }
     nodes.kill(old);

@@ -226,5 +226,5 @@ fn an_early_confirmed_reject_that_is_retried_keeps_its_key_in_order_through_a_re
 
     let mut raw = Raw::hello(broker.address);
     raw.consume_as(&batches_of_five(true));
-    assert_eq!(chain(&raw.take(1)), [(0, None, 1)]);
+    assert_eq!(chain(&raw.take(2)), [(0, None, 1), (1, Some(0), 1)]);
 }

@@ -189,7 +189,7 @@ fn a_failing_handler_is_retried_shown_in_status_and_blocks_no_other_report() {
     assert_eq!((&retried.payload[..], retried.attempt), (&b"easier"[..], 2));
     assert_eq!(raw.dead_letters("q").len(), 2);
 
-    run_ok(&broker, &words("group delete q -g default:dead-letters"));
+    run_ok(&broker, &words("group delete q -g default:dead-letters --yes"));
     assert!(!status().contains("dead letter handler"));
 }
 

@@ -259,8 +259,8 @@ fn a_redrive_covers_both_dead_letter_queues_and_a_purge_only_the_named_one() {
         ("redrive orders", &["x", "y", "a", "b", "c"][..], 0),
         ("redrive orders --rate 20/s", &["x", "y", "a", "b", "c"], 0),
         ("redrive orders -n 3", &["x", "y", "a"], 2),
-        ("purge orders -n 2", &[], 3),
-        ("purge orders", &[], 3),
+        ("purge orders -n 2 --yes", &[], 3),
+        ("purge orders --yes", &[], 3),
     ] {
         let (broker, mut raw) = in_both_places(&[b"x", b"y"]);
         run(&broker, &format!("dlq {command}"));

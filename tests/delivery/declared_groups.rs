@@ -26,20 +26,17 @@ fn an_undeclared_group_is_refused_with_a_hint_on_every_route() {
     run_ok(&broker, &["queue", "create", "orders", "--groups", "declared"]);
     let mut raw = Raw::hello(broker.address);
     raw.publish_payloads("orders", &[b"before the first group"]);
-    raw.send(Opcode::Consume, None, &consume("orders", ""));
+    raw.send(Opcode::Consume, None, &consume("orders", "billing"));
     contains_all(
         &raw.expect_error("group-not-declared").message,
-        &["no group `default`", "`qwer-q group create default -q orders`"],
+        &["no group `billing`", "`qwer-q group create billing -q orders`"],
     );
 
     run_ok(&broker, &["group", "create", "billing", "-q", "orders"]);
     run_ok(&broker, &["group", "create", "mailer", "-q", "orders"]);
     raw.send(Opcode::Consume, None, &consume("orders", "biling"));
     let error = raw.expect_error("group-not-declared");
-    contains_all(
-        &error.message,
-        &["no group `biling`", "(`billing`, `mailer`)", "[[queue.group]]"],
-    );
+    contains_all(&error.message, &["no group `biling`", "(`billing`, `mailer`)", "qwerq.toml"]);
     assert_eq!((error.subscription, &*error.details["group"]), (Some(9), "biling"));
 
     raw.send(Opcode::Consume, None, &consume("orders", ""));

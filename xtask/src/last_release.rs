@@ -237,7 +237,7 @@ fn rename_private_names(tree: &Path) -> Result<()> {
         let file = tree.join("sdk-templates").join(file);
         let text = fs::read_to_string(&file).with_context(|| format!("{RENAMES}: {line}"))?;
         ensure!(text.contains(old), "{RENAMES}: the file has no such text: {line}");
-        fs::write(file, text.replace(old, new))?;
+        fs::write(file, text.replace(old, &new.replace("\\n", "\n")))?;
     }
     Ok(())
 }

@@ -35,10 +35,10 @@ def create_and_call_blocking() -> None:
 async def main() -> None:
     async with queues.connect(ADDRESS) as q:
         berlin = q.warehouse.get_stock.named(NAME)
-        responder = berlin.serve(get_stock)
-        await responder.ready()
         await report("before", berlin)
         await q.warehouse.get_stock.create_named(NAME)
+        responder = berlin.serve(get_stock)
+        await responder.ready()
         await report("created", berlin)
         await asyncio.to_thread(create_and_call_blocking)
         await report("declared", q.warehouse.get_stock)

@@ -35,9 +35,9 @@ async function whileServing(q: Queues, body: () => Promise<void>): Promise<void>
 
 await using q = await connect(process.env["QWERQ_BROKER"] ?? "");
 const berlin = Service.named(q.warehouse.getStock, NAME);
+await report("before", berlin);
+await Service.createNamed(q.warehouse.getStock, NAME);
 await whileServing(q, async () => {
-  await report("before", berlin);
-  await Service.createNamed(q.warehouse.getStock, NAME);
   await Service.createNamed(q.warehouse.getStock, NAME);
   await report("created", berlin);
   await report("declared", q.warehouse.getStock);

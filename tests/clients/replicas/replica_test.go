@@ -67,9 +67,9 @@ func TestReplica(t *testing.T) {
 	q, err := queues.Dial(ctx, os.Getenv("QWERQ_BROKER"))
 	check(t, err)
 	berlin := q.WarehouseGetStock.Named(name)
+	report(t, "before", berlin)
+	check(t, q.WarehouseGetStock.CreateNamed(ctx, name))
 	whileServing(t, berlin, func() {
-		report(t, "before", berlin)
-		check(t, q.WarehouseGetStock.CreateNamed(ctx, name))
 		check(t, q.WarehouseGetStock.CreateNamed(ctx, name))
 		report(t, "created", berlin)
 		report(t, "declared", q.WarehouseGetStock)

@@ -92,10 +92,9 @@ async fn a_service_client_calls_one_replica() -> Result<(), Error> {
     let berlin = warehouse.named(DECLARED, NAME);
     let server = || WarehouseServer::new(Depot(5)).named(DECLARED, NAME);
 
-    let mut printed = String::new();
+    let mut printed = report("before", &berlin).await;
+    warehouse.create_named(DECLARED, NAME).await?;
     while_serving(App::new(client.clone()).service(server()), async {
-        printed += &report("before", &berlin).await;
-        warehouse.create_named(DECLARED, NAME).await.expect("it is created");
         berlin.create_named(DECLARED, NAME).await.expect("it may exist");
         printed += &report("created", &berlin).await;
         printed += &report("declared", &warehouse).await;

@@ -44,7 +44,6 @@ fn reader_of(broker: &Broker, reads: Option<wire::Reads>, fingerprint: &[u8]) ->
     raw.consume_as(&wire::Consume {
         subscription: 1,
         queue: "orders".to_owned(),
-        group: "billing".to_owned(),
         prefetch: 1,
         reads,
         contract: fingerprint.to_vec().into(),

@@ -488,6 +488,7 @@ fn the_check_and_protected_readers_report_forgotten_clients() {
     assert_eq!(reports(), [false, false]);
 
     // Each contract that a client names is one more use.
+    run_ok(&broker, &words("queue create other"));
     let mut pod = connect(&broker, "pod");
     for number in 0..=10_000_u32 {
         let publish = wire::Publish {

@@ -95,8 +95,9 @@ fn a_typed_publish_creates_no_queue() {
         wire::Publish { contract: FINGERPRINT, ..untyped.clone() },
         wire::Publish { items: vec![typed_item], ..untyped.clone() },
     ] {
-        publisher.send(Opcode::Publish, None, &typed);
-        contains_all(&publisher.expect_error("queue-not-found").message, &["qwer-q apply"]);
+        let refusal = publisher.publish(&typed).remove(0).error.expect("it is refused");
+        assert_eq!(refusal.name, "queue-not-found");
+        contains_all(&refusal.message, &["qwer-q apply"]);
     }
     assert_eq!(queue_count(&broker), 0);
 
@@ -110,7 +111,7 @@ fn an_early_worker_gets_the_stream_and_the_filter_that_apply_declares() {
     let mut worker = early_worker(&broker, "billing");
     assert_eq!(queue_count(&broker), 0);
 
-    let keys = "mode = 'stream'\ngroup = [{ name = 'billing', filter = 'id == \"o-2\"' }]\n";
+    let keys = "mode = 'stream'\ngroup = [{ name = 'billing', where = 'id == \"o-2\"' }]\n";
     apply(&broker, &shop(&(queue("orders", "shop.v1.Order") + keys)), &[]);
     let _: wire::ConsumeAck = worker.expect(Opcode::ConsumeAck);
     publish(&broker, "o-1");

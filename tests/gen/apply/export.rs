@@ -136,8 +136,8 @@ fn dead_letter_queues_and_pauses_are_left_out_with_a_note() {
     contains_all(&said, &["jobs.dlq are left out", "schedule s of jobs is paused"]);
     assert_eq!(
         export.read("qwerq.toml"),
-        "[[queue]]\nname = \"jobs\"\n\n[[queue.group]]\nname = \"default\"\n\n[[queue.schedule]]\n\
-         name = \"s\"\nevery = \"1d\"\n"
+        "[[queue]]\nname = \"jobs\"\ngroups = \"auto\"\n\n[[queue.group]]\nname = \"default\"\n\n\
+         [[queue.schedule]]\nname = \"s\"\nevery = \"1d\"\n"
     );
 }
 
@@ -172,7 +172,8 @@ fn export_overwrites_differing_files_only_with_force() {
     exits_with(0, &broker, &project, &["export", "--force", "-q", "ord*"]);
     assert_eq!(
         project.read("qwerq.toml"),
-        "from = \"proto\"\n\n[[queue]]\nname = \"orders\"\nmessage = \"shop.v1.Order\"\n"
+        "from = \"proto\"\n\n[[queue]]\nname = \"orders\"\nmessage = \"shop.v1.Order\"\n\
+         groups = \"auto\"\n"
     );
     assert_eq!(
         exits_with(0, &broker, &project, &["export", "-q", "orders"]),

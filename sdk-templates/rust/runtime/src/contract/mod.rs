@@ -46,7 +46,7 @@ pub trait Contract: 'static {
 
     /// Unused. Previously generated code sets it, and must still compile.
     #[doc(hidden)]
-    const ONEOFS: crate::__private::Oneofs = &[];
+    const ONEOFS: &'static [(u32, &'static str, &'static str)] = &[];
 
     /// Finds a `subset` in an outgoing message.
     #[doc(hidden)]
