@@ -67,7 +67,7 @@ Examples:
   qwer-q apply
   qwer-q apply --dry-run                        # show what would change
   qwer-q apply --check --annotations github     # in a pull request
-  qwer-q apply --prune                          # also reset what was set by hand
+  qwer-q apply --prune                          # also reset manual settings
   qwer-q apply --force orders                   # an intended break
   qwer-q apply --take-over orders               # become its owner";
 
