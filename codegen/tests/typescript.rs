@@ -64,7 +64,7 @@ fn the_runtimes_wire_messages_are_current() {
 const UNUSED_FIELDS: &[(&str, &[&str])] = &[
     ("HelloAck", &["broker_id"]),
     ("PublishItem", &["attachment", "contract"]),
-    ("SchemaVersion", &["router", "owner", "token"]),
+    ("SchemaVersion", &["router", "owner", "token", "rpc_removed"]),
     ("Parts", &["ended"]),
     ("MessageStatusResponse", &["result_version", "published_at_ms", "due_at_ms", "ended_at_ms"]),
     ("QueueOptions", &["groups", "dead_letter_queue", "on_unmatched"]),
@@ -79,7 +79,7 @@ const UNUSED_FIELDS: &[(&str, &[&str])] = &[
     ("Redrive", &["end_seq"]),
     ("Redriven", &["searched", "end_seq"]),
     ("Done", &["dropped", "removed", "repeated"]),
-    ("QueueListResponse", &["controls", "labels", "defaults"]),
+    ("QueueListResponse", &["controls", "labels", "defaults", "declarations"]),
     ("QueueList", &["search", "limit", "mode", "with_setup"]),
     ("SchemaGet", &["fingerprint"]),
     ("SchemaRegister", &["rules"]),

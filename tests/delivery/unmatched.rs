@@ -197,7 +197,8 @@ fn apply_counts_and_changes_all_filters_of_a_queue_in_one_step() {
     let groups =
         [group("a", US), group("b", &format!("{EU} && number < 4u")), group("c", "number == 4u")]
             .concat();
-    let said = apply(&broker, &format!("[[queue]]\nname = 'orders'\n{groups}"), &[]);
+    let said =
+        apply(&broker, &format!("[[queue]]\nname = 'orders'\n{groups}"), &["--force", "orders"]);
     contains_all(
         &said,
         &[
@@ -351,7 +352,7 @@ fn lowering_a_stream_limit_reports_the_loss_for_each_group() {
     );
     let file =
         "[[queue]]\nname = 'orders'\nmode = 'stream'\non_full = 'drop-oldest'\nmax_messages = 3\n";
-    contains_all(&apply(&broker, file, &["--dry-run"]), &counts);
+    contains_all(&apply(&broker, file, &["--dry-run", "--force", "orders"]), &counts);
     assert_eq!(raw.info("orders").depth, 10);
     contains_all(
         &run_ok(&broker, &["queue", "update", "orders", "--max-messages", "3", "--yes"]),

@@ -54,7 +54,7 @@ fn export_and_apply_carry_attributes_and_tags() {
 }
 
 #[test]
-fn a_file_declares_attributes_and_tags_and_prune_removes_them() {
+fn a_file_declares_and_removes_attributes_and_tags() {
     let (broker, sqs) = start(&[]);
     let project = empty_project();
     let bare = "[[queue]]\nname = \"jobs\"\n";
@@ -69,17 +69,16 @@ fn a_file_declares_attributes_and_tags_and_prune_removes_them() {
         ),
     );
     exits_with(0, &broker, &project, &["apply"]);
-    project.write("qwerq.toml", bare);
-    contains_all(
-        &exits_with(0, &broker, &project, &["apply"]),
-        &["ReceiveMessageWaitTimeSeconds", "team"],
-    );
     assert_eq!(
         (wait(), &settings(&sqs.queue("jobs")).1["Tags"]["team"]),
         (json!("5"), &json!("shop"))
     );
 
-    exits_with(0, &broker, &project, &["apply", "--prune"]);
+    project.write("qwerq.toml", bare);
+    contains_all(
+        &exits_with(0, &broker, &project, &["apply"]),
+        &["ReceiveMessageWaitTimeSeconds", "team"],
+    );
     assert_eq!(
         (wait(), &settings(&sqs.queue("jobs")).1["Tags"]["team"]),
         (json!("0"), &Value::Null)

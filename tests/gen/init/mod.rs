@@ -12,7 +12,6 @@ mod slow {
 
 use crate::support::broker::Broker;
 use crate::support::cli::{contains_all, run_ok, stderr, words};
-use crate::support::patience::until;
 use crate::support::project::Project;
 use crate::support::{go, tool};
 use terminal::Terminal;
@@ -123,26 +122,17 @@ fn the_printed_production_command_refuses_misspelled_queues_and_groups() {
 }
 
 #[test]
-fn the_printed_prune_command_removes_a_deleted_filter() {
+fn a_restart_removes_a_deleted_filter() {
     let project = Project::empty();
     let folder = project.folder.path().to_str().expect("a path in UTF-8");
-    let printed = project.run_in(".", 0, &["init", folder, "--lang", "python"]);
+    project.run_in(".", 0, &["init", folder, "--lang", "python"]);
     let filter = r#", where = "total_cents > 1000""#;
     project.edit("qwerq.toml", r#"name = "billing""#, &format!(r#"name = "billing"{filter}"#));
-    let script = format!(r#"exec "$@" --apply {folder}/qwerq.toml 2> {folder}/broker.log"#);
-    let runner = ["sh", "-c", &script, "sh"].map(str::to_owned);
-    let mut broker = Broker::start_via(runner.into(), project.path("data"));
+    let mut broker = Broker::start(&["--apply", &format!("{folder}/qwerq.toml")]);
 
     broker.kill();
     project.edit("qwerq.toml", filter, "");
     broker.restart();
-    until("the log names the remedy", || {
-        let log = project.read("broker.log");
-        log.lines().any(|line| line.contains("filter of") && line.contains("qwer-q apply --prune"))
-    });
-
-    let flags = printed.lines().find_map(|line| line.strip_prefix("  qwer-q apply "));
-    run_ok(&broker, &words(&format!("apply {}", flags.expect("`init` prints the command"))));
     run_ok(&broker, &["publish", "orders", r#"{"id": "small", "totalCents": 990}"#]);
     contains_all(&run_ok(&broker, &words("consume orders --group billing -n 1")), &["small"]);
 }
