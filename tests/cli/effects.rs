@@ -149,13 +149,15 @@ fn a_command_that_loses_messages_or_a_contract_changes_nothing_without_yes() {
 }
 
 #[test]
-fn a_token_that_cannot_count_the_loss_confirms_every_new_filter() {
+fn a_token_for_one_group_confirms_a_filter_that_loses_messages() {
     let broker = Broker::protected(&[]);
     register(&broker);
-    run_ok(&broker, &words("group create q -g a"));
+    for line in ["group create q -g a", "group create q -g b", r#"publish q {"n":1}"#] {
+        run_ok(&broker, &words(line));
+    }
     broker.limit(&["--manage", "q:a"]);
     let line = "group update q -g a --where n==3";
-    contains_all(&fails(&broker, 2, &words(line)), &["that do not match", "add --yes"]);
+    contains_all(&fails(&broker, 2, &words(line)), &["drop 1 waiting message", "add --yes"]);
     run_ok(&broker, &words(&format!("{line} --yes")));
     run_ok(&broker, &words("group delete q -g a"));
 }
@@ -223,6 +225,7 @@ fn an_option_update_notes_its_effect_on_stored_messages() {
         (["--max-deliveries", "1"], "gets one last attempt"),
         (["--on-full", "drop-oldest"], "the broker removes the oldest now"),
     ] {
-        contains_all(&update(&flags), &["queue orders is updated\n", note]);
+        let said = update(&[&flags[..], &["--yes"]].concat());
+        contains_all(&said, &["queue orders is updated\n", note]);
     }
 }

@@ -477,7 +477,7 @@ fn a_refused_redrive_keeps_the_dead_letter_and_exits_with_1() {
 
     contains_all(
         &stderr(&output),
-        &["3 dead letters stay", "schema-violation", "next: `qwer-q dlq peek -q orders`"],
+        &["3 dead letters stay", "schema-incompatible", "next: `qwer-q dlq peek -q orders`"],
     );
     run_ok(&broker, &["group", "delete", "billing", "-q", "orders"]);
     let output = broker.run(&["dlq", "redrive", "-q", "orders", "--json"]);

@@ -317,7 +317,9 @@ fn each_remedy_unblocks_a_key_despite_shell_characters_in_names_and_errors() {
         let commands: Vec<_> = commands.collect();
         assert_eq!(commands.len(), 3, "{said}");
 
-        run_in_shell(None, commands[at]);
+        // Without a terminal, nobody can confirm a drop.
+        let confirmation = if queue == "dropped" { " --yes" } else { "" };
+        run_in_shell(None, &format!("{}{confirmation}", commands[at]));
         assert_eq!(worker.take_one().seq, u64::from(queue != "retried"));
         assert!(!kinds(&broker).contains(&format!("{queue} stuck-keys")));
     }

@@ -112,6 +112,9 @@ fn generated_clients_are_told_when_the_queue_has_no_contract() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     let generated = Bytes::from(vec![7; 32]);
+    for queue in ["orders", "failed"] {
+        raw.create(queue, wire::QueueOptions::default());
+    }
 
     for (subscription, contract) in (1..).zip([generated.clone(), Bytes::new()]) {
         let is_generated = !contract.is_empty();

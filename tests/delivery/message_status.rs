@@ -264,7 +264,7 @@ fn a_result_survives_being_filtered_out_by_another_group_after_a_restart() {
     raw.settle(Opcode::Ack, &of_a, with_result("done".into()));
     broker.kill();
     broker.restart();
-    run_ok(&broker, &["group", "update", "b", "-q", "q", "--where", EU]);
+    run_ok(&broker, &["group", "update", "b", "-q", "q", "--where", EU, "--yes"]);
     let mut raw = Raw::hello(broker.address);
     until("the filter has settled it", || raw.info("q").depth == 0);
     assert_eq!(raw.dead_letters("q"), []);

@@ -182,7 +182,7 @@ fn filters_seeks_and_purges_leave_no_record_and_a_filter_finds_records() {
 
     until("no group takes the others", || raw.dead_letters("q").len() == 3);
     regions::publish(&mut raw, "q", 6..7);
-    run(&broker, "group seek q -g eu --from end");
+    run(&broker, "group seek q -g eu --from end --yes");
     regions::publish(&mut raw, "q", 8..9);
     run(&broker, "queue purge q --yes");
     assert_eq!(

@@ -23,7 +23,7 @@ fn run(broker: &Broker, args: &[&str]) -> String {
 /// Starts a broker with the typed stream `orders` and its group `mail`.
 fn stream(flags: &str) -> (Broker, Raw) {
     let broker = Broker::start(&[]);
-    run(&broker, &words(&format!("queue create orders --mode stream {flags}")));
+    run(&broker, &words(format!("queue create orders --mode stream {flags}").trim_end()));
     run(&broker, &words("group create mail -q orders"));
     let raw = register(broker.address, "orders");
     (broker, raw)

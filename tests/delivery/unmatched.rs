@@ -133,7 +133,7 @@ fn messages_acknowledged_before_a_restart_never_become_unmatched() {
 
     let mut raw = Raw::hello(broker.address);
     contains_all(
-        &update(&broker, "statistics", "number > 9u", &[]),
+        &update(&broker, "statistics", "number > 9u", &["--yes"]),
         &["takes 6 waiting", "no group matches 3 waiting"],
     );
     until_count("the filter has read the backlog", 6, || 6 - raw.info("orders").depth);
@@ -149,7 +149,7 @@ fn a_redriven_message_that_becomes_unmatched_still_belongs_to_its_group() {
     assert_eq!(drain(&mut raw, "orders", "billing"), [0]);
     reject_all(&mut raw, "orders", "statistics");
     run_ok(&broker, &["dlq", "redrive", "orders"]);
-    update(&broker, "statistics", US, &[]);
+    update(&broker, "statistics", US, &["--yes"]);
     await_unmatched(&broker, 1);
 
     update(&broker, "statistics", EU, &[]);
@@ -166,7 +166,7 @@ fn a_widened_filter_takes_over_the_messages_of_a_narrowed_one_across_a_restart()
     publish(&mut raw, "orders", 0..6);
     assert_eq!(drain(&mut raw, "orders", "eu"), [0, 2, 4]);
     update(&broker, "eu", &format!("{EU} || number < 4u"), &[]);
-    let said = update(&broker, "rest", &format!("{US} && number >= 4u"), &[]);
+    let said = update(&broker, "rest", &format!("{US} && number >= 4u"), &["--yes"]);
     assert!(
         said.contains("takes 2 waiting messages from group rest")
             && !said.contains("no group matches"),
@@ -339,7 +339,7 @@ fn an_unguarded_map_key_in_a_filter_gets_a_warning_and_shows_in_status() {
 #[test]
 fn lowering_a_stream_limit_reports_the_loss_for_each_group() {
     let broker = Broker::start(&[]);
-    run_ok(&broker, &["queue", "create", "orders", "--mode", "stream"]);
+    run_ok(&broker, &["queue", "create", "orders", "--mode", "stream", "--on-full", "drop-oldest"]);
     let mut raw = register(broker.address, "orders");
     publish(&mut raw, "orders", 0..10);
     run_ok(&broker, &["group", "create", "audit", "-q", "orders", "--from", "offset=4"]);

@@ -102,6 +102,7 @@ fn a_message_that_keeps_crashing_its_consumer_backs_off_and_returns_alone() {
         until("the crash is written", || admin.info("orders").in_flight == 0);
     }
 
+    broker.kill();
     broker.restart();
     let mut worker = Raw::hello(broker.address);
     worker.consume("orders", "g", 2);

@@ -1,7 +1,7 @@
 //! `qwer-q group update`.
 
 use clap::Args;
-use qwerq::{Client, ErrorCode};
+use qwerq::Client;
 use qwerq_proto::controls::named;
 use qwerq_proto::wire;
 use qwerq_text::quantity::counted;
@@ -48,13 +48,6 @@ pub(super) async fn run(mut args: UpdateArgs) -> Result<(), Failure> {
     if !changes.filter().is_empty() {
         effect = match client.preview_change(change).await {
             Ok(effect) => effect,
-            // A token for one group may change its filter, but not count the queue's messages.
-            Err(error) if error.code() == Some(ErrorCode::Forbidden) => {
-                let action =
-                    format!("drop the waiting messages of group {group} that do not match");
-                args.confirmation.ask(&action)?;
-                effect
-            }
             Err(error) => return Err(control::failure(&client, error, queue, Some(group)).await),
         };
     }

@@ -87,7 +87,7 @@ fn only_a_subset_that_reads_the_oneof_is_affected() {
         bank.run(&format!("publish pay {WALLET}"));
         bank.run(&format!("publish pay {CARD}"));
         let reads = Some(wire::Reads { fields: vec![field.into()] });
-        let mut old = bank.consumer(1, |consume| consume.reads = reads);
+        let mut old = bank.consumer(1, |consume| (consume.reads, consume.prefetch) = (reads, 1));
         assert_eq!(old.take(1)[0].seq, first, "{field}");
     }
 }
@@ -101,7 +101,9 @@ fn a_fetch_passes_over_a_new_member() {
     let contract = bank.fingerprint(1);
     let fetch =
         wire::Fetch { queue: "pay".into(), contract, wait_ms: 30_000, ..Default::default() };
-    let fetched: wire::Fetched = bank.raw().ask(Opcode::Fetch, &fetch, Opcode::Fetched);
+    let mut raw = bank.raw();
+    raw.send(Opcode::Fetch, Some(1), &fetch);
+    let fetched: wire::Fetched = raw.expect(Opcode::Fetched);
     assert_eq!(seqs(&fetched.messages), [1]);
 }
 

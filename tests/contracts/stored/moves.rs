@@ -5,13 +5,20 @@ use std::process::Output;
 use serde_json::{Value, json};
 
 use super::{Bank, NEW, OLD};
-use crate::support::cli::{contains_all, fails, json_lines, stderr, with_stdin, words};
+use crate::support::cli::{contains_all, json_lines, stderr, with_stdin, words};
 
 const FIELD: &str =
     "`Payment.cents` is written as `int64 cents = 2`, but read as `sint64 cents = 2`";
 
 fn load(bank: &Bank, line: &str, dump: &str) -> Output {
     with_stdin(&bank.broker, &words(&format!("queue load {line}")), dump)
+}
+
+/// Runs a redrive that the broker refuses, at least in part, and returns its stderr.
+fn refused_redrive(bank: &Bank, line: &str) -> String {
+    let output = bank.broker.run(&words(line));
+    assert_eq!(output.status.code(), Some(1), "{output:?}");
+    stderr(&output)
 }
 
 fn bodies(bank: &Bank, queue: &str) -> Vec<Value> {
@@ -28,7 +35,7 @@ fn a_redrive_moves_only_the_messages_that_read_the_same() {
     bank.run(r#"publish pay {"id":"free"}"#);
     bank.run("consume pay -n 1 --reject no");
 
-    let refused = fails(&bank.broker, 1, &words("dlq redrive pay --to new"));
+    let refused = refused_redrive(&bank, "dlq redrive pay --to new");
     contains_all(&refused, &[FIELD, "qwer-q queue dump pay.dlq --bodies"]);
     assert_eq!(bodies(&bank, "new"), [json!({"id": "free"})]);
     assert_eq!(bodies(&bank, "pay.dlq"), [json!({"id": "p", "cents": "991"})]);
@@ -52,7 +59,7 @@ fn a_redrive_compares_a_deleted_contract_with_its_replacement() {
                 assert!(!bank.run(redrive).contains("warning"));
                 assert_eq!(bodies(&bank, "pay"), [json!({"id": "p", "cents": "991"})]);
             } else {
-                contains_all(&fails(&bank.broker, 1, &words(redrive)), &[FIELD]);
+                contains_all(&refused_redrive(&bank, redrive), &[FIELD]);
                 assert_eq!(bank.raw().info("pay.dlq").depth, 1);
             }
         }
@@ -69,7 +76,7 @@ fn a_redrive_refuses_a_message_whose_contract_is_forgotten() {
     bank.broker.restart();
     bank.register("pay", OLD);
 
-    let refused = fails(&bank.broker, 1, &words("dlq redrive pay --all-groups"));
+    let refused = refused_redrive(&bank, "dlq redrive pay --all-groups");
     contains_all(&refused, &["has been deleted", "qwer-q queue dump pay.dlq"]);
     let loaded = load(&bank, "pay", &bank.run("queue dump pay.dlq"));
     contains_all(&stderr(&loaded), &["an unknown type"]);
@@ -126,10 +133,7 @@ fn only_a_stream_takes_a_oneof_member_that_its_contract_lacks() {
     bank.run("consume pay -n 1 --reject no");
 
     contains_all(&stderr(&load(&bank, "jobs", &dump)), &["`Payment.wallet`", "nothing was loaded"]);
-    contains_all(
-        &fails(&bank.broker, 1, &words("dlq redrive pay --to jobs")),
-        &["`Payment.wallet`"],
-    );
+    contains_all(&refused_redrive(&bank, "dlq redrive pay --to jobs"), &["`Payment.wallet`"]);
     assert!(load(&bank, "events", &dump).status.success());
     bank.run("dlq redrive pay --to events");
 }

@@ -72,7 +72,7 @@ fn the_owner_declares_a_stream_after_a_worker_has_created_its_queue() {
     worker.consume("orders", "billing", 1);
     apply(&broker, &Project::new(&format!("owner = 'billing'\n{CONSUMER}")), &[]);
 
-    let owner = orders("owner = 'shop'", "mode = 'stream'");
+    let owner = orders("owner = 'shop'", "mode = 'stream'\ngroups = 'auto'");
     apply(&broker, &owner, &[]);
     let fresh = Broker::start(&[]);
     apply(&fresh, &owner, &[]);

@@ -55,6 +55,7 @@ fn from_is_reported_only_if_a_consumer_created_the_group() {
     let broker = Broker::start(&[]);
     let publish = || run_ok(&broker, &["publish", "accounts", r#"{"opened": "ada"}"#]);
     let project = accounts("from = 'end'");
+    project.edit("qwerq.toml", "mode = 'stream'", "mode = 'stream'\ngroups = 'auto'");
     apply(&broker, &project, &[]);
     publish();
     assert!(!apply(&broker, &project, &[]).contains("warning"));

@@ -349,7 +349,8 @@ fn the_idempotency_key_header_combines_with_the_other_keys_and_parts() {
     let create = ["schedule", "create", "nightly", "-q", "q", "--every", "1d", "--body", "1"];
     assert!(broker.run(&create).status.success());
     send("schedules/nightly/run", "i", json!({})).problem(400, "invalid-argument");
-    assert_eq!(get(&broker, "/api/v1/queues/q").ok()["depth"], 3);
+    // The unique message, the delayed one, and the set with its two parts.
+    assert_eq!(get(&broker, "/api/v1/queues/q").ok()["depth"], 5);
 }
 
 #[test]
