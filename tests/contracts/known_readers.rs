@@ -52,7 +52,7 @@ fn is_refused(broker: &Broker, fields: &str, parts: &[&str]) {
         &post("/api/v1/schemas/orders").problem(409, "schema-incompatible").to_string(),
         parts,
     );
-    assert_eq!(post("/api/v1/schemas/orders/check").ok()["refused"], true);
+    assert_eq!(post("/api/v1/schemas/orders/check").ok()["allowed"], false);
 }
 
 #[test]

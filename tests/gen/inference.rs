@@ -105,7 +105,7 @@ fn two_schemas_cannot_take_turns_at_one_message() {
 }
 
 #[test]
-fn apply_warns_and_breaking_fails_until_gen_has_run() {
+fn apply_and_breaking_fail_until_gen_has_run() {
     let project = rust_project(RUST);
     project.ok(NOBODY, &[]);
     let base = Project::empty();
@@ -117,7 +117,7 @@ fn apply_warns_and_breaking_fails_until_gen_has_run() {
 
     project.write("src/main.rs", &job("id: String, total: i64"));
     let before = project.files();
-    contains_all(&project.run_in("", 2, &words(&apply)), &["proto/jobs.proto is stale"]);
+    contains_all(&project.run_in("", 1, &words(&apply)), &["proto/jobs.proto is stale"]);
     contains_all(&project.run_in("", 2, &words(&breaking)), &["run `qwer-q gen`"]);
     assert_eq!(project.files(), before);
 

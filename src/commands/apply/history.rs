@@ -408,17 +408,18 @@ fn shared(records: &Records, tables: &Tables<'_>) -> usize {
 }
 
 /// Whether a recorded file that shares no name with this one reappears in the queues that the broker
-/// does not have yet: with a twin for each of its tables, or with an rpc under another prefix.
+/// does not have yet: with a twin for each of its tables, or as some of its rpcs under another
+/// prefix.
 fn is_renamed(records: &Records, tables: &Tables<'_>, found: &Found, owner: &str) -> bool {
     let old: Vec<_> = live(records).collect();
     if old.iter().any(|(_, record)| record.table.is_whole) {
         let new: Vec<_> = tables.iter().filter(|(queue, _)| found.any(queue).is_none()).collect();
         let has_twin = |old: &Table| new.iter().any(|(_, new)| is_twin(old, new, owner));
-        let has_moved = |(queue, record): &(&str, &Record)| {
-            new.iter().any(|(name, new)| is_same_rpc((queue, &record.table), (name, new)))
+        let has_moved = |(name, new): &(&&str, &Table)| {
+            old.iter().any(|(queue, record)| is_same_rpc((queue, &record.table), (name, new)))
         };
         return old.iter().all(|(_, record)| !record.table.is_whole || has_twin(&record.table))
-            || old.iter().any(has_moved);
+            || !new.is_empty() && new.iter().all(has_moved);
     }
 
     // Without an owner, this is what another team's first consumer looks like.

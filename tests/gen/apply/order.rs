@@ -96,8 +96,7 @@ fn project(proto: &str, file: &str) -> Project {
 /// A queue whose lanes, filters and schedules use the fields `lane` and `other`.
 fn config_with_fields(queue: &str, lane: &str, other: &str, value: &str) -> String {
     format!(
-        "owner = \"{queue}\"\n\
-         [[queue]]\nname = \"{queue}\"\nmessage = \"M\"\nschema_mode = \"strict\"\nlane_by = \
+        "[[queue]]\nname = \"{queue}\"\nmessage = \"M\"\nschema_mode = \"strict\"\nlane_by = \
          \"{lane}\"\n[[queue.group]]\nname = \"g\"\nwhere = \"{other} == {value}\"\n\
          [[queue.schedule]]\nname = \"s\"\nevery = \"1d\"\nbody = {{ {other} = {value} }}\n"
     )
@@ -106,15 +105,15 @@ fn config_with_fields(queue: &str, lane: &str, other: &str, value: &str) -> Stri
 #[test]
 fn a_contract_changes_together_with_its_lane_field_filter_and_schedule_despite_interruptions() {
     let broker = Broker::start(&[]);
-    apply(&broker, &project(NEW, &config_with_fields("fresh", "account", "note", "'a'")), &[]);
+    // Without owners, each of these files would be the previous one with a renamed queue.
+    let owned = |proto, queue: &str, [lane, other, value]: [&str; 3]| {
+        let config = config_with_fields(queue, lane, other, value);
+        project(proto, &format!("owner = '{queue}'\n{config}"))
+    };
+    apply(&broker, &owned(NEW, "fresh", ["account", "note", "'a'"]), &[]);
     let prepare = |queue: &str| {
-        exits_with(
-            0,
-            &broker,
-            &project(OLD, &config_with_fields(queue, "tenant", "cents", "1")),
-            &["apply"],
-        );
-        project(NEW, &config_with_fields(queue, "account", "note", "'a'"))
+        exits_with(0, &broker, &owned(OLD, queue, ["tenant", "cents", "1"]), &["apply"]);
+        owned(NEW, queue, ["account", "note", "'a'"])
     };
     let check = |queue: &str| {
         let all = setup(&broker);
