@@ -339,7 +339,7 @@ fn a_thousand_queues_with_three_groups_each_are_applied() {
     };
     let broker = Broker::start(&[]);
     let project = Project::new(&(0..1_000).map(queue).collect::<String>());
-    assert!(apply(&broker, &project, &[]).ends_with("made 4000 changes\n"));
+    assert!(apply(&broker, &project, &[]).ends_with("made 4,000 changes\n"));
     assert_eq!(setup(&broker).len(), 4_000);
 }
 
