@@ -74,6 +74,8 @@ mod checker;
 mod programs;
 
 mod compat {
+    // `apply` and copies of queues during an upgrade.
+    mod apply;
     // A rolling upgrade from an older binary, and a rollback.
     mod upgrade;
 }
