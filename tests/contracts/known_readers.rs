@@ -36,9 +36,9 @@ fn billing(broker: &Broker, queue: &str, reads: Option<&str>) -> Raw {
 fn is_refused(broker: &Broker, fields: &str, parts: &[&str]) {
     let project = Project::empty();
     project.write("order.proto", &order(fields));
-    let file = project.path("order.proto");
+    let file = project.path("order.proto").display().to_string();
     for verb in ["register", "check"] {
-        let args = ["contract", verb, "orders", "-m", "Order", "-p", file.to_str().unwrap()];
+        let args = ["contract", verb, "orders", "-m", "Order", "-p", &file];
         let output = broker.run(&args);
         assert_eq!(output.status.code(), Some(1), "{output:?}");
         let said = stdout(&output) + &stderr(&output);

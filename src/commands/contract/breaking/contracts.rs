@@ -91,7 +91,7 @@ impl Source {
         match self {
             Source::Lock(folder) => {
                 let lock = Lock::read(folder).map_err(|error| Unreadable {
-                    failure: Failure::failed(error.to_string()),
+                    failure: Box::new(Failure::failed(error.to_string())),
                     errors: Diagnostics::default(),
                 })?;
                 let of = |lock: Lock| Snapshot {
@@ -164,19 +164,19 @@ fn queues_of(dir: &Path) -> Result<Config, Unreadable> {
 
 fn wrong(path: &Path, found: &Diagnostics) -> Unreadable {
     let failure = Failure::failed(format!("the contracts of {} cannot be read", path.display()));
-    Unreadable { failure: failure.excerpt(found.to_string()), errors: found.clone() }
+    Unreadable { failure: Box::new(failure.excerpt(found.to_string())), errors: found.clone() }
 }
 
 /// Why a revision's contracts cannot be read, with the errors that annotations can mark.
 #[derive(Debug)]
 pub(super) struct Unreadable {
-    failure: Failure,
+    failure: Box<Failure>,
     pub(super) errors: Diagnostics,
 }
 
 impl From<Unreadable> for Failure {
     fn from(unreadable: Unreadable) -> Failure {
-        unreadable.failure
+        *unreadable.failure
     }
 }
 
