@@ -74,7 +74,8 @@ fn a_file_declares_and_removes_attributes_and_tags() {
         (json!("5"), &json!("shop"))
     );
 
-    project.write("qwerq.toml", bare);
+    // A table with nothing but a name would refer to a queue that is declared elsewhere.
+    project.write("qwerq.toml", &format!("{bare}mode = \"queue\"\n"));
     contains_all(
         &exits_with(0, &broker, &project, &["apply"]),
         &["ReceiveMessageWaitTimeSeconds", "team"],
