@@ -145,6 +145,9 @@ fn the_macros_example_prices_bills_and_audits_orders() {
     build("example-shop-publisher");
     for start in START_MODES {
         let broker = with_shop(start);
+        // The packer does not run here, and its group would keep every order.
+        let deleted = broker.run(&["group", "delete", "orders.created", "-g", "packing"]);
+        assert!(deleted.status.success(), "{deleted:?}");
         let order = |wishes: &[&str]| {
             let rights = ["--publish", "orders.created", "--call", "pricing.*"];
             Program::start(
@@ -232,9 +235,6 @@ fn python_reads_the_values_of_a_rust_struct_with_its_own_types() {
     let broker = with_shop(Broker::start);
     let mut packing = broker.service(&python, &[]);
     let mut packing = Program::start(packing.arg("packer.py").current_dir(&packer), &broker);
-    until("the packer consumes", || {
-        text(&broker.run(&["group", "list", "-q", "orders.created"]).stdout).contains("packing")
-    });
     let mut shop = broker.service(services.join("example-shop-consumer"), &[]);
     let mut shop = Program::start(&mut shop, &broker);
     assert_eq!(shop.line(), "the shop is open");

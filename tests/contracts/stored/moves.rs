@@ -46,7 +46,7 @@ fn a_redrive_moves_only_the_messages_that_read_the_same() {
 
 #[test]
 fn a_redrive_compares_a_deleted_contract_with_its_replacement() {
-    for deletion in ["queue delete pay --yes", "contract delete pay"] {
+    for deletion in ["queue delete pay --yes", "contract delete pay --yes"] {
         for (fields, is_moved) in [(OLD, true), (NEW, false)] {
             let bank = Bank::new();
             bank.register("pay", OLD);

@@ -513,6 +513,10 @@ impl Player {
         let Some(message) = self.messages.borrow_mut().get_mut(name).unwrap().take() else {
             return Ok(());
         };
+        // An extension that nobody awaits may not have read its answer yet.
+        while Rc::strong_count(&message) > 1 {
+            tokio::task::yield_now().await;
+        }
         let message = Rc::into_inner(message).expect("nobody extends it");
         let settled = match verb {
             "ack" => message.ack(),
