@@ -32,7 +32,6 @@ impl Shard {
         check_item(&item)?;
         check_lane(queue, &item.lane, priority_of(item.priority))?;
         let message = new_message(item, message_size(item));
-        if !item.delay_key.is_empty() {}
 
         let replaced = queue.holder_of(pending, now, &item.delay_key);
         let plain = match queue.admit_in_place_of(pending, now, &message, replaced) {

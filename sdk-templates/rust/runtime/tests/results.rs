@@ -1,8 +1,6 @@
 //! Progress, results and `wait` against a scripted broker, and without one.
 //! `tests/clients/rust_results.rs` of the workspace has a real one.
 
-#![expect(clippy::unwrap_used, reason = "tests panic when something is not as scripted")]
-
 use std::time::Duration;
 
 use qwerq::proto::{Opcode, RESULT_BYTES_MAX, wire};
