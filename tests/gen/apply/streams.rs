@@ -61,6 +61,7 @@ fn from_is_reported_only_if_a_consumer_created_the_group() {
     assert!(!apply(&broker, &project, &[]).contains("warning"));
 
     run_ok(&broker, &words("consume accounts -g search -n 1"));
+    run_ok(&broker, &words("group delete mail -q accounts --yes"));
     project.edit("qwerq.toml", "'mail'", "'search'");
     let seek = "qwer-q group seek accounts -g search --from end";
     contains_all(&exits_with(0, &broker, &project, &["apply", "--dry-run"]), &["no effect", seek]);
