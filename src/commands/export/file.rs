@@ -26,9 +26,10 @@ pub(super) fn text(
     queues: &BTreeMap<String, Setup>,
     contracts: &BTreeMap<String, Schema>,
     Tree { chosen, routers, .. }: &Tree,
+    broker_defaults: wire::QueueOptions,
     all_options: bool,
 ) -> (String, Vec<String>) {
-    let mut file = File { text: String::new(), notes: Vec::new(), all_options };
+    let mut file = File { text: String::new(), notes: Vec::new(), broker_defaults, all_options };
     file.owner(queues);
     if !contracts.is_empty() {
         file.text.push_str(&format!("from = \"{PROTO}\"\n"));
@@ -113,6 +114,7 @@ fn group_keys(queue: &Setup) -> BTreeMap<String, Keys> {
 struct File {
     text: String,
     notes: Vec<String>,
+    broker_defaults: wire::QueueOptions,
     all_options: bool,
 }
 
@@ -235,14 +237,20 @@ impl File {
         let mode =
             wire::QueueOptions { mode: options.mode.clone(), ..wire::QueueOptions::default() };
         let of_queues = QueueOptions::for_new_queues();
-        let defaults = merged(&of_queues, &mode, true).unwrap_or_else(|_| of_queues.clone());
-        // `apply` creates a queue with declared groups.
-        let defaults = QueueOptions { groups: Groups::Declared, ..defaults };
-        let mut keys = match with_defaults {
-            true => toml_keys::of_options(options, defaults.retry_backoff_max_ms),
-            // Compare with a stream's own defaults, but still list its mode.
-            false => changed(options, &QueueOptions { mode: of_queues.mode, ..defaults }),
-        };
+        // `apply` may reset an omitted option to this broker's default, so both kinds count.
+        let of_broker = merged(&of_queues, &self.broker_defaults, false);
+        let of_broker = of_broker.unwrap_or_else(|_| of_queues.clone());
+        let all_defaults = [&of_queues, &of_broker].map(|base| {
+            let defaults = merged(base, &mode, true).unwrap_or_else(|_| base.clone());
+            // Compare with a stream's own defaults, but still list its mode. `apply` creates a
+            // queue with declared groups.
+            QueueOptions { mode: base.mode, groups: Groups::Declared, ..defaults }
+        });
+        let mut keys = toml_keys::of_options(options, of_queues.retry_backoff_max_ms);
+        if !with_defaults {
+            let differing = all_defaults.map(|defaults| changed(options, &defaults)).concat();
+            keys.retain(|(key, _)| differing.iter().any(|(other, _)| other == key));
+        }
         keys.retain(|(key, value)| {
             let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
             let why = match flags().find(|option| option.key() == *key) {

@@ -17,7 +17,7 @@ use qwerq::Schema;
 use qwerq_codegen::config::{CONFIG, matches};
 use qwerq_proto::name;
 
-use crate::broker::setup::{self, Setup, pipelined};
+use crate::broker::setup::{self, pipelined};
 use crate::broker::{self, BrokerArgs};
 use crate::failure::Failure;
 use crate::output::{Output, note};
@@ -54,10 +54,10 @@ pub(crate) struct ExportArgs {
 }
 
 pub(crate) fn run(args: &ExportArgs) -> Result<(), Failure> {
-    let (queues, contracts) = broker::block_on(read(args))?;
+    let (setup::Found { queues, defaults, .. }, contracts) = broker::block_on(read(args))?;
     let folder = args.output.join(PROTO);
     let tree = tree::of(&contracts, router::find(&queues, &contracts), &names_in(&folder))?;
-    let (text, notes) = file::text(&queues, &contracts, &tree, args.all_options);
+    let (text, notes) = file::text(&queues, &contracts, &tree, defaults, args.all_options);
     let in_folder = tree.files.into_iter().map(|(name, bytes)| (folder.join(name), bytes));
 
     // qwerq.toml comes last, so a folder that has it is complete.
@@ -99,17 +99,16 @@ pub(crate) fn run(args: &ExportArgs) -> Result<(), Failure> {
 }
 
 /// Reads the selected queues, and their active contracts.
-async fn read(
-    args: &ExportArgs,
-) -> Result<(BTreeMap<String, Setup>, BTreeMap<String, Schema>), Failure> {
+async fn read(args: &ExportArgs) -> Result<(setup::Found, BTreeMap<String, Schema>), Failure> {
     let client = args.broker.connect().await?;
     let is_wanted = |queue: &str| {
         args.queues.is_empty() || args.queues.iter().any(|pattern| matches(pattern, queue))
     };
-    let setup::Found { queues, .. } = setup::read(&client, |queue| {
+    let found = setup::read(&client, |queue| {
         is_wanted(queue.strip_suffix(name::DLQ_SUFFIX).unwrap_or(queue))
     })
     .await?;
+    let queues = &found.queues;
     let names = || queues.keys().filter(|queue| !name::is_dlq(queue));
     let unknown = args.queues.iter().find(|pattern| !names().any(|queue| matches(pattern, queue)));
     if unknown.is_some() || names().next().is_none() {
@@ -130,7 +129,7 @@ async fn read(
         contracts.insert(schema.version.queue.clone(), schema);
     }
     client.close().await?;
-    Ok((queues, contracts))
+    Ok((found, contracts))
 }
 
 /// Returns the files that `apply` would compile in a folder. A missing folder has none.

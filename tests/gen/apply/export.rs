@@ -119,6 +119,15 @@ fn schedule_messages_are_exported_byte_for_byte() {
 }
 
 #[test]
+fn an_export_keeps_an_option_whose_default_the_broker_overrides() {
+    let broker = Broker::start(&["--rules", "warn"]);
+    let file = "[[queue]]\nname = 'jobs'\nrules = 'enforce'\nmax_deliveries = 3\n";
+    apply(&broker, &Project::new(file), &[]);
+    let (export, _) = export_and_compare(&broker);
+    contains_all(&export.read("qwerq.toml"), &["rules = \"enforce\""]);
+}
+
+#[test]
 fn dead_letter_queues_and_pauses_are_left_out_with_a_note() {
     let broker = Broker::start(&[]);
     for command in [
