@@ -484,6 +484,7 @@ pub const RUNTIME: &[(&str, &str)] = &[
     ("text.go", include_str!("../go/runtime/text.go")),
     ("tls.go", include_str!("../go/runtime/tls.go")),
     ("typed_handler.go", include_str!("../go/runtime/typed_handler.go")),
+    ("unreported.go", include_str!("../go/runtime/unreported.go")),
     ("value_rules.go", include_str!("../go/runtime/value_rules.go")),
     ("verdict.go", include_str!("../go/runtime/verdict.go")),
     ("wire.go", include_str!("../go/runtime/wire.go")),

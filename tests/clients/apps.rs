@@ -147,9 +147,7 @@ async fn publish(client: &Client, orders: &[&str]) {
     let messages = orders
         .iter()
         .map(|id| Message::new(prost::Message::encode_to_vec(&Order { id: (*id).to_owned() })));
-    for published in client.publish_batch("orders.created", messages).await {
-        published.expect("the queue takes it");
-    }
+    client.publish_all("orders.created", messages).await.expect("the queue takes them");
 }
 
 /// Reason and error of each dead letter, sorted.

@@ -18,12 +18,8 @@ async fn connect(broker: &Broker) -> Client {
 }
 
 async fn publish(client: &Client, queue: &str, count: usize) {
-    for result in client
-        .publish_batch(queue, (0..count).map(|number| Message::new(format!("m{number}"))))
-        .await
-    {
-        result.expect("the queue takes it");
-    }
+    let messages = (0..count).map(|number| Message::new(format!("m{number}")));
+    client.publish_all(queue, messages).await.expect("the queue takes them");
 }
 
 async fn next(subscription: &mut Subscription) -> Delivery {
@@ -201,9 +197,7 @@ async fn a_reader_without_a_group_is_never_starved_of_credit() {
         const MESSAGES: usize = 100;
         let bodies = (0..MESSAGES)
             .map(|number| Message::new(vec![b'x'; if number % 3 == 0 { 900 } else { 10 }]));
-        for result in client.publish_batch("events", bodies).await {
-            result.expect("the stream takes it");
-        }
+        client.publish_all("events", bodies).await.expect("the stream takes them");
 
         for (prefetch, bytes) in [(1, 0), (2, 0), (7, 0), (0, 0), (50, 1_000), (50, 1)] {
             let options = ConsumeOptions::new()

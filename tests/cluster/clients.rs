@@ -77,8 +77,8 @@ async fn rust(client: Client, reached: tokio::sync::oneshot::Sender<()>) -> BTre
     for at in (0..COUNT).step_by(10) {
         let texts: Vec<String> = (at..at + 10).map(|at| format!("rust-{at}")).collect();
         let messages: Vec<Message> = texts.iter().cloned().map(Message::new).collect();
-        for (text, published) in texts.iter().zip(client.publish_batch("log", messages).await) {
-            let published = published.expect("it is stored in the end");
+        let all = client.publish_all("log", messages).await.expect("they are stored in the end");
+        for (text, published) in texts.iter().zip(all) {
             assert!(
                 published.durability == Durability::Quorum && !published.duplicate,
                 "{published:?}"

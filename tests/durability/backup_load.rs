@@ -64,7 +64,7 @@ async fn publish(client: Client, (queue, bytes, backlog): (&str, usize, usize), 
             tokio::time::sleep(REST).await;
         }
         let messages = (first..).take(batch).map(|number| Message::new(payload(number, bytes)));
-        let results = client.publish_batch(queue, messages).await;
+        let results = client.publisher(queue).submit_many(messages).await.await;
         with(&log, |log| {
             log.acknowledged.extend(
                 (first..)

@@ -24,8 +24,6 @@ const STORED_PER_ADDED: u64 = 30;
 pub(crate) enum Extra {
     RisingKey,
     RandomKey,
-    /// The key that the client generates, so that it can resend the message.
-    RetryKey,
     SameDelay,
     RandomDelay,
 }
@@ -40,7 +38,6 @@ impl Extra {
         match self {
             Extra::RisingKey => message.idempotency_key(key(number)),
             Extra::RandomKey => message.idempotency_key(key(scattered)),
-            Extra::RetryKey => message,
             Extra::SameDelay => message.delay(Duration::from_millis(DAY_MS)),
             Extra::RandomDelay => message.delay(Duration::from_millis(DAY_MS + scattered % DAY_MS)),
         }
@@ -64,7 +61,6 @@ impl Bench {
         }
 
         self.peak_with(Extra::RandomKey, "dedup.publish", measurements).await?;
-        self.peak_with(Extra::RetryKey, "dedup.retry_keys", measurements).await?;
         let (plain_bytes, plain_ms) = self.restart_after(None).await?;
         let (bytes, ms) = self.restart_after(Some(Extra::RandomKey)).await?;
         measurements.add("dedup.keys", self.queued_messages() as f64, "");

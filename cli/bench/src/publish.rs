@@ -82,10 +82,7 @@ pub(crate) async fn publish(
     let queues = load.queue_names();
     let mut connections = tokio::task::JoinSet::new();
     for (index, client) in clients.iter().enumerate() {
-        let mut publisher = client.publisher(&queues[index % queues.len()]);
-        if load.extra == Some(Extra::RetryKey) {
-            publisher = publisher.with_retry_keys();
-        }
+        let publisher = client.publisher(&queues[index % queues.len()]);
         let load = load.clone();
         let sample = sample.clone();
         let sender = sender.clone();

@@ -60,7 +60,6 @@ type Client struct {
 	frameRoom        int         // last negotiated frame capacity, in bytes
 	cluster          bool        // the last broker was a cluster node
 	hasConnected     bool        // the first connect has succeeded
-	failsProvisional bool        // set by Close; see Receipt.provisionalIn
 	unreported       unreportedFailures
 	retryKeys        *retryKeys
 	closing          bool

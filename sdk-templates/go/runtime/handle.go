@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"runtime/debug"
 	"slices"
+	"sync"
 	"time"
 )
 
@@ -38,6 +39,8 @@ type handling struct {
 	handle func(context.Context, []*Delivery) error
 	// Whether to convert panics to errors.
 	recovers bool
+	// Counts the acks that wait for the submits of their handlers.
+	confirming sync.WaitGroup
 }
 
 func eachMessage(handler func(context.Context, *Delivery) error) *handling {
@@ -57,6 +60,7 @@ func (h *handling) run(ctx context.Context, s *Subscription) error {
 	defer context.AfterFunc(ctx, s.leave)()
 	graceful, cancel := s.client.handling(ctx)
 	defer cancel()
+	defer h.confirming.Wait()
 	workers := goroutines{
 		take: func() ([]*Delivery, error) {
 			s.awaitRoom()
@@ -81,15 +85,17 @@ func (h *handling) settle(ctx, graceful context.Context, r *run) (counts bool) {
 		if counts = r.finish(); !counts {
 			return
 		}
-		what := verdict(ctx, graceful, err)
-		if what.op == opAck || what.op == opRelease || what.snooze {
-			r.settle(what)
+		if receipts := r.unconfirmedSubmits(); err == nil && len(receipts) > 0 {
+			// The ack waits, but the next message does not.
+			h.confirming.Add(1)
+			go func() {
+				defer h.confirming.Done()
+				r.conclude(ctx, graceful, awaitSubmits(graceful, receipts))
+			}()
 		} else {
-			r.notifyObserver(ctx, what.reason, err)
-			r.fail(what, err)
+			r.conclude(ctx, graceful, err)
 		}
 		s.share.release()
-		s.work.end()
 	}()
 	var own context.Context
 	if s.options.timeout > 0 {
@@ -124,11 +130,24 @@ func (h *handling) settle(ctx, graceful context.Context, r *run) (counts bool) {
 	if deliveries[0].lease == nil && s.options.concurrency > 1 {
 		defer r.watchKeys()()
 	}
-	err = h.call(own, s, deliveries)
+	err = h.call(own, r, deliveries)
 	return
 }
 
-func (h *handling) call(ctx context.Context, s *Subscription, deliveries []*Delivery) (err error) {
+// conclude settles the messages of a call that has ended with err.
+func (r *run) conclude(ctx, graceful context.Context, err error) {
+	what := verdict(ctx, graceful, err)
+	if what.op == opAck || what.op == opRelease || what.snooze {
+		r.settle(what)
+	} else {
+		r.notifyObserver(ctx, what.reason, err)
+		r.fail(what, err)
+	}
+	r.subscription.work.end()
+}
+
+func (h *handling) call(ctx context.Context, r *run, deliveries []*Delivery) (err error) {
+	s := r.subscription
 	if h.recovers {
 		defer recovered(&err)
 	}
@@ -136,7 +155,7 @@ func (h *handling) call(ctx context.Context, s *Subscription, deliveries []*Deli
 		// Hooks would count a dead letter as another attempt of its job.
 		return readable(h.handle(ctx, deliveries))
 	}
-	return s.aroundHandler(ctx, deliveries, h.handle)
+	return r.aroundHandler(ctx, deliveries, h.handle)
 }
 
 // recovered converts a panic to an error. It must be deferred.

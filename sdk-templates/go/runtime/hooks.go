@@ -92,10 +92,17 @@ func (p *Publishing) addHeaders(o *publishOptions) {
 }
 
 // aroundHandler calls a function with the hooks around it.
-func (s *Subscription) aroundHandler(ctx context.Context, messages []*Delivery, handler func(context.Context, []*Delivery) error) error {
-	next := func(ctx context.Context) error { return readable(handler(ctx, messages)) }
-	if len(s.client.settings.hooks) == 0 {
-		return next(ctx)
+func (r *run) aroundHandler(ctx context.Context, messages []*Delivery, handler func(context.Context, []*Delivery) error) error {
+	s := r.subscription
+	if !slices.ContainsFunc(s.client.settings.hooks, func(hooks Hooks) bool { return hooks.Handle != nil }) {
+		return readable(handler(ctx, messages))
+	}
+	next := func(ctx context.Context) error {
+		if err := readable(handler(ctx, messages)); err != nil {
+			return err
+		}
+		// Hooks must see a failed submit too, so the slot stays taken meanwhile.
+		return awaitSubmits(ctx, r.unconfirmedSubmits())
 	}
 	attempt := &Attempt{s.queue, s.Group(), messages}
 	for _, hooks := range slices.Backward(s.client.settings.hooks) {

@@ -59,7 +59,8 @@ func TestHooksRunAroundEveryPublishTheFirstOneOutermost(t *testing.T) {
 			return err
 		},
 		"batch": func() error {
-			return c.PublishBatch(ctx, "orders", []Outgoing{{Payload: []byte("x"), Options: []PublishOption{AddHeader("a", "mine")}}})[0].Err
+			_, err := c.PublishAll(ctx, "orders", []Outgoing{{Payload: []byte("x"), Options: []PublishOption{AddHeader("a", "mine")}}})
+			return err
 		},
 		"atomic": func() error {
 			_, err := c.PublishAtomic(ctx, "orders", []Outgoing{{Payload: []byte("x"), Options: []PublishOption{AddHeader("a", "mine")}}})

@@ -11,30 +11,22 @@ import (
 // Named returns a handle with the same contract for the queue called name. It does not contact the
 // broker; create the queue first with [Queue.CreateNamed].
 func (q *Queue[M]) Named(name string) *Queue[M] {
-	handle := NewQueue[M](q.client, q.contract.named(name))
-	handle.retryKeys = q.retryKeys
-	return handle
+	return NewQueue[M](q.client, q.contract.named(name))
 }
 
 // Named is like [Queue.Named].
 func (q *ResultQueue[M, R]) Named(name string) *ResultQueue[M, R] {
-	handle := NewResultQueue[M, R](q.client, q.contract.named(name))
-	handle.retryKeys = q.retryKeys
-	return handle
+	return NewResultQueue[M, R](q.client, q.contract.named(name))
 }
 
 // Named is like [Queue.Named].
 func (q *SubsetQueue[M, S]) Named(name string) *SubsetQueue[M, S] {
-	handle := NewSubsetQueue[M, S](q.client, q.contract.named(name))
-	handle.retryKeys = q.retryKeys
-	return handle
+	return NewSubsetQueue[M, S](q.client, q.contract.named(name))
 }
 
 // Named is like [Queue.Named].
 func (q *SubsetResultQueue[M, R, S]) Named(name string) *SubsetResultQueue[M, R, S] {
-	handle := NewSubsetResultQueue[M, R, S](q.client, q.contract.named(name))
-	handle.retryKeys = q.retryKeys
-	return handle
+	return NewSubsetResultQueue[M, R, S](q.client, q.contract.named(name))
 }
 
 // Named returns a handle with the same contract that calls and serves the queue called name, for

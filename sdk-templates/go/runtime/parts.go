@@ -198,6 +198,6 @@ func (c *Client) publishParts(ctx context.Context, to destination, parts []Outgo
 		return set, fmt.Errorf("qwerq: the message that follows the parts became a dead letter, so no part was sent: %w", violation)
 	}
 	id = set.After.ID
-	set.Parts, err = allOf(c.publishBatch(ctx, to, len(bound), func(i int) (Outgoing, error) { return bound[i], nil }))
+	set.Parts, err = c.publishAll(ctx, to, len(bound), func(i int) (Outgoing, error) { return bound[i], nil })
 	return set, err
 }

@@ -35,12 +35,11 @@ func (c *Client) Publish(ctx context.Context, queue string, payload []byte, opti
 }
 
 // Submit publishes a message asynchronously, blocking only while the publish window is full.
-// Waiting on the receipt is optional, and failures are also logged. Call [Client.Close] before the
-// program exits, to flush pending messages.
+// After a lost connection, the message is resent for up to two minutes, and the broker stores it
+// once. Call [Client.Close] before the program exits, to flush pending messages.
 //
-// Use [RetryKeys] or [Queue.WithRetryKeys] so that the message survives a broker restart. Without
-// them, a message whose receipt you check fails as soon as its connection to a single broker is
-// lost.
+// Waiting on the receipt is optional. A failure is logged, and unless [Receipt.Wait] returns it, it
+// fails the attempt of the handler that ctx belongs to, or else Close.
 //
 // Messages that one goroutine submits to one queue are stored in order, unless they are resent
 // because the broker is overloaded.
@@ -51,13 +50,7 @@ func (c *Client) Submit(ctx context.Context, queue string, payload []byte, optio
 // PublishAll publishes messages and waits for all results. If some fail, the others are still
 // stored, and it returns a [*BatchError] with each message's result.
 func (c *Client) PublishAll(ctx context.Context, queue string, messages []Outgoing) ([]Published, error) {
-	return allOf(c.PublishBatch(ctx, queue, messages))
-}
-
-// PublishBatch publishes messages and returns one result per message, in input order. Messages fail
-// independently, so check every result, or use PublishAll to get a single error.
-func (c *Client) PublishBatch(ctx context.Context, queue string, messages []Outgoing) []Result {
-	return c.publishBatch(ctx, destination{queue: queue}, len(messages), func(i int) (Outgoing, error) { return messages[i], nil })
+	return c.publishAll(ctx, destination{queue: queue}, len(messages), func(i int) (Outgoing, error) { return messages[i], nil })
 }
 
 // PublishAtomic stores either all of the messages or none. It returns [ErrMessageTooLarge] if they
@@ -88,6 +81,9 @@ func (c *Client) submit(ctx context.Context, to destination, message Outgoing, i
 	if err != nil && end != nil {
 		end(Result{Err: err})
 	}
+	if err == nil && is == unattended {
+		trackSubmit(ctx, receipt)
+	}
 	return receipt, err
 }
 
@@ -112,8 +108,7 @@ func (c *Client) handIn(ctx context.Context, to destination, message Outgoing, i
 	l := c.publishQueueOf(to)
 	item, keyed, retry := c.withKey(encoded.item, encoded.keyed)
 	// Other publishes to a single broker fail at once, so that their callers can use a fallback.
-	isResent := is == unattended && !keyed && (encoded.retryKeys || !c.failsProvisional)
-	if isResent {
+	if is == unattended && !keyed {
 		item, keyed, retry = c.withRetryKey(item)
 	}
 	receipt := l.push(item, keyed, retry, cost, c.frameRoom)
@@ -121,10 +116,6 @@ func (c *Client) handIn(ctx context.Context, to destination, message Outgoing, i
 	if is == unattended {
 		receipt.submittedTo = to.queue
 		receipt.client = c
-		receipt.mustReport = encoded.retryKeys
-	}
-	if isResent && !encoded.retryKeys {
-		receipt.provisionalIn = l
 	}
 	l.track(receipt)
 	c.list(l)
@@ -133,7 +124,7 @@ func (c *Client) handIn(ctx context.Context, to destination, message Outgoing, i
 	return receipt, nil
 }
 
-func (c *Client) publishBatch(ctx context.Context, to destination, count int, message func(int) (Outgoing, error)) []Result {
+func (c *Client) publishAll(ctx context.Context, to destination, count int, message func(int) (Outgoing, error)) ([]Published, error) {
 	results := make([]Result, count)
 	receipts := make([]*Receipt, count)
 	for i := range count {
@@ -152,7 +143,7 @@ func (c *Client) publishBatch(ctx context.Context, to destination, count int, me
 			results[i].Published, results[i].Err = c.confirm(ctx, receipt)
 		}
 	}
-	return results
+	return allOf(results)
 }
 
 // allOf returns the receipts, or a BatchError if any publish failed.
@@ -272,7 +263,6 @@ type encoded struct {
 	item         []byte
 	keyed        bool
 	deduplicates bool
-	retryKeys    bool
 }
 
 func (m *Outgoing) options() (o publishOptions) {
@@ -289,5 +279,5 @@ func (m *Outgoing) encode(to destination) (encoded, error) {
 	}
 	item := appendItem(make([]byte, 0, len(m.Payload)+64), m.Payload, &o)
 	deduplicates := o.uniqueKey != "" || o.parts != nil || o.part != nil
-	return encoded{item, o.idempotencyKey != "", deduplicates, o.retryKeys}, nil
+	return encoded{item, o.idempotencyKey != "", deduplicates}, nil
 }

@@ -7,6 +7,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -32,9 +33,6 @@ type publishQueue struct {
 	// The current and earlier generations of pending publishes, which Cancel waits for.
 	generation *generation
 	earlier    []*generation
-	// Provisional messages with a lower retry key number are not resent. A check ends resending for
-	// all that are pending here, so that none overtakes a message that has failed.
-	resendsFrom uint64
 	// The number of the last session on which the broker has confirmed a publish with descriptors.
 	describedIn uint64
 }
@@ -65,15 +63,12 @@ type Receipt struct {
 	done      chan struct{}
 	published Published
 	err       error
-	client    *Client // set if the message was submitted
-	// Its queue, if it was submitted to a single broker without retry keys. It is then resent only
-	// until the program checks a receipt or calls Close, because that must not wait for long.
-	provisionalIn *publishQueue
+	client    *Client      // set if the message was submitted
+	waiters   atomic.Int32 // the calls of Wait that are blocked, and so will return its error
 
 	// Guarded by the client's lock.
 	batch        *batch
-	checked      bool         // the program has asked for the result of a provisional message
-	mustReport   bool         // Close returns its failure, unless Wait has done so
+	isReported   bool         // the program has received its error, so Close does not return it
 	unread       bool         // nobody waits for the result any more
 	end          func(Result) // the hooks' result callback, or nil
 	generation   *generation
@@ -85,10 +80,12 @@ type Receipt struct {
 // without cancelling the publish.
 func (r *Receipt) Wait(ctx context.Context) (Published, error) {
 	select {
-	case <-r.Done():
+	case <-r.done:
 		return r.result()
 	default:
 	}
+	r.waiters.Add(1)
+	defer r.waiters.Add(-1)
 	select {
 	case <-r.done:
 		return r.result()
@@ -98,17 +95,12 @@ func (r *Receipt) Wait(ctx context.Context) (Published, error) {
 }
 
 // Done returns a channel that is closed when the result is available.
-func (r *Receipt) Done() <-chan struct{} {
-	if r.provisionalIn != nil {
-		r.client.stopResending(r)
-	}
-	return r.done
-}
+func (r *Receipt) Done() <-chan struct{} { return r.done }
 
 // result returns the outcome of a completed receipt to the program.
 func (r *Receipt) result() (Published, error) {
 	if r.err != nil && r.client != nil {
-		r.client.markReported(r)
+		r.markReported()
 	}
 	return r.published, r.err
 }
@@ -218,9 +210,7 @@ func (c *Client) resolve(b *batch, result func(position int) (Published, error))
 			c.retryKeys.settle(e.retry)
 		}
 		if r := e.receipt; r.err != nil && r.submittedTo != "" {
-			c.reportBeforeClose(line{event: "a submitted message is not confirmed", queue: r.submittedTo, why: r.err.Error(), isError: true})
-		}
-		if r := e.receipt; r.err != nil && r.mustReport {
+			c.reportBeforeClose(line{event: "a submitted message has failed", queue: r.submittedTo, why: r.err.Error(), isError: true})
 			c.unreported.add(r.err)
 		}
 		c.tell(e.receipt)

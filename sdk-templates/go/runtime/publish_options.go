@@ -34,7 +34,6 @@ type publishOptions struct {
 	acceptFailures *bool
 	part           *Part
 	each           func(place int) []PublishOption
-	retryKeys      bool
 }
 
 // check rejects options that are invalid on every broker or cannot be encoded losslessly.

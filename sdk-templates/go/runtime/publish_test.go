@@ -52,7 +52,8 @@ func TestOneBadMessageDoesNotFailItsNeighbours(t *testing.T) {
 	c, p := b.dial()
 	var results []Result
 	done := in(func() error {
-		results = c.PublishBatch(ctx, "orders", []Outgoing{{Payload: []byte("a")}, {Payload: []byte("b")}, {Payload: []byte("c")}})
+		_, err := c.PublishAll(ctx, "orders", []Outgoing{{Payload: []byte("a")}, {Payload: []byte("b")}, {Payload: []byte("c")}})
+		results = err.(*BatchError).Results
 		return nil
 	})
 	for left := 3; left > 0; {

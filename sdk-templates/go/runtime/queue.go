@@ -8,7 +8,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"iter"
-	"slices"
 
 	"google.golang.org/protobuf/proto"
 )
@@ -53,8 +52,6 @@ type Queue[M proto.Message] struct {
 	prototype M
 	// A nil pointer of the result type, or nil if the contract has none.
 	result proto.Message
-	// Set by WithRetryKeys.
-	retryKeys bool
 }
 
 // NewQueue returns a typed handle for a contract's queue. It is called by generated code.
@@ -88,9 +85,6 @@ func (q *Queue[M]) Submit(ctx context.Context, message M, options ...PublishOpti
 	if err != nil {
 		return nil, err
 	}
-	if q.retryKeys {
-		options = append(slices.Clip(options), RetryKeys())
-	}
 	return q.client.submit(ctx, q.to, Outgoing{payload, options}, unattended)
 }
 
@@ -98,14 +92,8 @@ func (q *Queue[M]) Submit(ctx context.Context, message M, options ...PublishOpti
 // stored, and it returns a [*BatchError] with each message's result. The options apply to all
 // messages; use [Each] for per-message options.
 func (q *Queue[M]) PublishAll(ctx context.Context, messages []M, options ...PublishOption) ([]Published, error) {
-	return allOf(q.PublishBatch(ctx, messages, options...))
-}
-
-// PublishBatch publishes messages and returns one result per message, in input order. Messages fail
-// independently, so check every result, or use PublishAll to get a single error.
-func (q *Queue[M]) PublishBatch(ctx context.Context, messages []M, options ...PublishOption) []Result {
 	keys := checkBatchKey(options, len(messages))
-	return q.client.publishBatch(ctx, q.to, len(messages), func(i int) (Outgoing, error) {
+	return q.client.publishAll(ctx, q.to, len(messages), func(i int) (Outgoing, error) {
 		if keys != nil {
 			return Outgoing{}, keys
 		}

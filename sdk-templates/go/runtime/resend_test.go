@@ -1,5 +1,4 @@
-// Reconnect delays and the handles with retry keys. The shared suite has the rules that all clients
-// follow.
+// Reconnect delays. The shared suite has the rules that all clients follow.
 
 package qwerq
 
@@ -9,8 +8,6 @@ import (
 	"syscall"
 	"testing"
 	"time"
-
-	"google.golang.org/protobuf/types/known/wrapperspb"
 )
 
 func TestOnlyTheDefaultPolicyShortensItsDelaysAndOnlyInAnOutage(t *testing.T) {
@@ -44,24 +41,6 @@ func TestOnlyABrokerThatIsReadyCanRefuse(t *testing.T) {
 	for _, err := range []error{syscall.ECONNREFUSED, io.EOF, Fail(ErrStarting, ""), Fail(ErrDraining, "")} {
 		if isRefusal(err) {
 			t.Errorf("%v is a refusal", err)
-		}
-	}
-}
-
-func TestRetryKeysFollowEveryKindOfHandleAndLeaveTheOriginalAlone(t *testing.T) {
-	type text = *wrapperspb.StringValue
-	contract := &Contract{Queue: "q"}
-	plain, result := NewQueue[text](nil, contract), NewResultQueue[text, text](nil, contract)
-	subset := NewSubsetQueue[text, text](nil, contract)
-	both := NewSubsetResultQueue[text, text, text](nil, contract)
-	for original, keyed := range map[*Queue[text]]*Queue[text]{
-		plain:        plain.WithRetryKeys().Named("other"),
-		result.Queue: result.WithRetryKeys().Named("other").Queue,
-		subset.Queue: subset.WithRetryKeys().Named("other").Queue,
-		both.Queue:   both.WithRetryKeys().Named("other").Queue,
-	} {
-		if original.retryKeys || !keyed.retryKeys || keyed.Name() != "other" {
-			t.Errorf("%+v became %+v", original, keyed)
 		}
 	}
 }

@@ -48,7 +48,8 @@ type run struct {
 	excludes []exclusion // guarded by Client.mu
 	giveUp   *time.Timer // guarded by Client.mu
 	// The number of its pending waits for jobs that need its slot. See deadlock.go.
-	waits atomic.Int32
+	waits   atomic.Int32
+	submits handlerSubmits
 }
 
 var returned = new(time.Timer)

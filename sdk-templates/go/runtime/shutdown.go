@@ -154,8 +154,8 @@ func (c *Client) handling(ctx context.Context) (context.Context, context.CancelF
 //
 // Running handlers can still publish and make calls during the grace period. After that, requests
 // fail with [ErrClosed]. If ctx is done first, the connection is closed immediately. An error means
-// that some publishes or acknowledgements may be unconfirmed. Close also returns a failure that no
-// receipt has reported; see [Queue.WithRetryKeys].
+// that some publishes or acknowledgements may be unconfirmed. Close also returns the error of a
+// submitted message that neither its receipt nor a handler's attempt has reported.
 func (c *Client) Close(ctx context.Context) error {
 	defer c.telling.Wait()
 	err := c.shutDown(ctx)
@@ -179,7 +179,6 @@ func (c *Client) shutDown(ctx context.Context) error {
 	default:
 	}
 	c.stopTaking()
-	c.stopProvisionalResends()
 	c.mu.Unlock()
 	c.work.finish(ctx, c.settings.grace, c.ended)
 	return c.leave(ctx)

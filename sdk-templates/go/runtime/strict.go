@@ -69,7 +69,7 @@ func NewSubsetResultQueue[M, R, S proto.Message](client *Client, contract *Contr
 
 // narrow returns a view of q that decodes messages as M and delivers them as S.
 func narrow[S, M proto.Message](q *Queue[M]) *Queue[S] {
-	return &Queue[S]{q.client, q.contract, q.to, any(q.prototype).(S), q.result, q.retryKeys}
+	return &Queue[S]{q.client, q.contract, q.to, any(q.prototype).(S), q.result}
 }
 
 // checkGroup refuses a group that is not in [Contract.Groups]. The compiler cannot do that, because

@@ -16,6 +16,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -114,11 +115,8 @@ type options struct {
 	Weight         int
 	Tail           bool
 	IgnoreReceipt  bool   `json:"ignore_receipt"`
-	RetryKeys      bool   `json:"retry_keys"`
-	RustRetryKeys  bool   `json:"rust_retry_keys"`
 	SilentAddress  bool   `json:"silent_address"`
 	NoReconnect    bool   `json:"no_reconnect"`
-	RustSucceeds   bool   `json:"rust_succeeds"`
 	CheckWhen      string `json:"check_when"`
 	DeadLetters    bool   `json:"dead_letters"`
 	Lane, ID, Rate string
@@ -306,11 +304,7 @@ func (p *player) run(s *step) (any, error) {
 		published, err := p.client.Publish(ctx, o.Queue, []byte(o.Payload), publishing(&o)...)
 		return map[bool]string{false: "published", true: "replaced"}[published.Replaced], err
 	case "submit":
-		var options []qwerq.PublishOption
-		if o.RetryKeys {
-			options = append(options, qwerq.RetryKeys())
-		}
-		receipt, err := p.client.Submit(ctx, o.Queue, []byte(o.Payload), options...)
+		receipt, err := p.client.Submit(ctx, o.Queue, []byte(o.Payload))
 		for o.CheckWhen != "" && string(p.client.State()) != o.CheckWhen && ctx.Err() == nil {
 			time.Sleep(time.Millisecond)
 		}
@@ -347,8 +341,8 @@ func (p *player) run(s *step) (any, error) {
 	case "look":
 		m := p.messages[word]
 		return fmt.Sprintf("lane=%s priority=%d delay_key=%s", m.Lane, m.Priority, m.DelayKey), nil
-	case "publish_batch", "publish_all":
-		return p.publishMany(ctx, s.verb, &o)
+	case "publish_all":
+		return p.publishAll(ctx, &o)
 	case "consume":
 		stream, err := p.client.Subscribe(ctx, o.Queue, reading(&o)...)
 		p.streams[s.As] = stream
@@ -575,23 +569,22 @@ func (p *player) connect(ctx context.Context, o *options) (err error) {
 	return err
 }
 
-func (p *player) publishMany(ctx context.Context, verb string, o *options) (any, error) {
+func (p *player) publishAll(ctx context.Context, o *options) (any, error) {
 	queue := qwerq.NewQueue[*wrapperspb.StringValue](p.client, &qwerq.Contract{Queue: o.Queue})
 	messages := make([]*wrapperspb.StringValue, len(o.Messages))
 	for i, message := range o.Messages {
 		messages[i] = wrapperspb.String(message.Payload)
 	}
 	options := append(publishing(o), qwerq.Each(func(i int) []qwerq.PublishOption { return publishing(&o.Messages[i]) }))
-	if verb == "publish_all" {
-		_, err := queue.PublishAll(ctx, messages, options...)
-		return nil, err
+	_, err := queue.PublishAll(ctx, messages, options...)
+	results := slices.Repeat([]any{"published"}, len(messages))
+	var failed *qwerq.BatchError
+	if !errors.As(err, &failed) {
+		return results, err
 	}
-	var results []any
-	for _, result := range queue.PublishBatch(ctx, messages, options...) {
+	for i, result := range failed.Results {
 		if result.Err != nil {
-			results = append(results, nameOf(result.Err))
-		} else {
-			results = append(results, "published")
+			results[i] = nameOf(result.Err)
 		}
 	}
 	return results, nil
@@ -704,6 +697,12 @@ func (p *player) handle(ctx context.Context, payload string) error {
 		return qwerq.FailWith("card-declined", "the card has expired", nil)
 	case strings.HasPrefix(payload, "relay"):
 		_, err := p.client.Call(ctx, "stock", nil)
+		return err
+	case strings.HasPrefix(payload, "submit"):
+		receipt, err := p.client.Submit(ctx, "invoices", []byte(payload))
+		if err == nil && strings.HasSuffix(payload, "checked") {
+			_, _ = receipt.Wait(ctx)
+		}
 		return err
 	case strings.HasPrefix(payload, "snooze"):
 		return qwerq.Snooze(1500 * time.Millisecond)

@@ -417,7 +417,7 @@ impl Load {
         match part.len() {
             // Only a publish that is not atomic can become a dead letter, in a queue with
             // `--on-invalid dlq`.
-            1 => self.publisher.publish_batch(messages).await.into_iter().collect(),
+            1 => Ok(self.publisher.publish_all(messages).await?),
             _ => self.publisher.publish_atomic(messages).await,
         }
     }

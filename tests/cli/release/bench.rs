@@ -269,7 +269,6 @@ fn the_dedup_writes_status_and_checkpoint_scenarios_report_their_metrics() {
     let value = run_bench(&[scenarios.as_flattened(), &load].concat());
     for name in [
         "dedup.publish_over_plain",
-        "dedup.retry_keys_over_plain",
         "dedup.ready_after_kill_ms",
         "writes.keys.random_over_ordered",
         "writes.delays.random_over_ordered",

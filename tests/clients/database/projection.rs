@@ -158,7 +158,7 @@ impl Publishing {
 
     async fn run(&self, broker: String) -> Vec<Deposit> {
         let client = Client::connect(broker).await.expect("the broker is there");
-        let ledger = client.publisher("ledger").with_retry_keys();
+        let ledger = client.publisher("ledger");
         let mut deposits = Vec::new();
         let mut receipts = Vec::new();
         while !self.is_stopped.load(Ordering::Relaxed) {

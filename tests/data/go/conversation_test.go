@@ -99,7 +99,8 @@ func TestTheBrokerSaysWhatItRefuses(t *testing.T) {
 	if _, err := c.Client().Publish(ctx, ".no", nil); !errors.Is(err, qwerq.ErrInvalidName) {
 		t.Error(err)
 	}
-	results := c.Client().PublishBatch(ctx, "orders", []qwerq.Outgoing{{}, {Payload: []byte{0xff}}, {}})
+	_, err = c.Client().PublishAll(ctx, "orders", []qwerq.Outgoing{{}, {Payload: []byte{0xff}}, {}})
+	results := err.(*qwerq.BatchError).Results
 	if results[0].Err != nil || !errors.Is(results[1].Err, qwerq.ErrSchemaViolation) || results[2].Err != nil {
 		t.Errorf("%+v", results)
 	}
@@ -130,13 +131,14 @@ func TestManyMessagesArriveInOrder(t *testing.T) {
 	c := dial(t, qwerq.WithPublishWindow(100, 1<<20))
 	const count = 5000
 	s := subscribe(t, c.Many, qwerq.Prefetch(200))
-	published := make(chan []qwerq.Result, 1)
+	published := make(chan error, 1)
 	go func() {
 		orders := make([]*shopv1.Order, count)
 		for i := range orders {
 			orders[i] = &shopv1.Order{Id: fmt.Sprint(i)}
 		}
-		published <- c.Many.PublishBatch(ctx, orders)
+		_, err := c.Many.PublishAll(ctx, orders)
+		published <- err
 	}()
 	for i := range count {
 		m := one(t, s)
@@ -147,10 +149,8 @@ func TestManyMessagesArriveInOrder(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for _, result := range <-published {
-		if result.Err != nil {
-			t.Fatal(result.Err)
-		}
+	if err := <-published; err != nil {
+		t.Fatal(err)
 	}
 	if err := s.Close(ctx); err != nil {
 		t.Error(err)

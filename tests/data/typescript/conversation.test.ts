@@ -5,7 +5,7 @@ import { create, equals, toBinary } from "@bufbuild/protobuf";
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
 
-import { CallError, type Delivery, RefusedError, UnavailableError, connect } from "./queues/index.js";
+import { BatchError, CallError, type Delivery, RefusedError, UnavailableError, connect } from "./queues/index.js";
 import { type Everything, EverythingSchema, Everything_Kind } from "./queues/kitchen_pb.js";
 
 const address = process.env["QWERQ_BROKER"] ?? "";
@@ -58,10 +58,12 @@ test("every_scalar_survives_at_its_extremes_and_every_option_arrives", async () 
 });
 
 test("a_payload_that_breaks_the_contract_names_its_field", async () => {
-  const batch = await q.client.publishBatch("everything", [
+  const failed: unknown = await q.client.publishAll("everything", [
     { payload: toBinary(EverythingSchema, extremes) },
     { payload: Uint8Array.of(0x18, 1, 0x22, 1, 0) },
-  ]);
+  ]).catch((error: unknown) => error);
+  assert.ok(failed instanceof BatchError);
+  const batch = failed.results;
   assert.ok(!(batch[0] instanceof Error));
   const refused = batch[1];
   assert.ok(refused instanceof RefusedError);
@@ -114,8 +116,7 @@ test("a_stream_is_read_without_leases_and_by_groups", async () => {
   const { admin } = q.client;
   await admin.createQueue("log", { mode: "stream" });
   const payloads = Array.from({ length: 100 }, (_, at) => ({ payload: Uint8Array.of(at) }));
-  const results = await q.client.publishBatch("log", payloads);
-  assert.ok(results.every((result) => !(result instanceof Error)));
+  await q.client.publishAll("log", payloads);
   const reader = q.client.consume("log", { startAt: "beginning", prefetch: 4 });
   for (let at = 0; at < 100; at += 1) {
     const message = await take(reader);

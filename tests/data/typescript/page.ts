@@ -34,7 +34,7 @@ async function converse(address: string, token: string): Promise<Seen> {
     }
   }
 
-  const [outcome] = await q.client.publishBatch("everything", [{ payload: Uint8Array.of(0x22, 1, 0) }]);
+  const outcome: unknown = await q.client.publish("everything", Uint8Array.of(0x22, 1, 0)).catch((error: unknown) => error);
   const refused = outcome instanceof RefusedError ? { code: outcome.code, path: outcome.path } : { code: "", path: undefined };
 
   const cook = await connect(address, { token });

@@ -33,7 +33,8 @@ func TestEveryBulkPublishNamesTheMessageThatCannotBeEncoded(t *testing.T) {
 		}
 	}
 
-	for i, result := range notes.PublishBatch(ctx, batch) {
+	_, failed := notes.PublishAll(ctx, batch)
+	for i, result := range failed.(*qwerq.BatchError).Results {
 		if (result.Err != nil) != (i == 1) {
 			t.Errorf("message %d: %v", i, result.Err)
 		}

@@ -17,6 +17,7 @@ from .event_loop import running_loop
 from .failure import action_of, verdict_of
 from .hooks import Attempt, Hooks
 from .lease import ACK
+from .publish_batch import Receipt
 from .report import warn
 from .signals import exit_at_once, exit_code
 from .stack import stack_of_error
@@ -59,9 +60,14 @@ def is_async(function: Callable[..., Any]) -> bool:
 
 
 def awaited(
-    function: Callable[[Any], Any], threads: Threads | None = None
+    function: Callable[[Any], Any],
+    threads: Threads | None = None,
+    confirm: Callable[[Any, list[Receipt]], Awaitable[None]] | None = None,
 ) -> Callable[[Any], Awaitable[Any]]:
-    """A handler that can be awaited. A plain function runs in a thread, so that it may block."""
+    """A handler that can be awaited. A plain function runs in a thread, so that it may block.
+
+    When it has returned, `confirm` receives its argument and the submits that have not succeeded.
+    """
     checked_handler(function)
     blocking = None if is_async(function) else partial(with_fresh_connections, function)
     connections = AsyncConnections()
@@ -89,6 +95,8 @@ def awaited(
                 pass  # the garbage collector closes this coroutine, in another context
         if calls.made is not None:
             calls.check(result)
+        if calls.submitted and confirm is not None:
+            await confirm(argument, list(calls.submitted))
         return result
 
     return call

@@ -284,7 +284,8 @@ class Client:
         giving up if the broker is silent for 5 s.
 
         Raises `DisconnectedError` if a publish or ack may not have reached the broker. It also
-        raises a failure that no receipt has reported; see `Queue.with_retry_keys`.
+        raises the error of a submitted message that neither its receipt nor a handler's attempt has
+        reported.
         """
         await self._connection.close()
 

@@ -146,12 +146,6 @@ class Connection:
             SLOW_PUBLISH / 5, self._watch_publishes, self.work.publish_answers, since
         )
 
-    def _stop_provisional_resends(self) -> None:
-        """Keeps a closing client from waiting for submits that did not ask for retry keys."""
-        self.work.resends_provisional = False
-        if self.session is None:
-            fail_late(self.work)
-
     def halt(self) -> None:
         """Stops handing out messages ahead of shutdown. Safe in any thread or signal handler."""
         for receiver in list(self.work.receivers.values()):
@@ -281,7 +275,6 @@ class Connection:
     async def _end_with_loop(self) -> None:
         """Flushes acks and publishes while `asyncio.run` waits for its cancelled tasks."""
         self._is_loop_ending = self.work.running.is_stopping = True
-        self._stop_provisional_resends()
         session = self.session
         if session is None:
             self._end(ClosedError())
@@ -430,7 +423,6 @@ class Connection:
     async def _shut_down(self) -> None:
         running = self.work.running
         running.is_stopping = True
-        self._stop_provisional_resends()
         began = monotonic()
         is_heard = await self._stop_taking()
         await running.finished(self.grace)

@@ -31,6 +31,7 @@ from .hooks import Hooks
 from .key_overlap import RunningKeys
 from .lease import MAX_LEASE_OVER, SETTLED, LeaseAction
 from .process_starter import Starter
+from .publish_batch import Receipt, confirm_submits
 from .report import warn
 from .results import Around
 from .shared_limit import Share, SharedLimit
@@ -112,7 +113,7 @@ class Handling:
             self._abandon_thread,
             are_daemons=timeout is not None,
         )
-        call = awaited(handler, self._threads)
+        call = awaited(handler, self._threads, self._confirm)
         self._pooled = pooled
         self._starter: Starter | None = None
         if pooled is not None:
@@ -141,6 +142,8 @@ class Handling:
         self._tasks: dict[Task[None], tuple[Sequence[Message[Any]], float] | None] = {}
         # How many of them wait for messages.
         self._waiting = 0
+        # The retired tasks whose acks wait for the submits of their handlers.
+        self._confirming: dict[Task[None], Sequence[Message[Any]]] = {}
         self._abandoned = Abandoned(subscription.queue)
         # The waits for abandoned threads, by the ID and sequence number of each of their messages.
         self._overdue: dict[tuple[bytes, int], Future[Any]] = {}
@@ -192,8 +195,8 @@ class Handling:
         """
         self._subscription.leave()
         self.may_begin.set()
-        if self._tasks:
-            await asyncio.wait(self._tasks, timeout=self._connection.grace)
+        if tasks := [*self._tasks, *self._confirming]:
+            await asyncio.wait(tasks, timeout=self._connection.grace)
         if cancelled := self._cut():
             # They may still need what the caller closes next.
             await asyncio.wait(cancelled, timeout=STUCK_AFTER)
@@ -214,6 +217,7 @@ class Handling:
         self._subscription.leave()
         self.may_begin.set()
         busy = [(task, work[0]) for task, work in self._tasks.items() if work is not None]
+        busy += self._confirming.items()
         for task, messages in busy:
             self._abandon(task, messages, CANCELLED)
         return [task for task, _ in busy]
@@ -229,13 +233,16 @@ class Handling:
 
     def _replace(self, task: Task[None]) -> None:
         """Retires a task, and starts a replacement unless the subscription is exhausted."""
-        if task not in self._tasks:
+        if task in self._tasks:
+            del self._tasks[task]
+            if not self._subscription.is_exhausted:
+                self._begin()
+            if task in self._confirming:
+                return
+        elif self._confirming.pop(task, None) is None:
             return
-        del self._tasks[task]
         self._connection.handlers.discard(task)
-        if not self._subscription.is_exhausted:
-            self._begin()
-        elif not self._tasks:
+        if not self._tasks and not self._confirming:
             if self._watch is not None:
                 self._watch.cancel()
             self._threads.close()
@@ -320,6 +327,25 @@ class Handling:
             tasks[task] = None
         task.remove_done_callback(self._failed)
         self._replace(task)
+
+    async def _confirm(self, argument: Any, submits: list[Receipt]) -> None:
+        """Delays the ack of a handler's messages until its submits are stored."""
+        task = cast("Task[None]", asyncio.current_task())
+        work = self._tasks.get(task)
+        if work is not None:
+            messages = work[0]
+        elif self._hooks:  # a hook may run the handler in another task
+            messages = argument if self._batching else (argument,)
+        else:
+            return  # the handler was cancelled
+        if not any(message.is_held for message in messages):
+            return  # the attempt cannot fail any more, so `close` reports a failure
+        # Hooks must see a failed submit too, so with hooks the slot stays taken meanwhile.
+        if work is not None and not self._hooks:
+            self._confirming[task] = messages
+            self._free_slot(task)
+            self._replace(task)
+        await confirm_submits(submits)
 
     def _has_trace(self, task: Any) -> bool:
         """Whether the task was cancelled, or its context has changed. Python 3.10 has no

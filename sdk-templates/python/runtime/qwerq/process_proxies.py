@@ -195,16 +195,16 @@ class _PublisherProxy:
     def publish(self, *arguments: Any) -> Awaitable[Any]:
         return self._forward("publish", *arguments)
 
-    async def submit(self, *arguments: Any, retry_keys: bool) -> Awaitable[Any]:
+    async def submit(self, *arguments: Any) -> Awaitable[Any]:
         """Waits for the confirmation, because the end of the job cancels its pending calls."""
-        receipt = self.publish(*arguments, None, retry_keys)
+        receipt = self.publish(*arguments, None, True)
         await receipt
         return receipt
 
-    def publish_batch(
+    def publish_each(
         self, queue: str, contract: bytes, messages: Iterable[Any], timeout: Duration | None
     ) -> Awaitable[Any]:
-        return self._forward("publish_batch", queue, contract, list(messages), timeout)
+        return self._forward("publish_each", queue, contract, list(messages), timeout)
 
     def publish_atomic(
         self, queue: str, contract: bytes, messages: Iterable[Any]

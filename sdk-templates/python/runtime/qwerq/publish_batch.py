@@ -8,6 +8,7 @@ from __future__ import annotations
 from asyncio import Event, Future, get_running_loop
 from collections import deque
 from collections.abc import Callable, Generator, Sequence
+from functools import partial
 from typing import Any
 
 from .codec import utf8
@@ -18,7 +19,7 @@ from .report import warn
 from .unreported import UnreportedFailures
 from .varint import write
 
-__all__ = ["BATCH_BYTES_MAX", "Batch", "PublishQueue", "Receipt"]
+__all__ = ["BATCH_BYTES_MAX", "Batch", "PublishQueue", "Receipt", "confirm_submits"]
 
 BATCH_MESSAGES_MAX = 256
 """The maximum number of messages per PUBLISH."""
@@ -49,11 +50,12 @@ class Generation:
 class Receipt:
     """The pending result of `Queue.submit`.
 
-    Awaiting it returns `Published` or raises the publish error. The message is sent whether or not
-    the receipt is awaited.
+    Awaiting it returns `Published` or raises the publish error. That is optional; see
+    `Queue.submit`.
     """
 
     __slots__ = (
+        "_attempt",
         "_generation",
         "_result",
         "_waiter",
@@ -61,14 +63,11 @@ class Receipt:
         "cost",
         "deduplicates",
         "group",
-        "is_provisional",
-        "is_submitted",
         "is_unwanted",
         "item",
         "keyed",
         "maybe_stored",
         "messages",
-        "on_check",
         "queue",
         "retry",
         "state",
@@ -79,15 +78,9 @@ class Receipt:
         self, queue: PublishQueue, item: bytes, keyed: bool, retry: int, cost: int
     ) -> None:
         self.queue = queue
-        # Whether `submit` returned this receipt, which may then never be awaited.
-        self.is_submitted = False
-        # It was submitted to a single broker without `with_retry_keys`. It is resent only until the
-        # program checks a receipt or closes the client, because that must not wait for long; see
-        # `PublishQueue.resends_from`.
-        self.is_provisional = False
-        # Called when the program first asks for the result of a provisional message.
-        self.on_check: Callable[[Receipt], None] | None = None
-        # With `with_retry_keys`, where its failure is kept until the program receives it.
+        # The submits of the handler that submitted it. It leaves them when it succeeds.
+        self._attempt: dict[Receipt, None] | None = None
+        # If it was submitted, where its failure is kept until the program receives it.
         self.unreported: UnreportedFailures | None = None
         self.item = item
         # It has an idempotency key, so that it may go out twice; and the number of that key, if it
@@ -115,8 +108,6 @@ class Receipt:
     @property
     def result(self) -> Published | QwerqError | None:
         """The confirmation or error, or None while the publish is pending."""
-        if self.on_check is not None:
-            self.on_check(self)
         self._mark_reported()
         return self._result
 
@@ -132,6 +123,10 @@ class Receipt:
             self.group = None  # it contains this receipt
             if self.unreported is not None and isinstance(result, QwerqError):
                 self.unreported.add(result)
+                warn(f"a submitted message has failed: {result}", queue=self.queue.name)
+            elif self._attempt is not None:
+                del self._attempt[self]
+            self._attempt = None
             generation = self._generation
             generation.count -= 1
             if generation.done is not None and not generation.count:
@@ -139,21 +134,23 @@ class Receipt:
             waiter = self._waiter
             if waiter is not None and not waiter.done():
                 waiter.set_result(None)
-            elif self.is_submitted and isinstance(result, QwerqError):
-                warn(f"a submitted message has failed: {result}", queue=self.queue.name)
             if self._when_resolved is not None:
                 self._when_resolved(result)
+
+    def join(self, submits: dict[Receipt, None]) -> None:
+        """Internal. Lists this among the submits of a handler until it has succeeded."""
+        self._attempt = submits
+        submits[self] = None
 
     def when_resolved(self, act: Callable[[Published | QwerqError], None]) -> None:
         """Calls `act` with the result as soon as it is known."""
         if (result := self.result) is None:
-            self._when_resolved = act
+            earlier = self._when_resolved
+            self._when_resolved = act if earlier is None else partial(_call_both, earlier, act)
         else:
             act(result)
 
     def __await__(self) -> Generator[Any, None, Published]:
-        if self.on_check is not None:
-            self.on_check(self)
         while self._result is None:
             yield from self._resolved()
         if isinstance(self._result, QwerqError):
@@ -172,6 +169,33 @@ class Receipt:
         if self._waiter is None or self._waiter.done():
             self._waiter = get_running_loop().create_future()
         return self._waiter
+
+
+def _call_both(
+    first: Callable[[Published | QwerqError], None],
+    second: Callable[[Published | QwerqError], None],
+    result: Published | QwerqError,
+) -> None:
+    first(result)
+    second(result)
+
+
+async def confirm_submits(receipts: Sequence[Receipt]) -> None:
+    """Waits for a handler's submits, and raises RuntimeError if one has failed unread."""
+    for receipt in receipts:
+        if receipt._result is None:
+            # A task that awaits the receipt wakes first, and so receives the error.
+            resolved = Event()
+            receipt.when_resolved(partial(_set, resolved))
+            await resolved.wait()
+    unread = [receipt.result for receipt in receipts if receipt.unreported is not None]
+    for result in unread:
+        if isinstance(result, QwerqError):
+            raise RuntimeError("the handler did not await a publish, and it failed") from result
+
+
+def _set(event: Event, _: object) -> None:
+    event.set()
 
 
 class Batch:
@@ -225,9 +249,6 @@ class PublishQueue:
         self.is_listed = False
         # Whether the unknown contract warning was logged.
         self.is_warned = False
-        # Provisional messages with a lower retry key number are not resent. A check ends resending
-        # for all that are pending here, so that none overtakes a message that has failed.
-        self.resends_from = 0
         # What a cancel waits for: the generation that new messages join, and the ends of those
         # before it.
         self.generation = Generation()

@@ -122,9 +122,6 @@ class SentPublish:
 
 def _may_resend(work: Work, entry: Receipt) -> bool:
     """Whether a message outlasts the connection on which it may have been stored."""
-    is_checked = entry.retry < entry.queue.resends_from
-    if entry.is_provisional and (is_checked or not work.resends_provisional):
-        return False
     return entry.keyed and (not entry.retry or work.retry_keys.is_kept(entry.retry))
 
 

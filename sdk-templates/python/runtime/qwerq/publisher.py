@@ -25,8 +25,8 @@ from .errors import (
 from .hooks import Done, Hooks, Publishing
 from .publish import Published, PublishOptions, encode_item
 from .publish_batch import SENT, WAITING, PublishQueue, Receipt
-from .publish_sent import fail_late
 from .report import warn
+from .unawaited import current_calls
 
 if TYPE_CHECKING:
     from .connection import Connection
@@ -68,19 +68,19 @@ class Publisher:
         payload: bytes,
         options: PublishOptions,
         timeout: Duration | None,
-        retry_keys: bool = False,
+        is_resent: bool = False,
     ) -> Published:
         """Publishes one message and returns when it is durable.
 
-        `retry_keys` is for the submits of a process pool, which wait without a timeout.
+        `is_resent` is for the submits of a process pool, which wait without a timeout.
         """
         if timeout is not None:
-            [result] = await self.publish_batch(queue, contract, [(payload, options)], timeout)
+            [result] = await self.publish_each(queue, contract, [(payload, options)], timeout)
             if isinstance(result, QwerqError):
                 raise copy_to_raise(result)
             return result
         receipt = await self._submit(
-            self._queue(queue, contract), payload, options, False, retry_keys
+            self._queue(queue, contract), payload, options, False, is_resent
         )
         try:
             return await receipt
@@ -89,10 +89,10 @@ class Publisher:
             raise
 
     def submit(
-        self, queue: str, contract: bytes, payload: bytes, options: PublishOptions, retry_keys: bool
+        self, queue: str, contract: bytes, payload: bytes, options: PublishOptions
     ) -> Awaitable[Receipt]:
         """Queues a message as soon as the publish window has capacity."""
-        return self._submit(self._queue(queue, contract), payload, options, True, retry_keys)
+        return self._submit(self._queue(queue, contract), payload, options, True, True)
 
     async def answered(self, queue: str) -> None:
         """Returns when all that was published to the queue so far has its results, under any
@@ -151,10 +151,8 @@ class Publisher:
         payload: bytes,
         options: PublishOptions,
         is_submitted: bool = False,
-        retry_keys: bool = False,
+        is_resent: bool = False,
     ) -> Receipt:
-        is_provisional = is_submitted and not retry_keys and not self._connection.is_cluster
-        is_resent = retry_keys or (is_submitted and self._work.resends_provisional)
         receipt = self._receipt(queue, payload, options, is_resent)
         try:
             if not self._window.try_take(1, receipt.cost):
@@ -163,30 +161,17 @@ class Publisher:
             self._forgo(receipt, error)
             raise
         if is_submitted:
-            receipt.is_submitted = True
-            if retry_keys:
-                receipt.unreported = self._work.unreported
-            elif is_provisional and receipt.retry:
-                receipt.is_provisional = True
-                receipt.on_check = self._checked
+            receipt.unreported = self._work.unreported
+            calls = current_calls.get()
+            if calls is not None and not calls.is_over:
+                receipt.join(calls.submits())
         queue.push(receipt)
         if not queue.is_listed:
             self._work.list(queue)
             self._connection.wake_to_publish()
         return receipt
 
-    def _checked(self, receipt: Receipt) -> None:
-        """Stops resending the provisional messages that are pending in the receipt's queue.
-
-        They fail at once if their connection is already lost.
-        """
-        receipt.on_check = None
-        if receipt.result is None:
-            receipt.queue.resends_from = self._work.retry_keys.next_number
-            if self._connection.session is None:
-                fail_late(self._work)
-
-    async def publish_batch(
+    async def publish_each(
         self,
         queue: str,
         contract: bytes,
@@ -199,14 +184,14 @@ class Publisher:
         receipts: list[Receipt | QwerqError] = []
         if timeout is None:
             try:
-                await self._publish_each(self._queue(queue, contract), messages, receipts)
+                await self._hand_in(self._queue(queue, contract), messages, receipts)
             except asyncio.CancelledError:
                 self._give_up_all(receipts)
                 raise
         else:
             messages = list(messages)
             task = asyncio.ensure_future(
-                self._publish_each(self._queue(queue, contract), messages, receipts)
+                self._hand_in(self._queue(queue, contract), messages, receipts)
             )
             try:
                 await asyncio.wait([task], timeout=seconds(timeout))
@@ -224,7 +209,7 @@ class Publisher:
             ]
         return [_result(receipt) for receipt in receipts]
 
-    async def _publish_each(
+    async def _hand_in(
         self,
         queue: PublishQueue,
         messages: Iterable[Outgoing | QwerqError],

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
-from copy import copy
 from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, TypeAlias, TypeVar, cast
 from uuid import UUID
@@ -105,8 +104,6 @@ class BaseQueue(Generic[T, Group, Body, Records]):
     Annotate a parameter with `BaseQueue[Order, Any, Any, Any]` to accept any queue of orders.
     """
 
-    _has_retry_keys = False
-
     def __init__(self, client: Client, queue: str | AnyContract) -> None:
         """Internal; use `Client.queue`."""
         self._client = client
@@ -132,25 +129,7 @@ class BaseQueue(Generic[T, Group, Body, Records]):
         This does not contact the broker; see `create_named`.
         """
         queue = name if self.contract is None else self.contract.named(name)
-        handle = type(self)(self._client, queue)
-        handle._has_retry_keys = self._has_retry_keys
-        return handle
-
-    def with_retry_keys(self) -> Self:
-        """Returns a handle whose submitted messages survive a broker restart.
-
-        If the connection is lost, the client resends an unconfirmed message for up to two minutes,
-        and the broker stores it once. If a message fails and its receipt has not reported that,
-        `Client.close` raises the error.
-
-        Example::
-
-            events = client.queue("events").with_retry_keys()
-            await events.submit(b"signed up")
-        """
-        handle = copy(self)
-        handle._has_retry_keys = True
-        return handle
+        return type(self)(self._client, queue)
 
     @watched
     async def create_named(self, name: str) -> None:
@@ -192,18 +171,14 @@ class BaseQueue(Generic[T, Group, Body, Records]):
     async def submit(self, message: T, **options: Unpack[PublishOptions]) -> Receipt:
         """Starts a publish without waiting for its confirmation.
 
-        Waits only while the publish window is full. Await the returned receipt for the result; a
-        failure is logged if nothing is awaiting it.
+        Waits only while the publish window is full. After a lost connection, the message is resent
+        for up to two minutes, and the broker stores it once.
 
-        Use `with_retry_keys` so that the message survives a broker restart. Without it, a message
-        whose receipt you check fails as soon as its connection to a single broker is lost.
+        Awaiting the receipt is optional. A failure is logged, and unless the receipt raises it, it
+        fails the attempt of the handler that submitted the message, or else `Client.close`.
         """
         return await self._client._publisher.submit(
-            self.name,
-            self._fingerprint,
-            self._encode(message),
-            options or NO_OPTIONS,
-            retry_keys=self._has_retry_keys,
+            self.name, self._fingerprint, self._encode(message), options or NO_OPTIONS
         )
 
     @watched
@@ -219,24 +194,9 @@ class BaseQueue(Generic[T, Group, Body, Records]):
         If some fail, the others are still stored, and this raises `BatchError` with the result of
         each message.
         """
-        return all_of(await self.publish_batch(messages, timeout=timeout, **options))
-
-    @watched
-    async def publish_batch(
-        self,
-        messages: Iterable[BatchItem[T]],
-        *,
-        timeout: Duration | None = None,
-        **options: Unpack[PublishOptions],
-    ) -> list[Published | QwerqError]:
-        """Publishes several messages and returns a confirmation or error for each, in order.
-
-        Prefer `publish_all`, which raises on failure, unless you check every result.
-        """
         outgoing = self._outgoing(messages, options)
-        return await self._client._publisher.publish_batch(
-            self.name, self._fingerprint, outgoing, timeout
-        )
+        publisher = self._client._publisher
+        return all_of(await publisher.publish_each(self.name, self._fingerprint, outgoing, timeout))
 
     @watched
     async def publish_atomic(
@@ -316,7 +276,7 @@ class BaseQueue(Generic[T, Group, Body, Records]):
         ]
         return PublishedParts(
             waiting,
-            all_of(await publisher.publish_batch(self.name, self._fingerprint, named, timeout)),
+            all_of(await publisher.publish_each(self.name, self._fingerprint, named, timeout)),
         )
 
     def _encode_all(

@@ -126,8 +126,6 @@ class Work:
         # The client is closing, and nothing runs any more: nothing new comes.
         self.is_closing = False
         self.retry_keys = RetryKeys()
-        # False once the client closes; see `Receipt.is_provisional`.
-        self.resends_provisional = True
         self.unreported = UnreportedFailures()
         # How many PUBLISH frames the broker has answered.
         self.publish_answers = 0

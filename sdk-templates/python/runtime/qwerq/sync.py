@@ -39,7 +39,7 @@ from .controls import QueueCounts
 from .dead_letters import DeadLetter, DeadLetterFilter, Redriven
 from .delivery import Message
 from .durations import Duration
-from .errors import ClosedError, QwerqError
+from .errors import ClosedError
 from .event_loop import call_soon
 from .handling import HandlerOptions
 from .message_id import MessageId
@@ -298,23 +298,6 @@ class BaseSyncQueue(Generic[T, Group, Body, Records]):
         messages = list(messages)
         return self._client._background().run(
             lambda client: self._on(client).publish_all(messages, timeout=timeout, **options),
-            timeout,
-        )
-
-    def publish_batch(
-        self,
-        messages: Iterable[BatchItem[T]],
-        *,
-        timeout: Duration | None = None,
-        **options: Unpack[PublishOptions],
-    ) -> list[Published | QwerqError]:
-        """Publishes several messages and returns a confirmation or error for each, in order.
-
-        Prefer `publish_all`, which raises on failure, unless you check every result.
-        """
-        messages = list(messages)
-        return self._client._background().run(
-            lambda client: self._on(client).publish_batch(messages, timeout=timeout, **options),
             timeout,
         )
 

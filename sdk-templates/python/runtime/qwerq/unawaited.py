@@ -13,9 +13,12 @@ from collections.abc import Callable, Coroutine
 from contextvars import ContextVar
 from functools import wraps
 from types import CoroutineType
-from typing import Any, TypeVar, cast
+from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from .coroutine_function import as_coroutine_function
+
+if TYPE_CHECKING:
+    from .publish_batch import Receipt
 
 __all__ = ["Calls", "check_calls", "current_calls", "watched"]
 
@@ -29,6 +32,8 @@ class Calls:
     """The calls of one attempt. Most attempts make none, so the class has the defaults."""
 
     made: list[CoroutineType[Any, Any, Any]] | None = None
+    submitted: dict[Receipt, None] | None = None
+    """The handler's submits that have not succeeded, in order."""
     is_over = False
     """The handler has ended. Tasks that it has left behind still find this in their context."""
     _forgotten = ""
@@ -41,6 +46,12 @@ class Calls:
         elif len(self.made) >= self._sort_at:
             self._sort_out()
         self.made.append(call)
+
+    def submits(self) -> dict[Receipt, None]:
+        """Returns `submitted`, which it creates if necessary."""
+        if self.submitted is None:
+            self.submitted = {}
+        return self.submitted
 
     def check(self, result: object = None) -> None:
         """Raises RuntimeError if a call was forgotten. Nobody awaits those in a list that the

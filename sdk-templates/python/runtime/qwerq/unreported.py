@@ -1,4 +1,4 @@
-"""Remembers the failures of submits with retry keys, until a receipt or `close` reports them."""
+"""Remembers the failures of submits, until a receipt, an attempt or `close` reports them."""
 
 from __future__ import annotations
 

@@ -69,7 +69,7 @@ def obey(message: qwerq.Message[bytes]) -> bytes:
 async def fan_out(message: qwerq.Message[bytes]) -> bytes:
     pages = worker.client.queue("pages")
     await asyncio.gather(pages.publish(b"one"), pages.publish(b"two"))
-    await (await pages.with_retry_keys().submit(b"three"))
+    await (await pages.submit(b"three"))
     try:
         await worker.client.queue("closed").publish(b"four")
     except qwerq.RefusedError as error:

@@ -21,7 +21,9 @@ BATCH: list[Any] = [NOTE, "no message", NOTE]
 def test_independent_messages_have_their_own_results(run: Run) -> None:
     async def main() -> None:
         async with testing.StandIn() as broker:
-            results = await broker.client.queue(NOTES).publish_batch(BATCH)
+            with pytest.raises(qwerq.BatchError) as failed:
+                await broker.client.queue(NOTES).publish_all(BATCH)
+            results = failed.value.results
             assert [isinstance(one, qwerq.QwerqError) for one in results] == [False, True, False]
             assert len(broker.published) == 2
 

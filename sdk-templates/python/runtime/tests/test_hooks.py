@@ -132,7 +132,8 @@ def test_metrics_count_by_what_became_of_it(run: Run) -> None:
         async with testing.StandIn(hooks=[metrics]) as broker:
             broker.refuse("full", "queue-full", "no room")
             await broker.client.queue('a"b').publish_all([b"1", b"2"])
-            await broker.client.queue("full").publish_batch([b"1"])
+            with pytest.raises(qwerq.BatchError):
+                await broker.client.queue("full").publish_all([b"1"])
             handling = broker.client.queue("notes").handle(handler)
             for body in (b"good", b"bad", b"busy"):
                 await broker.deliver("notes", body)
@@ -163,7 +164,8 @@ def test_the_log_has_a_line_for_each_publish_and_each_attempt(
         async with testing.StandIn(hooks=[Logging()]) as broker:
             broker.refuse("full", "queue-full", "no room")
             await broker.client.queue("notes").publish(b"x")
-            await broker.client.queue("full").publish_batch([b"x"])
+            with pytest.raises(qwerq.BatchError):
+                await broker.client.queue("full").publish_all([b"x"])
             handling = broker.client.queue("notes").handle(handler)
             await broker.deliver("notes", b"good")
             await broker.deliver("notes", b"bad", attempt=3)

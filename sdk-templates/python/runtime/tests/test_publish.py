@@ -113,7 +113,9 @@ def test_bad_input_is_refused_before_anything_is_sent(run: Run) -> None:
             for refused, arguments, options in cases:
                 with pytest.raises(refused):
                     await notes.publish(*arguments, **options)
-            results = await notes.publish_batch([b"a", "text", b"b"])
+            with pytest.raises(qwerq.BatchError) as failed:
+                await notes.publish_all([b"a", "text", b"b"])
+            results = failed.value.results
             assert [type(result) for result in results] == [
                 qwerq.Published,
                 qwerq.RefusedError,

@@ -63,30 +63,6 @@ def test_a_submit_fails_after_the_retry_budget_even_if_the_broker_stays_down(
         run(main(address))
 
 
-def test_retry_keys_follow_a_named_handle_and_leave_the_original_alone(
-    run: Run, tmp_path: Path
-) -> None:
-    full = {"0": {"code": 1007, "name": "queue-full", "message": "no room"}}
-    invalid = {"0": {"code": 1001, "name": "invalid-argument", "message": "wrong"}}
-    steps: list[dict[str, Any]] = [
-        {"accept": {}},
-        {"publishes": [{"payload": "plain"}], "refuse": invalid},
-        {"publishes": [{"payload": "keyed"}], "refuse": full},
-    ]
-
-    async def main(address: Any) -> None:
-        client = await qwerq.connect(address)
-        notes = client.queue("notes")
-        other = notes.with_retry_keys().named("other")
-        await notes.submit(b"plain")
-        await other.submit(b"keyed")
-        with pytest.raises(qwerq.RefusedError, match="no room"):
-            await client.close()
-
-    with playing_broker(tmp_path, steps) as address:
-        run(main(address))
-
-
 def test_the_stand_in_shows_no_retry_key(run: Run) -> None:
     async def main() -> None:
         async with testing.StandIn() as stand_in:

@@ -89,7 +89,7 @@ def test_a_drain_runs_the_jobs_that_a_handler_has_only_submitted() -> None:
     assert seen == [b"abc", b"bc", b"c", b""]
 
 
-def test_a_drain_runs_the_jobs_that_were_submitted_with_retry_keys() -> None:
+def test_a_drain_runs_the_jobs_that_were_submitted() -> None:
     worker = qwerq.Worker()
     seen: list[bytes] = []
 
@@ -97,7 +97,7 @@ def test_a_drain_runs_the_jobs_that_were_submitted_with_retry_keys() -> None:
     async def split(message: qwerq.Message[bytes]) -> None:
         seen.append(message.body)
         for _ in message.body:
-            await worker.client.queue("notes").with_retry_keys().submit(b"")
+            await worker.client.queue("notes").submit(b"")
 
     with testing.SyncStandIn() as broker:
         broker.client.queue("notes").publish(b"ab")

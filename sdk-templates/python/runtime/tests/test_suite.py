@@ -10,7 +10,7 @@ import json
 import socket
 from asyncio.subprocess import PIPE, Process
 from collections import defaultdict
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import ExitStack, suppress
 from pathlib import Path
 from tempfile import gettempdir
@@ -89,8 +89,6 @@ def forget(task: asyncio.Future[Any]) -> None:
 
 def name_of(error: BaseException) -> str:
     """What cases call an error."""
-    if isinstance(error, qwerq.BatchError):
-        return "refused"
     if isinstance(error, (qwerq.DisconnectedError, qwerq.UnconfirmedError)):
         return "maybe-stored" if error.maybe_stored else "not-sent"
     if isinstance(error, qwerq.ConnectError):
@@ -194,10 +192,7 @@ class Player:
         return "replaced" if published.replaced else "published"
 
     async def do_submit(self, o: dict[str, Any], _: dict[str, Any]) -> None:
-        queue = self.queue(o["queue"])
-        if o.get("retry_keys"):
-            queue = queue.with_retry_keys()
-        receipt = await queue.submit(o["payload"].encode())
+        receipt = await self.queue(o["queue"]).submit(o["payload"].encode())
         if "check_when" in o:
             await self.do_state(o["check_when"], {})
         if not o.get("ignore_receipt"):
@@ -272,11 +267,12 @@ class Player:
     def batch(self, o: dict[str, Any]) -> list[tuple[bytes, qwerq.PublishOptions]]:
         return [(one["payload"].encode(), publishing(one)) for one in o["messages"]]
 
-    async def do_publish_all(self, o: dict[str, Any], _: dict[str, Any]) -> None:
-        await self.queue(o["queue"]).publish_all(self.batch(o), **publishing(o))
-
-    async def do_publish_batch(self, o: dict[str, Any], _: dict[str, Any]) -> list[str]:
-        results = await self.queue(o["queue"]).publish_batch(self.batch(o), **publishing(o))
+    async def do_publish_all(self, o: dict[str, Any], _: dict[str, Any]) -> list[str]:
+        results: Sequence[object]
+        try:
+            results = await self.queue(o["queue"]).publish_all(self.batch(o), **publishing(o))
+        except qwerq.BatchError as error:
+            results = error.results
         return [
             name_of(result) if isinstance(result, qwerq.QwerqError) else "published"
             for result in results
@@ -393,6 +389,11 @@ class Player:
         while payload.startswith("stubborn") and not self.finish[payload].is_set():
             with suppress(asyncio.CancelledError):
                 await self.finish[payload].wait()
+        if payload.startswith("submit"):
+            receipt = await self.queue("invoices").submit(payload.encode())
+            if payload.endswith("checked"):
+                with pytest.raises(qwerq.RefusedError):
+                    await receipt
         if payload.startswith("missing"):
             code = qwerq.CallError.NOT_FOUND
             raise qwerq.CallError(code, "no such wallet", details={"wallet": "w-7"})

@@ -236,7 +236,7 @@ def test_a_client_says_that_it_belongs_to_another_event_loop(run: Run) -> None:
             async def elsewhere() -> None:
                 for asking in (
                     lambda: notes.publish(b"x"),
-                    lambda: notes.publish_batch([b"x"]),
+                    lambda: notes.publish_all([b"x"]),
                     lambda: notes.fetch(),
                     lambda: broker.client.service("notes")(b"x"),
                     lambda: broker.client.ack_leases(b"x"),

@@ -157,7 +157,7 @@ async fn the_window_counts_bytes_and_one_message_may_fill_it() {
     let q = client.publisher("q");
     let batch = tokio::spawn({
         let q = q.clone();
-        async move { q.publish_batch(["0123456789abc", "01234", "56789", "x"].map(message)).await }
+        async move { q.submit_many(["0123456789abc", "01234", "56789", "x"].map(message)).await.await }
     });
     for expected in [&["0123456789abc"][..], &["01234", "56789"], &["x"]] {
         let (id, publish) = peer.publish().await;
@@ -454,7 +454,7 @@ async fn a_publish_that_was_given_up_before_it_was_written_is_not_sent() {
         );
     }
     let kept = q.submit(message("kept")).await.unwrap();
-    let given_up = q.publish_batch(["x", "y"].map(message));
+    let given_up = q.publish_all(["x", "y"].map(message));
     assert!(tokio::time::timeout(Duration::from_millis(1), given_up).await.is_err());
     let given_up = q.publish_atomic(["x", "y"].map(message));
     assert!(tokio::time::timeout(Duration::from_millis(1), given_up).await.is_err());

@@ -91,9 +91,7 @@ async fn every_batch_method_takes_a_borrowing_closure_in_a_spawned_task() {
         let items = rows.iter().map(|row| (&row.0, options().ordering_key(row.1)));
         typed.publish_all(items.clone()).await?;
         typed.publish_all_with(items.clone(), options()).await?;
-        typed.publish_batch_with(items.clone(), options()).await;
         typed.publish_parts(items, after("a")).await?;
-        typed.publish_batch(rows.iter().map(|row| &row.0)).await;
         typed.publish_atomic(rows.iter().map(|row| &row.0)).await?;
 
         let raw = client.publisher("raw");
@@ -102,10 +100,9 @@ async fn every_batch_method_takes_a_borrowing_closure_in_a_spawned_task() {
         raw.publish_all_with(items.clone(), options()).await?;
         raw.publish_parts(items.clone(), after("b")).await?;
         client.publish_all("raw", items.clone()).await?;
-        client.publish_batch("raw", items.clone()).await;
         client.publish_atomic("raw", items).await
     });
 
     task.await.unwrap().unwrap();
-    assert_eq!(outbox.published().len(), 12 + 2, "one per call, and two fan-in messages");
+    assert_eq!(outbox.published().len(), 9 + 2, "one per call, and two fan-in messages");
 }

@@ -29,7 +29,6 @@ async fn every_publish_refuses_a_subset_but_forwards_a_payload() {
     assert_refused(orders.publish_within(minute, &order, PublishOptions::new()).await, lost);
     assert_refused(orders.submit(&order, PublishOptions::new()).await, lost);
     assert_refused(orders.publish_all([&order]).await, lost);
-    assert_refused(orders.publish_batch([&order]).await.remove(0), lost);
     assert_refused(orders.publish_atomic([&order]).await, lost);
     assert_refused(
         orders.publish_parts([&order], pages.after_parts(&page, "k", minute)).await,

@@ -177,8 +177,7 @@ impl Player {
                 .await
                 .unwrap_or_else(|_| Err("nothing happened".to_owned()));
             let failed = |what: String| Err(format!("{}: {what}", Value::Object(step.clone())));
-            let succeeds = step.get("close").is_some_and(|close| close["rust_succeeds"] == true);
-            match (outcome, step.get("fails").filter(|_| !succeeds), step.get("gives")) {
+            match (outcome, step.get("fails"), step.get("gives")) {
                 (Ok(_), Some(_), _) => return failed("it succeeded".to_owned()),
                 (Err(error), Some(wanted), _) if error == text(wanted) => {}
                 (Err(error), ..) => return failed(error),
@@ -229,7 +228,7 @@ impl Player {
                 )
                 .into());
             }
-            "publish_batch" | "publish_all" => return self.publish_many(verb, what).await,
+            "publish_all" => return self.publish_all(what).await,
             "consume" => {
                 let subscription = self
                     .client()
@@ -398,11 +397,7 @@ impl Player {
 
     async fn submit(&self, what: &Value) -> Result<(), qwerq::Error> {
         let message = Message::new(text(&what["payload"]));
-        let mut publisher = self.client().publisher(&text(&what["queue"]));
-        if what["retry_keys"] == true || what["rust_retry_keys"] == true {
-            publisher = publisher.with_retry_keys();
-        }
-        let receipt = publisher.submit(message).await?;
+        let receipt = self.client().submit(&text(&what["queue"]), message).await?;
         if what["check_when"] == "reconnecting" {
             while self.client().state() != qwerq::ConnectionState::Reconnecting {
                 tokio::task::yield_now().await;
@@ -483,18 +478,18 @@ impl Player {
         })
     }
 
-    async fn publish_many(&self, verb: &str, what: &Value) -> Outcome {
+    async fn publish_all(&self, what: &Value) -> Outcome {
         assert_eq!(what["queue"], Orders::QUEUE);
         let orders = self.client().queue::<Orders>();
         let messages = what["messages"].as_array().unwrap();
         let bodies: Vec<String> =
             messages.iter().map(|message| text(&message["payload"])).collect();
         let items = bodies.iter().zip(messages.iter().map(publishing));
-        if verb == "publish_all" {
-            let published = orders.publish_all_with(items, publishing(what)).await;
-            return published.map(|_| Value::Null).map_err(|_: BatchError| "refused".to_owned());
-        }
-        let results = orders.publish_batch_with(items, publishing(what)).await.into_iter();
+        let results = match orders.publish_all_with(items, publishing(what)).await {
+            Ok(published) => published.into_iter().map(Ok).collect(),
+            Err(error) => BatchError::into_results(error),
+        };
+        let results = results.into_iter();
         Ok(results.map(|result| result.map_or_else(name_of, |_| "published".to_owned())).collect())
     }
 
@@ -700,6 +695,12 @@ async fn obey(Raw(payload): Raw, ctx: Ctx, State(gates): State<Gates>) -> Result
     gates.obey(&String::from_utf8_lossy(&payload)).await?;
     if payload.starts_with(b"final") && !ctx.is_last_attempt() {
         return Err(Failure::retry("not the last attempt"));
+    }
+    if payload.starts_with(b"submit") {
+        let receipt = ctx.client().submit("invoices", Message::new(payload.clone())).await?;
+        if payload.ends_with(b"checked") {
+            receipt.await.expect_err("the case refuses it");
+        }
     }
     if payload.starts_with(b"snooze") {
         return Err(Failure::snooze(Duration::from_millis(1_500)));

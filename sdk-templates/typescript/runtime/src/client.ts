@@ -242,7 +242,6 @@ export class Client implements AsyncDisposable {
   /** @internal A worker has stopped. Has its work confirmed. The client stays open, but lets the process end when it has nothing to do. */
   async workerStopped(isLast = false): Promise<void> {
     const connection = this.#connection;
-    connection.stopProvisionalResends();
     // A WebSocket keeps the process alive until it is closed.
     if (connection.stopped !== undefined || (!connection.loosen() && this.#isWorker && connection.work.receivers.size === 0)) {
       return this.close();
@@ -275,27 +274,22 @@ export class Client implements AsyncDisposable {
   }
 
   /**
-   * Hands one message in and resolves as soon as the window has room for it. Set `retryKeys` so that the message survives a broker restart; see
-   * `Queue.withRetryKeys`. Without it, a message whose `result` you read, even with `.catch(log)`, fails as soon as its connection to a single
-   * broker is lost.
+   * Hands one message in and resolves as soon as the window has room for it. After a lost connection, the message is resent for up to two minutes,
+   * and the broker stores it once. A failure is logged, and unless you read the receipt's `result`, it fails the attempt of the handler that
+   * submitted the message, or else `close`.
    */
-  submit(queue: string, payload: Uint8Array, options: PublishOptions & { retryKeys?: boolean } = {}, contract: Uint8Array = NO_CONTRACT): Promise<Receipt> {
+  submit(queue: string, payload: Uint8Array, options: PublishOptions = {}, contract: Uint8Array = NO_CONTRACT): Promise<Receipt> {
+    const { unreported, work } = this.#connection;
     const watch = Outbox.watcher();
-    // A receipt may be dropped.
-    const failed = (error: unknown): void => this.#connection.work.log.warn("a submitted message has failed", { queue, why: reasonOf(error) });
-    // A handler's attempt waits for the result, so by default its submit is an awaited publish.
-    const resend = options.retryKeys === true ? "always" : watch === undefined ? "provisionally" : "never";
-    const submitted = this.#publisher.submit(queue, payload, options, contract, failed, resend).then(({ result, onRead }): Receipt => {
-      if (onRead !== undefined) {
-        return {
-          get result(): Promise<Published> {
-            onRead();
-            return result;
-          },
-        };
-      }
-      const receipt = { result: watch?.(result, true) ?? result };
-      return resend === "always" ? this.#connection.unreported.track(receipt, result) : receipt;
+    const submitted = this.#publisher.submit(queue, payload, options, contract, "to-any-broker").then(({ result }): Receipt => {
+      const markReported = unreported.track(result, (error) => work.log.warn("a submitted message has failed", { queue, why: reasonOf(error) }));
+      const given = watch?.(result, markReported) ?? result;
+      return {
+        get result(): Promise<Published> {
+          markReported();
+          return given;
+        },
+      };
     });
     return watch?.(submitted) ?? submitted;
   }
@@ -303,11 +297,6 @@ export class Client implements AsyncDisposable {
   /** Publishes many, and throws a BatchError unless all went well; it says what became of each. One bad message does not fail its neighbours. */
   publishAll(queue: string, messages: Iterable<OutMessage | QwerqError>, contract: Uint8Array = NO_CONTRACT): Promise<Published[]> {
     return watched(() => this.#publisher.publishAll(queue, messages, contract));
-  }
-
-  /** As `publishAll`, but resolves with one result for each message: what was published, or the error. */
-  publishBatch(queue: string, messages: Iterable<OutMessage | QwerqError>, contract: Uint8Array = NO_CONTRACT): Promise<(Published | QwerqError)[]> {
-    return watched(() => this.#publisher.publishBatch(queue, messages, contract));
   }
 
   /** Publishes all or none, in one frame. Throws the refusal of the first bad message. */
@@ -326,11 +315,6 @@ export class Client implements AsyncDisposable {
 
   /** @internal Tells the workers of another output that this client can subscribe to dead letters. */
   get knowsDeadLetterHandlers(): boolean {
-    return true;
-  }
-
-  /** @internal Tells the queues of another output that this client would not ignore `retryKeys`. */
-  get knowsRetryKeys(): boolean {
     return true;
   }
 
@@ -547,8 +531,8 @@ export class Client implements AsyncDisposable {
   /**
    * Takes no more messages and calls, waits up to `graceMs` until handlers and loops are done with what they have, sends all that waits, has it
    * confirmed, and closes the connection. A message that was taken and not settled costs an attempt. Rejects with DisconnectedError when
-   * something could not be sent, or when the broker has not confirmed it for 5 s. It also rejects with a failure whose receipt was never read; see
-   * `Queue.withRetryKeys`.
+   * something could not be sent, or when the broker has not confirmed it for 5 s. It also rejects with the error of a submitted message
+   * that neither its receipt nor a handler's attempt has reported.
    */
   close(): Promise<void> {
     return this.#connection.close();

@@ -100,7 +100,6 @@ export class Connection {
       calls: new Set(),
       closing: false,
       retryKeys: new RetryKeys(),
-      resendsProvisional: true,
       log,
       keepAlive: new KeepAlive(() => this.#isBusy),
     };
@@ -252,7 +251,6 @@ export class Connection {
     this.#closing ??= optional(
       new Promise<void>((resolve, reject) => {
         this.#isStopping = true;
-        this.stopProvisionalResends();
         this.#stopTaking();
         this.#whenAllHasArrived((since) =>
           this.work.running.whenDone(this.#options.graceMs, () => {
@@ -271,14 +269,6 @@ export class Connection {
       }),
     );
     return this.#closing;
-  }
-
-  /** Keeps a program that stops from waiting for submits that did not ask for retry keys. */
-  stopProvisionalResends(): void {
-    this.work.resendsProvisional = false;
-    if (this.#session === undefined) {
-      this.#failLatePublishes();
-    }
   }
 
   /** From now on only work keeps the process alive. Says whether the transport allows that. */

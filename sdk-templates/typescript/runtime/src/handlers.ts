@@ -11,6 +11,7 @@ import { reasonOf, stackOf, typedReasonOf } from "./failure.js";
 import { CONSUMER_ENDED, RAN_OUT } from "./lease.js";
 import type { About } from "./log.js";
 import { Outbox } from "./outbox.js";
+import { refusalOf } from "./publisher.js";
 import { type Scope, scopes } from "./scope.js";
 import type { Gate } from "./shared_limit.js";
 import { background } from "./shutdown.js";
@@ -66,6 +67,7 @@ export class Handlers {
   readonly #runsByKey = new Map<string, Run>();
   #running = 0;
   #abandoned = 0;
+  #confirming = 0;
 
   constructor(connection: Connection, queue: string, group: string, concurrency: number, timeoutMs: number | undefined) {
     this.#connection = connection;
@@ -85,6 +87,11 @@ export class Handlers {
   /** A call runs that is not cancelled. */
   get isBusy(): boolean {
     return this.#running > 0;
+  }
+
+  /** A call has returned whose ack waits for its publishes. */
+  get isConfirming(): boolean {
+    return this.#confirming > 0;
   }
 
   /** No further call can begin now. */
@@ -140,11 +147,12 @@ export class Handlers {
       if (messages.length > 0) {
         checkReturned(await this.#scope(() => run.outbox.run(() => handler(messages, run))));
       }
-      if (run.outbox.isUsed) {
-        await run.outbox.sent();
-      }
-      for (const message of messages) {
-        message.ack();
+      if (run.outbox.isPending && !run.isCancelled) {
+        void this.#ackAfterPublishes(run);
+      } else {
+        for (const message of messages) {
+          message.ack();
+        }
       }
     } catch (error) {
       if (!run.isCancelled) {
@@ -160,6 +168,35 @@ export class Handlers {
       this.#running -= 1;
       done();
     }
+  }
+
+  /** Waits for the publishes of a call that has returned, and throws if one has failed that the program has not heard of. */
+  async published({ outbox, messages }: Run): Promise<void> {
+    try {
+      await outbox.sent();
+    } catch (error) {
+      if (!messages.some((message) => message.held || message.stale)) {
+        // The attempt cannot fail any more, so `close` must.
+        this.#connection.unreported.add(refusalOf((error as Error).cause));
+      }
+      throw error;
+    }
+  }
+
+  /** The call's slot is free meanwhile, so the next message does not wait. Never rejects. */
+  async #ackAfterPublishes(run: Run): Promise<void> {
+    const { running } = this.#connection.work;
+    running.begin();
+    this.#confirming += 1;
+    try {
+      await this.published(run);
+      run.messages.forEach((message) => message.ack());
+    } catch (error) {
+      this.#fail(run.messages, error);
+    }
+    this.#confirming -= 1;
+    running.end();
+    this.changed();
   }
 
   /** Without a group, the broker does not hold back a message while its key is busy. Programs rely on that concurrency, so this only warns. */

@@ -58,9 +58,9 @@ export class Hooks {
   /** @internal Goes around all that the publisher does by now. */
   wrap(publisher: Publisher): Publisher {
     const { submit, publishAtomic } = publisher;
-    publisher.submit = async (queue, payload, options, contract, failed, resend) => {
+    publisher.submit = async (queue, payload, options, contract, resend) => {
       const begun = this.#publish(queue, options);
-      const sent = submit.call(publisher, queue, payload, begun.options, contract, failed, resend);
+      const sent = submit.call(publisher, queue, payload, begun.options, contract, resend);
       begun.tell(sent.then(({ result }) => result));
       return sent;
     };
@@ -79,6 +79,11 @@ export class Hooks {
       return published;
     };
     return publisher;
+  }
+
+  /** @internal Whether this has a `handle` function. */
+  get wrapsHandlers(): boolean {
+    return this.#functions.handle !== undefined;
   }
 
   /** @internal Calls the next hook, or the handler. */

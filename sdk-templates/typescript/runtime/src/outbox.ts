@@ -1,5 +1,5 @@
 // The publishes that one call of a handler has begun. Its messages are acknowledged only after them. If one fails and the program has not
-// awaited it, the attempt fails, unless the program listens for `unhandledRejection`.
+// awaited it, the attempt fails.
 //
 // An AsyncLocalStorage says which call publishes. Before Node 24 that slows every promise of the program, so it begins with the first publish
 // during a call. Without it, a publish that nobody awaits counts for all calls that run.
@@ -7,7 +7,6 @@
 import { Link } from "./chain.js";
 import type { SlotWaits } from "./deadlock.js";
 import { type Storage, isStorageCheap, newStorage } from "./scope.js";
-import { handlesRejections } from "./signals.js";
 import { defer } from "./turns.js";
 
 let storage: Storage<Outbox> | undefined;
@@ -39,10 +38,12 @@ class Watched<T> extends Promise<T> {
 
 interface Publish {
   readonly given: Watched<unknown>;
-  /** Resolves with the error, if there is one that is not left to the program. */
+  /** Resolves with the error, if there is one. */
   readonly outcome: Promise<{ error: unknown } | undefined>;
   /** It is known which call has begun it. */
   readonly isCertain: boolean;
+  /** Keeps `close` from repeating the failure of a submit. */
+  readonly markReported: (() => void) | undefined;
 }
 
 /** The publishes of one call that have not succeeded yet. */
@@ -53,9 +54,14 @@ export class Outbox {
   #link: Link<Outbox> | undefined;
   #isOpen = true;
 
-  /** Whether `sent` has anything to do. */
+  /** Whether the call has published. */
   get isUsed(): boolean {
     return this.#publishes !== undefined;
+  }
+
+  /** Whether `sent` has anything to do. */
+  get isPending(): boolean {
+    return Boolean(this.#publishes?.size);
   }
 
   /** Calls the handler. */
@@ -79,14 +85,19 @@ export class Outbox {
   async sent(): Promise<void> {
     // A background task may publish forever, so later publishes do not delay the ack.
     this.close();
+    let unheard: { error: unknown } | undefined;
     for (const publish of this.#publishes ?? []) {
       const failure = publish.isCertain || !publish.given.isHeard ? await publish.outcome : undefined;
       this.#publishes?.delete(publish);
       if (failure !== undefined && !publish.given.isHeard) {
-        throw new Error("the handler did not await a publish, and it failed", { cause: failure.error });
+        publish.markReported?.();
+        unheard ??= failure;
       }
-      // Whoever awaits it or listens for its rejection may end the process before the ack.
+      // Whoever awaits it may end the process before the ack.
       await new Promise<void>(defer);
+    }
+    if (unheard !== undefined) {
+      throw new Error("the handler did not await a publish, and it failed", { cause: unheard.error });
     }
   }
 
@@ -107,25 +118,21 @@ export class Outbox {
   }
 
   /** Gives what the program gets in place of a publish that begins now; `undefined` outside of handlers. */
-  static watcher(): (<T>(promise: Promise<T>, isReceipt?: boolean) => Promise<T>) | undefined {
+  static watcher(): (<T>(promise: Promise<T>, markReported?: () => void) => Promise<T>) | undefined {
     const own = calling ?? storage?.getStore();
     if (own === undefined ? untraced.isAlone : !own.#isOpen) {
       return undefined;
     }
     storage ??= newStorage();
     const owners = own === undefined ? untraced.values() : [own];
-    return <T>(promise: Promise<T>, isReceipt = false): Promise<T> => {
+    return <T>(promise: Promise<T>, markReported?: () => void): Promise<T> => {
       const given = new Watched<T>((resolve, reject) => void promise.then(resolve, reject));
       const succeeded = (): undefined => void owners.forEach((owner) => owner.#publishes?.delete(publish));
-      const failed = (error: unknown): { error: unknown } | undefined => {
-        // A receipt may be dropped, so it never causes an unhandled rejection.
-        if (!isReceipt && handlesRejections()) {
-          return undefined;
-        }
+      const failed = (error: unknown): { error: unknown } => {
         given.silence();
         return { error };
       };
-      const publish: Publish = { given, outcome: promise.then(succeeded, failed), isCertain: own !== undefined };
+      const publish: Publish = { given, outcome: promise.then(succeeded, failed), isCertain: own !== undefined, markReported };
       owners.forEach((owner) => (owner.#publishes ??= new Set()).add(publish));
       return given;
     };

@@ -81,11 +81,6 @@ export interface Item {
   readonly retry: number | undefined;
   /** Whether the broker may report it as a duplicate by its unique key or its parts. */
   readonly deduplicates: boolean;
-  /**
-   * Set if it was submitted to a single broker without asking for retry keys. It is resent only until the program reads a receipt or stops,
-   * because that must not wait for long; see `Batcher.resendsFrom`.
-   */
-  isProvisional?: boolean;
 }
 
 // Field numbers times eight, plus 2: what has a length.

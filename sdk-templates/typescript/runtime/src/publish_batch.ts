@@ -47,11 +47,6 @@ export class Batcher {
   readonly contract: Fingerprint;
   /** Waits in the connection's list of batchers with work. */
   listed = false;
-  /**
-   * Provisional messages with a lower retry key number are not resent. Reading a receipt ends resending for all that are pending here, so that
-   * none overtakes a message that has failed.
-   */
-  resendsFrom = 0;
   #entries: Entry[] = [];
   #taken = 0;
   // Batches that go out as they are, before the entries: atomic ones, and those that come back.
@@ -94,12 +89,8 @@ export class Batcher {
   }
 
   /** Whether a message outlasts the connection on which it may have been stored. */
-  mayResend({ keyed, retry, isProvisional }: Item, work: Work): boolean {
-    if (retry === undefined) {
-      return keyed;
-    }
-    const isGivenUp = isProvisional === true && (retry < this.resendsFrom || !work.resendsProvisional);
-    return !isGivenUp && work.retryKeys.isKept(retry);
+  mayResend({ keyed, retry }: Item, work: Work): boolean {
+    return retry === undefined ? keyed : work.retryKeys.isKept(retry);
   }
 
   get empty(): boolean {

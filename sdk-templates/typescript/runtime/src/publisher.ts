@@ -23,19 +23,12 @@ const SLOW_MS = 5_000;
 
 /** A message that was handed in; its result comes later. */
 export interface Receipt {
-  /** Resolves when the message is durable. It goes out whether or not anybody waits, and the client logs a failure. */
+  /** Resolves when the message is durable. A failure that nobody reads here fails the handler that submitted it, or else `close`. */
   readonly result: Promise<Published>;
 }
 
-/** A receipt inside the client, where reading `result` has no effect. */
-export interface Submitted {
-  readonly result: Promise<Published>;
-  /** Set for a provisional message. Call it when the program reads the result. */
-  readonly onRead?: () => void;
-}
-
-/** Whether a message is resent to a single broker: never, as `Item.isProvisional` describes, or whatever the program does. */
-export type Resend = "never" | "provisionally" | "always";
+/** Whether a message is resent to a single broker too. In a cluster, all are. */
+export type Resend = "to-cluster" | "to-any-broker";
 
 /** A message to publish in a batch. */
 export interface OutMessage {
@@ -60,8 +53,8 @@ export class Publisher {
     onAbort(connection.stop.signal, () => clearTimeout(this.#watch));
   }
 
-  /** Hands one message in and resolves as soon as the window has room for it. `failed` receives a later failure. */
-  async submit(queue: string, payload: Uint8Array, options: PublishOptions, contract: Uint8Array, failed?: (error: unknown) => void, resend: Resend = "never"): Promise<Submitted> {
+  /** Hands one message in and resolves as soon as the window has room for it. */
+  async submit(queue: string, payload: Uint8Array, options: PublishOptions, contract: Uint8Array, resend: Resend = "to-cluster"): Promise<Receipt> {
     const { signal } = options;
     if (signal?.aborted === true) {
       throw new AbortedError(false, signal.reason);
@@ -80,22 +73,19 @@ export class Publisher {
       generation.end();
       throw error;
     }
-    const submitted = this.#enter(this.#batcher(queue, contract), item, cost, signal, generation);
-    if (failed !== undefined) {
-      submitted.result.catch(failed);
-    }
-    return submitted;
+    return this.#enter(this.#batcher(queue, contract), item, cost, signal, generation);
   }
 
-  /** Publishes many; one result each, in their order. An error among the messages is its own result. */
-  async publishBatch(queue: string, messages: Iterable<OutMessage | QwerqError>, contract: Uint8Array): Promise<(Published | QwerqError)[]> {
+  /** Publishes many, and throws a BatchError unless all went well. An error among the messages is its own result. */
+  async publishAll(queue: string, messages: Iterable<OutMessage | QwerqError>, contract: Uint8Array): Promise<Published[]> {
     // Its later messages are handed in later, but the program has published them now.
     const generation = this.unanswered.begin(queue);
-    try {
-      return await this.#publishEach(queue, messages, contract);
-    } finally {
-      generation.end();
+    const results = await this.#publishEach(queue, messages, contract).finally(() => generation.end());
+    const published = results.filter((result): result is Published => !(result instanceof QwerqError));
+    if (published.length < results.length) {
+      throw new BatchError(results);
     }
+    return published;
   }
 
   async #publishEach(queue: string, messages: Iterable<OutMessage | QwerqError>, contract: Uint8Array): Promise<(Published | QwerqError)[]> {
@@ -117,16 +107,6 @@ export class Publisher {
       }
     }
     return Promise.all(results);
-  }
-
-  /** Publishes many, and throws a BatchError unless all went well. */
-  async publishAll(queue: string, messages: Iterable<OutMessage | QwerqError>, contract: Uint8Array): Promise<Published[]> {
-    const results = await this.publishBatch(queue, messages, contract);
-    const published = results.filter((result): result is Published => !(result instanceof QwerqError));
-    if (published.length < results.length) {
-      throw new BatchError(results);
-    }
-    return published;
   }
 
   /** Publishes all or none, in one frame. Throws the refusal of the first bad message. */
@@ -224,15 +204,10 @@ export class Publisher {
    * Encodes a message, with a retry key if it may be resent and has no idempotency key. An awaited publish is resent only to a cluster: a single
    * broker may be down for long, so the caller gets an error at once, and can use its fallback.
    */
-  #encode(payload: Uint8Array, options: PublishOptions, resend: Resend = "never"): Item {
+  #encode(payload: Uint8Array, options: PublishOptions, resend: Resend = "to-cluster"): Item {
     const { agreed, work } = this.#connection;
-    const isProvisional = resend === "provisionally" && work.resendsProvisional && agreed?.cluster === false;
-    const isResent = agreed?.cluster || isProvisional || resend === "always";
-    const item = encodeItem(payload, options, isResent && !hasKey(options) ? work.retryKeys.take() : undefined);
-    if (isProvisional && item.retry !== undefined) {
-      item.isProvisional = true;
-    }
-    return item;
+    const isResent = agreed?.cluster || resend === "to-any-broker";
+    return encodeItem(payload, options, isResent && !hasKey(options) ? work.retryKeys.take() : undefined);
   }
 
   /** The item with that number of the client's own will not be sent again. */
@@ -249,13 +224,10 @@ export class Publisher {
     return retry === undefined || result instanceof Error || !result.duplicate || isOwn ? result : { ...result, duplicate: false };
   }
 
-  #enter(batcher: Batcher, item: Item, cost: number, signal: AbortSignal | undefined, generation: Generation): Submitted {
-    // Only the first read of a pending result has an effect.
-    let isUnread = true;
+  #enter(batcher: Batcher, item: Item, cost: number, signal: AbortSignal | undefined, generation: Generation): Receipt {
     const result = new Promise<Published>((resolve, reject) => {
       const { retry } = item;
       const entry: Entry = entryOf(item, (given) => {
-        isUnread = false;
         forget?.();
         this.#window.give(1, cost);
         generation.end();
@@ -270,22 +242,7 @@ export class Publisher {
       batcher.push(entry);
       this.#list(batcher);
     });
-    const onRead = (): void => {
-      if (isUnread) {
-        isUnread = false;
-        this.#stopResending(batcher);
-      }
-    };
-    return item.isProvisional === true ? { result, onRead } : { result };
-  }
-
-  /** Stops resending the provisional messages that are pending in a queue. They fail at once if their connection is already lost. */
-  #stopResending(batcher: Batcher): void {
-    const { session, work } = this.#connection;
-    batcher.resendsFrom = work.retryKeys.next;
-    if (session === undefined) {
-      batcher.failLate(work);
-    }
+    return { result };
   }
 
   /** Room was taken. A client that is closed, and a publisher that gave up meanwhile, give it back. */

@@ -60,7 +60,6 @@ export class Queue<D extends DescMessage, Result = unknown> {
   readonly #fingerprint: Fingerprint;
   readonly #decodeResult: Decode<Result>;
   #log: Log | undefined;
-  #hasRetryKeys = false;
   /** Creates a handle of the same class. */
   readonly #withContract: (contract: ContractInfo) => DeclaredQueue;
 
@@ -82,24 +81,11 @@ export class Queue<D extends DescMessage, Result = unknown> {
     this.#fingerprint = described(fingerprintBytes(contract), schema, result);
   }
 
-  // These three are static, because a new instance method would break users' fakes and subclasses.
+  // These two are static, because a new instance method would break users' fakes and subclasses.
 
   /** Returns a handle with the contract of `declared` for the queue called `name`. This does not contact the broker; see `createNamed`. */
   static named<Q extends DeclaredQueue>(declared: Q, name: string): Q {
-    const handle = realQueue(declared).#withContract({ ...declared.contract, queue: name });
-    realQueue(handle).#hasRetryKeys = realQueue(declared).#hasRetryKeys;
-    return handle as Q;
-  }
-
-  /**
-   * Returns a handle whose submitted messages survive a broker restart. If the connection is lost, the client resends an unconfirmed message for
-   * up to two minutes, and the broker stores it once. If a message fails and the program never reads its receipt, `close` rejects with the error.
-   */
-  static withRetryKeys<Q extends DeclaredQueue>(queue: Q): Q {
-    realQueue(queue).#clientWith("knowsRetryKeys");
-    const handle = Queue.named(queue, queue.contract.queue);
-    realQueue(handle).#hasRetryKeys = true;
-    return handle;
+    return realQueue(declared).#withContract({ ...declared.contract, queue: name }) as Q;
   }
 
   /**
@@ -117,10 +103,9 @@ export class Queue<D extends DescMessage, Result = unknown> {
     return watched(() => this.#client.publish(this.contract.queue, this.#encode(message), this.#known(options), this.#fingerprint));
   }
 
-  /** Hands one message in and resolves as soon as the window has room; the receipt's result may be awaited later. See `withRetryKeys`. */
+  /** Hands one message in and resolves as soon as the window has room; the receipt's result may be awaited later. See `Client.submit`. */
   submit(message: MessageInput<D>, options?: PublishOptions): Promise<Receipt> {
-    const all = this.#hasRetryKeys ? { ...options, retryKeys: true } : options;
-    return watched(() => this.#client.submit(this.contract.queue, this.#encode(message), this.#known(all), this.#fingerprint));
+    return watched(() => this.#client.submit(this.contract.queue, this.#encode(message), this.#known(options), this.#fingerprint));
   }
 
   /**
@@ -129,11 +114,6 @@ export class Queue<D extends DescMessage, Result = unknown> {
    */
   publishAll(messages: Iterable<BatchItem<D>>, options?: PublishOptions): Promise<Published[]> {
     return watched(() => this.#client.publishAll(this.contract.queue, this.#encoded(messages, options), this.#fingerprint));
-  }
-
-  /** As `publishAll`, but resolves with one result for each message: what was published, or the error. */
-  publishBatch(messages: Iterable<BatchItem<D>>, options?: PublishOptions): Promise<(Published | QwerqError)[]> {
-    return watched(() => this.#client.publishBatch(this.contract.queue, this.#encoded(messages, options), this.#fingerprint));
   }
 
   /** Publishes all or none, in one frame. Throws the refusal of the first bad message. */
@@ -278,7 +258,7 @@ export class Queue<D extends DescMessage, Result = unknown> {
   }
 
   /** `cancel` came with lanes and delay keys, and `wait` with results, unique keys and parts. */
-  #clientWith(member: "cancel" | "wait" | "knowsRequireSuccess" | "knowsDeadLetterHandlers" | "knowsRetryKeys"): Client {
+  #clientWith(member: "cancel" | "wait" | "knowsRequireSuccess" | "knowsDeadLetterHandlers"): Client {
     if (!this.#client[member]) {
       throw new TypeError("the client is of an older output than this queue; generate both with the same version of qwer-q");
     }

@@ -90,8 +90,6 @@ export interface Work {
   closing: boolean;
   /** Keys for publishes without one, where they may have to be retried. */
   readonly retryKeys: RetryKeys;
-  /** False once the client closes or a worker has stopped; see `Item.isProvisional`. */
-  resendsProvisional: boolean;
   readonly log: Log;
   readonly keepAlive: KeepAlive;
 }

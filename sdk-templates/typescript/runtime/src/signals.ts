@@ -25,7 +25,7 @@ interface Process {
   readonly env: Readonly<Record<string, string | undefined>>;
   on(signal: Signal | "exit", listener: (signal: Signal) => void): void;
   off(signal: Signal | "exit", listener: (signal: Signal) => void): void;
-  listenerCount?(event: Signal | "unhandledRejection"): number;
+  listenerCount?(event: Signal): number;
   exit(code: number): never;
 }
 
@@ -72,11 +72,6 @@ export function atExit(act: () => void): () => void {
       processOf()?.off("exit", exits);
     }
   };
-}
-
-/** Whether the program listens for unhandled rejections. */
-export function handlesRejections(): boolean {
-  return Boolean(processOf()?.listenerCount?.("unhandledRejection"));
 }
 
 function exits(): void {

@@ -6,7 +6,6 @@ import type { DescMessage, Message } from "@bufbuild/protobuf";
 import type { CallOptions, FetchOptions } from "./client.js";
 import type { DeadLetter, DeadLetterFilter } from "./dead_letters.js";
 import type { Delivery } from "./delivery.js";
-import type { QwerqError } from "./errors.js";
 import type { Cancellation } from "./handlers.js";
 import type { OutboxOptions } from "./outbox_row.js";
 import type { PartsOptions, PublishedParts } from "./parts.js";
@@ -89,12 +88,6 @@ export interface StrictQueue<in out T extends StrictTypes>
     messages: Iterable<Linked<V, T["message"]>>,
     options?: PublishOptions,
   ): Promise<Published[]>;
-  /** Publishes many messages, and resolves with a result or an error for each. */
-  publishBatch<V extends Item<T["message"], PublishOptions>>(
-    this: CheckMessage<Unpaired<V>, T>,
-    messages: Iterable<Linked<V, T["message"]>>,
-    options?: PublishOptions,
-  ): Promise<(Published | QwerqError)[]>;
   /** Publishes all of the messages or none. */
   publishAtomic<V extends Item<T["message"], PublishOptions>>(
     this: CheckMessage<Unpaired<V>, T>,

@@ -292,7 +292,7 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
         await change();
       }
     }
-    while (busy > 0) {
+    while (busy > 0 || handlers.isConfirming) {
       await change();
     }
   }

@@ -1,8 +1,6 @@
-// Remembers the failures of submits with retry keys, until a receipt or `close` reports them.
+// Remembers the failures of submits, until a receipt, a handler's attempt or `close` reports them.
 
 import type { QwerqError } from "./errors.js";
-import type { Published } from "./publish.js";
-import type { Receipt } from "./publisher.js";
 
 /** The failures that the program has not asked for. It keeps one error for each code. */
 export class UnreportedFailures {
@@ -14,27 +12,25 @@ export class UnreportedFailures {
     return first?.error;
   }
 
-  /** Wraps a receipt, whose failure counts as unreported until the program reads its `result`. */
-  track(receipt: Receipt, outcome: Promise<Published>): Receipt {
-    let isRead = false;
+  /** Passes the failure of `outcome` to `log`. It counts as unreported until the returned function is called. */
+  track(outcome: Promise<unknown>, log: (error: unknown) => void): () => void {
+    let isReported = false;
     let forget: (() => void) | undefined;
     outcome.catch((error: unknown) => {
-      if (!isRead) {
-        forget = this.#add(error as QwerqError);
+      log(error);
+      if (!isReported) {
+        forget = this.add(error as QwerqError);
       }
     });
-    return {
-      get result(): Promise<Published> {
-        isRead = true;
-        forget?.();
-        forget = undefined;
-        return receipt.result;
-      },
+    return () => {
+      isReported = true;
+      forget?.();
+      forget = undefined;
     };
   }
 
   /** Records a failure, and returns the function that removes it. */
-  #add(error: QwerqError): () => void {
+  add(error: QwerqError): () => void {
     const known = this.#byCode.get(error.code) ?? { error, count: 0 };
     known.count += 1;
     this.#byCode.set(error.code, known);

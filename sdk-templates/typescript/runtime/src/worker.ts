@@ -376,7 +376,7 @@ export class Worker {
 
   /** The grace period is over. `run` fails if handlers still run. */
   #giveUp(): void {
-    const queues = [...new Set([...this.#handlers.filter(({ isBusy }) => isBusy), ...this.#running].map(({ queue }) => queue))];
+    const queues = [...new Set([...this.#handlers.filter(({ isBusy, isConfirming }) => isBusy || isConfirming), ...this.#running].map(({ queue }) => queue))];
     if (queues.length > 0) {
       const text = `the worker has stopped, and these queues have handlers that did not return in time: ${queues.join(", ")}`;
       this.#late.abort(new UnavailableError("timeout", text, { number: 2003 }));
@@ -440,7 +440,7 @@ export class Worker {
         work: async () => {
           const { group } = await subscription.ready;
           const attempt: Attempting = (messages, handler, done) =>
-            void handlers.run(messages, (held, run) => this.#call(subscription.queue, group, held, run, handler), done);
+            void handlers.run(messages, (held, run) => this.#call(handlers, group, held, run, handler), done);
           await subscription.feed(handlers, handling(attempt, gate)).finally(() => gate?.cancel());
         },
       };
@@ -484,14 +484,15 @@ export class Worker {
   }
 
   /** Calls a handler with the hooks around it. */
-  #call(queue: string, group: string, messages: Messages, run: Run, handler: Handling): Promise<void> {
-    return handleWith(this.#client.hooks, { queue, group, messages }, async () => {
+  #call(handlers: Handlers, group: string, messages: Messages, run: Run, handler: Handling): Promise<void> {
+    const { hooks } = this.#client;
+    return handleWith(hooks, { queue: handlers.queue, group, messages }, async () => {
       // Decoded here, so that hooks hear of what is no message.
       messages.forEach((message) => message.body);
       checkReturned(await handler(messages, new Context(group, this.#stop.signal, run)));
-      // The client of an older output has no outbox.
-      if (run.outbox?.isUsed) {
-        await run.outbox.sent();
+      // Hooks must see a failed publish too, so with hooks the slot stays taken meanwhile.
+      if (run.outbox.isPending && hooks.some(({ wrapsHandlers }) => wrapsHandlers)) {
+        await handlers.published(run);
       }
       if (run.isCancelled) {
         // Hooks hear that the attempt has failed, though the handler has returned.

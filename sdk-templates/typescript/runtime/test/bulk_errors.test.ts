@@ -10,6 +10,7 @@ import { makeQueue } from "../src/queue.js";
 import { makeOutbox } from "../src/queue_outbox.js";
 import { TestBroker } from "../src/testing.js";
 import { test } from "./support/patience.js";
+import { resultsOf } from "./support/results.js";
 
 test("every_bulk_publish_names_the_message_that_cannot_be_encoded", async () => {
   const broker = new TestBroker({ realistic: true });
@@ -31,7 +32,7 @@ test("every_bulk_publish_names_the_message_that_cannot_be_encoded", async () => 
     });
   }
 
-  const failed = (await notes.publishBatch(batch)).map((result) => result instanceof QwerqError);
+  const failed = (await resultsOf(notes.publishAll(batch))).map((result) => result instanceof QwerqError);
   assert.deepEqual(failed, [false, true, false]);
   assert.equal((await notes.counts()).ready, 2);
 });

@@ -68,12 +68,12 @@ test("a_failed_publish_that_the_handler_catches_fails_nothing", async (t) => {
   assert.match(dropped.failures[0]?.reason ?? "", /ttlMs is -1/);
 });
 
-test("a_program_that_listens_for_unhandled_rejections_gets_the_error_of_a_dropped_publish", async (t) => {
+test("a_dropped_publish_fails_its_attempt_although_the_program_listens_for_unhandled_rejections", async (t) => {
   const errors: unknown[] = [];
   setRejectionListeners(t, [(error) => errors.push(error)]);
-  const { end, failures } = await outcome(t, (_, client) => void client.publish("mails", bytes("a"), { ttlMs: -1 }));
-  assert.deepEqual([end, failures, errors.length], ["acked", [], 1]);
-  assert.match(String(errors[0]), /ttlMs is -1/);
+  const { failures } = await outcome(t, (_, client) => void client.publish("mails", bytes("a"), { ttlMs: -1 }));
+  assert.match(failures[0]?.reason ?? "", /ttlMs is -1/);
+  assert.deepEqual(errors, []);
 });
 
 test("an_ack_does_not_wait_for_publishes_that_begin_after_the_handler_has_returned", async (t) => {

@@ -82,7 +82,7 @@ test("a_hook_that_throws_refuses_the_publish_but_not_what_is_stored", async () =
   await using client = await connectClient("test", { dial: broker.dial, hooks: [hook] });
   await assert.rejects(client.publish("closed", bytes("1")), /nobody publishes here/);
   assert.equal((await client.publish("open", bytes("1"))).seq, 0n);
-  const results = await client.publishBatch("open", [{ payload: bytes("2") }, { payload: bytes("3") }]);
+  const results = await client.publishAll("open", [{ payload: bytes("2") }, { payload: bytes("3") }]);
   assert.deepEqual([results.length, publishes], [2, 3]);
 });
 

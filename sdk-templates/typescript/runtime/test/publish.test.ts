@@ -8,6 +8,7 @@ import { PublishAckSchema } from "../src/wire_broker_pb.js";
 import { CreditSchema, ErrorSchema, HeaderSchema, PublishSchema } from "../src/wire_pb.js";
 import { test } from "./support/patience.js";
 import { scene } from "./support/scene.js";
+import { resultsOf } from "./support/results.js";
 
 const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);
 const text = (payload: Uint8Array): string => new TextDecoder().decode(payload);
@@ -52,7 +53,7 @@ test("publishes_that_wait_together_share_a_frame_and_keep_their_order", async (t
 
 test("one_bad_message_does_not_fail_its_neighbours", async (t) => {
   const { client, peer } = await scene(t);
-  const batch = client.publishBatch("q", [{ payload: bytes("good") }, { payload: bytes("bad") }]);
+  const batch = resultsOf(client.publishAll("q", [{ payload: bytes("good") }, { payload: bytes("bad") }]));
   const { id } = await peer.expect(Opcode.Publish, PublishSchema);
   const error = { code: 1101, name: "schema-violation", message: "no", details: { path: "lines[3].price", offset: "17" } };
   peer.send(Opcode.PublishAck, PublishAckSchema, { results: [{ seq: 0n }, { error }] }, id);
@@ -245,9 +246,9 @@ test("one_key_for_a_batch_becomes_one_for_each_message_and_options_of_a_message_
   assert.equal((await batch).length, 3);
   const key = "k".repeat(1023);
   await assert.rejects(queue.publishAll([{ name: "a" }, { name: "b" }], { idempotencyKey: key }), { name: "BatchError", code: "invalid-argument" });
-  const refused = await queue.publishBatch([{ name: "a" }, { name: "b" }], { idempotencyKey: key });
+  const refused = await resultsOf(queue.publishAll([{ name: "a" }, { name: "b" }], { idempotencyKey: key }));
   assert.deepEqual(refused.map((result) => result instanceof RefusedError && result.code), ["invalid-argument", "invalid-argument"]);
-  const one = queue.publishBatch([{ name: "a" }], { idempotencyKey: key });
+  const one = queue.publishAll([{ name: "a" }], { idempotencyKey: key });
   assert.deepEqual((await peer.acceptPublish()).items.map(({ idempotencyKey }) => idempotencyKey), [key]);
   await one;
 });
@@ -274,7 +275,7 @@ test("a_message_that_cannot_be_written_is_a_result_of_its_batch_and_one_signal_s
   const { client, peer } = await scene(t);
   const queue = makeQueue(client, CreditSchema, { queue: "q", version: 1, fingerprint: "" });
   const messages = Array.from({ length: 20 }, (_, at) => ({ prefetch: at === 3 ? 1.5 : 1 }));
-  const batch = queue.publishBatch(messages, { signal: new AbortController().signal });
+  const batch = resultsOf(queue.publishAll(messages, { signal: new AbortController().signal }));
   assert.equal((await peer.acceptPublish()).items.length, 19);
   const results = await batch;
   assert.deepEqual(results.flatMap((result, at) => (result instanceof RefusedError ? [[at, result.code]] : [])), [[3, "invalid-argument"]]);

@@ -43,7 +43,6 @@ interface Options {
   payload?: string;
   ignore_receipt?: boolean;
   check_when?: string;
-  retry_keys?: boolean;
   silent_address?: boolean;
   no_reconnect?: boolean;
   key?: string;
@@ -156,9 +155,6 @@ function silentAddress(): Promise<string> {
 
 /** What cases call an error. */
 function nameOf(error: unknown): string {
-  if (error instanceof BatchError) {
-    return "refused";
-  }
   if (error instanceof QwerqError) {
     if ("maybeStored" in error) {
       return error.maybeStored === true ? "maybe-stored" : "not-sent";
@@ -237,7 +233,7 @@ class Player {
         return replaced === true ? "replaced" : "published";
       }
       case "submit": {
-        const receipt = await this.#ready.submit(options.queue ?? "", bytes(options.payload ?? ""), { retryKeys: options.retry_keys === true });
+        const receipt = await this.#ready.submit(options.queue ?? "", bytes(options.payload ?? ""));
         while (options.check_when !== undefined && this.#ready.state !== options.check_when) {
           await new Promise((resolve) => setTimeout(resolve, 1));
         }
@@ -290,9 +286,8 @@ class Player {
         return this.#log.filter((line) => line.includes(word)).length;
       case "look":
         return `lane=${message().lane ?? ""} priority=${message().priority} delay_key=${message().delayKey ?? ""}`;
-      case "publish_batch":
       case "publish_all":
-        return this.#publishMany(verb, options);
+        return this.#publishAll(options);
       case "consume":
         this.#subscriptions.set(name, this.#ready.consume(options.queue ?? "", reading(options)));
         return undefined;
@@ -401,14 +396,10 @@ class Player {
     });
   }
 
-  async #publishMany(verb: "publish_batch" | "publish_all", { queue = "", messages = [], ...common }: Options): Promise<unknown> {
+  async #publishAll({ queue = "", messages = [], ...common }: Options): Promise<unknown> {
     const typed = this.#typed({ queue });
     const items = messages.map((own) => [{ value: own.payload }, publishing(own)] as const);
-    if (verb === "publish_all") {
-      await typed.publishAll(items, publishing(common));
-      return undefined;
-    }
-    const results = await typed.publishBatch(items, publishing(common));
+    const results = await typed.publishAll(items, publishing(common)).catch((error: unknown) => (error instanceof BatchError ? error.results : Promise.reject(error)));
     return results.map((result) => (result instanceof QwerqError ? nameOf(result) : "published"));
   }
 
@@ -479,6 +470,12 @@ class Player {
     }
     if (payload.startsWith("relay")) {
       await this.#ready.call("stock", bytes(payload));
+    }
+    if (payload.startsWith("submit")) {
+      const receipt = await this.#ready.submit("invoices", bytes(payload));
+      if (payload.endsWith("checked")) {
+        await assert.rejects(receipt.result);
+      }
     }
     if (payload.startsWith("snooze")) {
       throw new SnoozeError(1_500);

@@ -63,7 +63,7 @@ func main() {
 	count := 0
 	for ; !exists("stop"); count++ {
 		order := fmt.Sprintf("%s-%d", name, count)
-		receipt, err := client.Submit(ctx, "events", []byte("placed "+order), qwerq.RetryKeys())
+		receipt, err := client.Submit(ctx, "events", []byte("placed "+order))
 		must(err)
 		orders.Add(1)
 		go func() {

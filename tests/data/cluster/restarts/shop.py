@@ -25,7 +25,7 @@ def until_exists(file: str) -> None:
 
 
 async def run(client: qwerq.Client) -> None:
-    events = client.queue("events").with_retry_keys()
+    events = client.queue("events")
 
     async def checkout(request: qwerq.Request[bytes]) -> bytes:
         log(f"checkout {request.body.decode()}")

@@ -48,7 +48,7 @@ await untilExists("start");
 const orders: Promise<void>[] = [];
 while (!existsSync("stop")) {
   const order = `${name}-${String(orders.length)}`;
-  const receipt = await client.submit("events", bytes(`placed ${order}`), { retryKeys: true });
+  const receipt = await client.submit("events", bytes(`placed ${order}`));
   orders.push(finish(order, receipt.result));
   await sleep(100);
 }

@@ -132,7 +132,8 @@ impl Client {
     ///
     /// # Errors
     /// Fails with [`Error::Disconnected`] when something was not confirmed, even if a signal or
-    /// another call has closed the client.
+    /// another call has closed the client. Also fails with the error of a submitted message that
+    /// neither its receipt nor a handler's attempt has reported.
     pub async fn close(&self) -> Result<(), Error> {
         self.close_within(self.shared().settings.grace).await
     }
@@ -144,15 +145,13 @@ impl Client {
     /// See [`Client::close`].
     pub async fn close_within(&self, grace: Duration) -> Result<(), Error> {
         let (reply, closed) = oneshot::channel();
-        if self
-            .shared()
-            .command(Command::Close(Close { grace: grace.min(YEAR), reply: Some(reply) }))
-            .is_err()
-        {
+        let close = Close { grace: grace.min(YEAR), reply: Some(reply) };
+        match self.shared().command(Command::Close(close)) {
+            Ok(()) => closed.await.unwrap_or(Ok(()))?,
             // The client is already closing or closed.
-            return self.shared().closed().await;
+            Err(_) => self.shared().closed().await?,
         }
-        closed.await.unwrap_or(Ok(()))
+        self.shared().unreported.check()
     }
 
     pub(crate) fn users(&self) -> &Users {

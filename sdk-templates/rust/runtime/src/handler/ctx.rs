@@ -412,6 +412,12 @@ impl Ctx {
         }
     }
 
+    /// Whether a failure of the attempt would still have the message delivered again.
+    pub(crate) fn can_fail(&self) -> bool {
+        let is_open = |ctx: &Ctx| ctx.attempt.lease.lock().is_some();
+        is_open(self) || self.attempt.members.iter().any(is_open)
+    }
+
     /// Settles the message, or the unsettled ones of a batch. Only the first call takes effect and
     /// returns `true`.
     pub(crate) fn settle(&self, action: LeaseAction) -> bool {

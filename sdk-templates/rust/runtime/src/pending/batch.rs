@@ -4,6 +4,7 @@
 //! `session` takes batches as soon as the connection can carry them, so there is no linger timer.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 
@@ -13,6 +14,7 @@ use tokio::time::Instant;
 use crate::message::{Message, Published};
 use crate::pending::publish_frame::Item;
 use crate::pending::retry_key::RetryKeys;
+use crate::pending::submit::Submit;
 use crate::sync::outcome::Outcome;
 use crate::sync::unpoisoned::Unpoisoned;
 
@@ -25,7 +27,7 @@ pub(crate) const BATCH_BYTES_MAX: usize = 256 * 1024;
 /// The pending batches for one queue and contract.
 #[derive(Debug)]
 pub(crate) struct PublishQueue {
-    pub(crate) queue: String,
+    pub(crate) queue: Arc<str>,
     pub(crate) contract: Option<[u8; 32]>,
     /// The contract's encoded descriptors, once a typed handle uses this queue.
     pub(crate) descriptors: OnceLock<&'static [u8]>,
@@ -57,6 +59,8 @@ pub(crate) struct Batch {
     /// When a connection was first lost on which it may have been stored.
     pub(crate) lost_at: Option<Instant>,
     pub(crate) outcome: Arc<Outcome<Published>>,
+    /// The submitted messages, by their places in the outcome.
+    submits: Vec<(Range<u32>, Submit)>,
     /// More messages may join.
     open: bool,
     /// The queue's generation when this batch was added.
@@ -104,7 +108,7 @@ impl Waiting {
 impl PublishQueue {
     pub(crate) fn new(queue: String, contract: Option<[u8; 32]>) -> PublishQueue {
         PublishQueue {
-            queue,
+            queue: queue.into(),
             contract,
             descriptors: OnceLock::new(),
             described_in: AtomicU64::new(0),
@@ -113,13 +117,15 @@ impl PublishQueue {
     }
 
     /// Appends messages and their window costs to batches of at most `frame_room` bytes, calling
-    /// `placed` with each result slot. `keys` supplies missing idempotency keys. Returns whether
-    /// the queue must be added to the work list.
+    /// `placed` with each result slot. `keys` supplies missing idempotency keys, and `submit` is
+    /// set if the caller may ignore the results. Returns whether the queue must be added to the
+    /// work list.
     pub(crate) fn push(
         &self,
         messages: impl Iterator<Item = (Message, u32)>,
         frame_room: usize,
         keys: Option<&RetryKeys>,
+        submit: Option<&Submit>,
         mut placed: impl FnMut(&Arc<Outcome<Published>>, u32),
     ) -> bool {
         let mut state = self.state.lock();
@@ -138,6 +144,9 @@ impl PublishQueue {
                 batch.items.reserve(coming.min(BATCH_BYTES_MAX.saturating_sub(batch.items.len())));
             }
             let index = batch.append(&item, window_bytes);
+            if let Some(submit) = submit {
+                batch.mark_submitted(index..index + 1, submit);
+            }
             placed(&batch.outcome, index);
         }
         debug_assert!(!state.batches.is_empty());
@@ -236,6 +245,7 @@ impl Batch {
             refused: 0,
             lost_at: None,
             outcome: Arc::new(Outcome::new()),
+            submits: Vec::new(),
             open: !atomic,
             generation: None,
         }
@@ -259,6 +269,22 @@ impl Batch {
             entry.window_messages = u32::from(position < messages as usize);
             entry.window_bytes = if position == 0 { bytes } else { 0 };
         }
+    }
+
+    /// Records that the messages at these places belong to `submit`.
+    pub(crate) fn mark_submitted(&mut self, places: Range<u32>, submit: &Submit) {
+        match self.submits.last_mut() {
+            Some((last, known)) if last.end == places.start && known.is(submit) => {
+                last.end = places.end;
+            }
+            _ => self.submits.push((places, submit.clone())),
+        }
+    }
+
+    /// Returns the submit of the message at this place.
+    pub(crate) fn submit_at(&self, index: u32) -> Option<&Submit> {
+        let found = self.submits.iter().find(|(places, _)| places.contains(&index));
+        found.map(|(_, submit)| submit)
     }
 
     /// Returns the numbers of the batch's retry keys.
@@ -308,6 +334,7 @@ impl Batch {
             outcome: Arc::clone(&self.outcome),
             refused: self.refused,
             lost_at: self.lost_at,
+            submits: self.submits.clone(),
             open: false,
             generation: self.generation.clone(),
             ..Batch::new(self.atomic)

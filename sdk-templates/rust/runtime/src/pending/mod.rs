@@ -4,4 +4,5 @@
 pub(crate) mod batch;
 pub(crate) mod publish_frame;
 pub(crate) mod retry_key;
+pub(crate) mod submit;
 pub(crate) mod window;

@@ -66,16 +66,6 @@ impl Client {
         self.publisher(queue).publish_all(messages).await
     }
 
-    /// Publishes a batch and returns one result per message, in order. A refused message does not
-    /// affect the others.
-    pub async fn publish_batch(
-        &self,
-        queue: &str,
-        messages: impl IntoIterator<Item = Message, IntoIter = impl Iterator<Item = Message>>,
-    ) -> Vec<Result<Published, Error>> {
-        self.publisher(queue).publish_batch(messages).await
-    }
-
     /// Publishes a batch atomically: either all messages are stored or none are. See
     /// [`Publisher::publish_atomic`].
     ///

@@ -22,7 +22,8 @@ use crate::error::Error;
 use crate::hooks::PublishEnd;
 use crate::message::{Message, PublishOptions, Published};
 use crate::pending::batch::{Batch, Place, PublishQueue};
-use crate::pending::retry_key::Resend;
+use crate::pending::retry_key::{Resend, RetryKeys};
+use crate::pending::submit::{Reader, Submit};
 use crate::publish::all::{self, BatchError};
 use crate::sync::outcome::Outcome;
 
@@ -47,8 +48,6 @@ pub struct Publisher {
     client: Client,
     publish_queue: Arc<PublishQueue>,
     value_rules: Option<PayloadCheck>,
-    /// Where submitted messages are resent.
-    resend_submits: Resend,
 }
 
 /// The maximum number of messages enqueued per lock acquisition.
@@ -59,18 +58,7 @@ const CHUNK_BYTES_MAX: u32 = 256 * 1024;
 
 impl Publisher {
     pub(crate) fn new(client: Client, publish_queue: Arc<PublishQueue>) -> Publisher {
-        Publisher { client, publish_queue, value_rules: None, resend_submits: Resend::ToCluster }
-    }
-
-    /// Makes submitted messages survive the restart of a single broker. Instead of failing with its
-    /// connection, a message is resent for up to two minutes, and the broker stores it once. Only
-    /// its receipt reports a failure that occurs before [`Client::close`].
-    ///
-    /// Each message then carries a retry key of about 20 bytes, which lowers the peak throughput. A
-    /// cluster receives these keys anyway.
-    #[must_use]
-    pub fn with_retry_keys(self) -> Publisher {
-        Publisher { resend_submits: Resend::ToAnyBroker, ..self }
+        Publisher { client, publish_queue, value_rules: None }
     }
 
     pub(crate) fn with_value_rules(self, value_rules: Option<PayloadCheck>) -> Publisher {
@@ -122,7 +110,7 @@ impl Publisher {
     /// if the connection is lost while a message without an idempotency key is in flight, or
     /// [`Error::Closed`].
     pub async fn publish(&self, message: Message) -> Result<Published, Error> {
-        let receipt = self.enqueue(message, Resend::ToCluster).await?;
+        let receipt = self.enqueue(message, None).await?;
         Awaited::new(self, receipt).result().await
     }
 
@@ -137,7 +125,7 @@ impl Publisher {
         message: Message,
     ) -> Result<Published, Error> {
         let until = Instant::now() + limit.min(YEAR);
-        let enqueued = self.enqueue(message, Resend::ToCluster);
+        let enqueued = self.enqueue(message, None);
         let Ok(receipt) = tokio::time::timeout_at(until, enqueued).await else {
             return Err(Error::publish_timeout(limit, false));
         };
@@ -146,19 +134,28 @@ impl Publisher {
         result.unwrap_or_else(|_| Err(Error::publish_timeout(limit, awaited.give_up())))
     }
 
-    /// Queues a message for sending, waiting only for space in the publish window. Await the
-    /// receipt for the broker's confirmation. The message is sent even if the receipt is dropped.
+    /// Queues a message for sending, waiting only for space in the publish window. After a lost
+    /// connection, the message is resent for up to two minutes, and the broker stores it once.
     ///
-    /// The message is resent to a single broker only after [`Publisher::with_retry_keys`].
+    /// The receipt may be dropped. A failure is logged, and unless the receipt reports it, it fails
+    /// the attempt of the handler that submitted the message, or else [`Client::close`].
     ///
     /// # Errors
     /// Fails with [`Error::Closed`], `invalid-argument` for a wrong lane, priority or delay key, or
     /// `message-too-large` if the message exceeds the frame limit.
     pub async fn submit(&self, message: Message) -> Result<Receipt, Error> {
-        self.enqueue(message, self.resend_submits).await
+        self.enqueue(message, Some(self.begin_submit())).await
     }
 
-    async fn enqueue(&self, mut message: Message, resend: Resend) -> Result<Receipt, Error> {
+    fn begin_submit(&self) -> Submit {
+        Submit::begin(&self.publish_queue.queue, &self.client.shared().unreported)
+    }
+
+    async fn enqueue(
+        &self,
+        mut message: Message,
+        submit: Option<Submit>,
+    ) -> Result<Receipt, Error> {
         self.client.shared().yield_without_runtime().await;
         let window = self.client.window();
         let cost = window.cost(message.payload.len());
@@ -168,7 +165,7 @@ impl Publisher {
             Err(error) => Err(error),
         };
         match room {
-            Ok(()) => Ok(self.enter(message, cost, end, resend)),
+            Ok(()) => Ok(self.enter(message, cost, end, submit.as_ref())),
             Err(error) => Err(tell([end], error)),
         }
     }
@@ -185,19 +182,21 @@ impl Publisher {
             return Ok(Err(message));
         }
         let end = self.client.hooks().publish(self.queue(), &mut message);
-        Ok(Ok(self.enter(message, cost, end, self.resend_submits)))
+        Ok(Ok(self.enter(message, cost, end, Some(&self.begin_submit()))))
     }
 
     /// Queues several messages for sending, waiting for space in the publish window as needed.
     /// Returns one receipt for all of them. This is the most efficient way to publish in bulk.
     ///
-    /// The messages are resent to a single broker only after [`Publisher::with_retry_keys`].
+    /// Failures are reported as for [`Publisher::submit`]. But like those of
+    /// [`Publisher::publish_all`], the messages fail with their connection to a single broker.
     pub async fn submit_many(
         &self,
         messages: impl IntoIterator<Item = Message, IntoIter = impl Iterator<Item = Message>>,
     ) -> BatchReceipt {
-        let mut receipt = BatchReceipt::default();
-        self.enter_many(messages, self.resend_submits, &mut receipt).await;
+        let submit = self.begin_submit();
+        let mut receipt = BatchReceipt::new(Some(&submit));
+        self.enter_many(messages, Some(&submit), &mut receipt).await;
         receipt
     }
 
@@ -209,9 +208,15 @@ impl Publisher {
     async fn enter_many(
         &self,
         messages: impl IntoIterator<Item = Message, IntoIter = impl Iterator<Item = Message>>,
-        resend: Resend,
+        submit: Option<&Submit>,
         receipt: &mut BatchReceipt,
     ) {
+        let fail = |receipt: &mut BatchReceipt, error: Error| {
+            if let Some(submit) = submit {
+                submit.fail(&self.client.shared().log, &error);
+            }
+            receipt.parts.push_back(Part::Failed(error));
+        };
         self.client.shared().yield_without_runtime().await;
         let window = self.client.window();
         let chunk_messages = window.messages_max().min(CHUNK_MESSAGES_MAX) as usize;
@@ -221,7 +226,7 @@ impl Publisher {
         while let Some(next) = &pending {
             if let Err(error) = self.check(next) {
                 pending = messages.next();
-                receipt.fail(error);
+                fail(receipt, error);
                 continue;
             }
 
@@ -247,19 +252,24 @@ impl Publisher {
             match window.take(count, cost_total).await {
                 Ok(()) => {
                     let room = self.client.frame_room();
-                    let keys = self.client.shared().retry_keys_for(resend);
-                    let listed =
-                        self.publish_queue.push(chunk.into_iter(), room, keys, |outcome, index| {
+                    let keys = self.client.shared().retry_keys_for(Resend::ToCluster);
+                    let listed = self.publish_queue.push(
+                        chunk.into_iter(),
+                        room,
+                        keys,
+                        submit,
+                        |outcome, index| {
                             if let Some(end) = ends.pop_front().flatten() {
                                 outcome.listen(index, end);
                             }
                             receipt.add(outcome, index);
-                        });
+                        },
+                    );
                     self.client.list(listed, &self.publish_queue);
                 }
                 Err(error) => {
                     let error = tell(ends, error);
-                    (0..count).for_each(|_| receipt.fail(error.clone()));
+                    (0..count).for_each(|_| fail(receipt, error.clone()));
                 }
             }
         }
@@ -274,7 +284,9 @@ impl Publisher {
         &self,
         messages: impl IntoIterator<Item = Message, IntoIter = impl Iterator<Item = Message>>,
     ) -> Result<Vec<Published>, BatchError> {
-        all::all(self.publish_batch(messages).await)
+        let mut awaited = Awaited::new(self, BatchReceipt::default());
+        self.enter_many(messages, None, &mut awaited.receipt).await;
+        all::all(awaited.result().await)
     }
 
     /// Like [`Publisher::publish_all`], with default options that each message can override. A
@@ -288,30 +300,9 @@ impl Publisher {
         messages: impl IntoIterator<Item = Message>,
         options: PublishOptions,
     ) -> Result<Vec<Published>, BatchError> {
-        all::all(self.publish_batch_with(messages, options).await)
-    }
-
-    /// Publishes a batch and returns one result per message, in order. A refused message does not
-    /// affect the others. Use [`Self::publish_all`] if you do not inspect each result.
-    pub async fn publish_batch(
-        &self,
-        messages: impl IntoIterator<Item = Message, IntoIter = impl Iterator<Item = Message>>,
-    ) -> Vec<Result<Published, Error>> {
-        let mut awaited = Awaited::new(self, BatchReceipt::default());
-        self.enter_many(messages, Resend::ToCluster, &mut awaited.receipt).await;
-        awaited.result().await
-    }
-
-    /// Like [`Self::publish_batch`], with default options for all messages; see
-    /// [`Publisher::publish_all_with`].
-    pub async fn publish_batch_with(
-        &self,
-        messages: impl IntoIterator<Item = Message>,
-        options: PublishOptions,
-    ) -> Vec<Result<Published, Error>> {
         match all::with_options(messages, &options) {
-            Ok(messages) => self.publish_batch(messages).await,
-            Err(refused) => refused,
+            Ok(messages) => self.publish_all(messages).await,
+            Err(refused) => all::all(refused),
         }
     }
 
@@ -325,7 +316,7 @@ impl Publisher {
         &self,
         messages: impl IntoIterator<Item = Message>,
     ) -> Result<Vec<Published>, Error> {
-        let receipt = self.enqueue_atomic(messages, Resend::ToCluster).await?;
+        let receipt = self.enqueue_atomic(messages, None).await?;
         let results = Awaited::new(self, receipt).result().await;
         let first_cause = results
             .iter()
@@ -341,7 +332,7 @@ impl Publisher {
     /// Queues an all-or-nothing batch for sending, waiting only for space in the publish window. If
     /// one message is refused, the others fail with `atomic-refused`.
     ///
-    /// The batch is resent to a single broker only after [`Publisher::with_retry_keys`].
+    /// It is resent, and its failure is reported, as for [`Publisher::submit`].
     ///
     /// # Errors
     /// Fails with `message-too-large` when one frame cannot carry them all; [`Error::Closed`].
@@ -349,13 +340,13 @@ impl Publisher {
         &self,
         messages: impl IntoIterator<Item = Message>,
     ) -> Result<BatchReceipt, Error> {
-        self.enqueue_atomic(messages, self.resend_submits).await
+        self.enqueue_atomic(messages, Some(&self.begin_submit())).await
     }
 
     async fn enqueue_atomic(
         &self,
         messages: impl IntoIterator<Item = Message>,
-        resend: Resend,
+        submit: Option<&Submit>,
     ) -> Result<BatchReceipt, Error> {
         self.client.shared().yield_without_runtime().await;
         let mut ends = Vec::new();
@@ -369,8 +360,8 @@ impl Publisher {
             ends.push(self.client.hooks().publish(self.queue(), &mut message));
             message
         });
-        let mut batch = Batch::atomic(messages, self.client.shared().retry_keys_for(resend));
-        let mut receipt = BatchReceipt::default();
+        let mut batch = Batch::atomic(messages, self.retry_keys(submit));
+        let mut receipt = BatchReceipt::new(submit);
         if batch.entries.is_empty() {
             return Ok(receipt);
         }
@@ -397,9 +388,18 @@ impl Publisher {
             }
         }
 
+        if let Some(submit) = submit {
+            batch.mark_submitted(0..count, submit);
+        }
         receipt.parts.push_back(Part::Stored(Arc::clone(&batch.outcome), 0..count));
         self.client.list(self.publish_queue.push_atomic(batch), &self.publish_queue);
         Ok(receipt)
+    }
+
+    /// Returns the source of retry keys, if the messages are to be resent.
+    fn retry_keys(&self, submit: Option<&Submit>) -> Option<&RetryKeys> {
+        let resend = if submit.is_some() { Resend::ToAnyBroker } else { Resend::ToCluster };
+        self.client.shared().retry_keys_for(resend)
     }
 
     fn enter(
@@ -407,15 +407,15 @@ impl Publisher {
         message: Message,
         cost: u32,
         mut end: Option<PublishEnd>,
-        resend: Resend,
+        submit: Option<&Submit>,
     ) -> Receipt {
         let mut place = None;
         let room = self.client.frame_room();
-        let keys = self.client.shared().retry_keys_for(resend);
         let listed = self.publish_queue.push(
             std::iter::once((message, cost)),
             room,
-            keys,
+            self.retry_keys(submit),
+            submit,
             |outcome, index| {
                 if let Some(end) = end.take() {
                     outcome.listen(index, end);
@@ -424,7 +424,10 @@ impl Publisher {
             },
         );
         self.client.list(listed, &self.publish_queue);
-        Receipt { place: place.expect("the publish_queue places every message") }
+        Receipt {
+            place: place.expect("the publish_queue places every message"),
+            reader: submit.map(Submit::reader),
+        }
     }
 }
 
@@ -501,13 +504,18 @@ impl Places for BatchReceipt {
 #[must_use = "the message is durable only when its receipt says so"]
 pub struct Receipt {
     place: Place,
+    reader: Option<Reader>,
 }
 
 impl Future for Receipt {
     type Output = Result<Published, Error>;
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        self.place.outcome.poll(self.place.index, cx)
+        let result = self.place.outcome.poll(self.place.index, cx);
+        if let Some(reader) = &self.reader {
+            reader.polled(result.is_ready());
+        }
+        result
     }
 }
 
@@ -517,6 +525,7 @@ impl Future for Receipt {
 pub struct BatchReceipt {
     parts: VecDeque<Part>,
     results: Vec<Result<Published, Error>>,
+    reader: Option<Reader>,
 }
 
 #[derive(Debug)]
@@ -528,6 +537,10 @@ enum Part {
 }
 
 impl BatchReceipt {
+    fn new(submit: Option<&Submit>) -> BatchReceipt {
+        BatchReceipt { reader: submit.map(Submit::reader), ..BatchReceipt::default() }
+    }
+
     fn add(&mut self, outcome: &Arc<Outcome<Published>>, index: u32) {
         match self.parts.back_mut() {
             Some(Part::Stored(last, range)) if Arc::ptr_eq(last, outcome) && range.end == index => {
@@ -537,8 +550,17 @@ impl BatchReceipt {
         }
     }
 
-    fn fail(&mut self, error: Error) {
-        self.parts.push_back(Part::Failed(error));
+    fn poll_parts(&mut self, cx: &Context<'_>) -> Poll<()> {
+        while let Some(part) = self.parts.front_mut() {
+            match part {
+                Part::Stored(outcome, range) => {
+                    ready!(outcome.poll_range(range, &mut self.results, cx))
+                }
+                Part::Failed(error) => self.results.push(Err(error.clone())),
+            }
+            self.parts.pop_front();
+        }
+        Poll::Ready(())
     }
 }
 
@@ -547,15 +569,10 @@ impl Future for BatchReceipt {
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let this = self.get_mut();
-        while let Some(part) = this.parts.front_mut() {
-            match part {
-                Part::Stored(outcome, range) => {
-                    ready!(outcome.poll_range(range, &mut this.results, cx))
-                }
-                Part::Failed(error) => this.results.push(Err(error.clone())),
-            }
-            this.parts.pop_front();
+        let polled = this.poll_parts(cx);
+        if let Some(reader) = &this.reader {
+            reader.polled(polled.is_ready());
         }
-        Poll::Ready(std::mem::take(&mut this.results))
+        polled.map(|()| std::mem::take(&mut this.results))
     }
 }

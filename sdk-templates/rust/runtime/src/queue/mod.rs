@@ -124,7 +124,9 @@ impl<M: Payload> Queue<M> {
     /// ```
     ///
     /// # Errors
-    /// See [`Publisher::publish_all`].
+    /// See [`Publisher::publish_all`]. If a message cannot be encoded, none is sent. That message's
+    /// result has its own error, and those of the valid ones have the detail `caused_by`, which is
+    /// its zero-based index.
     pub async fn publish_all<'m, I>(&self, messages: I) -> Result<Vec<Published>, BatchError>
     where
         I: IntoIterator<Item: Into<Outgoing<'m, M>>>,
@@ -147,39 +149,10 @@ impl<M: Payload> Queue<M> {
         I: IntoIterator<Item: Into<Outgoing<'m, M>>>,
         M: 'm,
     {
-        all::all(self.publish_batch_with(messages, options).await)
-    }
-
-    /// Like [`Self::publish_batch`], with default options for all messages; see
-    /// [`Publisher::publish_all_with`].
-    pub async fn publish_batch_with<'m, I>(
-        &self,
-        messages: I,
-        options: PublishOptions,
-    ) -> Vec<Result<Published, Error>>
-    where
-        I: IntoIterator<Item: Into<Outgoing<'m, M>>>,
-        M: 'm,
-    {
         match all::all_or_none(self.encode_all(messages)) {
-            Ok(messages) => self.publisher.publish_batch_with(messages, options).await,
-            Err(results) => results,
+            Ok(messages) => self.publisher.publish_all_with(messages, options).await,
+            Err(results) => all::all(results),
         }
-    }
-
-    /// Publishes a batch and returns one result per message, in order. A refused message does not
-    /// affect the others. Use [`Self::publish_all`] if you do not inspect each result.
-    ///
-    /// If a message cannot be encoded, none is sent. That message's result has its own error. The
-    /// errors of the valid messages have the detail `caused_by`, which is its zero-based index.
-    pub async fn publish_batch<'m>(
-        &self,
-        messages: impl IntoIterator<Item = &'m M>,
-    ) -> Vec<Result<Published, Error>>
-    where
-        M: 'm,
-    {
-        self.publish_batch_with(messages, PublishOptions::new()).await
     }
 
     /// Publishes a batch in one frame and waits until it is durable. Either all messages are stored
@@ -206,12 +179,6 @@ impl<M: Payload> Queue<M> {
     /// See [`Publisher::submit`].
     pub async fn submit(&self, message: &M, options: PublishOptions) -> Result<Receipt, Error> {
         self.publisher.submit(self.encode(message)?.with(options)).await
-    }
-
-    /// Makes submitted messages survive a broker restart; see [`Publisher::with_retry_keys`].
-    #[must_use]
-    pub fn with_retry_keys(self) -> Queue<M> {
-        Queue { publisher: self.publisher.with_retry_keys(), ..self }
     }
 
     /// Returns the untyped publisher under this contract.

@@ -28,6 +28,7 @@ use crate::lease::settlement::Note;
 use crate::log::Log;
 use crate::pending::batch::PublishQueue;
 use crate::pending::retry_key::{Resend, RetryKeys};
+use crate::pending::submit::Unreported;
 use crate::pending::window::Window;
 use crate::settings::ClientBuilder;
 use crate::shared::buffer::SubscriptionBuffer;
@@ -69,6 +70,8 @@ pub(crate) struct Shared {
     /// The result of the completed shutdown.
     closed_with: OnceLock<Result<(), Error>>,
     pub(crate) retry_keys: RetryKeys,
+    /// The failed submits that `close` reports.
+    pub(crate) unreported: Arc<Unreported>,
     /// Wakes each worker when the broker wants a handler cancelled.
     workers: Unpoisoned<Vec<Weak<WakeUp>>>,
     /// The runtime has ended the connection's task.
@@ -154,6 +157,7 @@ impl Shared {
             connection: watch::Sender::new(ConnectionState::Connected),
             closed_with: OnceLock::new(),
             retry_keys: RetryKeys::new(),
+            unreported: Arc::default(),
             workers: Unpoisoned::default(),
             has_lost_its_runtime: AtomicBool::new(false),
         }
@@ -257,7 +261,7 @@ impl Shared {
         Arc::clone(
             publish_queues
                 .entry(destination)
-                .or_insert_with(|| Arc::new(PublishQueue::new(queue.to_owned(), contract))),
+                .or_insert_with(|| Arc::new(PublishQueue::new(queue.into(), contract))),
         )
     }
 

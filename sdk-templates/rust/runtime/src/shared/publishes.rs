@@ -29,10 +29,14 @@ pub(crate) fn resolve(
         bytes += entry.window_bytes as usize;
     }
 
-    let results = batch.entries.iter().zip(results);
-    batch
-        .outcome
-        .resolve(results.map(|(entry, result)| (entry.index, as_asked(batch, entry, result))));
+    batch.outcome.resolve(batch.entries.iter().zip(results).map(|(entry, result)| {
+        if let Err(error) = &result
+            && let Some(submit) = batch.submit_at(entry.index)
+        {
+            submit.fail(&shared.log, error);
+        }
+        (entry.index, as_asked(batch, entry, result))
+    }));
     if batch.retry_numbers().next().is_some() {
         shared.retry_keys.settle(batch.retry_numbers());
     }

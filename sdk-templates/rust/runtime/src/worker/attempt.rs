@@ -20,6 +20,7 @@ use crate::handler::stack;
 use crate::hooks::{HandlerFuture, HookList, Next};
 use crate::lease::ack_result::AckResult;
 use crate::lease::settlement::{LeaseAction, Settlement};
+use crate::pending::submit::HandlerSubmits;
 use crate::shared::{Shared, yielding};
 use crate::worker::key_overlap::RunningKeys;
 use crate::worker::{OnUndecodable, Worker};
@@ -51,9 +52,20 @@ pub(crate) async fn run(
         Box::pin(async {
             ctx.cancellation().map_or(Ok(()), Err)?;
             // Inside of the hooks, so that they see the failure.
+            let call = async {
+                let outcome = (worker.handle)(ctx.clone()).await;
+                // Hooks must see a failed submit too, so with hooks the slot stays taken meanwhile.
+                if matches!(outcome, Outcome::Done)
+                    && !hooks.as_slice().is_empty()
+                    && let Some(submits) = unconfirmed_submits(ctx)
+                {
+                    return confirmed(submits).await.map_or_else(Outcome::Failed, |()| outcome);
+                }
+                outcome
+            };
             let outcome = tokio::select! {
                 biased;
-                outcome = (worker.handle)(ctx.clone()) => outcome,
+                outcome = call => outcome,
                 failure = ctx.cancelled() => Outcome::Failed(failure),
             };
             match outcome {
@@ -88,6 +100,18 @@ pub(crate) async fn run(
                 .with_frames(stack::of_panic(&text))),
         ),
     }
+}
+
+/// Takes the submits that the ack must wait for. If the attempt cannot fail any more, their failures
+/// are left to `close`.
+fn unconfirmed_submits(ctx: &Ctx) -> Option<HandlerSubmits> {
+    HandlerSubmits::take().filter(|_| ctx.can_fail())
+}
+
+async fn confirmed(submits: HandlerSubmits) -> Result<(), Failure> {
+    submits.confirmed().await.map_err(|error| {
+        Failure::retry(format!("the handler did not await a publish, and it failed: {error}"))
+    })
 }
 
 /// Returns the span in which the hooks and the handler run.
@@ -129,12 +153,15 @@ fn not_decoded(worker: &Worker, error: &prost::DecodeError) -> Failure {
 
 /// Runs an attempt and settles the message. When the future is dropped after the handler has begun,
 /// the attempt counts as failed.
+///
+/// If the ack must wait for the handler's submits, this returns the rest of the attempt instead, so
+/// that the next message can begin.
 pub(crate) async fn settle(
     worker: Arc<Worker>,
     shared: Arc<Shared>,
     ctx: Ctx,
     running_keys: Option<RunningKeys>,
-) {
+) -> Option<Confirming> {
     let now = yielding::before_handler(&shared, worker.at_once()).await;
     if ctx.report_begun() {
         // The handler may block the thread that would write the report.
@@ -144,7 +171,7 @@ pub(crate) async fn settle(
     // A signal may have come in that turn.
     if ctx.is_stopping() || !ctx.begin(now) {
         ctx.settle(LeaseAction::Settle(Settlement::Release));
-        return;
+        return None;
     }
 
     // Keys count only from here: on one thread, handlers that never yield run in order.
@@ -172,7 +199,43 @@ pub(crate) async fn settle(
             }
         }
     }
-    let result = result_of(&worker, &ctx)
+    std::mem::forget(unfinished);
+    match ended.as_ref().ok().and_then(|()| unconfirmed_submits(&ctx)) {
+        Some(submits) => Some(Confirming { worker, shared, ctx, submits: Some(submits) }),
+        None => {
+            conclude(&worker, &shared, &ctx, ended);
+            None
+        }
+    }
+}
+
+/// An attempt whose handler has returned, and whose ack waits for its submits. If this is dropped
+/// before they are confirmed, the attempt counts as failed.
+pub(crate) struct Confirming {
+    worker: Arc<Worker>,
+    shared: Arc<Shared>,
+    ctx: Ctx,
+    submits: Option<HandlerSubmits>,
+}
+
+impl Confirming {
+    /// Waits for the submits, and settles the message.
+    pub(crate) async fn settle(mut self) {
+        if let Some(submits) = self.submits.take() {
+            conclude(&self.worker, &self.shared, &self.ctx, confirmed(submits).await);
+        }
+    }
+}
+
+impl Drop for Confirming {
+    fn drop(&mut self) {
+        drop(Unfinished(&self.ctx, &self.worker));
+    }
+}
+
+/// Settles the message as its attempt has ended.
+fn conclude(worker: &Worker, shared: &Shared, ctx: &Ctx, ended: Result<(), Failure>) {
+    let result = result_of(worker, ctx)
         .map(|result| AckResult { contract: worker.options.contract, ..*result });
 
     // A refused result dead-letters the message even if a hook overrides the failure.
@@ -183,9 +246,8 @@ pub(crate) async fn settle(
                 LeaseAction::Result(Box::new(result))
             }));
         }
-        Err(failure) => fail(&worker, &shared, &ctx, &failure),
+        Err(failure) => fail(worker, shared, ctx, &failure),
     }
-    std::mem::forget(unfinished);
 }
 
 /// Settles a failed attempt and logs it, unless it has ended before.

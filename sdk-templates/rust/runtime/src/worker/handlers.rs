@@ -4,7 +4,7 @@
 //! The limits are kept here and not in the tasks, because a handler that blocks its thread cannot
 //! look at a timer. One timer serves all.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::future::poll_fn;
 use std::hash::{BuildHasherDefault, Hasher};
 use std::pin::Pin;
@@ -14,7 +14,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use qwerq_proto::CLAIM_REFUSED;
-use tokio::task::{AbortHandle, Id, JoinSet};
+use tokio::task::{AbortHandle, Id, JoinError, JoinSet};
 use tokio::time::{Instant, Sleep};
 
 use crate::codec::wire_time::YEAR;
@@ -23,8 +23,10 @@ use crate::handler::ctx::Ctx;
 use crate::handler::failure::Failure;
 use crate::handler::stack;
 use crate::lease::delivery::Delivery;
+use crate::pending::submit::HandlerSubmits;
 use crate::shared::Shared;
 use crate::sync::wake_up::WakeUp;
+use crate::worker::attempt::Confirming;
 use crate::worker::key_overlap::RunningKeys;
 use crate::worker::limit::Slot;
 use crate::worker::{Worker, attempt};
@@ -41,7 +43,9 @@ const LOOK_AGAIN: Duration = Duration::from_millis(10);
 pub(crate) struct Handlers {
     worker: Arc<Worker>,
     shared: Arc<Shared>,
-    tasks: JoinSet<()>,
+    tasks: JoinSet<Option<Confirming>>,
+    /// The tasks whose handlers have returned, and whose acks wait for their submits.
+    confirming: HashSet<Id>,
     /// The handlers that count toward `concurrency`.
     running: HashMap<Id, Handler, BuildHasherDefault<IdHasher>>,
     /// The handlers that were cancelled and have not ended, and when each counts as stuck.
@@ -100,6 +104,7 @@ impl Handlers {
             worker,
             shared,
             tasks: JoinSet::new(),
+            confirming: HashSet::new(),
             running: HashMap::default(),
             cancelled: HashMap::new(),
             timer,
@@ -114,9 +119,9 @@ impl Handlers {
         self.running.len() < self.worker.at_once() as usize
     }
 
-    /// Whether all handlers have ended or were cancelled.
+    /// Whether all handlers have ended or were cancelled, and no ack waits.
     pub(crate) fn is_idle(&self) -> bool {
-        self.running.is_empty()
+        self.running.is_empty() && self.confirming.is_empty()
     }
 
     /// Returns whether a handler from before a disconnect is still running the same message, or one
@@ -147,7 +152,7 @@ impl Handlers {
         let keys = self.running_keys.as_ref().filter(|_| ctx.group().is_empty()).cloned();
         let attempt =
             attempt::settle(Arc::clone(&self.worker), Arc::clone(&self.shared), ctx.clone(), keys);
-        let task = self.tasks.spawn(waits.holding(attempt));
+        let task = self.tasks.spawn(waits.holding(HandlerSubmits::track(attempt)));
         self.running.insert(task.id(), Handler { ctx, task, overdue_at, _slot: slot });
     }
 
@@ -157,17 +162,9 @@ impl Handlers {
         tokio::select! {
             biased;
             Some(ended) = self.tasks.join_next_with_id() => {
-                let others = std::iter::from_fn(|| self.tasks.try_join_next_with_id());
-                for ended in std::iter::once(ended).chain(others) {
-                    // The task has caught the handler's panic, and has settled its message.
-                    let id = ended.map_or_else(|error| error.id(), |(id, ())| id);
-                    if !self.orphans.is_empty() {
-                        self.orphans.remove(&id);
-                    }
-                    if self.running.remove(&id).is_none() {
-                        self.cancelled.remove(&id);
-                        self.given_up_at.remove(&id);
-                    }
+                self.task_ended(ended);
+                while let Some(ended) = self.tasks.try_join_next_with_id() {
+                    self.task_ended(ended);
                 }
                 if !self.timer.is_elapsed() {
                     return;
@@ -184,6 +181,25 @@ impl Handlers {
         self.give_up_on_orphans(now);
     }
 
+    /// The task has caught the handler's panic, and has settled its message unless that must wait.
+    fn task_ended(&mut self, ended: Result<(Id, Option<Confirming>), JoinError>) {
+        let (id, rest) = ended.unwrap_or_else(|error| (error.id(), None));
+        if !self.orphans.is_empty() {
+            self.orphans.remove(&id);
+        }
+        if self.running.remove(&id).is_none() && !self.confirming.remove(&id) {
+            self.cancelled.remove(&id);
+            self.given_up_at.remove(&id);
+        }
+        if let Some(rest) = rest {
+            let task = self.tasks.spawn(async {
+                rest.settle().await;
+                None
+            });
+            self.confirming.insert(task.id());
+        }
+    }
+
     /// Cuts all handlers short. One that blocks its thread does not notice, so its attempt fails
     /// here.
     pub(crate) fn abort(&mut self) {
@@ -198,7 +214,7 @@ impl Handlers {
     }
 
     /// The tasks that have not ended.
-    pub(crate) fn into_tasks(self) -> JoinSet<()> {
+    pub(crate) fn into_tasks(self) -> JoinSet<Option<Confirming>> {
         self.tasks
     }
 

@@ -275,7 +275,7 @@ pub(crate) async fn finish(mut running: JoinSet<()>, stop: &Stop) {
 
 /// Waits for tasks that were cancelled. One that blocks its thread does not notice that, so the
 /// wait is short.
-async fn wait_briefly(mut cancelled: JoinSet<()>) {
+async fn wait_briefly<T: 'static>(mut cancelled: JoinSet<T>) {
     let _ =
         tokio::time::timeout(CUT_SHORT, async { while cancelled.join_next().await.is_some() {} })
             .await;

@@ -99,7 +99,7 @@ async fn a_value_that_does_not_convert_is_not_sent() {
 
     for error in [
         entries.publish(&invalid).await.unwrap_err(),
-        entries.publish_batch([&entry(), &invalid]).await.remove(0).unwrap_err(),
+        entries.publish_all([&entry(), &invalid]).await.unwrap_err().into(),
         entries.publish_atomic([&entry(), &invalid]).await.unwrap_err(),
         QueueOutbox::<Entry>::new().row(&invalid).unwrap_err(),
     ] {
@@ -135,7 +135,8 @@ async fn every_bulk_publish_names_the_message_that_does_not_convert() {
     }
 
     batch[9].metadata = 4.into();
-    for (index, result) in entries.publish_batch(&batch).await.into_iter().enumerate() {
+    let results = entries.publish_all(&batch).await.unwrap_err().into_results();
+    for (index, result) in results.into_iter().enumerate() {
         let error = result.unwrap_err();
         let expected = if matches!(index, 7 | 9) { (Some(index), None) } else { (None, Some(7)) };
         assert_eq!((detail(&error, "index"), detail(&error, "caused_by")), expected, "{error}");

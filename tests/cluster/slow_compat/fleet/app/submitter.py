@@ -46,8 +46,8 @@ async def main() -> None:
         events = q.events
         if CHECKED == "first":
             await check(await q.rows.submit(Item()))
-        if CHECKED == "all":
-            events = events.with_retry_keys()
+        if CHECKED == "all" and hasattr(events, "with_retry_keys"):
+            events = events.with_retry_keys()  # the last release's client resends only then
         print("ready", flush=True)
 
         count = 0

@@ -1,7 +1,7 @@
 //! Planned restarts under steady traffic fail no call, and lose or double no event.
 //!
 //! Four services, one in each language, form a ring. Ten times a second, each submits the event
-//! `placed ORDER` with retry keys, checks its receipt, and calls the next service's `checkout`. That
+//! `placed ORDER`, checks its receipt, and calls the next service's `checkout`. That
 //! handler calls its own neighbour's `charge`, and publishes `paid ORDER`. Each handler takes 250 ms.
 //!
 //! A service logs `checkout ORDER`, `charge ORDER`, `replied ORDER` and `failed ORDER: ERROR`. It

@@ -97,7 +97,7 @@ impl Shop {
             sleep(Duration::from_millis(50)).await;
         }
 
-        let events = self.client.publisher("events").with_retry_keys();
+        let events = self.client.publisher("events");
         let mut orders = JoinSet::new();
         while !directory.join("stop").exists() {
             let order = format!("rust-{}", orders.len());

@@ -25,7 +25,7 @@ outbox.orders.publish(db, { ...order, /*?*/ id: "o-2" });
 // Batches.
 q.orders.publishAll([{ ...order, /*?*/ id: "o-2" }]);
 q.orders.publishAll([order, { ...order, /*def*/ coupon: "c" }]);
-q.orders.publishBatch([[{ ...order, /*?*/ id: "o-2" }, { lane: "a" }]]);
+q.orders.publishAll([[{ ...order, /*?*/ id: "o-2" }, { lane: "a" }]]);
 q.orders.publishAtomic([{ ...order, lines: [{ /*?*/ article: "tea", quantity: 1 }] }]);
 q.orders.publishParts([{ ...order, /*?*/ id: "o-2" }], { queue: q.picks, message: order }, parts);
 q.orders.publishParts([order], { queue: q.picks, message: { ...order, /*?*/ id: "o-2" } }, parts);

@@ -17,7 +17,7 @@ q.orders.publish(renamed);
 q.mails.publish({ ...wider });
 q.mails.submit(wider);
 q.mails.publishAll([wider]);
-q.mails.publishBatch([[wider, { lane: "a" }]]);
+q.mails.publishAll([[wider, { lane: "a" }]]);
 q.mails.publishAtomic([{ to: "ada" }, { to: "bob", cc: "eve" }]);
 q.mails.upsertSchedule("daily", wider, { cron: "@daily" });
 q.orders.publish({ ...order, lines: [line] });
