@@ -261,7 +261,7 @@ impl Shared {
         Arc::clone(
             publish_queues
                 .entry(destination)
-                .or_insert_with(|| Arc::new(PublishQueue::new(queue.into(), contract))),
+                .or_insert_with(|| Arc::new(PublishQueue::new(queue.to_owned(), contract))),
         )
     }
 
@@ -270,7 +270,7 @@ impl Shared {
         let publish_queues = self.publish_queues.lock();
         publish_queues
             .values()
-            .filter(|other| other.queue == queue)
+            .filter(|other| *other.queue == *queue)
             .flat_map(|publish_queue| publish_queue.unanswered())
             .collect()
     }
