@@ -297,6 +297,8 @@ pub fn contracts(arguments: TokenStream) -> TokenStream {
 /// - `timeout = "5m"`: the time limit for handling one message. Unlimited by default.
 /// - `start_at = "end"`: where a new group starts, `beginning` or `end`. Defaults to the queue's
 ///   setting.
+/// - `broadcast`: gives every process each new event of a stream, without a group or retries. On a
+///   stream, a consumer needs this, `group` or `start_at`.
 /// - `weight = 10`: its share of the turns under a shared limit, from 1 (the default) to 1,000.
 /// - `batch = 500`: calls the function with a `qwerq::worker::Batch` of up to this many messages.
 ///   `concurrency` and `timeout` then apply to batches.

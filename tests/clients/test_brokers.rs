@@ -86,12 +86,12 @@ async fn the_stand_in_and_the_real_broker_pass_the_same_cases() {
             let player = Player::new(&case, client, Target::Real(address), Log::default());
             wrong.extend(player.play().await.err().map(|step| format!("{name}, real: {step}")));
         }
-        let realistic = on_stand_in(&case, StandIn::new().config(config).binary(binary())).await;
-        wrong.extend(realistic.err().map(|step| format!("{name}, realistic: {step}")));
-        let by_default = on_stand_in(&case, StandIn::new()).await;
-        if by_default.is_err() != lists(&case, "opt_in", "rust") {
-            wrong.push(format!("{name}, by default: {by_default:?}"));
+        let mut stand_in = StandIn::new().binary(binary());
+        if case["config"].is_string() {
+            stand_in = stand_in.config(config);
         }
+        let played = on_stand_in(&case, stand_in).await;
+        wrong.extend(played.err().map(|step| format!("{name}, stand-in: {step}")));
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
@@ -100,11 +100,7 @@ async fn the_stand_in_and_the_real_broker_pass_the_same_cases() {
 fn the_manual_lists_exactly_the_differences_that_the_cases_show() {
     let mut expected = Vec::new();
     for case in cases().into_values().filter(|case| case["test_only"] != true) {
-        let cells = LANGUAGES.map(|language| match language {
-            _ if lists(&case, "differs", language) => "no",
-            _ if lists(&case, "opt_in", language) => "realistic",
-            _ => "yes",
-        });
+        let cells = LANGUAGES.map(|it| if lists(&case, "differs", it) { "no" } else { "yes" });
         if cells != ["yes"; 4] {
             let cells = cells.join(" | ");
             expected.push(format!(
@@ -300,6 +296,14 @@ impl<'a> Player<'a> {
         let removal = |removed| if removed { "removed" } else { "absent" }.to_owned();
         match text(step, "do") {
             "publish" => return self.publish(&queue, body, options(step)).await,
+            "publish_atomic" => {
+                let items = step["messages"].as_array().expect("the step has messages");
+                let messages = items.iter().map(|item| {
+                    let payload = prost::Message::encode_to_vec(&text(item, "payload").to_owned());
+                    qwerq::Message::new(payload).with(options(item))
+                });
+                queue.publisher().publish_atomic(messages).await?;
+            }
             "cancel" => return queue.cancel(text(step, "delay_key")).await.map(removal),
             "status" => return status(&queue, self.ids[&body]).await,
             "wait" => {

@@ -46,7 +46,7 @@ impl Options {
     pub(crate) fn read(tokens: TokenStream, errors: &mut Diagnostics) -> Options {
         let arguments = Arguments::read_with_numbers(
             tokens,
-            (TEXTS, &["group"], &["unchecked", "dead_letters", "key_runs"]),
+            (TEXTS, &["group"], &["unchecked", "dead_letters", "key_runs", "broadcast"]),
             NUMBERS,
             errors,
         );
@@ -59,6 +59,13 @@ impl Options {
         let group = Group::read(&arguments, errors);
         if let Some(group) = &group {
             calls.extend(quote!(.group(#group)));
+        }
+
+        if arguments.has("broadcast") {
+            if group.is_some() {
+                errors.at(Span::call_site(), "a broadcast has no group; remove one of the two");
+            }
+            calls.extend(quote!(.broadcast()));
         }
 
         if let Some(messages) = arguments.positive("concurrency", errors) {

@@ -60,6 +60,7 @@ type Client struct {
 	frameRoom        int         // last negotiated frame capacity, in bytes
 	cluster          bool        // the last broker was a cluster node
 	hasConnected     bool        // the first connect has succeeded
+	isUnderTest      bool        // the broker is that of qwerqtest
 	unreported       unreportedFailures
 	retryKeys        *retryKeys
 	closing          bool

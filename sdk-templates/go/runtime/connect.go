@@ -45,6 +45,7 @@ type agreed struct {
 	heartbeat      time.Duration // maximum interval between heartbeats
 	silence        time.Duration // read timeout after which the broker is presumed dead
 	cluster        bool          // the broker is a cluster node
+	isTestBroker   bool          // the broker is that of qwerqtest
 }
 
 // refusedHello is a permanent handshake failure.
@@ -299,6 +300,7 @@ func agree(ack *wireHelloAck, wanted time.Duration) agreed {
 	a := agreed{
 		maxFrameBytes: ack.MaxFrameBytes, windowRequests: orMax(ack.PublishWindowRequests), windowBytes: orMax(ack.PublishWindowBytes),
 		heartbeat: heartbeat, silence: 2 * heartbeat, cluster: slices.Contains(ack.Features, featureCluster),
+		isTestBroker: ack.BrokerVersion == "qwerqtest",
 	}
 	if a.maxFrameBytes == 0 {
 		a.maxFrameBytes = maxFrameBytesDefault

@@ -20,6 +20,7 @@ type consumeOptions struct {
 	visibility     time.Duration
 	start          *StartAt
 	tail           bool
+	broadcast      bool
 	contract       declaredContract
 	reads          *wireReads
 	declaredGroups []string
@@ -93,8 +94,8 @@ const (
 	prefetchMax = 65_536
 )
 
-// Group sets the consumer group. On a queue, the default is the group "default". On a stream, the
-// default is to read independently, without a group.
+// Group sets the consumer group. On a queue, the default is the group "default". On a stream, a
+// loop reads without a group, and a handler needs [From] or [Broadcast].
 func Group(name string) ConsumeOption { return func(o *consumeOptions) { o.group = name } }
 
 // Prefetch limits the number of unsettled messages that the consumer holds. The default is 32 or
@@ -124,6 +125,18 @@ func VisibilityTimeout(timeout time.Duration) ConsumeOption {
 // From sets the start position of a new group, or of a reader without a group. It is ignored if the
 // group already exists.
 func From(start StartAt) ConsumeOption { return func(o *consumeOptions) { o.start = &start } }
+
+// Broadcast gives every process each new event of a stream. There is no group, so failed events are
+// dropped, and so are those between two runs.
+func Broadcast() ConsumeOption { return func(o *consumeOptions) { o.broadcast = true } }
+
+// checkBroadcast refuses a broadcast with a group.
+func (o *consumeOptions) checkBroadcast() error {
+	if o.broadcast && o.group != "" {
+		return Fail(ErrInvalidArgument, "a broadcast has no group; remove one of the two options")
+	}
+	return nil
+}
 
 // Tail observes messages published from now on, without joining a group or taking leases.
 func Tail() ConsumeOption { return func(o *consumeOptions) { o.tail = true } }

@@ -5,7 +5,7 @@ package qwerq
 // GeneratedMin and GeneratedMax are the oldest and newest versions of generated code that this
 // package supports.
 const (
-	GeneratedMin = 1
+	GeneratedMin = 2
 	GeneratedMax = 3
 )
 

@@ -38,6 +38,9 @@ func (o QueueOutbox[M]) PublishAll(ctx context.Context, tx Transaction, messages
 	if tx.exec == nil {
 		return nil, Fail(ErrInvalidArgument, "the outbox got no transaction; pass qwerq.Tx(tx.Exec) or qwerq.Tx(tx.ExecContext)")
 	}
+	if err := checkBatchKeys(options, len(messages)); err != nil {
+		return nil, err
+	}
 	rows, ids := make([]outboxRow, len(messages)), make([]MessageID, len(messages))
 	for place, message := range messages {
 		payload, err := encode(message)

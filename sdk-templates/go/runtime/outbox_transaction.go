@@ -54,6 +54,8 @@ type Transaction struct {
 	exec func(ctx context.Context, statement, parameter string) (int64, error)
 	// needsCheck is set if only the server can tell whether a transaction is open.
 	needsCheck bool
+	// mustCount is set if the result type is not that of a known driver, and so not of its test double.
+	mustCount bool
 	// refusal is set if exec does not belong to a transaction.
 	refusal error
 }
@@ -61,8 +63,8 @@ type Transaction struct {
 // Tx adapts a database transaction for the outbox. Use Tx(tx.Exec) for pgx, Tx(tx.ExecContext) for
 // database/sql and sqlx, and Tx(tx.Statement.ConnPool.ExecContext) for GORM.
 //
-// Publishing fails with [ErrInvalidArgument] if exec would autocommit. Behind an interface or a
-// wrapper function, this check requires exec to return the driver's result.
+// Publishing fails with [ErrInvalidArgument] if exec would autocommit. For this check, any other
+// function must return the driver's result, or the row count as an int or int64.
 func Tx[R any](exec func(ctx context.Context, statement string, arguments ...any) (R, error)) Transaction {
 	if exec == nil {
 		return Transaction{}
@@ -77,7 +79,8 @@ func Tx[R any](exec func(ctx context.Context, statement string, arguments ...any
 	hasCount := result.Implements(reflect.TypeFor[sqlResult]()) ||
 		result.Implements(reflect.TypeFor[commandTag]())
 	return Transaction{
-		needsCheck: hasCount && !slices.ContainsFunc(transactionTypes, isReceiver),
+		needsCheck: !slices.ContainsFunc(transactionTypes, isReceiver),
+		mustCount:  !hasCount,
 		exec: func(ctx context.Context, statement, parameter string) (int64, error) {
 			result, err := exec(ctx, statement, parameter)
 			if err != nil {
@@ -128,6 +131,10 @@ func (tx Transaction) execChecked(ctx context.Context, parameter string) (int64,
 	}
 	for attempt := range 2 {
 		inserted, err := insertIf(outboxInTransaction)
+		if inserted == unknownRowCount && tx.mustCount {
+			return 0, Fail(ErrInvalidArgument, "the outbox cannot verify the transaction, because its function "+
+				"returned no row count; roll back, and return the count or the driver's result")
+		}
 		if inserted == unknownRowCount {
 			// A wrapper hides the result, so nothing can be verified. The rows must still be inserted.
 			_, err = insertIf(outboxWasSkipped)
@@ -136,7 +143,7 @@ func (tx Transaction) execChecked(ctx context.Context, parameter string) (int64,
 			return inserted, err
 		}
 
-		if attempt == 0 {
+		if attempt == 0 && !tx.mustCount {
 			if selected, err := tx.exec(ctx, outboxProbe, parameter); err != nil || selected == 0 {
 				return unknownRowCount, err
 			}
@@ -157,6 +164,10 @@ func outboxStatement() string {
 
 func rowCount(result any) int64 {
 	switch result := result.(type) {
+	case int:
+		return int64(result)
+	case int64:
+		return result
 	case sqlResult:
 		if count, err := result.RowsAffected(); err == nil {
 			return count

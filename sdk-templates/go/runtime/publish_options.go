@@ -124,12 +124,15 @@ func optionsOf(batch []PublishOption, place int) []PublishOption {
 	})
 }
 
-// checkBatchKey refuses a key that would be too long for the last message of a batch, before
-// anything is sent.
-func checkBatchKey(batch []PublishOption, count int) error {
+// checkBatchKeys refuses options that the messages of a batch cannot share, before anything is sent.
+func checkBatchKeys(batch []PublishOption, count int) error {
 	var o publishOptions
 	for _, option := range batch {
 		option(&o)
+	}
+	if count > 1 && (o.delayKey != "" || o.uniqueKey != "" || o.id != nil) {
+		return Fail(ErrInvalidArgument, "DelayKey, UniqueKey and ID identify one message, so a batch cannot share them; "+
+			"set them for each message with qwerq.Each")
 	}
 	longest := len(o.idempotencyKey) + len("#") + len(strconv.Itoa(count-1))
 	if o.idempotencyKey == "" || count < 2 || longest <= keyBytesMax {

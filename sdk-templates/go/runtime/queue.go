@@ -90,9 +90,9 @@ func (q *Queue[M]) Submit(ctx context.Context, message M, options ...PublishOpti
 
 // PublishAll publishes messages and waits for all results. If some fail, the others are still
 // stored, and it returns a [*BatchError] with each message's result. The options apply to all
-// messages; use [Each] for per-message options.
+// messages; use [Each] for per-message options, which [DelayKey], [UniqueKey] and [ID] must be.
 func (q *Queue[M]) PublishAll(ctx context.Context, messages []M, options ...PublishOption) ([]Published, error) {
-	keys := checkBatchKey(options, len(messages))
+	keys := checkBatchKeys(options, len(messages))
 	return q.client.publishAll(ctx, q.to, len(messages), func(i int) (Outgoing, error) {
 		if keys != nil {
 			return Outgoing{}, keys
@@ -114,7 +114,7 @@ func (q *Queue[M]) PublishAtomic(ctx context.Context, messages []M, options ...P
 
 // encodeAll encodes a batch, failing at the first invalid message.
 func encodeAll[M proto.Message](messages []M, options []PublishOption) ([]Outgoing, error) {
-	if err := checkBatchKey(options, len(messages)); err != nil {
+	if err := checkBatchKeys(options, len(messages)); err != nil {
 		return nil, err
 	}
 	outgoing := make([]Outgoing, len(messages))

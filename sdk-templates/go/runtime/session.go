@@ -101,6 +101,7 @@ func (c *Client) newSession(l *link) *session {
 	defer c.mu.Unlock()
 	c.frameRoom = max(int(l.agreed.maxFrameBytes)-frameOverheadBytes, 1024)
 	c.cluster = l.agreed.cluster
+	c.isUnderTest = l.agreed.isTestBroker
 	c.session = s
 	s.resume(now)
 	waiting := c.out

@@ -76,7 +76,7 @@ func (c *Client) subscribe(ctx context.Context, queue string, options *consumeOp
 		client: c, queue: queue, options: options, serve: serve, arrived: make(chan struct{}, 1), opened: make(chan error, 1),
 		leaving: make(chan struct{}), done: make(chan struct{}), returned: make(chan struct{}, 1), suspects: suspects, work: c.work.share(),
 	}
-	if err := cmp.Or(options.invalid, checkTexts(s.toWire()), options.checkGroup(queue), options.limit.check(), options.checkWeight()); err != nil {
+	if err := cmp.Or(options.invalid, checkTexts(s.toWire()), options.checkGroup(queue), options.checkBroadcast(), options.limit.check(), options.checkWeight()); err != nil {
 		return nil, err
 	}
 	if options.isHandler {
@@ -100,6 +100,10 @@ func (c *Client) subscribe(ctx context.Context, queue string, options *consumeOp
 		if err != nil {
 			return nil, err
 		}
+		if err := s.checkMode(); err != nil {
+			s.quit()
+			return nil, err
+		}
 		return s, nil
 	case <-ctx.Done():
 		c.mu.Lock()
@@ -108,6 +112,22 @@ func (c *Client) subscribe(ctx context.Context, queue string, options *consumeOp
 		s.abandon()
 		return nil, ctx.Err()
 	}
+}
+
+// checkMode refuses options that do not suit the queue's mode, which the broker's answer reveals.
+func (s *Subscription) checkMode() error {
+	s.client.mu.Lock()
+	defer s.client.mu.Unlock()
+	o := s.options
+	switch {
+	case s.serve || o.deadLetters || o.tail:
+	case s.group == "" && o.isHandler && o.start == nil && !o.broadcast:
+		return Fail(ErrGroupRequired, "queue "+s.queue+" is a stream, so its handler needs qwerq.Group to get retries, "+
+			"qwerq.From to replay, or qwerq.Broadcast to get only new events")
+	case s.group != "" && o.broadcast && !s.client.isUnderTest: // A test broker has no streams.
+		return Fail(ErrInvalidArgument, "queue "+s.queue+" is not a stream, so it cannot broadcast; remove qwerq.Broadcast")
+	}
+	return nil
 }
 
 // Consume returns an iterator over a queue's messages, each of which the caller must settle. If ctx

@@ -139,6 +139,8 @@ type options struct {
 	GraceMs        int    `json:"grace_ms"`
 	MaxLeaseMs     int    `json:"max_lease_ms"`
 	KeyRuns        bool   `json:"key_runs"`
+	Broadcast      bool   `json:"broadcast"`
+	FromBeginning  bool   `json:"from_beginning"`
 	Batches        bool
 }
 
@@ -458,6 +460,9 @@ func publishing(o *options) (all []qwerq.PublishOption) {
 	if o.UniqueKey != "" {
 		all = append(all, qwerq.UniqueKey(o.UniqueKey))
 	}
+	if o.ID != "" {
+		all = append(all, qwerq.ID(qwerq.MessageID([]byte(o.ID))))
+	}
 	if o.Parts != 0 {
 		all = append(all, qwerq.Parts(o.Parts))
 	}
@@ -628,6 +633,12 @@ func (p *player) work(s *step, o *options) error {
 	limited := append(reading(o), qwerq.Limit(p.limits[o.Shared]), qwerq.Group(o.Group))
 	if o.KeyRuns {
 		limited = append(limited, qwerq.KeyRuns())
+	}
+	if o.Broadcast {
+		limited = append(limited, qwerq.Broadcast())
+	}
+	if o.FromBeginning {
+		limited = append(limited, qwerq.From(qwerq.Beginning()))
 	}
 	if o.Weight != 0 {
 		limited = append(limited, qwerq.Weight(o.Weight))

@@ -638,7 +638,7 @@ fn message(args: &PublishArgs, payload: Vec<u8>, index: u64) -> Message {
         delay: args.delay,
         deliver_at: args.deliver_at,
         ttl: args.ttl,
-        id: None,
+        ..PublishOptions::new()
     };
     if let Some(lane) = &args.lane {
         options = options.lane(lane);

@@ -29,7 +29,7 @@ fn breaks_rules(error: &Error) {
 }
 
 async fn execute(transaction: &Transaction<'_>, row: &OutboxInsert) {
-    transaction.execute(row.statement(), &[&row.parameter()]).await.expect("the table is there");
+    execute_checked(transaction, row).await.expect("the transaction is open");
 }
 
 async fn execute_checked(client: &impl GenericClient, row: &OutboxInsert) -> Result<(), Error> {

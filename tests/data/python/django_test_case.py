@@ -69,7 +69,7 @@ class Orders(TestCase):
             self.assertTrue(asyncio.run(handling).acked)
 
     async def test_async_method(self) -> None:
-        async with testing.StandIn(realistic=True):
+        async with testing.StandIn():
             self.assertTrue((await testing.handle(copy_order, b"")).acked)
 
     def test_blocking_drain(self) -> None:
@@ -141,7 +141,7 @@ class Orders(TestCase):
 
     async def test_handlers_without_queries_run_concurrently(self) -> None:
         barrier = threading.Barrier(2, timeout=60)
-        async with testing.StandIn(realistic=True):
+        async with testing.StandIn():
             calls = [testing.handle(lambda _: barrier.wait(), b"") for _ in range(2)]
             with self.assertNoLogs("qwerq"):
                 self.assertTrue(all(outcome.acked for outcome in await asyncio.gather(*calls)))
@@ -151,7 +151,7 @@ class Orders(TestCase):
             count()
             qwerq.SyncClient(worker.client).service("stock")(b"", timeout=60)
 
-        async with testing.StandIn({"stock": lambda _: bytes(count())}, realistic=True):
+        async with testing.StandIn({"stock": lambda _: bytes(count())}):
             self.assertTrue((await testing.handle(ask, b"")).acked)
 
     def test_a_handler_controls_its_transactions_in_sql(self) -> None:
@@ -195,8 +195,8 @@ class OptIn(unittest.TestCase):
         def bill(_: qwerq.Message[bytes]) -> None:
             Invoice.objects.create(number=1)
 
-        async def realistic() -> None:
-            async with testing.StandIn(realistic=True):
+        async def handled() -> None:
+            async with testing.StandIn():
                 await testing.handle(bill, b"")
 
         async def drained() -> None:
@@ -204,7 +204,7 @@ class OptIn(unittest.TestCase):
                 await broker.client.queue("orders").publish(b"")
                 await broker.drain(billing)
 
-        for run in [lambda: handle(bill), lambda: asyncio.run(realistic()), lambda: asyncio.run(drained())]:
+        for run in [lambda: handle(bill), lambda: asyncio.run(handled()), lambda: asyncio.run(drained())]:
             with transaction.atomic():
                 run()
                 self.assertEqual(Invoice.objects.count(), 1)

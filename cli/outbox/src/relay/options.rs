@@ -58,7 +58,7 @@ pub(super) fn parse(json: &str) -> Result<PublishOptions, String> {
         delay: given.delay_ms.map(|ms| duration("delay_ms", &ms.0)).transpose()?,
         deliver_at: deliver_at(given.deliver_at, given.deliver_at_ms)?,
         ttl: given.ttl_ms.map(|ms| ttl(&ms.0)).transpose()?,
-        id: None,
+        ..PublishOptions::new()
     };
     if let Some(Text(lane)) = given.lane {
         options = options.lane(lane);

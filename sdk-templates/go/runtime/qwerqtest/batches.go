@@ -1,4 +1,4 @@
-// Serves the batch handlers of a realistic Broker. Every function here needs the broker's lock.
+// Serves the batch handlers of a Broker. Every function here needs the broker's lock.
 
 package qwerqtest
 

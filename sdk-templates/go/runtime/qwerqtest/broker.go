@@ -4,7 +4,7 @@
 //
 // The fake has no dead letter queue, contracts or limits, and delays never elapse. Calls are routed
 // to responders on the same Broker. Published messages reach handlers only through [Broker.Drain]
-// or [Broker.Forward]. [Broker.Realistic] and [Broker.Config] add more of a real broker's rules.
+// or [Broker.Forward]. [Broker.Config] applies the options of a qwerq.toml.
 package qwerqtest
 
 import (
@@ -43,7 +43,6 @@ type Broker struct {
 	recorded    []Published
 	idempotency map[[2]string]*stored // by queue and key
 	firstGroups map[string]string     // by queue
-	realistic   bool
 	options     declaredOptions
 	pauses      map[pause]bool
 	schedules   map[string]map[string][]byte // ScheduleInfo by queue and name
@@ -99,7 +98,7 @@ type Message struct {
 	Group string
 	// Attempt is the delivery attempt number. The default is 1.
 	Attempt uint32
-	// LastAttempt makes IsLastAttempt report true. It also does from attempt 5 on, as on a queue
+	// LastAttempt makes IsLastAttempt report true. It also does from attempt 30 on, as on a queue
 	// with default options.
 	LastAttempt bool
 	// PublishedAt is the publish time. The default is the current time.

@@ -61,6 +61,7 @@ const protocolVersion = 2
 // Error codes, and the durability reported to publishers.
 const (
 	codeInvalidArgument  = 1001
+	codeAtomicRefused    = 1017
 	codeUnsupported      = 1015
 	codeScheduleNotFound = 1031
 	codeMessageNotFound  = 1033
@@ -190,7 +191,7 @@ func (c *connection) receive(op byte, request uint32, m fields) {
 	switch op {
 	case opHello:
 		c.isGreeted = true
-		ack := number(nil, 1, protocolVersion)
+		ack := text(number(nil, 1, protocolVersion), 9, "qwerqtest")
 		for field, value := range []uint64{3: 16 << 20, 4: 1 << 20, 5: 64, 6: 16 << 20, 7: 60_000} {
 			ack = number(ack, protowire.Number(field), value)
 		}
@@ -249,21 +250,36 @@ func (c *connection) receive(op byte, request uint32, m fields) {
 }
 
 func (c *connection) onManagement(op byte, request uint32, m fields) {
-	switch answer := management[op]; {
-	case answer == nil:
+	answer := management[op]
+	if answer == nil {
 		c.refuse(request, codeUnsupported, "unsupported", "qwerqtest does not support this request; use a real broker")
-	case !c.broker.realistic:
-		c.refuse(request, codeUnsupported, "unsupported", "qwerqtest supports this request only after Broker.Realistic")
-	default:
-		reply, payload := answer(c.broker, m)
-		c.send(reply, request, payload)
+		return
 	}
+	reply, payload := answer(c.broker, m)
+	c.send(reply, request, payload)
 }
 
 func (c *connection) onPublish(request uint32, m fields) {
-	ack := []byte(nil)
+	var rollBack func()
+	if isAtomic := m.number(3) != 0; isAtomic {
+		rollBack = c.broker.savepoint()
+	}
+	var results [][]byte
 	for _, item := range m.all(2) {
-		ack = bytes(ack, 1, c.broker.store(m.text(1), parse(item)))
+		results = append(results, c.broker.store(m.text(1), parse(item)))
+	}
+
+	isRefused := func(result []byte) bool { return parse(result).has(5) }
+	failsWhole := rollBack != nil && slices.ContainsFunc(results, isRefused)
+	if failsWhole {
+		rollBack()
+	}
+	var ack []byte
+	for _, result := range results {
+		if failsWhole && !isRefused(result) {
+			result = bytes(nil, 5, refusal(codeAtomicRefused, "atomic-refused", "another item was refused, and the publish is atomic"))
+		}
+		ack = bytes(ack, 1, result)
 	}
 	c.send(opPublishAck, request, number(ack, 2, durable))
 }

@@ -1,5 +1,4 @@
-// Chooses the next messages for the consumers of a realistic or draining Broker. Every function
-// here needs the broker's lock.
+// Chooses the next messages for the consumers of a Broker. Every function here needs the broker's lock.
 
 package qwerqtest
 
@@ -27,11 +26,11 @@ func (b *Broker) dispatch() {
 			s := b.nextInRun(c)
 			if s == nil {
 				s = b.nextReady(c.queue, c.group)
-				if s == nil || isDraining && !d.admits(s) {
+				if s == nil || isDraining && !b.isLimitedRetry(s) && !d.admits(s) {
 					break
 				}
 			}
-			if b.realistic && c.keyRuns && s.OrderingKey != "" {
+			if c.keyRuns && s.OrderingKey != "" {
 				c.joinRun(s, c.held+len(batch))
 			}
 			s.state = inFlight
@@ -43,6 +42,12 @@ func (b *Broker) dispatch() {
 		b.startBatches()
 		b.endIfIdle(d)
 	}
+}
+
+// isLimitedRetry reports whether a message waits for one of a limited number of retries, which
+// cannot be part of endless work.
+func (b *Broker) isLimitedRetry(s *stored) bool {
+	return s.last.Settlement == Nacked && b.options.get(s.Queue, "", "on_failure") != "retry-forever"
 }
 
 // nextReady returns the group's first deliverable message of the highest priority, or nil.

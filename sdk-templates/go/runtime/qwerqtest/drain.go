@@ -98,7 +98,7 @@ func (d *drain) admits(s *stored) bool {
 }
 
 // DrainLimit sets how many deliveries [Broker.Drain] may make beyond the messages that wait when it
-// begins, and returns the broker. The default is 1,000.
+// begins, and returns the broker. The default is 1,000. Retries count only with retry-forever.
 func (b *Broker) DrainLimit(deliveries int) *Broker {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -114,8 +114,7 @@ func (b *Broker) DrainLimit(deliveries int) *Broker {
 // a consumer. The error is a [*DrainError] if a job has failed permanently, or if the work exceeds
 // the [Broker.DrainLimit].
 //
-// After [Broker.Realistic], a batch does not wait for its time limit, and has key runs if its
-// handler asks for them.
+// A batch does not wait for its time limit, and has key runs if its handler asks for them.
 func (b *Broker) Drain(ctx context.Context, workers ...*qwerq.Worker) error {
 	errs := map[attemptKey]error{}
 	observe := func(id qwerq.MessageID, reason string, err error) {

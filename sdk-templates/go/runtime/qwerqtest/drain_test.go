@@ -67,7 +67,7 @@ func TestADrainErrorWrapsTheErrorOfTheLastAttempt(t *testing.T) {
 }
 
 func TestAListedScheduleHasItsOptions(t *testing.T) {
-	client := clientOf(t, qwerqtest.NewBroker(t).Realistic())
+	client := clientOf(t, qwerqtest.NewBroker(t))
 	queue := qwerq.NewQueue[*wrapperspb.StringValue](client, &qwerq.Contract{Queue: "notes"})
 	for _, want := range []qwerq.ScheduleOptions{
 		{},

@@ -1,5 +1,5 @@
-// The pauses, counts and schedules of a realistic Broker. Schedules are stored, but never run. Every
-// function here needs the broker's lock.
+// The pauses, counts and schedules of a Broker. Schedules are stored, but never run. Every function
+// here needs the broker's lock.
 
 package qwerqtest
 
@@ -10,8 +10,8 @@ import (
 	"strings"
 )
 
-// management holds the handlers of the requests that only a realistic broker answers. Each returns
-// the opcode and payload of its reply.
+// management holds the handlers of these requests. Each returns the opcode and payload of its
+// reply.
 var management = map[byte]func(*Broker, fields) (byte, []byte){
 	opControl:        (*Broker).control,
 	opControlsGet:    (*Broker).controls,

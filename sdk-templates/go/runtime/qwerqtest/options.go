@@ -1,4 +1,4 @@
-// The opt-in behaviour of a Broker, and the queue options that it reads from qwerq.toml.
+// The queue options that a Broker reads from qwerq.toml.
 
 package qwerqtest
 
@@ -10,19 +10,9 @@ import (
 	"strings"
 )
 
-// Realistic makes the broker follow more of a real broker's rules, and returns it. It then supports
-// pauses, counts and schedules, and refuses contradictory publish options. [Broker.Forward] then
-// delivers as [Broker.Drain] does. Call it before a client connects.
-func (b *Broker) Realistic() *Broker {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.realistic = true
-	return b
-}
-
-// Config is like [Broker.Realistic], and also applies the max_deliveries, on_failure and delay of
-// the qwerq.toml at path. To read the file, it runs qwer-q from the PATH, or the program in
-// QWERQ_BINARY. It fails the test if that fails.
+// Config applies the max_deliveries, on_failure and delay of the qwerq.toml at path, and returns the
+// broker. To read the file, it runs qwer-q from the PATH, or the program in QWERQ_BINARY. It fails
+// the test if that fails.
 func (b *Broker) Config(path string) *Broker {
 	b.t.Helper()
 	binary := cmp.Or(os.Getenv("QWERQ_BINARY"), "qwer-q")
@@ -43,7 +33,7 @@ func (b *Broker) Config(path string) *Broker {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.realistic, b.options = true, options
+	b.options = options
 	return b
 }
 

@@ -41,16 +41,16 @@ func (b *Broker) Transaction(work func(qwerq.Transaction) error) error {
 	var mu sync.Mutex
 	var rows []outboxRow
 	hasEnded := false
-	err := work(qwerq.Tx(func(_ context.Context, _ string, arguments ...any) (noResult struct{}, err error) {
+	err := work(qwerq.Tx(func(_ context.Context, _ string, arguments ...any) (int, error) {
 		mu.Lock()
 		defer mu.Unlock()
 		if hasEnded {
-			return noResult, errors.New("qwerqtest: the transaction has ended")
+			return 0, errors.New("qwerqtest: the transaction has ended")
 		}
 		var inserted []outboxRow
-		err = json.Unmarshal([]byte(arguments[0].(string)), &inserted)
+		err := json.Unmarshal([]byte(arguments[0].(string)), &inserted)
 		rows = append(rows, inserted...)
-		return noResult, err
+		return len(inserted), err
 	}))
 
 	mu.Lock()

@@ -2,6 +2,7 @@ package qwerqtest
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -21,7 +22,7 @@ const (
 )
 
 // maxDeliveries is a broker's default number of attempts.
-const maxDeliveries = 5
+const maxDeliveries = 30
 
 const partsMax = 100_000
 
@@ -65,8 +66,8 @@ func (s *stored) makeDue() {
 	}
 }
 
-// Forward delivers messages published to the given queues, including those already waiting, to each
-// queue's first consumer. A message gets up to 5 attempts without backoff, and a snoozed message is
+// Forward delivers messages published to the given queues, including those already waiting, as
+// [Broker.Drain] does. A message gets up to 30 attempts without backoff, and a snoozed message is
 // redelivered only after [Broker.MakeDue]. Status, results and fan-in work for forwarded
 // messages.
 func (b *Broker) Forward(queues ...string) {
@@ -79,23 +80,7 @@ func (b *Broker) Forward(queues ...string) {
 // forward hands out the messages that wait and have a consumer. The caller must hold the lock.
 func (b *Broker) forward() {
 	b.reportDeadLetters()
-	if b.realistic || b.drain != nil {
-		b.dispatch()
-		return
-	}
-	for _, queue := range b.forwarded {
-		to := b.find(queue, "", false)
-		if to == nil {
-			continue
-		}
-		var batch []*stored
-		for _, s := range b.stored {
-			if s.Queue == queue && s.state == waiting {
-				batch = append(batch, s)
-			}
-		}
-		b.lease(to, batch)
-	}
+	b.dispatch()
 }
 
 // lease delivers stored messages in one frame. The caller must hold the lock.
@@ -108,7 +93,7 @@ func (b *Broker) lease(to *consumer, batch []*stored) {
 	}
 	for i, holder := range b.hand(to, messages, payloads) {
 		holder.stored, holder.consumer, holder.isLast = batch[i], to, messages[i].LastAttempt
-		holder.awaitsBatch = b.realistic && to.batchSize > 0
+		holder.awaitsBatch = to.batchSize > 0
 		batch[i].holder, batch[i].state = holder, inFlight
 	}
 	to.held += len(batch)
@@ -207,6 +192,21 @@ func (b *Broker) original(p *Published) *stored {
 	return nil
 }
 
+// savepoint returns a function that undoes the later calls of store. The caller must hold the lock.
+func (b *Broker) savepoint() (rollBack func()) {
+	messages, recorded, idempotency := b.stored, b.recorded, maps.Clone(b.idempotency)
+	states := make([]string, len(messages))
+	for i, s := range messages {
+		states[i] = s.state
+	}
+	return func() {
+		b.stored, b.recorded, b.idempotency = messages, recorded, idempotency
+		for i, s := range messages {
+			s.state = states[i]
+		}
+	}
+}
+
 // store stores a PublishItem and returns its PublishResult. The caller must hold the lock.
 func (b *Broker) store(queue string, item fields) []byte {
 	if refused := brokenRules(queue, item.bytes(1)); refused != nil {
@@ -220,7 +220,7 @@ func (b *Broker) store(queue string, item fields) []byte {
 	if !item.has(5) && !item.has(6) {
 		isLater = b.options.number(queue, "", "delay_ms") > 0
 	}
-	if wrong := contradiction(s, item, isLater); b.realistic && wrong != "" {
+	if wrong := contradiction(s, item, isLater); wrong != "" {
 		return bytes(nil, 5, refusal(codeInvalidArgument, "invalid-argument", wrong))
 	}
 

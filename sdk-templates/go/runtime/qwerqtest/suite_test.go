@@ -33,12 +33,9 @@ type suiteCase struct {
 	Config   string
 	Audit    bool
 	Batches  string
-	TestOnly bool     `json:"test_only"`
-	OptIn    []string `json:"opt_in"`
+	TestOnly bool `json:"test_only"`
 	Differs  []string
 	Steps    []json.RawMessage
-
-	batchWait time.Duration
 }
 
 type suiteStep struct {
@@ -48,6 +45,7 @@ type suiteStep struct {
 	Priority, Parts *int
 	Index, Times    int
 	Rollback        bool
+	Messages        []suiteStep
 	UniqueKey       string `json:"unique_key"`
 	DelayKey        string `json:"delay_key"`
 	OrderingKey     string `json:"ordering_key"`
@@ -71,23 +69,18 @@ func TestSuite(t *testing.T) {
 				t.Fatal(err)
 			}
 			config := suite + "/configs/" + cmp.Or(c.Config, "default") + ".toml"
-			onFake := func(fake *qwerqtest.Broker) error {
-				return playCase(t, &c, fake.Address(), fake.DrainLimit(drainLimit))
-			}
-
-			c.batchWait = time.Hour
 			if !c.TestOnly {
 				if err := playCase(t, &c, startBroker(t, config), nil); err != nil {
 					t.Error("real broker:", err)
 				}
 			}
-			if err := onFake(qwerqtest.NewBroker(t).Config(config)); err != nil {
-				t.Error("realistic test broker:", err)
+
+			fake := qwerqtest.NewBroker(t).DrainLimit(drainLimit)
+			if c.Config != "" {
+				fake.Config(config)
 			}
-			// By default, a test broker lets a partial batch wait for its time limit.
-			c.batchWait = 10 * time.Millisecond
-			if err := onFake(qwerqtest.NewBroker(t)); (err != nil) != slices.Contains(c.OptIn, "go") {
-				t.Error("default test broker:", err)
+			if err := playCase(t, &c, fake.Address(), fake); err != nil {
+				t.Error("test broker:", err)
 			}
 		})
 	}
@@ -119,7 +112,7 @@ func playCase(t *testing.T, c *suiteCase, address string, fake *qwerqtest.Broker
 		p.worker.Handlers = append(p.worker.Handlers, p.queue("jobs").Handler(p.audit, qwerq.Group("audit")))
 	}
 	if c.Batches != "" {
-		options := []qwerq.ConsumeOption{qwerq.Batch(3, c.batchWait)}
+		options := []qwerq.ConsumeOption{qwerq.Batch(3, time.Hour)}
 		if c.Batches == "key_runs" {
 			options = append(options, qwerq.KeyRuns())
 		}
@@ -260,6 +253,13 @@ func (p *player) play(ctx context.Context, step *suiteStep) (string, error) {
 	switch step.Do {
 	case "publish":
 		return p.publish(ctx, queue, step)
+	case "publish_atomic":
+		var bodies []*text
+		for _, message := range step.Messages {
+			bodies = append(bodies, wrapperspb.String(message.Payload))
+		}
+		_, err := queue.PublishAtomic(ctx, bodies, qwerq.Each(func(i int) []qwerq.PublishOption { return step.Messages[i].options() }))
+		return "done", err
 	case "cancel":
 		removed, err := queue.Cancel(ctx, step.DelayKey)
 		return removal[removed], err

@@ -14,7 +14,7 @@ from .delivery import Message
 from .django_connections import ORM, AsyncConnections, with_fresh_connections
 from .errors import DecodeError
 from .event_loop import running_loop
-from .failure import action_of, verdict_of
+from .failure import action_of, raise_if_verdict, verdict_of
 from .hooks import Attempt, Hooks
 from .lease import ACK
 from .publish_batch import Receipt
@@ -127,7 +127,7 @@ async def attempt(
         else:
             for message in messages:
                 _ = message.body  # what does not decode, no handler gets
-            await call(argument)
+            raise_if_verdict(await call(argument))
     except BaseException as error:
         if isinstance(error, SystemExit) and running_loop() is None:
             exit_at_once(exit_code(error))  # a child that the handler has forked
@@ -192,7 +192,7 @@ async def _with_hooks(
     async def handle() -> None:
         for message in messages:
             _ = message.body  # what does not decode, no handler gets
-        await call()
+        raise_if_verdict(await call())
 
     next: Callable[[], Awaitable[None]] = handle
     around = Attempt(messages[0].queue, group, messages)

@@ -15,6 +15,7 @@ from .delivery import Message, Source, StoredMessage
 from .delivery_decoder import decode_fetched, read_message
 from .durations import epoch_milliseconds
 from .errors import DecodeError, QwerqError, from_wire
+from .failure import raise_if_verdict
 from .message_id import MessageId
 from .report import warn, warn_once
 from .request import Request
@@ -175,7 +176,7 @@ def reporting(
         except DecodeError as error:
             warn(f"dead letter {letter.id} is skipped: {error}", queue=letter.queue)
             return
-        await call(letter)
+        raise_if_verdict(await call(letter))
 
     return report
 

@@ -50,8 +50,8 @@ class SharedConnections:
     def __init__(self, connections: list[Any]) -> None:
         self._connections = connections
         self._lock = threading.Lock()
-        self.is_enabled = False
-        """Whether the test has opted in. A savepoint cannot replace every real transaction."""
+        self.is_enabled = True
+        """Whether the test has a `StandIn`. A savepoint cannot replace every real transaction."""
 
     @classmethod
     def of_this_thread(cls) -> SharedConnections:
@@ -134,7 +134,7 @@ def _explain_failure(kind: type[BaseException] | None, *_: object) -> None:
     if kind is not None and issubclass(kind, (missing, sys.modules[ORM].IntegrityError)):
         warn(
             "the handler ran outside the test's transaction, and could not see its rows; to share "
-            "it, use `testing.SyncStandIn()` or `testing.StandIn(realistic=True)`"
+            "it, use `testing.SyncStandIn()` or `testing.StandIn()`"
         )
 
 

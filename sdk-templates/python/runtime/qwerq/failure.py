@@ -27,6 +27,7 @@ __all__ = [
     "limited",
     "members_of",
     "reason_of",
+    "raise_if_verdict",
     "verdict_of",
     "wire_error",
 ]
@@ -95,6 +96,16 @@ class ChildTraceback(Exception):
     def __init__(self, trace: str, action: LeaseAction) -> None:
         super().__init__(f"\n{trace}")
         self.action = action
+
+
+def raise_if_verdict(value: object) -> object:
+    """Raises a verdict that a handler has returned, and passes any other value on."""
+    if isinstance(value, Verdict):
+        try:
+            raise value
+        finally:
+            del value  # its trace refers to this call
+    return value
 
 
 def verdict_of(error: BaseException | None, depth: int = 0) -> Verdict | None:

@@ -40,7 +40,7 @@ class QueueOutbox(Generic[M]):
 
     Supports asyncpg, psycopg's `AsyncConnection`, and SQLAlchemy's `AsyncSession` and
     `AsyncConnection`. For another library, pass an `async` function that takes the SQL statement
-    and the text for its `$1`.
+    and the text for its `$1`, and returns the row count.
     """
 
     def __init__(self, contract: BaseContract[M, Any, Any, Any]) -> None:
@@ -76,7 +76,7 @@ class SyncQueueOutbox(Generic[M]):
 
     Supports psycopg's connections and cursors, SQLAlchemy's `Session` and `Connection`, and
     Django's `connection`. For another library, pass a function that takes the SQL statement and the
-    text for its `$1`.
+    text for its `$1`, and returns the row count.
     """
 
     def __init__(self, contract: BaseContract[M, Any, Any, Any]) -> None:

@@ -436,9 +436,18 @@ def with_places(
     """Yields each message of a batch with its own options merged over the shared ones.
 
     A shared idempotency key would deduplicate the batch against itself, so messages after the first
-    get their index appended (`import-42#1`). If that makes a key too long, all messages are refused
-    before any is sent.
+    get their index appended (`import-42#1`). If that makes a key too long, or if they share an
+    option that identifies one message, all messages are refused before any is sent.
     """
+    if single := [name for name in ("delay_key", "unique_key", "id") if shared.get(name)]:
+        messages = list(messages)
+        if len(messages) > 1:
+            error = invalid(
+                f"`{single[0]}` identifies one message, so a batch cannot share it; set it for "
+                "each message"
+            )
+            yield from [error] * len(messages)
+            return
     key = shared.get("idempotency_key")
     if key:
         messages = list(messages)

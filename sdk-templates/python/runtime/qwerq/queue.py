@@ -36,7 +36,7 @@ from .publish_batch import Receipt
 from .publisher import Outgoing, all_of, encode_all, with_places
 from .report import warn_once
 from .request import Request
-from .results import Around, ResultWriter, ignoring, returning
+from .results import Around, ResultWriter, returning
 from .schedules import Schedule, ScheduleOptions, delete_schedule, list_schedules, upsert_schedule
 from .shared_limit import SharedLimit, checked_weight, warn_if_ignored
 from .status import Status, finished, status_of
@@ -192,7 +192,7 @@ class BaseQueue(Generic[T, Group, Body, Records]):
         """Publishes several messages and waits until all are durable.
 
         If some fail, the others are still stored, and this raises `BatchError` with the result of
-        each message.
+        each message. `delay_key`, `unique_key` and `id` must be set for each message.
         """
         outgoing = self._outgoing(messages, options)
         publisher = self._client._publisher
@@ -422,6 +422,7 @@ class BaseQueue(Generic[T, Group, Body, Records]):
         options: ConsumeOptions,
         *,
         adaptive: bool,
+        has_handler: bool = False,
         returns_results: bool = False,
         shared_limit: tuple[int, int, int] = (0, 0, 0),
         batching: Batching | None = None,
@@ -436,6 +437,7 @@ class BaseQueue(Generic[T, Group, Body, Records]):
             self._fingerprint,
             options,
             adaptive=adaptive,
+            has_handler=has_handler,
             returns_results=returns_results,
             shared_limit=shared_limit,
             batching=batching,
@@ -549,11 +551,12 @@ class BaseQueue(Generic[T, Group, Body, Records]):
         around: Around | None = None
         if results is not None:
             around = partial(returning, writer=results)
-        elif (kind := _result_type(self.contract)) is not None:
-            around = partial(ignoring, queue=self.name, kind=kind)
+        elif batching is None and (kind := _result_type(self.contract)) is not None:
+            around = partial(returning, writer=result_writer(self.contract), only=kind)
         subscription = self._subscribe(
             consuming,
             adaptive=batching is None and options.get("prefetch") is None,
+            has_handler=True,
             returns_results=results is not None,
             shared_limit=shared_limit,
             batching=batching,
@@ -748,7 +751,7 @@ class BaseResultQueue(BaseQueue[T, Group, Body, Records], Generic[T, R, Group, B
         group: Group | None = None,
         **options: Unpack[HandlerOptions],
     ) -> Handling:
-        """Like `handle`, but stores the return value as the result; see `Worker.process`."""
+        """Like `handle`, but any return value must be the result; see `Worker.process`."""
         return self._handle(handler, group, options, None, timeout, result_writer(self.contract))
 
 

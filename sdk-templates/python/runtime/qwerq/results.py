@@ -1,4 +1,4 @@
-"""Sends a `process` handler's return value with its ack. `status` reads it back."""
+"""Sends a handler's return value with its ack. `status` reads it back."""
 
 from __future__ import annotations
 
@@ -7,10 +7,9 @@ from typing import Any, NamedTuple
 
 from .delivery import Message
 from .errors import QwerqError, invalid
-from .failure import Reject, Retry, Snooze
-from .report import warn
+from .failure import Reject, raise_if_verdict
 
-__all__ = ["Around", "ResultWriter", "ignoring", "returning"]
+__all__ = ["Around", "ResultWriter", "returning"]
 
 RESULT_BYTES_MAX = 64 << 10
 """The largest result that a broker keeps."""
@@ -29,22 +28,20 @@ class ResultWriter(NamedTuple):
 
 
 def returning(
-    call: Callable[[Message[Any]], Awaitable[Any]], writer: ResultWriter
+    call: Callable[[Message[Any]], Awaitable[Any]],
+    writer: ResultWriter,
+    only: type[Any] | None = None,
 ) -> Callable[[Message[Any]], Awaitable[None]]:
     """Wraps a handler so that its return value is sent with the ack.
 
     A result that cannot be sent dead-letters the message, because a retry would repeat the work.
+    With `only`, a value of another type is ignored, and so is any value if there is no ack.
     """
 
     async def handle(message: Message[Any]) -> None:
-        value = await call(message)
-        if value is None:
+        value = raise_if_verdict(await call(message))
+        if value is None or (only and (message._lease is None or not isinstance(value, only))):
             return
-        if isinstance(value, (Reject, Retry, Snooze)):
-            try:
-                raise value
-            finally:
-                del value  # its trace refers to this call
         try:
             result = writer.encode(value)
             if len(result) > RESULT_BYTES_MAX:
@@ -58,21 +55,5 @@ def returning(
             message._refuse_result(reason)
             # For hooks and the log.
             raise Reject(reason) from None
-
-    return handle
-
-
-def ignoring(
-    call: Callable[[Any], Awaitable[Any]], queue: str, kind: type[Any]
-) -> Callable[[Any], Awaitable[None]]:
-    """Wraps an ordinary handler to warn if it returns a result, which would be dropped."""
-
-    async def handle(argument: Any) -> None:
-        if isinstance(await call(argument), kind):
-            warn(
-                "a result is dropped, because only `process` sends a handler's return value; "
-                "register the handler with `process`",
-                queue=queue,
-            )
 
     return handle

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import inspect
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Any, NamedTuple, TypeAlias, TypeVar
 
@@ -14,7 +13,7 @@ from .handling import HandlerOptions
 from .router import RouterContract
 from .shared_limit import SharedLimit, limit_for
 
-__all__ = ["JobOptions", "JobResult", "Route", "guard_stub", "methods", "routes"]
+__all__ = ["JobOptions", "JobResult", "Route", "methods", "routes"]
 
 R = TypeVar("R")
 
@@ -80,32 +79,6 @@ def methods(
     }
     _require_handlers("methods", contracts, handlers)
     return [(contract, getattr(handlers, name)) for name, contract in contracts.items()]
-
-
-def guard_stub(handler: Callable[[Any], Any]) -> Callable[[Any], Any]:
-    """Makes a method that a server has only inherited from its `Protocol` fail if it returns None.
-
-    The stubs of older generated code return None, which would pass for an `Empty` reply.
-    """
-    if not _is_protocol_method(handler):
-        return handler
-
-    async def guarded(request: object) -> object:
-        reply: object = await handler(request)
-        if reply is None:
-            raise NotImplementedError(f"{handler.__qualname__} is not implemented")
-        return reply
-
-    return guarded
-
-
-def _is_protocol_method(handler: object) -> bool:
-    if not inspect.ismethod(handler) or not inspect.iscoroutinefunction(handler.__func__):
-        return False
-    return any(
-        vars(base).get("_is_protocol") and handler.__func__ in vars(base).values()
-        for base in type(handler.__self__).__mro__
-    )
 
 
 def _require_handlers(kind: str, names: Iterable[str], handlers: object) -> None:

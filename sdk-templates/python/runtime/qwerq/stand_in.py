@@ -142,7 +142,6 @@ class StandIn:
         services: Mapping[str, Callable[[bytes], Any]] | None = None,
         *,
         hooks: Sequence[Hooks] = (),
-        realistic: bool = False,
         config: str | os.PathLike[str] | None = None,
         inline_pools: bool | None = None,
     ) -> None:
@@ -152,10 +151,9 @@ class StandIn:
         payload. Other calls fail with `no-responders`, except during `serving`. `hooks` are
         installed on the client.
 
-        `realistic` adds pauses, counts and schedules, which otherwise fail with `unsupported`.
-        `config` is the path of a qwerq.toml whose `max_deliveries`, `on_failure` and `delay` apply,
-        and implies `realistic`. To read it, this runs `qwer-q` from the PATH, or the program in
-        `QWERQ_BINARY`, and raises `RuntimeError` if that fails.
+        `config` is the path of a qwerq.toml whose `max_deliveries`, `on_failure` and `delay` apply.
+        To read it, this runs `qwer-q` from the PATH, or the program in `QWERQ_BINARY`, and raises
+        `RuntimeError` if that fails.
 
         `inline_pools=True` runs handlers that have a `ProcessPool` in the test's process, where
         its mocks apply. `False` runs them in child processes. So does the default, with a warning.
@@ -166,7 +164,6 @@ class StandIn:
         """The published messages, in order, including those that repeat an idempotency key."""
         self._messages = Messages(DeclaredOptions(config))
         self._management = Management(self._messages)
-        self._is_realistic = realistic or config is not None
         self._drain: Drain | None = None
         self._services = dict(services or {})
         self._calls: dict[bytes, _OpenCall] = {}
@@ -180,7 +177,6 @@ class StandIn:
 
     async def __aenter__(self) -> StandIn:
         connections = await SharedConnections.of_test()
-        connections.is_enabled = self._is_realistic
         self._transport = _Transport(self._hear, self._disconnected)
         self.client = self._connect(self._hooks, self._transport)
         self._outer = current_stand_in.get(), shared_connections.get()
@@ -229,19 +225,16 @@ class StandIn:
 
         The workers run on this broker for the duration of the call, whatever their address.
         Retries run at once. Delayed, snoozed and paused messages stay, and so do those of queues
-        without a consumer. With `realistic`, a batch does not wait for its time limit, and has key
-        runs if its handler asks for them.
+        without a consumer. A batch does not wait for its time limit, and has key runs if its
+        handler asks for them.
 
         Raises `DrainError` if a job fails permanently, or after `limit` more deliveries than there
-        were messages waiting.
+        were messages waiting. Retries count only with `retry-forever`.
         """
         # A worker whose task was just created has not started yet.
         await asyncio.sleep(0)
         if self._drain is not None:
             raise RuntimeError("another drain is in progress")
-
-        if (connections := shared_connections.get()) is not None:
-            connections.is_enabled = True
 
         async with AsyncExitStack() as stack:
             tasks = [
@@ -265,9 +258,6 @@ class StandIn:
     @asynccontextmanager
     async def serving(self, *workers: Worker) -> AsyncGenerator[None]:
         """Runs the workers during the block, and passes calls to them and to `Service.serve`."""
-        if (connections := shared_connections.get()) is not None:
-            connections.is_enabled = True
-
         self._serving_blocks += 1
         try:
             async with AsyncExitStack() as stack:
@@ -284,7 +274,7 @@ class StandIn:
         return self._messages.make_due(queue)
 
     @asynccontextmanager
-    async def transaction(self) -> AsyncGenerator[Callable[[str, str], Awaitable[None]]]:
+    async def transaction(self) -> AsyncGenerator[Callable[[str, str], Awaitable[int]]]:
         """Yields a transaction to pass to an outbox in place of a database connection.
 
         Its messages are published when the block ends, unless that raises an exception.
@@ -441,7 +431,10 @@ class StandIn:
         if (kept := self._messages.next_in_run(queue, group, open_keys)) is not None:
             return kept
         kept = self._messages.next_ready(queue, group)
-        return kept if kept is not None and drain.admits(kept) else None
+        if kept is None:
+            return None
+        is_limited = self._messages.options.get(queue, "on_failure") != "retry-forever"
+        return kept if (is_limited and kept.state == "retrying") or drain.admits(kept) else None
 
     def _lend_to(self, consumer: _Consumer, kept: Kept) -> bytes:
         """Leases a message during a drain, and returns the encoded delivery."""
@@ -451,7 +444,7 @@ class StandIn:
         )
         lent = self._lend(kept, is_last_attempt=is_last)
         lent.consumer = consumer
-        lent.awaits_batch = self._is_realistic and request.batch_size > 0
+        lent.awaits_batch = request.batch_size > 0
         if lent.awaits_batch and request.key_runs and kept.sent.ordering_key:
             lent.run = consumer.run_of(kept)
             lent.follows = lent.run.add(kept)
@@ -546,17 +539,17 @@ class StandIn:
         elif frame.opcode == opcode.CALL_RESPONSE:
             response = decode(wire.CallResponse, frame.payload)
             self._end_call(response.call_id, response)
-        elif self._is_realistic and frame.opcode in self._management.handlers:
+        elif frame.opcode in self._management.handlers:
             reply, body = self._management.handlers[frame.opcode](frame.payload)
             transport.say(reply, id, encode(body))
         elif id is not None:
             text = f"the stand-in broker does not support {opcode.name_of(frame.opcode)}"
-            if frame.opcode in self._management.handlers:
-                text += " without `realistic=True`"
             raise RefusedError("unsupported", text)
 
     def _publish(self, publish: wire.Publish) -> wire.PublishAck:
         ack = wire.PublishAck(durability=1)
+        recorded = len(self.published)
+        roll_back = self._messages.savepoint(publish.queue) if publish.atomic else None
         for item in publish.items:
             if publish.queue in self._refused:
                 ack.results.append(wire.PublishResult(error=self._refused[publish.queue]))
@@ -569,6 +562,13 @@ class StandIn:
             ack.results.append(result)
             if sent is not None:
                 self.published.append(sent)
+
+        if roll_back is not None and any(result.error for result in ack.results):
+            roll_back()
+            del self.published[recorded:]
+            text = "another item was refused, and the publish is atomic"
+            other = wire.Error(NUMBERS["atomic-refused"], "atomic-refused", text)
+            ack.results = [wire.PublishResult(error=one.error or other) for one in ack.results]
         return ack
 
     def _progress(self, report: wire.Progress) -> None:

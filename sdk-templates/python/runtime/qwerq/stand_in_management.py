@@ -1,4 +1,4 @@
-"""The pauses, counts and schedules of a realistic fake broker."""
+"""The pauses, counts and schedules of the fake broker."""
 
 from __future__ import annotations
 

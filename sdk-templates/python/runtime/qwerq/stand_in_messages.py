@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import os
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timezone
 from time import time
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from . import wire
 from .contract import MessageType, decoder
@@ -215,6 +215,24 @@ class Messages:
             replaced=replaced,
             late=sent.part is not None and kept.waiting is None,
         ), sent
+
+    def savepoint(self, queue: str) -> Callable[[], None]:
+        """Returns a function that undoes the later calls of `add` for the queue."""
+        count = len(self._all)
+        states = {kept: kept.state for kept in self._by_queue[queue]}
+        indexes = self._by_id, self._by_idempotency_key, self._by_delay_key, self._by_unique_key
+        copies: list[tuple[dict[Any, Kept], dict[Any, Kept]]] = [(one, one.copy()) for one in indexes]
+
+        def roll_back() -> None:
+            del self._all[count:]
+            self._by_queue[queue] = list(states)
+            for kept, state in states.items():
+                kept.state = state
+            for index, copy in copies:
+                index.clear()
+                index.update(copy)
+
+        return roll_back
 
     def remove(self, queue: str, delay_key: str, id: bytes) -> bool:
         """Removes a delayed message by delay key or ID, and returns whether it existed."""

@@ -7,7 +7,7 @@ import subprocess
 
 __all__ = ["DeclaredOptions"]
 
-_MAX_DELIVERIES = "5"
+_MAX_DELIVERIES = "30"
 
 
 class DeclaredOptions:

@@ -17,21 +17,23 @@ class OutboxRows:
         self._publishes: list[wire.Publish] = []
         self._is_open = True
 
-    def insert(self, _statement: str, parameter: str) -> None:
-        """Takes the place of the database driver."""
+    def insert(self, _statement: str, parameter: str) -> int:
+        """Takes the place of the database driver, and returns the row count."""
         if not self._is_open:
             raise RuntimeError("the transaction has ended")
-        for row in json.loads(parameter):
+        rows = json.loads(parameter)
+        for row in rows:
             # The stored options have the names of the wire fields.
             options = row["options"]
             headers = [wire.Header(*header) for header in options.pop("headers", {}).items()]
             payload = base64.b64decode(row["payload"])
             item = wire.PublishItem(payload, headers, id=bytes.fromhex(row["id"]), **options)
             self._publishes.append(wire.Publish(row["queue"], [item]))
+        return len(rows)
 
-    async def insert_async(self, statement: str, parameter: str) -> None:
+    async def insert_async(self, statement: str, parameter: str) -> int:
         """Like `insert`, for an asynchronous outbox."""
-        self.insert(statement, parameter)
+        return self.insert(statement, parameter)
 
     def end(self) -> list[wire.Publish]:
         """Ends the transaction, and returns its messages."""

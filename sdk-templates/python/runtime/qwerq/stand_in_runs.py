@@ -1,4 +1,4 @@
-"""The key runs of a realistic `StandIn`: consecutive messages of an ordering key in one batch."""
+"""The key runs of a `StandIn`: consecutive messages of an ordering key in one batch."""
 
 from __future__ import annotations
 

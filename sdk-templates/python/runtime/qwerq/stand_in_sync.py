@@ -45,13 +45,12 @@ class SyncStandIn:
         services: Mapping[str, Callable[[bytes], Any]] | None = None,
         *,
         hooks: Sequence[Hooks] = (),
-        realistic: bool = False,
         config: str | os.PathLike[str] | None = None,
         inline_pools: bool | None = None,
     ) -> None:
         """Creates the fake broker; see `StandIn`."""
         self._broker = StandIn(
-            services, hooks=hooks, realistic=realistic, config=config, inline_pools=inline_pools
+            services, hooks=hooks, config=config, inline_pools=inline_pools
         )
         self.published = self._broker.published
         """The published messages, in order."""
@@ -64,7 +63,6 @@ class SyncStandIn:
             self.client = SyncClient(self._broker.client)
 
             connections = SharedConnections.of_this_thread()
-            connections.is_enabled = True
 
             # Each call passes this thread's context on to the event loop.
             stack.callback(make_current, current_stand_in.get(), shared_connections.get())
@@ -114,7 +112,7 @@ class SyncStandIn:
         return self._call(self._broker.make_due, queue)
 
     @contextmanager
-    def transaction(self) -> Generator[Callable[[str, str], None]]:
+    def transaction(self) -> Generator[Callable[[str, str], int]]:
         """Like `StandIn.transaction`, for the outbox of the generated module `sync`."""
         rows = OutboxRows()
         try:

@@ -19,7 +19,7 @@ from .batches import Batching
 from .delivery import Message, Source
 from .delivery_decoder import Deliver, read_message
 from .durations import Duration, epoch_milliseconds, milliseconds
-from .errors import ClosedError, QwerqError, invalid
+from .errors import ClosedError, QwerqError, RefusedError, invalid
 from .flow_control import PRIORITY_MAX
 from .lease import HELD, Lease
 from .orphans import Orphans
@@ -103,6 +103,11 @@ class SubscriptionOptions(TypedDict, total=False):
     """How long a lease lasts without renewal. Defaults to the queue's setting."""
     start_at: StartAt | None
     """The start position of a new group or a groupless reader. An existing group ignores it."""
+    broadcast: bool
+    """Whether every process gets each new event of a stream.
+
+    There is no group, so failed events are dropped, and so are those between two runs.
+    """
     tail: bool
     """Whether to watch new messages without consuming them, using no group and no leases."""
     reads: Sequence[str] | None
@@ -119,8 +124,8 @@ class ConsumeOptions(SubscriptionOptions, total=False):
     group: str | None
     """The consumer group.
 
-    Defaults to `default` on a queue. On a stream, the default is to read independently, without a
-    group.
+    Defaults to `default` on a queue. On a stream, a loop reads without a group, and a handler needs
+    `start_at` or `broadcast`.
     """
 
 
@@ -135,6 +140,8 @@ def checked(options: ConsumeOptions) -> ConsumeOptions:
         value = options.get(name)
         if value is not None and (not isinstance(value, int) or value < (name == "concurrency")):
             raise invalid(f"{name} cannot be {value}")
+    if options.get("broadcast") and options.get("group"):
+        raise invalid("a broadcast has no group; remove one of the two options")
     return options
 
 
@@ -182,6 +189,7 @@ class Subscription(Generic[T]):
         *,
         adaptive: bool = False,
         returns_results: bool = False,
+        has_handler: bool = False,
         dead_letters: bool = False,
         shared_limit: tuple[int, int, int] = (0, 0, 0),
         batching: Batching | None = None,
@@ -195,6 +203,7 @@ class Subscription(Generic[T]):
         self.number = number
         self.was_open = False
         self._returns_results = returns_results
+        self._has_handler = has_handler
         self._is_for_dead_letters = dead_letters
         self.group = options.get("group") or ""
         """The subscription's consumer group, or empty for a groupless reader."""
@@ -510,12 +519,12 @@ class Subscription(Generic[T]):
             self.set_prefetch(self._paused_prefetch, self._prefetch_bytes)
             self._paused_prefetch = None
 
-    def leave(self) -> Future[None] | None:
+    def leave(self, error: QwerqError | None = None) -> Future[None] | None:
         """Starts `drain`, and returns a future for the broker's confirmation if one is due."""
         work, session = self._connection.work, self._connection.session
         if self._is_over or work.receivers.pop(self.number, None) is None:
             return None
-        self._end(None)
+        self._end(error)
         if session is None:
             return None
         # Unsubscribe first, so that released messages are not redelivered here.
@@ -578,6 +587,9 @@ class Subscription(Generic[T]):
 
     def opened(self, ack: ConsumeAck) -> None:
         """See `request.Receiver`."""
+        if (refusal := self._refusal(ack)) is not None:
+            self.leave(refusal)
+            return
         self.was_open = True
         self.group = ack.group
         self._is_leaseless = bool(self._options.get("tail")) or not ack.group
@@ -599,6 +611,23 @@ class Subscription(Generic[T]):
             self._ready.set_result(
                 Opened(ack.group, ack.group_existed, ack.visibility_timeout_ms / 1000)
             )
+
+    def _refusal(self, ack: ConsumeAck) -> QwerqError | None:
+        """Returns the error of options that do not suit the queue's mode."""
+        options = self._options
+        if ack.group:
+            # A test broker has no streams.
+            if options.get("broadcast") and self._connection.work.under_test is None:
+                return invalid(
+                    f"queue {self.queue} is not a stream, so it cannot broadcast; remove `broadcast`"
+                )
+        elif self._has_handler and not any(map(options.get, ("broadcast", "start_at", "tail"))):
+            return RefusedError(
+                "group-required",
+                f"queue {self.queue} is a stream, so its handler needs a `group` to get retries, "
+                "`start_at` to replay, or `broadcast=True` to get only new events",
+            )
+        return None
 
     def delivered(self, session: Session, data: bytes, deliver: Deliver) -> None:
         """See `request.Receiver`."""

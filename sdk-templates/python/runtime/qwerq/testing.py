@@ -35,6 +35,7 @@ from .contract import (
     type_name,
 )
 from .delivery import Message, Source, raw
+from .django_connections import shared_connections
 from .flow_control import PRIORITY_DEFAULT
 from .hooks import Hooks
 from .lease import Lease, LeaseAction, Leases
@@ -183,6 +184,8 @@ async def _broker(hooks: Sequence[Hooks] = ()) -> AsyncGenerator[StandIn]:
         yield current
     else:
         async with StandIn(hooks=hooks) as broker:
+            if (connections := shared_connections.get()) is not None:
+                connections.is_enabled = False
             yield broker
 
 

@@ -26,6 +26,20 @@ _PROBE = (
     "then 1 when pg_current_xact_id() is not null then {failed} end))"
 )
 
+# The number of inserts in this transaction that await their second attempt.
+_DEFERRED = "cast(coalesce(nullif(current_setting('qwerq.deferrals', true), ''), '0') as int)"
+
+# The conditions of a function's insert. The first holds if an earlier statement has given the
+# transaction an ID. Otherwise, or if it would overtake a deferred insert, it defers the insert. The
+# second holds if that deferral is still recorded, which is never so in autocommit mode.
+_ATTEMPTS = (
+    f"case when pg_current_xact_id_if_assigned() is not null and {_DEFERRED} = 0 then true "
+    f"else set_config('qwerq.deferrals', cast({_DEFERRED} + 1 as text), true) is null end",
+    f"case when {_DEFERRED} > 0 "
+    f"then set_config('qwerq.deferrals', cast({_DEFERRED} - 1 as text), true) is not null "
+    "else false end",
+)
+
 
 def execute(transaction: Any, statement: str, parameter: str) -> int | None:
     """Runs the statement through psycopg, SQLAlchemy, Django or a custom function."""
@@ -43,20 +57,26 @@ def execute(transaction: Any, statement: str, parameter: str) -> int | None:
         return _in_dbapi(given, statement, parameter)
     if not inspect.isroutine(given):
         raise _unknown(given)
-    if inspect.isawaitable(result := given(statement, parameter)):
-        getattr(result, "close", lambda: None)()
-        raise TypeError(
-            "the function is for asyncio; use `await outbox...` of the generated package, not "
-            "that of its module `sync`"
-        )
-    return _inserted(result)
+    for attempt in _ATTEMPTS:
+        if inspect.isawaitable(result := given(_insert_if(statement, attempt), parameter)):
+            getattr(result, "close", lambda: None)()
+            raise TypeError(
+                "the function is for asyncio; use `await outbox...` of the generated package, not "
+                "that of its module `sync`"
+            )
+        if count := _count_of_function(result):
+            return count
+    raise _function_commits_alone()
 
 
 async def execute_async(transaction: Any, statement: str, parameter: str) -> int | None:
     """Runs the statement through asyncpg, psycopg, SQLAlchemy or a custom async function."""
     given = _connection_of(transaction)
     if inspect.isroutine(given):
-        return _inserted(await given(statement, parameter))
+        for attempt in _ATTEMPTS:
+            if rows := _count_of_function(await given(_insert_if(statement, attempt), parameter)):
+                return rows
+        raise _function_commits_alone()
     if not _is_async(given):
         if any(hasattr(given, name) for name in ("flush", "exec_driver_sql", "cursor")):
             raise TypeError(
@@ -79,6 +99,25 @@ async def execute_async(transaction: Any, statement: str, parameter: str) -> int
     async with given.cursor() as cursor:
         await cursor.execute(statement.replace("$1", "%s"), [parameter])
         return _inserted(cursor)
+
+
+def _insert_if(statement: str, condition: str) -> str:
+    return f"{statement.removesuffix('order by n')}where (select {condition}) order by n"
+
+
+def _count_of_function(result: object) -> int:
+    """Reads the row count that a custom function must return, by itself or in a driver's result."""
+    count = result if type(result) is int else _row_count(result)
+    if count is None or count < 0:
+        raise invalid(
+            "the outbox cannot verify the transaction, because its function returned no row "
+            "count; roll back, and return the count or the driver's result"
+        )
+    return count
+
+
+def _function_commits_alone() -> RefusedError:
+    return _commits_alone("a function without a transaction", "run its statement in one")
 
 
 def _inserted(result: object) -> int | None:
@@ -213,5 +252,5 @@ def _unknown(given: Any) -> TypeError:
     return TypeError(
         f"the outbox cannot use a {type(given).__name__}; pass a connection or session of "
         "psycopg, asyncpg, SQLAlchemy or Django first, "
-        "or a function that takes the statement and its parameter"
+        "or a function that takes the statement and its parameter, and returns the row count"
     )

@@ -41,7 +41,7 @@ from .queue import result_writer
 from .report import warn
 from .responder import Request, Responder
 from .router import RouterContract
-from .router_handlers import JobOptions, guard_stub, methods, routes
+from .router_handlers import JobOptions, methods, routes
 from .shared_limit import limit_for
 from .signals import stop_on_signals
 from .subscription import ConsumeOptions
@@ -82,7 +82,7 @@ def call_handler(
     queue: CallContract[M, R], function: Callable[[Request[M]], R | Awaitable[R]]
 ) -> CallHandler:
     """Pairs a contract with a handler of matching types. Called by generated code."""
-    return CallHandler(queue, guard_stub(function))
+    return CallHandler(queue, function)
 
 
 class _Answering(Protocol[I, O]):
@@ -243,13 +243,15 @@ class Worker:
 
         | the handler | the message |
         |---|---|
-        | returns | is acknowledged |
+        | returns | is acknowledged, with the value if that is of the contract's result type |
         | raises `Reject` | is dead-lettered immediately, or as the queue's `on_failure` says |
         | raises `Retry(after=60)` | is retried after a minute |
         | raises `Snooze(60)` | is redelivered after a minute, without using up an attempt |
         | raises anything else | is retried after `retry_backoff`, up to `max_deliveries` |
         | exceeds `timeout` and is cancelled | is retried in the same way |
         | is skipped because the payload does not decode | is rejected |
+
+        Returning `Reject`, `Retry` or `Snooze` is the same as raising it.
 
         An `async def` runs in the event loop, and a plain `def` in a thread. The decorator returns
         the function unchanged, so tests can call it. It raises `TypeError` for a generator
@@ -293,7 +295,7 @@ class Worker:
         group: str | None = None,
         **options: Unpack[HandlerOptions],
     ) -> Any:
-        """Like `handler`, but stores the return value for `Queue.wait` and `Queue.status`.
+        """Like `handler`, but any return value must be the result for `Queue.wait` and `status`.
 
         Returning None acknowledges without a result. A result of the wrong type or over 64 KiB
         dead-letters the message, because a retry would repeat the work. Raises `TypeError` if the

@@ -226,7 +226,7 @@ def test_a_batch_links_to_the_spans_of_its_publishers(run: Run) -> None:
     hook = OpenTelemetry(tracer_provider=provider)
 
     async def main() -> None:
-        async with testing.StandIn(hooks=[hook], realistic=True) as broker:
+        async with testing.StandIn(hooks=[hook]) as broker:
             await broker.client.queue("notes").publish_all([b"a", b"b"])
             worker = qwerq.Worker(broker.client)
             worker.batch_handler("notes")(lambda _: None)

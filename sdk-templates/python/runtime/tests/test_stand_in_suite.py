@@ -48,9 +48,7 @@ def test_case(path: Path, run: Run) -> None:
     if not case.get("test_only"):
         with real_broker(config) as address:
             assert run(on_real_broker(address)) is None
-    assert run(on_stand_in(testing.StandIn(config=config))) is None
-    by_default = run(on_stand_in(testing.StandIn()))
-    assert (by_default is not None) == ("python" in case.get("opt_in", ())), by_default
+    assert run(on_stand_in(testing.StandIn(config=config if "config" in case else None))) is None
 
 
 def contract(queue: str) -> qwerq.ResultContract[StringValue, StringValue]:
@@ -91,9 +89,7 @@ class Player:
             self.worker.handler(contract("jobs"), group="audit")(self.audit)
         if "batches" in case:
             key_runs = case["batches"] == "key_runs"
-            # By default, a test broker lets a partial batch wait for its time limit.
-            wait = HOUR if stand_in is None or stand_in._is_realistic else 0.01
-            rows = self.worker.batch_handler(contract("rows"), size=3, wait=wait, key_runs=key_runs)
+            rows = self.worker.batch_handler(contract("rows"), size=3, wait=HOUR, key_runs=key_runs)
             rows(self.insert)
 
     async def handle(self, message: qwerq.Message[StringValue]) -> StringValue:
@@ -169,6 +165,12 @@ class Player:
                     return f"duplicate of {' '.join(names)}"
                 self.ids[text] = published.id
                 return "replaced" if published.replaced else "published"
+            case "publish_atomic":
+                await queue.publish_atomic(
+                    (StringValue(value=one["payload"]), publish_options(one))
+                    for one in step["messages"]
+                )
+                return "done"
             case "cancel":
                 return "removed" if await queue.cancel(step["delay_key"]) else "absent"
             case "status":

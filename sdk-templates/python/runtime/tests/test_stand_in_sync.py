@@ -25,7 +25,7 @@ def test_a_drain_runs_a_worker_that_has_another_address_as_often_as_needed() -> 
         if message.body.value == "bad":
             raise qwerq.Reject("unreadable")
 
-    with testing.SyncStandIn(realistic=True) as broker:
+    with testing.SyncStandIn() as broker:
         with broker.transaction() as tx:
             qwerq.SyncQueueOutbox(NOTES).publish(tx, StringValue(value="first"), headers={"a": "b"})
         assert broker.published[0].headers == {"a": "b"}
@@ -110,7 +110,7 @@ def test_a_listed_schedule_has_its_options() -> None:
     tuned = qwerq.ScheduleOptions(every=60, missed="all", jitter=5, headers={"a": "b"}, lane="acme")
     zeros = qwerq.ScheduleOptions(every=60, ordering_key="", priority=0, ttl=0)
 
-    with testing.SyncStandIn(realistic=True) as broker:
+    with testing.SyncStandIn() as broker:
         notes = broker.client.queue(NOTES)
         for options in (plain, tuned, zeros):
             notes.upsert_schedule("digest", StringValue(), **options)

@@ -102,6 +102,8 @@ def publishing(o: dict[str, Any]) -> qwerq.PublishOptions:
     }
     if "key" in o:
         options["idempotency_key"] = o["key"]
+    if "id" in o:
+        options["id"] = qwerq.MessageId(o["id"].encode())
     if "delay_ms" in o:
         options["delay"] = o["delay_ms"] / 1000
     if "max_delay_ms" in o:
@@ -348,6 +350,8 @@ class Player:
                 limit=limit,
                 weight=o.get("weight"),
                 group=o.get("group"),
+                broadcast=o.get("broadcast", False),
+                start_at="beginning" if o.get("from_beginning") else None,
             )
         handlings = [handling]
         if o.get("dead_letters"):

@@ -130,7 +130,7 @@ async fn record(orders: Batch<Order>, State(seen): State<Seen>) -> Result<(), Fa
 #[tokio::test]
 async fn a_drain_redelivers_the_run_behind_an_undecodable_message() {
     let seen = Seen::default();
-    let stand_in = StandIn::new().realistic().on_demand();
+    let stand_in = StandIn::new().on_demand();
     let (client, outbox) =
         stand_in.worker(testing::worker(record).state(seen.clone())).connect().await;
     for payload in [bytes_of(&order("a")), "\u{1}".into(), bytes_of(&order("c"))] {
@@ -154,7 +154,7 @@ async fn import(_file: Raw, ctx: Ctx) -> Result<(), Failure> {
 #[tokio::test(start_paused = true)]
 async fn a_drain_starts_a_batch_for_which_another_handler_waits() {
     let seen = Seen::default();
-    let stand_in = StandIn::new().realistic().on_demand().worker(testing::worker(import));
+    let stand_in = StandIn::new().on_demand().worker(testing::worker(import));
     let (client, outbox) =
         stand_in.worker(testing::worker(record).state(seen.clone())).connect().await;
     client.publish("imports", Message::new("file")).await.unwrap();

@@ -1,4 +1,4 @@
-//! The rules of a draining or realistic stand-in that the shared cases cannot express.
+//! The rules of a stand-in that the shared cases cannot express.
 
 use std::time::Duration;
 
@@ -66,7 +66,7 @@ async fn a_drain_follows_the_weights_of_a_router() {
 
 #[tokio::test]
 async fn a_listed_schedule_has_its_options() {
-    let (client, _outbox) = StandIn::new().realistic().connect().await;
+    let (client, _outbox) = StandIn::new().connect().await;
     let queue = client.queue::<crate::photos::contracts::PhotosErase>();
     let jitter = Duration::from_secs(5);
     let options =

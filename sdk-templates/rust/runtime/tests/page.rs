@@ -69,7 +69,7 @@ mod worker {
 
     #[tokio::test]
     async fn a_drain_runs_the_pending_jobs() -> Result<(), Box<dyn std::error::Error>> {
-        let stand_in = testing::StandIn::new().realistic().on_demand();
+        let stand_in = testing::StandIn::new().on_demand();
         let (client, outbox) = stand_in.worker(testing::worker(bill)).connect().await;
         checkout(&client).await?; // Your code, which publishes an order.
         assert_eq!(client.queue::<Order>().counts().await?.ready, 1);

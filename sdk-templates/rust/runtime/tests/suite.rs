@@ -539,6 +539,7 @@ impl Player {
             concurrency: wanted.concurrency,
             prefetch: wanted.prefetch,
             group: what["group"].as_str().unwrap_or_default().to_owned(),
+            start_at: (what["from_beginning"] == true).then_some(qwerq::StartAt::Beginning),
             ..options
         };
         let mut app = App::new(self.client()).state(self.gates.clone());
@@ -561,6 +562,9 @@ impl Player {
             ("orders", Some(limit)) => app.worker_limited_with(obey, limit, options),
             ("mails", None) => app.worker_with(obey_mails, options),
             ("orders.overlap", None) => app.worker_with(obey_overlapping, options),
+            ("orders.acme", None) if what["broadcast"] == true => {
+                app.worker_named(obey_overlapping, "orders.acme")
+            }
             ("orders.acme", None) => app.worker_named(obey, "orders.acme"),
             ("mails", Some(limit)) => app.worker_limited_with(obey_mails, limit, options),
             (other, _) => panic!("no handler consumes {other}"),
@@ -744,7 +748,7 @@ async fn obey_mails(mail: Raw, ctx: Ctx, gates: State<Gates>) -> Result<(), Fail
     obey(mail, ctx, gates).await
 }
 
-#[qwerq::consumer("orders.overlap")]
+#[qwerq::consumer("orders.overlap", broadcast)]
 async fn obey_overlapping(order: Raw, ctx: Ctx, gates: State<Gates>) -> Result<(), Failure> {
     obey(order, ctx, gates).await
 }
@@ -858,6 +862,7 @@ fn publishing(what: &Value) -> PublishOptions {
             "delay_ms" => options.delay(milliseconds(value)),
             "max_delay_ms" => options.max_delay(milliseconds(value)),
             "unique_key" => options.unique_key(text(value)),
+            "id" => options.id(qwerq::MessageId::from_slice(text(value).as_bytes()).unwrap()),
             "parts" if what["accept_failures"] == true => {
                 options.raw_parts(qwerq::proto::wire::Parts {
                     count: value.as_u64().unwrap().try_into().unwrap(),

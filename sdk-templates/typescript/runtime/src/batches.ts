@@ -238,7 +238,7 @@ export class Arrivals {
     }
   }
 
-  /** Returns the hints of a message. The client of an older output records no frames, and has none. */
+  /** Returns the hints of a message. */
   hintsOf(message: Delivery<unknown>): Hints {
     return this.#run === undefined ? {} : message.as(Hinted).hints;
   }

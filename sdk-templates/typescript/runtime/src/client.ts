@@ -9,7 +9,7 @@ import type { ReconnectOptions } from "./backoff.js";
 import { type DeadLetter, type DeadLetterFilter, deadLetters } from "./dead_letters.js";
 import { type Decode, Delivery, headerMap, nack, raw, reject, snooze } from "./delivery.js";
 import { type ConnectionState, Connection } from "./connection.js";
-import { type Fields, checkMillis, encode, encodeExactly, millis } from "./encode.js";
+import { checkOptionNames, type Fields, checkMillis, encode, encodeExactly, millis } from "./encode.js";
 import { type QwerqError, UnavailableError, fromWire } from "./errors.js";
 import { reasonOf } from "./failure.js";
 import { handledCall } from "./handled_call.js";
@@ -137,6 +137,12 @@ export interface CallOptions {
   signal?: AbortSignal;
 }
 
+const FETCH_OPTION_NAMES: Record<keyof FetchOptions, true> = {
+  group: true, max: true, waitMs: true, visibilityTimeoutMs: true, detached: true, startAt: true, reads: true, signal: true,
+};
+
+const CALL_OPTION_NAMES: Record<keyof CallOptions, true> = { timeoutMs: true, headers: true, signal: true };
+
 /** The answer to a call. */
 export interface Replied {
   readonly payload: Uint8Array;
@@ -180,7 +186,7 @@ export class Client implements AsyncDisposable {
   readonly hooks: readonly Hooks[];
   /** @internal For workers. */
   readonly graceMs: number;
-  /** @internal For typed queues. The client of an older output lacks it. */
+  /** @internal For typed queues. */
   readonly logger: Warner;
   /** @internal The workers that are running. */
   readonly workers: Set<object> = new Set();
@@ -313,12 +319,12 @@ export class Client implements AsyncDisposable {
     return watched(() => publishSet(this, { queue, contract: NO_CONTRACT, content: parts }, follower, options));
   }
 
-  /** @internal Tells the workers of another output that this client can subscribe to dead letters. */
+  /** @internal A worker from a 0.1.7 output checks it. */
   get knowsDeadLetterHandlers(): boolean {
     return true;
   }
 
-  /** @internal Tells the queues of another output that this client would not ignore `requireSuccess`. */
+  /** @internal A queue from a 0.1.7 output checks it. */
   get knowsRequireSuccess(): boolean {
     return true;
   }
@@ -387,12 +393,7 @@ export class Client implements AsyncDisposable {
 
   /** The dead letters of a queue, oldest first: `for await (const letter of client.deadLetters("orders"))`. */
   deadLetters(queue: string, filter: DeadLetterFilter = {}): AsyncGenerator<DeadLetter<Uint8Array>, void, undefined> {
-    return this.deadLettersAs(queue, filter, raw);
-  }
-
-  /** @internal The typed queues of older outputs call it too. */
-  deadLettersAs<T>(queue: string, filter: DeadLetterFilter, decode: Decode<T>): AsyncGenerator<DeadLetter<T>, void, undefined> {
-    return deadLetters(this.admin, queue, filter, decode);
+    return deadLetters(this.admin, queue, filter, raw);
   }
 
   /** Opens a subscription. What is wrong with it is thrown where it is iterated. */
@@ -418,6 +419,7 @@ export class Client implements AsyncDisposable {
     contract: Fingerprint = NO_CONTRACT,
     decode: Decode<unknown> = raw,
   ): Promise<Delivery<unknown>[]> {
+    checkOptionNames("a fetch", options, FETCH_OPTION_NAMES);
     const { group, max = 1, detached, startAt, reads } = options;
     const fetch = encodeExactly(FetchSchema, {
       queue,
@@ -468,9 +470,9 @@ export class Client implements AsyncDisposable {
    * `timeout`), RefusedError when request or reply break the contract, or what the responder answered.
    */
   async call(queue: string, payload: Uint8Array, options: CallOptions = {}, contract: Uint8Array = NO_CONTRACT): Promise<Replied> {
+    checkOptionNames("a call", options, CALL_OPTION_NAMES);
     const send = (hooked: CallOptions): Promise<Replied> => this.#call(queue, payload, hooked, contract);
-    // The hooks of an older output lack `wrapCall` and `wrapServe`.
-    return this.hooks.reduceRight((next, hook) => hook.wrapCall?.(queue, next) ?? next, send)(options);
+    return this.hooks.reduceRight((next, hook) => hook.wrapCall(queue, next), send)(options);
   }
 
   async #call(queue: string, payload: Uint8Array, options: CallOptions, contract: Uint8Array): Promise<Replied> {
@@ -511,7 +513,7 @@ export class Client implements AsyncDisposable {
 
   /** @internal */
   serveAs<T>(queue: string, handler: Handler<T>, options: ServeOptions, contract: Uint8Array, decode: Decode<T>): Responder<T> {
-    const hooked = this.hooks.reduceRight((next, hook) => hook.wrapServe?.(queue, next) ?? next, handler);
+    const hooked = this.hooks.reduceRight((next, hook) => hook.wrapServe(queue, next), handler);
     return new Responder(this.#connection, this.#nextSubscription(), queue, contract, options, decode, hooked);
   }
 

@@ -39,6 +39,16 @@ export function checkWellFormed(value: unknown, path: string): void {
   }
 }
 
+/** Refuses an option that is set and not among the `known` ones of `what`, because it would have no effect. */
+export function checkOptionNames(what: string, options: object, known: object): void {
+  for (const name of Object.keys(options)) {
+    if (!Object.hasOwn(known, name) && Reflect.get(options, name) !== undefined) {
+      const similar = Object.keys(known).find((other) => other.toLowerCase().startsWith(name.replace(/_/g, "").toLowerCase()));
+      throw invalid(`${what} has no option \`${name}\`; ${similar === undefined ? "remove it" : `did you mean \`${similar}\`?`}`);
+    }
+  }
+}
+
 /** Refuses a time that is negative or no number. */
 export function checkMillis(name: string, ms: number | undefined): void {
   if (ms !== undefined && !(ms >= 0)) {

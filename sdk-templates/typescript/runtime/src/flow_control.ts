@@ -1,5 +1,6 @@
 // Lanes, priorities and the keys of a message: their defaults and limits.
 
+import { checkOptionNames } from "./encode.js";
 import { invalid } from "./errors.js";
 import type { PublishOptions } from "./publish.js";
 
@@ -11,8 +12,20 @@ const LANE_BYTES_MAX = 128;
 const DELAY_KEY_BYTES_MAX = 256;
 const UNIQUE_KEY_BYTES_MAX = 1024;
 
-/** Refuses what no broker takes. */
-export function checkFlowOptions({ lane, priority, delayKey, uniqueKey }: PublishOptions): void {
+const OPTION_NAMES: Record<keyof PublishOptions, true> = {
+  headers: true, orderingKey: true, lane: true, priority: true, idempotencyKey: true, delayMs: true, deliverAt: true, delayKey: true,
+  maxDelayMs: true, uniqueKey: true, parts: true, part: true, ttlMs: true, id: true, signal: true,
+};
+
+/** Refuses what no broker takes, and what would not reach it as the program meant it. */
+export function checkFlowOptions(options: PublishOptions): void {
+  checkOptionNames("a publish", options, OPTION_NAMES);
+  const { lane, priority, delayKey, uniqueKey, idempotencyKey, orderingKey } = options;
+  checkNoObject("idempotency key", idempotencyKey);
+  checkNoObject("ordering key", orderingKey);
+  if (idempotencyKey === "") {
+    throw invalid("the idempotency key is empty, so it would not deduplicate; set a key, or leave the option out");
+  }
   const number = priority ?? PRIORITY_DEFAULT;
   if (!(Number.isInteger(number) && number >= 0 && number <= PRIORITY_MAX)) {
     const given = typeof number === "number" ? number : `a ${typeof number}`;
@@ -28,6 +41,13 @@ export function checkKeyToCancel(delayKey: string): void {
   checkText("delay key", delayKey ?? "", DELAY_KEY_BYTES_MAX);
   if (!delayKey) {
     throw invalid("the delay key is empty; give the key that the message was published with");
+  }
+}
+
+/** All plain objects have the same text, `[object Object]`. A number keeps its identity. */
+function checkNoObject(what: string, key: unknown): void {
+  if (Object(key) === key) {
+    throw invalid(`the ${what} is an object; use a string`);
   }
 }
 

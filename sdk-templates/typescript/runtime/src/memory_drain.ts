@@ -64,6 +64,10 @@ export class Drain {
 
   /** Counts a delivery, and returns false if it would exceed the limit. */
   admits(queue: string, job: Job): boolean {
+    if (job.isLimitedRetry === true) {
+      job.isLimitedRetry = false;
+      return true;
+    }
     if (this.#deliveriesLeft > 0) {
       this.#deliveriesLeft -= 1;
       return true;

@@ -1,4 +1,4 @@
-// The pauses, counts and schedules of a realistic test broker. Schedules are stored, but never run.
+// The pauses, counts and schedules of the test broker. Schedules are stored, but never run.
 
 import { create, fromBinary } from "@bufbuild/protobuf";
 

@@ -75,6 +75,8 @@ export interface Job {
   isSnoozed?: boolean;
   /** It has failed in a key run, and so shares no other one. */
   isIsolated?: boolean;
+  /** Its next delivery is one of a limited number of retries, and so cannot be part of endless work. */
+  isLimitedRetry?: boolean;
   reports?: Progress[];
   /** A consumer has it, or has had it. */
   isBegun?: boolean;
@@ -92,19 +94,10 @@ interface Waiting {
   resolve(handled: Handled): void;
 }
 
-/** What the queues of a broker share. */
-export interface Rules {
-  readonly options: DeclaredOptions;
-  /** Whether every delayed message waits for `makeDue`, even without a delay key. */
-  readonly isRealistic: boolean;
-  /** Whether snoozed messages wait for `makeDue`, and ordering keys apply. */
-  isExact(): boolean;
-}
-
 /** The messages of one queue. A new group gets all of them. */
 export class MemoryQueue {
   readonly name: string;
-  readonly #rules: Rules;
+  readonly #options: DeclaredOptions;
   /** The target of each pause. The group "" and no lane mean all. */
   #pauses: { readonly group: string; readonly lane: string | undefined }[] = [];
   readonly #unreported: FailedJob[] = [];
@@ -131,19 +124,19 @@ export class MemoryQueue {
   /** By group: the queue of its dead letter handler. */
   readonly #reports = new Map<string, MemoryQueue>();
 
-  constructor(name: string, rules: Rules) {
+  constructor(name: string, options: DeclaredOptions) {
     this.name = name;
-    this.#rules = rules;
+    this.#options = options;
   }
 
   /** Whether it delays messages that have no delay of their own. */
   get hasDelay(): boolean {
-    return Number(this.#rules.options.get(this.name, "delay_ms") ?? 0) > 0;
+    return Number(this.#options.get(this.name, "delay_ms") ?? 0) > 0;
   }
 
   /** Whether it drops failed messages. */
   get drops(): boolean {
-    return this.#rules.options.get(this.name, "on_failure") === "drop";
+    return this.#options.get(this.name, "on_failure") === "drop";
   }
 
   /** Whether the whole queue is paused. */
@@ -178,7 +171,7 @@ export class MemoryQueue {
     return this.#unreported.splice(0);
   }
 
-  /** Stores a message behind the others, unless it is a duplicate. A delayed one with a delay key waits for `makeDue`, or for its parts. */
+  /** Stores a message behind the others, unless it is a duplicate. A delayed one waits for `makeDue`, or for its parts. */
   add(content: Content, { idempotencyKey: key, uniqueKey, isDelayed, parts, ended }: Adding): Added {
     const known = this.#keys.get(key) ?? this.#unbegun(uniqueKey) ?? this.#sameSet(content.delayKey, parts);
     if (known !== undefined) {
@@ -186,9 +179,8 @@ export class MemoryQueue {
     }
     const { id, delayKey } = content;
     const replaced = this.#delayed.delete(delayKey);
-    const waits = isDelayed && (delayKey !== "" || this.#rules.isRealistic);
     const delayed = { content, parts, ends: new Map<number, boolean>(), ended };
-    const added = waits && parts?.count !== 0 ? { id } : { id, seq: this.#append(delayed) };
+    const added = isDelayed && parts?.count !== 0 ? { id } : { id, seq: this.#append(delayed) };
     if (added.seq === undefined) {
       this.#delayed.set(delayKey || content, delayed);
     }
@@ -296,7 +288,7 @@ export class MemoryQueue {
   /** The next message for a group, if there is one: of the highest priority, then of the lane that has waited longest, then the first one. */
   take(group: string, admits: (job: Job) => boolean = () => true): Job | undefined {
     const ready = this.#of(group);
-    const jobs = this.#rules.isExact() ? this.#deliverable(group) : ready;
+    const jobs = this.#deliverable(group);
     if (jobs[0] === undefined) {
       return undefined;
     }
@@ -367,12 +359,14 @@ export class MemoryQueue {
 
   /** Whether one more failure ends the job. */
   isLastAttempt(job: Job): boolean {
-    return job.failures.length + 1 >= this.#rules.options.attempts(this.name, job.group);
+    return job.failures.length + 1 >= this.#options.attempts(this.name, job.group);
   }
 
   fail(job: Job, failure: FailedAttempt): void {
     job.failures.push(failure);
-    if (job.failures.length < this.#rules.options.attempts(this.name, job.group)) {
+    const attempts = this.#options.attempts(this.name, job.group);
+    if (job.failures.length < attempts) {
+      job.isLimitedRetry = attempts < Infinity;
       this.#of(job.group).push(job);
     } else {
       this.#end(job, "given-up");
@@ -381,10 +375,7 @@ export class MemoryQueue {
 
   snooze(job: Job, delayMs: number): void {
     (job.snoozes ??= []).push(delayMs);
-    job.isSnoozed = this.#rules.isExact();
-    if (!job.isSnoozed) {
-      this.#of(job.group).push(job);
-    }
+    job.isSnoozed = true;
   }
 
   reject(job: Job, reason: string): void {

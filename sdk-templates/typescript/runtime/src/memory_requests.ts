@@ -12,12 +12,41 @@ const PARTS_MAX = 100_000;
 // The numbers of error codes.
 const NOT_FOUND = 1033;
 const FAILED = 1038;
+const ATOMIC_REFUSED = 1017;
 
 /** Stores an item under that id. Throws a RefusedError for options that no broker takes together, and for a broken value rule that is checked. */
 export function publishItem(queueOf: (name: string) => MemoryQueue, name: string, item: PublishItem, id: Uint8Array): Added {
-  const { idempotencyKey, delayMs = 0n, deliverAtMs = 0n, headers, orderingKey, lane, priority, delayKey, uniqueKey, parts, part, payload } = item;
-  const now = BigInt(Date.now());
-  const isDelayed = (item.delayMs ?? item.deliverAtMs) === undefined ? queueOf(name).hasDelay : delayMs > 0n || deliverAtMs > now;
+  const { idempotencyKey, headers, orderingKey, lane, priority, delayKey, uniqueKey, parts, part, payload } = item;
+  const isDelayed = checkItem(queueOf(name), item);
+  const content = { id, publishedAtMs: BigInt(Date.now()), headers, orderingKey, lane, priority, delayKey, payload };
+  const ended = part && bound(queueOf(part.queue || name), part, queueOf(name));
+  const added = queueOf(name).add(content, { idempotencyKey, uniqueKey, isDelayed, parts, ended });
+  return { ...added, late: part !== undefined && ended === undefined && added.duplicate !== true };
+}
+
+/** Returns an error for each item of an atomic publish, if `publishItem` would refuse any. */
+export function atomicRefusals(queueOf: (name: string) => MemoryQueue, name: string, items: readonly PublishItem[]): RefusedError[] | undefined {
+  const errors = items.map((item, index) => {
+    const { part } = item;
+    try {
+      checkItem(queueOf(name), item);
+      const isOpenedHere = (other: PublishItem): boolean => other.delayKey === part?.delayKey && part.index < (other.parts?.count ?? 0);
+      if (part !== undefined && !((part.queue || name) === name && items.slice(0, index).some(isOpenedHere))) {
+        bound(queueOf(part.queue || name), part, queueOf(name));
+      }
+      return undefined;
+    } catch (error) {
+      return error as RefusedError;
+    }
+  });
+  const other = new RefusedError("atomic-refused", "another item was refused, and the publish is atomic", { number: ATOMIC_REFUSED });
+  return errors.some(Boolean) ? errors.map((error) => error ?? other) : undefined;
+}
+
+/** Throws if the item is invalid, and returns whether it is delayed. */
+function checkItem(queue: MemoryQueue, item: PublishItem): boolean {
+  const { delayMs = 0n, deliverAtMs = 0n, delayKey, uniqueKey, parts, part, payload } = item;
+  const isDelayed = (item.delayMs ?? item.deliverAtMs) === undefined ? queue.hasDelay : delayMs > 0n || deliverAtMs > BigInt(Date.now());
   if (item.maxDelayMs !== undefined && (delayKey === "" || parts !== undefined)) {
     throw invalid("a longest delay needs a delay key, and cannot go with parts");
   }
@@ -27,14 +56,11 @@ export function publishItem(queueOf: (name: string) => MemoryQueue, name: string
   if (parts !== undefined && (delayKey === "" || (item.delayMs ?? item.deliverAtMs) === undefined || parts.count > PARTS_MAX)) {
     throw invalid(`a message waits for at most ${PARTS_MAX} parts, and needs a delay key and a deadline`);
   }
-  const broken = refusalOfPayload(name, payload);
+  const broken = refusalOfPayload(queue.name, payload);
   if (broken !== undefined) {
     throw broken;
   }
-  const content = { id, publishedAtMs: now, headers, orderingKey, lane, priority, delayKey, payload };
-  const ended = part && bound(queueOf(part.queue || name), part, queueOf(name));
-  const added = queueOf(name).add(content, { idempotencyKey, uniqueKey, isDelayed, parts, ended });
-  return { ...added, late: part !== undefined && ended === undefined && added.duplicate !== true };
+  return isDelayed;
 }
 
 /** What counts the part for the message that waits for it; `undefined`: that one waits no longer. */

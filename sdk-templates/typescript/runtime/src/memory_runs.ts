@@ -1,4 +1,4 @@
-// The key runs of a realistic test broker: consecutive messages of an ordering key in one batch.
+// The key runs of the test broker: consecutive messages of an ordering key in one batch.
 
 import type { Job } from "./memory_queue.js";
 

@@ -1,7 +1,6 @@
 // Inserts outbox rows, and verifies that they were inserted within a transaction.
 
 import { invalid } from "./errors.js";
-import { Log } from "./log.js";
 import { type Driver, refuseIf } from "./transaction.js";
 
 const INSERT =
@@ -31,9 +30,6 @@ const UNVERIFIED_ATTEMPT = `${SECOND_ATTEMPT} or pg_current_xact_id_if_assigned(
 /** Always returns a row, which tells a real driver's empty result from a test double's. */
 const PROBE = "select 1 as inserted where cast($1 as text) is not null";
 
-/** An outbox has no client, and so no logger of its own. */
-let log: Log | undefined;
-
 /** Inserts the `count` rows in `parameter`. Rejects if the driver reports fewer, or autocommits. */
 export async function insertRows(driver: Driver, parameter: string, count: number): Promise<void> {
   const statement = INSERT.replace("qwerq_outbox", tableName);
@@ -57,7 +53,8 @@ async function insertChecked(
   const insertIf = async (condition: string): Promise<unknown> => {
     const ending = `where (select ${condition}) order by n returning 1 as inserted`;
     const conditional = statement.replace(/order by n$/, () => ending);
-    return driver.execute(conditional, parameter);
+    const result = await driver.execute(conditional, parameter);
+    return driver.mustCount ? counted(result) : result;
   };
 
   // Both statements are queued at once, so that the caller's next statement cannot come between.
@@ -84,16 +81,23 @@ async function insertChecked(
 
   const second = await insertIf(SECOND_ATTEMPT);
   const inserted = rowCount(second) ?? returnedRows(second);
-  if (inserted === 0 && sequelizeRows(second) !== undefined) {
-    // Sequelize without a transaction only gets a warning, because existing programs rely on that.
-    log ??= new Log(console);
-    log.warnOnce("the outbox commits a message by itself", {
-      why: "a rollback will not remove it; pass `transaction` to `sequelize.query`",
-    });
-    return returnedRows(await insertIf("true"));
-  }
+  const isSequelize = sequelizeRows(second) !== undefined;
+  refuseIf(inserted === 0 && isSequelize, "Sequelize without a transaction", "`transaction` to it");
   refuseIf(inserted === 0, "a pool or a client without a transaction", "the transaction itself");
   return inserted;
+}
+
+/** Converts what a plain function has returned to a result of pg. Throws if it has no row count. */
+function counted(result: unknown): unknown {
+  const isNumber = typeof result === "number" || typeof result === "bigint";
+  const count = isNumber ? Number(result) : (rowCount(result) ?? returnedRows(result));
+  if (count === undefined) {
+    throw invalid(
+      "the outbox cannot verify the transaction, because its function returned no row count; " +
+        "roll back, and return the count or the driver's result",
+    );
+  }
+  return { command: "INSERT", rowCount: count };
 }
 
 /** Whether the result names its SQL command, as those of pg and postgres.js do. */

@@ -3,7 +3,7 @@
 
 import { onAbort } from "./abort.js";
 import type { Connection } from "./connection.js";
-import { AbortedError, BatchError, ClosedError, QwerqError, RefusedError } from "./errors.js";
+import { AbortedError, BatchError, ClosedError, QwerqError, RefusedError, invalid } from "./errors.js";
 import { reasonOf } from "./failure.js";
 import { checkFlowOptions } from "./flow_control.js";
 import { type Entry, Batcher } from "./publish_batch.js";
@@ -294,24 +294,29 @@ export function atIndex<E>(error: E, index: number, count: number): E | RefusedE
 
 /**
  * Options for the messages of a batch. One idempotency key for all would make each a duplicate of the first: that one keeps it, the others add
- * their place to it (`import-42#1`). When that is too long, all are refused before the first one is sent.
+ * their place to it (`import-42#1`). When the options do not suit all messages, all are refused before the first one is sent.
  */
 export function* withPlaces<T>(messages: Iterable<T>, options: PublishOptions): Generator<{ message: T; options: PublishOptions } | QwerqError> {
-  const key = options.idempotencyKey ?? "";
+  const key = `${options.idempotencyKey ?? ""}`;
   const bytes = new TextEncoder().encode(key).length;
-  let all = messages;
-  if (bytes > KEY_BYTES_MAX - PLACE_BYTES_MAX) {
-    const counted = [...messages];
-    const longest = bytes + (keyAt(key, counted.length - 1).length - key.length);
-    if (longest > KEY_BYTES_MAX) {
-      const text = `the idempotency key has ${longest} bytes with the last message's place, of ${KEY_BYTES_MAX}`;
-      yield* counted.map(() => new RefusedError("invalid-argument", text, { number: 1001 }));
-      return;
+  const single = (["delayKey", "uniqueKey", "id"] as const).find((name) => options[name]);
+  const counted = single !== undefined || bytes > KEY_BYTES_MAX - PLACE_BYTES_MAX ? [...messages] : undefined;
+  const count = counted?.length ?? 0;
+  try {
+    checkFlowOptions(options);
+    if (single !== undefined && count > 1) {
+      throw invalid(`\`${single}\` identifies one message, so a batch cannot share it; set it for each message`);
     }
-    all = counted;
+    const longest = bytes + (keyAt(key, count - 1).length - key.length);
+    if (longest > KEY_BYTES_MAX) {
+      throw invalid(`the idempotency key has ${longest} bytes with the last message's place, of ${KEY_BYTES_MAX}`);
+    }
+  } catch (error) {
+    yield* Array.from(counted ?? messages, () => refusalOf(error));
+    return;
   }
   let place = 0;
-  for (const message of all) {
+  for (const message of counted ?? messages) {
     yield { message, options: key === "" ? options : { ...options, idempotencyKey: keyAt(key, place) } };
     place += 1;
   }

@@ -10,7 +10,6 @@ import { type Decode, type Delivery, raw } from "./delivery.js";
 import { described } from "./descriptors.js";
 import { DecodeError, QwerqError, invalid } from "./errors.js";
 import type { Cancellation } from "./handlers.js";
-import { PRIORITY_DEFAULT } from "./flow_control.js";
 import { Log } from "./log.js";
 import { type Encode, encoder } from "./message_encoder.js";
 import type { MessageInput } from "./message_input.js";
@@ -100,17 +99,17 @@ export class Queue<D extends DescMessage, Result = unknown> {
 
   /** Publishes one message and resolves when it is durable. Waits for room in the client's window. */
   publish(message: MessageInput<D>, options?: PublishOptions): Promise<Published> {
-    return watched(() => this.#client.publish(this.contract.queue, this.#encode(message), this.#known(options), this.#fingerprint));
+    return watched(() => this.#client.publish(this.contract.queue, this.#encode(message), options, this.#fingerprint));
   }
 
   /** Hands one message in and resolves as soon as the window has room; the receipt's result may be awaited later. See `Client.submit`. */
   submit(message: MessageInput<D>, options?: PublishOptions): Promise<Receipt> {
-    return watched(() => this.#client.submit(this.contract.queue, this.#encode(message), this.#known(options), this.#fingerprint));
+    return watched(() => this.#client.submit(this.contract.queue, this.#encode(message), options, this.#fingerprint));
   }
 
   /**
    * Publishes many, and throws a BatchError unless all went well; it says what became of each. With an `idempotencyKey` for all, the first
-   * message has it as it is, and the others add their place.
+   * message has it as it is, and the others add their place. `delayKey`, `uniqueKey` and `id` must be set for each message.
    */
   publishAll(messages: Iterable<BatchItem<D>>, options?: PublishOptions): Promise<Published[]> {
     return watched(() => this.#client.publishAll(this.contract.queue, this.#encoded(messages, options), this.#fingerprint));
@@ -132,7 +131,7 @@ export class Queue<D extends DescMessage, Result = unknown> {
   ): Promise<PublishedParts> {
     return watched(() => {
       const own = { queue: this.contract.queue, contract: this.#fingerprint, content: this.#encodedWhole(parts) };
-      return publishSet(this.#clientWith(options.acceptFailures || options.requireSuccess === false ? "wait" : "knowsRequireSuccess"), own, then.queue.written(then.message), options);
+      return publishSet(this.#client, own, then.queue.written(then.message), options);
     });
   }
 
@@ -143,34 +142,32 @@ export class Queue<D extends DescMessage, Result = unknown> {
 
   /** Where the message with that id stands: its state, attempt and progress, and its result or error. See `Client.status`. */
   async status(id: string, options?: StatusOptions): Promise<Status<Result>> {
-    return this.#clientWith("wait").status(this.contract.queue, id, { ...options, declared: this.#declared() }, this.#decodeResult);
+    return this.#client.status(this.contract.queue, id, { ...options, declared: this.#declared() }, this.#decodeResult);
   }
 
   /** Waits until the message is acknowledged, and resolves with its result if it has one. See `Client.wait` for what it throws. */
   async wait(id: string, timeoutMs: number, options?: StatusOptions): Promise<Result | undefined> {
-    return this.#clientWith("wait").wait(this.contract.queue, id, timeoutMs, { ...options, declared: this.#declared() }, this.#decodeResult);
+    return this.#client.wait(this.contract.queue, id, timeoutMs, { ...options, declared: this.#declared() }, this.#decodeResult);
   }
 
   /** Removes the delayed message with that delay key, and says whether there was one. See `Client.cancel`. */
   async cancel(delayKey: string): Promise<boolean> {
-    return this.#clientWith("cancel").cancel(this.contract.queue, delayKey);
+    return this.#client.cancel(this.contract.queue, delayKey);
   }
 
   /** Removes the delayed message with that id, and says whether there was one. See `Client.cancel`. */
   async cancelById(id: string): Promise<boolean> {
-    return this.#clientWith("cancel").cancelById(this.contract.queue, id);
+    return this.#client.cancelById(this.contract.queue, id);
   }
 
   /** Opens a subscription: `for await (const message of queue.consume({ group: "billing" }))`. */
   consume(options: ConsumeOptions = {}): Subscription<MessageShape<D>> {
     const all = { ...this.#reads(), ...options };
-    const client = all.returnsResults ? this.#clientWith("wait") : this.#client;
-    return client.consume(this.contract.queue, all, this.#fingerprint, this.#deliveryDecoder(all.reads));
+    return this.#client.consume(this.contract.queue, all, this.#fingerprint, this.#deliveryDecoder(all.reads));
   }
 
-  /** @internal For a worker's `onDeadLetter`. */
+  /** @internal A worker from a 0.1.7 output calls it. */
   consumeDeadLetters(options: ConsumeOptions): Subscription<MessageShape<D>> {
-    this.#clientWith("knowsDeadLetterHandlers");
     return this.consume(options);
   }
 
@@ -237,32 +234,10 @@ export class Queue<D extends DescMessage, Result = unknown> {
     return { contract: this.#fingerprint, descriptors: this.#fingerprint.descriptors };
   }
 
-  /** Logs a warning from the broker once. The client of an older output has no logger. */
+  /** Logs a warning from the broker once. */
   #warn(warning: string | undefined): void {
-    this.#log ??= new Log(this.#client.logger ?? console);
+    this.#log ??= new Log(this.#client.logger);
     this.#log.warnFromBroker(this.contract.queue, warning);
-  }
-
-  /** The client of an older output would ignore the options that it does not know. */
-  #known(options: PublishOptions | undefined): PublishOptions | undefined {
-    if (options?.parts && (options.parts.requireSuccess ?? true)) {
-      this.#clientWith("knowsRequireSuccess");
-      return { ...options, parts: { ...options.parts, requireSuccess: true } };
-    }
-    if (options?.uniqueKey || options?.parts || options?.part || options?.maxDelayMs !== undefined) {
-      this.#clientWith("wait");
-    } else if (options?.lane || options?.delayKey || (options?.priority ?? PRIORITY_DEFAULT) !== PRIORITY_DEFAULT) {
-      this.#clientWith("cancel");
-    }
-    return options;
-  }
-
-  /** `cancel` came with lanes and delay keys, and `wait` with results, unique keys and parts. */
-  #clientWith(member: "cancel" | "wait" | "knowsRequireSuccess" | "knowsDeadLetterHandlers"): Client {
-    if (!this.#client[member]) {
-      throw new TypeError("the client is of an older output than this queue; generate both with the same version of qwer-q");
-    }
-    return this.#client;
   }
 
   #deliveryDecoder(reads: readonly string[] | undefined): Decode<MessageShape<D>> {
@@ -284,7 +259,7 @@ export class Queue<D extends DescMessage, Result = unknown> {
       const [init, own] = (Array.isArray(message) ? message : [message, {}]) as readonly [MessageInput<D>, PublishOptions];
       let encoded: OutMessage | QwerqError;
       try {
-        encoded = { payload: this.#encode(init), options: this.#known({ ...options, ...own }) };
+        encoded = { payload: this.#encode(init), options: { ...options, ...own } };
       } catch (error) {
         encoded = refusalOf(error);
       }

@@ -1,5 +1,7 @@
 // The second kind of handler: what it returns leaves with the ack, as the message's result. `status` is the side that reads it.
 
+import { isMessage } from "@bufbuild/protobuf";
+
 import type { Delivery } from "./delivery.js";
 import { invalid } from "./errors.js";
 import { reasonOf } from "./failure.js";
@@ -31,6 +33,18 @@ export const RAW_RESULTS: ResultWriter<Uint8Array> = {
     return new Uint8Array(result.buffer, result.byteOffset, result.byteLength).slice();
   },
 };
+
+/** Whether a value is a result: a message of the result's type, or an object with its fields that can be encoded. */
+export function isResult<R>({ fits, encode }: ResultWriter<R>, value: unknown): boolean {
+  if (fits?.(value) !== true) {
+    return false;
+  }
+  try {
+    return isMessage(value) || encode(value as R) !== undefined;
+  } catch {
+    return false;
+  }
+}
 
 /** Makes a handler of the first kind. A result that cannot be sent makes a dead letter at once, because a retry would do the work again. */
 export function returning<T, C, R>(

@@ -57,11 +57,8 @@ export class SharedLimit {
     counter[LAST_ID] = this.id;
   }
 
-  /**
-   * @internal Takes a slot and returns true, or else calls `granted` when it has got one. The
-   * worker of an older output passes no share.
-   */
-  acquire(granted: () => void, share: Share = { weight: 1, credit: 0, room: 1 }): boolean {
+  /** @internal Takes a slot and returns true, or else calls `granted` when it has got one. */
+  acquire(granted: () => void, share: Share): boolean {
     if (this.#free > 0 && !this.isWeighted) {
       this.#free -= 1;
       return true;
@@ -167,8 +164,7 @@ export class Gate {
   constructor(limit: SharedLimit, weight: number, concurrency: number) {
     this.#limit = limit;
     this.#share = { weight, credit: 0, room: concurrency };
-    // The limit of an older output has no weights.
-    if (weight > 1 && limit.isWeighted !== undefined) {
+    if (weight > 1) {
       limit.isWeighted = true;
     }
   }

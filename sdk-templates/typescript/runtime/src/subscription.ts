@@ -3,8 +3,8 @@
 import type { Arrival } from "./delivery_decoder.js";
 import { type Decode, Delivery, optional } from "./delivery.js";
 import type { Connection } from "./connection.js";
-import { atOnce, encodeExactly, millis, wholeNumber } from "./encode.js";
-import { ClosedError, type QwerqError } from "./errors.js";
+import { atOnce, checkOptionNames, encodeExactly, millis, wholeNumber } from "./encode.js";
+import { ClosedError, type QwerqError, RefusedError, invalid } from "./errors.js";
 import { type Cancellation, type HandlerLimit, Handlers, type Returned, checkLimit } from "./handlers.js";
 import { type Leases, type Lease, leaveLoop } from "./lease.js";
 import { microtask } from "./real_timers.js";
@@ -35,8 +35,10 @@ export type StartAt = "beginning" | "end" | { readonly offset: bigint | number }
 
 /** How to consume. */
 export interface ConsumeOptions extends HandlerLimit {
-  /** The consumer group. Absent: `default` on a queue; no group, a reader of its own, on a stream. */
+  /** The consumer group. Absent: `default` on a queue. On a stream, a loop reads without a group, and a handler needs `startAt` or `broadcast`. */
   group?: string;
+  /** Gives every process each new event of a stream. There is no group, so failed events are dropped, and so are those between two runs. */
+  broadcast?: boolean;
   /** Unsettled messages at most. Default: 32, or `concurrency` if that is more. */
   prefetch?: number;
   /** Unsettled payload bytes at most. Default: 16 MiB. */
@@ -69,6 +71,11 @@ export interface ConsumeOptions extends HandlerLimit {
   /** @internal It receives the queue's dead letters instead of its messages. */
   isDeadLetterHandler?: boolean;
 }
+
+const OPTION_NAMES: Record<keyof ConsumeOptions, true> = {
+  group: true, broadcast: true, prefetch: true, prefetchBytes: true, concurrency: true, timeoutMs: true, visibilityTimeoutMs: true, startAt: true,
+  tail: true, reads: true, signal: true, returnsResults: true, shared: true, delivered: true, gate: true, isDeadLetterHandler: true,
+};
 
 /** What the broker has agreed to. */
 export interface Opened {
@@ -134,7 +141,11 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
 
   /** @internal */
   constructor(connection: Connection, number: number, queue: string, contract: Uint8Array, options: ConsumeOptions, decode: Decode<T>) {
+    checkOptionNames("a consumer", options, OPTION_NAMES);
     checkLimit(options);
+    if (options.broadcast && options.group) {
+      throw invalid("a broadcast has no group; remove one of the two options");
+    }
     this.queue = queue;
     this.#connection = connection;
     this.#number = number;
@@ -257,7 +268,17 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
     // A dead letter does not wait for a survivor among the jobs.
     const group = `${this.#options.group || "default"}${this.#options.isDeadLetterHandler ? ":dead-letters" : ""}`;
     this.#handlers = new Handlers(this.#connection, this.queue, group, concurrency, this.#options.timeoutMs);
+    this.#endIfGroupless();
     return this.#handlers;
+  }
+
+  /** Without a group, a handler loses events, so the program must have asked for that. */
+  #endIfGroupless(): void {
+    const { broadcast, startAt, tail, isDeadLetterHandler } = this.#options;
+    if (this.#leaseless && this.#handlers !== undefined && !(broadcast || startAt || tail || isDeadLetterHandler)) {
+      const text = `queue ${this.queue} is a stream, so its handler needs a \`group\` to get retries, \`startAt\` to replay, or \`broadcast: true\` to get only new events`;
+      void optional(this.#leave(false, new RefusedError("group-required", text, { number: 1006 })));
+    }
   }
 
   /** @internal Hands `concurrency` messages at once to `work`, which has the handlers settle them and then calls `done`. */
@@ -329,7 +350,7 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
     }
   }
 
-  #leave(keepLeases: boolean): Promise<void> {
+  #leave(keepLeases: boolean, error?: QwerqError): Promise<void> {
     if (this.#over) {
       return Promise.resolve();
     }
@@ -337,7 +358,8 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
     const receiver = work.receivers.get(this.#number);
     work.receivers.delete(this.#number);
     const unread = this.#items.slice(this.#next);
-    this.#end(undefined);
+    this.#items = [];
+    this.#end(error);
     if (receiver === undefined) {
       return Promise.resolve();
     }
@@ -470,6 +492,11 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
     this.#connection.work.log.warnFromBroker(this.queue, ack.warning);
     if (ack.onFailure !== "" && ack.onFailure !== "dlq") {
       this.#connection.work.log.warn("failed jobs do not reach the dead letter handler", { queue: this.queue, why: `the queue's on_failure is ${ack.onFailure}` });
+    }
+    this.#endIfGroupless();
+    // A test broker has no streams.
+    if (this.#options.broadcast && !this.#leaseless && this.#connection.session?.testLink === undefined) {
+      void optional(this.#leave(false, invalid(`queue ${this.queue} is not a stream, so it cannot broadcast; remove \`broadcast\``)));
     }
     this.#readyDone?.resolve({ group: ack.group, groupExisted: ack.groupExisted, visibilityTimeoutMs: Number(ack.visibilityTimeoutMs) });
   }

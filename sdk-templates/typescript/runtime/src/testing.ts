@@ -4,8 +4,8 @@
 //   await using queues = await connect("test", { dial: broker.dial });
 //
 // It has queues, groups, attempts, priorities, lanes, unique keys, results and calls. It has no contracts, no limits and no disk, and no time
-// passes: a delay is told, not waited for. Only a delayed message with a delay key waits, for `makeDue` or for its parts. Queues come into being
-// when they are used, and keep all their records. The option `realistic` adds more of a real broker's rules.
+// passes: retries run at once, and a delayed or snoozed message waits for `makeDue` or for its parts. Queues come into being when they are used,
+// and keep all their records.
 
 import type { DescMessage, MessageShape } from "@bufbuild/protobuf";
 import { fromBinary } from "@bufbuild/protobuf";
@@ -18,8 +18,8 @@ import { Drain, HandlerErrors } from "./memory_drain.js";
 import { Management } from "./memory_management.js";
 import { DeclaredOptions } from "./memory_options.js";
 import { type Relayed, relayed } from "./memory_outbox.js";
-import { type FailedAttempt, type Handled, type Job, MemoryQueue, type Rules } from "./memory_queue.js";
-import { publishItem, statusAnswer } from "./memory_requests.js";
+import { type FailedAttempt, type Handled, type Job, MemoryQueue } from "./memory_queue.js";
+import { atomicRefusals, publishItem, statusAnswer } from "./memory_requests.js";
 import { KeyRun } from "./memory_runs.js";
 import { parseId } from "./message_id.js";
 import * as Opcode from "./opcode.js";
@@ -68,7 +68,7 @@ const LEASE_MS = 2 ** 48;
 const FRAME_BYTES_MAX = 64 * 1024 * 1024;
 
 /** The broker's default. */
-const MAX_DELIVERIES = 5;
+const MAX_DELIVERIES = 30;
 
 /** What the broker takes for a prefetch of 0. */
 const PREFETCH_DEFAULT = 32;
@@ -77,16 +77,14 @@ const DRAIN_LIMIT = 1000;
 
 /** The options of a `TestBroker`. */
 export interface TestBrokerOptions {
-  /** The number of attempts in queues that declare none. Defaults to 5. */
+  /** The number of attempts in queues that declare none. Defaults to 30. */
   maxDeliveries?: number;
-  /** Adds pauses, counts, schedules and ordering keys, and holds all delayed and snoozed messages until `makeDue`. */
-  realistic?: boolean;
   /**
-   * The path of a qwerq.toml whose `max_deliveries`, `on_failure` and `delay` apply. It implies `realistic`. The file is read with `qwer-q`
+   * The path of a qwerq.toml whose `max_deliveries`, `on_failure` and `delay` apply. The file is read with `qwer-q`
    * from the PATH, or with the program in `QWERQ_BINARY`. If that fails, so does `connect`.
    */
   config?: string;
-  /** How many deliveries `drain` may make beyond the messages that wait when it begins. Defaults to 1,000. */
+  /** How many deliveries `drain` may make beyond the messages that wait when it begins. Retries count only with `retry-forever`. Defaults to 1,000. */
   drainLimit?: number;
 }
 
@@ -97,7 +95,7 @@ export class TestBroker {
   /** @internal */
   readonly management: Management = new Management((name) => this.queue(name));
   /** @internal */
-  readonly rules: Rules;
+  readonly options: DeclaredOptions;
   /** @internal Whether `drain` is starting workers, which then get messages only during drains. */
   isStartingWorkers = false;
   /** @internal */
@@ -114,12 +112,10 @@ export class TestBroker {
   readonly #calls = new Map<string, { readonly caller: Line; readonly requestId: number }>();
   #ids = 0;
 
-  constructor({ maxDeliveries = MAX_DELIVERIES, realistic = false, config, drainLimit = DRAIN_LIMIT }: TestBrokerOptions = {}) {
-    const options = new DeclaredOptions(maxDeliveries);
-    const isRealistic = realistic || config !== undefined;
-    this.rules = { options, isRealistic, isExact: () => isRealistic || this.#drain !== undefined };
+  constructor({ maxDeliveries = MAX_DELIVERIES, config, drainLimit = DRAIN_LIMIT }: TestBrokerOptions = {}) {
+    this.options = new DeclaredOptions(maxDeliveries);
     this.#drainLimit = drainLimit;
-    this.#configured = config === undefined ? undefined : options.load(config);
+    this.#configured = config === undefined ? undefined : this.options.load(config);
     this.#configured?.catch(() => {});
     this.dial = async (_address, events) => {
       if (this.#configured !== undefined) {
@@ -144,7 +140,7 @@ export class TestBroker {
   /**
    * Runs all pending jobs, including those that handlers publish, and resolves when none is left. It starts those of the workers that are not
    * running, and they then get messages only during drains. Retries run at once. Snoozed and paused messages stay, and so do those that wait
-   * for `makeDue` or have no consumer. With `realistic`, a batch does not wait for its time limit, and has key runs if its handler asks for them.
+   * for `makeDue` or have no consumer. A batch does not wait for its time limit, and has key runs if its handler asks for them.
    *
    * Rejects with a `DrainError` if a job has failed permanently since the previous drain, or if the work exceeds `drainLimit`.
    */
@@ -186,7 +182,9 @@ export class TestBroker {
         if (!isOpen) {
           throw new Error("the transaction has ended");
         }
-        relayed(parameter).forEach((row) => rows.push(row));
+        const inserted = relayed(parameter);
+        inserted.forEach((row) => rows.push(row));
+        return inserted.length;
       });
       rows.forEach(({ queue, item }) => publishItem((name) => this.queue(name), queue, item, item.id));
       return result;
@@ -205,7 +203,7 @@ export class TestBroker {
 
   /** @internal */
   queue(name: string): MemoryQueue {
-    const known = this.#queues.get(name) ?? new MemoryQueue(name, this.rules);
+    const known = this.#queues.get(name) ?? new MemoryQueue(name, this.options);
     this.#queues.set(name, known);
     return known;
   }
@@ -374,11 +372,11 @@ class Line implements Transport {
   deliver(drain: Drain | undefined): void {
     for (const consumer of this.#consumers.values()) {
       const { role, queue: name, group, subscription, adaptive, concurrency, weight, batchSize, keyRuns } = consumer.consume;
-      const awaitsBatch = this.#broker.rules.isRealistic && batchSize > 0;
+      const awaitsBatch = batchSize > 0;
       const hasRuns = awaitsBatch && keyRuns;
       const queue = this.#broker.queue(name);
       const messages: Delivered[] = [];
-      const capacity = adaptive && this.#broker.rules.isExact() ? Math.min((concurrency || 1) + (weight || 1) - 1, consumer.prefetch) : consumer.prefetch;
+      const capacity = adaptive ? Math.min((concurrency || 1) + (weight || 1) - 1, consumer.prefetch) : consumer.prefetch;
       while (role === 0 && consumer.held < capacity && (drain !== undefined || !consumer.isOnDemand)) {
         // A key run counts as one delivery of the drain.
         const follower = hasRuns ? queue.takeForRun(group || "default", (key) => consumer.runs.get(key)?.isOpen === true) : undefined;
@@ -494,9 +492,8 @@ class Line implements Transport {
 
   #manage(opcode: number, requestId: number, payload: Uint8Array): void {
     const handler = this.#broker.management.handlers.get(opcode);
-    if (handler === undefined || !this.#broker.rules.isRealistic) {
-      const advice = handler === undefined ? "test it with a real one" : "create it with `realistic: true`";
-      return this.refuse(requestId, 1015, "unsupported", `the broker for tests cannot do this; ${advice}`);
+    if (handler === undefined) {
+      return this.refuse(requestId, 1015, "unsupported", "the broker for tests cannot do this; test it with a real one");
     }
     try {
       const [reply, body] = handler(payload);
@@ -507,10 +504,15 @@ class Line implements Transport {
   }
 
   #publish(requestId: number, payload: Uint8Array): void {
-    const { queue: name, items } = fromBinary(PublishSchema, payload);
-    const results = items.map((item) => {
+    const { queue: name, items, atomic } = fromBinary(PublishSchema, payload);
+    const queueOf = (queue: string): MemoryQueue => this.#broker.queue(queue);
+    const refusals = atomic ? atomicRefusals(queueOf, name, items) : undefined;
+    const results = items.map((item, index) => {
+      if (refusals !== undefined) {
+        return { error: refusal(refusals[index] as RefusedError) };
+      }
       try {
-        return publishItem((queue) => this.#broker.queue(queue), name, item, item.id.length > 0 ? item.id : this.#broker.newId(16));
+        return publishItem(queueOf, name, item, item.id.length > 0 ? item.id : this.#broker.newId(16));
       } catch (error) {
         return { error: refusal(error as RefusedError) };
       }
@@ -534,7 +536,7 @@ class Line implements Transport {
       const source = this.#broker.queue(consume.queue);
       const reports = this.#broker.queue(`${consume.queue}:${group || "default"}:dead-letters`);
       source.reportTo(reports, group || "default");
-      onFailure = String(this.#broker.rules.options.get(source.name, "on_failure") ?? "dlq");
+      onFailure = String(this.#broker.options.get(source.name, "on_failure") ?? "dlq");
       Object.assign(consume, { role: 0, queue: reports.name });
     }
     this.#consumers.set(subscription, { consume, isOnDemand: this.#broker.isStartingWorkers, prefetch: prefetch || PREFETCH_DEFAULT, held: 0, runs: new Map() });

@@ -2,7 +2,7 @@
 
 import { invalid } from "./errors.js";
 
-/** Runs a statement with one parameter, `$1`, which is text. */
+/** Runs a statement with one parameter, `$1`, which is text. Resolves with the row count, or with the driver's result. */
 export type Execute = (statement: string, parameter: string) => PromiseLike<unknown>;
 
 /** An open transaction: a client of pg, the argument of a transaction of postgres.js, Drizzle, Prisma, Knex, TypeORM or pg-promise, or a function for any other library. */
@@ -19,6 +19,8 @@ export interface Driver {
   readonly execute: Execute;
   /** Whether only the server can tell if a transaction is open. */
   readonly needsCheck: boolean;
+  /** Whether a result without a row count is an error. */
+  readonly mustCount?: boolean;
   /** Whether the library vouches for the transaction, so that the server only has to count the rows. */
   readonly isOpen?: boolean;
   /** Gives the transaction an ID, so that the check takes one attempt. Set for real drivers only, since a test double expects one statement. */
@@ -74,9 +76,9 @@ export function driverOf(transaction: Transaction): Driver {
   }
   // Query builders can be functions too, and would take the statement for the name of a table.
   if (typeof transaction === "function" && !has("raw")) {
-    return { execute: transaction, needsCheck: false };
+    return { execute: transaction, needsCheck: true, mustCount: true };
   }
-  throw new TypeError("pass a transaction of pg, postgres.js, Drizzle, Prisma, Knex, TypeORM or pg-promise first, or a function `(statement, parameter) => ...` that runs the statement in one");
+  throw new TypeError("pass a transaction of pg, postgres.js, Drizzle, Prisma, Knex, TypeORM or pg-promise first, or a function `(statement, parameter) => ...` that runs the statement in one and returns its row count");
 }
 
 /** Throws the error for a publish outside a transaction. */

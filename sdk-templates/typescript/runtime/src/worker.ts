@@ -17,7 +17,7 @@ import { warnNow } from "./log.js";
 import type { MessageInput, Replying } from "./message_input.js";
 import type { Queue, ResultQueue } from "./queue.js";
 import type { CallContext, ServeOptions } from "./responder.js";
-import { type Processed, RAW_RESULTS, type ResultWriter, returning } from "./results.js";
+import { type Processed, RAW_RESULTS, type ResultWriter, isResult, returning } from "./results.js";
 import type { RouterControls } from "./router.js";
 import {
   type AnyJobs,
@@ -41,8 +41,6 @@ import { checkReturned } from "./verdicts.js";
 
 export { SharedLimit } from "./shared_limit.js";
 export { RejectError, RetryError, SnoozeError, isSnooze } from "./verdicts.js";
-
-const OLDER_OUTPUT = "the client is of an older output than this worker; generate both with the same version of qwer-q";
 
 /** How a worker consumes a queue. */
 export type HandleOptions = Omit<ConsumeOptions, "signal" | "tail" | "shared" | "delivered" | "gate" | "isDeadLetterHandler"> & {
@@ -134,7 +132,10 @@ export class Worker {
     this.ready.catch(() => {});
   }
 
-  /** Handles the messages of a queue one by one, `concurrency` (1) at once. A queue without a contract is given by its name. */
+  /**
+   * Handles the messages of a queue one by one, `concurrency` (1) at once. A queue without a contract is given by its name. A returned value
+   * that fits the contract's result is sent, and any other is ignored.
+   */
   handle<D extends DescMessage = never, T extends StrictTypes = never, Name = never>(
     queue: Queue<D> | StrictQueue<T> | QueueName<Name>,
     handler: (message: Delivery<Body<D, T, Name>>, context: HandlerContext) => Returned,
@@ -147,18 +148,20 @@ export class Worker {
   ): this {
     const results = (queue as Partial<ResultQueue<DescMessage, DescMessage>>).results;
     const plain: Handling = (messages, context) => handler(messages[0] as Delivery<never>, context);
-    const watching: Handling = async (messages, context) => {
-      const value = await plain(messages, context);
-      if (results?.fits?.(value) === true) {
-        messages[0]?.resultLost("`handle` ignores what its handler returns; use `process`");
-      }
-      return value;
-    };
-    const one = results === undefined ? plain : watching;
+    let one = plain;
+    if (results !== undefined && options.returnsResults !== true) {
+      const sending = returning(async (message: Delivery<unknown>, context: HandlerContext) => {
+        const value = await plain([message], context);
+        checkReturned(value);
+        // A reader without a group has no ack that could carry a result.
+        return message.leaseId !== undefined && isResult(results, value) ? (value as never) : undefined;
+      }, results);
+      one = (messages, context) => sending(messages[0] as Delivery<unknown>, context);
+    }
     return this.#consume(queue, options, undefined, (attempt, gate) => (message, done) => attempt([message], one, gate?.enter(done) ?? done));
   }
 
-  /** As `handle`, and what the handler returns is the message's result, for `wait` and `status`. A wrong result makes a dead letter at once. */
+  /** As `handle`, but whatever the handler returns must be the message's result, for `wait` and `status`. A wrong result makes a dead letter at once. */
   process<D extends DescMessage = never, R extends DescMessage = never, T extends StrictTypes = never, Name = never, V extends Processed<Input<T["result"]>> = never>(
     this: CheckResult<V, T>,
     queue: ResultQueue<D, R> | StrictResultQueue<T> | QueueName<Name>,
@@ -173,9 +176,6 @@ export class Worker {
     const writer: ResultWriter<unknown> | undefined = typeof queue === "string" ? RAW_RESULTS : queue.results;
     if (writer === undefined) {
       throw new TypeError("the queue's contract has no result; use `handle`, or give it one and run `qwer-q gen` again");
-    }
-    if (typeof this.#client.wait !== "function") {
-      throw new TypeError(OLDER_OUTPUT);
     }
     return this.handle(queue as string, returning(handler, writer) as (message: Delivery<unknown>, context: HandlerContext) => Returned, { ...options, returnsResults: true });
   }
@@ -292,8 +292,7 @@ export class Worker {
       throw new TypeError("the worker has nothing to do; give it a handler by `handle`");
     }
     if (!this.#stop.signal.aborted) {
-      // The client of an older output does not track its workers.
-      this.#client.workers?.add(this);
+      this.#client.workers.add(this);
     }
     const forgetSignals = closeOnSignals({ close: () => this.stop(), closeShared: () => this.#client.close() });
     const { ended } = this.#client;
@@ -349,10 +348,6 @@ export class Worker {
   }
 
   async #finish(): Promise<void> {
-    if (typeof this.#client.workerStopped !== "function") {
-      // The client of an older output keeps the process alive until it is closed.
-      return this.#client.close();
-    }
     const ends = this.#open.flatMap(({ part, working }) => [part.stop(), working]);
     await new Promise<void>((resolve) => {
       const over = (): void => {
@@ -371,7 +366,7 @@ export class Worker {
       onAbort(this.#late.signal, over);
     });
     const { workers } = this.#client;
-    await this.#client.workerStopped(workers?.delete(this) && workers.size === 0);
+    await this.#client.workerStopped(workers.delete(this) && workers.size === 0);
   }
 
   /** The grace period is over. `run` fails if handlers still run. */
@@ -401,14 +396,11 @@ export class Worker {
     handling: (attempt: Attempting, gate: Gate | undefined) => (message: Delivery<unknown>, done: () => void) => void,
   ): this {
     checkLimit(given);
-    weight = validWeight(weight, this.#client.logger ?? console);
+    weight = validWeight(weight, this.#client.logger);
     const ignored = ignoredOption(limit, batches ?? given.concurrency ?? 0, weight ?? 0);
     const options: ConsumeOptions = given;
     let gate: Gate | undefined;
     if (limit !== undefined) {
-      if (this.#client.logger === undefined) {
-        throw new TypeError(OLDER_OUTPUT);
-      }
       options.shared = { ...options.shared, sharedLimitId: limit.id, sharedLimit: batches === undefined ? limit.size : 0, weight: weight ?? 0 };
       // A batch takes its slot when it is complete, so its messages do not pass the gate one by one.
       if (batches === undefined) {
@@ -420,16 +412,12 @@ export class Worker {
     }
     this.#parts.push(() => {
       const subscription: Subscription<unknown> = typeof queue === "string" ? this.#client.consume(queue, options) : queue.consume(options);
-      if (typeof subscription.handlers !== "function") {
-        throw new TypeError(OLDER_OUTPUT);
-      }
       if (ignored !== undefined) {
-        warnNow(this.#client.logger ?? console, "a handler's option is ignored", { queue: subscription.queue, why: ignored });
+        warnNow(this.#client.logger, "a handler's option is ignored", { queue: subscription.queue, why: ignored });
       }
       const handlers = subscription.handlers(batches);
       handlers.gate = gate;
-      // The limit of an older output does not count waits.
-      if (limit?.waits !== undefined) {
+      if (limit !== undefined) {
         limit.waits.queues.add(subscription.queue);
         handlers.slots = limit.waits;
       }
@@ -456,12 +444,8 @@ export class Worker {
     if (typeof handler !== "function") {
       throw new TypeError("`onDeadLetter` must be a function");
     }
-    // The client of an older output would subscribe to live jobs.
-    if (!this.#client.knowsDeadLetterHandlers) {
-      throw new TypeError(OLDER_OUTPUT);
-    }
     this.#parts.push(() => {
-      const subscription: Subscription<unknown> = typeof queue === "string" ? this.#client.consume(queue, options) : queue.consumeDeadLetters(options);
+      const subscription: Subscription<unknown> = typeof queue === "string" ? this.#client.consume(queue, options) : queue.consume(options);
       const handlers = subscription.handlers();
       handlers.slots.queues.clear();
       handlers.failureEvent = `dead letter handler ${handler.name || "onDeadLetter"} failed, and is retried until it returns`;

@@ -13,7 +13,7 @@ import { test } from "./support/patience.js";
 import { resultsOf } from "./support/results.js";
 
 test("every_bulk_publish_names_the_message_that_cannot_be_encoded", async () => {
-  const broker = new TestBroker({ realistic: true });
+  const broker = new TestBroker();
   await using client = await connectClient("test", { dial: broker.dial });
   const contract = { queue: "notes", version: 0, fingerprint: "" };
   const notes = makeQueue(client, StringValueSchema, contract);
@@ -38,7 +38,7 @@ test("every_bulk_publish_names_the_message_that_cannot_be_encoded", async () => 
 });
 
 test("a_generator_may_reuse_its_message", async () => {
-  const broker = new TestBroker({ realistic: true });
+  const broker = new TestBroker();
   await using client = await connectClient("test", { dial: broker.dial });
   const contract = { queue: "notes", version: 0, fingerprint: "" };
   const notes = makeQueue(client, StringValueSchema, contract);

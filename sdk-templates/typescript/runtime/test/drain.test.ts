@@ -114,7 +114,7 @@ test("the_message_of_a_loop_that_has_ended_keeps_its_backoff", async () => {
 });
 
 test("a_run_that_outlasts_its_batch_is_handled_once_and_in_order", async () => {
-  const broker = new TestBroker({ realistic: true });
+  const broker = new TestBroker();
   const logger = { warn: (): void => {} };
   await using client = await connectClient("test", { dial: broker.dial, logger });
   const handled: number[] = [];

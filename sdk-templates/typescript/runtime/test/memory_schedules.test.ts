@@ -1,4 +1,4 @@
-// The schedules of a realistic test broker.
+// The schedules of the test broker.
 
 import assert from "node:assert/strict";
 
@@ -11,7 +11,7 @@ import { test } from "./support/patience.js";
 const CONTRACT = { queue: "notes", version: 0, fingerprint: "" };
 
 test("a_listed_schedule_has_its_options", async () => {
-  const broker = new TestBroker({ realistic: true });
+  const broker = new TestBroker();
   await using client = await connectClient("test", { dial: broker.dial });
   const queue = makeQueue(client, StringValueSchema, CONTRACT);
   await queue.upsertSchedule("digest", {}, { cron: "@daily", jitterMs: 5000, priority: 0 });

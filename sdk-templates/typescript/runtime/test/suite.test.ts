@@ -66,6 +66,8 @@ interface Options {
   dead_letters?: boolean;
   batches?: boolean;
   key_runs?: boolean;
+  broadcast?: boolean;
+  from_beginning?: boolean;
   tail?: boolean;
   after_ms?: number;
   wait_ms?: number;
@@ -408,7 +410,8 @@ class Player {
     const onDeadLetter = ({ payload, reason, attempts, error }: DeadLetter<Uint8Array>, { signal }: HandlerContext): Promise<void> =>
       this.#work(`${text(payload)} ${reason} ${attempts} ${error}`, signal);
     const limit = this.#limits.get(options.shared ?? "");
-    const handling = { ...reading(options), ...defined({ limit, weight: options.weight, group: options.group }), ...(options.dead_letters ? { onDeadLetter } : {}) };
+    const startAt = options.from_beginning ? ("beginning" as const) : undefined;
+    const handling = { ...reading(options), ...defined({ limit, weight: options.weight, group: options.group, broadcast: options.broadcast, startAt }), ...(options.dead_letters ? { onDeadLetter } : {}) };
     if (options.batches) {
       const limits = { messages: 3, waitMs: 3_600_000, keyRuns: options.key_runs === true };
       worker.handleBatch(options.queue ?? "", (batch, { signal }) => this.#work(batch.map(({ payload }) => text(payload)).join(" "), signal), { ...handling, ...limits });
@@ -511,7 +514,8 @@ function have<T>(value: T | undefined): T {
 function publishing({ key: idempotencyKey, lane, priority, delay_key: delayKey, delay_ms: delayMs, ...rest }: Options): PublishOptions {
   const parts = rest.parts === undefined ? undefined : { count: rest.parts, ...(rest.accept_failures && { requireSuccess: false }) };
   const part = rest.part_of === undefined ? undefined : { delayKey: rest.part_of, index: 0 };
-  return defined({ idempotencyKey, lane, priority, delayKey, delayMs, maxDelayMs: rest.max_delay_ms, uniqueKey: rest.unique_key, parts, part });
+  const id = rest.id === undefined ? undefined : formatId(bytes(rest.id));
+  return defined({ id, idempotencyKey, lane, priority, delayKey, delayMs, maxDelayMs: rest.max_delay_ms, uniqueKey: rest.unique_key, parts, part });
 }
 
 function defined(options: object): object {

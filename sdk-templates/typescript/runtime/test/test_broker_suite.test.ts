@@ -29,7 +29,6 @@ interface Case {
   readonly audit?: boolean;
   readonly batches?: "plain" | "key_runs";
   readonly test_only?: boolean;
-  readonly opt_in?: string[];
   readonly differs?: string[];
   readonly steps: Step[];
 }
@@ -37,7 +36,7 @@ interface Case {
 type Texts = "gives" | "instead" | "fails" | "queue" | "payload" | "group" | "name" | "cron";
 type Keys = "key" | "unique_key" | "delay_key" | "ordering_key" | "lane" | "part_of";
 type Numbers = "times" | "priority" | "delay_ms" | "max_delay_ms" | "parts" | "index";
-type Step = { do: string } & Partial<
+type Step = { do: string; messages?: Step[] } & Partial<
   Record<Texts | Keys, string> &
     Record<Numbers, number> &
     Record<"accept_failures" | "rollback", boolean>
@@ -54,10 +53,8 @@ for (const file of readdirSync(`${SUITE}cases`)) {
       const real = await startBroker(config);
       assert.equal(await playCase(given, real.address).finally(real.stop), undefined);
     }
-    const realistic = new TestBroker({ config, drainLimit: DRAIN_LIMIT });
-    assert.equal(await playCase(given, "test", realistic), undefined);
-    const byDefault = await playCase(given, "test", new TestBroker({ drainLimit: DRAIN_LIMIT }));
-    assert.equal(byDefault !== undefined, given.opt_in?.includes("typescript") ?? false, byDefault);
+    const fake = new TestBroker({ ...(given.config && { config }), drainLimit: DRAIN_LIMIT });
+    assert.equal(await playCase(given, "test", fake), undefined);
   });
 }
 
@@ -145,6 +142,13 @@ class Player {
         this.#ids.set(value, published.id);
         return published.replaced === true ? "replaced" : "published";
       }
+      case "publish_atomic": {
+        const messages = step.messages ?? [];
+        await queue.publishAtomic(
+          messages.map((one) => [{ value: one.payload ?? "" }, publishOptions(one)] as const),
+        );
+        return "done";
+      }
       case "cancel":
         return (await queue.cancel(step.delay_key ?? "")) ? "removed" : "absent";
       case "status": {
@@ -190,9 +194,7 @@ class Player {
     const jobs = queueOf(client);
     const worker = new Worker({ client }).process(jobs, (message) => this.#handle(client, message));
     if (this.#case.batches !== undefined) {
-      // By default, a test broker lets a partial batch wait for its time limit.
-      const waitMs = this.#fake?.rules.isRealistic === false ? 10 : HOUR_MS;
-      const options = { messages: 3, waitMs, keyRuns: this.#case.batches === "key_runs" };
+      const options = { messages: 3, waitMs: HOUR_MS, keyRuns: this.#case.batches === "key_runs" };
       worker.handleBatch(queueOf(client, "rows"), this.#insert.bind(this), options);
     }
     const audit = ({ body }: Delivery<StringValue>): void => {

@@ -1,4 +1,4 @@
-//! The publish options that were added after the first release, and their limits.
+//! The publish options that most messages lack, and their limits.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::error::Error;
 /// The options of a publish for which [`PublishOptions`](crate::PublishOptions) has methods and no
 /// fields.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct FlowOptions {
+pub struct FlowOptions {
     pub(crate) lane: Option<String>,
     pub(crate) priority: Option<u8>,
     pub(crate) delay_key: Option<String>,

@@ -24,8 +24,8 @@ pub struct Message {
 /// The headers, keys and delivery options of a message. All are unset by default.
 ///
 /// Some options, such as [`lane`](PublishOptions::lane) and
-/// [`unique_key`](PublishOptions::unique_key), are set only through methods and stored privately
-/// inside `headers`. Assigning to `headers` resets them, so call those methods afterwards.
+/// [`unique_key`](PublishOptions::unique_key), are set only through methods. End a struct literal
+/// with `..PublishOptions::new()`.
 #[derive(Debug, Clone, Default)]
 pub struct PublishOptions {
     /// String headers, limited to 64 entries and 32 KiB. Names starting with `qwerq-` are reserved
@@ -45,6 +45,9 @@ pub struct PublishOptions {
     pub ttl: Option<Duration>,
     /// A custom message id. By default the broker generates a ULID.
     pub id: Option<MessageId>,
+    /// The options that have only methods. It is public so that a struct literal can end with `..`.
+    #[doc(hidden)]
+    pub flow: Option<Box<FlowOptions>>,
 }
 
 impl Message {
@@ -317,11 +320,11 @@ impl PublishOptions {
     }
 
     pub(crate) fn flow(&self) -> Option<&FlowOptions> {
-        self.headers.flow.as_deref()
+        self.flow.as_deref()
     }
 
     pub(crate) fn flow_mut(&mut self) -> &mut FlowOptions {
-        self.headers.flow.get_or_insert_default()
+        self.flow.get_or_insert_default()
     }
 
     /// Sets the idempotency key.
@@ -369,16 +372,13 @@ pub(crate) const HEADER_BYTES_MAX: usize = 32 << 10;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Headers {
     list: Vec<wire::Header>,
-    /// Holds the newer publish options, because adding a field to [`PublishOptions`] would break
-    /// struct literals. They are never read from or sent as headers.
-    flow: Option<Box<FlowOptions>>,
 }
 
 impl Headers {
     /// Creates an empty header list.
     #[must_use]
     pub const fn new() -> Headers {
-        Headers { list: Vec::new(), flow: None }
+        Headers { list: Vec::new() }
     }
 
     /// Adds a header at the end.
@@ -419,7 +419,7 @@ impl Headers {
     }
 
     pub(crate) fn from_wire(headers: Vec<wire::Header>) -> Headers {
-        Headers { list: headers, flow: None }
+        Headers { list: headers }
     }
 
     pub(crate) fn wire(&self) -> &[wire::Header] {

@@ -370,6 +370,7 @@ mod tests {
                     deliver_at: deliver_at.map(|ms| UNIX_EPOCH + Duration::from_millis(ms)),
                     ttl: ttl.map(Duration::from_millis),
                     id: id.map(MessageId),
+                    flow: None,
                 });
                 if let Some((lane, priority, delay_key)) = flow {
                     *message.options.flow_mut() = FlowOptions {

@@ -146,13 +146,23 @@ fn is_held_back(error: &Error) -> bool {
     error.refusal().is_some_and(|refusal| refusal.detail(CAUSED_BY).is_some())
 }
 
-/// Fills each message's unset options from `common`. If a derived idempotency key is too long,
-/// returns an error for every message.
+/// Fills each message's unset options from `common`. If they cannot share those, returns an error
+/// for every message.
 pub(crate) fn with_options(
     messages: impl IntoIterator<Item = Message>,
     common: &PublishOptions,
 ) -> Result<Vec<Message>, Vec<Result<Published, Error>>> {
     let mut messages: Vec<Message> = messages.into_iter().collect();
+    let refuse_all = |count: usize, text: String| {
+        vec![Err(Error::local(ErrorCode::InvalidArgument, text)); count]
+    };
+    if let Some(option) = identifying_option(common).filter(|_| messages.len() > 1) {
+        let text = format!(
+            "`{option}` identifies one message, so a batch cannot share it; set it for each message"
+        );
+        return Err(refuse_all(messages.len(), text));
+    }
+
     let mut too_long = None;
     for (place, message) in messages.iter_mut().enumerate() {
         // The broker validates a message's own key, and refuses only that message.
@@ -173,10 +183,19 @@ pub(crate) fn with_options(
         "the idempotency key of message {} is longer than {KEY_BYTES_MAX} bytes; nothing was sent",
         place + 1
     );
-    Err(messages
-        .iter()
-        .map(|_| Err(Error::local(ErrorCode::InvalidArgument, text.clone())))
-        .collect())
+    Err(refuse_all(messages.len(), text))
+}
+
+/// Returns the name of an option that is set, and that only one message can have.
+fn identifying_option(options: &PublishOptions) -> Option<&'static str> {
+    let is_set = |key: Option<&str>| key.is_some_and(|key| !key.is_empty());
+    if is_set(options.get_delay_key()) {
+        Some("delay_key")
+    } else if is_set(options.get_unique_key()) {
+        Some("unique_key")
+    } else {
+        options.id.map(|_| "id")
+    }
 }
 
 fn fill_in(own: &mut PublishOptions, common: &PublishOptions, place: usize) {

@@ -57,8 +57,8 @@ fn insert_if(condition: &str) -> String {
 /// The outbox of the queue of contract `C`. Generated code has one for each queue:
 /// `queues::outbox().orders()`.
 ///
-/// It builds an SQL statement for you to execute in your transaction. [`OutboxInsert::checked`]
-/// also verifies that a transaction is open. If the tables are not on the search path, set
+/// It builds an SQL statement for you to execute in your transaction, which inserts nothing unless
+/// a transaction is open. If the tables are not on the search path, set
 /// `QWERQ_DATABASE_SCHEMA`.
 ///
 /// ```text
@@ -75,7 +75,6 @@ pub struct QueueOutbox<C>(PhantomData<fn() -> C>);
 #[derive(Debug, Clone)]
 #[must_use = "nothing is published until the statement is executed in a transaction"]
 pub struct OutboxInsert {
-    statement: &'static str,
     parameter: String,
     ids: Vec<MessageId>,
     queue: &'static str,
@@ -156,13 +155,7 @@ impl<C: AnyContract> QueueOutbox<C> {
         let rows =
             encoded.iter().zip(&ids).map(|(message, id)| outbox_row::row(&contract, *id, message));
         let parameter = format!("[{}]", rows.collect::<Result<Vec<_>, _>>()?.join(","));
-        Ok(OutboxInsert {
-            statement: &STATEMENT,
-            parameter,
-            ids,
-            queue: contract.queue,
-            messages: encoded,
-        })
+        Ok(OutboxInsert { parameter, ids, queue: contract.queue, messages: encoded })
     }
 }
 
@@ -171,13 +164,6 @@ impl OutboxInsert {
     /// example.
     pub fn checked(&self) -> CheckedInsert {
         CheckedInsert { pending_rows: self.ids.len() as u64, is_retry: false }
-    }
-
-    /// Returns the SQL statement, which is the same for all messages. Unlike
-    /// [`OutboxInsert::checked`], it does not verify the transaction.
-    #[must_use]
-    pub fn statement(&self) -> &'static str {
-        self.statement
     }
 
     /// Returns the text to bind to the statement's `$1` parameter.

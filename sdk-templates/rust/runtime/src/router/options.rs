@@ -18,6 +18,7 @@ pub struct JobOptions {
     prefetch: Option<u32>,
     visibility_timeout: Option<Duration>,
     start_at: Option<StartAt>,
+    is_broadcast: bool,
     on_undecodable: Option<OnUndecodable>,
 }
 
@@ -79,6 +80,12 @@ impl JobOptions {
         JobOptions { start_at: Some(start), ..self }
     }
 
+    /// Gives every process each new event of a stream. There is no group, so failed events are
+    /// dropped, and so are those between two runs.
+    pub fn broadcast(self) -> JobOptions {
+        JobOptions { is_broadcast: true, ..self }
+    }
+
     /// Sets the policy for payloads that cannot be decoded. By default, they are rejected.
     pub fn on_undecodable(self, policy: OnUndecodable) -> JobOptions {
         JobOptions { on_undecodable: Some(policy), ..self }
@@ -95,6 +102,7 @@ impl JobOptions {
             prefetch: self.prefetch.or(defaults.prefetch),
             visibility_timeout: self.visibility_timeout.or(defaults.visibility_timeout),
             start_at: self.start_at.or(defaults.start_at),
+            is_broadcast: self.is_broadcast || defaults.is_broadcast,
             on_undecodable: self.on_undecodable.or(defaults.on_undecodable),
         }
     }
@@ -113,6 +121,7 @@ impl JobOptions {
         worker.options.prefetch = self.prefetch.unwrap_or_default();
         worker.options.visibility_timeout = self.visibility_timeout;
         worker.options.start_at = self.start_at;
+        worker.is_broadcast = self.is_broadcast;
         worker.limit = self.limit;
         worker.weight = self.weight.unwrap_or_default();
         worker.timeout = self.timeout;

@@ -11,11 +11,11 @@ use crate::worker::collector::ALONE_FROM_ATTEMPT;
 pub(super) struct Runs(Vec<Vec<JobId>>);
 
 impl Runs {
-    /// Begins an attempt with `first`. If the stand-in is realistic, a batch handler also gets the
-    /// other waiting messages that fit.
+    /// Begins an attempt with `first`. A batch handler also gets the other waiting messages that
+    /// fit.
     pub(super) fn begin(kept: &mut Kept, worker: &TestWorker, first: JobId) -> (Runs, Vec<Parcel>) {
         let attempts_max = kept.attempts(first).unwrap_or(worker.attempts_max());
-        let Some(batching) = worker.worker().batching.filter(|_| kept.is_realistic) else {
+        let Some(batching) = worker.worker().batching else {
             return (Runs(vec![vec![first]]), vec![kept.begin(first, attempts_max)]);
         };
         let size = batching.size.min(worker.worker().consume_options().prefetch).max(1) as usize;

@@ -18,7 +18,7 @@ use crate::sync::unpoisoned::Unpoisoned;
 use crate::testing::options::DeclaredOptions;
 use crate::testing::{FailedJob, Outgoing, Parcel};
 
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Kept {
     /// In publish order. The index is the sequence number.
     messages: Vec<Stored>,
@@ -32,7 +32,6 @@ pub(super) struct Kept {
     options: DeclaredOptions,
     /// The queue, group and lane of each pause. An empty group and no lane mean all.
     pub(super) pauses: BTreeSet<(String, String, Option<String>)>,
-    pub(super) is_realistic: bool,
 }
 
 /// Identifies a message in one group.
@@ -49,7 +48,7 @@ impl JobId {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct Stored {
     id: MessageId,
     outgoing: Outgoing,
@@ -67,7 +66,8 @@ struct Stored {
 struct Job {
     stage: Stage,
     attempt: u32,
-    snoozes: usize,
+    /// Whether it waits for a retry.
+    has_failed: bool,
     /// The error of the last failed attempt.
     error: String,
     /// Whether it has failed, and so joins no key run.
@@ -96,7 +96,7 @@ enum Stage {
 
 impl Job {
     fn new(stage: Stage) -> Job {
-        Job { stage, attempt: 1, snoozes: 0, error: String::new(), is_isolated: false }
+        Job { stage, attempt: 1, has_failed: false, error: String::new(), is_isolated: false }
     }
 
     fn is_unsettled(&self) -> bool {
@@ -149,8 +149,8 @@ impl Stored {
 }
 
 impl Kept {
-    pub(super) fn new(options: DeclaredOptions, is_realistic: bool) -> Kept {
-        Kept { options, is_realistic, ..Kept::default() }
+    pub(super) fn new(options: DeclaredOptions) -> Kept {
+        Kept { options, ..Kept::default() }
     }
 
     /// Adds a group, which must happen before the first publish.
@@ -246,6 +246,27 @@ impl Kept {
         }
     }
 
+    /// Publishes the messages of one request. If it is atomic, one refusal undoes all.
+    pub(super) fn publish_all(
+        &mut self,
+        messages: impl Iterator<Item = Outgoing>,
+        is_atomic: bool,
+    ) -> Vec<wire::PublishResult> {
+        let before = is_atomic.then(|| self.clone());
+        let results: Vec<_> = messages.map(|outgoing| self.publish(outgoing)).collect();
+        let has_refusal = results.iter().any(|result| result.error.is_some());
+        let Some(before) = before.filter(|_| has_refusal) else { return results };
+
+        *self = before;
+        let other =
+            ErrorCode::AtomicRefused.with("another item was refused, and the publish is atomic");
+        let refused = |result: wire::PublishResult| wire::PublishResult {
+            error: result.error.or_else(|| Some(other.clone())),
+            ..wire::PublishResult::default()
+        };
+        results.into_iter().map(refused).collect()
+    }
+
     pub(super) fn publish(&mut self, outgoing: Outgoing) -> wire::PublishResult {
         let options = &outgoing.message.options;
         let is_later = match (options.delay, options.deliver_at) {
@@ -255,7 +276,7 @@ impl Kept {
                     || at.is_some_and(|at| at > SystemTime::now())
             }
         };
-        if let Some(text) = contradiction(&outgoing, is_later).filter(|_| self.is_realistic) {
+        if let Some(text) = contradiction(&outgoing, is_later) {
             let error = Some(ErrorCode::InvalidArgument.with(text));
             return wire::PublishResult { error, ..wire::PublishResult::default() };
         }
@@ -300,14 +321,6 @@ impl Kept {
             parts,
         });
         wire::PublishResult { replaced, late, ..self.messages[place].receipt(place) }
-    }
-
-    /// Returns the oldest waiting message of the queue's first group.
-    pub(super) fn first_ready(&self, queue: &str) -> Option<JobId> {
-        let place = self.messages.iter().position(|stored| {
-            matches!(stored.jobs[0].stage, Stage::Waiting) && stored.outgoing.queue == queue
-        })?;
-        Some(JobId { place, group: 0 })
     }
 
     /// Returns the group's first deliverable message of the highest priority.
@@ -393,6 +406,12 @@ impl Kept {
         self.job(id).attempt
     }
 
+    /// Whether the job waits for one of a limited number of retries, which cannot be part of
+    /// endless work.
+    pub(super) fn is_limited_retry(&self, id: JobId) -> bool {
+        self.job(id).has_failed && self.attempts(id) != Some(u32::MAX)
+    }
+
     pub(super) fn is_unsettled(&self, id: JobId) -> bool {
         self.job(id).is_unsettled()
     }
@@ -420,7 +439,9 @@ impl Kept {
         let watched = Arc::new(Unpoisoned::new(Watched::default()));
         let parcel = self.messages[id.place].parcel(id.place);
         let parcel = parcel.attempt(attempt).watched(Arc::clone(&watched));
-        self.job_mut(id).stage = Stage::Begun { watched, is_last };
+        let job = self.job_mut(id);
+        job.stage = Stage::Begun { watched, is_last };
+        job.has_failed = false;
         if is_last { parcel.last_attempt() } else { parcel }
     }
 
@@ -439,25 +460,11 @@ impl Kept {
             Settlement::Nack { reason, .. } => {
                 job.stage = Stage::Waiting;
                 job.attempt += 1;
+                job.has_failed = true;
                 job.error = reason;
             }
             Settlement::Release => job.stage = Stage::Waiting,
-            Settlement::Snooze { .. } => {
-                job.stage = Stage::Snoozed;
-                job.snoozes += 1;
-            }
-        }
-    }
-
-    /// Ends the job's snooze at once, if it has one. It fails at its `snoozes_max`th snooze.
-    pub(super) fn skip_snooze(&mut self, id: JobId, snoozes_max: usize) {
-        let job = self.job_mut(id);
-        if matches!(job.stage, Stage::Snoozed) {
-            job.stage = Stage::Waiting;
-            if job.snoozes >= snoozes_max {
-                let error = "the worker snoozes the message for ever; test it with `deliver`";
-                self.fail(id, "rejected", error.to_owned());
-            }
+            Settlement::Snooze { .. } => job.stage = Stage::Snoozed,
         }
     }
 

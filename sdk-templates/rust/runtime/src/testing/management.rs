@@ -1,5 +1,5 @@
-//! The pauses, counts and schedules of a realistic [`StandIn`](super::StandIn). Schedules are
-//! stored, but never run.
+//! The pauses, counts and schedules of a [`StandIn`](super::StandIn). Schedules are stored, but
+//! never run.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use qwerq_proto::{ErrorCode, Opcode, encode_frame, wire};
 
 use crate::testing::kept::Kept;
 
-/// The requests that only a realistic stand-in answers.
+/// The requests that this module answers.
 pub(super) const REQUESTS: [Opcode; 7] = [
     Opcode::Control,
     Opcode::ControlsGet,

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 /// Values by `QUEUE` or `QUEUE:GROUP`, and by their name in wire.proto.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct DeclaredOptions(HashMap<(String, String), String>);
 
 impl DeclaredOptions {

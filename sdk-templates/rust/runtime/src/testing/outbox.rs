@@ -15,7 +15,6 @@ use crate::testing::batches::Runs;
 use crate::testing::drain::DrainError;
 use crate::testing::kept::{JobId, Kept};
 use crate::testing::management::Management;
-use crate::testing::worker::SNOOZES_MAX;
 use crate::testing::{Handled, Outgoing, TestWorker};
 use crate::worker::attempt::caught;
 
@@ -97,8 +96,7 @@ impl Outbox {
     /// returns when none is left.
     ///
     /// Retries run at once. Delayed, snoozed and paused messages stay, and so do those of queues
-    /// without a worker. If the stand-in is [realistic](super::StandIn::realistic), a batch handler
-    /// receives the waiting messages together.
+    /// without a worker. A batch handler receives the waiting messages together.
     ///
     /// # Errors
     /// Fails if a job has failed permanently since the previous drain, or if the work exceeds the
@@ -180,20 +178,19 @@ impl Outbox {
         let Some(workers) = state.workers() else { return };
         let mut attempts = Vec::new();
         while let Some((number, job)) = state.next_attempt(&workers) {
-            attempts.push((number, job, Runs::begin(&mut state.kept, &workers[number], job)));
+            attempts.push((number, Runs::begin(&mut state.kept, &workers[number], job)));
             state.running[number] += 1;
         }
         state.are_batches_due = false;
-        let is_exact = state.is_exact();
         state.end_drain_if_idle();
         drop(state);
 
-        for (number, job, (runs, parcels)) in attempts {
+        for (number, (runs, parcels)) in attempts {
             let outbox = self.clone();
             let workers = Arc::clone(&workers);
             let waits = match &workers[number].worker().limit {
-                Some(limit) if is_exact => Arc::clone(&limit.waits),
-                _ => Arc::new(SlotWaits::new(1)),
+                Some(limit) => Arc::clone(&limit.waits),
+                None => Arc::new(SlotWaits::new(1)),
             };
             tokio::spawn(async move {
                 let count = parcels.len();
@@ -207,9 +204,6 @@ impl Outbox {
                 outbox.change(|state| {
                     state.running[number] -= 1;
                     runs.settle(&mut state.kept, outcomes);
-                    if !state.is_exact() {
-                        state.kept.skip_snooze(job, SNOOZES_MAX);
-                    }
                 });
             });
         }
@@ -221,20 +215,14 @@ impl State {
         self.workers.as_ref()?.upgrade()
     }
 
-    /// Whether groups, concurrency, priorities, ordering keys and snoozes apply.
-    fn is_exact(&self) -> bool {
-        self.kept.is_realistic || self.drain.is_some()
-    }
-
     fn has_batches(&self) -> bool {
         let workers = self.workers().unwrap_or_default();
-        self.kept.is_realistic && workers.iter().any(|test| test.worker().batching.is_some())
+        workers.iter().any(|test| test.worker().batching.is_some())
     }
 
     /// Whether a worker's next batch waits for the messages that other workers may still publish.
     fn is_collecting(&self, workers: &[TestWorker], number: usize) -> bool {
         self.drain.is_some()
-            && self.kept.is_realistic
             && !self.are_batches_due
             && workers[number].worker().batching.is_some()
             && self.running.iter().sum::<u32>() > self.running[number]
@@ -245,14 +233,11 @@ impl State {
         if self.drain.is_none() && (self.is_on_demand || self.is_halted) {
             return None;
         }
-        if !self.is_exact() {
-            return (0..workers.len()).find_map(|number| {
-                self.kept.first_ready(&workers[number].source()).map(|job| (number, job))
-            });
-        }
 
         let (number, job) = self.next_by_weight(workers)?;
-        if let Some(drain) = &mut self.drain {
+        if let Some(drain) = &mut self.drain
+            && !self.kept.is_limited_retry(job)
+        {
             if drain.deliveries_left == 0 {
                 let queue = workers[number].source().into_owned();
                 drain.endless = Some((queue, self.kept.last_error(job).to_owned()));

@@ -51,7 +51,6 @@ const DRAIN_LIMIT_DEFAULT: usize = 1000;
 pub struct StandIn {
     methods: Vec<Method>,
     workers: Vec<TestWorker>,
-    is_realistic: bool,
     is_on_demand: bool,
     config: Option<PathBuf>,
     binary: Option<PathBuf>,
@@ -87,6 +86,7 @@ impl Outgoing {
             deliver_at: item.deliver_at_ms.map(from_epoch_millis),
             ttl: item.ttl_ms.map(Duration::from_millis),
             id: MessageId::from_slice(&item.id),
+            flow: None,
         };
         let priority = item.priority.and_then(|priority| u8::try_from(priority).ok());
         let flow = FlowOptions {
@@ -113,8 +113,7 @@ impl StandIn {
         StandIn::default()
     }
 
-    /// Adds a [worker](StandIn::worker) for each job type of a router. While the stand-in is
-    /// [realistic](StandIn::realistic) or [draining](Outbox::drain), the router's weights and
+    /// Adds a [worker](StandIn::worker) for each job type of a router. The router's weights and
     /// [concurrency](Jobs::concurrency) apply, which is 1 by default.
     pub fn jobs<R>(self, jobs: Jobs<R>) -> StandIn {
         jobs.into_workers().map(TestWorker::new).fold(self, StandIn::worker)
@@ -127,35 +126,24 @@ impl StandIn {
     }
 
     /// Adds a worker that handles messages published to its queue, including retries. Those
-    /// messages get a status and a result, and count toward fan-in. Unless the stand-in is
-    /// [realistic](StandIn::realistic) or [draining](Outbox::drain), only a queue's first worker
-    /// receives messages.
+    /// messages get a status and a result, and count toward fan-in.
     pub fn worker(mut self, worker: TestWorker) -> StandIn {
         self.workers.push(worker);
         self
     }
 
     /// Holds all messages until the test calls [`Outbox::drain`]. By default, workers get them as
-    /// soon as they are published.
+    /// soon as they are published, so a batch has no time to gather.
     pub fn on_demand(mut self) -> StandIn {
         self.is_on_demand = true;
         self
     }
 
-    /// Follows more of a real broker's rules. The stand-in then supports pauses, counts and
-    /// schedules, refuses contradictory publish options, and always delivers as
-    /// [`Outbox::drain`] does. A batch handler receives all waiting messages that fit its batch, so
-    /// use [`StandIn::on_demand`] to let them gather.
-    pub fn realistic(mut self) -> StandIn {
-        self.is_realistic = true;
-        self
-    }
-
-    /// Like [`StandIn::realistic`], and also applies the `max_deliveries`, `on_failure` and `delay`
-    /// of this qwerq.toml. [`StandIn::connect`] runs [`qwer-q`](StandIn::binary) to read the file.
+    /// Applies the `max_deliveries`, `on_failure` and `delay` of this qwerq.toml.
+    /// [`StandIn::connect`] runs [`qwer-q`](StandIn::binary) to read the file.
     pub fn config(mut self, path: impl Into<PathBuf>) -> StandIn {
         self.config = Some(path.into());
-        self.realistic()
+        self
     }
 
     /// Sets the path of `qwer-q`. Defaults to `QWERQ_BINARY`, or else to a search of the `PATH`.
@@ -165,7 +153,7 @@ impl StandIn {
     }
 
     /// Sets how many deliveries [`Outbox::drain`] may make beyond the messages that wait when it
-    /// begins. Defaults to 1,000.
+    /// begins. Defaults to 1,000. Retries count only with `retry-forever`.
     pub fn drain_limit(mut self, deliveries: usize) -> StandIn {
         self.drain_limit = Some(deliveries);
         self
@@ -180,13 +168,12 @@ impl StandIn {
             .unwrap_or_else(|error| panic!("cannot read {}: {error}", config.display()))
     }
 
-    /// Returns a connected client and the outbox that records its publishes. By default, requests
-    /// other than publish, cancel, message status and call fail with `unsupported`.
+    /// Returns a connected client and the outbox that records its publishes.
     ///
     /// # Panics
     /// Panics if the file of [`StandIn::config`] cannot be read.
     pub async fn connect(self) -> (Client, Outbox) {
-        let kept = Kept::new(self.declared_options(), self.is_realistic);
+        let kept = Kept::new(self.declared_options());
         let drain_limit = self.drain_limit.unwrap_or(DRAIN_LIMIT_DEFAULT);
         let methods = Arc::new(self.methods);
         let workers = TestWorker::with_default_groups(self.workers);
@@ -293,12 +280,9 @@ impl Connection {
             Opcode::Call => self.call(wire::Call::decode(payload)?, id, out.clone()),
             Opcode::Heartbeat | Opcode::Cancel => {}
             _ if management::REQUESTS.contains(&opcode) => {
-                let answer = self.outbox.change(|state| {
-                    if state.kept.is_realistic {
-                        return state.management.answer(&mut state.kept, opcode, id, payload);
-                    }
-                    Ok(unsupported(id, &format!("{} without `realistic()`", opcode.name())))
-                });
+                let answer = self
+                    .outbox
+                    .change(|state| state.management.answer(&mut state.kept, opcode, id, payload));
                 send(out, answer?);
             }
             _ => send(out, unsupported(id, opcode.name())),
@@ -308,8 +292,7 @@ impl Connection {
 
     fn publish(&self, publish: wire::Publish) -> wire::PublishAck {
         let messages = publish.items.into_iter().map(|item| Outgoing::of(&publish.queue, item));
-        let results =
-            self.outbox.change(|state| messages.map(|it| state.kept.publish(it)).collect());
+        let results = self.outbox.change(|state| state.kept.publish_all(messages, publish.atomic));
         wire::PublishAck {
             results,
             durability: wire::Durability::None.into(),

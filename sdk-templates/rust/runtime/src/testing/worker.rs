@@ -19,10 +19,10 @@ use crate::worker::attempt::{self, End};
 use crate::worker::{States, Worker};
 
 /// The broker's default `max_deliveries`.
-const MAX_DELIVERIES_DEFAULT: u32 = 5;
+const MAX_DELIVERIES_DEFAULT: u32 = 30;
 
 /// A message that is snoozed more often would be snoozed forever, since no time passes.
-pub(super) const SNOOZES_MAX: usize = 1000;
+const SNOOZES_MAX: usize = 1000;
 
 /// The group of a consumer that names none.
 const GROUP_DEFAULT: &str = "default";
@@ -143,7 +143,7 @@ impl TestWorker {
     }
 
     /// Sets the maximum number of attempts for [`TestWorker::deliver_until_settled`]. Defaults to
-    /// 5, like the broker.
+    /// 30, like the broker.
     pub fn max_deliveries(mut self, attempts: u32) -> TestWorker {
         self.max_deliveries = attempts.max(1);
         self

@@ -9,9 +9,12 @@ use std::fmt;
 use std::panic::{Location, RefUnwindSafe, UnwindSafe};
 use std::time::Duration;
 
+use qwerq_proto::ErrorCode;
+
 use crate::codec::wire_time::YEAR;
 use crate::consume_options::{Batching, ConsumeOptions, PREFETCH_MAX, StartAt};
 use crate::contract::ContractInfo;
+use crate::error::Error;
 use crate::handler::ctx::Ctx;
 use crate::handler::stack::Origin;
 use crate::log::Log;
@@ -76,6 +79,8 @@ pub struct Worker {
     /// How it forms batches, if its handler takes them.
     pub(crate) batching: Option<Batching>,
     pub(crate) on_undecodable: OnUndecodable,
+    /// Whether it reads the new events of a stream without a group.
+    pub(crate) is_broadcast: bool,
     /// Whether acks carry the handler's return value.
     pub(crate) returns_results: bool,
     pub(crate) check: fn(&States) -> Result<(), MissingState>,
@@ -115,6 +120,7 @@ impl Worker {
             handles_dead_letters: false,
             batching: None,
             on_undecodable: OnUndecodable::default(),
+            is_broadcast: false,
             returns_results: false,
             check,
             handle: Box::new(handle),
@@ -154,6 +160,13 @@ impl Worker {
     #[must_use]
     pub fn dead_letters(mut self) -> Worker {
         self.handles_dead_letters = true;
+        self
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn broadcast(mut self) -> Worker {
+        self.is_broadcast = true;
         self
     }
 
@@ -258,6 +271,29 @@ impl Worker {
             )),
             _ => {}
         }
+    }
+
+    /// Refuses options that do not suit the queue's mode. `group` is the subscription's, which is
+    /// empty only on a stream.
+    pub(crate) fn check_mode(&self, group: &str) -> Result<(), Error> {
+        let queue = self.queue_name();
+        if self.is_broadcast && !group.is_empty() {
+            let text = format!(
+                "a broadcast needs a stream and no group, but queue {queue} is consumed in the \
+                 group {group}; remove `broadcast`"
+            );
+            return Err(Error::local(ErrorCode::InvalidArgument, text));
+        }
+
+        let has_chosen = self.is_broadcast || self.options.start_at.is_some() || self.options.tail;
+        if group.is_empty() && !has_chosen && !self.handles_dead_letters {
+            let text = format!(
+                "queue {queue} is a stream, so its handler needs a `group` to get retries, \
+                 `start_at` to replay, or `broadcast` to get only new events"
+            );
+            return Err(Error::local(ErrorCode::GroupRequired, text));
+        }
+        Ok(())
     }
 
     /// Returns the effective concurrency.

@@ -67,7 +67,8 @@ impl Running {
             adaptive,
         )
         .await?;
-        let group = subscription.group().into();
+        let group: Arc<str> = subscription.group().into();
+        worker.check_mode(&group)?;
         let waits = match &worker.limit {
             Some(limit) => Arc::clone(&limit.waits),
             None => Arc::new(SlotWaits::new(worker.at_once())),
