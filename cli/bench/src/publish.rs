@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 use qwerq::{BatchReceipt, Client};
 use tokio::sync::mpsc;
 
-use crate::dedup::Extra;
 use crate::latency::Latency;
 use crate::load::{Load, Sample, Until};
 use crate::target::Target;

@@ -21,7 +21,7 @@ var notesOutbox = NewOutbox[*wrapperspb.StringValue](&Contract{Queue: "notes", F
 func listeningTx(heard *[]any) Transaction {
 	return Tx(func(_ context.Context, _ string, arguments ...any) (int, error) {
 		*heard = append(*heard, arguments...)
-		return 0, nil
+		return 1, nil
 	})
 }
 
@@ -75,6 +75,25 @@ func TestAPoolIsNoTransaction(t *testing.T) {
 		if _, err := notesOutbox.Publish(t.Context(), tx, wrapperspb.String("a")); !errors.Is(err, ErrInvalidArgument) {
 			t.Fatal(err)
 		}
+	}
+}
+
+func TestAFunctionMustReturnItsRowCount(t *testing.T) {
+	for want, tx := range map[string]Transaction{
+		"returned no row count": Tx(func(context.Context, string, ...any) (struct{}, error) { return struct{}{}, nil }),
+		"without a transaction": Tx(func(context.Context, string, ...any) (int64, error) { return 0, nil }),
+	} {
+		if _, err := notesOutbox.Publish(t.Context(), tx, wrapperspb.String("a")); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v", want, err)
+		}
+	}
+}
+
+func TestTheRowsOfABatchCannotShareAUniqueKey(t *testing.T) {
+	var heard []any
+	_, err := notesOutbox.PublishAll(t.Context(), listeningTx(&heard), []*wrapperspb.StringValue{{}, {}}, UniqueKey("u"))
+	if !errors.Is(err, ErrInvalidArgument) || len(heard) > 0 {
+		t.Fatal(err, heard)
 	}
 }
 

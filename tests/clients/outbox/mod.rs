@@ -147,7 +147,7 @@ mod database {
         let Some(python) = installed(in_target("python-drivers/bin/python")) else { return };
         let Some(shop) = Shop::open(OWN_SCHEMA) else { return };
         shop.generate("python", "python/queues");
-        shop.expect(&shop.run("python", Command::new(python).arg("drivers.py")), 13).await;
+        shop.expect(&shop.run("python", Command::new(python).arg("drivers.py")), 15).await;
     }
 
     #[tokio::test]
@@ -160,7 +160,7 @@ mod database {
         assert_eq!(shop.run("go", Command::new("gofmt").args(["-l", "queues/queues.go"])), "");
         shop.expect(
             &shop.run("go", Command::new("go").args(["test", "-v", "-vet=off", "-count=1", "."])),
-            5,
+            6,
         )
         .await;
     }

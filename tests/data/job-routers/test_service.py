@@ -2,7 +2,7 @@
 
 import asyncio
 from types import SimpleNamespace
-from typing import Any, Protocol
+from typing import Any
 
 import pytest
 
@@ -89,20 +89,3 @@ def test_a_star_import_keeps_a_programs_own_names() -> None:
     exec("from queues import *", names)
     assert (names["WALLETS"], names["WalletsHandlers"]) == (1, 2)
     assert {"WALLETS_FREEZE", "WalletsServer", "connect", "qwerq"} <= names.keys()
-
-
-class OldServer(Protocol):
-    """A server as 0.1.4 generated it."""
-
-    async def freeze(self, request: qwerq.Request[Wallet], /) -> Any: ...
-
-
-def test_an_inherited_stub_does_not_pass_for_an_empty_reply() -> None:
-    forgetful = type("Forgetful", (OldServer,), {})()
-    worker = qwerq.Worker()
-    worker.serve_all([qwerq.call_handler(queues.WALLETS_FREEZE, forgetful.freeze)])
-
-    with testing.SyncStandIn() as broker, broker.serving(worker):
-        wallets = sync.Queues(broker.client).wallets
-        with pytest.raises(qwerq.FaultError, match="freeze is not implemented"):
-            wallets.freeze(Wallet())

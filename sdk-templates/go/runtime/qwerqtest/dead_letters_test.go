@@ -43,7 +43,7 @@ func TestAHandlerGetsOldAndNewDeadLettersOnceAndSkipsUndecodableOnes(t *testing.
 	worker.Handlers = slices.Insert(worker.Handlers, 0, queue.DeadLetterHandler(giveUp))
 	failJob("\xff")
 	failJob("\n\x03new")
-	if want := []string{"old max-deliveries 5 billing", "new max-deliveries 5 billing"}; !slices.Equal(calls, want) {
+	if want := []string{"old max-deliveries 30 billing", "new max-deliveries 30 billing"}; !slices.Equal(calls, want) {
 		t.Errorf("got %q, want %q", calls, want)
 	}
 

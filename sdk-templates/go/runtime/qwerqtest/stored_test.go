@@ -92,7 +92,7 @@ func TestForwardedMessagesEndForWhoeverWaits(t *testing.T) {
 	if _, err = pages.Wait(ctx, set.Parts[1].ID, time.Hour); !errors.As(err, &failed) || failed.Details["error"] != "no such page" {
 		t.Error(err)
 	}
-	if status, err := pages.Status(ctx, set.Parts[1].ID); err != nil || status.State != qwerq.StageDeadLetter || status.Attempt != 5 {
+	if status, err := pages.Status(ctx, set.Parts[1].ID); err != nil || status.State != qwerq.StageDeadLetter || status.Attempt != 30 {
 		t.Error(status, err)
 	}
 	if _, err = pages.Wait(ctx, qwerq.NewMessageID(), time.Hour); !errors.Is(err, qwerq.ErrMessageNotFound) {

@@ -46,7 +46,7 @@ def test_a_handler_gets_old_and_new_dead_letters_once_and_skips_undecodable_ones
             await broker.drain(worker)
 
     run(main())
-    assert calls == ["old max-deliveries 5 billing", "new max-deliveries 5 billing"]
+    assert calls == ["old max-deliveries 30 billing", "new max-deliveries 30 billing"]
     assert "is skipped" in caplog.text
 
 

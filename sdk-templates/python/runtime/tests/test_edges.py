@@ -227,12 +227,17 @@ def test_what_was_settled_or_submitted_goes_out_when_the_event_loop_ends(tmp_pat
 def test_a_program_hears_of_a_submitted_message_that_is_not_confirmed(
     tmp_path: Path, runner: str
 ) -> None:
-    with playing_broker(tmp_path, [{"accept": {}}, {"expect": "PUBLISH"}, {"drop": {}}]) as address:
+    steps: list[dict[str, Any]] = [
+        {"accept": {}},
+        {"expect": "PUBLISH"},
+        {"offline": {"until": "never"}},
+    ]
+    with playing_broker(tmp_path, steps) as address:
         said = script(WITHOUT_CLOSE.format(act=SUBMITS, run=runner), address).stderr
         assert "has not confirmed" in said or "a submitted message has failed" in said
 
 
-def test_a_submitted_message_that_is_refused_is_logged(
+def test_a_submitted_message_that_is_refused_is_logged_and_fails_close(
     run: Run, caplog: pytest.LogCaptureFixture
 ) -> None:
     async def main() -> None:
@@ -240,7 +245,8 @@ def test_a_submitted_message_that_is_refused_is_logged(
             broker.refuse("mails", "queue-full", "no room")
             await broker.client.queue("mails").submit(b"x")
 
-    run(main())
+    with pytest.raises(qwerq.RefusedError, match="no room"):
+        run(main())
     assert caplog.messages == ["queue mails: a submitted message has failed: queue-full: no room"]
 
 

@@ -23,11 +23,12 @@ class Listener:
     def __init__(self) -> None:
         self.heard: list[Any] = []
 
-    def execute(self, statement: str, parameter: str) -> None:
+    def execute(self, statement: str, parameter: str) -> int:
         self.heard.append(json.loads(parameter))
+        return len(self.heard[-1])
 
-    async def execute_async(self, statement: str, parameter: str) -> None:
-        self.execute(statement, parameter)
+    async def execute_async(self, statement: str, parameter: str) -> int:
+        return self.execute(statement, parameter)
 
 
 def test_a_row_has_the_queue_the_contract_the_id_the_payload_and_the_options() -> None:
@@ -124,15 +125,26 @@ class AutocommitConnection(Connection):
 
 
 def inserts_nothing(statement: str, parameter: str) -> str:
-    """Returns asyncpg's command tag for an insert whose row a trigger has dropped."""
+    """Returns asyncpg's command tag for an insert whose condition does not hold."""
     return "INSERT 0 0"
 
 
 def test_a_test_double_that_reports_no_rows_is_accepted() -> None:
     double = Connection(selected=0, inserted=0)
     qwerq.SyncQueueOutbox(NOTES).publish(double, StringValue())
-    qwerq.SyncQueueOutbox(NOTES).publish(double.execute, StringValue())
-    assert double.inserts == 2
+    assert double.inserts == 1
+
+
+@pytest.mark.parametrize("answer", [None, True, "ok", -1])
+def test_a_function_must_return_its_row_count(answer: object) -> None:
+    with pytest.raises(qwerq.RefusedError, match="returned no row count"):
+        qwerq.SyncQueueOutbox(NOTES).publish(lambda *_: answer, StringValue())
+
+
+def test_a_batch_cannot_share_a_key_that_identifies_one_message() -> None:
+    notes = [StringValue(), StringValue()]
+    with pytest.raises(qwerq.RefusedError, match="set it for each message"):
+        qwerq.SyncQueueOutbox(NOTES).publish_all(Listener().execute, notes, unique_key="u")
 
 
 @pytest.mark.parametrize("rows", [1, 2, 3])
@@ -147,7 +159,7 @@ def test_a_test_double_with_a_fixed_row_count_is_accepted(rows: int) -> None:
     [
         (Connection(selected=1, inserted=0), "inserted 0 of 1 rows"),
         (AutocommitConnection(selected=1, inserted=1), "without a transaction"),
-        (inserts_nothing, "inserted 0 of 1 rows"),
+        (inserts_nothing, "without a transaction"),
     ],
 )
 def test_a_driver_that_inserts_nothing_or_autocommits_is_refused(

@@ -120,17 +120,26 @@ def test_the_log_tells_of_a_result_that_comes_after_the_ack(
     )
 
 
-def test_the_log_tells_of_a_result_that_a_handler_of_the_first_kind_returns(
-    run: Run, caplog: pytest.LogCaptureFixture
+@pytest.mark.parametrize("value", [Note("b"), "b", b"b", 1, None])
+def test_handle_sends_a_value_of_the_result_type_and_ignores_any_other(
+    run: Run, value: object
 ) -> None:
-    async def main() -> None:
+    async def main() -> testing.Outcome:
         async with testing.StandIn() as stand_in:
-            handling = stand_in.client.queue(NOTES).handle(lambda message: message.body)
-            assert (await stand_in.deliver("q", Note("a"))).acked
-            await handling.stop()
+            stand_in.client.queue(NOTES).handle(lambda _: value)
+            return await stand_in.deliver("q", Note("a"))
 
-    run(main())
-    assert "a result is dropped" in caplog.text
+    outcome = run(main())
+    assert outcome.acked
+    assert outcome.result == (value.SerializeToString() if isinstance(value, Note) else None)
+
+
+@pytest.mark.parametrize("hooks", [[], [type("Around", (qwerq.Hooks,), {})()]])
+def test_a_returned_verdict_counts_like_a_raised_one(run: Run, hooks: list[qwerq.Hooks]) -> None:
+    assert run(testing.handle(lambda _: qwerq.Reject("no"), b"", hooks=hooks)).rejected
+    assert run(testing.handle(lambda _: qwerq.Snooze(1), b"", hooks=hooks)).snoozed
+    [outcome] = run(testing.handle_batch(lambda _: qwerq.Retry(after=1), [b""], hooks=hooks))
+    assert outcome.retried
 
 
 def test_a_worker_refuses_results_for_a_contract_without_them() -> None:

@@ -220,18 +220,18 @@ async fn an_idle_client_sends_heartbeats_and_a_silent_broker_is_left() {
 async fn a_lost_publish_is_reported_unless_it_is_keyed() {
     let (client, mut peer, mut broker) = connected().await;
     let q = client.publisher("q");
-    let plain = q.submit(message("plain")).await.unwrap();
-    let keyed = q.submit(message("keyed").idempotency_key("k")).await.unwrap();
-    let other = q.submit(message("other")).await.unwrap();
+    let messages = [message("plain"), message("keyed").idempotency_key("k"), message("other")];
+    let receipt = q.submit_many(messages).await;
     peer.publish().await;
     drop(peer);
     let mut peer = broker.accept().await;
     let (id, publish) = peer.publish().await;
     assert_eq!(payloads(&publish), ["keyed"]);
     peer.publish_ack(id, 5, 1).await;
-    assert!(matches!(plain.await, Err(Error::Disconnected { maybe_stored: true })));
-    assert!(matches!(other.await, Err(Error::Disconnected { maybe_stored: true })));
-    assert_eq!(keyed.await.unwrap().seq, Some(5));
+    let [plain, keyed, other] = <[_; 3]>::try_from(receipt.await).unwrap();
+    assert!(matches!(plain, Err(Error::Disconnected { maybe_stored: true })));
+    assert!(matches!(other, Err(Error::Disconnected { maybe_stored: true })));
+    assert_eq!(keyed.unwrap().seq, Some(5));
 }
 
 #[tokio::test(start_paused = true)]

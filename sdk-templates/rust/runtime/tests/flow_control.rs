@@ -41,6 +41,19 @@ async fn publish_options_and_headers_do_not_mix() {
     assert_eq!(PublishOptions::new().headers, Headers::new());
 }
 
+#[test]
+fn headers_are_independent_of_the_other_options() {
+    let mut options = PublishOptions::new().unique_key("u").lane("acme").priority(9);
+    let copied = PublishOptions { headers: options.headers.clone(), ..PublishOptions::new() };
+    options.headers = [("a", "1")].into_iter().collect();
+
+    assert_eq!(
+        (options.get_unique_key(), options.get_lane(), options.get_priority()),
+        (Some("u"), Some("acme"), Some(9))
+    );
+    assert_eq!(copied.get_unique_key(), None);
+}
+
 #[tokio::test]
 async fn an_atomic_batch_fails_as_a_whole_for_one_wrong_option() {
     let (client, mut peer, _broker) = connected().await;

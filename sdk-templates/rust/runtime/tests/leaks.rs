@@ -116,7 +116,8 @@ async fn relay(mut peer: Peer, seq: &mut u64) {
                 let wire::Consume { subscription, queue, .. } =
                     wire::Consume::decode(frame.payload).unwrap();
                 subscriptions.insert(queue, subscription);
-                let ack = wire::ConsumeAck { subscription, ..wire::ConsumeAck::default() };
+                let group = "default".to_owned();
+                let ack = wire::ConsumeAck { subscription, group, ..wire::ConsumeAck::default() };
                 peer.send(Opcode::ConsumeAck, id, &ack).await;
             }
             Opcode::Publish => {

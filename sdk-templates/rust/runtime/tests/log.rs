@@ -97,7 +97,7 @@ async fn a_dead_letter_handler_that_exceeds_the_jobs_timeout_is_logged_and_finis
     assert_eq!(lines(overdue).len(), 1);
 }
 
-#[qwerq::consumer("orders", concurrency = 4)]
+#[qwerq::consumer("orders", concurrency = 4, broadcast)]
 async fn report(_order: Raw, ctx: Ctx) -> Result<(), std::io::Error> {
     Err(std::io::Error::other(format!("reported {}", ctx.seq())))
 }

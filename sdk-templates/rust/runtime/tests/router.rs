@@ -214,7 +214,7 @@ async fn the_stand_in_calls_the_dead_letter_handler_of_a_job_in_its_group() {
 
     // The undecodable job fails too, and its dead letter is skipped.
     assert_eq!(outbox.drain().await.unwrap_err().failures.len(), 2);
-    assert_eq!(calls.try_recv().unwrap(), "cat max-deliveries 5 cat");
+    assert_eq!(calls.try_recv().unwrap(), "cat max-deliveries 30 cat");
     assert!(calls.is_empty());
 }
 

@@ -363,7 +363,7 @@ async fn a_handler_that_publishes_and_calls_needs_no_broker_either() {
     let queue = client.queue::<Page>();
     queue.publish(&Page { number: 7 }).await.unwrap();
     assert_eq!(outbox.published()[2].decode::<Page>().unwrap(), Page { number: 7 });
-    let unsupported = client.queue_info("orders.created").await.unwrap_err();
+    let unsupported = client.list_queues().await.unwrap_err();
     assert_eq!(unsupported.code(), Some(ErrorCode::Unsupported));
     let nobody = client.call("other", Message::new(""), Duration::ZERO).await.unwrap_err();
     assert_eq!(nobody.code(), Some(ErrorCode::NoResponders));

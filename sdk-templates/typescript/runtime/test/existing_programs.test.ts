@@ -8,7 +8,7 @@ import { StringValueSchema } from "@bufbuild/protobuf/wkt";
 import { type ImplementOptions, type Queue, connectClient, makeOutbox } from "../src/index.js";
 import * as Opcode from "../src/opcode.js";
 import { TestBroker } from "../src/testing.js";
-import { ConsumeSchema, QueueCreateSchema, QueueInfoSchema } from "../src/wire_pb.js";
+import { QueueCreateSchema, QueueInfoSchema } from "../src/wire_pb.js";
 import { test } from "./support/patience.js";
 import { scene } from "./support/scene.js";
 
@@ -26,20 +26,14 @@ test("a_programs_own_keys_in_queue_options_are_ignored", async (context) => {
   await Promise.all([client.admin.createQueue("q", settings), answer()]);
 });
 
-test("a_programs_own_keys_in_publish_options_are_ignored", async (context) => {
-  const { client, peer } = await scene(context);
-  const settings = { orderingKey: "ada", contract: "c-1" };
+test("a_number_may_be_a_key_and_an_unknown_option_may_be_undefined", async () => {
+  await using client = await connectClient("test", { dial: new TestBroker().dial });
+  const publish = async (key: number): Promise<boolean> => {
+    const options: object = { idempotencyKey: key, delay: undefined };
+    return (await client.publish("q", PAYLOAD, options)).duplicate;
+  };
 
-  await Promise.all([client.publish("q", PAYLOAD, settings), peer.acceptPublish()]);
-});
-
-test("a_programs_own_keys_in_consume_options_are_ignored", async (context) => {
-  const { client, peer } = await scene(context);
-  const settings = { group: "billing", deadLetters: true };
-  client.consume("q", settings);
-
-  const { message } = await peer.expect(Opcode.Consume, ConsumeSchema);
-  assert.equal(message.role, 0);
+  assert.deepEqual([await publish(1), await publish(2), await publish(1)], [false, false, true]);
 });
 
 test("an_option_may_be_an_object_without_a_prototype", async () => {

@@ -78,10 +78,31 @@ test("a_worker_is_adaptive_unless_it_has_a_prefetch_or_batches", async () => {
   await ended;
 });
 
-test("a_queue_refuses_options_that_the_client_of_an_older_output_would_ignore", async () => {
-  const older = { publish: async () => "published" } as unknown as Client;
-  const queue = makeQueue(older, StringValueSchema, { queue: "q", version: 0, fingerprint: "" });
-  assert.equal(await queue.publish({}, { orderingKey: "k" }), "published");
-  await assert.rejects(queue.publish({}, { priority: 0 }), /older output/);
-  await assert.rejects(queue.cancel("k"), /older output/);
+test("options_that_would_be_ignored_or_misread_are_refused", async () => {
+  await using client = await connectClient("test", { dial: new TestBroker().dial });
+  const queue = makeQueue(client, StringValueSchema, { queue: "q", version: 0, fingerprint: "" });
+  const cases: [object, RegExp][] = [
+    [{ delay: 60_000 }, /no option `delay`; did you mean `delayMs`/],
+    [{ idempotency_key: "k" }, /did you mean `idempotencyKey`/],
+    [{ retryKeys: true }, /no option `retryKeys`; remove it/],
+    [{ idempotencyKey: { id: 1 } }, /idempotency key is an object/],
+    [{ orderingKey: ["a"] }, /ordering key is an object/],
+    [{ idempotencyKey: "" }, /idempotency key is empty/],
+  ];
+  for (const [options, expected] of cases) {
+    await assert.rejects(queue.publish({}, options), expected);
+    await assert.rejects(queue.submit({}, options), expected);
+    await assert.rejects(queue.publishAll([{}, {}], options), expected);
+    await assert.rejects(queue.publishAll([[{}, options]]), expected);
+    await assert.rejects(queue.publishAtomic([{}, {}], options), expected);
+    await assert.rejects(queue.publishParts([{}], { queue, message: {} }, { ...options, delayKey: "d", deadlineMs: 1 }), expected);
+  }
+  const { ready, delayed } = await queue.counts();
+  assert.deepEqual([ready, delayed], [0, 0]);
+
+  const typo: object = { timeout: 1 };
+  assert.throws(() => queue.consume(typo), /no option `timeout`/);
+  await assert.rejects(new Worker({ client }).handle(queue, () => {}, typo).run(), /no option `timeout`/);
+  await assert.rejects(queue.fetch(typo), /no option `timeout`/);
+  await assert.rejects(client.call("q", new Uint8Array(), typo), /no option `timeout`/);
 });

@@ -11,9 +11,9 @@ import { test } from "./support/patience.js";
 const outbox = makeOutbox(HeaderSchema, "notes", "ab12");
 
 /** The parameters of the statements that a function gets. */
-function listener(): { heard: unknown[]; execute: (statement: string, parameter: string) => Promise<void> } {
+function listener(): { heard: unknown[]; execute: (statement: string, parameter: string) => Promise<number> } {
   const heard: unknown[] = [];
-  return { heard, execute: async (_statement, parameter) => void heard.push(JSON.parse(parameter)) };
+  return { heard, execute: async (_statement, parameter) => (heard.push(JSON.parse(parameter)), JSON.parse(parameter).length) };
 }
 
 test("a_row_has_the_queue_the_contract_the_id_the_payload_and_the_options", async () => {
@@ -67,16 +67,30 @@ test("a_test_double_gets_one_insert_whatever_it_answers", async () => {
   for (const answer of [[], { rows: [] }, { rows: [], rowCount: 0 }, { rowCount: 1 }, { rowCount: 2 }, [[], 0]]) {
     let statements = 0;
     const query = async (statement: string): Promise<unknown> => ((statements += Number(statement.startsWith("insert into qwerq_outbox"))), answer);
-    for (const double of [{ query }, { unsafe: query }, query]) {
+    for (const double of [{ query }, { unsafe: query }]) {
       await outbox.publish(double, {});
     }
-    assert.equal(statements, 3, JSON.stringify(answer));
+    assert.equal(statements, 2, JSON.stringify(answer));
   }
 });
 
 test("a_driver_that_inserts_nothing_is_refused", async () => {
-  await assert.rejects(outbox.publish(async () => ({ command: "INSERT", rowCount: 0 }), {}), /inserted 0 of 1 rows/);
+  await assert.rejects(outbox.publish(async () => ({ command: "INSERT", rowCount: 0 }), {}), /without a transaction/);
+  await assert.rejects(outbox.publishAll(async () => 1, [{}, {}]), /inserted 1 of 2 rows/);
   await assert.rejects(outbox.publish({ query: async (statement: string) => (statement.startsWith("select") ? [{ inserted: 1 }] : []) }, {}), /without a transaction/);
+});
+
+test("a_function_must_return_its_row_count", async () => {
+  for (const answer of [undefined, null, true, {}, "ok"]) {
+    await assert.rejects(outbox.publish(async () => answer, {}), /returned no row count/);
+  }
+  for (const answer of [1, 1n, { rowCount: 1 }, [{ inserted: 1 }]]) {
+    await outbox.publish(async () => answer, {});
+  }
+});
+
+test("a_batch_cannot_share_a_key_that_identifies_one_message", async () => {
+  await assert.rejects(outbox.publishAll(listener().execute, [{}, {}], { uniqueKey: "u" }), /set it for each message/);
 });
 
 test("what_is_no_transaction_is_refused_with_advice", async () => {

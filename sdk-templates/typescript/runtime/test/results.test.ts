@@ -6,7 +6,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { create } from "@bufbuild/protobuf";
 import { Int32ValueSchema, StringValueSchema } from "@bufbuild/protobuf/wkt";
 
-import { type Client, connectClient, makeQueue, makeResultQueue } from "../src/index.js";
+import { connectClient, makeQueue, makeResultQueue } from "../src/index.js";
 import * as Opcode from "../src/opcode.js";
 import { type Progress, throttled } from "../src/progress.js";
 import { TestBroker } from "../src/testing.js";
@@ -122,15 +122,22 @@ test("a_result_that_cannot_be_sent_is_never_dropped_unsaid", async () => {
   assert.match(lines.join("\n"), /a result is not confirmed .*: the message was settled/);
 });
 
-test("the_log_tells_of_a_result_that_a_handler_of_the_first_kind_returns", async () => {
-  const lines: string[] = [];
-  await using client = await connectClient("test", { dial: new TestBroker().dial, logger: { warn: (line) => lines.push(line) } });
+test("handle_sends_a_value_that_fits_the_result_and_ignores_any_other", async () => {
+  await using client = await connectClient("test", { dial: new TestBroker().dial });
   const queue = makeResultQueue(client, StringValueSchema, StringValueSchema, CONTRACT);
-  const worker = new Worker({ client }).handle(queue, ({ body }) => ({ [body.value]: "" }));
+  const returned: Record<string, unknown> = {
+    object: { value: "object" },
+    message: create(StringValueSchema, { value: "message" }),
+    otherKeys: { value: "a", rows: 1 },
+    otherValue: { value: {} },
+    otherType: create(Int32ValueSchema, { value: 1 }),
+    number: 1,
+  };
+  const worker = new Worker({ client }).handle(queue, ({ body }) => returned[body.value]);
   const running = worker.run();
-  for (const [value, count] of [["rows", 0], ["value", 1]] as const) {
-    assert.equal(await queue.wait((await queue.publish({ value })).id, Infinity), undefined);
-    assert.equal(lines.filter((line) => line.includes("use `process`")).length, count);
+  for (const value of Object.keys(returned)) {
+    const result = await queue.wait((await queue.publish({ value })).id, Infinity);
+    assert.equal(result?.value, ["object", "message"].includes(value) ? value : undefined);
   }
   await worker.stop();
   await running;
@@ -166,13 +173,9 @@ test("the_broker_for_tests_has_unique_keys_and_parts", async () => {
   ]);
 });
 
-test("a_queue_refuses_what_the_client_of_an_older_output_would_ignore", async () => {
-  const older = { cancel() {} } as unknown as Client;
-  const queue = makeResultQueue(older, StringValueSchema, StringValueSchema, CONTRACT);
-  for (const call of [queue.publish({}, { uniqueKey: "k" }), queue.status(ID), queue.process(() => ({}))]) {
-    await assert.rejects(call, /older output/);
-  }
-  assert.throws(() => new Worker({ client: older }).process(makeQueue(older, StringValueSchema, CONTRACT) as never, () => {}), /has no result/);
+test("process_refuses_a_contract_without_a_result", async () => {
+  await using client = await connectClient("test", { dial: new TestBroker().dial });
+  assert.throws(() => new Worker({ client }).process(makeQueue(client, StringValueSchema, CONTRACT) as never, () => {}), /has no result/);
 });
 
 test("a_failed_part_dead_letters_the_message_unless_it_accepts_failures", async () => {

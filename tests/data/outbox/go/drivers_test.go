@@ -126,6 +126,17 @@ func TestAWrapperWithoutResults(t *testing.T) {
 	})
 }
 
+func TestAFunctionThatReturnsItsRowCount(t *testing.T) {
+	connection := must(pgx.Connect(ctx, url))
+	tx := qwerq.Tx(func(ctx context.Context, statement string, arguments ...any) (int64, error) {
+		tag, err := connection.Exec(ctx, statement, arguments...)
+		return tag.RowsAffected(), err
+	})
+	use(t, "function", func(work func(qwerq.Transaction) error) error {
+		return pgx.BeginFunc(ctx, connection, func(pgx.Tx) error { return work(tx) })
+	}, tx)
+}
+
 func TestAMissingRowIsAnError(t *testing.T) {
 	db := must(sql.Open("pgx", url))
 	tx := qwerq.Tx(func(context.Context, string, ...any) (sql.Result, error) { return db.Exec("select 1") })

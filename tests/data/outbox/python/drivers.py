@@ -175,10 +175,23 @@ def blocking() -> None:
         use("psycopg-block", alone.transaction)
         wrapper = SimpleNamespace(cursor=alone.cursor)
         use("wrapper", lambda: inside(alone.transaction(), wrapper), wrapper)
-        with refused("inserted 0 of 1 rows"):
-            sync.outbox.outbox.publish(
-                lambda *_: alone.execute("select where false"), Outbox()
+        with refused("inserted 1 of 2 rows"):
+            sync.outbox.outbox.publish_all(
+                lambda *_: alone.execute("select"), [Outbox(), Outbox()]
             )
+
+        def function(statement: str, parameter: str) -> int:
+            return alone.execute(statement.replace("$1", "%s"), [parameter]).rowcount
+
+        order = Order(id="function", total_cents=1)
+        with alone.transaction():
+            id = sync.outbox.orders.publish(function, order, **options("function"))
+            print("committed", "function", id)
+        with suppress(RollBack), alone.transaction():
+            sync.outbox.orders.publish(function, order)
+            raise RollBack
+        with refused("would commit the message by itself"):
+            sync.outbox.orders.publish(function, order)
     old = psycopg2.connect(URL)
     use("psycopg2", lambda: inside(old, old.cursor()))
 
@@ -231,6 +244,15 @@ async def with_asyncio() -> None:
             lambda: inside_async(connection.transaction(), connection),
             pool,
             connection,
+        )
+
+        async def function(statement: str, parameter: str) -> object:
+            return await connection.execute(statement, parameter)
+
+        await use_async(
+            "async-function",
+            lambda: inside_async(connection.transaction(), function),
+            function,
         )
     async with await psycopg.AsyncConnection.connect(URL, autocommit=True) as alone:
         await use_async(

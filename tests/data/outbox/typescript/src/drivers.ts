@@ -1,7 +1,6 @@
 // Publishes to the outbox with each driver. `tests/clients/outbox/mod.rs` says what every such program does.
 
 import assert from "node:assert/strict";
-import { mock } from "node:test";
 
 import { neon, neonConfig } from "@neondatabase/serverless";
 import { drizzle as overPg } from "drizzle-orm/node-postgres";
@@ -48,7 +47,7 @@ async function keepsOrder(driver: string, transact: Transact, isAwaited: boolean
 async function use(driver: string, transact: Transact, ...commitAlone: unknown[]): Promise<void> {
   await keepsOrder(driver, transact, true);
   // A wrapper needs a second statement, which would come after the commit. Knex refuses statements once its callback has returned.
-  if (!["wrapper", "sequelize", "knex"].includes(driver)) {
+  if (!["wrapper", "function", "sequelize", "knex"].includes(driver)) {
     await keepsOrder(`${driver}, not awaited`, transact, false);
   }
   await transact(async (transaction) => {
@@ -93,7 +92,9 @@ reserved.release();
 const ended = await overPg(pool).transaction(async (tx) => tx);
 await use("drizzle-pg", (work) => overPg(pool).transaction((tx) => work(tx)), overPg(pool), ended);
 await use("drizzle-postgres.js", (work) => overPostgres(sql).transaction((tx) => tx.transaction((inner) => work(inner))), overPostgres(sql));
-await use("function", (work) => byHand(() => work((statement, parameter) => client.query(statement, [parameter]))));
+const plain = (inner: pg.Pool | pg.PoolClient): OutboxTransaction => async (statement, parameter) => (await inner.query(statement, [parameter])).rowCount;
+await use("function", (work) => byHand(() => work(plain(client))), plain(pool), (statement: string, parameter: string) => pool.query(statement, [parameter]));
+await assert.rejects(outbox.outbox.publish(async (statement, parameter) => void (await pool.query(statement, [parameter])), {}), /no row count/);
 
 const orm = await new DataSource({ type: "postgres", url }).initialize();
 await use("typeorm", (work) => orm.transaction((tx) => work(tx)), orm, orm.manager);
@@ -103,15 +104,7 @@ const builder = knex({ client: "pg", connection: url });
 await use("knex", (work) => builder.transaction((tx) => work(tx)), builder);
 const sequelize = new Sequelize(url, { logging: false });
 const bound = (options: object): OutboxTransaction => ({ query: (text, bind) => sequelize.query(text, { bind, ...options }) });
-await use("sequelize", (work) => sequelize.transaction((transaction) => work(bound({ transaction }))));
-// Without a transaction, Sequelize inserts each row once, and the client warns once.
-const warn = mock.method(console, "warn", () => {});
-await outbox.outbox.publish(bound({}), {});
-await outbox.outbox.publishAll(bound({}), [{}, {}]);
-assert.equal((await pool.query(`delete from "My queues".qwerq_outbox where queue = 'outbox'`)).rowCount, 3);
-assert.equal(warn.mock.callCount(), 1);
-assert.match(String(warn.mock.calls[0]?.arguments[0]), /commits a message by itself/);
-warn.mock.restore();
+await use("sequelize", (work) => sequelize.transaction((transaction) => work(bound({ transaction }))), bound({}));
 await Promise.all([sequelize.close(), orm.destroy(), promised.$pool.end(), builder.destroy()]);
 
 // Neon's HTTP endpoint commits each statement. The local pool plays its part.
@@ -131,7 +124,7 @@ await client.query("begin");
 const before = await countRows();
 await Promise.all([silent, silent, wrap(client)].map((transaction) => outbox.outbox.publish(transaction, {})));
 assert.equal(await countRows(), before + 3);
-await assert.rejects(outbox.outbox.publish(() => client.query("select where false"), {}), /inserted 0 of 1 rows/);
+await assert.rejects(outbox.outbox.publishAll(() => client.query("select"), [{}, {}]), /inserted 1 of 2 rows/);
 await client.query("rollback");
 
 await byHand(async (transaction) => {
