@@ -221,7 +221,9 @@ class Messages:
         count = len(self._all)
         states = {kept: kept.state for kept in self._by_queue[queue]}
         indexes = self._by_id, self._by_idempotency_key, self._by_delay_key, self._by_unique_key
-        copies: list[tuple[dict[Any, Kept], dict[Any, Kept]]] = [(one, one.copy()) for one in indexes]
+        copies: list[tuple[dict[Any, Kept], dict[Any, Kept]]] = [
+            (one, one.copy()) for one in indexes
+        ]
 
         def roll_back() -> None:
             del self._all[count:]

@@ -49,9 +49,7 @@ class SyncStandIn:
         inline_pools: bool | None = None,
     ) -> None:
         """Creates the fake broker; see `StandIn`."""
-        self._broker = StandIn(
-            services, hooks=hooks, config=config, inline_pools=inline_pools
-        )
+        self._broker = StandIn(services, hooks=hooks, config=config, inline_pools=inline_pools)
         self.published = self._broker.published
         """The published messages, in order."""
 

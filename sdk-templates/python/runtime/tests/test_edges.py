@@ -227,11 +227,7 @@ def test_what_was_settled_or_submitted_goes_out_when_the_event_loop_ends(tmp_pat
 def test_a_program_hears_of_a_submitted_message_that_is_not_confirmed(
     tmp_path: Path, runner: str
 ) -> None:
-    steps: list[dict[str, Any]] = [
-        {"accept": {}},
-        {"expect": "PUBLISH"},
-        {"offline": {"until": "never"}},
-    ]
+    steps: list[dict[str, Any]] = [{"accept": {}}, {"expect": "PUBLISH"}, {"ignore": {}}]
     with playing_broker(tmp_path, steps) as address:
         said = script(WITHOUT_CLOSE.format(act=SUBMITS, run=runner), address).stderr
         assert "has not confirmed" in said or "a submitted message has failed" in said

@@ -122,7 +122,7 @@ export class Schedules<T> {
     if ((cron === undefined) === (everyMs === undefined)) {
       throw invalid("a schedule needs exactly one of cron and everyMs");
     }
-    checkFlowOptions(options as ScheduleOptions);
+    checkFlowOptions({ orderingKey, lane, priority } as ScheduleOptions);
 
     const schedule = {
       queue: this.#queue,

@@ -81,7 +81,7 @@ for (const isWorkerClient of [true, false]) {
   });
 }
 
-test("a_submit_is_not_resent_to_a_single_broker_after_the_worker_has_stopped", async (t) => {
+test("a_submit_has_a_retry_key_after_the_worker_has_stopped", async (t) => {
   const { client, peer } = await scene(t);
   const stopped = new Worker({ client }).stop();
   peer.send(Opcode.Settled, SettledSchema, {}, (await peer.expect(Opcode.Ack, SettleSchema)).id);
@@ -89,5 +89,5 @@ test("a_submit_is_not_resent_to_a_single_broker_after_the_worker_has_stopped", a
 
   await client.submit("q", bytes("m"));
   const { message } = await peer.expect(Opcode.Publish, PublishSchema);
-  assert.equal(message.items[0]?.idempotencyKey, "");
+  assert.ok(message.items[0]?.idempotencyKey.startsWith("\x01"));
 });

@@ -26,6 +26,8 @@ async function outcome(t: TestContext, handler: (message: Delivery<Uint8Array>, 
   const logger = { debug() {}, warn: (line: string) => void lines.push(line) };
   const client = await connectClient("test", { dial: broker.dial, logger, hooks: [logging(logger)] });
   t.after(() => client.close());
+  const endSnoozes = setInterval(() => broker.makeDue("q"), 1);
+  t.after(() => clearInterval(endSnoozes));
   let deliveries = 0;
   const worker = new Worker({ client }).handle("q", (message) => (deliveries++ === 0 ? handler(message, client) : undefined));
   void worker.run();

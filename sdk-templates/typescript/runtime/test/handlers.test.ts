@@ -255,7 +255,7 @@ test("a_synchronous_handler_without_a_group_is_not_warned_of_overlapping_keys", 
   const { client, peer } = await scene(t, { logger });
   const handled = new Mailbox<string>();
   const worker = new Worker({ client }, { concurrency: 4 });
-  worker.handle("events", () => handled.put("handled"));
+  worker.handle("events", () => handled.put("handled"), { broadcast: true });
   worker.run().catch(() => {});
   const { subscription } = await agree(peer, "");
   await worker.ready;

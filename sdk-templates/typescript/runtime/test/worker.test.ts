@@ -54,7 +54,7 @@ test("what_a_handler_throws_decides_what_becomes_of_its_message", async (t) => {
   assert.deepEqual(await fate("good"), ["acked", []]);
   assert.deepEqual(await fate("never"), ["rejected", [["no such customer: 404", undefined]]]);
   assert.deepEqual(await fate("later"), ["acked", [["the provider is busy", 60_000]]]);
-  assert.deepEqual(await fate("bad"), ["given-up", Array.from({ length: 5 }, () => ["no invoice: no paper", undefined])]);
+  assert.deepEqual(await fate("bad"), ["given-up", Array.from({ length: 30 }, () => ["no invoice: no paper", undefined])]);
   // What is no message of the contract never reaches the handler.
   const { end } = await broker.handled("orders", await client.publish("orders", Uint8Array.of(0xff)));
   assert.equal(end, "rejected");
