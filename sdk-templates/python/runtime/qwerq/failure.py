@@ -26,8 +26,8 @@ __all__ = [
     "is_relayed_fault",
     "limited",
     "members_of",
-    "reason_of",
     "raise_if_verdict",
+    "reason_of",
     "verdict_of",
     "wire_error",
 ]

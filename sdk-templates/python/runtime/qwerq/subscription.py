@@ -619,7 +619,7 @@ class Subscription(Generic[T]):
             # A test broker has no streams.
             if options.get("broadcast") and self._connection.work.under_test is None:
                 return invalid(
-                    f"queue {self.queue} is not a stream, so it cannot broadcast; remove `broadcast`"
+                    f"queue {self.queue} is not a stream, so it cannot broadcast; remove the option"
                 )
         elif self._has_handler and not any(map(options.get, ("broadcast", "start_at", "tail"))):
             return RefusedError(
