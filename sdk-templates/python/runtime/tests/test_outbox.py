@@ -137,8 +137,11 @@ def test_a_test_double_that_reports_no_rows_is_accepted() -> None:
 
 @pytest.mark.parametrize("answer", [None, True, "ok", -1])
 def test_a_function_must_return_its_row_count(answer: object) -> None:
+    def execute(statement: str, parameter: str) -> object:
+        return answer
+
     with pytest.raises(qwerq.RefusedError, match="returned no row count"):
-        qwerq.SyncQueueOutbox(NOTES).publish(lambda *_: answer, StringValue())
+        qwerq.SyncQueueOutbox(NOTES).publish(execute, StringValue())
 
 
 def test_a_batch_cannot_share_a_key_that_identifies_one_message() -> None:

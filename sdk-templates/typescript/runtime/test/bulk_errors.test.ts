@@ -32,7 +32,9 @@ test("every_bulk_publish_names_the_message_that_cannot_be_encoded", async () => 
     });
   }
 
-  const failed = (await resultsOf(notes.publishAll(batch))).map((result) => result instanceof QwerqError);
+  const failed = (await resultsOf(notes.publishAll(batch))).map(
+    (result) => result instanceof QwerqError,
+  );
   assert.deepEqual(failed, [false, true, false]);
   assert.equal((await notes.counts()).ready, 2);
 });

@@ -103,7 +103,10 @@ function publishOptions(step: Step): PublishOptions {
     priority: step.priority,
     delayMs: step.delay_ms,
     maxDelayMs: step.max_delay_ms,
-    parts: parts === undefined ? undefined : { count: parts, ...(step.accept_failures && { requireSuccess: false }) },
+    parts:
+      parts === undefined
+        ? undefined
+        : { count: parts, ...(step.accept_failures && { requireSuccess: false }) },
     part: partOf === undefined ? undefined : { delayKey: partOf, index },
   };
   return Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined));
