@@ -43,7 +43,7 @@ async def write_rows(rows: list[qwerq.Message[Item]]) -> None:
         record("Done", "Rows", row.body.id, row.attempt)
 
 
-@worker.handler(queues.EVENTS)
+@worker.handler(queues.EVENTS, start_at="end")
 async def listen(event: qwerq.Message[Item]) -> None:
     record("Done", "Events", event.body.id)
 
