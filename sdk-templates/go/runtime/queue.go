@@ -8,7 +8,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"iter"
-	"slices"
 
 	"google.golang.org/protobuf/proto"
 )
@@ -53,8 +52,6 @@ type Queue[M proto.Message] struct {
 	prototype M
 	// A nil pointer of the result type, or nil if the contract has none.
 	result proto.Message
-	// Set by WithRetryKeys.
-	retryKeys bool
 }
 
 // NewQueue returns a typed handle for a contract's queue. It is called by generated code.
@@ -88,24 +85,15 @@ func (q *Queue[M]) Submit(ctx context.Context, message M, options ...PublishOpti
 	if err != nil {
 		return nil, err
 	}
-	if q.retryKeys {
-		options = append(slices.Clip(options), RetryKeys())
-	}
 	return q.client.submit(ctx, q.to, Outgoing{payload, options}, unattended)
 }
 
 // PublishAll publishes messages and waits for all results. If some fail, the others are still
 // stored, and it returns a [*BatchError] with each message's result. The options apply to all
-// messages; use [Each] for per-message options.
+// messages; use [Each] for per-message options, which [DelayKey], [UniqueKey] and [ID] must be.
 func (q *Queue[M]) PublishAll(ctx context.Context, messages []M, options ...PublishOption) ([]Published, error) {
-	return allOf(q.PublishBatch(ctx, messages, options...))
-}
-
-// PublishBatch publishes messages and returns one result per message, in input order. Messages fail
-// independently, so check every result, or use PublishAll to get a single error.
-func (q *Queue[M]) PublishBatch(ctx context.Context, messages []M, options ...PublishOption) []Result {
-	keys := checkBatchKey(options, len(messages))
-	return q.client.publishBatch(ctx, q.to, len(messages), func(i int) (Outgoing, error) {
+	keys := checkBatchKeys(options, len(messages))
+	return q.client.publishAll(ctx, q.to, len(messages), func(i int) (Outgoing, error) {
 		if keys != nil {
 			return Outgoing{}, keys
 		}
@@ -126,7 +114,7 @@ func (q *Queue[M]) PublishAtomic(ctx context.Context, messages []M, options ...P
 
 // encodeAll encodes a batch, failing at the first invalid message.
 func encodeAll[M proto.Message](messages []M, options []PublishOption) ([]Outgoing, error) {
-	if err := checkBatchKey(options, len(messages)); err != nil {
+	if err := checkBatchKeys(options, len(messages)); err != nil {
 		return nil, err
 	}
 	outgoing := make([]Outgoing, len(messages))

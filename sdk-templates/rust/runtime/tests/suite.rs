@@ -177,8 +177,7 @@ impl Player {
                 .await
                 .unwrap_or_else(|_| Err("nothing happened".to_owned()));
             let failed = |what: String| Err(format!("{}: {what}", Value::Object(step.clone())));
-            let succeeds = step.get("close").is_some_and(|close| close["rust_succeeds"] == true);
-            match (outcome, step.get("fails").filter(|_| !succeeds), step.get("gives")) {
+            match (outcome, step.get("fails"), step.get("gives")) {
                 (Ok(_), Some(_), _) => return failed("it succeeded".to_owned()),
                 (Err(error), Some(wanted), _) if error == text(wanted) => {}
                 (Err(error), ..) => return failed(error),
@@ -229,7 +228,7 @@ impl Player {
                 )
                 .into());
             }
-            "publish_batch" | "publish_all" => return self.publish_many(verb, what).await,
+            "publish_all" => return self.publish_all(what).await,
             "consume" => {
                 let subscription = self
                     .client()
@@ -398,11 +397,7 @@ impl Player {
 
     async fn submit(&self, what: &Value) -> Result<(), qwerq::Error> {
         let message = Message::new(text(&what["payload"]));
-        let mut publisher = self.client().publisher(&text(&what["queue"]));
-        if what["retry_keys"] == true || what["rust_retry_keys"] == true {
-            publisher = publisher.with_retry_keys();
-        }
-        let receipt = publisher.submit(message).await?;
+        let receipt = self.client().submit(&text(&what["queue"]), message).await?;
         if what["check_when"] == "reconnecting" {
             while self.client().state() != qwerq::ConnectionState::Reconnecting {
                 tokio::task::yield_now().await;
@@ -483,18 +478,18 @@ impl Player {
         })
     }
 
-    async fn publish_many(&self, verb: &str, what: &Value) -> Outcome {
+    async fn publish_all(&self, what: &Value) -> Outcome {
         assert_eq!(what["queue"], Orders::QUEUE);
         let orders = self.client().queue::<Orders>();
         let messages = what["messages"].as_array().unwrap();
         let bodies: Vec<String> =
             messages.iter().map(|message| text(&message["payload"])).collect();
         let items = bodies.iter().zip(messages.iter().map(publishing));
-        if verb == "publish_all" {
-            let published = orders.publish_all_with(items, publishing(what)).await;
-            return published.map(|_| Value::Null).map_err(|_: BatchError| "refused".to_owned());
-        }
-        let results = orders.publish_batch_with(items, publishing(what)).await.into_iter();
+        let results = match orders.publish_all_with(items, publishing(what)).await {
+            Ok(published) => published.into_iter().map(Ok).collect(),
+            Err(error) => BatchError::into_results(error),
+        };
+        let results = results.into_iter();
         Ok(results.map(|result| result.map_or_else(name_of, |_| "published".to_owned())).collect())
     }
 
@@ -548,6 +543,7 @@ impl Player {
             concurrency: wanted.concurrency,
             prefetch: wanted.prefetch,
             group: what["group"].as_str().unwrap_or_default().to_owned(),
+            start_at: (what["from_beginning"] == true).then_some(qwerq::StartAt::Beginning),
             ..options
         };
         let mut app = App::new(self.client()).state(self.gates.clone());
@@ -570,6 +566,9 @@ impl Player {
             ("orders", Some(limit)) => app.worker_limited_with(obey, limit, options),
             ("mails", None) => app.worker_with(obey_mails, options),
             ("orders.overlap", None) => app.worker_with(obey_overlapping, options),
+            ("orders.acme", None) if what["broadcast"] == true => {
+                app.worker_named(obey_overlapping, "orders.acme")
+            }
             ("orders.acme", None) => app.worker_named(obey, "orders.acme"),
             ("mails", Some(limit)) => app.worker_limited_with(obey_mails, limit, options),
             (other, _) => panic!("no handler consumes {other}"),
@@ -705,6 +704,12 @@ async fn obey(Raw(payload): Raw, ctx: Ctx, State(gates): State<Gates>) -> Result
     if payload.starts_with(b"final") && !ctx.is_last_attempt() {
         return Err(Failure::retry("not the last attempt"));
     }
+    if payload.starts_with(b"submit") {
+        let receipt = ctx.client().submit("invoices", Message::new(payload.clone())).await?;
+        if payload.ends_with(b"checked") {
+            receipt.await.expect_err("the case refuses it");
+        }
+    }
     if payload.starts_with(b"snooze") {
         return Err(Failure::snooze(Duration::from_millis(1_500)));
     }
@@ -747,7 +752,7 @@ async fn obey_mails(mail: Raw, ctx: Ctx, gates: State<Gates>) -> Result<(), Fail
     obey(mail, ctx, gates).await
 }
 
-#[qwerq::consumer("orders.overlap")]
+#[qwerq::consumer("orders.overlap", broadcast)]
 async fn obey_overlapping(order: Raw, ctx: Ctx, gates: State<Gates>) -> Result<(), Failure> {
     obey(order, ctx, gates).await
 }
@@ -861,6 +866,7 @@ fn publishing(what: &Value) -> PublishOptions {
             "delay_ms" => options.delay(milliseconds(value)),
             "max_delay_ms" => options.max_delay(milliseconds(value)),
             "unique_key" => options.unique_key(text(value)),
+            "id" => options.id(qwerq::MessageId::from_slice(text(value).as_bytes()).unwrap()),
             "parts" if what["accept_failures"] == true => {
                 options.raw_parts(qwerq::proto::wire::Parts {
                     count: value.as_u64().unwrap().try_into().unwrap(),

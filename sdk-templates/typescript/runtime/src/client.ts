@@ -9,7 +9,7 @@ import type { ReconnectOptions } from "./backoff.js";
 import { type DeadLetter, type DeadLetterFilter, deadLetters } from "./dead_letters.js";
 import { type Decode, Delivery, headerMap, nack, raw, reject, snooze } from "./delivery.js";
 import { type ConnectionState, Connection } from "./connection.js";
-import { type Fields, checkMillis, encode, encodeExactly, millis } from "./encode.js";
+import { checkOptionNames, type Fields, checkMillis, encode, encodeExactly, millis } from "./encode.js";
 import { type QwerqError, UnavailableError, fromWire } from "./errors.js";
 import { reasonOf } from "./failure.js";
 import { handledCall } from "./handled_call.js";
@@ -137,6 +137,12 @@ export interface CallOptions {
   signal?: AbortSignal;
 }
 
+const FETCH_OPTION_NAMES: Record<keyof FetchOptions, true> = {
+  group: true, max: true, waitMs: true, visibilityTimeoutMs: true, detached: true, startAt: true, reads: true, signal: true,
+};
+
+const CALL_OPTION_NAMES: Record<keyof CallOptions, true> = { timeoutMs: true, headers: true, signal: true };
+
 /** The answer to a call. */
 export interface Replied {
   readonly payload: Uint8Array;
@@ -180,7 +186,7 @@ export class Client implements AsyncDisposable {
   readonly hooks: readonly Hooks[];
   /** @internal For workers. */
   readonly graceMs: number;
-  /** @internal For typed queues. The client of an older output lacks it. */
+  /** @internal For typed queues. */
   readonly logger: Warner;
   /** @internal The workers that are running. */
   readonly workers: Set<object> = new Set();
@@ -242,7 +248,6 @@ export class Client implements AsyncDisposable {
   /** @internal A worker has stopped. Has its work confirmed. The client stays open, but lets the process end when it has nothing to do. */
   async workerStopped(isLast = false): Promise<void> {
     const connection = this.#connection;
-    connection.stopProvisionalResends();
     // A WebSocket keeps the process alive until it is closed.
     if (connection.stopped !== undefined || (!connection.loosen() && this.#isWorker && connection.work.receivers.size === 0)) {
       return this.close();
@@ -275,27 +280,22 @@ export class Client implements AsyncDisposable {
   }
 
   /**
-   * Hands one message in and resolves as soon as the window has room for it. Set `retryKeys` so that the message survives a broker restart; see
-   * `Queue.withRetryKeys`. Without it, a message whose `result` you read, even with `.catch(log)`, fails as soon as its connection to a single
-   * broker is lost.
+   * Hands one message in and resolves as soon as the window has room for it. After a lost connection, the message is resent for up to two minutes,
+   * and the broker stores it once. A failure is logged, and unless you read the receipt's `result`, it fails the attempt of the handler that
+   * submitted the message, or else `close`.
    */
-  submit(queue: string, payload: Uint8Array, options: PublishOptions & { retryKeys?: boolean } = {}, contract: Uint8Array = NO_CONTRACT): Promise<Receipt> {
+  submit(queue: string, payload: Uint8Array, options: PublishOptions = {}, contract: Uint8Array = NO_CONTRACT): Promise<Receipt> {
+    const { unreported, work } = this.#connection;
     const watch = Outbox.watcher();
-    // A receipt may be dropped.
-    const failed = (error: unknown): void => this.#connection.work.log.warn("a submitted message has failed", { queue, why: reasonOf(error) });
-    // A handler's attempt waits for the result, so by default its submit is an awaited publish.
-    const resend = options.retryKeys === true ? "always" : watch === undefined ? "provisionally" : "never";
-    const submitted = this.#publisher.submit(queue, payload, options, contract, failed, resend).then(({ result, onRead }): Receipt => {
-      if (onRead !== undefined) {
-        return {
-          get result(): Promise<Published> {
-            onRead();
-            return result;
-          },
-        };
-      }
-      const receipt = { result: watch?.(result, true) ?? result };
-      return resend === "always" ? this.#connection.unreported.track(receipt, result) : receipt;
+    const submitted = this.#publisher.submit(queue, payload, options, contract, "to-any-broker").then(({ result }): Receipt => {
+      const markReported = unreported.track(result, (error) => work.log.warn("a submitted message has failed", { queue, why: reasonOf(error) }));
+      const given = watch?.(result, markReported) ?? result;
+      return {
+        get result(): Promise<Published> {
+          markReported();
+          return given;
+        },
+      };
     });
     return watch?.(submitted) ?? submitted;
   }
@@ -303,11 +303,6 @@ export class Client implements AsyncDisposable {
   /** Publishes many, and throws a BatchError unless all went well; it says what became of each. One bad message does not fail its neighbours. */
   publishAll(queue: string, messages: Iterable<OutMessage | QwerqError>, contract: Uint8Array = NO_CONTRACT): Promise<Published[]> {
     return watched(() => this.#publisher.publishAll(queue, messages, contract));
-  }
-
-  /** As `publishAll`, but resolves with one result for each message: what was published, or the error. */
-  publishBatch(queue: string, messages: Iterable<OutMessage | QwerqError>, contract: Uint8Array = NO_CONTRACT): Promise<(Published | QwerqError)[]> {
-    return watched(() => this.#publisher.publishBatch(queue, messages, contract));
   }
 
   /** Publishes all or none, in one frame. Throws the refusal of the first bad message. */
@@ -324,17 +319,12 @@ export class Client implements AsyncDisposable {
     return watched(() => publishSet(this, { queue, contract: NO_CONTRACT, content: parts }, follower, options));
   }
 
-  /** @internal Tells the workers of another output that this client can subscribe to dead letters. */
+  /** @internal A worker from a 0.1.7 output checks it. */
   get knowsDeadLetterHandlers(): boolean {
     return true;
   }
 
-  /** @internal Tells the queues of another output that this client would not ignore `retryKeys`. */
-  get knowsRetryKeys(): boolean {
-    return true;
-  }
-
-  /** @internal Tells the queues of another output that this client would not ignore `requireSuccess`. */
+  /** @internal A queue from a 0.1.7 output checks it. */
   get knowsRequireSuccess(): boolean {
     return true;
   }
@@ -403,12 +393,7 @@ export class Client implements AsyncDisposable {
 
   /** The dead letters of a queue, oldest first: `for await (const letter of client.deadLetters("orders"))`. */
   deadLetters(queue: string, filter: DeadLetterFilter = {}): AsyncGenerator<DeadLetter<Uint8Array>, void, undefined> {
-    return this.deadLettersAs(queue, filter, raw);
-  }
-
-  /** @internal The typed queues of older outputs call it too. */
-  deadLettersAs<T>(queue: string, filter: DeadLetterFilter, decode: Decode<T>): AsyncGenerator<DeadLetter<T>, void, undefined> {
-    return deadLetters(this.admin, queue, filter, decode);
+    return deadLetters(this.admin, queue, filter, raw);
   }
 
   /** Opens a subscription. What is wrong with it is thrown where it is iterated. */
@@ -434,6 +419,7 @@ export class Client implements AsyncDisposable {
     contract: Fingerprint = NO_CONTRACT,
     decode: Decode<unknown> = raw,
   ): Promise<Delivery<unknown>[]> {
+    checkOptionNames("a fetch", options, FETCH_OPTION_NAMES);
     const { group, max = 1, detached, startAt, reads } = options;
     const fetch = encodeExactly(FetchSchema, {
       queue,
@@ -484,9 +470,9 @@ export class Client implements AsyncDisposable {
    * `timeout`), RefusedError when request or reply break the contract, or what the responder answered.
    */
   async call(queue: string, payload: Uint8Array, options: CallOptions = {}, contract: Uint8Array = NO_CONTRACT): Promise<Replied> {
+    checkOptionNames("a call", options, CALL_OPTION_NAMES);
     const send = (hooked: CallOptions): Promise<Replied> => this.#call(queue, payload, hooked, contract);
-    // The hooks of an older output lack `wrapCall` and `wrapServe`.
-    return this.hooks.reduceRight((next, hook) => hook.wrapCall?.(queue, next) ?? next, send)(options);
+    return this.hooks.reduceRight((next, hook) => hook.wrapCall(queue, next), send)(options);
   }
 
   async #call(queue: string, payload: Uint8Array, options: CallOptions, contract: Uint8Array): Promise<Replied> {
@@ -527,7 +513,7 @@ export class Client implements AsyncDisposable {
 
   /** @internal */
   serveAs<T>(queue: string, handler: Handler<T>, options: ServeOptions, contract: Uint8Array, decode: Decode<T>): Responder<T> {
-    const hooked = this.hooks.reduceRight((next, hook) => hook.wrapServe?.(queue, next) ?? next, handler);
+    const hooked = this.hooks.reduceRight((next, hook) => hook.wrapServe(queue, next), handler);
     return new Responder(this.#connection, this.#nextSubscription(), queue, contract, options, decode, hooked);
   }
 
@@ -547,8 +533,8 @@ export class Client implements AsyncDisposable {
   /**
    * Takes no more messages and calls, waits up to `graceMs` until handlers and loops are done with what they have, sends all that waits, has it
    * confirmed, and closes the connection. A message that was taken and not settled costs an attempt. Rejects with DisconnectedError when
-   * something could not be sent, or when the broker has not confirmed it for 5 s. It also rejects with a failure whose receipt was never read; see
-   * `Queue.withRetryKeys`.
+   * something could not be sent, or when the broker has not confirmed it for 5 s. It also rejects with the error of a submitted message
+   * that neither its receipt nor a handler's attempt has reported.
    */
   close(): Promise<void> {
     return this.#connection.close();

@@ -43,7 +43,6 @@ interface Options {
   payload?: string;
   ignore_receipt?: boolean;
   check_when?: string;
-  retry_keys?: boolean;
   silent_address?: boolean;
   no_reconnect?: boolean;
   key?: string;
@@ -67,6 +66,8 @@ interface Options {
   dead_letters?: boolean;
   batches?: boolean;
   key_runs?: boolean;
+  broadcast?: boolean;
+  from_beginning?: boolean;
   tail?: boolean;
   after_ms?: number;
   wait_ms?: number;
@@ -156,9 +157,6 @@ function silentAddress(): Promise<string> {
 
 /** What cases call an error. */
 function nameOf(error: unknown): string {
-  if (error instanceof BatchError) {
-    return "refused";
-  }
   if (error instanceof QwerqError) {
     if ("maybeStored" in error) {
       return error.maybeStored === true ? "maybe-stored" : "not-sent";
@@ -237,7 +235,7 @@ class Player {
         return replaced === true ? "replaced" : "published";
       }
       case "submit": {
-        const receipt = await this.#ready.submit(options.queue ?? "", bytes(options.payload ?? ""), { retryKeys: options.retry_keys === true });
+        const receipt = await this.#ready.submit(options.queue ?? "", bytes(options.payload ?? ""));
         while (options.check_when !== undefined && this.#ready.state !== options.check_when) {
           await new Promise((resolve) => setTimeout(resolve, 1));
         }
@@ -290,9 +288,8 @@ class Player {
         return this.#log.filter((line) => line.includes(word)).length;
       case "look":
         return `lane=${message().lane ?? ""} priority=${message().priority} delay_key=${message().delayKey ?? ""}`;
-      case "publish_batch":
       case "publish_all":
-        return this.#publishMany(verb, options);
+        return this.#publishAll(options);
       case "consume":
         this.#subscriptions.set(name, this.#ready.consume(options.queue ?? "", reading(options)));
         return undefined;
@@ -401,14 +398,10 @@ class Player {
     });
   }
 
-  async #publishMany(verb: "publish_batch" | "publish_all", { queue = "", messages = [], ...common }: Options): Promise<unknown> {
+  async #publishAll({ queue = "", messages = [], ...common }: Options): Promise<unknown> {
     const typed = this.#typed({ queue });
     const items = messages.map((own) => [{ value: own.payload }, publishing(own)] as const);
-    if (verb === "publish_all") {
-      await typed.publishAll(items, publishing(common));
-      return undefined;
-    }
-    const results = await typed.publishBatch(items, publishing(common));
+    const results = await typed.publishAll(items, publishing(common)).catch((error: unknown) => (error instanceof BatchError ? error.results : Promise.reject(error)));
     return results.map((result) => (result instanceof QwerqError ? nameOf(result) : "published"));
   }
 
@@ -417,7 +410,8 @@ class Player {
     const onDeadLetter = ({ payload, reason, attempts, error }: DeadLetter<Uint8Array>, { signal }: HandlerContext): Promise<void> =>
       this.#work(`${text(payload)} ${reason} ${attempts} ${error}`, signal);
     const limit = this.#limits.get(options.shared ?? "");
-    const handling = { ...reading(options), ...defined({ limit, weight: options.weight, group: options.group }), ...(options.dead_letters ? { onDeadLetter } : {}) };
+    const startAt = options.from_beginning ? ("beginning" as const) : undefined;
+    const handling = { ...reading(options), ...defined({ limit, weight: options.weight, group: options.group, broadcast: options.broadcast, startAt }), ...(options.dead_letters ? { onDeadLetter } : {}) };
     if (options.batches) {
       const limits = { messages: 3, waitMs: 3_600_000, keyRuns: options.key_runs === true };
       worker.handleBatch(options.queue ?? "", (batch, { signal }) => this.#work(batch.map(({ payload }) => text(payload)).join(" "), signal), { ...handling, ...limits });
@@ -480,6 +474,12 @@ class Player {
     if (payload.startsWith("relay")) {
       await this.#ready.call("stock", bytes(payload));
     }
+    if (payload.startsWith("submit")) {
+      const receipt = await this.#ready.submit("invoices", bytes(payload));
+      if (payload.endsWith("checked")) {
+        await assert.rejects(receipt.result);
+      }
+    }
     if (payload.startsWith("snooze")) {
       throw new SnoozeError(1_500);
     }
@@ -514,7 +514,8 @@ function have<T>(value: T | undefined): T {
 function publishing({ key: idempotencyKey, lane, priority, delay_key: delayKey, delay_ms: delayMs, ...rest }: Options): PublishOptions {
   const parts = rest.parts === undefined ? undefined : { count: rest.parts, ...(rest.accept_failures && { requireSuccess: false }) };
   const part = rest.part_of === undefined ? undefined : { delayKey: rest.part_of, index: 0 };
-  return defined({ idempotencyKey, lane, priority, delayKey, delayMs, maxDelayMs: rest.max_delay_ms, uniqueKey: rest.unique_key, parts, part });
+  const id = rest.id === undefined ? undefined : formatId(bytes(rest.id));
+  return defined({ id, idempotencyKey, lane, priority, delayKey, delayMs, maxDelayMs: rest.max_delay_ms, uniqueKey: rest.unique_key, parts, part });
 }
 
 function defined(options: object): object {

@@ -28,6 +28,7 @@ use crate::lease::settlement::Note;
 use crate::log::Log;
 use crate::pending::batch::PublishQueue;
 use crate::pending::retry_key::{Resend, RetryKeys};
+use crate::pending::submit::Unreported;
 use crate::pending::window::Window;
 use crate::settings::ClientBuilder;
 use crate::shared::buffer::SubscriptionBuffer;
@@ -69,6 +70,8 @@ pub(crate) struct Shared {
     /// The result of the completed shutdown.
     closed_with: OnceLock<Result<(), Error>>,
     pub(crate) retry_keys: RetryKeys,
+    /// The failed submits that `close` reports.
+    pub(crate) unreported: Arc<Unreported>,
     /// Wakes each worker when the broker wants a handler cancelled.
     workers: Unpoisoned<Vec<Weak<WakeUp>>>,
     /// The runtime has ended the connection's task.
@@ -154,6 +157,7 @@ impl Shared {
             connection: watch::Sender::new(ConnectionState::Connected),
             closed_with: OnceLock::new(),
             retry_keys: RetryKeys::new(),
+            unreported: Arc::default(),
             workers: Unpoisoned::default(),
             has_lost_its_runtime: AtomicBool::new(false),
         }
@@ -266,7 +270,7 @@ impl Shared {
         let publish_queues = self.publish_queues.lock();
         publish_queues
             .values()
-            .filter(|other| other.queue == queue)
+            .filter(|other| *other.queue == *queue)
             .flat_map(|publish_queue| publish_queue.unanswered())
             .collect()
     }

@@ -67,7 +67,8 @@ impl Running {
             adaptive,
         )
         .await?;
-        let group = subscription.group().into();
+        let group: Arc<str> = subscription.group().into();
+        worker.check_mode(&group)?;
         let waits = match &worker.limit {
             Some(limit) => Arc::clone(&limit.waits),
             None => Arc::new(SlotWaits::new(worker.at_once())),
@@ -275,7 +276,7 @@ pub(crate) async fn finish(mut running: JoinSet<()>, stop: &Stop) {
 
 /// Waits for tasks that were cancelled. One that blocks its thread does not notice that, so the
 /// wait is short.
-async fn wait_briefly(mut cancelled: JoinSet<()>) {
+async fn wait_briefly<T: 'static>(mut cancelled: JoinSet<T>) {
     let _ =
         tokio::time::timeout(CUT_SHORT, async { while cancelled.join_next().await.is_some() {} })
             .await;
