@@ -231,5 +231,8 @@ async fn no_outcome_of_a_job_a_call_or_a_publish_leaves_memory_or_tasks_behind()
     // the rounds are judged one by one.
     let growing = after_round.windows(2).filter(|pair| pair[1].0 > pair[0].0).count();
     assert!(growing < ROUNDS * 3 / 4, "bytes and tasks: {after_round:?}");
-    assert!(after_round.iter().all(|(_, tasks)| *tasks == after_round[0].1), "{after_round:?}");
+    // A short-lived task may be running when a round ends, but a leaked one is there in every round.
+    let fewest_tasks = |rounds: &[(isize, usize)]| rounds.iter().map(|(_, tasks)| *tasks).min();
+    let (first, last) = (&after_round[..5], &after_round[ROUNDS - 5..]);
+    assert_eq!(fewest_tasks(first), fewest_tasks(last), "{after_round:?}");
 }
