@@ -41,15 +41,17 @@ fn a_json_row_is_read_with_the_version_of_its_insert() {
     fixture.insert_json("a", r#"{"note": "early"}"#);
     let second = r#"string id = 1; reserved 2; reserved "cents"; string note = 3;"#;
     fixture.register("a", second);
+    // The second version reserves the first key, and has never had the second.
     fixture.insert_json("a", r#"{"cents": 2}"#);
+    fixture.insert_json("a", r#"{"cnts": 2}"#);
     fixture.register("a", &format!("{second} bool paid = 4;"));
     fixture.insert_json("a", r#"{"paid": true}"#);
     fixture.run_on_broker("contract rollback a --version 2 --force");
     fixture.insert_json("a", "{}");
 
     fixture.until_outbox_has(&fixture.relay(), 0);
-    assert_eq!(fixture.versions("a"), [1, 2, 3, 2]);
-    assert_eq!(fixture.postgres.sql("select body from qwerq_outbox_refused"), r#"{"cents": 2}"#);
+    assert_eq!(fixture.versions("a"), [1, 2, 2, 3, 2]);
+    assert_eq!(fixture.postgres.sql("select body from qwerq_outbox_refused"), r#"{"cnts": 2}"#);
 }
 
 #[test]
