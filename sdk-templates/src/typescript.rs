@@ -381,6 +381,7 @@ const RUNTIME: &[(&str, &str)] = &[
     ("transport.ts", include_str!("../typescript/runtime/src/transport.ts")),
     ("turns.ts", include_str!("../typescript/runtime/src/turns.ts")),
     ("unanswered.ts", include_str!("../typescript/runtime/src/unanswered.ts")),
+    ("unhandled.ts", include_str!("../typescript/runtime/src/unhandled.ts")),
     ("unreported.ts", include_str!("../typescript/runtime/src/unreported.ts")),
     ("value_error.ts", include_str!("../typescript/runtime/src/value_error.ts")),
     ("value_rules.ts", include_str!("../typescript/runtime/src/value_rules.ts")),

@@ -17,10 +17,11 @@ from .event_loop import running_loop
 from .failure import action_of, raise_if_verdict, verdict_of
 from .hooks import Attempt, Hooks
 from .lease import ACK
-from .publish_batch import Receipt
+from .publish_batch import Receipt, confirm_submits
 from .report import warn
 from .signals import exit_at_once, exit_code
 from .stack import stack_of_error
+from .task_publishes import TaskPublish, confirm_publishes
 from .threads import Threads, in_thread
 from .unawaited import Calls, current_calls
 
@@ -62,11 +63,12 @@ def is_async(function: Callable[..., Any]) -> bool:
 def awaited(
     function: Callable[[Any], Any],
     threads: Threads | None = None,
-    confirm: Callable[[Any, list[Receipt]], Awaitable[None]] | None = None,
+    confirm: Callable[[Any, Callable[[], Awaitable[None]]], Awaitable[None]] | None = None,
 ) -> Callable[[Any], Awaitable[Any]]:
     """A handler that can be awaited. A plain function runs in a thread, so that it may block.
 
-    When it has returned, `confirm` receives its argument and the submits that have not succeeded.
+    When it has returned, and some of its publishes have not succeeded, `confirm` receives its
+    argument and a function that waits for them.
     """
     checked_handler(function)
     blocking = None if is_async(function) else partial(with_fresh_connections, function)
@@ -83,23 +85,33 @@ def awaited(
             )
             if result is not None:
                 result = await unwrapped(result)
+            if calls.made is not None:
+                calls.check(result)
+                if calls.made and confirm is not None:
+                    await asyncio.sleep(0)  # lets the calls begin that it has passed to new tasks
         except Exception as error:
             if calls.made is not None and verdict_of(error) is not None:
                 calls.check()
             raise
         finally:
-            calls.is_over = True
+            publishes = calls.end()
             try:
                 current_calls.reset(token)
             except ValueError:
                 pass  # the garbage collector closes this coroutine, in another context
-        if calls.made is not None:
-            calls.check(result)
-        if calls.submitted and confirm is not None:
-            await confirm(argument, list(calls.submitted))
+        if (calls.submitted or publishes) and confirm is not None:
+            await confirm(argument, partial(_stored, list(calls.submitted or ()), publishes))
         return result
 
     return call
+
+
+async def _stored(submits: Sequence[Receipt], publishes: Sequence[TaskPublish]) -> None:
+    """Waits for a handler's messages, and raises RuntimeError if one has failed unread."""
+    errors = await confirm_submits(submits), await confirm_publishes(publishes)
+    for error in errors:
+        if error is not None:
+            raise RuntimeError("the handler did not await a publish, and it failed") from error
 
 
 async def unwrapped(result: Any) -> Any:

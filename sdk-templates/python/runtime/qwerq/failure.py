@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator, Sequence
-from typing import cast
+from typing import TypeGuard, cast
 
 from . import opcode
 from .durations import Duration, delay_milliseconds, milliseconds
@@ -24,6 +24,7 @@ __all__ = [
     "cause_of",
     "handler_error",
     "is_relayed_fault",
+    "is_verdict",
     "limited",
     "members_of",
     "raise_if_verdict",
@@ -98,9 +99,16 @@ class ChildTraceback(Exception):
         self.action = action
 
 
+def is_verdict(value: object) -> TypeGuard[Verdict | type[Verdict]]:
+    """Whether a value is a verdict or the class of one, which `raise` accepts too."""
+    return value is not None and (
+        isinstance(value, Verdict) or (isinstance(value, type) and issubclass(value, Verdict))
+    )
+
+
 def raise_if_verdict(value: object) -> object:
     """Raises a verdict that a handler has returned, and passes any other value on."""
-    if isinstance(value, Verdict):
+    if is_verdict(value):
         try:
             raise value
         finally:

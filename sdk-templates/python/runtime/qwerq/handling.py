@@ -31,7 +31,6 @@ from .hooks import Hooks
 from .key_overlap import RunningKeys
 from .lease import MAX_LEASE_OVER, SETTLED, LeaseAction
 from .process_starter import Starter
-from .publish_batch import Receipt, confirm_submits
 from .report import warn
 from .results import Around
 from .shared_limit import Share, SharedLimit
@@ -142,7 +141,7 @@ class Handling:
         self._tasks: dict[Task[None], tuple[Sequence[Message[Any]], float] | None] = {}
         # How many of them wait for messages.
         self._waiting = 0
-        # The retired tasks whose acks wait for the submits of their handlers.
+        # The retired tasks whose acks wait for the publishes of their handlers.
         self._confirming: dict[Task[None], Sequence[Message[Any]]] = {}
         self._abandoned = Abandoned(subscription.queue)
         # The waits for abandoned threads, by the ID and sequence number of each of their messages.
@@ -328,8 +327,8 @@ class Handling:
         task.remove_done_callback(self._failed)
         self._replace(task)
 
-    async def _confirm(self, argument: Any, submits: list[Receipt]) -> None:
-        """Delays the ack of a handler's messages until its submits are stored."""
+    async def _confirm(self, argument: Any, stored: Callable[[], Awaitable[None]]) -> None:
+        """Delays the ack of a handler's messages until `stored` has confirmed its publishes."""
         task = cast("Task[None]", asyncio.current_task())
         work = self._tasks.get(task)
         if work is not None:
@@ -345,7 +344,7 @@ class Handling:
             self._confirming[task] = messages
             self._free_slot(task)
             self._replace(task)
-        await confirm_submits(submits)
+        await stored()
 
     def _has_trace(self, task: Any) -> bool:
         """Whether the task was cancelled, or its context has changed. Python 3.10 has no

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any
 
 from .attempt import awaited, is_async, unwrapped
 from .django_connections import with_fresh_connections
-from .failure import Verdict, verdict_of
+from .failure import is_verdict, verdict_of
 from .process_databases import ChildDatabases
 from .process_pickle import Code, dumps, load_code
 from .process_protocol import Failure, Job, Load, Outcome, Setup
@@ -185,7 +185,7 @@ def _event_loop() -> asyncio.AbstractEventLoop:
 
 def _sendable(result: Any) -> object:
     """Replaces a return value that cannot be a result. It may be large or impossible to pickle."""
-    if result is None or hasattr(result, "SerializeToString") or isinstance(result, Verdict):
+    if result is None or hasattr(result, "SerializeToString") or is_verdict(result):
         return result
     try:
         return payload_of(result)

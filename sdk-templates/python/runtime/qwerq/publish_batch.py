@@ -180,8 +180,8 @@ def _call_both(
     second(result)
 
 
-async def confirm_submits(receipts: Sequence[Receipt]) -> None:
-    """Waits for a handler's submits, and raises RuntimeError if one has failed unread."""
+async def confirm_submits(receipts: Sequence[Receipt]) -> QwerqError | None:
+    """Waits for a handler's submits, and returns the first failure that nobody has read."""
     for receipt in receipts:
         if receipt._result is None:
             # A task that awaits the receipt wakes first, and so receives the error.
@@ -189,9 +189,7 @@ async def confirm_submits(receipts: Sequence[Receipt]) -> None:
             receipt.when_resolved(partial(_set, resolved))
             await resolved.wait()
     unread = [receipt.result for receipt in receipts if receipt.unreported is not None]
-    for result in unread:
-        if isinstance(result, QwerqError):
-            raise RuntimeError("the handler did not await a publish, and it failed") from result
+    return next((result for result in unread if isinstance(result, QwerqError)), None)
 
 
 def _set(event: Event, _: object) -> None:

@@ -50,7 +50,7 @@ from .subscription import (
     wire_start_at,
 )
 from .type_parameters import Body, Group, KeepsRecords, Records
-from .unawaited import watched
+from .unawaited import publishing, watched
 from .wire import (
     CancelDelayed,
     Control,
@@ -162,10 +162,11 @@ class BaseQueue(Generic[T, Group, Body, Records]):
             published = await emails.publish(b"hello", idempotency_key="welcome-42", timeout=5)
             print(published.id)
         """
-        payload = self._encode(message)
-        return await self._client._publisher.publish(
-            self.name, self._fingerprint, payload, options or NO_OPTIONS, timeout
-        )
+        with publishing():
+            payload = self._encode(message)
+            return await self._client._publisher.publish(
+                self.name, self._fingerprint, payload, options or NO_OPTIONS, timeout
+            )
 
     @watched
     async def submit(self, message: T, **options: Unpack[PublishOptions]) -> Receipt:
@@ -194,9 +195,12 @@ class BaseQueue(Generic[T, Group, Body, Records]):
         If some fail, the others are still stored, and this raises `BatchError` with the result of
         each message. `delay_key`, `unique_key` and `id` must be set for each message.
         """
-        outgoing = self._outgoing(messages, options)
-        publisher = self._client._publisher
-        return all_of(await publisher.publish_each(self.name, self._fingerprint, outgoing, timeout))
+        with publishing():
+            outgoing = self._outgoing(messages, options)
+            publisher = self._client._publisher
+            return all_of(
+                await publisher.publish_each(self.name, self._fingerprint, outgoing, timeout)
+            )
 
     @watched
     async def publish_atomic(
@@ -206,9 +210,10 @@ class BaseQueue(Generic[T, Group, Body, Records]):
 
         They must fit in one frame. Raises the error of the message that caused the refusal.
         """
-        return await self._client._publisher.publish_atomic(
-            self.name, self._fingerprint, self._encode_all(messages, options)
-        )
+        with publishing():
+            return await self._client._publisher.publish_atomic(
+                self.name, self._fingerprint, self._encode_all(messages, options)
+            )
 
     @watched
     async def publish_parts(
@@ -244,40 +249,41 @@ class BaseQueue(Generic[T, Group, Body, Records]):
             pages, books = client.queue("pages"), client.queue("books")
             await pages.publish_parts([b"1", b"2"], books, b"bind", deadline=600, delay_key="b-7")
         """
-        delay_key, key = options.get("delay_key"), options.get("idempotency_key")
-        if not delay_key:
-            raise invalid("a set of parts needs a `delay_key` as its name")
-        if wrong := [
-            name for name in ("delay", "deliver_at", "parts") if options.get(name) is not None
-        ]:
-            raise TypeError(f"`publish_parts` sets `{wrong[0]}` by itself; leave it out")
-        # A part that cannot be written ends the call before a message waits for it.
-        outgoing = self._encode_all(messages, NO_OPTIONS)
-        options["delay"], options["parts"] = (
-            deadline,
-            Parts(len(outgoing), group or "", require_success and not accept_failures),
-        )
-        publisher = self._client._publisher
-        waiting = await publisher.publish(
-            queue.name, queue._fingerprint, queue._encode(message), options, timeout
-        )
-        if waiting.dead_lettered is not None:
-            raise copy_to_raise(waiting.dead_lettered)
-        named: list[Outgoing] = [
-            (
-                payload,
-                {
-                    "idempotency_key": f"{key}/{index}" if key else None,
-                    **own,
-                    "part": Part(delay_key, index, queue.name, waiting.id),
-                },
+        with publishing():
+            delay_key, key = options.get("delay_key"), options.get("idempotency_key")
+            if not delay_key:
+                raise invalid("a set of parts needs a `delay_key` as its name")
+            if wrong := [
+                name for name in ("delay", "deliver_at", "parts") if options.get(name) is not None
+            ]:
+                raise TypeError(f"`publish_parts` sets `{wrong[0]}` by itself; leave it out")
+            # A part that cannot be written ends the call before a message waits for it.
+            outgoing = self._encode_all(messages, NO_OPTIONS)
+            options["delay"], options["parts"] = (
+                deadline,
+                Parts(len(outgoing), group or "", require_success and not accept_failures),
             )
-            for index, (payload, own) in enumerate(outgoing)
-        ]
-        return PublishedParts(
-            waiting,
-            all_of(await publisher.publish_each(self.name, self._fingerprint, named, timeout)),
-        )
+            publisher = self._client._publisher
+            waiting = await publisher.publish(
+                queue.name, queue._fingerprint, queue._encode(message), options, timeout
+            )
+            if waiting.dead_lettered is not None:
+                raise copy_to_raise(waiting.dead_lettered)
+            named: list[Outgoing] = [
+                (
+                    payload,
+                    {
+                        "idempotency_key": f"{key}/{index}" if key else None,
+                        **own,
+                        "part": Part(delay_key, index, queue.name, waiting.id),
+                    },
+                )
+                for index, (payload, own) in enumerate(outgoing)
+            ]
+            return PublishedParts(
+                waiting,
+                all_of(await publisher.publish_each(self.name, self._fingerprint, named, timeout)),
+            )
 
     def _encode_all(
         self, messages: Iterable[BatchItem[T]], options: PublishOptions

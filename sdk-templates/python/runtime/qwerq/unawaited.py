@@ -10,17 +10,19 @@ from __future__ import annotations
 import inspect
 import weakref
 from collections.abc import Callable, Coroutine
+from contextlib import AbstractContextManager, nullcontext
 from contextvars import ContextVar
 from functools import wraps
 from types import CoroutineType
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from .coroutine_function import as_coroutine_function
+from .task_publishes import TaskPublish
 
 if TYPE_CHECKING:
     from .publish_batch import Receipt
 
-__all__ = ["Calls", "check_calls", "current_calls", "watched"]
+__all__ = ["Calls", "check_calls", "current_calls", "publishing", "watched"]
 
 F = TypeVar("F", bound=Callable[..., Coroutine[Any, Any, Any]])
 
@@ -34,6 +36,8 @@ class Calls:
     made: list[CoroutineType[Any, Any, Any]] | None = None
     submitted: dict[Receipt, None] | None = None
     """The handler's submits that have not succeeded, in order."""
+    publishes: dict[TaskPublish, None] | None = None
+    """The publishes of the handler and its tasks that have not succeeded, in order."""
     is_over = False
     """The handler has ended. Tasks that it has left behind still find this in their context."""
     _forgotten = ""
@@ -52,6 +56,15 @@ class Calls:
         if self.submitted is None:
             self.submitted = {}
         return self.submitted
+
+    def end(self) -> list[TaskPublish]:
+        """Stops listing calls. Returns the publishes that are pending or have failed unread."""
+        self.is_over = True
+        if not self.publishes:
+            return []
+        unconfirmed = [one for one in self.publishes if one.is_pending or one.is_unread]
+        self.publishes.clear()
+        return unconfirmed
 
     def check(self, result: object = None) -> None:
         """Raises RuntimeError if a call was forgotten. Nobody awaits those in a list that the
@@ -93,6 +106,19 @@ def check_calls() -> None:
     calls = current_calls.get()
     if calls is not None and calls.made is not None and not calls.is_over:
         calls.check()
+
+
+_UNLISTED = nullcontext()
+
+
+def publishing() -> AbstractContextManager[None]:
+    """Returns the context manager that lists a publish with the running handler, if any."""
+    calls = current_calls.get()
+    if calls is None or calls.is_over:
+        return _UNLISTED
+    if calls.publishes is None:
+        calls.publishes = {}
+    return TaskPublish(calls.publishes)
 
 
 def watched(method: F) -> F:

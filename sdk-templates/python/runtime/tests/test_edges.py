@@ -65,6 +65,10 @@ def test_a_forgotten_await_counts_before_a_verdict_in_a_result_and_in_a_call(run
         run(testing.call(lambda _: bool(worker.client.queue("mails").publish(b"x")), b"x"))
 
 
+def test_a_handler_may_return_the_class_of_a_verdict(run: Run) -> None:
+    assert run(testing.handle(lambda _: qwerq.Reject, b"x")).rejected
+
+
 def test_a_handler_publishes_in_each_way_that_works(run: Run) -> None:
     worker = qwerq.Worker()
     tasks: list[asyncio.Task[qwerq.Published]] = []

@@ -41,6 +41,9 @@ export function checkWellFormed(value: unknown, path: string): void {
 
 /** Refuses an option that is set and not among the `known` ones of `what`, because it would have no effect. */
 export function checkOptionNames(what: string, options: object, known: object): void {
+  if (typeof options !== "object") {
+    throw invalid(`the options of ${what} are a ${typeof options}; use an object`);
+  }
   for (const name of Object.keys(options)) {
     if (!Object.hasOwn(known, name) && Reflect.get(options, name) !== undefined) {
       const similar = Object.keys(known).find((other) => other.toLowerCase().startsWith(name.replace(/_/g, "").toLowerCase()));

@@ -49,11 +49,14 @@ function checkNoObject(what: string, key: unknown): void {
   if (Object(key) === key) {
     throw invalid(`the ${what} is an object; use a string`);
   }
+  if (Number.isNaN(key)) {
+    throw invalid(`the ${what} is NaN; use a string`);
+  }
 }
 
 function checkText(what: string, text: string, bytesMax: number): void {
   if (typeof text !== "string") {
-    throw invalid(`the ${what} is a ${typeof text}; use a string`);
+    throw invalid(`the ${what} is ${typeof text === "object" ? "an" : "a"} ${typeof text}; use a string`);
   }
   // A UTF-16 unit takes at most three bytes.
   const bytes = text.length * 3 > bytesMax ? new TextEncoder().encode(text).length : 0;

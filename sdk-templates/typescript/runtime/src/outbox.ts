@@ -1,13 +1,14 @@
 // The publishes that one call of a handler has begun. Its messages are acknowledged only after them. If one fails and the program has not
-// awaited it, the attempt fails.
+// awaited it, or lets it end as an unhandled rejection, the attempt fails.
 //
 // An AsyncLocalStorage says which call publishes. Before Node 24 that slows every promise of the program, so it begins with the first publish
-// during a call. Without it, a publish that nobody awaits counts for all calls that run.
+// during a call. Without it, a publish counts for all calls that run.
 
 import { Link } from "./chain.js";
 import type { SlotWaits } from "./deadlock.js";
 import { type Storage, isStorageCheap, newStorage } from "./scope.js";
 import { defer } from "./turns.js";
+import { observeRejection } from "./unhandled.js";
 
 let storage: Storage<Outbox> | undefined;
 /** The calls that run without the storage, and the one that has not reached its first `await`. */
@@ -40,8 +41,8 @@ interface Publish {
   readonly given: Watched<unknown>;
   /** Resolves with the error, if there is one. */
   readonly outcome: Promise<{ error: unknown } | undefined>;
-  /** It is known which call has begun it. */
-  readonly isCertain: boolean;
+  /** The program has passed its error on, and nothing has caught it. */
+  isUnhandled: boolean;
   /** Keeps `close` from repeating the failure of a submit. */
   readonly markReported: (() => void) | undefined;
 }
@@ -87,9 +88,9 @@ export class Outbox {
     this.close();
     let unheard: { error: unknown } | undefined;
     for (const publish of this.#publishes ?? []) {
-      const failure = publish.isCertain || !publish.given.isHeard ? await publish.outcome : undefined;
+      const failure = await publish.outcome;
       this.#publishes?.delete(publish);
-      if (failure !== undefined && !publish.given.isHeard) {
+      if (failure !== undefined && (publish.isUnhandled || !publish.given.isHeard)) {
         publish.markReported?.();
         unheard ??= failure;
       }
@@ -128,11 +129,15 @@ export class Outbox {
     return <T>(promise: Promise<T>, markReported?: () => void): Promise<T> => {
       const given = new Watched<T>((resolve, reject) => void promise.then(resolve, reject));
       const succeeded = (): undefined => void owners.forEach((owner) => owner.#publishes?.delete(publish));
-      const failed = (error: unknown): { error: unknown } => {
+      const failed = async (error: unknown): Promise<{ error: unknown }> => {
         given.silence();
+        await observeRejection(error, () => {
+          // The publishes of several calls can fail with the same error.
+          publish.isUnhandled ||= own === undefined || (storage?.getStore() ?? own) === own;
+        });
         return { error };
       };
-      const publish: Publish = { given, outcome: promise.then(succeeded, failed), isCertain: own !== undefined, markReported };
+      const publish: Publish = { given, outcome: promise.then(succeeded, failed), isUnhandled: false, markReported };
       owners.forEach((owner) => (owner.#publishes ??= new Set()).add(publish));
       return given;
     };

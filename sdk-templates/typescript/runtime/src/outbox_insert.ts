@@ -54,7 +54,8 @@ async function insertChecked(
     const ending = `where (select ${condition}) order by n returning 1 as inserted`;
     const conditional = statement.replace(/order by n$/, () => ending);
     const result = await driver.execute(conditional, parameter);
-    return driver.mustCount ? counted(result) : result;
+    const isReadable = driver.isOpen === true || (rowCount(result) ?? returnedRows(result)) !== undefined;
+    return driver.mustCount || !isReadable ? counted(result) : result;
   };
 
   // Both statements are queued at once, so that the caller's next statement cannot come between.
@@ -74,7 +75,7 @@ async function insertChecked(
     return first;
   }
   if (first === undefined) {
-    // The driver hides the result, so nothing can be verified. The rows must still be inserted.
+    // It reports 0 rows even for the probe, so nothing can be verified. Insert the rows anyway.
     await insertIf(UNVERIFIED_ATTEMPT);
     return undefined;
   }
@@ -87,7 +88,7 @@ async function insertChecked(
   return inserted;
 }
 
-/** Converts what a plain function has returned to a result of pg. Throws if it has no row count. */
+/** Converts the result of a function or a wrapper to one of pg. Throws if it has no row count. */
 function counted(result: unknown): unknown {
   const isNumber = typeof result === "number" || typeof result === "bigint";
   const count = isNumber ? Number(result) : (rowCount(result) ?? returnedRows(result));

@@ -2,7 +2,7 @@
 // from items. Knows no socket; read on in `publish_batch`.
 
 import { encode, encodeExactly, millis, wholeNumber } from "./encode.js";
-import { type QwerqError, fromWire } from "./errors.js";
+import { type QwerqError, fromWire, invalid } from "./errors.js";
 import { formatId, parseId } from "./message_id.js";
 import type { Part, Parts } from "./parts.js";
 import { Reader } from "./reader.js";
@@ -99,7 +99,12 @@ export function wireHeaders(headers: HeadersInit | undefined): { name: string; v
     return [];
   }
   const pairs = Symbol.iterator in headers ? [...headers] : Object.entries(headers);
-  return pairs.map(([name, value]: [string, string]) => ({ name, value }));
+  return pairs.map(([name, value]: [string, string]) => {
+    if (typeof value === "object" && String(value) === "[object Object]") {
+      throw invalid(`the header ${JSON.stringify(name)} is an object; use a string`);
+    }
+    return { name, value };
+  });
 }
 
 /** Whether the caller gave the message a key. */

@@ -2,7 +2,7 @@
 
 import type { Client } from "./client.js";
 import type { Decode } from "./delivery.js";
-import { millis } from "./encode.js";
+import { checkOptionNames, millis } from "./encode.js";
 import { invalid, ignoreCode } from "./errors.js";
 import { checkFlowOptions } from "./flow_control.js";
 import * as Opcode from "./opcode.js";
@@ -94,6 +94,26 @@ export interface Schedule<T> {
   readonly ttlMs?: number;
 }
 
+/** A {@link Schedule} can be passed as options, so its other fields are accepted too. */
+const OPTION_NAMES: Record<keyof ScheduleOptions | keyof Schedule<unknown>, true> = {
+  cron: true,
+  everyMs: true,
+  tz: true,
+  missed: true,
+  jitterMs: true,
+  headers: true,
+  orderingKey: true,
+  lane: true,
+  priority: true,
+  ttlMs: true,
+  name: true,
+  body: true,
+  paused: true,
+  nextRun: true,
+  lastRun: true,
+  fromCode: true,
+};
+
 /** The schedules of one queue. */
 export class Schedules<T> {
   readonly #client: Client;
@@ -117,6 +137,7 @@ export class Schedules<T> {
   }
 
   async upsert(name: string, payload: Uint8Array, options: ScheduleInput): Promise<Schedule<T>> {
+    checkOptionNames("a schedule", options, OPTION_NAMES);
     const { cron, everyMs, tz, missed, jitterMs, headers, orderingKey, lane, priority, ttlMs } =
       options;
     if ((cron === undefined) === (everyMs === undefined)) {

@@ -78,6 +78,62 @@ test("a_dropped_publish_fails_its_attempt_although_the_program_listens_for_unhan
   assert.deepEqual(errors, []);
 });
 
+test("a_publish_whose_failure_ends_as_an_unhandled_rejection_fails_its_attempt", async (t) => {
+  const errors: unknown[] = [];
+  setRejectionListeners(t, [(error) => errors.push(error)]);
+  const { client, peer } = await scene(t);
+  const publish = (): Promise<unknown> => client.publish("mails", bytes("a"));
+  const forgetful: (() => unknown)[] = [
+    () => void publish().then(() => {}),
+    () => void publish().finally(() => {}),
+    () => [1].forEach(async () => void (await publish())),
+    () => void Promise.all([publish()]),
+    async () => void (await client.submit("mails", bytes("a"))).result.then(() => {}),
+  ];
+  const careful: (() => unknown)[] = [
+    () => void publish().then(() => {}).catch(() => {}),
+    () => void Promise.allSettled([publish()]),
+    () => [1].forEach(async () => {
+      try {
+        await publish();
+      } catch {}
+    }),
+  ];
+  const handlers = [...forgetful, ...careful];
+  void client.consume("q").forEach(async ({ seq }) => {
+    await Promise.resolve();
+    await handlers[Number(seq) - 1]?.();
+  });
+  const { subscription } = await agree(peer);
+  for (const [index, handler] of handlers.entries()) {
+    deliver(peer, subscription, [index + 1]);
+    const { id } = await peer.expect(Opcode.Publish, PublishSchema);
+    peer.send(Opcode.Error, ErrorSchema, { code: 1001, name: "invalid-argument", message: "no such address" }, id);
+    const fails = forgetful.includes(handler);
+    const { message } = await peer.expect(fails ? Opcode.Nack : Opcode.Ack, SettleSchema);
+    assert.match(message.reason, fails ? /did not await a publish.*no such address/ : /^$/);
+  }
+  assert.equal(errors.length, forgetful.length);
+  assert.equal(process.listenerCount("unhandledRejection"), 1);
+});
+
+test("options_that_would_be_misread_are_refused", async (t) => {
+  const client = await connectClient("test", { dial: new TestBroker().dial });
+  t.after(() => client.close());
+  const mails = makeQueue(client, StringValueSchema, MAILS);
+  const cases: [unknown, RegExp][] = [
+    [60_000, /options of a publish are a number/],
+    [{ idempotencyKey: Number.NaN }, /key is NaN/],
+    [{ uniqueKey: {} }, /key is an object/],
+    [{ headers: { a: {} } }, /header "a" is an object/],
+  ];
+  for (const [options, expected] of cases) {
+    await assert.rejects(mails.publish({}, options as never), expected);
+    await assert.rejects(mails.publishAtomic([{}], options as never), expected);
+  }
+  await assert.rejects(mails.upsertSchedule("s", {}, { cron: "@daily", timezone: "Europe/Berlin" } as never), /no option `timezone`/);
+});
+
 test("an_ack_does_not_wait_for_publishes_that_begin_after_the_handler_has_returned", async (t) => {
   const { client, peer } = await scene(t);
   const feed = async (): Promise<void> => {

@@ -89,6 +89,14 @@ test("a_function_must_return_its_row_count", async () => {
   }
 });
 
+test("a_wrapper_must_return_its_row_count", async () => {
+  for (const answer of [undefined, null, true, {}, "ok"]) {
+    await assert.rejects(outbox.publish({ query: async () => answer }, {}), /returned no row count/);
+  }
+  await assert.rejects(outbox.publish({ query: async () => 0 }, {}), /without a transaction/);
+  await outbox.publish({ query: async () => 1 }, {});
+});
+
 test("a_batch_cannot_share_a_key_that_identifies_one_message", async () => {
   await assert.rejects(outbox.publishAll(listener().execute, [{}, {}], { uniqueKey: "u" }), /set it for each message/);
 });

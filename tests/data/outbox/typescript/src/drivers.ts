@@ -116,13 +116,16 @@ neonConfig.fetchFunction = async (_url: string, { body }: { body: string }): Pro
 const wrap = (inner: pg.Pool | pg.PoolClient): OutboxTransaction => ({ query: (text, values) => inner.query(text, values) });
 await use("wrapper", (work) => byHand(() => work(wrap(client))), wrap(pool), neon(url));
 
-// A wrapper that hides its results inserts each row once, also when publishes overlap.
-const silent: OutboxTransaction = { query: async (text, values) => void (await client.query(text, values)) };
-await keepsOrder("silent", (work) => byHand(() => work(silent)), true);
+// A wrapper that hides its results is refused, and commits no row.
+await assert.rejects(outbox.outbox.publish({ query: async (text, values) => void (await pool.query(text, values)) }, {}), /no row count/);
+
+// A wrapper that returns only the row count inserts each row once, also when publishes overlap.
+const counting: OutboxTransaction = { query: async (text, values) => (await client.query(text, values)).rowCount };
+await keepsOrder("counting", (work) => byHand(() => work(counting)), true);
 const countRows = async (): Promise<number> => (await client.query('select from "My queues".qwerq_outbox')).rows.length;
 await client.query("begin");
 const before = await countRows();
-await Promise.all([silent, silent, wrap(client)].map((transaction) => outbox.outbox.publish(transaction, {})));
+await Promise.all([counting, counting, wrap(client)].map((transaction) => outbox.outbox.publish(transaction, {})));
 assert.equal(await countRows(), before + 3);
 await assert.rejects(outbox.outbox.publishAll(() => client.query("select"), [{}, {}]), /inserted 1 of 2 rows/);
 await client.query("rollback");
