@@ -54,7 +54,8 @@ async function insertChecked(
     const ending = `where (select ${condition}) order by n returning 1 as inserted`;
     const conditional = statement.replace(/order by n$/, () => ending);
     const result = await driver.execute(conditional, parameter);
-    const isReadable = driver.isOpen === true || (rowCount(result) ?? returnedRows(result)) !== undefined;
+    const isReadable =
+      driver.isOpen === true || (rowCount(result) ?? returnedRows(result)) !== undefined;
     return driver.mustCount || !isReadable ? counted(result) : result;
   };
 
