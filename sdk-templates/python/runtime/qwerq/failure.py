@@ -99,7 +99,7 @@ class ChildTraceback(Exception):
         self.action = action
 
 
-def is_verdict(value: object) -> TypeGuard[Verdict | type[Verdict]]:
+def is_verdict(value: object) -> TypeGuard[Exception | type[Exception]]:
     """Whether a value is a verdict or the class of one, which `raise` accepts too."""
     return value is not None and (
         isinstance(value, Verdict) or (isinstance(value, type) and issubclass(value, Verdict))
