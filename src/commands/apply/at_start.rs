@@ -94,7 +94,7 @@ impl StartFile {
         let mut races = 0;
         loop {
             let found = &super::read_broker(&client, &self.queues).await?;
-            let history = &History::read(&self.queues, found, true);
+            let history = &History::read(&self.queues, found, run.forced, true);
             let removes_from =
                 |queue: &str| !history.is_rollback && skipped.iter().all(|it| it.queue != queue);
             for queue in &mut queues {

@@ -1,5 +1,5 @@
 //! Removes the declarations that `serve --apply` must skip, because `apply` would refuse them or
-//! they are a rollback. The caller then plans the rest again.
+//! they undo an `apply`. The caller then plans the rest again.
 
 use qwerq_broker::problems::Skipped;
 use qwerq_codegen::diagnostic::Place;
@@ -7,7 +7,8 @@ use qwerq_codegen::diagnostic::Place;
 use super::check::Review;
 use super::check::harm::{Harm, Origin};
 use super::history::History;
-use super::plan::{Action, Kind, Loss, Plan};
+use super::plan::{Action, Kind, Loss, Plan, on_wire};
+use super::record::{self, Settings};
 use super::wanted::{Group, Queue, Schedule};
 use crate::input::setting::Setting;
 
@@ -79,6 +80,13 @@ fn first_conflict(
     if history.is_rollback && history.has_changed(&queue.name) && !plan.changes.is_empty() {
         return Some((Conflict::Whole, "the file would undo the last `apply`".to_owned()));
     }
+    let withdrawn = places_of(&history.withdrawn(&queue.name), queue, plan);
+    if !withdrawn.is_empty() {
+        return Some((
+            Conflict::At(withdrawn),
+            "`apply` has since removed or changed it".to_owned(),
+        ));
+    }
     if let Some(mistake) = plan.mistakes.iter().min_by_key(|mistake| mistake.place != contract) {
         let places = Vec::from_iter(mistake.place.clone());
         return Some((Conflict::At(places), mistake.message.clone()));
@@ -96,7 +104,7 @@ fn first_conflict(
         Origin::Setting(loss) => {
             loss.options().iter().filter_map(|name| queue.place_of(name)).cloned().collect()
         }
-        Origin::Queue => Vec::new(),
+        Origin::Queue | Origin::Schedule => Vec::new(),
         // A new group may be the old one under another name.
         Origin::Group => {
             let new = (plan.changes.iter())
@@ -106,6 +114,32 @@ fn first_conflict(
     };
     let conflict = if places.is_empty() { Conflict::Removal } else { Conflict::At(places) };
     Some((conflict, harm.summary()))
+}
+
+/// Returns the places of the declarations with which the plan would bring back one of `settings`.
+fn places_of(settings: &Settings, queue: &Queue, plan: &Plan) -> Vec<Place> {
+    let changes =
+        |kind: Kind, name: &str| plan.changes.iter().any(|it| it.kind == kind && it.name == name);
+    let declared = record::Table::of(queue, &on_wire(&plan.options())).settings;
+    let place_of = |setting: &record::Setting| match setting {
+        record::Setting::Option { name, .. } => {
+            queue.place_of(name).filter(|_| changes(Kind::Queue, ""))
+        }
+        record::Setting::SqsAttribute(_) | record::Setting::SqsTag(_) => {
+            queue.sqs.as_ref().map(|sqs| &sqs.place).filter(|_| changes(Kind::Queue, ""))
+        }
+        record::Setting::Schedule(name) | record::Setting::ScheduleKey { schedule: name, .. } => {
+            let schedule = queue.schedules.iter().find(|it| it.name == *name)?;
+            changes(Kind::Schedule, name).then_some(&schedule.place)
+        }
+        record::Setting::Group(name)
+        | record::Setting::Filter { group: name, .. }
+        | record::Setting::GroupOption { group: name, .. } => {
+            let group = queue.groups.iter().find(|it| it.name == *name)?;
+            changes(Kind::Group, name).then_some(&group.place)
+        }
+    };
+    declared.intersection(settings).filter_map(place_of).cloned().collect()
 }
 
 /// Removes the declarations at `places`, and returns their names. A group or schedule is removed as

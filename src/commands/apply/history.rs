@@ -10,17 +10,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use qwerq::Client;
 use qwerq_proto::{ErrorCode, router, wire};
 
+use super::force::Force;
 use super::plan::{Plan, Run, is_another_owner, on_wire};
+use super::recognition::{self, DeadLetterQueues};
 use super::record::{self, Record, Setting, Settings, Table};
 use super::wanted::Queue;
 use crate::broker::setup::{Found, Setup, pipelined};
 use crate::output::note;
 
 /// The records of one file, by queue.
-type Records = BTreeMap<String, Record>;
+pub(super) type Records = BTreeMap<String, Record>;
 
 /// The tables of a file, by queue.
-type Tables<'a> = BTreeMap<&'a str, Table>;
+pub(super) type Tables<'a> = BTreeMap<&'a str, Table>;
 
 /// Something that the file had at its last run, and no longer has.
 #[derive(Debug, Clone)]
@@ -29,6 +31,9 @@ pub(super) struct Departure {
     pub(super) subject: Subject,
     /// The schedules that leave with the queue.
     pub(super) schedules: Vec<String>,
+    /// Whether it has left a file that only resembles this one. That can stop the run, but changes
+    /// nothing.
+    pub(super) is_guess: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -47,16 +52,26 @@ pub(super) struct History<'a> {
     /// The id of the file.
     file: String,
     records: Records,
+    /// The main records that the file's tables take over from another file of their declarer.
+    inherited: Records,
+    /// The records of a file that this one resembles, if it continues none.
+    similar: Records,
+    /// The records of the owner's other files, by id.
+    others: BTreeMap<String, Records>,
+    dead: DeadLetterQueues<'a>,
     /// Whether the run is that of `serve --apply`.
     is_at_start: bool,
-    /// Whether the file was recognized only by its similarity, because it has kept no name.
-    pub(super) is_renamed: bool,
     /// Whether the file declares exactly what stood before the last run that changed something.
     pub(super) is_rollback: bool,
 }
 
 impl<'a> History<'a> {
-    pub(super) fn read(queues: &'a [Queue], found: &'a Found, is_at_start: bool) -> History<'a> {
+    pub(super) fn read(
+        queues: &'a [Queue],
+        found: &'a Found,
+        forced: Force<'_>,
+        is_at_start: bool,
+    ) -> History<'a> {
         let owner = queues.first().and_then(|queue| queue.owner.as_deref()).unwrap_or_default();
         let unknown = wire::QueueOptions::default();
         let mut tables: Tables<'_> =
@@ -74,45 +89,125 @@ impl<'a> History<'a> {
             }
         }
 
+        let dead = recognition::dead_letter_queues(queues, found);
+        let shared = |records: &Records| recognition::shared(records, &tables, &dead);
         let closest = files
             .iter()
-            .map(|(file, records)| (shared(records, &tables), Reverse(live(records).count()), file))
+            .map(|(file, records)| (shared(records), Reverse(live(records).count()), file))
             .filter(|(shared, ..)| *shared > 0)
             .max();
         let undone = || files.iter().find(|(_, records)| before(records) == digest);
         let known = closest.map(|(.., file)| file).or_else(|| undone().map(|(file, _)| file));
-        let renamed = || files.iter().find(|(_, it)| is_renamed(it, &tables, found, owner));
-        let renamed = known.is_none().then(renamed).flatten().map(|(file, _)| file);
-        let is_renamed = renamed.is_some();
+        let is_renamed = |it: &Records| recognition::is_renamed(it, &tables, &dead, found, owner);
+        let renamed = files.iter().find(|(_, records)| known.is_none() && is_renamed(records));
+        // Only `--force` confirms that a similar file is this one.
+        let confirmed = renamed.filter(|(_, it)| live(it).any(|(queue, _)| forced.includes(queue)));
+        let similar = renamed.filter(|_| confirmed.is_none());
+        let similar = similar.map(|(_, records)| records.clone()).unwrap_or_default();
 
         // Two first runs of one file must choose the same id.
-        let file = known.or(renamed).cloned().unwrap_or_else(|| {
+        let file = known.or(confirmed.map(|(file, _)| file)).cloned().unwrap_or_else(|| {
             let mut ids = (0..).map(|it: u32| record::digest([owner, &digest, &it.to_string()]));
             ids.find(|id| !files.contains_key(id)).expect("the number of files is finite")
         });
         let records = files.remove(&file).unwrap_or_default();
         let is_rollback = before(&records) == digest && recorded_digest(&records) != digest;
+        let inherited = tables.iter().filter_map(|(queue, table)| {
+            let main = main_record_for(table, found.any(queue)?, owner)?;
+            (main.file != file).then(|| ((*queue).to_owned(), main))
+        });
         History {
+            inherited: inherited.collect(),
             queues,
             found,
             tables,
             owner,
             file,
             records,
+            similar,
+            others: files,
+            dead,
             is_at_start,
-            is_renamed,
             is_rollback,
+        }
+    }
+
+    /// Returns the record that the file's table for a queue replaces.
+    fn previous(&self, queue: &str) -> Option<&Record> {
+        let is_whole = self.tables.get(queue).is_some_and(|table| table.is_whole);
+        let own = self.records.get(queue).filter(|record| !record.is_removed || is_whole);
+        self.inherited.get(queue).or(own)
+    }
+
+    fn removable(&self, record: &Record) -> Settings {
+        // The file of `serve --apply` may be older than the one that `apply` has deployed.
+        if self.is_at_start {
+            record.at_start.clone().unwrap_or_default()
+        } else {
+            record.table.settings.clone()
         }
     }
 
     /// Returns the settings of a queue that the run removes unless the file still has them.
     pub(super) fn recorded(&self, queue: &str) -> Settings {
-        match self.records.get(queue).filter(|record| !record.is_removed) {
-            // The file of `serve --apply` may be older than the one that `apply` has deployed.
-            Some(record) if self.is_at_start => record.at_start.clone().unwrap_or_default(),
-            Some(record) => record.table.settings.clone(),
-            None => Settings::new(),
-        }
+        let own = self.records.get(queue).filter(|record| !record.is_removed);
+        self.previous(queue).into_iter().chain(own).flat_map(|it| self.removable(it)).collect()
+    }
+
+    /// Returns what `serve --apply` has declared of a queue, and `apply` has since removed or
+    /// changed.
+    pub(super) fn withdrawn(&self, queue: &str) -> Settings {
+        let Some(record) = self.previous(queue) else { return Settings::new() };
+        let is_withdrawn = |setting: &&Setting| {
+            !record.table.settings.contains(setting)
+                || record.is_removed && matches!(setting, Setting::Schedule(_))
+        };
+        record.at_start.iter().flatten().filter(is_withdrawn).cloned().collect()
+    }
+
+    /// Whether a table looks less like an edit of the recorded one, which has no owner, than like
+    /// another team's: it keeps none of the settings, and brings a group or an owner.
+    pub(super) fn is_stranger(&self, queue: &Queue) -> bool {
+        let Some(old) = self.previous(&queue.name).filter(|it| it.owner.is_empty()) else {
+            return false;
+        };
+        let settings = &old.table.settings;
+        let keeps_any = record::options(settings).any(|name| queue.place_of(name).is_some())
+            || queue.groups.iter().any(|it| settings.contains(&Setting::Group(it.name.clone())))
+            || record::schedules(settings)
+                .any(|name| queue.schedules.iter().any(|it| it.name == *name));
+        let only_claims = queue.owner.is_some() && queue.schedules.is_empty();
+        !keeps_any && (!queue.groups.is_empty() || only_claims)
+    }
+
+    /// Whether the file is the rollback of a run that has removed no queue. Two files that take
+    /// turns look like rollbacks too, but each of them lacks a queue of the other.
+    pub(super) fn undoes_addition(&self) -> bool {
+        let is_kept = |queue: &&str| self.records.get(*queue).is_some_and(|it| !it.is_removed);
+        self.is_rollback
+            && self.tables.keys().all(is_kept)
+            && self.tables.keys().any(|queue| !self.dead.contains(queue))
+    }
+
+    /// Whether the file may be a recorded one of its owner, with only names and groups left.
+    pub(super) fn may_be_emptied(&self) -> bool {
+        let is_emptied = |records: &Records| {
+            live(records).all(|(_, record)| record.table.message_type.is_none())
+                && recognition::has_same_names(records, self.queues)
+        };
+        !self.owner.is_empty()
+            && self.tables.values().all(|table| !table.is_whole)
+            && self.others.values().any(is_emptied)
+    }
+
+    /// For a new file without an owner, returns the groups that other such consumers declare on a
+    /// queue. The file may be one of those after a rename.
+    pub(super) fn groups_of_lookalikes(&self, queue: &str) -> impl Iterator<Item = &String> {
+        let is_unknown = self.owner.is_empty() && self.records.is_empty();
+        let is_consumer = |records: &&Records| live(records).all(|(_, it)| !it.table.is_whole);
+        let files = self.others.values().filter(move |_| is_unknown).filter(is_consumer);
+        let records = files.filter_map(move |it| it.get(queue)).filter(|it| !it.is_removed);
+        records.flat_map(|record| record::groups(&record.table.settings))
     }
 
     /// Whether the file's table for the queue differs from the recorded one.
@@ -153,20 +248,21 @@ impl<'a> History<'a> {
     /// Returns the queues, rpcs and groups that have left the file since its last run.
     pub(super) fn departures(&self) -> Vec<Departure> {
         let mut departures = self.unrecorded_job_types();
-        for (queue, record) in live(&self.records) {
+        for (queue, record) in named(&self.records).chain(named(&self.similar)) {
+            let is_guess = record.file != self.file;
             let Some(setup) = self.found.any(queue) else { continue };
             if self.is_at_start && record.at_start.is_none() {
                 continue;
             }
 
             let table = self.tables.get(queue);
-            let recorded = self.recorded(queue);
+            let recorded = self.removable(record);
             let is_named = self.found.queues.contains_key(queue);
             let is_own = record.is_main && !self.is_foreign(&setup.info.owner);
             let has_contract = table.is_some_and(|table| table.message_type.is_some());
             let subject = match record.table.is_rpc {
                 true => (!has_contract).then_some(Subject::Rpc),
-                false => (record.table.is_whole && !is_named).then_some(Subject::Queue),
+                false => (record.has_queue() && !is_named).then_some(Subject::Queue),
             };
             if let Some(subject) = subject.filter(|_| is_own) {
                 // If a table is left, its own plan removes the schedules.
@@ -174,17 +270,22 @@ impl<'a> History<'a> {
                     !is_named && setup.schedules.get(*name).is_some_and(|it| !it.is_from_code)
                 });
                 let schedules = schedules.cloned().collect();
-                departures.push(Departure { queue: queue.to_owned(), subject, schedules });
+                departures.push(Departure {
+                    queue: queue.to_owned(),
+                    subject,
+                    schedules,
+                    is_guess,
+                });
                 continue;
             }
 
             for group in record::groups(&recorded) {
                 let setting = Setting::Group(group.clone());
                 let is_kept = table.is_some_and(|table| table.settings.contains(&setting));
-                if !is_kept && self.is_own_group(setup, group) {
+                if !is_kept && self.is_own_group(setup, group, &record.file) {
                     let subject = Subject::Group(group.clone());
                     let queue = queue.to_owned();
-                    departures.push(Departure { queue, subject, schedules: Vec::new() });
+                    departures.push(Departure { queue, subject, schedules: Vec::new(), is_guess });
                 }
             }
         }
@@ -210,14 +311,16 @@ impl<'a> History<'a> {
             queue: setup.info.name.clone(),
             subject: Subject::Rpc,
             schedules: Vec::new(),
+            is_guess: false,
         };
         self.found.all().filter(has_left).map(departure).collect()
     }
 
     /// Returns the queues that the file once had, or that its owner has and no file declares.
     pub(super) fn former_queues(&self) -> impl Iterator<Item = &'a Setup> {
-        self.found.others.values().filter(|setup| match self.records.get(&setup.info.name) {
-            Some(record) => record.is_main && record.table.is_whole,
+        let record_of = |queue: &str| self.records.get(queue).or_else(|| self.similar.get(queue));
+        self.found.others.values().filter(move |setup| match record_of(&setup.info.name) {
+            Some(record) => record.is_main && record.has_queue(),
             None => {
                 !self.owner.is_empty() && setup.info.owner == self.owner && !has_main_record(setup)
             }
@@ -230,24 +333,15 @@ impl<'a> History<'a> {
             && self.tables.get(queue).is_some_and(|table| table.is_rpc)
     }
 
-    /// Whether the file has a schedule of this name on a queue that it did not declare before.
-    pub(super) fn moves_schedule(&self, name: &str) -> bool {
-        let setting = Setting::Schedule(name.to_owned());
-        self.tables.iter().any(|(queue, table)| {
-            table.settings.contains(&setting)
-                && self.records.get(*queue).is_none_or(|record| record.is_removed)
-        })
-    }
-
     fn is_foreign(&self, owner: &str) -> bool {
         is_another_owner(owner, Some(self.owner))
     }
 
     /// Whether a group exists, and no other team or file has it.
-    fn is_own_group(&self, queue: &Setup, name: &str) -> bool {
+    fn is_own_group(&self, queue: &Setup, name: &str, file: &str) -> bool {
         let Some(group) = queue.groups.get(name) else { return false };
         let is_declared_there =
-            |it: Record| it.file != self.file && it.owner == group.owner && it.has_group(name);
+            |it: Record| it.file != file && it.owner == group.owner && it.has_group(name);
         !self.is_foreign(&group.owner) && !Record::all(queue).any(is_declared_there)
     }
 
@@ -313,15 +407,22 @@ impl<'a> History<'a> {
                 continue;
             }
             let is_main = old.is_some_and(|old| old.is_main) || self.takes_main(run, queue, &table);
-            let record = self.next_record(old.cloned().unwrap_or_default(), table);
+            let mut old = old.cloned().unwrap_or_default();
+            if let Some(main) = self.inherited.get(&queue.name) {
+                old.table.clone_from(&main.table);
+                old.at_start.clone_from(&main.at_start);
+            }
+            let record = self.next_record(old, table);
             next.insert(queue.name.clone(), record.stored_as(is_main));
         }
 
-        for (queue, old) in live(&self.records) {
+        for (queue, old) in named(&self.records) {
             let is_left = self.is_at_start && old.at_start.is_none();
             if !is_left && !self.found.queues.contains_key(queue) {
                 let is_rpc_removed = old.is_rpc_removed || old.table.is_rpc;
-                let record = Record { is_removed: true, is_rpc_removed, ..old.clone() };
+                // `serve --apply` may bring back what it has removed itself.
+                let at_start = old.at_start.clone().filter(|_| !self.is_at_start);
+                let record = Record { is_removed: true, is_rpc_removed, at_start, ..old.clone() };
                 next.insert(queue.to_owned(), record);
             }
         }
@@ -329,6 +430,7 @@ impl<'a> History<'a> {
     }
 
     fn next_record(&self, old: Record, mut table: Table) -> Record {
+        let had_queue = old.has_queue() && !old.is_removed;
         let mut at_start = old.at_start;
         if self.is_at_start {
             // What only `apply` has declared stays on the broker, and so in the record.
@@ -339,6 +441,7 @@ impl<'a> History<'a> {
         Record {
             owner: self.owner.to_owned(),
             file: self.file.clone(),
+            was_whole: had_queue && !had_rpc && !table.is_whole,
             is_removed: false,
             is_rpc_removed: had_rpc && table.message_type.is_none(),
             table,
@@ -360,13 +463,31 @@ impl<'a> History<'a> {
     }
 }
 
+/// Returns the queue's main record, if a table of this owner replaces it. A queue without an owner
+/// goes to the first file that has one.
+fn main_record_for(table: &Table, queue: &Setup, owner: &str) -> Option<Record> {
+    let main = Record::all(queue).find(|record| record.is_main)?;
+    let is_declarer = (main.owner == owner || main.owner.is_empty())
+        && !is_another_owner(&queue.info.owner, Some(owner));
+    let keeps_contract = main.table.message_type.is_some() && !main.is_removed;
+    let replaces = table.is_whole && (table.message_type.is_some() || !keeps_contract);
+    (is_declarer && replaces).then_some(main)
+}
+
 fn has_main_record(queue: &Setup) -> bool {
     queue.declarations.iter().any(|declaration| declaration.slot.is_empty())
 }
 
 /// Returns the records of the tables that the file had at its last run.
-fn live(records: &Records) -> impl Iterator<Item = (&str, &Record)> {
+pub(super) fn live(records: &Records) -> impl Iterator<Item = (&str, &Record)> {
     let kept = records.iter().filter(|(_, it)| !it.is_removed && !it.table.is_bare());
+    kept.map(|(queue, record)| (queue.as_str(), record))
+}
+
+/// Like [`live`], but includes the file's own queues of which only the name is left.
+fn named(records: &Records) -> impl Iterator<Item = (&str, &Record)> {
+    let kept = records.iter().filter(|(_, it)| !it.is_removed);
+    let kept = kept.filter(|(_, it)| it.was_whole || !it.table.is_bare());
     kept.map(|(queue, record)| (queue.as_str(), record))
 }
 
@@ -389,70 +510,4 @@ fn recorded_digest(records: &Records) -> String {
 
 fn digest_of<'a>(tables: impl Iterator<Item = (&'a str, &'a Table)>) -> String {
     record::digest(tables.flat_map(|(queue, table)| [queue, &table.digest]))
-}
-
-/// Counts the queues that both a recorded file and this one declare. Several files may list one
-/// group, so groups count only for a file without queues of its own.
-fn shared(records: &Records, tables: &Tables<'_>) -> usize {
-    let has_queues = live(records).any(|(_, record)| record.table.is_whole);
-    let is_shared = |(queue, old): &(&str, &Record)| {
-        let Some(new) = tables.get(queue) else { return false };
-        if has_queues {
-            let is_typed = |table: &Table| table.message_type.is_some();
-            old.table.is_whole && new.is_whole && is_typed(&old.table) == is_typed(new)
-        } else {
-            !new.is_whole && record::groups(&new.settings).any(|group| old.has_group(group))
-        }
-    };
-    live(records).filter(is_shared).count()
-}
-
-/// Whether a recorded file that shares no name with this one reappears in the queues that the broker
-/// does not have yet: with a twin for each of its tables, or as some of its rpcs under another
-/// prefix.
-fn is_renamed(records: &Records, tables: &Tables<'_>, found: &Found, owner: &str) -> bool {
-    let old: Vec<_> = live(records).collect();
-    if old.iter().any(|(_, record)| record.table.is_whole) {
-        let new: Vec<_> = tables.iter().filter(|(queue, _)| found.any(queue).is_none()).collect();
-        let has_twin = |old: &Table| new.iter().any(|(_, new)| is_twin(old, new, owner));
-        let has_moved = |(name, new): &(&&str, &Table)| {
-            old.iter().any(|(queue, record)| is_same_rpc((queue, &record.table), (name, new)))
-        };
-        return old.iter().all(|(_, record)| !record.table.is_whole || has_twin(&record.table))
-            || !new.is_empty() && new.iter().all(has_moved);
-    }
-
-    // Without an owner, this is what another team's first consumer looks like.
-    let has_new_group = |(queue, _): &(&str, &Record)| {
-        let (Some(table), Some(setup)) = (tables.get(queue), found.any(queue)) else {
-            return false;
-        };
-        let mut groups = record::groups(&table.settings);
-        !table.is_whole && groups.any(|group| !setup.groups.contains_key(group))
-    };
-    !owner.is_empty() && !old.is_empty() && old.iter().all(has_new_group)
-}
-
-/// Whether two tables look like one queue under two names.
-fn is_twin(old: &Table, new: &Table, owner: &str) -> bool {
-    if old.message_type.is_some() {
-        let has_same_names = record::groups(&old.settings).eq(record::groups(&new.settings))
-            && record::schedules(&old.settings).eq(record::schedules(&new.settings));
-        return old.message_type == new.message_type && (has_same_names || !owner.is_empty());
-    }
-    // The same options alone are common between teams.
-    let has_names =
-        record::groups(&old.settings).chain(record::schedules(&old.settings)).count() > 0;
-    old.digest == new.digest && (has_names || !owner.is_empty())
-}
-
-/// Whether two queues are rpcs with the same method and request type. Unrelated services share the
-/// well-known types, so those do not count.
-fn is_same_rpc((old_name, old): (&str, &Table), (new_name, new): (&str, &Table)) -> bool {
-    let [old_method, new_method] = [old_name, new_name].map(|name| name.rsplit('.').next());
-    let own_type = old.message_type.as_ref().filter(|name| !name.starts_with("google.protobuf."));
-    old.is_rpc
-        && new.is_rpc
-        && old_method == new_method
-        && own_type.is_some_and(|name| new.message_type.as_ref() == Some(name))
 }

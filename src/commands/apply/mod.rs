@@ -17,6 +17,7 @@ mod mistakes;
 pub(super) mod offline;
 mod plan;
 mod print_options;
+mod recognition;
 mod record;
 mod registry;
 mod relinking;
@@ -175,7 +176,7 @@ async fn apply(
 ) -> Result<(), Failure> {
     let found = &read_broker(client, queues).await?;
     run.forced.check(queues, found)?;
-    let history = &History::read(queues, found, false);
+    let history = &History::read(queues, found, run.forced, false);
     let mut queues = queues.to_vec();
     for queue in &mut queues {
         queue.recorded = history.recorded(&queue.name);

@@ -71,6 +71,13 @@ pub(super) fn schedules(settings: &Settings) -> impl Iterator<Item = &String> {
         .filter_map(|it| if let Setting::Schedule(name) = it { Some(name) } else { None })
 }
 
+/// Returns the names of the queue's options among the settings.
+pub(super) fn options(settings: &Settings) -> impl Iterator<Item = &String> {
+    settings
+        .iter()
+        .filter_map(|it| if let Setting::Option { name, .. } = it { Some(name) } else { None })
+}
+
 /// What a file declares of one queue.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -142,6 +149,8 @@ pub(super) struct Record {
     pub(super) is_forced: bool,
     /// The table as it was last declared.
     pub(super) table: Table,
+    /// Whether an earlier table declared the queue itself, and this one has at most its groups.
+    pub(super) was_whole: bool,
     /// Whether the table has left the file since.
     pub(super) is_removed: bool,
     pub(super) is_rpc_removed: bool,
@@ -170,6 +179,11 @@ impl Record {
             self.at_start.iter_mut().for_each(|settings| settings.retain(Setting::is_of_group));
         }
         self
+    }
+
+    /// Whether the queue is, or was, the file's own.
+    pub(super) fn has_queue(&self) -> bool {
+        self.table.is_whole || self.was_whole
     }
 
     pub(super) fn has_group(&self, group: &str) -> bool {

@@ -26,6 +26,9 @@ use crate::output::{Output, note, note_lines};
 /// Maximum number of mistakes that an error lists.
 const MISTAKES_MAX: usize = 50;
 
+/// Maximum number of queues that each get a line for the same undeclared option.
+const REPEATS_MAX: usize = 3;
+
 pub(super) struct Report {
     output: Output,
     is_json: bool,
@@ -139,7 +142,17 @@ impl Report {
         let key = |_: &Plan, it: &Undeclared| {
             (!is_json).then(|| undeclared_line(it, &it.kind.subject(&it.name, ""), ""))
         };
+        let mut options: BTreeMap<String, Vec<(&str, &Undeclared)>> = BTreeMap::new();
         for shared in repeats::merge(plans, |plan| &plan.undeclared, key) {
+            let Shared { plan, item, .. } = shared;
+            if shared.others.is_empty()
+                && !is_json
+                && item.kind == Kind::Option
+                && item.name.is_empty()
+            {
+                options.entry(undeclared_line(item, "", "")).or_default().push((&plan.queue, item));
+                continue;
+            }
             if shared.others.is_empty() {
                 self.undeclared(&shared.plan.queue, shared.item)?;
                 continue;
@@ -154,6 +167,7 @@ impl Report {
             )?;
         }
 
+        options.values().try_for_each(|queues| self.undeclared_option(queues))?;
         self.kept_settings(plans)?;
 
         for plan in plans {
@@ -339,6 +353,16 @@ impl Report {
 
         let line = undeclared_line(undeclared, &kind.subject(name, queue), &self.config);
         self.line(line + self.remedy(undeclared))
+    }
+
+    /// Prints an option that several queues may have with the same value, such as an older default.
+    fn undeclared_option(&mut self, queues: &[(&str, &Undeclared)]) -> Result<(), Failure> {
+        if queues.len() <= REPEATS_MAX {
+            return queues.iter().try_for_each(|(queue, option)| self.undeclared(queue, option));
+        }
+        let (first, option) = queues[0];
+        let subject = format!("queue {first} and {} more", queues.len() - 1);
+        self.line(undeclared_line(option, &subject, &self.config) + self.remedy(option))
     }
 
     /// Returns the ending for an undeclared setting's line. A log is read line by line, so each

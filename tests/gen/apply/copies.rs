@@ -2,7 +2,7 @@
 
 use qwerq_proto::{Opcode, wire};
 
-use super::{command, queue};
+use super::{command, exits_with, queue};
 use crate::support::broker::Broker;
 use crate::support::child::Finish;
 use crate::support::cli::{contains_all, stderr, stdout, words};
@@ -74,4 +74,19 @@ fn a_message_in_a_copy_fails_the_check_if_it_would_be_misread() {
     run(&broker, ADMIN, "", r#"publish acme {"total":-5}"#, 0);
     let said = run(&broker, ADMIN, "uint64 total = 2;", "apply --check", 1);
     contains_all(&said, &["messages: 1 waiting in acme"]);
+}
+
+#[test]
+fn a_queue_cannot_leave_the_file_while_a_copy_has_a_backlog() {
+    let (broker, _billing) = broker_with_copy();
+    let spare = "[[queue]]\nname = 'spare'\nmode = 'queue'\n";
+    let project = Project::new(&(queue("orders", "shop.v1.Order") + spare));
+    project.write("order.proto", &order("int64 total = 2;"));
+    exits_with(0, &broker, &project, &["apply", "--auth-token", ADMIN]);
+
+    project.write("qwerq.toml", &format!("{spare}max_deliveries = 3\n"));
+    let check = ["apply", "--check", "--auth-token", ADMIN];
+    exits_with(0, &broker, &project, &check);
+    run(&broker, ADMIN, "", r#"publish acme {"total":5}"#, 0);
+    contains_all(&exits_with(1, &broker, &project, &check), &["1 waiting in acme"]);
 }

@@ -127,7 +127,7 @@ fn files_with_the_same_owner_or_none_leave_each_other_alone() {
 }
 
 #[test]
-fn a_renamed_queue_takes_its_schedule_along_but_needs_force_for_a_backlog() {
+fn a_renamed_queue_needs_force_for_a_schedule_or_a_backlog() {
     let file = |name: &str| {
         shop(
             &[&queue("customers", "shop.v1.Customer"), &queue(name, "shop.v1.Order"), NIGHTLY]
@@ -136,7 +136,8 @@ fn a_renamed_queue_takes_its_schedule_along_but_needs_force_for_a_backlog() {
     };
     let broker = Broker::start(&[]);
     apply(&broker, &file("orders"), &[]);
-    apply(&broker, &file("sales"), &[]);
+    contains_all(&exits_with(1, &broker, &file("sales"), &["apply"]), &["nightly of orders"]);
+    apply(&broker, &file("sales"), &["--force", "orders"]);
     assert!(
         has_schedule(&broker, "nightly of sales") && !has_schedule(&broker, "nightly of orders")
     );
@@ -329,6 +330,79 @@ fn serve_apply_removes_only_what_it_has_declared_and_skips_a_rollback() {
     apply(&broker, &orders(""), &[]);
     assert_eq!(restart(&mut broker, &schedules(&["new"])), [false, false, false]);
     contains_all(&stdout(&broker.run(&["status", "--json"])), &["undo the last `apply`"]);
+}
+
+#[test]
+fn serve_apply_does_not_bring_back_what_apply_has_removed() {
+    let start = orders(&format!("max_deliveries = 3\n{BILLING}where = 'id != \"\"'\n{NIGHTLY}"));
+    let path = start.path("qwerq.toml").display().to_string();
+    let mut broker = Broker::start(&["--apply", &path]);
+    let daily = NIGHTLY.replace("nightly", "daily");
+    for attempts in [8, 9] {
+        apply(&broker, &orders(&format!("max_deliveries = {attempts}\n{BILLING}{daily}")), &[]);
+    }
+
+    let deployed = setup(&broker);
+    for _ in 0..2 {
+        broker.kill();
+        broker.restart();
+        assert_eq!(setup(&broker), deployed);
+        contains_all(&stdout(&broker.run(&["status", "--json"])), &["schedule nightly"]);
+    }
+}
+
+#[test]
+fn a_renamed_stream_group_may_not_start_in_its_history() {
+    let broker = Broker::start(&[]);
+    let first = orders(&format!("mode = 'stream'\n{BILLING}"));
+    let renamed = |from: &str| {
+        orders(&format!("mode = 'stream'\n[[queue.group]]\nname = 'invoices'\nfrom = '{from}'\n"))
+    };
+    let handle = |group: &str| {
+        publish(&broker, "orders");
+        run_ok(&broker, &["consume", "orders", "-g", group, "-n", "1"]);
+    };
+    apply(&broker, &first, &[]);
+    handle("billing");
+    for from in ["offset=0", "time=2020-01-01T00:00:00Z"] {
+        contains_all(&exits_with(1, &broker, &renamed(from), &["apply"]), &["events again"]);
+    }
+
+    apply(&broker, &renamed("end"), &[]);
+    handle("invoices");
+    contains_all(&apply(&broker, &first, &[]), &["group billing would handle its events again"]);
+}
+
+#[test]
+fn a_group_that_leaves_the_file_is_reported_once_with_its_remedy() {
+    let broker = Broker::start(&[]);
+    apply(&broker, &orders(BILLING), &[]);
+    let remedy = "qwer-q group delete billing -q orders";
+    contains_all(&apply(&broker, &orders(""), &[]), &[remedy]);
+    assert!(!apply(&broker, &orders(""), &[]).contains(remedy));
+}
+
+#[test]
+fn a_queue_with_a_backlog_cannot_leave_in_two_steps() {
+    let broker = Broker::start(&[]);
+    let file = |table: &str| shop(&(queue("customers", "shop.v1.Customer") + table));
+    apply(&broker, &file(&queue("orders", "shop.v1.Order")), &[]);
+    publish(&broker, "orders");
+    apply(&broker, &file("[[queue]]\nname = 'orders'\n"), &[]);
+    contains_all(&exits_with(1, &broker, &file(""), &["apply"]), &["1 waiting in orders"]);
+}
+
+#[test]
+fn an_undeclared_option_of_many_queues_has_one_line() {
+    let broker = Broker::start(&[]);
+    let mut file = String::new();
+    for name in ["a", "b", "c", "d"] {
+        run_ok(&broker, &["queue", "create", name, "--max-deliveries", "5"]);
+        file += &queue(name, "shop.v1.Order");
+    }
+    let said = apply(&broker, &shop(&file), &[]);
+    contains_all(&said, &["? max_deliveries = 5 of queue a and 3 more is not in"]);
+    assert_eq!(said.matches("max_deliveries").count(), 1, "{said}");
 }
 
 #[test]

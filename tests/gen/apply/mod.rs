@@ -41,6 +41,8 @@ mod removed_rpcs;
 mod repositories;
 // Job routers: overrides, removed rpcs, export, other repositories and the command line.
 mod routers;
+// Files that resemble each other, and edits that make a file look like another one.
+mod similar_files;
 // The verdicts on changed settings.
 mod settings;
 // The check reads stored messages if its verdict depends on their values.

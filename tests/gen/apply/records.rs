@@ -46,11 +46,11 @@ fn apply_erases_records_only_with_force() {
     project.edit("qwerq.toml", "keep_finished = \"none\"\n", "");
     contains_all(&exits_with(1, &broker, &project, &["apply"]), &["[records-erased]"]);
 
-    // The value that another file has declared is not reset at all.
-    project.write("qwerq.toml", &format!("owner = 'shop'\n{}", project.read("qwerq.toml")));
+    // A value that was set by hand is not reset at all.
+    run_ok(&broker, &["queue", "update", "orders", "--keep-finished", "8d"]);
     contains_all(
         &apply(&broker, &project, &["--prune"]),
-        &["keep_finished = \"7d\"", "only the file can reset it"],
+        &["keep_finished = \"8d\"", "only the file can reset it"],
     );
     assert_eq!(json_lines(&broker, &["peek", "orders", "--finished"]).len(), 1);
 }

@@ -1,75 +1,89 @@
 //! Finds the queues, rpcs and groups that leave the file although they are still in use.
 
+use std::time::SystemTime;
+
 use qwerq::StartAt;
 use qwerq_codegen::diagnostic::Place;
 use qwerq_proto::{COMMAND_LINE, ErrorCode, wire};
+use qwerq_text::quantity::counted;
 
 use super::Check;
 use super::harm::{Cause, Harm, Origin};
 use crate::broker::setup::{Setup, pipelined};
 use crate::commands::apply::history::{Departure, Subject};
+use crate::commands::apply::plan::Plan;
+use crate::commands::apply::record::Setting;
+use crate::commands::apply::wanted;
 use crate::commands::r#gen::removed_rpcs;
 
 /// Follows the advice, because the broker cannot tell two similar files of one owner apart.
 const OTHER_FILE: &str = "if another file declares it, give each file its own `owner`";
 
 impl Check<'_> {
+    /// `plans` has one for each departure, and receives the warnings.
     pub(super) async fn departure_harms(
         &self,
         departures: &[Departure],
         place: &Place,
+        plans: &mut [Plan],
     ) -> Result<Vec<Harm>, qwerq::Error> {
-        let lists = pipelined(departures.iter().map(|it| self.client.schema_clients(&it.queue)));
+        let lists = pipelined(departures.iter().map(|it| self.client.known_clients(&it.queue)));
         let mut harms = Vec::new();
         for (departure, listed) in departures.iter().zip(lists.await) {
-            let clients = match listed {
+            let known = match listed {
                 Err(error) if error.code() == Some(ErrorCode::QueueNotFound) => continue,
                 listed => listed?,
             };
-            let Some(setup) = self.found.any(&departure.queue) else { continue };
-            harms.extend(match &departure.subject {
-                Subject::Group(group) => self.group_harm(setup, group, clients, place),
-                _ => self.queue_harm(setup, departure, clients, place),
-            });
+            let queue = &departure.queue;
+            let Some(setup) = self.found.any(queue) else { continue };
+
+            let warning = if let Subject::Group(group) = &departure.subject {
+                harms.extend(self.group_harm(setup, group, known.clients, place));
+                (!departure.is_guess && setup.options.mode() != "stream").then(|| {
+                    format!(
+                        "group {group} has left the file, but collects the messages of {queue} \
+                         until you run `qwer-q group delete {group} -q {queue}`"
+                    )
+                })
+            } else {
+                let mut harm = queue_harm(setup, &departure.subject, known.clients, place);
+                harm.copies = self.copy_harms(&known.copies, &departure.subject, place).await?;
+                let active = setup.schedules.iter().filter(|(_, schedule)| !schedule.is_paused);
+                harm.schedules = active.map(|(name, _)| name.clone()).collect();
+                harms.extend(harm.affects_anything().then_some(harm));
+                (known.unlisted_copies > 0).then(|| {
+                    let copies = counted(known.unlisted_copies, "copy", "copies");
+                    format!(
+                        "the token may not look at {copies} of {queue}, which may still be in use; \
+                         give it the `look` permission for them"
+                    )
+                })
+            };
+            if let Some(plan) = plans.iter_mut().find(|plan| plan.queue == *queue) {
+                plan.warnings.extend(warning.map(|text| (place.clone(), text)));
+            }
         }
         Ok(harms)
     }
 
-    fn queue_harm(
+    /// Returns the harms of those copies of a departing queue that are still in use.
+    async fn copy_harms(
         &self,
-        setup: &Setup,
-        departure: &Departure,
-        mut clients: Vec<wire::SchemaClient>,
+        copies: &[String],
+        subject: &Subject,
         place: &Place,
-    ) -> Option<Harm> {
-        let info = &setup.info;
-        let cause = if departure.subject == Subject::Rpc {
-            // Its responders and workers do not count, because the deployment replaces them.
-            clients.retain(|client| matches!(client.role.as_str(), "call" | "publish"));
-            rpc_cause(info)
-        } else {
-            clients.retain(is_service);
-            Cause {
-                rule: "queue-removed".to_owned(),
-                path: info.name.clone(),
-                what: "the queue was removed or renamed, but is still in use".to_owned(),
-                instead: format!("keep it until it is empty and has no clients; {OTHER_FILE}"),
-            }
-        };
-
-        let mut harm = Harm::new(&info.name, place, cause);
-        harm.origin = Origin::Queue;
-        harm.clients = clients;
-        harm.add_backlog(info.depth.saturating_sub(info.delayed), info.delayed);
-        for (name, schedule) in &setup.schedules {
-            let is_moved = !self.history.is_renamed
-                && departure.schedules.contains(name)
-                && self.history.moves_schedule(name);
-            if !schedule.is_paused && !is_moved {
-                harm.schedules.push(name.clone());
-            }
+    ) -> Result<Vec<Harm>, qwerq::Error> {
+        let lists = pipelined(copies.iter().map(|copy| self.client.schema_clients(copy)));
+        let mut harms = Vec::new();
+        for (copy, listed) in copies.iter().zip(lists.await) {
+            let clients = match listed {
+                Err(error) if error.code() == Some(ErrorCode::QueueNotFound) => continue,
+                listed => listed?,
+            };
+            let harm = self.found.any(copy).map(|it| queue_harm(it, subject, clients, place));
+            harms.extend(harm.filter(Harm::affects_anything));
         }
-        harm.affects_anything().then_some(harm)
+        Ok(harms)
     }
 
     fn group_harm(
@@ -83,13 +97,16 @@ impl Check<'_> {
         let group = setup.info.groups.iter().find(|group| group.name == name)?;
         let table = self.queues.iter().find(|table| table.name == *queue);
 
-        // Under a new name, a stream's group would handle its whole history again.
-        let has_history =
-            setup.options.mode() == "stream" && group.ack_floor > setup.info.first_seq;
-        let successor = table.into_iter().flat_map(|table| &table.groups).find(|new| {
-            has_history
-                && !setup.groups.contains_key(&new.name)
-                && matches!(new.from, None | Some((StartAt::Beginning, _)))
+        let successor = table.and_then(|table| {
+            // A rollback brings back a group that has stood still since it left the file.
+            let returns_behind = |new: &wanted::Group| {
+                let is_behind = |it: &wire::GroupInfo| it.ack_floor < group.ack_floor;
+                self.history.is_rollback
+                    && setup.options.mode() == "stream"
+                    && !table.recorded.contains(&Setting::Group(new.name.clone()))
+                    && setup.info.groups.iter().any(|it| it.name == new.name && is_behind(it))
+            };
+            table.groups.iter().find(|new| replays(setup, group, new) || returns_behind(new))
         });
         let what = match successor {
             Some(new) => format!(
@@ -111,6 +128,49 @@ impl Check<'_> {
         harm.add_backlog(group.lag, 0);
         (harm.affects_anything() || successor.is_some()).then_some(harm)
     }
+}
+
+fn queue_harm(
+    setup: &Setup,
+    subject: &Subject,
+    mut clients: Vec<wire::SchemaClient>,
+    place: &Place,
+) -> Harm {
+    let info = &setup.info;
+    let cause = if *subject == Subject::Rpc {
+        // Its responders and workers do not count, because the deployment replaces them.
+        clients.retain(|client| matches!(client.role.as_str(), "call" | "publish"));
+        rpc_cause(info)
+    } else {
+        clients.retain(is_service);
+        Cause {
+            rule: "queue-removed".to_owned(),
+            path: info.name.clone(),
+            what: "the queue was removed or renamed, but is still in use".to_owned(),
+            instead: format!("keep it until it is empty and has no clients; {OTHER_FILE}"),
+        }
+    };
+
+    let mut harm = Harm::new(&info.name, place, cause);
+    harm.origin = Origin::Queue;
+    harm.clients = clients;
+    harm.add_backlog(info.depth.saturating_sub(info.delayed), info.delayed);
+    harm
+}
+
+/// Whether the run creates the group `new` at a position that the stream's group `old` may have
+/// passed.
+pub(super) fn replays(setup: &Setup, old: &wire::GroupInfo, new: &wanted::Group) -> bool {
+    let starts_earlier = match new.from {
+        None | Some((StartAt::Beginning, _)) => true,
+        Some((StartAt::Offset(offset), _)) => offset < old.ack_floor,
+        Some((StartAt::Time(time), _)) => time < SystemTime::now(),
+        Some((StartAt::End, _)) => false,
+    };
+    setup.options.mode() == "stream"
+        && old.ack_floor > setup.info.first_seq
+        && !setup.groups.contains_key(&new.name)
+        && starts_earlier
 }
 
 /// Somebody who once tried a queue from the command line does not depend on it.

@@ -61,6 +61,8 @@ pub(in crate::commands::apply) enum Origin {
     Queue,
     /// The removal of a group.
     Group,
+    /// The removal of a schedule that another file may have declared.
+    Schedule,
 }
 
 #[derive(Debug)]
@@ -79,7 +81,7 @@ pub(in crate::commands::apply) struct Harm {
     pub(super) messages: Vec<wire::SchemaCount>,
     pub(super) schedules: Vec<String>,
     /// The same harm in the copies of the queue.
-    copies: Vec<Harm>,
+    pub(super) copies: Vec<Harm>,
 }
 
 /// The harms of one queue's new contract.
@@ -189,6 +191,7 @@ impl Harm {
 
     pub(super) fn affects_anything(&self) -> bool {
         !(self.clients.is_empty() && self.messages.is_empty() && self.schedules.is_empty())
+            || !self.copies.is_empty()
     }
 
     pub(super) fn add_backlog(&mut self, waiting: u64, delayed: u64) {

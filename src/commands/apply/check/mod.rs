@@ -1,12 +1,14 @@
 //! The check that precedes every change: whether the file can be applied and its code deployed,
 //! without harm to the clients and messages that the broker knows. `apply --check` stops after it.
 //!
-//! It plans the run, and then looks for harms in `clients`, `stored` and `departures`. Every
-//! comparison runs locally, so the verdict is the same for each token that may look.
+//! It plans the run, and then looks for harms in `clients`, `stored`, `departures` and
+//! `lookalikes`. Every comparison runs locally, so the verdict is the same for each token that may
+//! look.
 
 mod clients;
 mod departures;
 pub(super) mod harm;
+mod lookalikes;
 mod scan;
 mod stored;
 
@@ -16,7 +18,7 @@ use qwerq::Client;
 use qwerq_contracts::compatibility::{REUSED_NUMBER_RULE, is_break};
 use qwerq_text::quantity::counted;
 
-use self::harm::{Harm, Harms};
+use self::harm::{Harm, Harms, Origin};
 use super::history::{Departure, History};
 use super::plan::{self, Plan, Run};
 use super::report::Report;
@@ -57,10 +59,12 @@ impl Check<'_> {
             harms.extend(plan.losses.iter().map(|(loss, what)| Harm::of_loss(queue, *loss, what)));
         }
 
+        harms.extend(self.lookalike_harms(&mut plans));
+
         if let Some(first) = self.queues.first() {
-            let place = &first.place;
-            plan::departures::plan(self.history, departures, self.found, place, &mut plans);
-            harms.extend(self.departure_harms(departures, place).await?);
+            let (place, forced) = (&first.place, self.run.forced);
+            plan::departures::plan(self.history, departures, self.found, forced, place, &mut plans);
+            harms.extend(self.departure_harms(departures, place, &mut plans).await?);
         }
         Ok(self.judge(plans, harms))
     }
@@ -73,7 +77,12 @@ impl Check<'_> {
         for harm in harms {
             let plan = by_queue[harm.queue.as_str()];
             let is_approved = plan.approved_breaks.iter().any(|it| harm.follows_from(it));
-            if self.history.is_undone_by(plan) && !harm.deletes_messages() {
+            let may_be_foreign = match harm.origin {
+                Origin::Schedule => true,
+                Origin::Queue => !harm.schedules.is_empty() && !self.history.undoes_addition(),
+                _ => false,
+            };
+            if self.history.is_undone_by(plan) && !harm.deletes_messages() && !may_be_foreign {
                 review.accepted.push(harm);
             } else if is_approved || self.run.forced.includes(&harm.queue) {
                 review.forced.insert(harm.queue.clone());

@@ -1,11 +1,13 @@
-//! Plans what happens to a queue or rpc that has left the file. It loses the file's schedules and
-//! leaves its router, but keeps its messages, groups and options.
+//! Plans what happens to a queue or rpc that has left the file. It leaves its router, but keeps
+//! its messages, groups and options. Only `--force`, or the rollback of its addition, deletes the
+//! file's schedules on it.
 
 use qwerq_codegen::diagnostic::Place;
 use qwerq_proto::router::LABEL;
 
 use super::{Action, Change, Kind, Plan};
 use crate::broker::setup::Found;
+use crate::commands::apply::force::Force;
 use crate::commands::apply::history::{Departure, History, Subject};
 use crate::commands::apply::steps::{Phase, Step};
 
@@ -15,6 +17,7 @@ pub(in crate::commands::apply) fn plan(
     history: &History<'_>,
     departures: &[Departure],
     found: &Found,
+    forced: Force<'_>,
     place: &Place,
     plans: &mut Vec<Plan>,
 ) {
@@ -26,19 +29,21 @@ pub(in crate::commands::apply) fn plan(
         plans.push(Plan { queue: former.info.name.clone(), leftover, ..Plan::default() });
     }
 
-    for Departure { queue, subject, schedules } in departures {
+    for Departure { queue, subject, schedules, is_guess } in departures {
         let at = plans.iter().position(|plan| plan.queue == *queue).unwrap_or_else(|| {
             plans.push(Plan { queue: queue.clone(), ..Plan::default() });
             plans.len() - 1
         });
         let plan = &mut plans[at];
         match subject {
+            _ if *is_guess => continue,
             Subject::Group(_) => continue,
             Subject::Queue => plan.note_on_queue(place, "it has left the file"),
             Subject::Rpc => plan.note_on_queue(place, "its rpc has left the file"),
         }
 
-        for name in schedules {
+        let may_delete = forced.includes(queue) || history.undoes_addition();
+        for name in schedules.iter().filter(|_| may_delete) {
             let change = Change::new(false, Kind::Schedule, name, place, Vec::new());
             plan.changes.push(Change { action: Action::Delete, ..change });
             plan.steps.push((Phase::Clear, Step::DeleteSchedule(name.clone())));

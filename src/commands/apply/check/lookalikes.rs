@@ -1,0 +1,75 @@
+//! Finds the changes that mean one thing as an edit of a recorded file, and another in a second
+//! file. The broker cannot tell which it is, so the run asks for `--force`, or warns.
+
+use qwerq_text::quantity::counted;
+
+use super::Check;
+use super::departures::replays;
+use super::harm::{Cause, Harm, Origin};
+use crate::commands::apply::plan::{Action, Kind, Plan, Undeclared};
+use crate::commands::apply::wanted::{Extent, Queue};
+
+impl Check<'_> {
+    /// `plans` are those of the file's queues, and receive the warnings.
+    pub(super) fn lookalike_harms(&self, plans: &mut [Plan]) -> Vec<Harm> {
+        let may_be_emptied = self.history.may_be_emptied();
+        let mut harms = Vec::new();
+        for (queue, plan) in self.queues.iter().zip(plans) {
+            harms.extend(self.foreign_schedules(queue, plan));
+            let emptied = may_be_emptied.then(|| self.emptied_table(queue, plan)).flatten();
+            let warnings = emptied.into_iter().chain(self.renamed_group(queue));
+            plan.warnings.extend(warnings.map(|text| (queue.place.clone(), text)));
+        }
+        harms
+    }
+
+    fn foreign_schedules(&self, queue: &Queue, plan: &Plan) -> Option<Harm> {
+        if self.run.prunes || !self.history.is_stranger(queue) {
+            return None;
+        }
+        let cause = Cause {
+            rule: "schedule-removed".to_owned(),
+            path: queue.name.clone(),
+            what: "this deletes a schedule that another file seems to have declared".to_owned(),
+            instead:
+                "if the queue is that file's, keep only its name and your groups in this table"
+                    .to_owned(),
+        };
+        let mut harm = Harm::new(&queue.name, &queue.place, cause);
+        harm.origin = Origin::Schedule;
+        let deleted = plan
+            .changes
+            .iter()
+            .filter(|it| it.kind == Kind::Schedule && it.action == Action::Delete);
+        harm.schedules = deleted.map(|change| change.name.clone()).collect();
+        harm.affects_anything().then_some(harm)
+    }
+
+    fn emptied_table(&self, queue: &Queue, plan: &Plan) -> Option<String> {
+        let mode = self.found.any(&queue.name)?.options.mode();
+        plan.undeclared.iter().any(Undeclared::can_be_pruned).then(|| {
+            format!(
+                "a table with only a name and groups removes no setting of {}; if you have deleted \
+                 them from this file, add `mode = \"{mode}\"` to the table",
+                queue.name
+            )
+        })
+    }
+
+    fn renamed_group(&self, queue: &Queue) -> Option<String> {
+        let setup = self.found.any(&queue.name).filter(|_| queue.extent != Extent::Queue)?;
+        let is_missing = |name: &&String| queue.groups.iter().all(|it| it.name != **name);
+        let mut others = self.history.groups_of_lookalikes(&queue.name).filter(is_missing);
+        others.find_map(|name| {
+            let old = setup.info.groups.iter().find(|group| group.name == *name)?;
+            let new = queue.groups.iter().find(|new| replays(setup, old, new))?;
+            Some(format!(
+                "if group {0} of {1} is a new name for {name}, it handles up to {2} again; keep \
+                 the old name, and give the file an `owner`, so that `apply` refuses such a rename",
+                new.name,
+                queue.name,
+                counted(old.ack_floor - setup.info.first_seq, "event", "events")
+            ))
+        })
+    }
+}
