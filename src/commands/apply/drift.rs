@@ -39,8 +39,10 @@ pub(super) fn skip_conflicts(
         review.refused.iter().chain(&review.accepted).find(|harm| harm.queue == queue)
     };
     let (own, former) = review.plans.split_at(queues.len());
+    let mut kept_schedules = Vec::new();
     for plan in former {
         if let Some(harm) = harm_of(&plan.queue) {
+            kept_schedules.extend(harm.schedules.iter().map(|name| (&plan.queue, name)));
             let subject = REMOVAL.to_owned();
             skipped.push(Skipped { queue: plan.queue.clone(), subject, reason: harm.summary() });
         }
@@ -49,10 +51,9 @@ pub(super) fn skip_conflicts(
     let mut plans = own.iter();
     queues.retain_mut(|queue| {
         let plan = plans.next().expect("each queue has a plan");
-        let Some((conflict, reason)) = first_conflict(queue, plan, harm_of(&queue.name), history)
-        else {
-            return true;
-        };
+        let conflict = second_schedule(plan, &kept_schedules, history)
+            .or_else(|| first_conflict(queue, plan, harm_of(&queue.name), history));
+        let Some((conflict, reason)) = conflict else { return true };
         let is_first = skipped.iter().all(|earlier| earlier.queue != queue.name);
         let removed = match conflict {
             Conflict::At(places) => remove(queue, &places),
@@ -63,6 +64,24 @@ pub(super) fn skip_conflicts(
         skipped.push(Skipped { queue: queue.name.clone(), subject, reason });
         !removed.is_empty()
     });
+}
+
+/// Finds a new schedule that would run beside the one that a renamed queue keeps. `kept` has the
+/// queue and the name of each such schedule.
+fn second_schedule(
+    plan: &Plan,
+    kept: &[(&String, &String)],
+    history: &History<'_>,
+) -> Option<(Conflict, String)> {
+    let changes = plan.changes.iter();
+    let mut new = changes.filter(|it| it.kind == Kind::Schedule && it.action == Action::Create);
+    new.find_map(|change| {
+        let (former, name) = kept.iter().find(|(_, name)| **name == change.name)?;
+        // Once its queue exists, the file no longer resembles the former one.
+        let places = vec![change.place.clone()];
+        let conflict = if history.has_similar() { Conflict::Whole } else { Conflict::At(places) };
+        Some((conflict, format!("schedule {name} still runs on {former}")))
+    })
 }
 
 /// Returns what cannot be applied, and the reason.
@@ -80,12 +99,9 @@ fn first_conflict(
     if history.is_rollback && history.has_changed(&queue.name) && !plan.changes.is_empty() {
         return Some((Conflict::Whole, "the file would undo the last `apply`".to_owned()));
     }
-    let withdrawn = places_of(&history.withdrawn(&queue.name), queue, plan);
-    if !withdrawn.is_empty() {
-        return Some((
-            Conflict::At(withdrawn),
-            "`apply` has since removed or changed it".to_owned(),
-        ));
+    if let Some(place) = first_place(&history.withdrawn(&queue.name), queue, plan) {
+        let reason = "`apply` has since removed or changed it".to_owned();
+        return Some((Conflict::At(vec![place]), reason));
     }
     if let Some(mistake) = plan.mistakes.iter().min_by_key(|mistake| mistake.place != contract) {
         let places = Vec::from_iter(mistake.place.clone());
@@ -116,8 +132,8 @@ fn first_conflict(
     Some((conflict, harm.summary()))
 }
 
-/// Returns the places of the declarations with which the plan would bring back one of `settings`.
-fn places_of(settings: &Settings, queue: &Queue, plan: &Plan) -> Vec<Place> {
+/// Returns the place of a declaration with which the plan would bring back one of `settings`.
+fn first_place(settings: &Settings, queue: &Queue, plan: &Plan) -> Option<Place> {
     let changes =
         |kind: Kind, name: &str| plan.changes.iter().any(|it| it.kind == kind && it.name == name);
     let declared = record::Table::of(queue, &on_wire(&plan.options())).settings;
@@ -139,7 +155,7 @@ fn places_of(settings: &Settings, queue: &Queue, plan: &Plan) -> Vec<Place> {
             changes(Kind::Group, name).then_some(&group.place)
         }
     };
-    declared.intersection(settings).filter_map(place_of).cloned().collect()
+    declared.intersection(settings).find_map(place_of).cloned()
 }
 
 /// Removes the declarations at `places`, and returns their names. A group or schedule is removed as

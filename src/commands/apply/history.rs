@@ -132,6 +132,11 @@ impl<'a> History<'a> {
         }
     }
 
+    /// Whether the file continues no recorded one, but resembles one.
+    pub(super) fn has_similar(&self) -> bool {
+        !self.similar.is_empty()
+    }
+
     /// Returns the record that the file's table for a queue replaces.
     fn previous(&self, queue: &str) -> Option<&Record> {
         let is_whole = self.tables.get(queue).is_some_and(|table| table.is_whole);

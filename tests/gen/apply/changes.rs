@@ -367,11 +367,11 @@ fn prune_resets_settings_of_another_declarer_and_deletes_no_message() {
         .replace("lane_by", "on_expiry = \"dlq\"\nlane_by");
     let broker = Broker::start(&[]);
     let fresh = Broker::start(&[]);
-    let project = shop(&file);
+    let project = shop(&format!("owner = 'sales'\n{file}"));
     apply(&broker, &project, &[]);
     run_ok(&broker, &["publish", "orders", r#"{"id":"o-1"}"#]);
     project.write("qwerq.toml", &format!("owner = 'shop'\n{bare}"));
-    apply(&broker, &project, &[]);
+    apply(&broker, &project, &["--take-over", "orders"]);
     contains_all(
         &apply(&broker, &project, &[]),
         &["? lane_by = ", "? rate = ", "? filter of", "? schedule nightly", "--prune"],

@@ -342,13 +342,14 @@ fn a_plan_prints_a_change_shared_by_job_types_once() {
 }
 
 #[test]
-fn a_renamed_job_type_takes_its_schedule_along() {
+fn a_renamed_job_type_takes_its_schedule_along_with_force() {
     let (broker, project) = applied(&[ROUTER, OVERRIDE].concat());
     project.edit("photos.proto", "Erase", "Remove");
     project.edit("qwerq.toml", "photos.erase", "photos.remove");
 
+    contains_all(&exits_with(1, &broker, &project, &["apply"]), &["yearly of photos.erase"]);
     contains_all(
-        &apply(&broker, &project, &[]),
+        &apply(&broker, &project, &["--force", "photos.erase"]),
         &["+ schedule yearly of photos.remove", "- schedule yearly of photos.erase"],
     );
 }

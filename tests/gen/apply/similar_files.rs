@@ -68,6 +68,23 @@ fn a_second_file_without_an_owner_needs_force_to_delete_the_schedule_of_the_firs
 }
 
 #[test]
+fn serve_apply_does_not_run_the_schedule_of_a_renamed_queue_twice() {
+    for other in [String::new(), queue("customers", "shop.v1.Customer")] {
+        let start = shop(&(other + &typed("orders") + NIGHTLY));
+        let path = start.path("qwerq.toml").display().to_string();
+        let mut broker = Broker::start(&["--apply", &path]);
+        start.edit("qwerq.toml", "'orders'", "'sales'");
+        for _ in 0..2 {
+            broker.kill();
+            broker.restart();
+            assert_eq!(schedules(&broker), ["nightly of orders"]);
+        }
+        apply(&broker, &start, &["--force", "orders"]);
+        assert_eq!(schedules(&broker), ["nightly of sales"]);
+    }
+}
+
+#[test]
 fn a_first_owner_or_contract_keeps_the_record_of_a_queue() {
     let daily = NIGHTLY.replace("nightly", "daily");
     for (before, top) in [(typed("orders"), OWNER), (untyped("orders", ""), "")] {

@@ -79,7 +79,7 @@ pub(in crate::commands::apply) struct Harm {
     pub(in crate::commands::apply) source: String,
     pub(super) clients: Vec<wire::SchemaClient>,
     pub(super) messages: Vec<wire::SchemaCount>,
-    pub(super) schedules: Vec<String>,
+    pub(in crate::commands::apply) schedules: Vec<String>,
     /// The same harm in the copies of the queue.
     pub(super) copies: Vec<Harm>,
 }
