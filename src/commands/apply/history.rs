@@ -171,7 +171,7 @@ impl<'a> History<'a> {
     }
 
     /// Whether a table looks less like an edit of the recorded one, which has no owner, than like
-    /// another team's: it keeps none of the settings, and brings a group or an owner.
+    /// another team's: it keeps none of the settings, and brings a group, an option or an owner.
     pub(super) fn is_stranger(&self, queue: &Queue) -> bool {
         let Some(old) = self.previous(&queue.name).filter(|it| it.owner.is_empty()) else {
             return false;
@@ -181,8 +181,11 @@ impl<'a> History<'a> {
             || queue.groups.iter().any(|it| settings.contains(&Setting::Group(it.name.clone())))
             || record::schedules(settings)
                 .any(|name| queue.schedules.iter().any(|it| it.name == *name));
-        let only_claims = queue.owner.is_some() && queue.schedules.is_empty();
-        !keeps_any && (!queue.groups.is_empty() || only_claims)
+        // `mode` is the key that keeps a table whole when its last setting goes.
+        let has_options = queue.options.iter().any(|(option, _)| option.name != "mode");
+        let replaces_schedules =
+            queue.schedules.is_empty() && (has_options || queue.owner.is_some());
+        !keeps_any && (!queue.groups.is_empty() || replaces_schedules)
     }
 
     /// Whether the file is the rollback of a run that has removed no queue. Two files that take

@@ -59,8 +59,8 @@ fn a_rollback_deletes_the_schedule_of_an_added_queue_but_not_of_a_swapped_one() 
 fn a_second_file_without_an_owner_needs_force_to_delete_the_schedule_of_the_first() {
     let broker = Broker::start(&[]);
     apply(&broker, &shop(&(typed("orders") + "max_deliveries = 3\n" + NIGHTLY)), &[]);
-    for top in [OWNER, ""] {
-        let consumer = shop(&[top, &typed("orders"), BILLING].concat());
+    for (top, keys) in [(OWNER, ""), ("", BILLING), ("", "max_in_flight = 3\n")] {
+        let consumer = shop(&[top, &typed("orders"), keys].concat());
         contains_all(&exits_with(1, &broker, &consumer, &["apply"]), &["[schedule-removed]"]);
     }
     apply(&broker, &shop(&(typed("orders") + BILLING)), &["--force", "orders"]);

@@ -190,8 +190,10 @@ impl Harm {
     }
 
     pub(super) fn affects_anything(&self) -> bool {
-        !(self.clients.is_empty() && self.messages.is_empty() && self.schedules.is_empty())
-            || !self.copies.is_empty()
+        !(self.clients.is_empty()
+            && self.messages.is_empty()
+            && self.schedules.is_empty()
+            && self.copies.is_empty())
     }
 
     pub(super) fn add_backlog(&mut self, waiting: u64, delayed: u64) {
