@@ -1,5 +1,5 @@
 //! Removes the declarations that `serve --apply` must skip, because `apply` would refuse them or
-//! they are a rollback. The caller then plans the rest again.
+//! they undo an `apply`. The caller then plans the rest again.
 
 use qwerq_broker::problems::Skipped;
 use qwerq_codegen::diagnostic::Place;
@@ -7,7 +7,8 @@ use qwerq_codegen::diagnostic::Place;
 use super::check::Review;
 use super::check::harm::{Harm, Origin};
 use super::history::History;
-use super::plan::{Action, Kind, Loss, Plan};
+use super::plan::{Action, Kind, Loss, Plan, on_wire};
+use super::record::{self, Settings};
 use super::wanted::{Group, Queue, Schedule};
 use crate::input::setting::Setting;
 
@@ -38,8 +39,10 @@ pub(super) fn skip_conflicts(
         review.refused.iter().chain(&review.accepted).find(|harm| harm.queue == queue)
     };
     let (own, former) = review.plans.split_at(queues.len());
+    let mut kept_schedules = Vec::new();
     for plan in former {
         if let Some(harm) = harm_of(&plan.queue) {
+            kept_schedules.extend(harm.schedules.iter().map(|name| (&plan.queue, name)));
             let subject = REMOVAL.to_owned();
             skipped.push(Skipped { queue: plan.queue.clone(), subject, reason: harm.summary() });
         }
@@ -48,10 +51,9 @@ pub(super) fn skip_conflicts(
     let mut plans = own.iter();
     queues.retain_mut(|queue| {
         let plan = plans.next().expect("each queue has a plan");
-        let Some((conflict, reason)) = first_conflict(queue, plan, harm_of(&queue.name), history)
-        else {
-            return true;
-        };
+        let conflict = second_schedule(plan, &kept_schedules, history)
+            .or_else(|| first_conflict(queue, plan, harm_of(&queue.name), history));
+        let Some((conflict, reason)) = conflict else { return true };
         let is_first = skipped.iter().all(|earlier| earlier.queue != queue.name);
         let removed = match conflict {
             Conflict::At(places) => remove(queue, &places),
@@ -62,6 +64,24 @@ pub(super) fn skip_conflicts(
         skipped.push(Skipped { queue: queue.name.clone(), subject, reason });
         !removed.is_empty()
     });
+}
+
+/// Finds a new schedule that would run beside the one that a renamed queue keeps. `kept` has the
+/// queue and the name of each such schedule.
+fn second_schedule(
+    plan: &Plan,
+    kept: &[(&String, &String)],
+    history: &History<'_>,
+) -> Option<(Conflict, String)> {
+    let changes = plan.changes.iter();
+    let mut new = changes.filter(|it| it.kind == Kind::Schedule && it.action == Action::Create);
+    new.find_map(|change| {
+        let (former, name) = kept.iter().find(|(_, name)| **name == change.name)?;
+        // Once its queue exists, the file no longer resembles the former one.
+        let places = vec![change.place.clone()];
+        let conflict = if history.has_similar() { Conflict::Whole } else { Conflict::At(places) };
+        Some((conflict, format!("schedule {name} still runs on {former}")))
+    })
 }
 
 /// Returns what cannot be applied, and the reason.
@@ -78,6 +98,10 @@ fn first_conflict(
     }
     if history.is_rollback && history.has_changed(&queue.name) && !plan.changes.is_empty() {
         return Some((Conflict::Whole, "the file would undo the last `apply`".to_owned()));
+    }
+    if let Some(place) = first_place(&history.withdrawn(&queue.name), queue, plan) {
+        let reason = "`apply` has since removed or changed it".to_owned();
+        return Some((Conflict::At(vec![place]), reason));
     }
     if let Some(mistake) = plan.mistakes.iter().min_by_key(|mistake| mistake.place != contract) {
         let places = Vec::from_iter(mistake.place.clone());
@@ -96,7 +120,7 @@ fn first_conflict(
         Origin::Setting(loss) => {
             loss.options().iter().filter_map(|name| queue.place_of(name)).cloned().collect()
         }
-        Origin::Queue => Vec::new(),
+        Origin::Queue | Origin::Schedule => Vec::new(),
         // A new group may be the old one under another name.
         Origin::Group => {
             let new = (plan.changes.iter())
@@ -106,6 +130,32 @@ fn first_conflict(
     };
     let conflict = if places.is_empty() { Conflict::Removal } else { Conflict::At(places) };
     Some((conflict, harm.summary()))
+}
+
+/// Returns the place of a declaration with which the plan would bring back one of `settings`.
+fn first_place(settings: &Settings, queue: &Queue, plan: &Plan) -> Option<Place> {
+    let changes =
+        |kind: Kind, name: &str| plan.changes.iter().any(|it| it.kind == kind && it.name == name);
+    let declared = record::Table::of(queue, &on_wire(&plan.options())).settings;
+    let place_of = |setting: &record::Setting| match setting {
+        record::Setting::Option { name, .. } => {
+            queue.place_of(name).filter(|_| changes(Kind::Queue, ""))
+        }
+        record::Setting::SqsAttribute(_) | record::Setting::SqsTag(_) => {
+            queue.sqs.as_ref().map(|sqs| &sqs.place).filter(|_| changes(Kind::Queue, ""))
+        }
+        record::Setting::Schedule(name) | record::Setting::ScheduleKey { schedule: name, .. } => {
+            let schedule = queue.schedules.iter().find(|it| it.name == *name)?;
+            changes(Kind::Schedule, name).then_some(&schedule.place)
+        }
+        record::Setting::Group(name)
+        | record::Setting::Filter { group: name, .. }
+        | record::Setting::GroupOption { group: name, .. } => {
+            let group = queue.groups.iter().find(|it| it.name == *name)?;
+            changes(Kind::Group, name).then_some(&group.place)
+        }
+    };
+    declared.intersection(settings).find_map(place_of).cloned()
 }
 
 /// Removes the declarations at `places`, and returns their names. A group or schedule is removed as
