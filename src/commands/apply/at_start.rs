@@ -106,8 +106,15 @@ impl StartFile {
             departures.retain(|departure| removes_from(&departure.queue));
 
             let required = &self.required;
-            let check =
-                Check { client: &client, run: &run, queues: &queues, required, found, history };
+            let check = Check {
+                client: &client,
+                run: &run,
+                queues: &queues,
+                required,
+                found,
+                history,
+                keeps_warnings: false,
+            };
             let review = check.review(&departures).await?;
             if skipped.is_empty() {
                 self.refuse_invalid(&review.plans, &mut report).await?;

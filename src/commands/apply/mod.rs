@@ -183,10 +183,11 @@ async fn apply(
         queue.is_rollback = history.rolls_back(&queue.name);
     }
 
-    let check = Check { client, run, queues: &queues, required, found, history };
+    let keeps_warnings = report.is_json && !run.is_check;
+    let check = Check { client, run, queues: &queues, required, found, history, keeps_warnings };
     let review = check.pass(report, "nothing is changed").await?;
     report.plans(&review.plans)?;
-    report.accepted(&review.accepted)?;
+    report.accepted(&review.accepted, &review.plans)?;
 
     let count = review.plans.iter().map(|plan| plan.changes.len() as u64).sum();
     let changes = counted(count, "change", "changes");

@@ -31,7 +31,7 @@ const REPEATS_MAX: usize = 3;
 
 pub(super) struct Report {
     output: Output,
-    is_json: bool,
+    pub(super) is_json: bool,
     /// Whether the lines go to the log of the broker in this process.
     is_log: bool,
     /// Whether breaking changes are accepted although the user has not forced them.
@@ -260,9 +260,14 @@ impl Report {
         Ok(())
     }
 
-    /// Prints the harms that do not stop the run.
-    pub(super) fn accepted(&mut self, harms: &[Harm]) -> Result<(), Failure> {
-        for harm in harms {
+    /// Prints the harms that do not stop the run, except those that the plans already warn of.
+    pub(super) fn accepted(&mut self, harms: &[Harm], plans: &[Plan]) -> Result<(), Failure> {
+        let is_in_plan = |harm: &Harm| {
+            let plans = plans.iter().filter(|plan| plan.queue == harm.queue);
+            let mut findings = plans.flat_map(|plan| &plan.changes).flat_map(|it| &it.findings);
+            !harm.path.is_empty() && findings.any(|it| it.path == harm.path && !is_break(it))
+        };
+        for harm in harms.iter().filter(|harm| !is_in_plan(harm)) {
             let title = format!("{} ({})", harm.rule, harm.queue);
             let text = harm.describe();
             if self.is_json {

@@ -70,7 +70,7 @@ pub(in crate::commands::apply) struct Harm {
     pub(in crate::commands::apply) origin: Origin,
     pub(in crate::commands::apply) queue: String,
     pub(in crate::commands::apply) rule: String,
-    pub(super) path: String,
+    pub(in crate::commands::apply) path: String,
     what: String,
     instead: String,
     /// The queue's place in qwerq.toml.

@@ -36,6 +36,8 @@ pub(super) struct Check<'a> {
     pub(super) required: &'a RequiredFields,
     pub(super) found: &'a Found,
     pub(super) history: &'a History<'a>,
+    /// Whether the plans keep the warnings that a harm repeats. Scripts read those in the JSON.
+    pub(super) keeps_warnings: bool,
 }
 
 /// The result of a check.
@@ -113,7 +115,7 @@ impl Check<'_> {
             }
 
             let harms = harms.into_list();
-            for change in &mut plan.changes {
+            for change in plan.changes.iter_mut().filter(|_| !self.keeps_warnings) {
                 change.findings.retain(|finding| {
                     let is_repeated = harms.iter().any(|harm| harm.path == finding.path);
                     !is_repeated || is_break(finding) && finding.rule != REUSED_NUMBER_RULE
