@@ -614,6 +614,8 @@ test("a contract is checked by pasting it, registered, compared, rolled back and
   await page.waitForURL("**/contract/diff?from=1&to=2");
   assert.match(await page.locator(".diff .added").innerText(), /note = 20/);
   await page.getByRole("link", { name: "All versions" }).click();
+  // The button does nothing until the page's script has run.
+  await page.waitForURL((url) => url.pathname.endsWith("/contract"));
   await page.getByRole("button", { name: "Roll back to v1" }).click();
   await confirm(page, "contract");
   // Version 1 lacks a field that version 2 has, and the rule wants it reserved.
