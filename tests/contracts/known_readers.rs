@@ -31,7 +31,7 @@ fn billing(broker: &Broker, queue: &str, reads: Option<&str>) -> Raw {
     raw
 }
 
-/// Asserts that each route refuses the fields for `orders`, and says all `parts`.
+/// Asserts that a version of `orders` with these fields is refused, with all `parts` in the error.
 #[track_caller]
 fn is_refused(broker: &Broker, fields: &str, parts: &[&str]) {
     let project = Project::empty();

@@ -91,8 +91,8 @@ impl ReaderVersions<'_> {
     }
 }
 
-/// Whether a field that the active version has dropped returns under another number, which takes
-/// nothing more from its readers.
+/// Whether the new version brings back, under another number, a field that the active version has
+/// removed. Its readers already get no value for it, so this is not a new break.
 fn is_restored(misread: &Difference, by_active: &Reading) -> bool {
     let mut dropped = by_active.differences().iter().filter(|it| it.effect == Effect::Dropped);
     dropped.any(|it| it.written == misread.read)

@@ -192,7 +192,8 @@ func (b *Broker) original(p *Published) *stored {
 	return nil
 }
 
-// savepoint returns a function that undoes the later calls of store. The caller must hold the lock.
+// savepoint returns a function that restores the messages and keys as they are now, so that a refused
+// atomic publish stores nothing. The caller must hold the lock.
 func (b *Broker) savepoint() (rollBack func()) {
 	messages, recorded, idempotency := b.stored, b.recorded, maps.Clone(b.idempotency)
 	states := make([]string, len(messages))

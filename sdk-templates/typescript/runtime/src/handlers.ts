@@ -183,7 +183,10 @@ export class Handlers {
     }
   }
 
-  /** The call's slot is free meanwhile, so the next message does not wait. Never rejects. */
+  /**
+   * Settles a message once its handler's publishes have their results. The next message does not wait
+   * for this. Never rejects.
+   */
   async #ackAfterPublishes(run: Run): Promise<void> {
     const { running } = this.#connection.work;
     running.begin();

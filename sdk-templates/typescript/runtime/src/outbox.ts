@@ -43,7 +43,7 @@ interface Publish {
   readonly outcome: Promise<{ error: unknown } | undefined>;
   /** The program has passed its error on, and nothing has caught it. */
   isUnhandled: boolean;
-  /** Keeps `close` from repeating the failure of a submit. */
+  /** Marks a failed submit as reported, so that `close` does not fail with the same error. */
   readonly markReported: (() => void) | undefined;
 }
 

@@ -1,7 +1,7 @@
 //! Finds the payloads that have a oneof member or an enum value which a new version removes.
 //!
-//! A message that loses a plain field still means the same. One that loses such a *choice* becomes an
-//! event of no kind, which a handler acknowledges without doing anything.
+//! A message that loses a plain field still means the same. One that loses such a *choice* matches no
+//! case of its handler, which then acknowledges it without doing anything.
 
 use std::collections::{HashMap, HashSet};
 
