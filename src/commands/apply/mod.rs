@@ -17,7 +17,6 @@ mod mistakes;
 pub(super) mod offline;
 mod plan;
 mod print_options;
-mod recognition;
 mod record;
 mod registry;
 mod relinking;

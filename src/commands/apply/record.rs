@@ -9,6 +9,7 @@ use prost::Message;
 use qwerq_proto::queue_option::QueueOption;
 use qwerq_proto::wire;
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 use sha2::{Digest, Sha256};
 
 use super::wanted::{Extent, GivenOption, Queue};
@@ -216,25 +217,30 @@ fn value_of(option: &QueueOption, all: &wire::QueueOptions) -> String {
 }
 
 /// Describes everything that a table declares, regardless of its order and its spelling.
+///
+/// The digest of these lines is stored. If their form changes, the first rollback after an upgrade
+/// is not recognized.
 fn lines(queue: &Queue) -> BTreeSet<String> {
     let option = |(option, given): &GivenOption| {
         let value = given.value.as_ref().map(|value| hex::encode(value.encode_to_vec()));
-        format!("{} {value:?}", option.name)
+        format!("{} {}", option.name, json!(value))
     };
 
     let mut lines: BTreeSet<String> = queue.options.iter().map(option).collect();
     lines.extend(queue.contract.iter().map(|it| format!("contract {}", hex::encode(it.value.1))));
     lines.extend(queue.router.iter().map(|service| format!("router {service}")));
-    lines.extend(queue.sqs.iter().map(|sqs| format!("sqs {:?}", sqs.value)));
+    if let Some(sqs) = &queue.sqs {
+        lines.insert(format!("sqs {}", json!([sqs.value.attributes, sqs.value.tags])));
+    }
     for group in &queue.groups {
         let name = &group.name;
         let filter = group.filter.as_ref().map(|filter| &filter.value);
-        lines.insert(format!("group {name} {filter:?}"));
+        lines.insert(format!("group {name} {}", json!(filter)));
         lines.extend(group.options.iter().map(|it| format!("group {name} {}", option(it))));
     }
     for schedule in &queue.schedules {
         let keys = schedule.keys.iter();
-        lines.extend(keys.map(|key| format!("schedule {} {:?}", schedule.name, key.value)));
+        lines.extend(keys.map(|key| format!("schedule {} {}", schedule.name, json!(key.value))));
     }
     lines
 }

@@ -96,7 +96,8 @@ pub(super) struct Schedule {
     pub(super) keys: Vec<Given<ScheduleKey>>,
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, serde::Serialize)]
+#[serde(rename_all = "snake_case")]
 pub(super) enum ScheduleKey {
     Cron(String),
     Every(u64),

@@ -108,3 +108,18 @@ fn calls_from_the_command_line_and_from_rest_count() {
         contains_all(&exits_with(1, &broker, &removed, &["apply"]), &["calls wallet.charge"]);
     }
 }
+
+#[test]
+fn verify_fails_while_the_only_service_of_a_file_has_another_name() {
+    let broker = Broker::start(&[]);
+    apply(&broker, &wallet("service", "", ""), &[]);
+    let web = Project::new("[[output]]\nlang = 'python'\nout = 'out'\nqueues = ['wallet.*']\n");
+    exits_with(0, &broker, &web, &["gen"]);
+    let verify = words("gen verify --allow-compatible");
+
+    apply(&broker, &wallet("service", "Wallet", "Purse"), &[]);
+    contains_all(&exits_with(5, &broker, &web, &verify), &["wallet.charge"]);
+
+    apply(&broker, &wallet("service", "", ""), &[]);
+    exits_with(0, &broker, &web, &verify);
+}

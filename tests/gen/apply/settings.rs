@@ -103,3 +103,16 @@ fn apply_refuses_a_setting_exactly_if_the_forced_change_does_harm() {
         }
     }
 }
+
+#[test]
+fn a_filter_is_refused_if_it_takes_a_delayed_message_that_the_old_one_matches() {
+    let broker = Broker::start(&[]);
+    apply(&broker, &repository("WHERE total_cents > 1").0, &[]);
+    for order in [r#"{"id": "a", "total_cents": 1}"#, r#"{"id": "b", "total_cents": 5}"#] {
+        run_ok(&broker, &["publish", "orders", order, "--delay", "1d"]);
+    }
+
+    let said = exits_with(1, &broker, &repository("WHERE total_cents > 50").0, &["apply"]);
+    assert!(said.contains("takes 1 waiting message from group billing"), "{said}");
+    apply(&broker, &repository("WHERE total_cents > 4").0, &[]);
+}

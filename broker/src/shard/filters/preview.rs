@@ -13,7 +13,7 @@ use std::sync::Arc;
 use qwerq_contracts::registry::Registry;
 use qwerq_core::dispatch::{GroupKey, Held};
 use qwerq_core::options::Mode;
-use qwerq_core::{Dispatch, Group, Queue, Seq, State};
+use qwerq_core::{DelayedKey, Dispatch, Group, Queue, Seq, Space, State};
 use qwerq_proto::{ErrorCode, wire};
 
 use super::matcher::Matcher;
@@ -28,16 +28,23 @@ struct Cursor {
     end: Seq,
     /// The number and size of the messages that remain after the removals below `next`.
     held: Held,
+    /// The last delayed message that was judged. Those follow the waiting messages.
+    delayed: Option<DelayedKey>,
 }
 
 impl Cursor {
     fn read(queue: &Queue, mut bytes: &[u8]) -> Result<Cursor, wire::Error> {
         match bytes.len() {
-            0 => Ok(Cursor { next: 0, end: queue.next_seq(), held: Held::by(queue) }),
-            32 => Ok(Cursor {
+            0 => {
+                Ok(Cursor { next: 0, end: queue.next_seq(), held: Held::by(queue), delayed: None })
+            }
+            32 | 48 => Ok(Cursor {
                 next: bytes.get_u64(),
                 end: bytes.get_u64(),
                 held: Held { messages: bytes.get_u64(), bytes: bytes.get_u64() },
+                delayed: bytes
+                    .has_remaining()
+                    .then(|| DelayedKey { due: bytes.get_u64(), number: bytes.get_u64() }),
             }),
             _ => Err(ErrorCode::InvalidArgument.with(
                 "`after` must be the `next` cursor of a previous reply; leave it empty for \
@@ -50,6 +57,10 @@ impl Cursor {
         let mut bytes = Vec::new();
         for number in [self.next, self.end, self.held.messages, self.held.bytes] {
             bytes.put_u64(number);
+        }
+        if let Some(key) = self.delayed {
+            bytes.put_u64(key.due);
+            bytes.put_u64(key.number);
         }
         bytes.into()
     }
@@ -118,6 +129,29 @@ impl<'a> Groups<'a> {
                 || (judges && self.lets_pass(changed.or(now).unwrap_or_default(), stored));
         }
         (losers, !has_group)
+    }
+
+    /// Like [`Self::judge`], for a delayed message. No filter has seen it yet, so only a group
+    /// whose current filter matches it can lose it.
+    fn judge_delayed(&mut self, stored: &[u8]) -> (Vec<&'a Group>, bool) {
+        let queue = self.queue;
+        let mut losers = Vec::new();
+        let mut has_group = queue.options.mode == Mode::Stream;
+        for group in queue.groups().values() {
+            let current = group.filter().map_or("", |filter| &*filter.expression);
+            let next = self.changed.get(group.name.as_str()).copied().unwrap_or(current);
+            if self.lets_pass(next, stored) {
+                has_group = true;
+            } else if self.lets_pass(current, stored) {
+                losers.push(group);
+            }
+        }
+        for at in 0..self.new.len() {
+            has_group = has_group || self.lets_pass(self.new[at].1, stored);
+        }
+
+        let had_group = !losers.is_empty() || queue.groups().is_empty();
+        (losers, had_group && !has_group)
     }
 }
 
@@ -194,6 +228,27 @@ impl Shard {
             if meter.is_spent() {
                 effect.next = cursor.write();
                 break;
+            }
+        }
+
+        while has_filters
+            && effect.next.is_empty()
+            && let Some(key) = queue.delayed().after(cursor.delayed)
+        {
+            let judged =
+                self.payloads.with_in((queue.id, Space::Delayed), key.number, |stored| {
+                    meter.count(stored.len());
+                    groups.judge_delayed(stored)
+                })?;
+            let (losers, is_unmatched) = judged.unwrap_or_default();
+            for group in losers {
+                losses.entry(&group.name).or_default().filtered += 1;
+            }
+            effect.unmatched += u64::from(is_unmatched);
+
+            cursor.delayed = Some(key);
+            if meter.is_spent() {
+                effect.next = cursor.write();
             }
         }
 

@@ -11,6 +11,7 @@ __all__ = [
     "PRIORITY_DEFAULT",
     "PRIORITY_MAX",
     "UNIQUE_KEY_BYTES_MAX",
+    "check_idempotency_key",
     "checked_priority",
     "checked_text",
 ]
@@ -35,6 +36,14 @@ def checked_priority(priority: object) -> int:
             f"{PRIORITY_MAX} goes first"
         )
     return int(priority)
+
+
+def check_idempotency_key(key: object) -> None:
+    """Refuses an empty key, which the broker would take for no key."""
+    if key == "":
+        raise invalid(
+            "the idempotency key is empty, so it would not deduplicate; set a key, or pass None"
+        )
 
 
 def checked_text(text: str, what: str, bytes_max: int) -> bytes:

@@ -5,7 +5,6 @@ This is a hot path, so it bypasses the generic `codec`. See `publish_batch` for 
 
 from __future__ import annotations
 
-import warnings
 from collections.abc import Mapping
 from datetime import datetime
 from typing import NamedTuple, TypedDict
@@ -19,6 +18,7 @@ from .flow_control import (
     DELAY_KEY_BYTES_MAX,
     LANE_BYTES_MAX,
     UNIQUE_KEY_BYTES_MAX,
+    check_idempotency_key,
     checked_priority,
     checked_text,
 )
@@ -205,14 +205,8 @@ def _encode_options(options: PublishOptions) -> bytes:
         out.append(_bytes_field(0x12, header))
     if (ordering_key := options.get("ordering_key")) is not None and ordering_key != "":
         out.append(_bytes_field(0x1A, utf8(ordering_key, "the ordering key")))
-    key = options.get("idempotency_key")
-    if key == "":
-        warnings.warn(
-            "an empty idempotency key is ignored and prevents no duplicates",
-            RuntimeWarning,
-            stacklevel=2,
-        )
-    elif key is not None:
+    if (key := options.get("idempotency_key")) is not None:
+        check_idempotency_key(key)
         out.append(_bytes_field(0x22, utf8(key, "the idempotency key")))
     delay, deliver_at, ttl = options.get("delay"), options.get("deliver_at"), options.get("ttl")
     if delay is not None:

@@ -48,12 +48,12 @@ def test_many_are_published_in_order_each_with_its_options(run: Run) -> None:
     run(main())
 
 
-def test_an_empty_idempotency_key_is_none_and_warned_of(run: Run) -> None:
+def test_an_empty_idempotency_key_is_refused(run: Run) -> None:
     async def main() -> None:
         async with testing.StandIn() as broker:
-            with pytest.warns(RuntimeWarning, match="prevents no duplicates"):
+            with pytest.raises(qwerq.QwerqError, match="idempotency key is empty"):
                 await broker.client.queue("notes").publish(b"a", idempotency_key="")
-            assert broker.published[0].idempotency_key == ""
+            assert not broker.published
 
     run(main())
 

@@ -33,7 +33,8 @@ impl Planner<'_> {
         // A stream also stores the events that all of its groups have settled.
         let history = found.info.next_seq - found.info.first_seq;
         let stored = if self.options.mode == Mode::Stream { history } else { found.info.depth };
-        if stored == 0 {
+        let unsettled = found.info.depth + found.info.delayed;
+        if stored == 0 && unsettled == 0 {
             return;
         }
 
@@ -42,7 +43,9 @@ impl Planner<'_> {
             ..wire::ChangePreview::default()
         };
         let mut notes = Vec::new();
-        if let Some(options) = lower_limits(&self.options_before, &self.options) {
+        if stored > 0
+            && let Some(options) = lower_limits(&self.options_before, &self.options)
+        {
             let request = wire::ChangePreview { options: Some(options), ..preview() };
             let counted = client.preview_change(request).await;
             let losses = match counted {
@@ -65,7 +68,7 @@ impl Planner<'_> {
             .iter()
             .filter_map(|group| group.update.as_ref())
             .any(|changes| !changes.filter().is_empty());
-        if sets_filter && found.info.depth > 0 {
+        if sets_filter && unsettled > 0 {
             let is_backlog_at_risk = is_backlog_at_risk(&found.info, &groups);
             let counted = client.preview_change(wire::ChangePreview { groups, ..preview() }).await;
             let losses = match counted {
@@ -73,8 +76,7 @@ impl Planner<'_> {
                 // A filter may need the new contract.
                 Err(_) if !is_backlog_at_risk => Vec::new(),
                 Err(_) => vec![format!(
-                    "the new filters may take any of the {} stored messages from their groups",
-                    found.info.depth
+                    "the new filters may take any of the {unsettled} stored messages from their groups"
                 )],
             };
             notes.push((Kind::Group, losses));
@@ -169,7 +171,7 @@ fn is_backlog_at_risk(queue: &wire::QueueInfo, updates: &[wire::GroupUpdate]) ->
     if queue.groups.is_empty() {
         return updates.iter().all(has_filter);
     }
-    let mut waiting = queue.groups.iter().filter(|group| group.lag > 0);
+    let mut waiting = queue.groups.iter().filter(|group| group.lag > 0 || queue.delayed > 0);
     waiting.any(|group| updates.iter().any(|it| it.group == group.name && has_filter(it)))
 }
 

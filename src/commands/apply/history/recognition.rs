@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use super::history::{Records, Tables, live};
-use super::record::{self, Record, Table};
-use super::wanted::Queue;
+use super::{Records, Tables, live};
 use crate::broker::setup::Found;
+use crate::commands::apply::record::{self, Record, Table};
+use crate::commands::apply::wanted::Queue;
 
 /// The queues that receive the dead letters of others. Unrelated files often declare the same one.
 pub(super) type DeadLetterQueues<'a> = BTreeSet<&'a str>;

@@ -1,48 +1,32 @@
-//! Compares a file with what its earlier runs have recorded: what has left it, and whether it is a
-//! rollback. After the run, it updates the records.
+//! Compares a file with what its earlier runs have recorded: which settings it may remove, and
+//! whether it is a rollback. `departures` lists what has left it, and `recording` updates the
+//! records after the run.
 //!
 //! Without records, as on a broker that was just upgraded, nothing counts as removed but a job type
 //! that still has its router's label. docs/adr/operations/0054 explains how a file is recognized.
 
+mod departures;
+mod recognition;
+mod recording;
+
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use qwerq::Client;
-use qwerq_proto::{ErrorCode, router, wire};
+use qwerq_proto::wire;
 
+pub(super) use self::departures::{Departure, Subject};
+use self::recognition::DeadLetterQueues;
 use super::force::Force;
-use super::plan::{Plan, Run, is_another_owner, on_wire};
-use super::recognition::{self, DeadLetterQueues};
+use super::plan::{Plan, is_another_owner};
 use super::record::{self, Record, Setting, Settings, Table};
 use super::wanted::Queue;
-use crate::broker::setup::{Found, Setup, pipelined};
-use crate::output::note;
+use crate::broker::setup::{Found, Setup};
 
 /// The records of one file, by queue.
-pub(super) type Records = BTreeMap<String, Record>;
+type Records = BTreeMap<String, Record>;
 
 /// The tables of a file, by queue.
-pub(super) type Tables<'a> = BTreeMap<&'a str, Table>;
-
-/// Something that the file had at its last run, and no longer has.
-#[derive(Debug, Clone)]
-pub(super) struct Departure {
-    pub(super) queue: String,
-    pub(super) subject: Subject,
-    /// The schedules that leave with the queue.
-    pub(super) schedules: Vec<String>,
-    /// Whether it has left a file that only resembles this one. That can stop the run, but changes
-    /// nothing.
-    pub(super) is_guess: bool,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Subject {
-    Queue,
-    /// A call or a job type.
-    Rpc,
-    Group(String),
-}
+type Tables<'a> = BTreeMap<&'a str, Table>;
 
 pub(super) struct History<'a> {
     queues: &'a [Queue],
@@ -253,221 +237,8 @@ impl<'a> History<'a> {
         *declared != active && recorded != Some(&active)
     }
 
-    /// Returns the queues, rpcs and groups that have left the file since its last run.
-    pub(super) fn departures(&self) -> Vec<Departure> {
-        let mut departures = self.unrecorded_job_types();
-        for (queue, record) in named(&self.records).chain(named(&self.similar)) {
-            let is_guess = record.file != self.file;
-            let Some(setup) = self.found.any(queue) else { continue };
-            if self.is_at_start && record.at_start.is_none() {
-                continue;
-            }
-
-            let table = self.tables.get(queue);
-            let recorded = self.removable(record);
-            let is_named = self.found.queues.contains_key(queue);
-            let is_own = record.is_main && !self.is_foreign(&setup.info.owner);
-            let has_contract = table.is_some_and(|table| table.message_type.is_some());
-            let subject = match record.table.is_rpc {
-                true => (!has_contract).then_some(Subject::Rpc),
-                false => (record.has_queue() && !is_named).then_some(Subject::Queue),
-            };
-            if let Some(subject) = subject.filter(|_| is_own) {
-                // If a table is left, its own plan removes the schedules.
-                let schedules = record::schedules(&recorded).filter(|name| {
-                    !is_named && setup.schedules.get(*name).is_some_and(|it| !it.is_from_code)
-                });
-                let schedules = schedules.cloned().collect();
-                departures.push(Departure {
-                    queue: queue.to_owned(),
-                    subject,
-                    schedules,
-                    is_guess,
-                });
-                continue;
-            }
-
-            for group in record::groups(&recorded) {
-                let setting = Setting::Group(group.clone());
-                let is_kept = table.is_some_and(|table| table.settings.contains(&setting));
-                if !is_kept && self.is_own_group(setup, group, &record.file) {
-                    let subject = Subject::Group(group.clone());
-                    let queue = queue.to_owned();
-                    departures.push(Departure { queue, subject, schedules: Vec::new(), is_guess });
-                }
-            }
-        }
-        departures
-    }
-
-    /// Returns the job types without a record whose label names a router of the file that lacks
-    /// them.
-    fn unrecorded_job_types(&self) -> Vec<Departure> {
-        let routers: BTreeSet<_> = (self.queues.iter())
-            .filter_map(|job| Some((router::split(&job.name)?.0, job.router.as_ref()?)))
-            .collect();
-        let has_left = |setup: &&Setup| {
-            let queue = setup.info.name.as_str();
-            let prefix = router::split(queue).map(|(prefix, _)| prefix);
-            prefix.zip(setup.labels.get(router::LABEL)).is_some_and(|it| routers.contains(&it))
-                && self.tables.get(queue).is_none_or(|table| table.message_type.is_none())
-                && !self.is_at_start
-                && !self.is_foreign(&setup.info.owner)
-                && !has_main_record(setup)
-        };
-        let departure = |setup: &Setup| Departure {
-            queue: setup.info.name.clone(),
-            subject: Subject::Rpc,
-            schedules: Vec::new(),
-            is_guess: false,
-        };
-        self.found.all().filter(has_left).map(departure).collect()
-    }
-
-    /// Returns the queues that the file once had, or that its owner has and no file declares.
-    pub(super) fn former_queues(&self) -> impl Iterator<Item = &'a Setup> {
-        let record_of = |queue: &str| self.records.get(queue).or_else(|| self.similar.get(queue));
-        self.found.others.values().filter(move |setup| match record_of(&setup.info.name) {
-            Some(record) => record.is_main && record.has_queue(),
-            None => {
-                !self.owner.is_empty() && setup.info.owner == self.owner && !has_main_record(setup)
-            }
-        })
-    }
-
-    /// Whether the file has an rpc for the queue again.
-    pub(super) fn restores_rpc(&self, queue: &str) -> bool {
-        self.records.get(queue).is_some_and(|record| record.is_rpc_removed)
-            && self.tables.get(queue).is_some_and(|table| table.is_rpc)
-    }
-
     fn is_foreign(&self, owner: &str) -> bool {
         is_another_owner(owner, Some(self.owner))
-    }
-
-    /// Whether a group exists, and no other team or file has it.
-    fn is_own_group(&self, queue: &Setup, name: &str, file: &str) -> bool {
-        let Some(group) = queue.groups.get(name) else { return false };
-        let is_declared_there =
-            |it: Record| it.file != file && it.owner == group.owner && it.has_group(name);
-        !self.is_foreign(&group.owner) && !Record::all(queue).any(is_declared_there)
-    }
-
-    /// Records the file after its plans were executed. `forced` are the queues with an accepted
-    /// break, and the records of the `skipped` ones stay as they are.
-    pub(super) async fn write(
-        &self,
-        client: &Client,
-        run: &Run<'_>,
-        plans: &[Plan],
-        forced: &BTreeSet<String>,
-        skipped: &BTreeSet<&str>,
-    ) -> Result<(), qwerq::Error> {
-        let mut records = self.next_records(run, plans);
-        records.retain(|queue, record| {
-            !skipped.contains(queue.as_str()) && self.records.get(queue) != Some(record)
-        });
-
-        // A run that changes nothing must not take the place of the one that a rollback undoes.
-        if plans.iter().any(|plan| !plan.changes.is_empty()) || !self.departures().is_empty() {
-            let run = last_run(&self.records) + 1;
-            let before = recorded_digest(&self.records);
-            for (queue, record) in records.iter_mut().filter(|(it, _)| self.has_changed(it)) {
-                record.run = run;
-                record.before.clone_from(&before);
-                record.is_forced = forced.contains(queue);
-            }
-        }
-
-        let mut writes = Vec::new();
-        for (queue, record) in &records {
-            writes.push((queue, record.on_wire()));
-            if record.is_main && self.records.get(queue).is_some_and(|old| !old.is_main) {
-                let slot = self.file.clone();
-                writes.push((queue, wire::Declaration { slot, ..wire::Declaration::default() }));
-            }
-        }
-        let requests = writes.iter().map(|(queue, it)| client.declare(queue, it.clone()));
-        for ((queue, _), outcome) in writes.iter().zip(pipelined(requests).await) {
-            let Err(error) = outcome else { continue };
-            match error.code() {
-                // A cluster keeps no records until its upgrade is complete.
-                Some(ErrorCode::Unsupported | ErrorCode::QueueNotFound) => {}
-                Some(ErrorCode::Forbidden | ErrorCode::InvalidArgument) => note(format!(
-                    "warning: what the file declares of {queue} is not recorded, so a later run \
-                     cannot remove it: {error}"
-                )),
-                _ => return Err(error),
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns the records of the file's tables, and of those that have just left it.
-    fn next_records(&self, run: &Run<'_>, plans: &[Plan]) -> Records {
-        let mut next = Records::new();
-        let plans: BTreeMap<&str, &Plan> = plans.iter().map(|it| (it.queue.as_str(), it)).collect();
-        for queue in self.queues {
-            let Some(plan) = plans.get(queue.name.as_str()) else { continue };
-            let table = Table::of(queue, &on_wire(&plan.options()));
-            let old = self.records.get(&queue.name);
-            if table.is_bare() && old.is_none() {
-                continue;
-            }
-            let is_main = old.is_some_and(|old| old.is_main) || self.takes_main(run, queue, &table);
-            let mut old = old.cloned().unwrap_or_default();
-            if let Some(main) = self.inherited.get(&queue.name) {
-                old.table.clone_from(&main.table);
-                old.at_start.clone_from(&main.at_start);
-            }
-            let record = self.next_record(old, table);
-            next.insert(queue.name.clone(), record.stored_as(is_main));
-        }
-
-        for (queue, old) in named(&self.records) {
-            let is_left = self.is_at_start && old.at_start.is_none();
-            if !is_left && !self.found.queues.contains_key(queue) {
-                let is_rpc_removed = old.is_rpc_removed || old.table.is_rpc;
-                // `serve --apply` may bring back what it has removed itself.
-                let at_start = old.at_start.clone().filter(|_| !self.is_at_start);
-                let record = Record { is_removed: true, is_rpc_removed, at_start, ..old.clone() };
-                next.insert(queue.to_owned(), record);
-            }
-        }
-        next
-    }
-
-    fn next_record(&self, old: Record, mut table: Table) -> Record {
-        let had_queue = old.has_queue() && !old.is_removed;
-        let mut at_start = old.at_start;
-        if self.is_at_start {
-            // What only `apply` has declared stays on the broker, and so in the record.
-            let own = at_start.replace(table.settings.clone()).unwrap_or_default();
-            table.settings.extend(old.table.settings.difference(&own).cloned());
-        }
-        let had_rpc = old.is_rpc_removed || old.table.is_rpc;
-        Record {
-            owner: self.owner.to_owned(),
-            file: self.file.clone(),
-            was_whole: had_queue && !had_rpc && !table.is_whole,
-            is_removed: false,
-            is_rpc_removed: had_rpc && table.message_type.is_none(),
-            table,
-            at_start,
-            ..old
-        }
-    }
-
-    /// Whether the table becomes the queue's main record. It does not displace that of the queue's
-    /// owner, or of the file with the queue's contract.
-    fn takes_main(&self, run: &Run<'_>, queue: &Queue, table: &Table) -> bool {
-        let Some(setup) = self.found.any(&queue.name) else { return table.is_whole };
-        let is_taken_over = run.take_over.includes(&queue.name, queue.router.is_some());
-        let has_contract =
-            |it: Record| it.is_main && !it.is_removed && it.table.message_type.is_some();
-        table.is_whole
-            && (is_taken_over || !self.is_foreign(&setup.info.owner))
-            && (table.message_type.is_some() || !Record::all(setup).any(has_contract))
     }
 }
 
@@ -482,12 +253,8 @@ fn main_record_for(table: &Table, queue: &Setup, owner: &str) -> Option<Record> 
     (is_declarer && replaces).then_some(main)
 }
 
-fn has_main_record(queue: &Setup) -> bool {
-    queue.declarations.iter().any(|declaration| declaration.slot.is_empty())
-}
-
 /// Returns the records of the tables that the file had at its last run.
-pub(super) fn live(records: &Records) -> impl Iterator<Item = (&str, &Record)> {
+fn live(records: &Records) -> impl Iterator<Item = (&str, &Record)> {
     let kept = records.iter().filter(|(_, it)| !it.is_removed && !it.table.is_bare());
     kept.map(|(queue, record)| (queue.as_str(), record))
 }
