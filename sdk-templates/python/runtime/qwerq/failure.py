@@ -108,7 +108,7 @@ def is_verdict(value: object) -> TypeGuard[Exception | type[Exception]]:
 
 def raise_if_verdict(value: object) -> object:
     """Raises a verdict that a handler has returned, and passes any other value on."""
-    if is_verdict(value):
+    if value is not None and is_verdict(value):
         try:
             raise value
         finally:
