@@ -5,7 +5,9 @@ use std::time::SystemTime;
 
 use qwerq::Client;
 use qwerq_proto::{change_effect, wire};
+use qwerq_text::quantity::counted;
 
+use super::contract::now_ms;
 use super::control;
 use crate::failure::Failure;
 use crate::output::say;
@@ -46,6 +48,25 @@ pub(super) async fn erased_records(client: &Client, change: &wire::ChangePreview
         .await
         .map(|queue| change_effect::of_records(changes, &queue, SystemTime::now()))
         .unwrap_or_default()
+}
+
+/// Describes the groups with a backlog that this `group_expiry` would delete at once.
+pub(super) async fn expiring_groups(
+    client: &Client,
+    queue: &wire::QueueInfo,
+    expiry_ms: u64,
+) -> Result<Vec<String>, qwerq::Error> {
+    let clients = client.schema_clients(&queue.name).await?;
+    let mut expiring = Vec::new();
+    for group in queue.groups.iter().filter(|it| it.lag > 0 && it.consumers == 0) {
+        let consumers = clients.iter().filter(|it| it.group == group.name);
+        let used_ms = consumers.map(|it| it.last_seen_ms).fold(queue.created_at_ms, u64::max);
+        if used_ms.saturating_add(expiry_ms) <= now_ms(SystemTime::now()) {
+            let backlog = counted(group.lag, "waiting message", "waiting messages");
+            expiring.push(format!("group {} with {backlog}", group.name));
+        }
+    }
+    Ok(expiring)
 }
 
 /// Implements `--dry-run`. `subject` names the queue or group to update.

@@ -185,7 +185,9 @@ fn a_change_that_loses_no_message_needs_no_yes() {
 fn a_group_expires_only_without_leases_and_the_expiry_is_audited() {
     let broker = Broker::start(&[]);
     let mut raw = with_backlog(&broker);
-    run_ok(&broker, &["queue", "update", "orders", "--group-expiry", "1ms"]);
+    let update = "queue update orders --group-expiry 1ms";
+    contains_all(&fails(&broker, 2, &words(update)), &["group mail with 4 waiting", "add --yes"]);
+    run_ok(&broker, &words(&format!("{update} --yes")));
     until("the group without a lease expires", || raw.info("orders").groups.len() < 2);
     assert_eq!(raw.info("orders").groups[0].name, "billing");
     let expired = audit_records(&broker, "group.delete").remove(0);

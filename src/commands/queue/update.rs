@@ -55,7 +55,11 @@ pub(super) async fn run(args: UpdateArgs) -> Result<(), Failure> {
     let removed =
         (effect.removed > 0).then(|| counted(effect.removed, "stored message", "stored messages"));
     let records = (!erased.is_empty()).then(|| "records of finished messages".to_owned());
-    let lost: Vec<String> = removed.into_iter().chain(records).collect();
+    let mut lost: Vec<String> = removed.into_iter().chain(records).collect();
+    if changes.group_expiry_ms() > 0 {
+        let queue = client.queue_info(&args.queue).await?;
+        lost.extend(preview::expiring_groups(&client, &queue, changes.group_expiry_ms()).await?);
+    }
     if !lost.is_empty() {
         args.confirmation.ask(&format!("remove {} of queue {}", lost.join(" and "), args.queue))?;
     }

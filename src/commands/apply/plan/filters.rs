@@ -2,18 +2,15 @@
 //!
 //! `groups.rs` has planned each group alone.
 
-use std::time::SystemTime;
-
 use qwerq::{Client, Error};
 use qwerq_core::QueueOptions;
 use qwerq_core::options::Mode;
 use qwerq_proto::{change_effect, wire};
-use qwerq_text::quantity::counted;
 
 use super::options::on_wire;
 use super::{Kind, Loss, Planner};
 use crate::commands::apply::steps::{Phase, Step};
-use crate::commands::contract::now_ms;
+use crate::commands::preview;
 
 /// Maximum number of groups per request.
 const GROUPS_MAX: usize = qwerq_broker::LIST_ENTRIES_MAX;
@@ -102,16 +99,8 @@ impl Planner<'_> {
         let is_shorter = is_lower(self.options_before.group_expiry_ms, expiry_ms);
         let Some(found) = self.found.filter(|_| is_shorter) else { return Ok(()) };
 
-        let clients = client.schema_clients(&self.wanted.name).await?;
-        for group in found.info.groups.iter().filter(|it| it.lag > 0 && it.consumers == 0) {
-            let consumers = clients.iter().filter(|it| it.group == group.name);
-            let used_ms =
-                consumers.map(|it| it.last_seen_ms).fold(found.info.created_at_ms, u64::max);
-            if used_ms.saturating_add(expiry_ms) <= now_ms(SystemTime::now()) {
-                let backlog = counted(group.lag, "waiting message", "waiting messages");
-                let text = format!("group_expiry deletes group {} with {backlog}", group.name);
-                self.plan.losses.push((Loss::Groups, text));
-            }
+        for group in preview::expiring_groups(client, &found.info, expiry_ms).await? {
+            self.plan.losses.push((Loss::Groups, format!("group_expiry deletes {group}")));
         }
         Ok(())
     }
