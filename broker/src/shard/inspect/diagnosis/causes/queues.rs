@@ -26,9 +26,8 @@ const SAMPLE_BYTES_MAX: u64 = 256 << 10;
 
 impl View<'_> {
     pub(super) fn publishers(&self, report: &mut Report, queue: &Queue, problem: Problem) {
-        let (option, limit) = nearest_limit(queue);
         let refusals = self.deps.metrics.refusals_of(&queue.name);
-        let raise = remedy::raise(&queue.name, option, limit);
+        let raise = raise_limit(queue);
         describe_publishers(
             report,
             problem,
@@ -146,7 +145,7 @@ impl View<'_> {
             report.since(self.clock.wall_at(newest));
         }
 
-        report.remedy(remedy::raise(&queue.name, option, limit)).remedy(remedy::of_queue(
+        report.remedy(raise_limit(queue)).remedy(remedy::of_queue(
             "explain",
             "Explain",
             &queue.name,
@@ -368,6 +367,14 @@ fn suggest_redrive(report: &mut Report, queue: &str, errors: &[wire::DeadLetterK
     if let Some(other) = errors.iter().find(|kind| kind.reason != incompatible) {
         report.remedy(remedy::redrive_reason(queue, &other.reason));
     }
+}
+
+/// Returns the remedy for a full queue. A limit that was lowered can be far below the backlog.
+fn raise_limit(queue: &Queue) -> wire::Remedy {
+    let (option, limit) = nearest_limit(queue);
+    let held = queue.counted();
+    let used = if option == "max_bytes" { held.bytes } else { held.messages };
+    remedy::raise(&queue.name, option, limit.max(used))
 }
 
 /// Returns the size limit that the queue is closest to, and its value.
