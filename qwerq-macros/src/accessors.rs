@@ -115,7 +115,6 @@ fn single_enum_accessors(
     };
 
     let (name, getter) = names(member);
-    let label = format!("{}.{}", definition.of.name, field.name);
     let doc = format!(
         "Reads `{name}` as a variant. If the enum has no variant for it, the result is the \
          contract's default."
@@ -123,8 +122,7 @@ fn single_enum_accessors(
     let read = quote! {
         #[doc = #doc]
         pub fn #getter(&self) -> #path {
-            static __WARNING: ::std::sync::Once = ::std::sync::Once::new();
-            ::qwerq::__private::variant_or_default(#number, #default, #label, &__WARNING)
+            ::qwerq::__private::variant_or_default(#number, #default)
         }
     };
 

@@ -8,6 +8,8 @@ use quote::{ToTokens, quote, quote_spanned};
 use syn::spanned::Spanned;
 
 use crate::diagnostics::code;
+use crate::lock::schema::{Cardinality, Field, FieldType};
+use crate::member::Member;
 use crate::outline::Scope;
 
 /// Asserts that `ty` represents the message `name`. `expectation` starts the error message.
@@ -38,6 +40,41 @@ pub(crate) fn is_enum(
             #check
         };
     }
+}
+
+/// Asserts that the accessor of an `i32` member cannot return one value of the contract as another.
+/// It returns the field's default for a value that the enum `ty` lacks, which is harmless only if that
+/// default is a placeholder such as `Unspecified`. Lists, maps and variants have no such accessor.
+pub(crate) fn has_exact_accessor(
+    ty: &impl ToTokens,
+    member: &Member<'_>,
+    field: &Field,
+) -> Option<TokenStream> {
+    let is_single =
+        matches!(field.kind, FieldType::Enum(_)) && field.cardinality != Cardinality::Repeated;
+    if !is_single || member.is_variant() {
+        return None;
+    }
+
+    let what = format!(
+        "`{}` lacks values of the contract, which the accessor of `{}` would return as another \
+         variant: use the enum as the field's type instead of `i32`, or add the missing variants",
+        code(ty),
+        field.name
+    );
+    let probe = quote!(::qwerq::__private::probe::Enum::<#ty>);
+    let mut is_exact = quote!(#probe::HAS_ALL_VALUES);
+    if field.default.is_none() {
+        is_exact.extend(quote!(|| #probe::DEFAULTS_TO_PLACEHOLDER));
+    }
+    let check = fail_if(&quote!(!(#is_exact)), ty);
+    Some(quote! {
+        const _: () = {
+            use ::qwerq::__private::probe::Fallback as _;
+            const TEXT: &[u8] = #what.as_bytes();
+            #check
+        };
+    })
 }
 
 /// Asserts that `ty` represents the oneof `name`.

@@ -33,7 +33,7 @@ pub(crate) fn correct(
         for own in rust_field.attrs.iter_mut().filter(|own| is_prost(own)) {
             *own = with_zero_default(own, &field.kind);
         }
-        impls.extend(ignored_default::warning(member, definition));
+        impls.extend(ignored_default::error(member, definition));
         methods.extend(accessors::of_enum(member, field, definition));
     }
 

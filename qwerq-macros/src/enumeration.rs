@@ -1,7 +1,7 @@
 //! `#[qwerq::enumeration]`: a Rust enum whose values are those of an enum of a contract.
 //!
-//! Values are compared by number and name; variants without a number get it from the contract by
-//! their name.
+//! Values are compared by name, and by number unless the enum has `own_numbers` or an `other`
+//! variant.
 
 use std::collections::HashMap;
 
@@ -56,6 +56,10 @@ pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
         check_variants(&mut numbered, &names, definition, arguments.has("subset"), &mut errors);
     }
 
+    let coverage = definition
+        .as_ref()
+        .filter(|_| other.is_none() && errors.is_empty())
+        .map(|definition| coverage(&numbered, definition.of));
     let mut impls = match &other {
         Some(other) => enum_impls::open(&numbered, other),
         None => enum_impls::plain(&numbered),
@@ -63,7 +67,7 @@ pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
     if other.is_some() || has_own_numbers {
         impls.extend(Derive::Enumeration.take_over(&mut item.attrs));
     } else if let Some(definition) = definition.as_ref().filter(|_| errors.is_empty()) {
-        impls.extend(renumbering::warning(&item, &numbered));
+        renumbering::check(&item, &numbered, &mut errors);
         item = numbered;
         impls.extend(derive(&mut item, definition.of));
     } else {
@@ -85,9 +89,29 @@ pub(crate) fn expand(arguments: TokenStream, item: TokenStream) -> TokenStream {
         impl ::qwerq::EnumType for #ident {
             const NAME: &'static str = #full;
             const HAS_OWN_NUMBERS: bool = #has_own_numbers;
+            #coverage
             #outline
         }
         #impls #tracked #errors
+    }
+}
+
+/// Generates the constants that tell whether an accessor can return every value of the contract.
+fn coverage(item: &ItemEnum, enumeration: &Enum) -> TokenStream {
+    let has = |number: i32| item.variants.iter().any(|variant| number_of(variant) == Some(number));
+    let has_all_values = enumeration.values.iter().all(|(_, number)| has(*number));
+
+    let is_default = |variant: &&Variant| {
+        variant.attrs.iter().any(|attribute| attribute.path().is_ident("default"))
+    };
+    let default = item.variants.iter().find(is_default).and_then(number_of).unwrap_or(0);
+    let is_neutral = enumeration.values.first().is_some_and(|(value, number)| {
+        is_placeholder(value, *number) || (*number == 0 && value.ends_with("UNKNOWN"))
+    });
+    let defaults_to_placeholder = is_neutral && has(0) && default == 0;
+    quote! {
+        const HAS_ALL_VALUES: bool = #has_all_values;
+        const DEFAULTS_TO_PLACEHOLDER: bool = #defaults_to_placeholder;
     }
 }
 

@@ -123,7 +123,9 @@ pub(crate) fn nested_assertions(
             nested_assertions(member, field, value, written, definition, errors)
         }
         (FieldType::Enum(name), ProstType::Enumeration(path)) => {
-            assertion::is_enum(path, definition.scope(), name, &expectation)
+            let mut checks = assertion::is_enum(path, definition.scope(), name, &expectation);
+            checks.extend(assertion::has_exact_accessor(path, member, field));
+            checks
         }
         (FieldType::Message(name) | FieldType::Group(name), _) => match value_type(member, field) {
             Some(ty) => assertion::is_message(ty, definition.scope(), name, &expectation),

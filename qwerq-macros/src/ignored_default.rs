@@ -1,18 +1,17 @@
-//! Warns about a `#[prost(default = ..)]` that differs from the contract, and is therefore ignored.
+//! Refuses a `#[prost(default = ..)]` that differs from the contract, and would therefore be ignored.
 
 use proc_macro2::TokenStream;
 use quote::quote;
-use syn::{Ident, Lit};
+use syn::Lit;
 
 use crate::definition::Definition;
-use crate::diagnostics;
 use crate::enumeration::find_value;
 use crate::field_check::is_same_value;
 use crate::lock::schema::{Enum, Field, FieldType, Message, Scalar};
 use crate::member::Member;
 
-/// Returns the warning for a member whose `default` argument, if it has one, does not reach prost.
-pub(crate) fn warning(
+/// Returns the compile error for a member whose `default` argument cannot apply.
+pub(crate) fn error(
     member: &Member<'_>,
     definition: &Definition<'_, Message>,
 ) -> Option<TokenStream> {
@@ -29,14 +28,15 @@ pub(crate) fn warning(
         return None;
     }
 
-    let note = format!(
-        "the default {text:?} is ignored, because `{}` has another default in {}; remove it, and \
+    let what = format!(
+        "the default {text:?} cannot apply, because `{}` has another default in {}
+remove it, and \
          set the value where you create the message",
         field.name, definition.shown
     );
-    let warning = diagnostics::warning(&Ident::new("IGNORED", *span), &note);
+    let error = syn::Error::new(*span, what).to_compile_error();
     let cfgs = &member.cfgs;
-    Some(quote!(#(#cfgs)* #warning))
+    Some(quote!(#(#cfgs)* #error))
 }
 
 /// Returns whether the variant or number `text` differs from the default of `field`, or `None` if

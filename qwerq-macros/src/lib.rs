@@ -153,8 +153,8 @@ pub fn message(arguments: TokenStream, item: TokenStream) -> TokenStream {
 
 /// Checks an enum against a protobuf enum in `qwerq.lock`.
 ///
-/// Variants are matched by name, so `STATUS_OPEN` is `Open` or `StatusOpen`. A variant without a
-/// discriminant takes its number from the contract. The variants may be in any order: `Default` is
+/// Variants are matched by name, so `STATUS_OPEN` is `Open` or `StatusOpen`. Unless the enum has an
+/// `other` variant, its discriminants must be the contract's numbers, as in `Open = 1`. `Default` is
 /// the contract's first value, unless the enum derives it or has an `other` variant. A zero value
 /// named `.._UNSPECIFIED` needs no variant. `#[qwerq(name = "..")]` sets a variant's value.
 ///

@@ -1,55 +1,42 @@
-//! Warns if giving an enum the contract's numbers changes how the application sees it.
+//! Refuses an enum whose implicit discriminants differ from the contract's numbers.
+//!
+//! A macro cannot see the application's `as` casts. Giving `Plan::Free` the contract's number 1
+//! would silently change what `Plan::Free as i32` stores in a database, and leaving it 0 would change
+//! what it means in a message. So the application must choose.
 
-use proc_macro2::TokenStream;
-use quote::ToTokens;
-use syn::{Ident, ItemEnum};
+use syn::ItemEnum;
 
-use crate::diagnostics;
+use crate::diagnostics::Diagnostics;
 use crate::enum_impls::number_of;
-use crate::hygiene::mentions;
 
-/// The derives that compare discriminants.
-const COMPARING: [&str; 2] = ["Ord", "PartialOrd"];
-
-/// The attributes and derives that show that discriminants are stored or exchanged.
-const STORING: [&str; 4] = ["repr", "FromRepr", "FromPrimitive", "ToPrimitive"];
-
-/// Returns the warning for an enum that was `written` without some discriminants of `numbered`.
-pub(crate) fn warning(written: &ItemEnum, numbered: &ItemEnum) -> Option<TokenStream> {
-    // Each variant's number without the macro, its number in the contract, and its name.
-    let mut numbers = Vec::new();
+/// Reports an enum that was `written` without discriminants that it needs to equal `numbered`.
+pub(crate) fn check(written: &ItemEnum, numbered: &ItemEnum, errors: &mut Diagnostics) {
+    let mut seen = Vec::new();
+    let mut first_changed = None;
+    let mut explicit = Vec::new();
     let mut next = 0;
     for (variant, renumbered) in written.variants.iter().zip(&numbered.variants) {
+        let name = &variant.ident;
         // Variants with the same name are alternatives under `#[cfg]`.
-        if numbers.iter().any(|(_, _, name)| *name == &variant.ident) {
+        if seen.contains(&name) {
             continue;
         }
+        seen.push(name);
+
         let own = number_of(variant).unwrap_or(next);
-        numbers.push((own, number_of(renumbered)?, &variant.ident));
         next = own.saturating_add(1);
-    }
-    numbers.sort();
-
-    let (own, number, variant) = numbers.iter().find(|(own, number, _)| own != number)?;
-    let swapped = numbers.windows(2).find(|pair| pair[0].1 > pair[1].1);
-    let effect = match swapped {
-        Some([(.., first), (.., second)]) if has_any(written, &COMPARING) => {
-            format!("`{second}` sorts before `{first}`")
+        if let Some(number) = number_of(renumbered).filter(|number| *number != own) {
+            first_changed.get_or_insert((name, own, number));
+            explicit.push(format!("{name} = {number}"));
         }
-        _ if has_any(written, &STORING) => format!("`{variant}` is {number} instead of {own}"),
-        _ => return None,
-    };
+    }
 
-    let note = format!(
-        "`{}` takes the contract's numbers, so {effect}; to accept that, write them out, as in \
-         `{variant} = {number}`; to leave the enum as written, add the option `own_numbers`",
-        written.ident
+    let Some((variant, own, number)) = first_changed else { return };
+    let what = format!(
+        "`{}::{variant} as i32` is {own}, but its number in the contract is {number}\nto use the \
+         contract's numbers, write `{}`; to keep yours, add the option `own_numbers` to the attribute",
+        written.ident,
+        explicit.join(", ")
     );
-    Some(diagnostics::warning(&Ident::new("RENUMBERED", written.ident.span()), &note))
-}
-
-/// Whether the enum's attributes have one of the names, also inside a `cfg_attr`.
-fn has_any(item: &ItemEnum, names: &[&str]) -> bool {
-    let attributes: TokenStream = item.attrs.iter().map(ToTokens::to_token_stream).collect();
-    names.iter().any(|name| mentions(attributes.clone(), name))
+    errors.on(&written.ident, what);
 }

@@ -87,7 +87,7 @@ impl<'a> Untagged<'a> {
             }
             (Some(definition), _) => {
                 for member in members {
-                    self.assertions.extend(ignored_default::warning(member, definition));
+                    self.assertions.extend(ignored_default::error(member, definition));
                 }
                 self.own(&ident, skipped, definition).struct_impls(&mut item.attrs)
             }

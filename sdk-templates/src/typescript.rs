@@ -339,6 +339,7 @@ const RUNTIME: &[(&str, &str)] = &[
     ("parts.ts", include_str!("../typescript/runtime/src/parts.ts")),
     ("probes.ts", include_str!("../typescript/runtime/src/probes.ts")),
     ("progress.ts", include_str!("../typescript/runtime/src/progress.ts")),
+    ("protobuf_version.ts", include_str!("../typescript/runtime/src/protobuf_version.ts")),
     ("publish.ts", include_str!("../typescript/runtime/src/publish.ts")),
     ("publish_batch.ts", include_str!("../typescript/runtime/src/publish_batch.ts")),
     ("publish_window.ts", include_str!("../typescript/runtime/src/publish_window.ts")),

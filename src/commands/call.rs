@@ -67,7 +67,7 @@ async fn call(args: CallArgs) -> Result<(), Failure> {
     let payload = match source {
         Source::Payload(payload) => payload,
         Source::Text(text) => match JsonContract::fetch(&client, &args.target.queue, None).await? {
-            Some(contract) => contract.encode_input(&text).map_err(Failure::failed)?,
+            Some(contract) => contract.encode(&text).map_err(Failure::failed)?,
             None => text.into_bytes(),
         },
     };

@@ -80,7 +80,11 @@ fn apply(broker: &Broker, version: &str) {
 
 fn generate(language: &str, out: &Path) {
     let mut command = Command::new(binary());
-    command.args(["gen", "--lang", language, "--from"]).arg(data("new")).arg("--out").arg(out);
+    command
+        .args(["gen", "--strict=false", "--lang", language, "--from"])
+        .arg(data("new"))
+        .arg("--out")
+        .arg(out);
     let generated = command.finish();
     assert!(generated.status.success(), "{}", stderr(&generated));
 }

@@ -132,8 +132,18 @@ fn messages_and_calls_pass_unchanged_between_all_four_languages() {
 
 fn generate(broker: &Broker, language: &str, out: &Path, further: &[&str]) -> std::process::Output {
     broker.run(
-        &[&["gen", "--lang", language, "--out", out.to_str().expect("a path in UTF-8")], further]
-            .concat(),
+        &[
+            &[
+                "gen",
+                "--strict=false",
+                "--lang",
+                language,
+                "--out",
+                out.to_str().expect("a path in UTF-8"),
+            ],
+            further,
+        ]
+        .concat(),
     )
 }
 

@@ -1,6 +1,8 @@
 //! Contracts that are inferred from Rust, zod and pydantic types, used by real programs. The
 //! projects are in `tests/data/existing-types`.
 
+mod random_rust;
+
 use std::process::Command;
 
 use serde_json::Value;
@@ -16,7 +18,7 @@ use crate::support::report::in_target;
 use crate::support::{node, python, root};
 
 const MANIFEST: &str = r#"[package]
-name = "inferred"
+name = NAME
 edition = "2024"
 
 [dependencies]
@@ -77,16 +79,17 @@ impl Fixture {
         self.project.exits_with(0, NOBODY, &[]);
     }
 
-    /// Builds the project as a new crate, and runs it.
-    fn run_crate(&self) -> String {
+    /// Builds the project as a new crate, and runs it. Concurrent tests need different names.
+    fn run_crate(&self, name: &str) -> String {
         let runtime = format!("{:?}", root().join("sdk-templates/rust/runtime"));
-        self.project.write("Cargo.toml", &MANIFEST.replace("RUNTIME", &runtime));
+        let manifest = MANIFEST.replace("NAME", &format!("{name:?}")).replace("RUNTIME", &runtime);
+        self.project.write("Cargo.toml", &manifest);
         std::fs::copy(root().join("Cargo.lock"), self.project.path("Cargo.lock")).expect("copied");
 
         let folder = self.project.folder.path();
         cargo(folder, &["build"]);
-        let printed = self.run(&mut Command::new(in_target("debug/inferred")));
-        cargo(folder, &["clean", "--package", "inferred"]);
+        let printed = self.run(&mut Command::new(in_target(&format!("debug/{name}"))));
+        cargo(folder, &["clean", "--package", name]);
         printed
     }
 }
@@ -106,10 +109,6 @@ fn zod_models_publish_and_parse_again() {
 fn pydantic_models_publish_and_validate_again() {
     let Some(python) = python::interpreter() else { return };
     let fixture = Fixture::new("pydantic", Project::empty());
-    // Only fields that are added to a message get types that tell `None` from an empty list.
-    let older = "syntax = \"proto3\";\npackage models.v1;\nmessage Email {}\nmessage Webhook {}\n\
-        message Completion {}\nmessage Report {}\n";
-    fixture.project.write("proto/models.proto", older);
     fixture.adopt(&fixture.run(Command::new(&python).arg("models.py")));
 
     fixture.run(Command::new(&python).arg("round_trip.py"));
@@ -117,8 +116,36 @@ fn pydantic_models_publish_and_validate_again() {
     assert_eq!(printed, "email='ada@example.com' seats=3 referrer=None tags=[]\n");
 }
 
+#[test]
+fn random_values_of_random_zod_models_arrive_unchanged() {
+    let Some(modules) = node::node_modules() else { return };
+    let fixture = Fixture::new("zod", Project { folder: node::project(&modules) });
+    fixture.project.write("src/models.ts", "export { models } from './random_models.js';");
+    fixture.adopt(&fixture.run_typescript("src/export.ts"));
+    assert_eq!(fixture.run_typescript("src/random_values.ts"), "arrived\n");
+}
+
+#[test]
+fn random_values_of_random_pydantic_models_arrive_unchanged_or_are_refused() {
+    let Some(python) = python::interpreter() else { return };
+    let fixture = Fixture::new("pydantic", Project::empty());
+    fixture.adopt(&fixture.run(Command::new(&python).arg("random_models.py")));
+    assert_eq!(fixture.run(Command::new(&python).arg("random_values.py")), "arrived\n");
+}
+
 mod slow {
     use super::*;
+
+    #[test]
+    fn random_values_of_random_rust_models_arrive_unchanged_or_are_refused() {
+        let fixture = Fixture::new("random-rust", Project::empty());
+        let project = &fixture.project;
+        project.write("src/models.rs", &random_rust::models());
+        project.run_in("", 0, &words("contract infer --rust src --out proto/jobs.proto"));
+        project.exits_with(0, NOBODY, &[]);
+        fixture.run(&mut fixture.broker.command(&["apply"]));
+        assert_eq!(fixture.run_crate("random-models"), "arrived\n");
+    }
 
     #[test]
     fn the_zod_recipe_type_checks() {
@@ -136,7 +163,7 @@ mod slow {
         project.run_in("", 0, &words("contract infer --rust src --out proto/jobs.proto"));
         project.exits_with(0, NOBODY, &[]);
         fixture.run(&mut fixture.broker.command(&["apply"]));
-        fixture.run_crate();
+        fixture.run_crate("inferred");
 
         project.exits_with(0, &fixture.broker.broker(), &words("--lang typescript --out queues"));
         assert_eq!(fixture.run_typescript("read.ts"), "00000000-0000-0000-0000-00000000002a 60n\n");
@@ -145,6 +172,6 @@ mod slow {
         let quickstart = Fixture { project: Project::empty(), broker: Broker::start(&[]) };
         let page = Page::read("docs/getting-started/quickstart-rust.md");
         page.run(&quickstart.broker, quickstart.project.folder.path(), |_| {});
-        assert_eq!(quickstart.run_crate(), "Partial { order_id: \"o-2\", cents: 250 }\n");
+        assert_eq!(quickstart.run_crate("inferred"), "Partial { order_id: \"o-2\", cents: 250 }\n");
     }
 }

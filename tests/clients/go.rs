@@ -67,10 +67,21 @@ fn module(broker: &Broker) -> (tempfile::TempDir, PathBuf) {
         fs::copy(root().join("tests/data/go").join(file), path.join(file)).expect("copied");
     }
     let out = path.join("queues");
-    run(broker, &["gen", "--lang", "go", "--out", out.to_str().expect("a path in UTF-8")]);
     run(
         broker,
-        &["gen", "--lang", "go", "--check", "--out", out.to_str().expect("a path in UTF-8")],
+        &["gen", "--strict=false", "--lang", "go", "--out", out.to_str().expect("a path in UTF-8")],
+    );
+    run(
+        broker,
+        &[
+            "gen",
+            "--strict=false",
+            "--lang",
+            "go",
+            "--check",
+            "--out",
+            out.to_str().expect("a path in UTF-8"),
+        ],
     );
     (dir, path)
 }
@@ -206,7 +217,8 @@ fn without_a_go_mod_gen_asks_for_the_import_path() {
     let out = dir.path().join("out/queues");
     let out = out.to_str().expect("a path in UTF-8");
     let gen_go = |more: &[&str]| {
-        let args = [&["gen", "--lang", "go", "--from", from, "--out", out], more].concat();
+        let args = [&["gen", "--strict=false", "--lang", "go", "--from", from, "--out", out], more]
+            .concat();
         Command::new(crate::support::broker::binary()).args(args).finish()
     };
     let refused = gen_go(&[]);

@@ -28,7 +28,14 @@ fn project(broker: &Broker, program: &str) -> tempfile::TempDir {
     let out = folder.path().join("queues");
     for further in [&[][..], &["--check"]] {
         let gen_python = [
-            &["gen", "--lang", "python", "--out", out.to_str().expect("a path in UTF-8")],
+            &[
+                "gen",
+                "--strict=false",
+                "--lang",
+                "python",
+                "--out",
+                out.to_str().expect("a path in UTF-8"),
+            ],
             further,
         ]
         .concat();
@@ -78,8 +85,14 @@ fn a_broker_without_contracts_gives_an_untyped_client() {
     let broker = Broker::start(&[]);
     let folder = tempfile::tempdir().expect("a temporary directory");
     let out = folder.path().join("queues");
-    let generated =
-        broker.run(&["gen", "--lang", "python", "--out", out.to_str().expect("a path in UTF-8")]);
+    let generated = broker.run(&[
+        "gen",
+        "--strict=false",
+        "--lang",
+        "python",
+        "--out",
+        out.to_str().expect("a path in UTF-8"),
+    ]);
     assert!(generated.status.success(), "{generated:?}");
 
     let text = "from queues import sync\nimport os\nwith sync.connect(os.environ['QWERQ_BROKER']) \
@@ -113,7 +126,8 @@ answer(wrong)  # type: ignore[arg-type]
 ";
     let Some(python) = interpreter() else { return };
     let folder = tempfile::tempdir().expect("a temporary directory");
-    let arguments = ["gen", "--lang", "python", "--runtime", "package", "--out", "queues"];
+    let arguments =
+        ["gen", "--strict=false", "--lang", "python", "--runtime", "package", "--out", "queues"];
     let generated =
         broker_with_examples("orders").command(&arguments).current_dir(folder.path()).finish();
     assert!(generated.status.success(), "{generated:?}");

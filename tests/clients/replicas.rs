@@ -71,7 +71,7 @@ fn check_program(program: &mut Command) {
 #[test]
 fn typescript_calls_one_replica() {
     let Some(modules) = node::node_modules() else { return };
-    for flags in [&[][..], &["--strict"]] {
+    for flags in [&[][..], &["--strict=false"]] {
         let folder = node::project(&modules);
         generate("typescript", &folder.path().join("src/queues"), flags);
         fs::copy(data("replica.ts"), folder.path().join("src/replica.ts")).expect("copied");

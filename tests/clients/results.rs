@@ -23,6 +23,7 @@ fn prepare(language: &str, folder: &Path, file: &str) -> Broker {
         &broker,
         &[
             "gen",
+            "--strict=false",
             "--lang",
             language,
             "--out",

@@ -117,7 +117,16 @@ fn a_trace_propagates_through_a_go_program() {
             fs::copy(source.join(name), module.path().join(name)).expect("copied");
         }
         let generated = broker
-            .command(&["gen", "--lang", "go", "--out", "queues", "--with", "otel"])
+            .command(&[
+                "gen",
+                "--strict=false",
+                "--lang",
+                "go",
+                "--out",
+                "queues",
+                "--with",
+                "otel",
+            ])
             .current_dir(module.path())
             .finish();
         assert!(generated.status.success(), "{generated:?}");
@@ -137,7 +146,7 @@ fn a_trace_propagates_through_a_typescript_program() {
     assert_trace_propagates(|broker| {
         let src = project.path().join("src");
         let generated = broker
-            .command(&["gen", "--lang", "typescript", "--out", "src/queues"])
+            .command(&["gen", "--strict=false", "--lang", "typescript", "--out", "src/queues"])
             .current_dir(project.path())
             .finish();
         assert!(generated.status.success(), "{generated:?}");

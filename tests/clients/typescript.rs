@@ -33,6 +33,7 @@ fn register(broker: &Broker, token: &str, arguments: &[&str]) {
 fn generate(broker: &Broker, token: &str, out: &Path, further: &[&str]) -> std::process::Output {
     let mut command = broker.command(&[
         "gen",
+        "--strict=false",
         "--lang",
         "typescript",
         "--out",

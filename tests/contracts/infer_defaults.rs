@@ -166,10 +166,60 @@ fn a_required_property_that_gains_a_default_keeps_its_field() {
     properties["fee"]["default"] = json!(500);
     properties["tags"]["default"] = json!(["a"]);
     assert_eq!(infer_schema(&project, 0, &object(&properties)), UNCHANGED);
+
+    // pydantic no longer requires such a property.
+    let mut schema = json!({"properties": properties, "additionalProperties": false});
+    assert_eq!(infer_schema(&project, 0, &schema.to_string()), UNCHANGED);
+
+    schema["properties"]["fee"] = json!({"type": ["integer", "null"], "default": null});
+    schema["properties"]["tags"]["type"] = json!(["array", "null"]);
+    infer_schema(&project, 0, &schema.to_string());
+    contains_all(&project.read(PROTO), &["optional int64 fee", "repeated string tags"]);
 }
 
 #[test]
-fn a_contract_that_is_inferred_from_scratch_has_plain_fields_and_typed_lists() {
+fn a_property_that_may_be_omitted_tells_that_from_null_and_from_an_empty_list() {
+    let project = Project::empty();
+    let schema = json!({"additionalProperties": false, "properties": {
+        "title": {"type": "string"},
+        "note": {"type": ["string", "null"]},
+        "tags": {"type": "array", "items": {"type": "string"}},
+        "limits": {"type": "object", "additionalProperties": {"type": "integer"}},
+        "cc": {"type": "array", "items": {"type": "string"}, "default": []},
+    }});
+    infer_schema(&project, 0, &schema.to_string());
+    contains_all(
+        &project.read(PROTO),
+        &["optional string title", ".Value note", "ListValue tags", "Struct limits", "string cc"],
+    );
+    assert_eq!(infer_schema(&project, 0, &schema.to_string()), UNCHANGED);
+}
+
+#[test]
+fn a_member_that_serde_skips_stops_inference_until_the_program_decides() {
+    for source in [
+        job("#[serde(skip)] password: String"),
+        job("#[cfg_attr(feature = \"json\", serde(default, skip_serializing))] password: String"),
+        job("#[serde(skip)] new: Option<Target>") + ITEMS,
+        "#[qwerq::queue(\"jobs\")] enum Job { Password(#[serde(skip)] String) }".to_owned(),
+        "#[qwerq::queue(\"jobs\")] enum Job { #[serde(skip)] Login { key: String } }".to_owned(),
+    ] {
+        let project = Project::empty();
+        contains_all(&infer_rust(&project, 1, &source), &["serde skips it", "#[qwerq(skip)]"]);
+        assert!(!project.path(PROTO).exists(), "{source}");
+    }
+
+    let project = Project::empty();
+    infer_rust(&project, 0, &job("a: bool, #[serde(skip)] #[qwerq(skip)] password: String"));
+    assert!(!project.read(PROTO).contains("password"));
+
+    project.edit(PROTO, "bool a = 1;", "bool a = 1;\n  string password = 2;");
+    let source = job("a: bool, #[serde(skip)] password: String");
+    assert_eq!(infer_rust(&project, 0, &source), UNCHANGED);
+}
+
+#[test]
+fn a_contract_that_is_inferred_from_scratch_keeps_null_and_has_plain_fields_for_other_defaults() {
     let project = Project::empty();
     let schema = object(&json!({
         "days": {"type": "integer", "default": 30},
@@ -177,10 +227,10 @@ fn a_contract_that_is_inferred_from_scratch_has_plain_fields_and_typed_lists() {
         "tags": {"type": ["array", "null"], "items": {"type": "string"}},
     }));
     let printed = infer_schema(&project, 0, &schema);
-    contains_all(&printed, &["`Job.limit`: null arrives", "`Job.tags`: null arrives"]);
+    contains_all(&printed, &["`Job.limit`: null differs", "`Job.tags`: null differs"]);
     contains_all(
         &project.read(PROTO),
-        &["  int64 days", "optional int64 limit", "repeated string tags"],
+        &["  int64 days", "protobuf.Value limit", "protobuf.Value tags"],
     );
     assert_eq!(infer_schema(&project, 0, &schema), UNCHANGED);
 

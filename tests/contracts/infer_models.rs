@@ -245,7 +245,7 @@ fn changes_that_could_misread_or_leak_data_are_reported() {
         ("A { x: u8 }", "A(String)", 0, "warning: `Job.a` stays"),
         ("A(i64)", "A(f64)", 0, "= `Job.a` stays `int64`"),
         ("A { x: Option<u8> }", "A { x: u8 }", 0, "= `Job.A.x` stays `optional uint32`"),
-        ("A", "A { #[serde(skip)] password: String }", 0, "#[qwerq(skip)]"),
+        ("A", "A { #[serde(skip)] password: String }", 1, "#[qwerq(skip)]"),
     ] {
         let project = Project::empty();
         let source = |variant: &str| format!("#[qwerq::queue(\"jobs\")] enum Job {{ {variant} }}");

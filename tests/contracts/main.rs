@@ -35,6 +35,8 @@ mod size;
 mod stored;
 // `contract get` prints text that compiles to the same contract.
 mod text;
+// A value that would change is refused on every route.
+mod values;
 // History, rollback, retirement, deletion, diff.
 mod versions;
 // Which clients a new version breaks, based on the fields that they read.

@@ -136,7 +136,7 @@ fn generate(lang: &str, out: &Path) {
     project.write("shop/v1/order.proto", &order(""));
     let mut command = Command::new(binary());
     let generated = command
-        .args(["gen", "--lang", lang, "--from"])
+        .args(["gen", "--strict=false", "--lang", lang, "--from"])
         .arg(project.folder.path())
         .arg("--out")
         .arg(out)

@@ -6,7 +6,7 @@ use crate::support::project::{NOBODY, Project, order};
 fn project(lang: &str, subset: &str) -> Project {
     let project = Project::new(&format!(
         "from = \"proto\"\n\n[[queue]]\nname = \"orders\"\nmessage = \"shop.v1.Order\"\n\n\
-         [[output]]\nlang = \"{lang}\"\nout = \"queues\"\n\n[output.subset]\n{subset}\n"
+         [[output]]\nlang = \"{lang}\"\nout = \"queues\"\nstrict = false\n\n[output.subset]\n{subset}\n"
     ));
     project.write("proto/order.proto", &order("  string note = 2;\n"));
     project.write("go.mod", "module example.com/shop\n");

@@ -34,6 +34,7 @@ fn bundle(broker: &Broker, page: &str) -> String {
     let out = project.path().join("queues");
     let generated = broker.run(&[
         "gen",
+        "--strict=false",
         "--lang",
         "typescript",
         "--out",

@@ -36,15 +36,19 @@ fn rust_matches_its_golden_files() {
 
 #[test]
 fn typescript_matches_its_golden_files() {
-    check("golden/shop", "typescript", &["--lang", "typescript"]);
+    check("golden/shop", "typescript", &["--strict=false", "--lang", "typescript"]);
 }
 
 #[test]
 fn python_matches_its_golden_files() {
-    check("golden/shop", "python", &["--lang", "python"]);
+    check("golden/shop", "python", &["--strict=false", "--lang", "python"]);
 }
 
 #[test]
 fn go_matches_its_golden_files() {
-    check("go", "out", &["--lang", "go", "--go-module", "example.com/shop/queues"]);
+    check(
+        "go",
+        "out",
+        &["--strict=false", "--lang", "go", "--go-module", "example.com/shop/queues"],
+    );
 }

@@ -16,7 +16,12 @@ use crate::descriptors::{
 };
 use crate::registry::Side;
 use crate::stored_files::{StoredFiles, fingerprint_in, refused};
-use crate::validator::{Unknown, check, exact::explain, tables::Tables, violation::Violation};
+use crate::validator::{
+    Unknown, allow_any_time, check,
+    exact::explain,
+    tables::Tables,
+    violation::{Violation, ViolationKind},
+};
 use crate::value_rules::ValueRules;
 use crate::{Answer, Fingerprint, canonical, stated_rules};
 
@@ -162,7 +167,7 @@ impl Contract {
         self.breach.as_deref()
     }
 
-    /// Validates a payload against the contract's message type. It allocates only to report a
+    /// Validates a new payload against the contract's message type. It allocates only to report a
     /// violation, or to merge the parts of a message that each lack required fields.
     ///
     /// # Errors
@@ -170,6 +175,16 @@ impl Contract {
     #[inline]
     pub fn validate(&self, payload: &[u8], unknown: Unknown) -> Result<(), Violation> {
         check(&self.tables, 0, payload, unknown)
+    }
+
+    /// Like `validate`, for a payload that a broker has already accepted. Its times may be out of
+    /// range.
+    ///
+    /// # Errors
+    /// The first violation, with path and offset.
+    #[inline]
+    pub fn validate_stored(&self, payload: &[u8], unknown: Unknown) -> Result<(), Violation> {
+        allow_any_time(self.validate(payload, unknown))
     }
 
     /// Like `validate`, but uses only the slow exact walk. Tests compare the fast walk with it.
@@ -195,8 +210,9 @@ impl Contract {
     /// Whether a payload is valid, and has no field or enum value that the contract lacks.
     #[must_use]
     pub fn declares_all_of(&self, side: Side, payload: &[u8]) -> bool {
-        self.root(side)
-            .is_none_or(|root| check(&self.tables, root, payload, Unknown::Refuse).is_ok())
+        self.root(side).is_none_or(|root| {
+            allow_any_time(check(&self.tables, root, payload, Unknown::Refuse)).is_ok()
+        })
     }
 
     /// Returns the contract's protovalidate rules.
@@ -227,6 +243,24 @@ impl Contract {
         now_ms: u64,
     ) -> Result<(), Violation> {
         self.value_rules.check(&self.tables, 0, payload, unknown, now_ms)
+    }
+
+    /// Like [`Contract::validate_with_rules`], for a payload that a broker has already accepted.
+    ///
+    /// # Errors
+    /// As [`Contract::validate_with_rules`], except for a time that is out of range.
+    pub fn validate_stored_with_rules(
+        &self,
+        payload: &[u8],
+        unknown: Unknown,
+        now_ms: u64,
+    ) -> Result<(), Violation> {
+        match self.validate_with_rules(payload, unknown, now_ms) {
+            Err(violation) if violation.kind == ViolationKind::TimeRange => {
+                self.value_rules.broken(0, payload, now_ms, 1).pop().map_or(Ok(()), Err)
+            }
+            checked => checked,
+        }
     }
 
     /// Like [`Contract::validate_with_rules`], for the reply or result type.

@@ -78,19 +78,6 @@ async function sendForEach({ method, path, queues }, body) {
   return { notes: [...new Set(notes)].slice(0, NOTES_MAX), retried };
 }
 
-/**
- * Returns the broker's warnings about a message body that it has accepted, as sentences.
- * @param {string | undefined} path The route that validates it, from data-validate.
- * @param {unknown} body
- * @returns {Promise<string[]>}
- */
-async function payloadWarnings(path, body) {
-  if (path === undefined || body === undefined) return [];
-  // The action has succeeded, so a failure here must not be reported as its failure.
-  const { warnings = [] } = await send("POST", path, { body }).catch(() => ({}));
-  return warnings.map((warning) => `Warning: ${warning}.`);
-}
-
 async function act(form, submitter) {
   const data = { ...form.dataset, ...submitter?.dataset };
   const output = form.querySelector("output");
@@ -114,8 +101,7 @@ async function act(form, submitter) {
     if (data.notRemoved && !answer.removed) return await refresh().then(() => say(data.notRemoved, "bad"));
     const stored = (answer?.verdict?.warnings ?? []).filter(({ rule }) => rule === "stored-messages");
     const notes = [...(answer?.notes ?? []), ...stored.map(({ path, what }) => `${path}: ${what}`)].map((note) => `${note}.`);
-    const warnings = await payloadWarnings(data.validate, body.body);
-    await done([sentence(data.done ?? "Done.", { ...answer, ...answer?.effect }), ...notes, ...warnings].join(" "), command);
+    await done([sentence(data.done ?? "Done.", { ...answer, ...answer?.effect }), ...notes].join(" "), command);
   } catch (problem) {
     if (output?.isConnected) {
       output.dataset.kind = "bad";

@@ -100,9 +100,9 @@ class Publishing {
     const content = this.#content();
     if (content === undefined) return;
     this.#showCommand(content);
-    const warnings = await this.#validated(content);
+    if (this.#form) await send("POST", `/api/v1/schemas/${this.#queue}/validate`, content);
     const verdict = this.#form ? "The contract accepts it." : "There is no contract to check it against.";
-    this.#say(`${verdict} Nothing was sent.${warnings}`, warnings === "" ? "good" : "bad");
+    this.#say(`${verdict} Nothing was sent.`, "good");
   }
 
   async #publish() {
@@ -110,9 +110,8 @@ class Publishing {
     if (content === undefined) return;
     const message = { ...content, ...this.#envelope() };
     this.#showCommand(message);
-    const warnings = await this.#validated(content);
     const answer = await send("POST", `/api/v1/queues/${this.#queue}/messages`, message);
-    this.#say(receipt(answer) + warnings, answer.dead_lettered || warnings !== "" ? "bad" : "good");
+    this.#say(receipt(answer), answer.dead_lettered ? "bad" : "good");
   }
 
   #showCommand({ body, payload_text, headers = {} }) {
@@ -127,13 +126,6 @@ class Publishing {
       return body === undefined ? undefined : { body };
     }
     return { payload_text: this.#json.value };
-  }
-
-  /** Throws if the contract refuses the content. Returns the broker's warnings as sentences. */
-  async #validated(content) {
-    if (!this.#form) return "";
-    const { warnings = [] } = await send("POST", `/api/v1/schemas/${this.#queue}/validate`, content);
-    return warnings.map((warning) => ` Warning: ${warning}.`).join("");
   }
 
   #envelope() {

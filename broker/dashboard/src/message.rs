@@ -203,7 +203,7 @@ fn body(payload: &[u8], stated: u32, loaded: Option<&LoadedContract>) -> Body {
         Body { brief: text.clone(), text, form, violation, note }
     };
     let Some(loaded) = loaded else { return raw(None, None) };
-    if let Err(violation) = loaded.version.contract.validate(payload, Unknown::Accept) {
+    if let Err(violation) = loaded.version.contract.validate_stored(payload, Unknown::Accept) {
         // With `stated` 0, the message was accepted without a contract. A mismatch with the one
         // registered later is then a note, not a violation.
         let note = format!(

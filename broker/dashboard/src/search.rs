@@ -178,7 +178,8 @@ impl Search {
         let Some(filter) = &self.filter else { return Ok(self.takes(message, loaded)) };
         // A payload that was accepted without a contract may be invalid.
         if let Some(active) = loaded.filter(|_| message.schema_version == 0) {
-            let checked = active.version.contract.validate(&message.payload, Unknown::Accept);
+            let checked =
+                active.version.contract.validate_stored(&message.payload, Unknown::Accept);
             checked.map_err(|violation| {
                 format!("the payload breaks the contract: {}", violation.message)
             })?;

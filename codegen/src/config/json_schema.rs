@@ -29,7 +29,7 @@ pub fn json_schema() -> String {
             "module": text("Go: the import path of `out`. Needed only if it cannot be derived \
                 from a go.mod."),
             "strict": flag("Make unknown keys, missing fields and undeclared groups compile \
-                errors."),
+                errors. Defaults to true."),
             "ts_nocheck": flag("TypeScript: mark the generated files with @ts-nocheck."),
             "files": table(&shape(Shape::Text), "Maps .proto files to their existing code. A key \
                 is a file, a pattern with *, or a prefix that ends in /."),

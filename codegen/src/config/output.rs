@@ -110,8 +110,7 @@ struct Keys {
     runtime: Option<Runtime>,
     #[serde(default)]
     with: Vec<Addition>,
-    #[serde(default)]
-    strict: bool,
+    strict: Option<bool>,
     go_packages: Option<GoPackages>,
     #[serde(default)]
     extern_path: BTreeMap<String, String>,
@@ -130,7 +129,7 @@ impl From<Keys> for OutputTable {
         let settings = Settings {
             subset: keys.subset.clone(),
             validates: keys.with.contains(&Addition::Validate),
-            strict: keys.strict,
+            strict: keys.strict.unwrap_or(true),
             files: keys.files.clone(),
             extern_path: keys.extern_path,
             type_attributes: pairs(&keys.type_attribute),

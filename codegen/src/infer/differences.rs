@@ -136,11 +136,12 @@ impl Differences {
             (Json::Number(number), Some(Json::Number(back)))
                 if number.as_f64() == back.as_f64() =>
             {
-                match is_exact(number) {
+                match number == back || is_exact(number) {
                     true => return Ok(()),
                     false => Change::Rounded,
                 }
             }
+            (Json::Digits(_), Some(Json::Number(_))) => Change::Rounded,
             (Json::Null, None) => Change::NullLeftOut,
             (Json::Array(elements), None) if elements.is_empty() => Change::EmptyLeftOut,
             (Json::Object(entries), None) if entries.is_empty() => Change::EmptyLeftOut,
@@ -181,8 +182,7 @@ impl Differences {
     }
 }
 
-/// Returns whether a `double` is certain to represent the number exactly. Integers beyond 64 bits
-/// were already rounded during parsing.
+/// Returns whether a `double` is certain to represent the number exactly.
 fn is_exact(number: &Number) -> bool {
     number.as_f64().is_some_and(|number| number.abs() < EXACT_MAX)
 }

@@ -57,6 +57,7 @@ impl Shape {
             Json::Bool(_) => Shape { bool: true, ..nothing },
             Json::String(_) => Shape { string: true, ..nothing },
             Json::Number(number) => Shape { numbers: Some(Numbers::of(number)), ..nothing },
+            Json::Digits(_) => Shape { numbers: Some(Numbers::Real), ..nothing },
             Json::Array(elements) => Shape {
                 elements: Some(Box::new(elements.iter().map(Shape::of).collect())),
                 ..nothing

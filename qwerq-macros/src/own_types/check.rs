@@ -56,6 +56,9 @@ pub(crate) fn assertions(
         && !slot.member.unchecked
     {
         checks.extend(assertion::is_enum(path, definition.scope(), name, &expectation));
+        if let Some(field) = slot.field() {
+            checks.extend(assertion::has_exact_accessor(path, slot.member, field));
+        }
     }
 
     let cfgs = &slot.member.cfgs;

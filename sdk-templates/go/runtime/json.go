@@ -89,12 +89,29 @@ func hasRoundedInteger(text []byte) bool {
 			return false
 		}
 		number, isNumber := token.(json.Number)
-		if !isNumber || strings.ContainsAny(number.String(), ".eE") {
+		if !isNumber {
 			continue
 		}
 		double, err := number.Float64()
-		if err != nil || strconv.FormatFloat(double, 'f', -1, 64) != number.String() {
+		if err != nil || (math.Abs(double) >= exactMax && !hasDigitsOf(double, number.String())) {
 			return true
 		}
 	}
+}
+
+// hasDigitsOf reports whether text has the digits that double is printed with. C prints 17 of them
+// in front of an exponent, which need not be the shortest form.
+func hasDigitsOf(double float64, text string) bool {
+	digits := significantDigits(text)
+	if digits == significantDigits(strconv.FormatFloat(double, 'e', -1, 64)) {
+		return true
+	}
+	return strings.ContainsAny(text, "eE") &&
+		digits == significantDigits(strconv.FormatFloat(double, 'e', 16, 64))
+}
+
+// significantDigits returns a number without its sign, point, exponent and outer zeros.
+func significantDigits(text string) string {
+	mantissa, _, _ := strings.Cut(strings.ToLower(text), "e")
+	return strings.Trim(strings.Replace(mantissa, ".", "", 1), "-0")
 }

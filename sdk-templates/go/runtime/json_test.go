@@ -1,6 +1,7 @@
 package qwerq
 
 import (
+	"encoding/json"
 	"errors"
 	"math"
 	"reflect"
@@ -49,6 +50,7 @@ func TestUnsetJSONIsEmpty(t *testing.T) {
 func TestNewJSONRefusesValuesThatWouldChange(t *testing.T) {
 	for _, value := range []any{
 		map[string]any{"id": []int64{1<<53 + 1}}, map[string]any{"ratio": math.NaN()}, []int{1},
+		map[string]any{"id": json.Number("9007199254740993.0")},
 	} {
 		if _, err := NewJSON[structpb.Struct](value); !errors.Is(err, ErrInvalidArgument) {
 			t.Errorf("%v: %v", value, err)

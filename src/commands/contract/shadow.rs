@@ -95,7 +95,8 @@ async fn check(
     if info.delayed > 0 {
         checked.delayed = check_delayed(client, &checked.queue, last, |message| {
             let now = now_ms(message.published_at);
-            let violation = contract.validate_with_rules(&message.payload, unknown, now).err();
+            let violation =
+                contract.validate_stored_with_rules(&message.payload, unknown, now).err();
             violation.filter(|violation| enforces || violation.kind != ViolationKind::Rule)
         })
         .await?;
@@ -108,7 +109,7 @@ async fn check(
         for message in messages.iter().filter(|message| message.seq < info.next_seq) {
             checked.messages += 1;
             // Evaluate the rules' `now` as the time that the message was published.
-            let Err(violation) = contract.validate_with_rules(
+            let Err(violation) = contract.validate_stored_with_rules(
                 &message.payload,
                 unknown,
                 now_ms(message.published_at),

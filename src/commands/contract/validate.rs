@@ -79,7 +79,7 @@ pub(super) async fn run(args: ValidateArgs) -> Result<(), Failure> {
     let payload = match message {
         Message::Json(json) => {
             let contract = contract::JsonContract::of(&schema).map_err(Failure::failed)?;
-            contract.encode_input(json).map_err(Failure::failed)?
+            contract.encode(json).map_err(Failure::failed)?
         }
         Message::Bytes(bytes) => bytes,
     };

@@ -124,9 +124,18 @@ struct RunArgs {
     /// TypeScript: mark the generated files with @ts-nocheck
     #[arg(long, requires = "lang")]
     ts_nocheck: bool,
-    /// Make unknown keys, missing fields and undeclared groups compile errors
-    #[arg(long, requires = "lang")]
-    strict: bool,
+    /// Make unknown keys, missing fields and undeclared groups compile errors; --strict=false lets a
+    /// program omit fields [default: true]
+    #[arg(
+        long,
+        value_name = "BOOL",
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true",
+        hide_possible_values = true,
+        requires = "lang"
+    )]
+    strict: Option<bool>,
     /// Go: import path of --out [default: from the go.mod in or above that directory]
     #[arg(long, value_name = "PATH")]
     go_module: Option<String>,

@@ -120,7 +120,7 @@ impl Target {
         };
         let mut settings = Settings::default();
         settings.validates = args.with.contains(&AdditionName::Validate);
-        settings.strict = args.strict;
+        settings.strict = args.strict.unwrap_or(true);
         settings.ts_nocheck = args.ts_nocheck;
         Ok(Target {
             language,

@@ -101,7 +101,7 @@ fn join_project(template: &mut Template, dir: &Path, manager: &NodeManager) {
         template.edits.push(Edit::new(
             "The client needs @bufbuild/protobuf 2, which cannot run code that was generated for \
              version 1. Upgrade protoc-gen-es and regenerate that code, with this in package.json:",
-            &[r#""@bufbuild/protobuf": "^2.13.0""#],
+            &[r#""@bufbuild/protobuf": "^2.17.0""#],
         ));
     }
     template.install.push("{{add}} @bufbuild/protobuf@2".to_owned());

@@ -623,7 +623,7 @@ impl Encoder {
 
     fn payload(&self, text: &str) -> Result<Vec<u8>, String> {
         match &self.0 {
-            Some(contract) => contract.encode_input(text),
+            Some(contract) => contract.encode(text),
             None => Ok(text.as_bytes().to_vec()),
         }
     }

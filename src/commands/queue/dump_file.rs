@@ -364,7 +364,7 @@ impl Reader {
 
     fn encode(&self, body: &RawValue) -> Result<Vec<u8>, Failure> {
         let (why, remedy) = match &self.encoder {
-            Ok(encoder) => match encoder.encode_input(body.get()) {
+            Ok(encoder) => match encoder.encode(body.get()) {
                 Ok(payload) => return Ok(payload),
                 Err(why) => (why, "convert the body to the queue's type, for example with jq"),
             },

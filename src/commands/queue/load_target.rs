@@ -96,7 +96,7 @@ impl Target {
             if dumped.is_bytes
                 && dumped.schema_version.is_none_or(|version| version == source.version)
                 && let Some((writer, reading)) = &source.types
-                && writer.validate(payload, Unknown::Accept).is_ok()
+                && writer.validate_stored(payload, Unknown::Accept).is_ok()
                 && let Some(difference) = reader.first_loss(writer, reading, self.mode, payload)
             {
                 let text = format!(

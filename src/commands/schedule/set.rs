@@ -180,7 +180,7 @@ async fn request(
     let payload = match (&args.body, &args.hex, &args.raw) {
         (Some(text), ..) => {
             Some(match JsonContract::fetch(client, &schedule.queue, None).await? {
-                Some(contract) => contract.encode_input(text).map_err(Failure::failed)?,
+                Some(contract) => contract.encode(text).map_err(Failure::failed)?,
                 None => text.as_bytes().to_vec(),
             })
         }

@@ -64,8 +64,10 @@ impl Shop {
     }
 
     fn generate(&self, lang: &str, out: &str) {
-        self.project
-            .ok(&self.broker.broker(), &["--lang", lang, "--out", out, "--with", "validate"]);
+        self.project.ok(
+            &self.broker.broker(),
+            &["--strict=false", "--lang", lang, "--out", out, "--with", "validate"],
+        );
     }
 
     /// Runs a program in a folder of the project, and returns its stdout.

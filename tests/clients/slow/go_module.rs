@@ -23,8 +23,16 @@ impl Project {
         let project = Project { folder: tempfile::tempdir().expect("a temporary directory") };
         fs::create_dir(project.path("shop")).expect("the folder is ours");
         project.expect_success(project.go(&["mod", "init", "example.com/orders"]));
-        let mut generate =
-            broker.command(&["gen", "--lang", "go", "--out", "queues", "--runtime", "package"]);
+        let mut generate = broker.command(&[
+            "gen",
+            "--strict=false",
+            "--lang",
+            "go",
+            "--out",
+            "queues",
+            "--runtime",
+            "package",
+        ]);
         let generated = generate.current_dir(project.path("shop")).finish();
         assert!(generated.status.success(), "{generated:?}");
         assert!(

@@ -25,7 +25,7 @@ fn each_answered_order_is_stored_once(server: &str) {
         project.path(),
     );
     let generated = broker
-        .command(&["gen", "--lang", "python", "--out", "queues"])
+        .command(&["gen", "--strict=false", "--lang", "python", "--out", "queues"])
         .current_dir(project.path())
         .finish();
     assert!(generated.status.success(), "{generated:?}");
@@ -82,7 +82,7 @@ fn a_gevent_program_exits_cleanly_while_the_thread_of_its_client_is_active() {
     let broker = broker_with_contract();
     let project = tempfile::tempdir().expect("a temporary directory");
     let generated = broker
-        .command(&["gen", "--lang", "python", "--out", "queues"])
+        .command(&["gen", "--strict=false", "--lang", "python", "--out", "queues"])
         .current_dir(project.path())
         .finish();
     assert!(generated.status.success(), "{generated:?}");

@@ -98,7 +98,7 @@ fn an_existing_project_is_detected_and_keeps_its_files() {
         let after = project.files();
         assert!(before.iter().all(|file| after.contains(file)), "{lang}");
         assert!(project.path(created).is_file(), "{created}");
-        contains_all(&project.read("qwerq.toml"), &[lang, "strict = true", "#:schema"]);
+        contains_all(&project.read("qwerq.toml"), &[lang, "#:schema"]);
         project.run_in(".", 0, &["gen", "--check"]);
 
         contains_all(&project.run_in(".", 0, &["init"]), &["already exists"]);

@@ -61,7 +61,7 @@ fn gen_warns_about_null_checks_only_for_a_strict_output_and_a_lenient_compiler()
     assert!(!generate().contains(NO_NULL_CHECKS), "TypeScript 6 is strict by default");
 
     project.write("package.json", &typescript("5.9"));
-    project.edit("qwerq.toml", "strict = true", "");
+    project.edit("qwerq.toml", "[[output]]", "[[output]]\nstrict = false");
     assert!(!generate().contains(NO_NULL_CHECKS));
 }
 
@@ -98,7 +98,7 @@ fn a_setting_that_init_cannot_choose_is_printed() {
     for (name, text, line) in [
         ("tsconfig.json", r#"{ "compilerOptions": { "target": "ES5" } }"#, r#""target": "es2022""#),
         ("tsconfig.json", r#"{ "compilerOptions": { "target": "ES2020" } }"#, "skipLibCheck"),
-        ("package.json", r#"{ "dependencies": { "@bufbuild/protobuf": "^1.10" } }"#, "^2.13"),
+        ("package.json", r#"{ "dependencies": { "@bufbuild/protobuf": "^1.10" } }"#, "^2.17"),
         ("pyproject.toml", "[project]\nrequires-python = \">= 3.9\"\n", ">=3.10"),
         ("requirements.txt", "django\r\n", "protobuf>="),
         ("package.json", r#"{ "devDependencies": { "prettier": "3" } }"#, "src/queues/\n"),

@@ -1,4 +1,4 @@
-// No form changes a number on its way to the broker, and a number that the payload cannot hold causes a warning.
+// No form changes a number on its way to the broker, and a number that the payload cannot hold is refused.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -10,7 +10,7 @@ import "google/protobuf/struct.proto";
 message Ban { int64 user_id = 1; repeated uint64 others = 2; google.protobuf.Struct meta = 3; double ratio = 4; int32 days = 5; }`;
 
 const ID = "1712238412889623553";
-const WARNING = /Warning: meta\.id: the number \d+ loses digits/;
+const REFUSAL = /meta\.id: the number \d+ would lose digits/;
 
 /**
  * Sends a request to the API, and returns the text of its response.
@@ -72,14 +72,15 @@ test("Publish keeps every digit in the JSON view and in the form", async (t) => 
 
   await page.getByLabel(/^meta/).fill(`{"id": ${ID}}`);
   await page.getByRole("button", { name: "Check only" }).click();
-  await page.locator("output").getByText(WARNING).waitFor();
-  await publish(/^Published as 2, .* Warning: meta\.id/);
+  await page.locator("output").getByText(REFUSAL).waitFor();
+  await publish(REFUSAL);
+  assert.deepEqual(await newest(), expected);
 
   await page.getByLabel(/^ratio/).fill("1e999");
   await publish("A field has an invalid value.");
 });
 
-test("Redrive as edited keeps every digit, and warns about a Struct", async (t) => {
+test("Redrive as edited keeps every digit, and refuses a Struct that would not", async (t) => {
   const newest = await bans("redriven");
   await api("POST", "/queues/redriven/messages", { body: { userId: 1 } });
   const [{ lease_id }] = JSON.parse(await api("POST", "/queues/redriven/fetch", {})).messages;
@@ -90,11 +91,18 @@ test("Redrive as edited keeps every digit, and warns about a Struct", async (t) 
   await page.locator("#dead-list summary").click();
   await page.getByLabel("Payload, as JSON").fill(`{"userId": ${ID}, "meta": {"id": ${ID}}}`);
   await page.getByRole("button", { name: "Redrive as edited" }).click();
-  await page.locator("#notices").getByText(WARNING).waitFor();
+  await page.getByText(REFUSAL).first().waitFor();
+
+  await page.getByLabel("Payload, as JSON").fill(`{"userId": ${ID}}`);
+  await page.getByRole("button", { name: "Redrive as edited" }).click();
+  await page
+    .locator("#notices")
+    .getByText(/redriven/i)
+    .waitFor();
   assert.equal((await newest()).userId, ID);
 });
 
-test("a schedule warns about a Struct", async (t) => {
+test("a schedule refuses a Struct that would lose digits", async (t) => {
   await bans("scheduled");
   const { page } = await newPage(t);
   await page.goto("/queues/scheduled/schedules");
@@ -102,7 +110,7 @@ test("a schedule warns about a Struct", async (t) => {
   await page.getByLabel(/^Or an interval/).fill("1d");
   await page.getByLabel(/^Message/).fill(`{"meta": {"id": ${ID}}}`);
   await page.getByRole("button", { name: "Create schedule" }).click();
-  await page.locator("#notices").getByText(WARNING).waitFor();
+  await page.getByText(REFUSAL).first().waitFor();
 });
 
 test("a limit beyond 2^53 is stored as it was typed", async (t) => {

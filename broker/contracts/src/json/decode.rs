@@ -10,6 +10,7 @@ use prost_reflect::{Kind, MapKey, MessageDescriptor};
 use super::error::JsonError;
 use super::field::{Field, Shape};
 use super::field_mask;
+use super::number;
 use super::scalar::{self, expected, text};
 use super::time::Time;
 use super::tree::Json;
@@ -365,8 +366,7 @@ fn value(descriptor: &MessageDescriptor, json: &Json, depth: usize) -> Result<Ve
     let mut out = Vec::new();
     match json {
         Json::Null => put_varint(1, 0, &mut out),
-        // Parsed numbers are finite, and large integers round to the nearest `f64`.
-        Json::Number(number) => put_double(2, number.as_f64().unwrap_or_default(), &mut out),
+        Json::Number(_) | Json::Digits(_) => put_double(2, number::to_free_form(json)?, &mut out),
         Json::String(text) => put_bytes(3, text.as_bytes(), &mut out),
         Json::Bool(value) => put_varint(4, u64::from(*value), &mut out),
         Json::Object(_) => {

@@ -11,7 +11,7 @@ use super::field::{Field, Shape};
 use super::time::Time;
 use super::tree::Json;
 use super::well_known::WellKnown;
-use super::{field_mask, scalar};
+use super::{field_mask, number, scalar};
 
 /// The maximum nesting depth of messages. It is twice a payload's limit, because an `Any` can hold
 /// another payload.
@@ -241,9 +241,9 @@ fn member(message: &DynamicMessage, level: Level<'_>) -> Result<Json, JsonError>
 fn value(message: &DynamicMessage, level: Level<'_>) -> Result<Json, JsonError> {
     let Some((_, set)) = message.fields().next() else { return Ok(Json::Null) };
     Ok(match set {
-        Value::F64(number) => Json::finite(*number).ok_or_else(|| {
+        Value::F64(double) => number::from_free_form(*double).ok_or_else(|| {
             JsonError::new(format!(
-                "{number} in a google.protobuf.Value has no JSON form: it would be read as text"
+                "{double} in a google.protobuf.Value has no JSON form: it would be read as text"
             ))
         })?,
         Value::String(text) => Json::string(text.as_str()),

@@ -8,6 +8,9 @@ pub(super) fn camel_case(path: &str) -> Result<String, JsonError> {
     if path.contains(char::is_uppercase) {
         return Err(refusal(path, "has an upper-case letter, so JSON cannot represent it"));
     }
+    if path.contains(',') {
+        return Err(refusal(path, "has a comma, so JSON cannot represent it"));
+    }
 
     let mut words = path.split('_');
     let mut camel = words.next().unwrap_or_default().to_owned();
@@ -22,10 +25,16 @@ pub(super) fn camel_case(path: &str) -> Result<String, JsonError> {
     Ok(camel)
 }
 
-/// Converts a path from camelCase to snake_case.
+/// Converts a path from camelCase to snake_case. It refuses a path that cannot name a field, such as
+/// the second one of `a, b`.
 pub(super) fn snake_case(path: &str) -> Result<String, JsonError> {
     if path.contains('_') {
         return Err(refusal(path, "has a `_`; write it in camelCase"));
+    }
+    // A map key may be quoted with backticks.
+    let mut unquoted = path.split('`').step_by(2);
+    if path.is_empty() || unquoted.any(|part| part.contains(char::is_whitespace)) {
+        return Err(refusal(path, "is empty or has a space; join the paths with single commas"));
     }
 
     let mut snake = String::with_capacity(path.len());
@@ -48,15 +57,18 @@ mod tests {
 
     #[test]
     fn paths_round_trip_or_are_refused() {
-        for (snake, camel) in [("foo_bar.baz", "fooBar.baz"), ("a", "a"), ("", ""), ("a1_b", "a1B")]
+        for (snake, camel) in
+            [("foo_bar.baz", "fooBar.baz"), ("*", "*"), ("a.`b c`", "a.`b c`"), ("a1_b", "a1B")]
         {
             assert_eq!(camel_case(snake).as_deref(), Ok(camel));
             assert_eq!(snake_case(camel).as_deref(), Ok(snake));
         }
-        for path in ["fooBar", "foo_1", "foo__bar", "foo_", "_", "foo_Bar"] {
+        for path in ["fooBar", "foo_1", "foo__bar", "foo_", "_", "foo_Bar", "a,b"] {
             assert!(camel_case(path).is_err(), "{path}");
         }
-        assert!(snake_case("foo_bar").is_err());
+        for path in ["foo_bar", "", " b", "a ", "a.\tb", "a\u{a0}"] {
+            assert!(snake_case(path).is_err(), "{path}");
+        }
     }
 
     #[test]

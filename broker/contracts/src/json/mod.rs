@@ -13,9 +13,9 @@ mod encode;
 mod error;
 mod field;
 mod field_mask;
+mod number;
 mod omitted;
 mod reserved;
-mod rounding;
 mod scalar;
 pub mod schema;
 pub(crate) mod time;
@@ -35,7 +35,6 @@ pub use self::{
     display::{Displayed, display},
     error::JsonError,
     omitted::omitted,
-    rounding::{Rounded, first_rounded},
     transcode::Transcoder,
     tree::Json,
     zero_enums::name_zero_enums,
@@ -45,7 +44,7 @@ pub use self::{
 ///
 /// # Errors
 /// Fails if the text is not JSON or does not match the type. Unknown fields are errors, because
-/// they would be lost.
+/// they would be lost, and so are values that would be read back as others.
 pub fn decode(descriptor: &MessageDescriptor, text: &[u8]) -> Result<Bytes, JsonError> {
     decode_tree(descriptor, &Json::parse(text)?)
 }

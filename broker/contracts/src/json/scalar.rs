@@ -2,7 +2,8 @@
 //!
 //! Values without a JSON literal are written as strings: 64-bit integers, NaN, the infinities, and
 //! bytes in base64. Parsing is more lenient. Any number may be a string, integers may be written as
-//! `1.0` or `1e3`, and base64 may use either alphabet, with or without padding.
+//! `1.0` or `1e3`, and base64 may use either alphabet, with or without padding. Only a `float` or a
+//! `double` is rounded.
 
 use base64::Engine as _;
 use base64::alphabet;
@@ -11,14 +12,14 @@ use prost::encoding::encode_varint;
 use prost_reflect::{EnumDescriptor, Kind, MapKey, Syntax, Value};
 
 use super::error::JsonError;
+use super::number;
 use super::tree::Json;
 
-/// Padding is optional, and the unused bits of the last character are ignored.
+/// Padding is optional. The unused bits of the last character must be zero: otherwise the input is
+/// plain text, such as `secret`, and would be read back as `secreg==`.
 const BASE64: GeneralPurpose = GeneralPurpose::new(
     &alphabet::STANDARD,
-    GeneralPurposeConfig::new()
-        .with_decode_allow_trailing_bits(true)
-        .with_decode_padding_mode(DecodePaddingMode::Indifferent),
+    GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
 );
 
 /// The enum whose only value is `null`.
@@ -206,14 +207,13 @@ fn bytes(json: &Json) -> Result<Vec<u8>, JsonError> {
 /// Reads a float from a JSON number or string.
 fn float(json: &Json, what: &str) -> Result<f64, JsonError> {
     let number = match json {
-        Json::Number(number) => number.as_f64(),
         Json::String(text) => match text.as_str() {
             "NaN" => return Ok(f64::NAN),
             "Infinity" => return Ok(f64::INFINITY),
             "-Infinity" => return Ok(f64::NEG_INFINITY),
             text => decimal(text),
         },
-        _ => None,
+        other => other.as_f64(),
     };
     number.ok_or_else(|| expected(what, json))
 }
@@ -246,29 +246,9 @@ fn integer(kind: &Kind, json: &Json) -> Result<i128, JsonError> {
         Kind::Int64 | Kind::Sint64 | Kind::Sfixed64 => (i128::from(i64::MIN), i128::from(i64::MAX)),
         _ => (0, i128::from(u64::MAX)),
     };
-    let number = match json {
-        Json::Number(number) => number
-            .as_i64()
-            .map(i128::from)
-            .or_else(|| number.as_u64().map(i128::from))
-            // An integer just below `i64::MIN` was rounded to it when parsed, so that value is
-            // excluded.
-            .or_else(|| number.as_f64().filter(|number| *number > i64::MIN as f64).and_then(whole)),
-        Json::String(text) => text.parse().ok().or_else(|| decimal(text).and_then(whole)),
-        _ => None,
-    };
-    number
+    number::integer(json)
         .filter(|number| (min..=max).contains(number))
         .ok_or_else(|| expected(&format!("an integer from {min} to {max}"), json))
-}
-
-/// A number without a fraction, as an integer.
-fn whole(number: f64) -> Option<i128> {
-    #[expect(
-        clippy::cast_possible_truncation,
-        reason = "the cast saturates beyond every range that is checked after it"
-    )]
-    (number.fract() == 0.0).then_some(number as i128)
 }
 
 fn put_integer(kind: &Kind, number: i128, out: &mut Vec<u8>) {
@@ -363,11 +343,11 @@ mod tests {
     #[test]
     fn base64_is_read_in_both_alphabets_with_and_without_padding() {
         for (text, expected) in
-            [("-_", &[0xfb_u8][..]), ("+/A=", &[0xfb, 0xf0]), ("-_A", &[0xfb, 0xf0]), ("", &[])]
+            [("-w", &[0xfb_u8][..]), ("+/A=", &[0xfb, 0xf0]), ("-_A", &[0xfb, 0xf0]), ("", &[])]
         {
             assert_eq!(bytes(&Json::string(text)).as_deref(), Ok(expected), "{text}");
         }
-        for text in ["a", "a$==", "YQ\n==", "YQ=a"] {
+        for text in ["a", "secret", "YR==", "a$==", "YQ\n==", "YQ=a"] {
             assert!(bytes(&Json::string(text)).is_err(), "{text}");
         }
     }

@@ -33,7 +33,7 @@ pub(crate) struct Time {
 
 impl Time {
     pub(crate) fn timestamp_text(self) -> Result<String, JsonError> {
-        if !TIMESTAMP_SECONDS.contains(&self.seconds) || !(0..1_000_000_000).contains(&self.nanos) {
+        if !self.is_timestamp() {
             return Err(self.refused(
                 "timestamp",
                 "it is outside of the years 1 to 9999, or its nanos are not from 0 to 999999999",
@@ -60,7 +60,11 @@ impl Time {
         Ok(format!("{sign}{}{}s", self.seconds.unsigned_abs(), fraction(self.nanos.unsigned_abs())))
     }
 
-    fn is_duration(self) -> bool {
+    pub(crate) fn is_timestamp(self) -> bool {
+        TIMESTAMP_SECONDS.contains(&self.seconds) && (0..1_000_000_000).contains(&self.nanos)
+    }
+
+    pub(crate) fn is_duration(self) -> bool {
         let same_sign =
             self.seconds == 0 || self.nanos == 0 || (self.seconds < 0) == (self.nanos < 0);
         self.seconds.unsigned_abs() <= DURATION_SECONDS_MAX.unsigned_abs()

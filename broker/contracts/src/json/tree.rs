@@ -3,10 +3,12 @@
 use std::fmt;
 
 use serde::de::{self, Deserialize, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
-use serde::ser::{Serialize, Serializer};
+use serde::ser::{self, Serialize, Serializer};
 use serde_json::Number;
+use serde_json::value::RawValue;
 
 use super::error::JsonError;
+use super::number;
 
 /// The maximum nesting depth of arrays and objects. Messages may nest 100 deep, and each level
 /// takes two JSON levels if it is in a list or a map.
@@ -24,6 +26,8 @@ pub enum Json {
     Bool(bool),
     /// A number: an integer of 64 bits, or the nearest `f64`.
     Number(Number),
+    /// A number as it is written, because its nearest `f64` is an integer that prints differently.
+    Digits(String),
     /// A string.
     String(String),
     /// An array.
@@ -43,7 +47,19 @@ impl Json {
         deserializer.disable_recursion_limit();
         let parsed =
             Json::deserialize(&mut deserializer).and_then(|json| deserializer.end().map(|()| json));
-        parsed.map_err(|error| JsonError::new(format!("not JSON: {error}")))
+        let mut json = parsed.map_err(|error| JsonError::new(format!("not JSON: {error}")))?;
+        number::restore_digits(&mut json, text);
+        Ok(json)
+    }
+
+    /// Returns the nearest `f64` if this is a number.
+    #[must_use]
+    pub fn as_f64(&self) -> Option<f64> {
+        match self {
+            Json::Number(number) => number.as_f64(),
+            Json::Digits(text) => text.parse().ok(),
+            _ => None,
+        }
     }
 
     pub(super) fn string(text: impl Into<String>) -> Json {
@@ -61,6 +77,8 @@ impl Json {
             Json::Null => "null".to_owned(),
             Json::Bool(value) => value.to_string(),
             Json::Number(number) => number.to_string(),
+            Json::Digits(text) if text.len() > SHOWN_MAX => format!("{text:.SHOWN_MAX$}..."),
+            Json::Digits(text) => text.clone(),
             Json::String(text) if text.chars().count() > SHOWN_MAX => {
                 format!("{:?} and so on", text.chars().take(SHOWN_MAX).collect::<String>())
             }
@@ -77,6 +95,7 @@ impl From<Json> for serde_json::Value {
             Json::Null => serde_json::Value::Null,
             Json::Bool(value) => value.into(),
             Json::Number(number) => serde_json::Value::Number(number),
+            Json::Digits(text) => text.parse::<f64>().ok().into(),
             Json::String(text) => text.into(),
             Json::Array(elements) => elements.into_iter().map(serde_json::Value::from).collect(),
             Json::Object(entries) => entries
@@ -99,6 +118,10 @@ impl Serialize for Json {
             Json::Null => serializer.serialize_unit(),
             Json::Bool(value) => serializer.serialize_bool(*value),
             Json::Number(number) => number.serialize(serializer),
+            Json::Digits(text) => {
+                let raw: &RawValue = serde_json::from_str(text).map_err(ser::Error::custom)?;
+                raw.serialize(serializer)
+            }
             Json::String(text) => serializer.serialize_str(text),
             Json::Array(elements) => serializer.collect_seq(elements),
             Json::Object(entries) => {

@@ -9,7 +9,7 @@ use qwerq_proto::wire;
 
 use super::{ContractVersion, QueueContract};
 use crate::values::EvaluationError;
-use crate::{Unknown, ViolationKind};
+use crate::{Unknown, Violation, ViolationKind};
 
 /// The maximum number of violated rules that a refusal lists.
 const RULES_LISTED_MAX: usize = 20;
@@ -78,7 +78,39 @@ impl QueueContract {
             Side::Message => active.contract.validate_with_rules(payload, unknown, now_ms),
             Side::Reply => active.contract.validate_reply_with_rules(payload, unknown, now_ms),
         };
-        let Err(violation) = checked else { return Ok(None) };
+        checked.map_or_else(|violation| self.judge(active, is_active, &violation), |()| Ok(None))
+    }
+
+    /// Like [`QueueContract::check`], for a message that the broker has already accepted, such as a
+    /// dead letter. Its times may be out of range.
+    ///
+    /// # Errors
+    /// `schema-violation`.
+    pub fn check_stored(
+        &self,
+        version: &ContractVersion,
+        payload: &[u8],
+        unknown: Unknown,
+        now_ms: u64,
+    ) -> Result<Option<wire::Error>, wire::Error> {
+        let checked = version.contract.validate_stored(payload, unknown);
+        checked.map_err(|violation| violation.to_error(version.version))?;
+
+        let Some(active) = self.rules_version() else { return Ok(None) };
+        let is_active = active.version == version.version;
+        let checked = active.contract.validate_stored_with_rules(payload, Unknown::Accept, now_ms);
+        checked.map_or_else(|violation| self.judge(active, is_active, &violation), |()| Ok(None))
+    }
+
+    /// Decides whether a violation of the active version is an error or a warning. `is_active` is
+    /// whether the payload has that version.
+    #[cold]
+    fn judge(
+        &self,
+        active: &ContractVersion,
+        is_active: bool,
+        violation: &Violation,
+    ) -> Result<Option<wire::Error>, wire::Error> {
         let error = violation.to_error(active.version);
 
         // If the active version cannot parse another version's payload, the rules cannot be

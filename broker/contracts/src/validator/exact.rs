@@ -4,7 +4,8 @@
 //!
 //! It tracks the merged state of each message: element counts, oneof members, and the required
 //! fields seen so far. It reads only the cold half of the tables. A wire format violation takes
-//! precedence over a missing required field, which can be detected only at the end.
+//! precedence over a missing required field, which can be detected only at the end. A time that is
+//! out of range comes last, because a stored payload may have one.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +27,7 @@ pub(crate) fn explain(
     strict: bool,
     payload: &[u8],
 ) -> Result<(), Violation> {
-    let mut walk = ExactWalk { tables, payload, strict, path: Vec::new() };
+    let mut walk = ExactWalk { tables, payload, strict, path: Vec::new(), bad_time: None };
     let mut root = MessageState::default();
     let found =
         match walk.fields(&mut root, message, Span { at: 0, end: payload.len() }, None, LEVELS_MAX)
@@ -41,7 +42,7 @@ pub(crate) fn explain(
                 (broken, missing.path.into_iter().rev().collect())
             }),
         };
-    match found {
+    match found.or(walk.bad_time.take()) {
         None => Ok(()),
         Some((broken, path)) => Err(walk.violation(message, broken, &path)),
     }
@@ -53,6 +54,8 @@ struct ExactWalk<'a> {
     strict: bool,
     /// The current field path. After an error it points at the violation.
     path: Vec<PathSegment>,
+    /// The first time that is out of range, with its path.
+    bad_time: Option<(WireError, Vec<PathSegment>)>,
 }
 
 /// One segment of a field path. Fields are indices into the tables.
@@ -125,12 +128,15 @@ impl ExactWalk<'_> {
         levels: u32,
     ) -> Result<usize, WireError> {
         let mut at = span.at;
+        // The offsets of the values of the fields 1 and 2, which a time consists of.
+        let mut time_at = [None; 2];
         while at < span.end {
             let tag_at = at;
             let tag = self.tag(&mut at, span.end)?;
             if tag.wire == 4 {
                 node.end = tag_at;
                 end_group(tag, tag_at, group)?;
+                self.check_time(message, span, time_at);
                 return Ok(at);
             }
 
@@ -141,12 +147,16 @@ impl ExactWalk<'_> {
                 continue;
             };
 
+            if let Some(value_at) = time_at.get_mut(tag.number as usize - 1) {
+                *value_at = Some(at);
+            }
             self.path.push(self.step(node, index));
             at = self.known(node, index, tag, tag_at, Span { at, end: span.end }, levels)?;
             self.path.pop();
         }
 
         node.end = at;
+        self.check_time(message, span, time_at);
         match group {
             None => Ok(at),
             Some(group) => Err(WireError {
@@ -154,6 +164,20 @@ impl ExactWalk<'_> {
                 offset: group.tag_at,
                 what: "is a group that never ends".to_owned(),
             }),
+        }
+    }
+
+    /// Records the message in `span` if it is the first time that is out of range. Each part of a
+    /// split message is checked on its own.
+    fn check_time(&mut self, message: u32, span: Span, time_at: [Option<usize>; 2]) {
+        let Some(time_type) = self.tables.info(message).time_type else { return };
+        let [seconds, nanos] = time_at.map(|value_at| {
+            value_at.and_then(|mut at| self.varint(&mut at, span.end, 0).ok()).unwrap_or_default()
+        });
+        if self.bad_time.is_none() && !time_type.contains(seconds, nanos) {
+            let what = time_type.describe(seconds, nanos).to_owned();
+            let broken = WireError { kind: ViolationKind::TimeRange, offset: span.at, what };
+            self.bad_time = Some((broken, self.path.clone()));
         }
     }
 

@@ -5,6 +5,7 @@
 //! required fields, makes the caller fall back to the slow `exact.rs`.
 
 use super::tables::{Shape, Slot, Tables};
+use super::time_type::TimeType;
 
 /// How many levels of messages, groups and map entries a payload may have below its root.
 pub(crate) const LEVELS_MAX: u32 = 100;
@@ -117,6 +118,8 @@ impl<const STRICT: bool> WireWalk<'_, STRICT> {
                 )?;
                 rest
             }
+            Shape::Timestamp => time::<STRICT>(TimeType::Timestamp, s, levels)?,
+            Shape::Duration => time::<STRICT>(TimeType::Duration, s, levels)?,
             Shape::Group => {
                 self.fields(slot.target, s, number, levels.checked_sub(1).ok_or(Inconclusive)?)?
             }
@@ -160,6 +163,32 @@ impl<const STRICT: bool> WireWalk<'_, STRICT> {
         };
         if whole { Ok(()) } else { Err(Inconclusive) }
     }
+}
+
+/// Walks a length-delimited `Timestamp` or `Duration`, and checks its range. Returns what follows.
+#[inline(never)]
+fn time<const STRICT: bool>(
+    time_type: TimeType,
+    s: &[u8],
+    levels: u32,
+) -> Result<&[u8], Inconclusive> {
+    const SECONDS_TAG: u32 = 1 << 3;
+    const NANOS_TAG: u32 = 2 << 3;
+
+    let levels = levels.checked_sub(1).ok_or(Inconclusive)?;
+    let (mut value, rest) = delimited(s)?;
+    let mut seconds = 0;
+    let mut nanos = 0;
+    while !value.is_empty() {
+        let (tag, after) = long_tag(value)?;
+        match tag {
+            SECONDS_TAG => (seconds, value) = varint(after)?,
+            NANOS_TAG => (nanos, value) = varint(after)?,
+            _ if STRICT || tag >> 3 <= 2 => return Err(Inconclusive),
+            _ => value = skip_unknown(after, tag, levels)?,
+        }
+    }
+    if time_type.contains(seconds, nanos) { Ok(rest) } else { Err(Inconclusive) }
 }
 
 /// An enum's number: the low 32 bits of its varint.

@@ -7,9 +7,15 @@
 pub(crate) mod exact;
 pub(crate) mod fast;
 pub(crate) mod tables;
+mod time_type;
 pub(crate) mod violation;
 
-use self::{exact::explain, fast::is_valid, tables::Tables, violation::Violation};
+use self::{
+    exact::explain,
+    fast::is_valid,
+    tables::Tables,
+    violation::{Violation, ViolationKind},
+};
 
 /// How validation treats field numbers and enum numbers that the contract does not define.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -33,4 +39,14 @@ pub(crate) fn check(
         Unknown::Refuse => is_valid::<true>(tables, message, payload),
     };
     if valid { Ok(()) } else { explain(tables, message, unknown == Unknown::Refuse, payload) }
+}
+
+/// Turns the result of [`check`] into that for a stored payload. Releases before 0.2 accepted any
+/// time, and their messages must still be delivered.
+pub(crate) fn allow_any_time(checked: Result<(), Violation>) -> Result<(), Violation> {
+    match checked {
+        // The exact walk reports a time only if it finds no other violation.
+        Err(violation) if violation.kind == ViolationKind::TimeRange => Ok(()),
+        checked => checked,
+    }
 }

@@ -8,6 +8,7 @@
 
 use std::{collections::HashMap, ops::Range};
 
+use super::time_type::TimeType;
 use crate::descriptors::schema::{Enum, Field, FieldType, Label, LinkedFiles, Message};
 use crate::values::declarations::Declarations;
 
@@ -67,13 +68,15 @@ pub(crate) enum Shape {
     String,
     Bytes,
     Message,
+    Timestamp,
+    Duration,
     Group,
 }
 
 /// The `Slot::wire` of an unknown field number. It matches no tag.
 const WIRE_NONE: u8 = 0xff;
 /// A bit that no field sets. A message with more required fields than bits requires it, and so
-/// always takes the exact walk.
+/// always takes the exact walk. So does a time that no slot marks as one: a root or a group.
 const BIT_WIDE: u8 = 62;
 /// The bit that all other fields set. No message requires it.
 const BIT_OTHER: u8 = 63;
@@ -106,6 +109,7 @@ pub(crate) struct MessageInfo {
     fields_len: u32,
     /// Whether this message or any that it reaches has required fields.
     pub(crate) checked: bool,
+    pub(crate) time_type: Option<TimeType>,
 }
 
 /// A field's declaration.
@@ -381,7 +385,8 @@ impl Compiler<'_> {
             .collect();
         fields.sort_unstable_by_key(|(field, _)| field.number);
 
-        let mut need = 0u64;
+        let time_type = TimeType::of(message);
+        let mut need = u64::from(time_type.is_some()) << BIT_WIDE;
         let mut next_bit = 0u8;
         let mut slots = Vec::with_capacity(fields.len());
         let fields_start = to_u32(self.fields.len());
@@ -404,7 +409,7 @@ impl Compiler<'_> {
             }
 
             let slot = Slot {
-                shape: shape(info.kind),
+                shape: self.time_shape(field.kind).unwrap_or_else(|| shape(info.kind)),
                 wire: info.kind.wire(),
                 bit,
                 packable: info.label == Label::Repeated && info.kind.packable(),
@@ -419,6 +424,7 @@ impl Compiler<'_> {
             fields_start,
             fields_len: to_u32(slots.len()),
             checked,
+            time_type,
         };
 
         let dense_len = dense_len(slots.iter().map(|(number, _)| *number));
@@ -476,6 +482,14 @@ impl Compiler<'_> {
             label: field.label,
             map: matches!(field.kind, FieldType::Message(target) if self.schema.message(target).map_entry),
         }
+    }
+
+    fn time_shape(&self, kind: FieldType) -> Option<Shape> {
+        let FieldType::Message(target) = kind else { return None };
+        Some(match TimeType::of(self.schema.message(target))? {
+            TimeType::Timestamp => Shape::Timestamp,
+            TimeType::Duration => Shape::Duration,
+        })
     }
 
     fn has_required(&self, kind: FieldType) -> bool {

@@ -15,7 +15,7 @@ pub struct Violation {
     /// every element has an index and string keys are quoted.
     pub path: String,
     /// The byte offset of the offending field's tag in the payload. For a missing required field it
-    /// is the end of the enclosing message, and for a value rule it is 0.
+    /// is the end of the enclosing message, for a time the start of its value, and for a value rule 0.
     pub offset: usize,
     /// The payload's message type, by full name.
     pub message_type: String,
@@ -79,6 +79,7 @@ kinds! {
     Depth = "depth", "More than 100 levels of messages, groups and map entries below the root.";
     UnknownField = "unknown-field", "Strict: the contract does not know the field.";
     UnknownEnumNumber = "unknown-enum-number", "Strict: the enum has no value of that number.";
+    TimeRange = "time-range", "A Timestamp or Duration is outside of its type's range.";
     Rule = "rule", "A value rule of the contract is broken.";
 }
 

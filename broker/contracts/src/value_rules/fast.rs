@@ -148,6 +148,19 @@ impl<'a, const STRICT: bool> RuleWalk<'a, STRICT> {
                 s,
                 levels.checked_sub(1).ok_or(Inconclusive)?,
             ),
+            Shape::Timestamp | Shape::Duration => {
+                self.wire().value(slot, number, s, levels)?;
+                seen.note(watch, false)?;
+                let (body, rest) = delimited(s)?;
+                // Only a user's own copy of these types can have rules inside.
+                if watch.inner.is_some() {
+                    return Err(Inconclusive);
+                }
+                if !watch.checks.is_empty() {
+                    self.evaluate_value(watch, &Stored::Message(Message::new(slot.target, body)))?;
+                }
+                Ok(rest)
+            }
             _ => {
                 let bits = take_number(watch.kind, &mut s).ok_or(Inconclusive)?;
                 self.number(watch, seen, slot, bits).map(|()| s)

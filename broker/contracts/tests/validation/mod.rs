@@ -7,5 +7,6 @@ mod lanes;
 mod oracle;
 mod rules;
 mod schemas;
+mod times;
 
 use qwerq_test_support::payloads;

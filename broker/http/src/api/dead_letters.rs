@@ -355,13 +355,12 @@ pub(crate) async fn redrive(
     let target = request.to.clone().unwrap_or_else(|| source(queue.clone()));
     let typed = state.contracts.active(&mut session, Opcode::Redrive, &target).await?;
     let payload = request.payload(typed.as_ref())?;
-    let rounding = new_message::rounding_warning(request.body.as_deref(), typed.as_ref());
     let (pace, positions) = request.pace()?.unzip();
     let RedriveRequest {
         group, ids, reason, error, filter, since, until, max, to, all_groups, ..
     } = request;
     let choice = LetterChoice { group, ids, reason, error, filter, since, until, max };
-    let mut all = Redriven { warnings: Vec::from_iter(rounding), ..Redriven::default() };
+    let mut all = Redriven::default();
     let mut left = Remaining::of(&choice);
     let deadline = Instant::now() + PACED_TIME_MAX;
     let to = to.unwrap_or_default();

@@ -252,12 +252,6 @@ pub(crate) fn payload(
     payload.map(Some)
 }
 
-/// Returns a warning if `body`, which [`payload`] has accepted, has a number that loses digits.
-pub(crate) fn rounding_warning(body: Option<&RawValue>, typed: Option<&Typed>) -> Option<String> {
-    let rounded = qwerq_contracts::json::first_rounded(&typed?.types.message, body?.get())?;
-    Some(rounded.to_string())
-}
-
 /// The error for a message without a payload. The client has probably forgotten `body`: an empty
 /// payload must be given explicitly.
 pub(crate) fn no_payload() -> Problem {

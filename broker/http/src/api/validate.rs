@@ -44,9 +44,6 @@ pub(crate) struct Valid {
     /// The value rules that it breaks, which the queue does not enforce.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     violations: Vec<RuleViolation>,
-    /// Changes to the values in `body`, such as a number that loses digits in a `Struct`.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    warnings: Vec<String>,
 }
 
 /// Validate a payload
@@ -78,7 +75,6 @@ pub(crate) async fn validate(
         Some(&typed),
     )?;
     let payload = payload.ok_or_else(new_message::no_payload)?;
-    let warnings = Vec::from_iter(new_message::rounding_warning(body.as_deref(), Some(&typed)));
     let unknown = session.broker().unknown_fields(&queue);
     let version = typed.version.version;
     let bytes = payload.len();
@@ -106,6 +102,6 @@ pub(crate) async fn validate(
         Some(first) if enforces => {
             Err(Problem::from(first.to_error(version)).with_violations(violations))
         }
-        _ => Ok(Json(Valid { version, bytes, violations, warnings })),
+        _ => Ok(Json(Valid { version, bytes, violations })),
     }
 }

@@ -104,7 +104,7 @@ impl Matcher {
         // Validate a payload that no version has accepted. Otherwise its fields could count as
         // unset, and it would seem not to match.
         if !is_accepted
-            && let Err(violation) = self.version.contract.validate(payload, Unknown::Accept)
+            && let Err(violation) = self.version.contract.validate_stored(payload, Unknown::Accept)
         {
             return Err(format!("the payload breaks the contract: {}", violation.message).into());
         }

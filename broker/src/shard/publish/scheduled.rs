@@ -29,7 +29,7 @@ pub(in crate::shard) fn check_message(
     queue: &Queue,
     message: &Template,
 ) -> Result<(), wire::Error> {
-    let Accepted { item, .. } = validate_template(deps, queue, message)?;
+    let Accepted { item, .. } = validate_template(deps, queue, message, Origin::Request)?;
     let size = size_of_run(&item);
     let max = queue.options.max_message_bytes;
     match size > u64::from(max) {
@@ -52,26 +52,35 @@ pub(in crate::shard) struct Accepted {
     warning: Option<wire::Error>,
 }
 
+/// Where a schedule's message comes from. Only a stored one may have a time that is out of range.
+#[derive(Clone, Copy)]
+enum Origin {
+    Request,
+    Store,
+}
+
 /// Validates a schedule's message against the queue's contract, and assigns its lane.
 fn validate_template(
     deps: &ShardDeps,
     queue: &Queue,
     message: &Template,
+    origin: Origin,
 ) -> Result<Accepted, wire::Error> {
     let mut item = item_of(message);
     let contract = deps.registry.get(&queue.name);
     let (version, warning) =
         match contract.as_ref().and_then(|contract| Some((contract, contract.active()?))) {
-            Some((contract, active)) => (
-                active.version,
-                contract.check(
-                    active,
-                    Side::Message,
-                    &item.payload,
-                    deps.policies.unknown(&queue.name),
-                    now_ms(),
-                )?,
-            ),
+            Some((contract, active)) => {
+                let payload = &item.payload;
+                let unknown = deps.policies.unknown(&queue.name);
+                let warning = match origin {
+                    Origin::Request => {
+                        contract.check(active, Side::Message, payload, unknown, now_ms())
+                    }
+                    Origin::Store => contract.check_stored(active, payload, unknown, now_ms()),
+                }?;
+                (active.version, warning)
+            }
             None if deps.policies.mode(&queue.name) == SchemaMode::Strict => {
                 return Err(contract_required(&queue.name));
             }
@@ -90,7 +99,7 @@ impl Shard {
         let queue = self.state.queue(run.key.0).expect("a schedule has its queue");
         let schedule = self.state.schedules().get(&run.key).expect("the caller has just found it");
         let Accepted { mut item, version, warning } =
-            validate_template(&self.deps, queue, &schedule.definition.message)?;
+            validate_template(&self.deps, queue, &schedule.definition.message, Origin::Store)?;
         let header = |name: &str, value| wire::Header { name: name.to_owned(), value };
         item.headers.push(header(SCHEDULED_FOR, timestamp::format_ms(run.time)));
         item.headers.extend((run.missed > 0).then(|| header(MISSED, run.missed.to_string())));

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::sync::Once;
 use std::time::Duration;
 
 use qwerq::{Client, Error, ErrorCode, SchemaVersion};
@@ -77,10 +76,9 @@ impl Contracts {
         let mut first_error = None;
         for fingerprint in self.candidates(created_at_ms) {
             let encoder = &self.encoders[&fingerprint];
-            let encoded =
-                encoder.encode(body).inspect(|_| warn_if_rounded(encoder, body)).or_else(|error| {
-                    encoder.encode(&coercion::body(encoder.descriptor(), body).ok_or(error)?)
-                });
+            let encoded = encoder.encode(body).or_else(|error| {
+                encoder.encode(&coercion::body(encoder.descriptor(), body).ok_or(error)?)
+            });
             match encoded {
                 Ok(payload) => return Ok((payload, Some(fingerprint))),
                 Err(error) => first_error = first_error.or(Some(error)),
@@ -154,14 +152,4 @@ async fn fetch_encoder(
     JsonContract::of(&schema).map_err(|why| {
         ErrorCode::SchemaInvalid.with(format!("cannot read the contract: {why}")).into()
     })
-}
-
-/// Logs the first number that loses digits in its payload.
-fn warn_if_rounded(encoder: &JsonContract, body: &str) {
-    static WARNING: Once = Once::new();
-    if !WARNING.is_completed()
-        && let Some(rounded) = encoder.first_rounded(body)
-    {
-        WARNING.call_once(|| tracing::warn!(message_type = encoder.message_type(), "{rounded}"));
-    }
 }

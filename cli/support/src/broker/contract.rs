@@ -3,17 +3,14 @@
 //! This module neither validates payloads (the broker does) nor compiles .proto files
 //! (`qwerq-codegen` does).
 
-use std::sync::Once;
-
 use prost_reflect::MessageDescriptor;
 use qwerq::Client;
 use qwerq_contracts::Unknown;
-use qwerq_contracts::json::{self, Json, JsonError, Rounded};
+use qwerq_contracts::json::{self, Json, JsonError};
 use qwerq_contracts::message_descriptor;
 use qwerq_proto::{ErrorCode, name};
 
 use crate::failure::Failure;
-use crate::output;
 
 /// One version of a queue's contract.
 #[derive(Debug, Clone)]
@@ -78,24 +75,6 @@ impl JsonContract {
     pub fn encode(&self, text: &str) -> Result<Vec<u8>, String> {
         let payload = json::decode_for(&self.message, text.as_bytes(), self.unknown);
         payload.map(Vec::from).map_err(|error| format!("not a {}: {error}", self.message_type()))
-    }
-
-    /// Like [`JsonContract::encode`], for JSON that the user has given. It warns about the first
-    /// number of the command that loses digits.
-    pub fn encode_input(&self, text: &str) -> Result<Vec<u8>, String> {
-        static WARNING: Once = Once::new();
-        let payload = self.encode(text)?;
-        if !WARNING.is_completed()
-            && let Some(rounded) = self.first_rounded(text)
-        {
-            WARNING.call_once(|| output::note(format!("warning: {rounded}")));
-        }
-        Ok(payload)
-    }
-
-    /// Returns the first number of valid input that loses digits in its payload.
-    pub fn first_rounded(&self, text: &str) -> Option<Rounded> {
-        json::first_rounded(&self.message, text)
     }
 
     /// Decodes a payload as protobuf JSON.

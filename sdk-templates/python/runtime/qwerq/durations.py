@@ -47,9 +47,14 @@ def delay_milliseconds(delay: Duration) -> int:
 
 
 def epoch_milliseconds(time: datetime) -> int:
-    """Converts to Unix milliseconds. A naive datetime is taken as local time."""
+    """Converts to Unix milliseconds. A naive datetime is refused."""
     if not isinstance(time, datetime):
         raise TypeError(f"a time must be a datetime, not {type(time).__name__}")
+    if time.utcoffset() is None:
+        raise invalid(
+            "the datetime has no time zone; use .replace(tzinfo=timezone.utc) if it is in UTC, "
+            "or .astimezone() if it is local time"
+        )
     return max(0, round(time.timestamp() * 1000))
 
 

@@ -59,7 +59,7 @@ class PublishOptions(TypedDict, total=False):
     delay: Duration | None
     """Delays delivery by at least this duration."""
     deliver_at: datetime | None
-    """Delays delivery until this time. A naive datetime is taken as local time."""
+    """Delays delivery until this time, which must have a time zone."""
     delay_key: str | None
     """Identifies a delayed message, in at most 256 bytes.
 

@@ -133,6 +133,8 @@ def _check_element(value: Any, field: Any, schema: Schema, path: str) -> None:
         _check_free_form(value, path)
     elif field.type == field.TYPE_FLOAT and isinstance(value, (int, float)):
         _check_float(value, path)
+    elif field.type == field.TYPE_BYTES and isinstance(value, str):
+        _check_base64(value, path)
 
 
 def _check_free_form(value: Any, path: str) -> None:
@@ -155,6 +157,17 @@ def _check_float(value: float, path: str) -> None:
         raise ValueError(f"{path}: the number is too large for a float; use a double") from None
     if rounded != value and not math.isnan(value):
         raise ValueError(f"{path}: a float would round the number; use a double")
+
+
+def _check_base64(text: str, path: str) -> None:
+    """Refuses plain text for a bytes field, which protobuf would decode as far as it can."""
+    digits = text.replace("-", "+").replace("_", "/").rstrip("=")
+    try:
+        is_exact = base64.b64encode(base64.b64decode(f"{digits}==")).decode().rstrip("=") == digits
+    except ValueError:
+        is_exact = False
+    if not is_exact:
+        raise ValueError(f"{path}: a bytes field needs base64; make the field a string")
 
 
 def _read_message(message: Any) -> Any:

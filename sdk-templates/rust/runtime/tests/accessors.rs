@@ -12,18 +12,18 @@ use qwerq::prost::{Message, UnknownEnumValue};
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Status {
     #[qwerq(name = "Paid")]
-    Error,
-    Unspecified,
+    Error = 2,
+    Unspecified = 0,
     #[cfg(any())]
-    Open,
+    Open = 1,
 }
 
 #[qwerq::enumeration("ledger.legacy.Level", schema = "tests/ledger")]
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Level {
     #[deprecated]
-    High,
-    Low,
+    High = 2,
+    Low = 1,
 }
 
 /// The macro cannot see through an alias, so it generates the accessors of a struct that has one.
@@ -118,7 +118,7 @@ fn a_map_with_number_keys_takes_them_by_value() {
     #[qwerq::enumeration("imports.v1.Format", subset, schema = "tests/imports")]
     #[derive(Clone, Copy, Debug, PartialEq)]
     enum Format {
-        Csv,
+        Csv = 1,
     }
 
     #[qwerq::message("imports.v1.Export", subset, schema = "tests/imports")]

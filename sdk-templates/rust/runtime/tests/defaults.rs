@@ -11,16 +11,16 @@ use qwerq::prost::{Enumeration, Message};
 #[derive(Clone, Copy, Debug, PartialEq, Enumeration)]
 #[prost(prost_path = "::qwerq::prost")]
 enum Reordered {
-    Paid,
-    Unspecified,
-    Open,
+    Paid = 2,
+    Unspecified = 0,
+    Open = 1,
 }
 
 /// Has no variant for zero.
 #[qwerq::enumeration("shop.v1.Sample.Color", subset, schema = "tests/contracts")]
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum OnlyGreen {
-    Green,
+    Green = 1,
 }
 
 #[test]
@@ -48,46 +48,36 @@ fn an_enum_in_its_own_order_has_the_values_of_the_contract() {
 fn a_subset_enum_without_zero_changes_no_number() {
     #[qwerq::queue("samples", subset, schema = "tests/contracts")]
     struct Inferred {
-        #[prost(enumeration = "OnlyGreen")]
-        color: i32,
         #[prost(map = "string, enumeration(OnlyGreen)")]
         by_name: HashMap<String, i32>,
     }
 
-    #[qwerq::queue("samples", subset, schema = "tests/contracts")]
-    #[derive(Message)]
-    #[prost(prost_path = "::qwerq::prost")]
-    struct Tagged(#[prost(enumeration = "OnlyGreen", tag = "16")] i32);
-
     let mut green = Inferred::default();
-    green.set_color(OnlyGreen::Green);
     green.insert_by_name("a".to_owned(), OnlyGreen::Green);
-    assert_eq!(green.encode_to_vec(), b"\x80\x01\x01\xaa\x01\x05\x0a\x01a\x10\x01");
-    assert_eq!(format!("{green:?}"), r#"Inferred { color: Green, by_name: {"a": Green} }"#);
+    assert_eq!(green.encode_to_vec(), b"\xaa\x01\x05\x0a\x01a\x10\x01");
+    assert_eq!(format!("{green:?}"), r#"Inferred { by_name: {"a": Green} }"#);
 
     let red = Inferred::decode(&b"\xaa\x01\x03\x0a\x01a"[..]).unwrap();
-    assert_eq!((red.color, red.by_name["a"], red.get_by_name("a")), (0, 0, None));
-
-    assert_eq!(Tagged(1).encode_to_vec(), b"\x80\x01\x01");
-    assert_eq!(Tagged(1).get_0(), OnlyGreen::Green);
-    assert_eq!(format!("{:?}", Tagged::decode(&b""[..]).unwrap()), "Tagged(0)");
+    assert_eq!((red.by_name["a"], red.get_by_name("a")), (0, None));
 }
 
 #[test]
-#[expect(deprecated, reason = "the macro warns about both defaults")]
-fn a_default_that_the_contract_lacks_changes_no_value() {
-    #[qwerq::queue("orders.created", subset, schema = "tests/contracts")]
-    struct Order {
-        #[prost(default = "5")]
-        total: i64,
-        #[prost(enumeration = "Reordered", default = "Open")]
-        status: i32,
+fn a_subset_enum_reads_a_value_that_it_lacks_as_its_placeholder() {
+    #[qwerq::enumeration("shop.v1.Status", subset, schema = "tests/contracts")]
+    #[derive(Clone, Copy, Debug, PartialEq)]
+    enum OnlyPaid {
+        Paid = 2,
+        Unspecified = 0,
     }
 
-    assert_eq!(Order { total: 5, status: 1 }.encode_to_vec(), b"\x18\x05\x28\x01");
+    #[qwerq::queue("orders.created", subset, schema = "tests/contracts")]
+    #[derive(Message)]
+    #[prost(prost_path = "::qwerq::prost")]
+    struct Tagged(#[prost(enumeration = "OnlyPaid", tag = "5")] i32);
 
-    let empty = Order::decode(&b""[..]).unwrap();
-    assert_eq!((empty.total, empty.status()), (0, Reordered::Unspecified));
+    assert_eq!(Tagged(2).encode_to_vec(), b"\x28\x02");
+    assert_eq!([Tagged(2).get_0(), Tagged(1).get_0()], [OnlyPaid::Paid, OnlyPaid::Unspecified]);
+    assert_eq!(format!("{:?}", Tagged(1)), "Tagged(1)");
 }
 
 #[test]
@@ -110,8 +100,7 @@ fn skip_debug_keeps_the_structs_own_debug() {
 }
 
 #[test]
-#[forbid(deprecated)]
-fn defaults_and_numbers_that_match_the_contract_cause_no_warning() {
+fn defaults_and_numbers_that_match_the_contract_compile() {
     use qwerq::payload::Encode;
 
     #[qwerq::enumeration("ledger.legacy.Level", schema = "tests/ledger")]
@@ -128,7 +117,8 @@ fn defaults_and_numbers_that_match_the_contract_cause_no_warning() {
     #[qwerq::enumeration("shop.v1.Status", subset, schema = "tests/contracts")]
     #[derive(Clone, Copy, Debug)]
     enum OnlyPaid {
-        Paid,
+        Unspecified,
+        Paid = 2,
     }
 
     #[qwerq::queue("orders.created", subset, schema = "tests/contracts")]

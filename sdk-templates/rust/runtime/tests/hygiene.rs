@@ -29,9 +29,9 @@ mod types {
     #[qwerq::enumeration("ledger.v1.Status", schema = "tests/ledger")]
     #[derive(Clone, Copy, Debug, PartialEq, Enumeration)]
     pub(super) enum Closed {
-        Paid,
-        Open,
-        Unspecified,
+        Paid = 2,
+        Open = 1,
+        Unspecified = 0,
     }
 
     #[qwerq::enumeration("ledger.v1.Status", schema = "tests/ledger")]

@@ -343,8 +343,8 @@ struct Extra {
 #[qwerq::enumeration("shop.legacy.Level", schema = "tests/contracts")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Level {
-    Low,
-    High,
+    Low = 1,
+    High = 2,
 }
 
 #[test]

@@ -681,8 +681,8 @@ mod own_types {
     #[qwerq::enumeration(schema = "tests/imports")]
     #[derive(Clone, Copy, Debug)]
     enum Format {
-        Csv,
-        Json,
+        Csv = 1,
+        Json = 2,
     }
 
     #[qwerq::queue("exports", subset, schema = "tests/imports")]

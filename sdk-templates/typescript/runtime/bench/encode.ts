@@ -25,7 +25,7 @@ function measure(run: () => Uint8Array): number {
   return Math.min(...rounds);
 }
 
-const encode = encoder(OrderSchema, true);
+const encode = encoder(OrderSchema);
 const unchecked = measure(() => toBinary(OrderSchema, create(OrderSchema, ORDER)));
 const checked = measure(() => encode(ORDER));
 

@@ -18,7 +18,7 @@ import { type ListValue, ListValueSchema, type Value, ValueSchema } from "@bufbu
 import { encoder } from "./message_encoder.js";
 import type { JsonInput } from "./message_input.js";
 
-const encodeList = encoder(ListValueSchema, true);
+const encodeList = encoder(ListValueSchema);
 
 const LONG_TYPES: readonly (ScalarType | undefined)[] = [
   ScalarType.INT64,

@@ -6,9 +6,10 @@ import type { DescEnum, DescField, DescMessage, DescOneof, UnknownField } from "
 import { ScalarType } from "@bufbuild/protobuf";
 import { WireType } from "@bufbuild/protobuf/wire";
 
-import { UNREAD, missingFromCopy, missingFromSubset } from "./reads.js";
+import { limited } from "./failure.js";
+import { UNREAD, UNREAD_NUMBER, missingFromSubset } from "./reads.js";
 import { type WriteScalar, scalarCodec } from "./scalars.js";
-import { ValueError, below, classOf, mismatch } from "./value_error.js";
+import { PATH_BYTES_MAX, ValueError, below, classOf, mismatch } from "./value_error.js";
 import { conversionTo } from "./well_known.js";
 import type { Writer } from "./writer.js";
 
@@ -22,10 +23,6 @@ const DEPTH_MAX = 500;
 /** The state of encoding one message. */
 export interface Encoding {
   readonly writer: Writer;
-  /** Called for each key that is not a field. It may throw a ValueError. */
-  readonly unknownKey: (schema: DescMessage, key: string) => void;
-  /** Called for a message that may be a copy of a subset, with a field that it lacks. */
-  readonly possibleSubset: (schema: DescMessage, field: string) => void;
   depth: number;
 }
 
@@ -94,16 +91,11 @@ export class MessagePlan {
     if (encoding.depth === DEPTH_MAX) {
       throw new ValueError("the value is nested too deeply, or refers to itself");
     }
-    this.#checkKeys(encoding, message);
+    this.#checkKeys(message);
 
     const isMessage = message["$typeName"] === this.#schema.typeName;
-    if (message[UNREAD] !== undefined) {
+    if (message[UNREAD] !== undefined || message["$unknown"] !== undefined) {
       checkWhole(this.#schema, message);
-    } else if (isMessage) {
-      const missing = missingFromCopy(this.#schema, message);
-      if (missing !== undefined) {
-        encoding.possibleSubset(this.#schema, missing);
-      }
     }
 
     encoding.depth += 1;
@@ -114,8 +106,10 @@ export class MessagePlan {
 
     if (isMessage && message["$unknown"]) {
       for (const { no, wireType, data } of message["$unknown"] as UnknownField[]) {
-        encoding.writer.varint(tagOf(no, wireType));
-        encoding.writer.raw(data);
+        if (no !== UNREAD_NUMBER) {
+          encoding.writer.varint(tagOf(no, wireType));
+          encoding.writer.raw(data);
+        }
       }
     }
   }
@@ -133,13 +127,13 @@ export class MessagePlan {
     );
   }
 
-  #checkKeys(encoding: Encoding, message: Fields): void {
+  #checkKeys(message: Fields): void {
     for (const key of Object.keys(message)) {
       if (this.#keys.has(key)) {
         continue;
       }
       if (message[key] !== undefined && typeof message[key] !== "function") {
-        encoding.unknownKey(this.#schema, key);
+        throw unknownKey(this.#schema, key);
       }
     }
     for (const oneof of this.#schema.oneofs) {
@@ -172,6 +166,22 @@ export class MessagePlan {
       }
     }
   }
+}
+
+function unknownKey(schema: DescMessage, key: string): unknown {
+  const step = /^[\w$]+$/.test(key) ? `.${key}` : `[${JSON.stringify(key)}]`;
+  const problem = `${schema.typeName} has no field ${JSON.stringify(limited(key, PATH_BYTES_MAX))}`;
+  const meant = schema.fields.find((field) =>
+    [field.name, field.jsonName, field.localName].includes(key),
+  );
+
+  let remedy = "leave the key out";
+  if (meant?.oneof !== undefined) {
+    remedy = `write ${meant.oneof.localName}: { case: "${meant.localName}", value }`;
+  } else if (meant !== undefined) {
+    remedy = `write ${meant.localName}`;
+  }
+  return below(step, new ValueError(`${problem}; ${remedy}`));
 }
 
 function checkWhole(schema: DescMessage, message: Fields): void {

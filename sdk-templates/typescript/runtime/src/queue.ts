@@ -19,6 +19,7 @@ import { type PartsOptions, type PublishedParts, publishSet } from "./parts.js";
 import type { Published, PublishOptions } from "./publish.js";
 import { type OutMessage, type Receipt, atIndex, refusalOf, withPlaces } from "./publisher.js";
 import { type PauseOptions, type QueueCounts, type RedriveResult, type ResumeOptions, inspectQueue, redrive, setPaused } from "./queue_controls.js";
+import { checkProtobufVersion } from "./protobuf_version.js";
 import { decodeSubset, partsOf } from "./reads.js";
 import type { Fingerprint } from "./request.js";
 import { type Processed, type ResultWriter, returning } from "./results.js";
@@ -36,7 +37,7 @@ export interface ContractInfo {
   readonly fingerprint: string;
   /** The fields that consumers read, see `ConsumeOptions`; absent: all. */
   readonly reads?: readonly string[];
-  /** Whether an unknown key in a message is refused. By default it is logged. */
+  /** Whether the queue was generated with strict types. */
   readonly strict?: boolean;
 }
 
@@ -76,7 +77,7 @@ export class Queue<D extends DescMessage, Result = unknown> {
     this.contract = contract;
     this.#client = client;
     this.#schema = schema;
-    this.#encode = encoder(schema, contract.strict, client.logger);
+    this.#encode = encoder(schema);
     this.#fingerprint = described(fingerprintBytes(contract), schema, result);
   }
 
@@ -241,7 +242,7 @@ export class Queue<D extends DescMessage, Result = unknown> {
   }
 
   #deliveryDecoder(reads: readonly string[] | undefined): Decode<MessageShape<D>> {
-    return decoder(this.#schema, reads, this.contract.strict);
+    return decoder(this.#schema, reads);
   }
 
   #reads(): { reads?: readonly string[] } {
@@ -281,7 +282,7 @@ export class ResultQueue<D extends DescMessage, R extends DescMessage> extends Q
   /** @internal Use `makeResultQueue`. */
   constructor(client: Client, schema: D, result: R, contract: ContractInfo) {
     super(client, schema, contract, decoder(result), (other) => new ResultQueue(client, schema, result, other), result);
-    const encode = encoder(result, contract.strict, client.logger);
+    const encode = encoder(result);
     this.results = { contract: fingerprintBytes(contract), encode: (value) => encode(checkType(result, value)), fits: (value) => looksLike(result, value) };
   }
 
@@ -330,11 +331,12 @@ export function makeQueue<D extends DescMessage>(client: Client, schema: D, cont
 }
 
 /** Turns payloads into messages, with the fields that `reads` names or with all; what is none throws a DecodeError. */
-export function decoder<D extends DescMessage>(schema: D, reads?: readonly string[], strict = false): Decode<MessageShape<D>> {
+export function decoder<D extends DescMessage>(schema: D, reads?: readonly string[]): Decode<MessageShape<D>> {
+  checkProtobufVersion();
   const parts = partsOf(schema, reads);
   return (payload, what) => {
     try {
-      return parts === undefined ? fromBinary(schema, payload) : decodeSubset(schema, payload, parts, strict);
+      return parts === undefined ? fromBinary(schema, payload) : decodeSubset(schema, payload, parts);
     } catch (cause) {
       throw new DecodeError(what, schema.typeName, cause);
     }

@@ -26,8 +26,8 @@ export interface QueueOutbox<D extends DescMessage> {
 }
 
 /** What generated code makes the members of `outbox` of. An empty fingerprint lets the broker's active version judge. */
-export function makeOutbox<D extends DescMessage>(schema: D, queue: string, fingerprint: string, { strict }: { strict?: boolean } = {}): QueueOutbox<D> {
-  const encode = encoder(schema, strict);
+export function makeOutbox<D extends DescMessage>(schema: D, queue: string, fingerprint: string, _types?: { strict?: boolean }): QueueOutbox<D> {
+  const encode = encoder(schema);
   const publishAll: QueueOutbox<D>["publishAll"] = async (transaction, messages, shared = {}) => {
     const driver = driverOf(transaction);
     // A generator may reuse its message, so each is encoded before the next is read.

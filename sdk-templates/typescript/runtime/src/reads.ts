@@ -1,7 +1,7 @@
 // What a consumer reads of a message. The other fields are cut out before a payload is decoded: a later version of the contract may have given
 // them another type, and then the decoder would take the fields behind them for something else.
 
-import { type DescField, type DescMessage, type MessageShape, fromBinary, isMessage } from "@bufbuild/protobuf";
+import { type DescField, type DescMessage, type MessageShape, type UnknownField, fromBinary, isMessage } from "@bufbuild/protobuf";
 import { BinaryReader, BinaryWriter, WireType } from "@bufbuild/protobuf/wire";
 
 import { classOf } from "./value_error.js";
@@ -53,32 +53,37 @@ type Fields = Record<string, unknown>;
 /** The key under which a subset lists the fields that it lacks. */
 export const UNREAD = "$unread";
 
-/** The fields that the latest incomplete message of each type has lacked. */
-const LATEST_UNREAD = new WeakMap<DescMessage, readonly string[]>();
+/** The number of an unknown field that repeats the list for protobuf-es, whose `clone` and `toBinary` ignore other keys. Protobuf reserves it. */
+export const UNREAD_NUMBER = 19_999;
 
-/**
- * Decodes the fields that are read, and marks each message that has lost others. An `enumerable` mark survives a spread and `structuredClone`,
- * but it also shows in `Object.keys` and in deep comparisons.
- */
-export function decodeSubset<D extends DescMessage>(schema: D, payload: Uint8Array, parts: Parts, enumerable: boolean): MessageShape<D> {
+/** Decodes the fields that are read, and marks each message that has lost others. The marks survive a spread, `structuredClone` and `clone`. */
+export function decodeSubset<D extends DescMessage>(schema: D, payload: Uint8Array, parts: Parts): MessageShape<D> {
   const dropped: Dropped = new Map();
   const message = fromBinary(schema, cut(payload, parts, dropped));
-  markUnread(schema, message, parts, dropped, enumerable);
+  markUnread(schema, message, parts, dropped);
   return message;
 }
 
 /** Returns a field that was cut out of a marked message, and that the program has not set since. */
 export function missingFromSubset(schema: DescMessage, message: Readonly<Fields>): string | undefined {
   const isSameType = message["$typeName"] === schema.typeName;
-  const unread: string[] = Array.isArray(message[UNREAD]) ? message[UNREAD] : [];
-  return unread
+  return unreadOf(message)
     .filter((name) => isSameType || schema.members.some(({ localName }) => localName === name))
     .find((name) => isUnset(message, name));
 }
 
-/** If an unmarked message may be a copy of a subset, returns a field that both lack. */
-export function missingFromCopy(schema: DescMessage, message: Readonly<Fields>): string | undefined {
-  return LATEST_UNREAD.get(schema)?.find((name) => isUnset(message, name));
+function unreadOf(message: Readonly<Fields>): string[] {
+  if (Array.isArray(message[UNREAD])) {
+    return message[UNREAD];
+  }
+  const unknown: UnknownField[] = Array.isArray(message["$unknown"]) ? message["$unknown"] : [];
+  const mark = unknown.find(({ no }) => no === UNREAD_NUMBER);
+  return mark === undefined ? [] : new BinaryReader(mark.data).string().split(",");
+}
+
+/** Returns the unknown fields that mark a subset without the fields `names`. */
+function unknownMark(names: readonly string[]): UnknownField[] {
+  return [{ no: UNREAD_NUMBER, wireType: WireType.LengthDelimited, data: new BinaryWriter().string(names.join(",")).finish() }];
 }
 
 function isUnset(message: Readonly<Fields>, name: string): boolean {
@@ -90,7 +95,7 @@ function isUnset(message: Readonly<Fields>, name: string): boolean {
   return !value || value === "0";
 }
 
-function markUnread(schema: DescMessage, value: unknown, parts: Parts, dropped: Dropped, enumerable: boolean): void {
+function markUnread(schema: DescMessage, value: unknown, parts: Parts, dropped: Dropped): void {
   if (!isMessage(value, schema)) {
     return;
   }
@@ -103,15 +108,15 @@ function markUnread(schema: DescMessage, value: unknown, parts: Parts, dropped: 
     });
     // JSON.stringify leaves the mark out.
     Object.defineProperty(names, "toJSON", { value: () => undefined });
-    Object.defineProperty(message, UNREAD, { value: names, enumerable, configurable: true });
-    LATEST_UNREAD.set(schema, names);
+    message[UNREAD] = names;
+    Object.defineProperty(message, "$unknown", { value: unknownMark(names), writable: true, configurable: true });
   }
 
   for (const field of schema.fields) {
     const inside = field.fieldKind === "map" ? parts.get(field.number)?.get(2) : parts.get(field.number);
     if (inside !== undefined && field.message !== undefined) {
       for (const nested of valuesOf(message, field)) {
-        markUnread(field.message, nested, inside, dropped, enumerable);
+        markUnread(field.message, nested, inside, dropped);
       }
     }
   }

@@ -84,6 +84,7 @@ function writeBytes(writer: Writer, value: unknown): boolean {
 
 /** Accepts values that have a text form of their own, such as a number, a URL or an ObjectId. */
 function toText(value: unknown): string {
+  checkDigits(value);
   if (Number.isFinite(value) || typeof value === "bigint" || typeof value === "boolean") {
     return String(value);
   }
@@ -100,6 +101,14 @@ function toText(value: unknown): string {
     }
   }
   throw mismatch("a string", value);
+}
+
+/** Refuses a number whose digits may already have been rounded, as those of a 19-digit ID are. */
+function checkDigits(value: unknown): void {
+  const number = classOf(value) === "Number" ? Number(value) : value;
+  if (Number.isInteger(number) && !Number.isSafeInteger(number)) {
+    throw new ValueError("the number is not a safe integer, so it may have lost digits; use a string or a bigint");
+  }
 }
 
 function isConvertible(value: unknown): value is object {
@@ -170,8 +179,14 @@ function toFloat(value: unknown): number {
   return number;
 }
 
+/** Refuses a fraction in text even if it is too small for a number to hold. */
+function toSmallInteger(value: unknown): number {
+  const hasFraction = typeof value !== "number" && /\.0*[1-9]\d*$/.test(toNumeral(value));
+  return hasFraction ? NaN : toNumber(value);
+}
+
 function toInt32(value: unknown): number {
-  const number = toNumber(value);
+  const number = toSmallInteger(value);
   if ((number | 0) !== number) {
     throw new ValueError("the number is not a signed 32-bit integer");
   }
@@ -179,7 +194,7 @@ function toInt32(value: unknown): number {
 }
 
 function toUint32(value: unknown): number {
-  const number = toNumber(value);
+  const number = toSmallInteger(value);
   if (number >>> 0 !== number) {
     throw new ValueError("the number is not an unsigned 32-bit integer");
   }
@@ -197,6 +212,7 @@ function toBigInt(value: unknown): bigint {
     return BigInt(value);
   }
 
+  checkDigits(value);
   try {
     return BigInt(toNumeral(value));
   } catch {

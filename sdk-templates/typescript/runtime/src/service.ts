@@ -75,8 +75,8 @@ export function makeService<I extends DescMessage, O extends DescMessage>(
   contract: ContractInfo,
 ): Service<I, O> {
   const fingerprint = described(fingerprintBytes(contract), request, reply);
-  const encodeRequest = encoder(request, contract.strict, client.logger);
-  const encodeReply = encoder(reply, contract.strict, client.logger);
+  const encodeRequest = encoder(request);
+  const encodeReply = encoder(reply);
   const decodeReply = decoder(reply);
   const call = async (message: MessageInput<I>, options?: CallOptions): Promise<MessageShape<O>> => {
     try {

@@ -1,5 +1,5 @@
 // The types of queues, services and outboxes in an output with `strict = true`. At run time they
-// are the ordinary ones, set to refuse unknown keys. `strict_fields` has the checks.
+// are the ordinary ones. `strict_fields` has the checks.
 
 import type { DescMessage, Message } from "@bufbuild/protobuf";
 

@@ -1,6 +1,9 @@
 // The error for a value that cannot be encoded unchanged. Its path is built while the encoder
 // unwinds, so valid messages pay nothing for it.
 
+/** Keys can come from user input, so their length in errors is limited. */
+export const PATH_BYTES_MAX = 200;
+
 /** A value that does not fit its field. The message never quotes it, since it may be a secret. */
 export class ValueError extends Error {
   /** The path below the outermost message, such as `.lines[2].price`. */

@@ -6,6 +6,15 @@ import { isWrapperDesc } from "@bufbuild/protobuf/wkt";
 
 import { ValueError, classOf, mismatch } from "./value_error.js";
 
+/** The start of the year 1 and the end of the year 9999, in seconds since 1970. */
+const TIMESTAMP_SECONDS_MIN = -62_135_596_800;
+const TIMESTAMP_SECONDS_MAX = 253_402_300_799;
+
+/** 10,000 years. */
+const DURATION_SECONDS_MAX = 315_576_000_000;
+
+const NANOS_MAX = 999_999_999;
+
 /** Returns the message fields for a native value, and any other value as it is. */
 export type Convert = (value: unknown) => unknown;
 
@@ -13,9 +22,9 @@ export type Convert = (value: unknown) => unknown;
 export function conversionTo(schema: DescMessage, field?: DescField): Convert | undefined {
   switch (schema.typeName) {
     case "google.protobuf.Timestamp":
-      return (value) => (classOf(value) === "Date" ? fromDate(value as Date) : checkTime(value));
+      return (value) => (classOf(value) === "Date" ? fromDate(value as Date) : checkTimestamp(value));
     case "google.protobuf.Duration":
-      return checkTime;
+      return checkDuration;
     case "google.protobuf.Struct": {
       // protobuf-es represents a Struct as JSON in all fields except that of a Value.
       const isJson = field !== undefined && field.parent.typeName !== "google.protobuf.Value";
@@ -45,14 +54,43 @@ function fromDate(date: Date): object {
   return { seconds: Math.floor(date.getTime() / 1000), nanos: date.getUTCMilliseconds() * 1e6 };
 }
 
-/** Refuses the objects of date libraries, which would otherwise arrive as 1970 or as zero. */
-function checkTime(value: unknown): unknown {
-  if (typeof value === "object" && value !== null && !("nanos" in value)) {
+function checkTimestamp(value: unknown): unknown {
+  const [seconds, nanos] = partsOfTime(value);
+  if (seconds < TIMESTAMP_SECONDS_MIN || seconds > TIMESTAMP_SECONDS_MAX) {
+    throw new ValueError("the time is outside the years 1 to 9999; for milliseconds, pass a Date");
+  }
+  if (nanos < 0 || nanos > NANOS_MAX) {
+    throw new ValueError(`nanos must be from 0 to ${NANOS_MAX}`);
+  }
+  return value;
+}
+
+function checkDuration(value: unknown): unknown {
+  const [seconds, nanos] = partsOfTime(value);
+  if (Math.abs(seconds) > DURATION_SECONDS_MAX) {
+    throw new ValueError("the duration is longer than 10,000 years");
+  }
+  if (Math.abs(nanos) > NANOS_MAX || seconds * nanos < 0) {
+    throw new ValueError("nanos must be less than a second, and have the sign of seconds");
+  }
+  return value;
+}
+
+/**
+ * Returns the seconds and nanos of a time. A part that is no number is NaN, which the encoder reports
+ * later. Refuses the objects of date libraries, which would otherwise arrive as 1970 or as zero.
+ */
+function partsOfTime(value: unknown): [seconds: number, nanos: number] {
+  if (typeof value !== "object" || value === null) {
+    return [0, 0];
+  }
+  if (!("nanos" in value)) {
     if (!hasVisibleData(value) || Object.keys(value).some((key) => key !== "seconds")) {
       throw mismatch("{ seconds, nanos }, or a Date for a Timestamp", value);
     }
   }
-  return value;
+  const { seconds, nanos } = value as { seconds?: unknown; nanos?: unknown };
+  return [Number(seconds ?? 0), Number(nanos ?? 0)];
 }
 
 /** Whether `Object.keys` finds an object's data, which it does not for a Map or private fields. */
@@ -117,7 +155,12 @@ function toValue(given: unknown): object {
     case "boolean":
       return { kind: { case: "boolValue", value } };
     case "number":
+      return { kind: { case: "numberValue", value } };
     case "bigint":
+      // A JSON consumer reads the number's shortest text, which can differ even if it is exact.
+      if (String(Number(value)) !== String(value) || BigInt(Number(value)) !== value) {
+        throw new ValueError("the integer would lose digits as a JSON number; send it as a string");
+      }
       return { kind: { case: "numberValue", value } };
     default:
       return { kind: { case: "structValue", value: toStruct(value) } };

@@ -38,9 +38,9 @@ interface Definition {
 /**
  * Converts a message to a zod model, which validates it. Throws zod's error if the model refuses it.
  *
- * Protobuf has no `null`, and does not tell an empty list or record from an omitted one, so the
- * model decides. An absent field gets its default, stays omitted if it is optional, and is otherwise
- * `null` if it is nullable. An empty list or record is `null` or omitted if the model allows that.
+ * An absent field gets its default, stays omitted if it is optional, and is otherwise `null` if it is
+ * nullable. A `repeated` field or a `map` cannot be absent, so an empty one is `null` or omitted if the
+ * model allows that.
  */
 export function toZod<Desc extends DescMessage, T>(
   schema: Desc,

@@ -17,7 +17,7 @@ const SAMPLES: JsonValue[] = [
 ];
 
 test("json_arrives_as_it_was_wrapped", () => {
-  const encode = encoder(ValueSchema, true);
+  const encode = encoder(ValueSchema);
   for (const sample of SAMPLES) {
     assert.deepEqual(unwrapJson(fromBinary(ValueSchema, encode(wrapJson(sample)))), sample);
   }

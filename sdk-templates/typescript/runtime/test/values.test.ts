@@ -1,11 +1,11 @@
-// No value changes silently: each is refused, reported, or arrives as it was given.
+// No value changes silently: each is refused, or arrives as it was given.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { inspect, isDeepStrictEqual } from "node:util";
 import { runInNewContext } from "node:vm";
 
-import { type DescField, ScalarType, create, fromBinary, toBinary } from "@bufbuild/protobuf";
+import { type DescField, ScalarType, clone, create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import * as wkt from "@bufbuild/protobuf/wkt";
 
 import {
@@ -27,7 +27,7 @@ type Fields = Record<string, unknown>;
 const ALL = allFields("proto3");
 const PROTO2 = allFields("proto2");
 const DATE = new Date("1969-03-04T09:30:00.123Z");
-const encode = encoder(ALL, true);
+const encode = encoder(ALL);
 
 const ODD_VALUES: unknown[] = [
   ...["", " ", "false", "true", "0", "12", "1.5", "12px", "9007199254740993", "1e999", "\ud800"],
@@ -44,15 +44,15 @@ test("random_messages_have_the_bytes_of_protobuf_es", () => {
     const expected = toBinary(schema, create(schema, fields));
 
     for (const form of [fields, create(schema, fields), fromBinary(schema, expected)]) {
-      assert.equal(Buffer.compare(encoder(schema, true)(form), expected), 0, `seed ${seed}`);
+      assert.equal(Buffer.compare(encoder(schema)(form), expected), 0, `seed ${seed}`);
     }
   }
 });
 
-test("any_value_in_any_field_is_refused_or_reported_or_arrives", () => {
+test("any_value_in_any_field_is_refused_or_arrives", () => {
   const fields = ALL.fields.filter(({ name }) => !/_keys|wrapped_/.test(name));
   const scalars = fields.flatMap(({ scalar }) => scalar ?? []);
-  const outcomes = { refused: 0, reported: 0, arrived: 0 };
+  const outcomes = { refused: 0, arrived: 0 };
 
   for (let seed = 0; seed < 12_000; seed += 1) {
     const random = new Random(seed);
@@ -61,11 +61,10 @@ test("any_value_in_any_field_is_refused_or_reported_or_arrives", () => {
       random.below(3) > 0 ? random.pick(ODD_VALUES) : random.scalar(random.pick(scalars));
     const { message, path, keys } = place(field, given);
     const about = `seed ${seed}: ${inspect(given, { maxStringLength: 20 })} in ${path}`;
-    const lines: string[] = [];
 
     let bytes: Uint8Array;
     try {
-      bytes = encoder(ALL, false, { warn: (line) => lines.push(line) })({ child: message });
+      bytes = encode({ child: message });
     } catch (error) {
       assert.ok(error instanceof RefusedError && error.path?.startsWith(`child.${path}`), about);
       outcomes.refused += 1;
@@ -75,10 +74,10 @@ test("any_value_in_any_field_is_refused_or_reported_or_arrives", () => {
       (parent, key) => (parent as Fields)[key],
       fromBinary(ALL, bytes),
     );
-    assert.ok(lines.length > 0 || isSame(field, given, arrived), about);
-    outcomes[lines.length > 0 ? "reported" : "arrived"] += 1;
+    assert.ok(isSame(field, given, arrived), about);
+    outcomes.arrived += 1;
   }
-  assert.ok(outcomes.refused > 1000 && outcomes.arrived > 1000 && outcomes.reported > 0);
+  assert.ok(outcomes.refused > 1000 && outcomes.arrived > 1000);
 });
 
 /** Puts a value into a field, and returns its path in errors and the keys that lead to it. */
@@ -189,73 +188,74 @@ test("wrong_shapes_are_refused_with_their_path", () => {
     [{ json: { a: [new Date(NaN)] } }, 'json["a"][0]'],
     [{ time: new Opaque() }, "time"],
     [{ json: { a: new Opaque() } }, 'json["a"]'],
+    [{ time: { seconds: Date.now() } }, "time"],
+    [{ time: { seconds: 1n, nanos: -1 } }, "time"],
+    [{ string: 2 ** 60 }, "string"],
+    [{ stringList: [new Number(2 ** 60)] }, "stringList[0]"],
+    [{ int64: new Number(2 ** 60) }, "int64"],
+    [{ int32: "1.0000000000000000001" }, "int32"],
+    [{ json: { id: 2n ** 60n } }, 'json["id"]'],
     [circular, /^child\.child/],
     [{ json: circular }, /^json\["child"\]/],
   ];
   for (const [given, path] of cases) {
     assert.throws(() => encoder(ALL)(given), { code: "invalid-argument", path });
   }
+  for (const duration of [{ seconds: 4e11 }, { seconds: 1, nanos: -1 }, { nanos: 1e9 }]) {
+    assert.throws(() => encoder(wkt.DurationSchema)(duration), { code: "invalid-argument" });
+  }
   assert.throws(() => encoder(PROTO2)({ color: 7 }), { path: "color" });
   assert.throws(() => encoder(wkt.UninterpretedOption_NamePartSchema)({}), { path: "namePart" });
 });
 
-test("an_unknown_key_is_logged_once_or_refused_in_strict_mode", () => {
-  const lines: string[] = [];
-  const lenient = encoder(ALL, false, { warn: (line) => lines.push(line) });
-  const message = { childList: [{ bool_list: [], "a\nb": 1 }] };
-  lenient(message);
-  lenient(message);
-  assert.deepEqual(lines, [
-    'qwerq: an unknown key is not sent: All has no field "bool_list"; write boolList',
-    'qwerq: an unknown key is not sent: All has no field "a\\nb"',
-  ]);
-  assert.throws(() => encode(message), { path: "childList[0].bool_list" });
-
-  lenient({ ["k".repeat(1e6)]: 1, ...Array<number>(10_000).fill(1) });
-  assert.equal(lines.length, 256);
+test("an_unknown_key_is_refused_at_any_depth", () => {
+  assert.throws(() => encode({ childList: [{ bool_list: [] }] }), {
+    path: "childList[0].bool_list",
+    message: /All has no field "bool_list"; write boolList$/,
+  });
+  assert.throws(() => encode({ childMap: { k: { "a\nb": 1 } } }), {
+    path: 'childMap["k"]["a\\nb"]',
+  });
+  assert.throws(
+    () => encode({ ["k".repeat(1e6)]: 1 }),
+    (error) => error instanceof RefusedError && error.message.length < 1000,
+  );
 });
 
-test("a_strict_subset_is_refused_unless_it_is_whole", () => {
+test("a_leading_byte_order_mark_and_the_key_proto_arrive", () => {
+  const json: unknown = JSON.parse('{"__proto__": {"a": 1}}');
+  const stringMap: unknown = JSON.parse('{"__proto__": "a"}');
+  const arrived: Fields = decoder(ALL)(encode({ string: "\ufeffa", json, stringMap }), "it");
+  assert.equal(arrived["string"], "\ufeffa");
+  assert.equal(
+    JSON.stringify([arrived["json"], arrived["stringMap"]]),
+    JSON.stringify([json, stringMap]),
+  );
+});
+
+test("a_subset_and_its_copies_are_refused_unless_they_are_whole", () => {
   const child = { bool: true, int32: 2 };
   const payload = encode({ string: "a", int64: 5, childList: [child], childMap: { k: child } });
-  const read = (...reads: string[]): Fields => decoder(ALL, reads, true)(payload, "the message");
+  const read = (...reads: string[]): Fields => decoder(ALL, reads)(payload, "the message");
 
   const subset = read("string", "child_list", "child_map");
-  for (const copy of [subset, { ...subset }, structuredClone(subset)]) {
+  const cloned: Fields = clone(ALL, subset as never);
+  const decoded = fromBinary(ALL, toBinary(ALL, subset as never));
+  for (const copy of [subset, { ...subset }, structuredClone(subset), cloned, decoded]) {
     assert.throws(() => encode(copy), { path: "int64", message: /consumed as a subset/ });
   }
   assert.deepEqual(encode({ ...subset, int64: 5 }), payload);
+  assert.deepEqual(encode({ ...cloned, int64: 5 }), payload);
 
   const { childList, childMap } = read("child_list.bool", "child_map.bool");
   assert.throws(() => encode({ childList }), { path: "childList[0].int32" });
   assert.throws(() => encode({ childMap }), { path: 'childMap["k"].int32' });
 });
 
-test("an_ordinary_subset_has_no_visible_mark_and_its_copy_is_logged", () => {
-  const schema = allFields("proto3");
-  const lines: string[] = [];
-  const lenient = encoder(schema, false, { warn: (line) => lines.push(line) });
-  const subset = decoder(schema, ["string"])(lenient({ string: "a", int64: 5 }), "the message");
-  const expected = create(schema, { string: "a" });
-  assert.deepEqual(subset, expected);
-  assert.equal(inspect(subset), inspect(expected));
-
-  assert.throws(() => lenient(subset), { path: "int64" });
-  lenient({ string: "a" });
-  lenient({ ...subset, int64: 6 });
-  assert.equal(lines.join(), "");
-  lenient({ ...subset });
-  lenient(structuredClone(subset));
-  assert.match(
-    lines.join("\n"),
-    /^qwerq: a message may be a copy of a subset: .* without int64.*$/,
-  );
-});
-
 test("the_fields_of_a_newer_version_are_forwarded", () => {
   const payload = encode({ string: "a", int64: -5 });
   assert.deepEqual(
-    encoder(wkt.EmptySchema, true)({ ...fromBinary(wkt.EmptySchema, payload) }),
+    encoder(wkt.EmptySchema)({ ...fromBinary(wkt.EmptySchema, payload) }),
     payload,
   );
 });
@@ -273,11 +273,7 @@ test("value_rules_see_the_value_that_is_sent", () => {
 });
 
 test("every_route_checks_values", async () => {
-  const lines: string[] = [];
-  await using client = await connectClient("test", {
-    dial: new TestBroker().dial,
-    logger: { warn: (line) => lines.push(line) },
-  });
+  await using client = await connectClient("test", { dial: new TestBroker().dial });
   const contract = { queue: "q", version: 0, fingerprint: "" };
   const queue = makeResultQueue(client, ALL, ALL, contract);
   const service = makeService(client, ALL, ALL, { ...contract, queue: "calls" });
@@ -294,10 +290,10 @@ test("every_route_checks_values", async () => {
     () => service(wrong),
     () => service({}),
     () => makeOutbox(ALL, "q", "").publish(async () => ({ rowCount: 1 }), wrong),
-    async () => queue.wait((await queue.publish({ other: 1 })).id, 30_000),
+    async () => queue.wait((await queue.publish({})).id, 30_000),
   ];
   for (const route of routes) {
     await assert.rejects(route, /All\.bool: expected a boolean, got string/, String(route));
   }
-  assert.match(lines.join(), /no field "other"/);
+  await assert.rejects(queue.publish({ other: 1 }), /no field "other"/);
 });

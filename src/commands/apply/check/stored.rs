@@ -174,7 +174,7 @@ impl Check<'_> {
         let contract = &candidate.contract;
         let mut invalid = wire::SchemaCount::default();
         let count_invalid = |place: Place, _, payload: &[u8]| {
-            if contract.validate(payload, Unknown::Accept).is_err() {
+            if contract.validate_stored(payload, Unknown::Accept).is_err() {
                 place.count_in(&mut invalid);
             }
         };

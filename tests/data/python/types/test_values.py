@@ -1,7 +1,6 @@
 """Each value is refused with its field's name, or is encoded as it was given."""
 
 import random
-import time
 from collections.abc import Mapping, Sequence
 from datetime import date, datetime, timedelta, timezone
 from typing import Any
@@ -62,15 +61,15 @@ def test_a_value_is_refused_or_arrives_unchanged(field: str) -> None:
     assert accepted
 
 
-def test_an_int_is_rounded_as_a_float_is(caplog: pytest.LogCaptureFixture) -> None:
+def test_an_int_is_rounded_as_a_float_is() -> None:
     nanoseconds = 1_798_000_000_123_456_789
     rounded = Values(ratio=20_000_001.0, amount=float(nanoseconds))
     assert Values(ratio=20_000_001, amount=nanoseconds) == rounded
-    assert not caplog.text
 
-    for _ in range(2):
-        assert Values(object={"at": nanoseconds}).object["at"] == float(nanoseconds)
-    assert caplog.text.count("was rounded") == 1
+    assert Values(object={"at": 10**18}).object["at"] == 10**18
+    for inexact in (nanoseconds, 2**60, -(2**53) - 1, 10**400):
+        with pytest.raises(ValueError, match=r"Values.object\['at'\]\[0\]: "):
+            Values(object={"at": [inexact]})
 
     with pytest.raises(ValueError, match=r"Values\.ratio: the number is too large"):
         Values(ratio=10**39)
@@ -83,13 +82,12 @@ def test_errors_name_the_path() -> None:
         Order(id="o-1", total=None, card="visa", cash=1)
 
 
-def test_a_naive_datetime_is_logged_once_outside_utc(
-    caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(time, "timezone", -3600)
-    for _ in range(2):
-        assert Values(at=datetime(1970, 1, 2)).at.seconds == 86_400
-    assert caplog.text.count("shop.Values.at: a datetime without a time zone") == 1
+def test_a_naive_datetime_is_refused() -> None:
+    naive = datetime(1970, 1, 2)
+    with pytest.raises(ValueError, match=r"Values\.at: the datetime has no time zone"):
+        Values(at=naive)
+    with pytest.raises(ValueError, match=r"Values\.deadlines\['pay'\]: the datetime has no"):
+        Values(deadlines={"pay": naive})
 
 
 def test_a_uuid_becomes_its_text_in_a_field_a_list_and_a_map_key() -> None:

@@ -34,7 +34,7 @@ impl Contract {
             Pair::root(writer, self, Side::Message, &WHOLE).expect("both have a message type");
         let mut walk = Walk::new(writer.tables(), self.tables(), payload);
         match walk.convert(root, &[Value::Message(payload)]) {
-            Ok(bytes) if self.validate(&bytes, Unknown::Accept).is_ok() => {
+            Ok(bytes) if self.validate_stored(&bytes, Unknown::Accept).is_ok() => {
                 Conversion::Converted(bytes)
             }
             Ok(_) => Conversion::Lossy(change.clone()),

@@ -12,10 +12,10 @@ use rustc_hash::FxHashMap;
 use super::plan::{Element, FieldPlan, Form, Layout, Plan, TypeIndex};
 use super::scanner::Scanner;
 use crate::json::decode::{self, DEPTH_MAX};
-use crate::json::scalar;
 use crate::json::time::Time;
 use crate::json::tree::Json;
 use crate::json::wire::{put_bytes, put_double, put_time, put_varint};
+use crate::json::{number, scalar};
 
 /// Converts `text` to a payload of the plan's root type.
 pub(super) fn run(plan: &Plan, text: &str) -> Option<Vec<u8>> {
@@ -58,7 +58,7 @@ impl Pass<'_> {
             Form::ListValue(values) => self.repeated(1, values, depth)?,
             Form::Value { object, list } => self.value(object, list, depth)?,
             Form::Tree(descriptor) => {
-                let content = decode::message(descriptor, &self.scanner.parse()?, depth).ok()?;
+                let content = decode::message(descriptor, &self.scanner.tree()?, depth).ok()?;
                 self.out.extend_from_slice(&content);
             }
         }
@@ -193,9 +193,8 @@ impl Pass<'_> {
             b'"' => put_bytes(3, self.scanner.string()?.as_bytes(), &mut self.out),
             _ if self.scanner.accept("null") => put_varint(1, 0, &mut self.out),
             _ => match self.scanner.literal()? {
-                Json::Number(number) => put_double(2, number.as_f64()?, &mut self.out),
                 Json::Bool(value) => put_varint(4, value.into(), &mut self.out),
-                _ => return None,
+                json => put_double(2, number::to_free_form(&json).ok()?, &mut self.out),
             },
         }
         Some(())

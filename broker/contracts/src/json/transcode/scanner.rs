@@ -7,6 +7,7 @@ use std::borrow::Cow;
 
 use serde::de::DeserializeOwned;
 
+use crate::json::number;
 use crate::json::tree::Json;
 
 /// The most decimal digits that always fit a `u64`.
@@ -68,13 +69,21 @@ impl<'a> Scanner<'a> {
         match self.peek()? {
             b't' => self.require("true").map(|()| Json::Bool(true)),
             b'f' => self.require("false").map(|()| Json::Bool(false)),
-            b'0'..=b'9' | b'-' => self.small_integer().or_else(|| self.parse()),
+            b'0'..=b'9' | b'-' => self.small_integer().or_else(|| self.tree()),
             _ => None,
         }
     }
 
+    /// Reads any value as [`Json::parse`] does.
+    pub(super) fn tree(&mut self) -> Option<Json> {
+        let start = self.at;
+        let mut json = self.parse()?;
+        number::restore_digits(&mut json, &self.text.as_bytes()[start..self.at]);
+        Some(json)
+    }
+
     /// Reads any value with `serde_json`. `T` must limit its own nesting, as [`Json`] does.
-    pub(super) fn parse<T: DeserializeOwned>(&mut self) -> Option<T> {
+    fn parse<T: DeserializeOwned>(&mut self) -> Option<T> {
         let mut deserializer = serde_json::Deserializer::from_str(self.text.get(self.at..)?);
         deserializer.disable_recursion_limit();
         let mut values = deserializer.into_iter();

@@ -36,8 +36,19 @@ const TYPES: &[&str] = &[
     "legacy.Old",
 ];
 
+/// Parses JSON, with all numbers as floats: Python writes a whole number in a `Value` as `3.0`.
 fn value(text: &str) -> serde_json::Value {
-    serde_json::from_str(text).unwrap_or_else(|error| panic!("{error}: {text}"))
+    let mut json = serde_json::from_str(text).unwrap_or_else(|error| panic!("{error}: {text}"));
+    let mut pending = vec![&mut json];
+    while let Some(next) = pending.pop() {
+        match next {
+            serde_json::Value::Array(elements) => pending.extend(elements),
+            serde_json::Value::Object(entries) => pending.extend(entries.values_mut()),
+            number if number.is_number() => *number = number.as_f64().into(),
+            _ => {}
+        }
+    }
+    json
 }
 
 fn sorted_ours(descriptor: &MessageDescriptor, ours: &Result<Bytes, JsonError>) -> Option<Vec<u8>> {
@@ -70,7 +81,7 @@ fn random_messages_convert_as_in_python_in_both_directions() {
         match (ours, answer.texts.as_slice()) {
             (Err(_), []) => refused += 1,
             (Ok(ours), theirs @ [as_it_is, ..]) => {
-                if serde_json::Value::from(ours.clone()) != value(as_it_is) {
+                if value(&ours.to_string()) != value(as_it_is) {
                     wrong.push(format!(
                         "{name} {}\n  ours   {ours}\n  theirs {as_it_is}",
                         hex::encode(payload)

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use prost::Message;
 use qwerq_contracts::Unknown;
-use qwerq_contracts::registry::Side;
 use qwerq_core::dispatch::Reason;
 use qwerq_core::entry::{ItemHead, MESSAGES_PER_ENTRY_MAX, Origin};
 use qwerq_core::stored::{self, Content, key_hash, split_attachment};
@@ -625,7 +624,9 @@ impl Committer<'_> {
                     };
                     // Rounded up, as for a publish.
                     let now_ms = self.clock().wall() + 1;
-                    self.admin().admit_dead_letter(transfer, &[], properties, now_ms)
+                    self.planner().check_new_payload(to, payload).and_then(|()| {
+                        self.admin().admit_dead_letter(transfer, &[], properties, now_ms)
+                    })
                 }
             };
             match admitted {
@@ -737,6 +738,18 @@ impl Planner<'_> {
         Ok(queue_of(self.view.state, to)?.id)
     }
 
+    /// Validates the payload that replaces a dead letter's as strictly as a publish.
+    fn check_new_payload(&self, to: QueueId, payload: &[u8]) -> Result<(), wire::Error> {
+        let Some(queue) = self.view.state.queue(to) else { return Ok(()) };
+        let contract = self.view.deps.registry.get(&queue.name);
+        let Some(active) = contract.as_ref().and_then(|contract| contract.active()) else {
+            return Ok(());
+        };
+        let checked =
+            active.contract.validate(payload, self.view.deps.policies.unknown(&queue.name));
+        checked.map_err(|violation| violation.to_error(active.version))
+    }
+
     /// Checks a valid payload of `version` against the target's value rules. Returns a violation
     /// that the queue only warns about, if there is one.
     fn check_values(
@@ -756,7 +769,7 @@ impl Planner<'_> {
             return Ok(None);
         };
         contract.version(version).map_or(Ok(None), |version| {
-            contract.check(version, Side::Message, payload, Unknown::Accept, now_ms)
+            contract.check_stored(version, payload, Unknown::Accept, now_ms)
         })
     }
 }

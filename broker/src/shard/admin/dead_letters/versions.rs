@@ -76,9 +76,9 @@ impl Planner<'_> {
         let number = own.map_or(message.schema_version, |own| own.version);
         let accepted = || {
             let version = contract.version(number)?;
-            version.contract.validate(&message.payload, unknown).ok().map(|()| number)
+            version.contract.validate_stored(&message.payload, unknown).ok().map(|()| number)
         };
-        if let Err(violation) = active.contract.validate(&message.payload, unknown) {
+        if let Err(violation) = active.contract.validate_stored(&message.payload, unknown) {
             return accepted().ok_or_else(|| violation.to_error(active.version));
         }
 

@@ -125,7 +125,7 @@ impl Planner<'_> {
         let registry = &self.view.deps.registry;
         let contract = registry.get(&set.queue)?;
         let (active, own) = contract.active().zip(contract.by_fingerprint(&set.contract))?;
-        own.contract.validate(&message.payload, Unknown::Accept).ok()?;
+        own.contract.validate_stored(&message.payload, Unknown::Accept).ok()?;
 
         match body::convert(registry, &active.contract, &own.contract, message) {
             Conversion::Unneeded => None,
@@ -172,8 +172,8 @@ impl Planner<'_> {
                 };
                 let violation = match rules == Rules::Enforce && runtime::since(began) < RULES_TIME
                 {
-                    true => contract.validate_with_rules(payload, unknown, now_ms).err()?,
-                    false => contract.validate(payload, unknown).err()?,
+                    true => contract.validate_stored_with_rules(payload, unknown, now_ms).err()?,
+                    false => contract.validate_stored(payload, unknown).err()?,
                 };
                 Some(wire::SchemaFinding {
                     rule: SCHEDULE_RULE.to_owned(),

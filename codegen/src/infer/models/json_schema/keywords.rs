@@ -53,7 +53,7 @@ pub(super) fn is_zero(value: &Json) -> bool {
     match value {
         Json::Null => false,
         Json::Bool(value) => !value,
-        Json::Number(number) => number.as_f64() == Some(0.0),
+        Json::Number(_) | Json::Digits(_) => value.as_f64() == Some(0.0),
         Json::String(text) => text.is_empty(),
         Json::Array(items) => items.is_empty(),
         Json::Object(entries) => entries.is_empty(),
@@ -61,10 +61,7 @@ pub(super) fn is_zero(value: &Json) -> bool {
 }
 
 fn refuses_zero(schema: &Json) -> bool {
-    let bound = |keyword: &str| match get(schema, keyword) {
-        Some(Json::Number(number)) => number.as_f64(),
-        _ => None,
-    };
+    let bound = |keyword: &str| get(schema, keyword).and_then(Json::as_f64);
     let lower_bounds = ["minimum", "minLength", "minItems", "minProperties"];
     let is_out_of_range = lower_bounds.into_iter().filter_map(bound).any(|least| least > 0.0)
         || bound("exclusiveMinimum").is_some_and(|limit| limit >= 0.0)

@@ -224,7 +224,6 @@ impl<'a> Drafter<'a> {
             };
         }
 
-        field.findings.extend(presence.lost_null(&ty));
         field.findings.extend(presence.refused_absence(&ty));
         if let Some(warning) = presence.unfilled(&ty) {
             self.draft.required.insert(format!("{}.{}", field.message, field.name), warning);

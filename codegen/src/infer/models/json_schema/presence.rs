@@ -4,8 +4,8 @@
 //! unless it is that default. `optional` is enough for most fields. The others need one of the types
 //! that hold any JSON, because a wrapper message would change their JSON.
 //!
-//! Both apply only to a field that is added to an existing message. A message that seems new may
-//! have been inferred before, in another checkout, and must get the same types again.
+//! A field that the .proto file or the lock already has keeps its type, so that its stored values
+//! keep their meaning.
 
 use qwerq_contracts::json::Json;
 
@@ -19,15 +19,15 @@ const NULL_AND_DEFAULT: &str = "null differs from its default, so it is a Value,
 const NULL_AND_EMPTY: &str = "null differs from an empty list or map, so its items are not checked; \
     if both mean the same, write `repeated` or `map` in the .proto file, with an empty nested \
     message for items that are objects";
+const NULL_AND_ABSENT: &str = "null differs from an absent key, so it is a Value, which accepts any \
+    JSON; if both mean the same, allow only one of them, or let the model default to null";
+const ABSENT_AND_EMPTY: &str = "an absent key differs from an empty list or map, so its items are not \
+    checked; if both mean the same, give it an empty default other than a `default_factory`";
 const DEFAULT_AND_EMPTY: &str = "older messages must get its default, so its items are not checked; \
     if they may read it as empty, write `repeated` or `map` in the .proto file, with an empty \
     nested message for items that are objects";
 const NULL_IS_ABSENT: &str = "null arrives as an absent key; let the model default to null, unless \
     `toZod` or `qwerq.to_pydantic` reads it";
-const NULL_IS_EMPTY: &str = "null arrives as an empty list or map; if they differ, write \
-    google.protobuf.Value in the .proto file";
-const NULL_IS_DEFAULT: &str = "null arrives as an absent key; let the model default to null, or \
-    write google.protobuf.Value in the .proto file";
 const UNFILLED: &str = "older messages lack it, so the model may refuse them; give it a default, \
     and mark it `optional` in the .proto file";
 const UNFILLED_COLLECTION: &str = "older messages lack it, so the model may refuse them; give it a \
@@ -52,10 +52,6 @@ impl Presence<'_> {
         shape: &Shape<'_>,
         findings: &mut Vec<&'static str>,
     ) -> Option<FieldType> {
-        if !self.has_older_messages {
-            return None;
-        }
-
         let (collection, items) = match shape.kind {
             Kind::Never | Kind::Any | Kind::Union => return None,
             Kind::List(items) => (Some(LIST), Some(items)),
@@ -68,7 +64,12 @@ impl Presence<'_> {
             (true, Some(Json::Null)) => (collection?, NULL_AND_EMPTY),
             (true, Some(_)) => (VALUE, NULL_AND_DEFAULT),
             (true, None) if collection.is_some() => (VALUE, NULL_AND_EMPTY),
-            (false, Some(default)) if !is_zero(default) => (collection?, DEFAULT_AND_EMPTY),
+            (true, None) if !self.is_required => (VALUE, NULL_AND_ABSENT),
+            (false, None) if !self.is_required => (collection?, ABSENT_AND_EMPTY),
+            // A model sends its default, so only a message without the field needs to be told apart.
+            (false, Some(default)) if self.has_older_messages && !is_zero(default) => {
+                (collection?, DEFAULT_AND_EMPTY)
+            }
             _ => return None,
         };
         if self.earlier.is_some_and(|old| old.is_collection() || old.element.name() != name) {
@@ -87,26 +88,17 @@ impl Presence<'_> {
 
     /// Makes a single value `optional` if it may be absent.
     pub(super) fn label(&self, ty: FieldType) -> FieldType {
-        // zod exports a property with a default as required. If its field is plain already, a stored
-        // zero is absent, and `optional` would turn it into the default.
-        let applies_default = self.default.is_some()
-            && self.earlier.map_or(self.has_older_messages, |old| old.label == Label::Optional);
-        if !ty.is_collection() && (self.is_nullable || !self.is_required || applies_default) {
+        let may_be_absent = match (self.default, self.earlier) {
+            // A stored zero is absent in a plain field, and `optional` would turn it into the default.
+            (Some(_), Some(old)) => old.label == Label::Optional,
+            // zod exports a property with a default as required.
+            (Some(_), None) => self.has_older_messages || !self.is_required,
+            (None, _) => !self.is_required,
+        };
+        if !ty.is_collection() && (self.is_nullable || may_be_absent) {
             return ty.with_label(Label::Optional);
         }
         ty
-    }
-
-    /// Returns the finding for a new field of type `ty` in which `null` becomes another value.
-    pub(super) fn lost_null(&self, ty: &FieldType) -> Option<&'static str> {
-        if !self.is_nullable {
-            return None;
-        }
-        if ty.is_collection() {
-            return Some(NULL_IS_EMPTY);
-        }
-        let has_other_default = self.default.is_some_and(|value| *value != Json::Null);
-        (has_other_default && ty.element.name() != VALUE).then_some(NULL_IS_DEFAULT)
     }
 
     /// Returns the finding for a new field of type `ty` whose absence the model may refuse.

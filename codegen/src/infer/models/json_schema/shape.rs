@@ -213,6 +213,7 @@ fn constant_shape(constant: &Json) -> Shape<'_> {
             Some(Err(_)) => "int64",
             None => "double",
         }),
+        Json::Digits(_) => Kind::Scalar("double"),
         Json::Array(_) | Json::Object(_) => Kind::Union,
     })
 }
@@ -241,7 +242,7 @@ fn type_shape<'a>(schema: &'a Json, name: &Json) -> Result<Shape<'a>, Diagnostic
 /// Chooses 64 bits even for a small range, because a bound may be raised but a type must stay.
 fn integer_type(schema: &Json) -> &'static str {
     match get(schema, "maximum").or(get(schema, "exclusiveMaximum")) {
-        Some(Json::Number(bound)) if bound.as_f64() > Some(2_f64.powi(63)) => "uint64",
+        Some(bound) if bound.as_f64() > Some(2_f64.powi(63)) => "uint64",
         _ => "int64",
     }
 }

@@ -35,6 +35,9 @@ impl<'a> Drafter<'a> {
             {
                 let name = split_name(oneof.attributes.get(ONEOF, NAME).unwrap_or_default()).1;
                 let variants = self.variants(oneof, path, name, variants);
+                for variant in &variants {
+                    self.check_serde_skip(item, path, &variant.name, &field.attributes);
+                }
                 let is_added = earlier.as_ref().is_some_and(|earlier| {
                     variants.iter().all(|variant| !earlier.contains_key(&variant.name))
                 });
@@ -52,6 +55,7 @@ impl<'a> Drafter<'a> {
                 (None, Some(name)) => existing_name(name, declared).unwrap_or_else(|| name.clone()),
                 (None, None) => tuple_field_name(index, fields.len(), declared),
             };
+            self.check_serde_skip(item, path, &name, &field.attributes);
             let attributes = &combined(&field.attributes, inherited);
             let place = Place { item, message: path, name: &name, attributes };
             let (ty, finding) = match self.struct_field_type(place, field, earlier.as_ref()) {
@@ -92,6 +96,7 @@ impl<'a> Drafter<'a> {
                 Some(name) => name.to_owned(),
                 None => existing_name(&default, declared).unwrap_or(default),
             };
+            self.check_serde_skip(item, path, &name, attributes);
             let ty = self.variant_type(item, path, &name, variant);
             let member = self.member(item, path, name, ty, attributes);
             members.push(Member { oneof: Some(oneof.to_owned()), ..member });
@@ -108,9 +113,10 @@ impl<'a> Drafter<'a> {
         variant: &Variant,
     ) -> Result<FieldType, Unknown> {
         if let [Field { name: None, attributes, ty }] = &variant.fields[..] {
-            let attributes = combined(attributes, &variant.attributes);
-            if attributes.has("qwerq", "with") || !is_container(ty) {
-                return self.field_type(item, ty, &attributes);
+            let all = combined(attributes, &variant.attributes);
+            if all.has("qwerq", "with") || !is_container(ty) {
+                self.check_serde_skip(item, parent, name, attributes);
+                return self.field_type(item, ty, &all);
             }
         }
 
@@ -160,6 +166,26 @@ impl<'a> Drafter<'a> {
         Some(self.outline.field_type(path, member)?.element)
     }
 
+    /// Reports a member that serde has kept out of messages, such as a password, unless the .proto
+    /// file or a prost tag shows that it is meant to be sent.
+    fn check_serde_skip(&mut self, item: &Item, path: &str, name: &str, attributes: &Attributes) {
+        let is_skipped =
+            attributes.has("serde", "skip") || attributes.has("serde", "skip_serializing");
+        let is_declared = self.written_element(path, name).is_some()
+            || attributes.has("prost", "tag")
+            || attributes.has("prost", "tags");
+        if is_skipped && !is_declared {
+            self.report(
+                item,
+                format!("`{path}.{name}`: serde skips it, but the contract would send it"),
+                format!(
+                    "to leave a field out, add `#[qwerq(skip)]`; to send it, write it into the \
+                     message `{path}` in the .proto file"
+                ),
+            );
+        }
+    }
+
     /// Builds a member, and reports a type that neither the sources nor the file determine.
     fn member(
         &mut self,
@@ -195,19 +221,7 @@ impl<'a> Drafter<'a> {
 
         let number = attributes.get("prost", "tag").and_then(|tag| tag.parse::<u32>().ok());
         let doc = attributes.doc.clone();
-        let mut findings = Vec::new();
-        if attributes.has("serde", "skip") || attributes.has("serde", "skip_serializing") {
-            findings
-                .push("serde skips it, but it is sent; to leave a field out, add #[qwerq(skip)]");
-        }
-        Member {
-            name,
-            doc,
-            findings,
-            ty: ty.ok(),
-            number: number.map(i64::from),
-            ..Member::default()
-        }
+        Member { name, doc, ty: ty.ok(), number: number.map(i64::from), ..Member::default() }
     }
 }
 

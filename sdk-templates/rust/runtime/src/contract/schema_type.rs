@@ -52,6 +52,14 @@ pub trait EnumType {
     /// Whether the discriminants may differ from the contract's numbers.
     #[doc(hidden)]
     const HAS_OWN_NUMBERS: bool = false;
+
+    /// Whether every value of the contract converts to a variant.
+    #[doc(hidden)]
+    const HAS_ALL_VALUES: bool = true;
+
+    /// Whether the default variant only marks an unset field, as `Unspecified` does.
+    #[doc(hidden)]
+    const DEFAULTS_TO_PLACEHOLDER: bool = false;
 }
 
 /// A Rust enum that holds a oneof of a message.

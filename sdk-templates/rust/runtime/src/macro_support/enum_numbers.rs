@@ -2,30 +2,11 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt::{self, Debug, Formatter};
-use std::sync::Once;
 
-use crate::log::Log;
-
-/// Returns the variant for `number`, or else the one for the contract's `default`.
-///
-/// A `subset` enum may have neither. The accessor must still return a variant, so it returns the
-/// enum's own default and logs that once for each `field`.
-pub fn variant_or_default<E: TryFrom<i32> + Default>(
-    number: i32,
-    default: i32,
-    field: &str,
-    warning: &Once,
-) -> E {
-    E::try_from(number).or_else(|_| E::try_from(default)).unwrap_or_else(|_| {
-        warning.call_once(|| {
-            Log::new(true).warn(format_args!(
-                "{field} is {number}, but `{}` has no variant for it, so the accessor returns the \
-                 first variant; add a variant for the contract's default value",
-                std::any::type_name::<E>()
-            ));
-        });
-        E::default()
-    })
+/// Returns the variant for `number`, or else the one for the contract's `default`. Only an unchecked
+/// enum can have neither, and then it returns its own default, as prost does.
+pub fn variant_or_default<E: TryFrom<i32> + Default>(number: i32, default: i32) -> E {
+    E::try_from(number).or_else(|_| E::try_from(default)).unwrap_or_default()
 }
 
 /// Formats the numbers in a field as variants of `E`. Unknown numbers stay numbers.

@@ -30,6 +30,10 @@ pub trait Fallback {
     const CONVERTS: bool = false;
     /// Whether the enum's discriminants may differ from the contract's numbers.
     const HAS_OWN_NUMBERS: bool = false;
+    /// Whether every value of the contract converts to a variant of the enum.
+    const HAS_ALL_VALUES: bool = true;
+    /// Whether the enum's default variant only marks an unset field.
+    const DEFAULTS_TO_PLACEHOLDER: bool = false;
     /// The protobuf name that the type is bound to.
     const NAME: &'static str = "";
     /// The members that the type was built with.
@@ -231,6 +235,8 @@ impl<T: MessageType> Message<T> {
 
 impl<T: EnumType> Enum<T> {
     pub const HAS_OWN_NUMBERS: bool = T::HAS_OWN_NUMBERS;
+    pub const HAS_ALL_VALUES: bool = T::HAS_ALL_VALUES;
+    pub const DEFAULTS_TO_PLACEHOLDER: bool = T::DEFAULTS_TO_PLACEHOLDER;
     pub const NAME: &'static str = T::NAME;
     pub const OUTLINE: Outline = T::OUTLINE;
 }

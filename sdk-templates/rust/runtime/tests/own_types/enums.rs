@@ -33,9 +33,9 @@ pub(super) struct Upload {
 #[qwerq::enumeration(schema = "tests/imports")]
 #[derive(Clone, Debug, Default, PartialEq, PartialOrd)]
 pub(super) enum Format {
-    Csv,
+    Csv = 1,
     #[default]
-    Json,
+    Json = 2,
 }
 
 #[qwerq::message(schema = "tests/imports")]
@@ -209,7 +209,7 @@ fn a_plain_enum_keeps_its_hand_written_conversion() {
     #[qwerq::enumeration("imports.v1.Format", subset, schema = "tests/imports")]
     #[derive(Debug, PartialEq)]
     enum Lenient {
-        Csv,
+        Csv = 1,
     }
 
     impl Field<i32> for Lenient {

@@ -174,8 +174,8 @@ fn a_unit_struct_is_a_prost_message() {
 #[qwerq::enumeration("ledger.legacy.Level", schema = "tests/ledger")]
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Level {
-    High,
-    Low,
+    High = 2,
+    Low = 1,
 }
 
 #[test]

@@ -40,9 +40,9 @@ struct Backup {
 #[qwerq::enumeration(schema = "tests/backups")]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Deserialize)]
 enum Level {
-    Low,
+    Low = 1,
     #[default]
-    Normal,
+    Normal = 2,
 }
 
 #[qwerq::message(schema = "tests/backups")]

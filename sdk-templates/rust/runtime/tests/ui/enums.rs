@@ -1,7 +1,5 @@
 //! Enums and `with` modules that do not match, and enums whose meaning the macro would change.
 
-#![deny(deprecated)]
-
 #[qwerq::queue("orders.paid")]
 enum NoOneof {
     Paid,
@@ -32,8 +30,7 @@ enum Sorted {
 }
 
 #[qwerq::enumeration("imports.v1.Format", schema = "../../imports")]
-#[repr(i16)]
-enum Stored {
+enum Cast {
     Csv,
     Json,
 }

@@ -1,11 +1,11 @@
-#![deny(deprecated)]
+//! Defaults that the contract does not have.
 
 #[qwerq::enumeration("shop.v1.Status")]
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Status {
-    Paid,
-    Unspecified,
-    Open,
+    Paid = 2,
+    Unspecified = 0,
+    Open = 1,
 }
 
 #[qwerq::queue("orders.created", subset)]

@@ -45,9 +45,9 @@ struct UserId(uuid::Uuid);
 #[qwerq::enumeration]
 #[derive(Clone, Copy, Debug, Default)]
 enum Format {
-    CSV,
+    CSV = 1,
     #[default]
-    JsonLines,
+    JsonLines = 2,
 }
 
 #[qwerq::enumeration("jobs.v1.Urgency")]
