@@ -21,7 +21,7 @@ message Event {
 }"#;
 
 /// An event whose `at` has 1,800,000,000,000 seconds, which are milliseconds by mistake.
-const FAR_FUTURE: &str = "0a070880a0b8c4b134";
+const FAR_FUTURE: &str = "0a070880a0f1c2b134";
 
 fn register(broker: &Broker, flags: &[&str]) {
     let folder = tempfile::tempdir().expect("a temporary directory");
@@ -91,7 +91,7 @@ fn a_time_that_is_out_of_range_is_refused_with_its_path() {
     for (payload, parts) in [
         (FAR_FUTURE, ["`at`", "years 1 to 9999"]),
         ("0a0b10ffffffffffffffffff01", ["`at`", "`nanos`"]),
-        ("120c0a016b12070880a0b8c4b134", ["`took[k]`", "10,000 years"]),
+        ("120c0a016b12070880a0f1c2b134", ["`took[k]`", "10,000 years"]),
         ("12120a016b120d080110ffffffffffffffffff01", ["`took[k]`", "different signs"]),
     ] {
         contains_all(&fails(&broker, 1, &["publish", "events", "--hex", payload]), &parts);
@@ -110,10 +110,10 @@ fn a_stored_time_that_is_out_of_range_is_redriven_but_cannot_be_an_edit() {
     register(&broker, &["--force"]);
 
     let id = json_lines(&broker, &words("dlq list events --json")).remove(0)["id"].clone();
-    let edit = json!({"ids": [id], "payload_base64": "CgcIgKC4xLE0"}).to_string();
+    let edit = json!({"ids": [id], "payload_base64": "CgcIgKDxwrE0"}).to_string();
     contains_all(&post(&broker, "dlq/redrive", &edit).text(), &["time-range"]);
 
     run_ok(&broker, &words("dlq redrive events"));
     let delivered = json_lines(&broker, &words("consume events -n 1 --json")).remove(0);
-    assert_eq!(delivered["payload_base64"], "CgcIgKC4xLE0");
+    assert_eq!(delivered["payload_base64"], "CgcIgKDxwrE0");
 }

@@ -273,6 +273,8 @@ impl Maker {
         let known = Known::of(message);
         let mut pieces = Vec::new();
         let mut oneofs = Vec::new();
+        let is_time =
+            matches!(message.full_name(), "google.protobuf.Timestamp" | "google.protobuf.Duration");
         for field in &known {
             if let Some(oneof) = &field.oneof {
                 if oneofs.contains(oneof) || self.random.one_in(2) {
@@ -293,7 +295,13 @@ impl Maker {
             };
             for _ in 0..occurrences {
                 self.pieces_left = self.pieces_left.saturating_sub(1);
-                let body = self.body(field, depth.saturating_sub(1));
+                let body = if is_time {
+                    // This range is valid for the seconds and the nanos of both types.
+                    let value = varint(self.random.next() % 1_000_000_000);
+                    Body::Bytes(field_bytes(field.number, 0, &value))
+                } else {
+                    self.body(field, depth.saturating_sub(1))
+                };
                 pieces.push(field.piece(body));
             }
         }

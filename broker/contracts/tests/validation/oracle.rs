@@ -112,6 +112,8 @@ fn we_are_stricter(violation: &Violation, payload: &[u8], message: &DynamicMessa
         ViolationKind::WireType => violation.message.contains("(map) has wire type"),
         // The library does not count map entries as levels.
         ViolationKind::Depth => violation.path.contains('['),
+        // The library treats a time as any other message.
+        ViolationKind::TimeRange => true,
         _ => false,
     }
 }

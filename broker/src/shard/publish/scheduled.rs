@@ -29,7 +29,7 @@ pub(in crate::shard) fn check_message(
     queue: &Queue,
     message: &Template,
 ) -> Result<(), wire::Error> {
-    let Accepted { item, .. } = validate_template(deps, queue, message, Origin::Request)?;
+    let Accepted { item, .. } = validate_template(deps, queue, message, Source::Request)?;
     let size = size_of_run(&item);
     let max = queue.options.max_message_bytes;
     match size > u64::from(max) {
@@ -54,7 +54,7 @@ pub(in crate::shard) struct Accepted {
 
 /// Where a schedule's message comes from. Only a stored one may have a time that is out of range.
 #[derive(Clone, Copy)]
-enum Origin {
+enum Source {
     Request,
     Store,
 }
@@ -64,7 +64,7 @@ fn validate_template(
     deps: &ShardDeps,
     queue: &Queue,
     message: &Template,
-    origin: Origin,
+    source: Source,
 ) -> Result<Accepted, wire::Error> {
     let mut item = item_of(message);
     let contract = deps.registry.get(&queue.name);
@@ -73,11 +73,11 @@ fn validate_template(
             Some((contract, active)) => {
                 let payload = &item.payload;
                 let unknown = deps.policies.unknown(&queue.name);
-                let warning = match origin {
-                    Origin::Request => {
+                let warning = match source {
+                    Source::Request => {
                         contract.check(active, Side::Message, payload, unknown, now_ms())
                     }
-                    Origin::Store => contract.check_stored(active, payload, unknown, now_ms()),
+                    Source::Store => contract.check_stored(active, payload, unknown, now_ms()),
                 }?;
                 (active.version, warning)
             }
@@ -99,7 +99,7 @@ impl Shard {
         let queue = self.state.queue(run.key.0).expect("a schedule has its queue");
         let schedule = self.state.schedules().get(&run.key).expect("the caller has just found it");
         let Accepted { mut item, version, warning } =
-            validate_template(&self.deps, queue, &schedule.definition.message, Origin::Store)?;
+            validate_template(&self.deps, queue, &schedule.definition.message, Source::Store)?;
         let header = |name: &str, value| wire::Header { name: name.to_owned(), value };
         item.headers.push(header(SCHEDULED_FOR, timestamp::format_ms(run.time)));
         item.headers.extend((run.missed > 0).then(|| header(MISSED, run.missed.to_string())));

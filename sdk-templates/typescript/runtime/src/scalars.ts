@@ -107,7 +107,9 @@ function toText(value: unknown): string {
 function checkDigits(value: unknown): void {
   const number = classOf(value) === "Number" ? Number(value) : value;
   if (Number.isInteger(number) && !Number.isSafeInteger(number)) {
-    throw new ValueError("the number is not a safe integer, so it may have lost digits; use a string or a bigint");
+    throw new ValueError(
+      "the number is not a safe integer, so it may have lost digits; use a string or a bigint",
+    );
   }
 }
 

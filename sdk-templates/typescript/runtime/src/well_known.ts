@@ -22,7 +22,8 @@ export type Convert = (value: unknown) => unknown;
 export function conversionTo(schema: DescMessage, field?: DescField): Convert | undefined {
   switch (schema.typeName) {
     case "google.protobuf.Timestamp":
-      return (value) => (classOf(value) === "Date" ? fromDate(value as Date) : checkTimestamp(value));
+      return (value) =>
+        classOf(value) === "Date" ? fromDate(value as Date) : checkTimestamp(value);
     case "google.protobuf.Duration":
       return checkDuration;
     case "google.protobuf.Struct": {

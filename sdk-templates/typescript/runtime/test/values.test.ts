@@ -5,7 +5,14 @@ import { test } from "node:test";
 import { inspect, isDeepStrictEqual } from "node:util";
 import { runInNewContext } from "node:vm";
 
-import { type DescField, ScalarType, clone, create, fromBinary, toBinary } from "@bufbuild/protobuf";
+import {
+  type DescField,
+  ScalarType,
+  clone,
+  create,
+  fromBinary,
+  toBinary,
+} from "@bufbuild/protobuf";
 import * as wkt from "@bufbuild/protobuf/wkt";
 
 import {
@@ -254,10 +261,7 @@ test("a_subset_and_its_copies_are_refused_unless_they_are_whole", () => {
 
 test("the_fields_of_a_newer_version_are_forwarded", () => {
   const payload = encode({ string: "a", int64: -5 });
-  assert.deepEqual(
-    encoder(wkt.EmptySchema)({ ...fromBinary(wkt.EmptySchema, payload) }),
-    payload,
-  );
+  assert.deepEqual(encoder(wkt.EmptySchema)({ ...fromBinary(wkt.EmptySchema, payload) }), payload);
 });
 
 test("value_rules_see_the_value_that_is_sent", () => {

@@ -245,10 +245,9 @@ impl Planner<'_> {
             ScheduleKey::Jitter(ms) => set.jitter_ms = Some(ms),
             ScheduleKey::Body(text) => {
                 let payload = match &self.contract {
-                    Some(typed) => typed
-                        .json()?
-                        .encode_input(&text)
-                        .map_err(|why| format!("the body is {why}"))?,
+                    Some(typed) => {
+                        typed.json()?.encode(&text).map_err(|why| format!("the body is {why}"))?
+                    }
                     None => text.into_bytes(),
                 };
                 if !self.is_equivalent(set.payload(), &payload) {

@@ -76,6 +76,8 @@ impl<T: Draw> Draw for BTreeMap<String, T> {
 macro_rules! round_trips {
     ($($job:ty),*) => {
         pub(crate) async fn round_trips(client: &qwerq::Client, random: &mut Random) -> usize {
+            use qwerq::FetchOptions;
+
             let mut refused = 0;
             $(
                 let queue = client.queue::<$job>();
@@ -85,10 +87,11 @@ macro_rules! round_trips {
                         refused += 1;
                         continue;
                     }
-                    let wait = Duration::from_secs(60);
-                    let delivery = queue.fetch(1, wait).await.expect("a fetch").remove(0);
-                    assert_eq!(delivery.body(), &sent);
-                    delivery.ack();
+                    let options = FetchOptions { wait: Duration::from_secs(60), ..Default::default() };
+                    let fetched = queue.fetch(options).await.expect("a fetch").remove(0);
+                    let received = fetched.expect("it decodes");
+                    assert_eq!(received.body, sent);
+                    received.delivery.ack().expect("an ack");
                 }
             )*
             refused
