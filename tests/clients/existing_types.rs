@@ -109,6 +109,10 @@ fn zod_models_publish_and_parse_again() {
 fn pydantic_models_publish_and_validate_again() {
     let Some(python) = python::interpreter() else { return };
     let fixture = Fixture::new("pydantic", Project::empty());
+    // This field keeps its type, which cannot tell `None` from the model's default.
+    let older = "syntax = \"proto3\";\npackage models.v1;\n\
+        message Login {\n  optional string expires = 1;\n}\n";
+    fixture.project.write("proto/models.proto", older);
     fixture.adopt(&fixture.run(Command::new(&python).arg("models.py")));
 
     fixture.run(Command::new(&python).arg("round_trip.py"));

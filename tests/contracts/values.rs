@@ -113,7 +113,7 @@ fn a_stored_time_that_is_out_of_range_is_redriven_but_cannot_be_an_edit() {
     let edit = json!({"ids": [id], "payload_base64": "CgcIgKDxwrE0"}).to_string();
     contains_all(&post(&broker, "dlq/redrive", &edit).text(), &["time-range"]);
 
-    run_ok(&broker, &words("dlq redrive events"));
+    assert!(broker.run(&words("dlq redrive events")).status.success());
     let delivered = json_lines(&broker, &words("consume events -n 1 --json")).remove(0);
     assert_eq!(delivered["payload_base64"], "CgcIgKDxwrE0");
 }

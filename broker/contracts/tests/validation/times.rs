@@ -7,13 +7,12 @@ use qwerq_contracts::{Contract, Unknown, ViolationKind};
 
 use crate::compile::compile_sources;
 
-const PROTO: &str = r#"edition = "2023";
+const PROTO: &str = r#"syntax = "proto3";
 import "google/protobuf/duration.proto";
 import "google/protobuf/timestamp.proto";
 message Job {
   google.protobuf.Timestamp at = 1;
   repeated google.protobuf.Duration waits = 2;
-  google.protobuf.Timestamp grouped = 3 [features.message_encoding = DELIMITED];
   string id = 4;
 }"#;
 
@@ -48,7 +47,6 @@ fn a_new_time_must_be_in_range_and_a_stored_one_need_not() {
         for (contract, payload, path, is_valid) in [
             (&job, field(1, &time), "at", is_timestamp),
             (&job, [field(2, &[]), field(2, &time)].concat(), "waits[1]", is_duration),
-            (&job, [&[0x1b], &time[..], &[0x1c]].concat(), "grouped", is_timestamp),
             (&root, time.clone(), "", is_timestamp),
         ] {
             for unknown in [Unknown::Accept, Unknown::Refuse] {

@@ -94,4 +94,6 @@ MODELS = [random_model(Random(SEED + at), f"Model{at}", 10, 3) for at in range(1
 if __name__ == "__main__":
     for kind in MODELS:
         schema = kind.annotation.model_json_schema(mode="serialization")
+        # pydantic exports an infinite default as it is, although JSON has no such number.
+        schema = json.loads(json.dumps(schema), parse_constant=str)
         print(json.dumps({"name": kind.annotation.__name__, "schema": schema, "samples": []}))

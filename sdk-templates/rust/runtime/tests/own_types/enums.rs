@@ -249,6 +249,15 @@ fn a_generated_enum_can_be_a_field() {
 
 #[test]
 fn a_derived_default_is_not_the_default_of_a_number_on_the_wire() {
+    #[qwerq::enumeration(schema = "tests/imports")]
+    #[derive(Clone, Debug, Default, PartialEq)]
+    enum Format {
+        Unspecified,
+        Csv,
+        #[default]
+        Json,
+    }
+
     #[qwerq::message("imports.v1.Upload", subset, schema = "tests/imports")]
     #[derive(PartialEq)]
     struct Untagged {

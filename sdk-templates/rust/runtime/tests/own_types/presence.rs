@@ -17,7 +17,7 @@ struct Backup {
     tables: Option<Vec<String>>,
     ports: Option<BTreeSet<u16>>,
     targets: Option<HashMap<String, Target>>,
-    #[serde(skip)]
+    #[serde(skip_deserializing)]
     #[qwerq(string)]
     hosts: Option<Box<[std::net::IpAddr]>>,
     #[serde(default)]
@@ -26,7 +26,7 @@ struct Backup {
     notify: bool,
     #[serde(default)]
     level: Level,
-    #[serde(skip, default)]
+    #[serde(skip_deserializing, default)]
     owner: Uuid,
     timeout: Option<Duration>,
     #[cfg_attr(test, serde(default = "thirty"))]

@@ -71,6 +71,12 @@ export class Random {
   }
 
   #value(field: DescField, depth: number): unknown {
+    if (field.message?.name === "Timestamp") {
+      return {
+        seconds: BigInt(this.below(2 ** 32) - 2 ** 31),
+        nanos: this.pick([0, 1, 999_999_999]),
+      };
+    }
     if (field.message !== undefined) {
       return field.message.name === "Struct"
         ? { fields: this.#json(), a: this.#json() }
