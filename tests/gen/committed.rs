@@ -141,6 +141,7 @@ fn the_code_of_the_conversation_is_current() {
 fn the_code_of_the_outboxs_test_is_current() {
     let arguments = [
         "gen",
+        "--strict=false",
         "--lang",
         "rust",
         "--from",

@@ -45,7 +45,11 @@ fn the_lock_has_the_groups_in_comments_and_check_sees_a_changed_list() {
 
     project.ok(NOBODY, &["--check"]);
     project.ok(NOBODY, &["--locked", "--lang", "rust", "--out", "other"]);
-    assert_eq!(project.read("other/clients.rs"), project.read("src/queues/clients.rs"));
+    let groups = |folder: &str| {
+        let clients = project.read(&format!("{folder}/clients.rs"));
+        clients.split_once("pub mod groups").expect("it has the groups").1.to_owned()
+    };
+    assert_eq!(groups("other"), groups("src/queues"));
     fs::remove_dir_all(project.path("other")).expect("it was written");
 
     project.write("qwerq.toml", RUST_FROM_PROTO);

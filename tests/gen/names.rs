@@ -29,7 +29,7 @@ fn members(project: &Project) -> [String; 2] {
     let clients = project.read("src/queues/clients.rs");
     ["orders_created", "orders_created_queue"].map(|member| {
         let (before, _) = clients
-            .split_once(&format!("pub fn {member}(&self)"))
+            .split_once(&format!("pub fn {member}("))
             .unwrap_or_else(|| panic!("no {member} in {clients}"));
         let doc = before.rsplit("/// Queue `").next().expect("a member has a comment");
         doc.split('`').next().expect("the comment names the queue").to_owned()

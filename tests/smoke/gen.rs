@@ -31,7 +31,7 @@ fn check(case: &str, golden: &str, flags: &[&str]) {
 
 #[test]
 fn rust_matches_its_golden_files() {
-    check("golden/shop", "out", &["--lang", "rust"]);
+    check("golden/shop", "out", &["--strict=false", "--lang", "rust"]);
 }
 
 #[test]

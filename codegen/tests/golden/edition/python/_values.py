@@ -11,12 +11,11 @@ value is gone by the time a message is published, so the constructor has to chec
 
 from __future__ import annotations
 
-import logging
 import math
-import time
 from collections.abc import Callable, Mapping
 from datetime import datetime, timedelta
-from functools import cache, partial, wraps
+from decimal import Decimal
+from functools import partial, wraps
 from typing import Any
 from uuid import UUID
 
@@ -29,6 +28,9 @@ _Convert = Callable[[Any], Any]
 
 # The smallest magnitude that rounds to infinity as a 32-bit float.
 _FLOAT_OVERFLOW = 2.0**128 - 2.0**103
+
+# Every integer up to this magnitude is a double.
+_EXACT_MAX = 2**53
 
 # The errors with which protobuf refuses a value.
 _REFUSALS = (AttributeError, OverflowError, TypeError, ValueError)
@@ -162,8 +164,11 @@ def _message(field: Any, value: Any) -> Any:
     name = field.message_type.full_name
     message = kind()
     if name == "google.protobuf.Timestamp" and isinstance(value, datetime):
-        if value.utcoffset() is None and (time.timezone or time.daylight):
-            _warn_of_naive_datetime(field.full_name)
+        if value.utcoffset() is None:
+            raise ValueError(
+                "the datetime has no time zone; use .replace(tzinfo=timezone.utc) if it is in UTC, "
+                "or .astimezone() if it is local time"
+            )
         message.FromDatetime(value)
     elif name == "google.protobuf.Duration" and isinstance(value, timedelta):
         message.FromTimedelta(value)
@@ -199,27 +204,12 @@ def _json(value: Any) -> Any:
     if value is None or isinstance(value, (str, float, Message)):
         return value
     if isinstance(value, int):
-        if float(value) != value:
-            _warn_of_rounded_integer()
+        # A JSON consumer reads the double's shortest text, which can differ even if it is exact.
+        if abs(value) > _EXACT_MAX and not float(value) == value == Decimal(repr(float(value))):
+            raise ValueError("the integer would lose digits as a JSON number; send it as a str")
         return value
     if isinstance(value, Mapping):
         return _map(_json, value)
     if isinstance(value, (list, tuple)):
         return _list(_json, value)
     raise ValueError(f"a {type(value).__name__} is not a JSON value")
-
-
-@cache
-def _warn_of_rounded_integer() -> None:
-    logging.getLogger("qwerq").warning(
-        "an integer in a Struct, ListValue or Value was rounded, because JSON numbers are doubles; "
-        "pass an ID as a str"
-    )
-
-
-@cache
-def _warn_of_naive_datetime(field: str) -> None:
-    logging.getLogger("qwerq").warning(
-        "%s: a datetime without a time zone is taken as UTC, not as local time; set its tzinfo",
-        field,
-    )
