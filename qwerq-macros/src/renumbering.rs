@@ -25,9 +25,10 @@ pub(crate) fn check(written: &ItemEnum, numbered: &ItemEnum, errors: &mut Diagno
 
         let own = number_of(variant).unwrap_or(next);
         next = own.saturating_add(1);
-        if let Some(number) = number_of(renumbered).filter(|number| *number != own) {
+        let Some(number) = number_of(renumbered) else { continue };
+        explicit.push(format!("{name} = {number}"));
+        if number != own {
             first_changed.get_or_insert((name, own, number));
-            explicit.push(format!("{name} = {number}"));
         }
     }
 

@@ -1,4 +1,4 @@
-"""Checks the constructor arguments of generated messages.
+"""Checks the constructor arguments of generated messages, and assignments of times and JSON.
 
 protobuf changes some values silently, and most of its errors do not name the field. The original
 value is gone by the time a message is published, so the constructor has to check it.
@@ -27,6 +27,9 @@ _FLOAT_OVERFLOW = 2.0**128 - 2.0**103
 # Every integer up to this magnitude is a double.
 _EXACT_MAX = 2**53
 
+# The message types for which protobuf converts an assigned value, and may change it.
+_ASSIGNABLE = ("google.protobuf.ListValue", "google.protobuf.Struct", "google.protobuf.Timestamp")
+
 # The errors with which protobuf refuses a value.
 _REFUSALS = (AttributeError, OverflowError, TypeError, ValueError)
 
@@ -39,6 +42,7 @@ def check_constructors(file: Any, module: str) -> None:
         kind = GetMessageClass(descriptor)
         if kind.__module__ == module and not descriptor.GetOptions().map_entry:
             _wrap_constructor(kind, descriptor)
+            _wrap_assignment(kind, descriptor)
             pending.extend(descriptor.nested_types)
 
 
@@ -80,6 +84,27 @@ def _wrap_constructor(kind: Any, descriptor: Any) -> None:
             construct(self, **values)
 
     kind.__init__ = checked
+
+
+def _wrap_assignment(kind: Any, descriptor: Any) -> None:
+    fields = {
+        field.name: field
+        for field in descriptor.fields
+        if field.message_type is not None and field.message_type.full_name in _ASSIGNABLE
+    }
+    if not fields:
+        return
+    assign = kind.__setattr__
+
+    def checked(self: Any, name: str, value: Any) -> None:
+        if name in fields:
+            try:
+                _message(fields[name], value)
+            except ValueError as error:
+                raise _located(f"{descriptor.name}.{name}", error) from None
+        assign(self, name, value)
+
+    kind.__setattr__ = checked
 
 
 def _with_uuids_as_text(value: Any) -> Any:

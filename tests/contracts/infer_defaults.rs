@@ -196,6 +196,20 @@ fn a_property_that_may_be_omitted_tells_that_from_null_and_from_an_empty_list() 
 }
 
 #[test]
+fn a_default_factory_of_pydantic_keeps_a_list_typed_and_a_field_plain() {
+    let project = Project::empty();
+    let mut schema = json!({"title": "Job", "required": ["fee"], "properties": {
+        "fee": {"type": "integer"},
+        "ids": {"type": "array", "items": {"type": "integer"}},
+    }});
+    infer_schema(&project, 0, &schema.to_string());
+    contains_all(&project.read(PROTO), &["  int64 fee", "repeated int64 ids"]);
+
+    schema["required"] = json!([]);
+    assert_eq!(infer_schema(&project, 0, &schema.to_string()), UNCHANGED);
+}
+
+#[test]
 fn a_member_that_serde_skips_stops_inference_until_the_program_decides() {
     for source in [
         job("#[serde(skip)] password: String"),

@@ -23,13 +23,17 @@ use crate::shard::connections::reply;
 use crate::shard::{Shard, ShardDeps};
 use crate::timestamp;
 
-/// Checks that a queue accepts a schedule's message whenever it is not full.
+/// Checks that a queue accepts a schedule's message whenever it is not full. `stored` is the message
+/// that it replaces.
 pub(in crate::shard) fn check_message(
     deps: &ShardDeps,
     queue: &Queue,
     message: &Template,
+    stored: Option<&Template>,
 ) -> Result<(), wire::Error> {
-    let Accepted { item, .. } = validate_template(deps, queue, message, Source::Request)?;
+    let is_unchanged = stored.is_some_and(|stored| stored.payload == message.payload);
+    let source = if is_unchanged { Source::Store } else { Source::Request };
+    let Accepted { item, .. } = validate_template(deps, queue, message, source)?;
     let size = size_of_run(&item);
     let max = queue.options.max_message_bytes;
     match size > u64::from(max) {

@@ -3,6 +3,7 @@
 //! Values are handled as raw JSON text, so a `numeric` keeps all its digits.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -27,19 +28,31 @@ pub(super) fn time(text: &str) -> String {
     valid.next().unwrap_or_else(|| text.to_owned())
 }
 
-/// Parses an `interval` such as `2 days 01:30:00.5` into seconds. Months and years have no fixed
-/// length, and are not accepted.
-pub(super) fn interval_seconds(text: &str) -> Option<f64> {
+/// Parses an `interval` such as `2 days 01:30:00.5` into microseconds. Months and years have no
+/// fixed length, and are not accepted.
+pub(super) fn interval_micros(text: &str) -> Option<i128> {
     let (days, clock) = match text.split(' ').collect::<Vec<_>>()[..] {
         [clock] => ("0", clock),
         [days, "day" | "days"] => (days, "0:0:0"),
         [days, "day" | "days", clock] => (days, clock),
         _ => return None,
     };
-    let (sign, clock) = clock.strip_prefix('-').map_or((1.0, clock), |clock| (-1.0, clock));
-    let parts: Vec<f64> = clock.split(':').map(str::parse).collect::<Result<_, _>>().ok()?;
-    let [hours, minutes, seconds] = parts[..] else { return None };
-    Some(days.parse::<f64>().ok()? * 86_400.0 + sign * (hours * 3_600.0 + minutes * 60.0 + seconds))
+    let (sign, clock) = clock.strip_prefix('-').map_or((1, clock), |clock| (-1, clock));
+    let [hours, minutes, seconds] = clock.split(':').collect::<Vec<_>>()[..] else { return None };
+    let whole = |text: &str| text.parse::<i64>().ok().map(i128::from);
+    let minutes = whole(hours)? * 60 + whole(minutes)?;
+
+    // The seconds are below 60, so an `f64` holds their microseconds exactly enough.
+    let nanos = Duration::try_from_secs_f64(seconds.parse().ok()?).ok()?.as_nanos();
+    let micros = i128::try_from((nanos + 500) / 1_000).ok()?;
+    Some(whole(days)? * 86_400_000_000 + sign * (minutes * 60_000_000 + micros))
+}
+
+/// Converts an `interval` to the JSON of a `Duration`.
+fn duration(text: &str) -> Option<String> {
+    let micros = interval_micros(text)?;
+    let sign = if micros < 0 { "-" } else { "" };
+    Some(format!("{sign}{}.{:06}s", micros.abs() / 1_000_000, micros.abs() % 1_000_000))
 }
 
 /// Rewrites a body as protobuf JSON for its message type. Returns `None` if nothing can be done.
@@ -58,7 +71,7 @@ fn single(kind: &Kind, value: &RawValue, depth: usize) -> Option<Raw> {
         Kind::Bytes => base64(&string()?)?,
         Kind::Message(message) => match message.full_name().strip_prefix("google.protobuf.") {
             Some("Timestamp") => time(&string()?),
-            Some("Duration") => format!("{:.6}s", interval_seconds(&string()?)?),
+            Some("Duration") => duration(&string()?)?,
             Some("StringValue") => return single(&Kind::String, value, depth),
             Some("BytesValue") => return single(&Kind::Bytes, value, depth),
             None if depth < DEPTH_MAX => {
@@ -104,5 +117,22 @@ fn base64(text: &str) -> Option<String> {
     match text.strip_prefix("\\x") {
         Some(digits) => Some(BASE64.encode(hex::decode(digits).ok()?)),
         None => Some(text.replace(['\r', '\n'], "")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_interval_keeps_its_microseconds_and_its_sign() {
+        for (interval, expected) in [
+            ("100000 days 00:00:00.000001", Some("8640000000.000001s")),
+            ("-1 days +01:00:00.3", Some("-82799.700000s")),
+            ("-00:00:00.5", Some("-0.500000s")),
+            ("1 mon", None),
+        ] {
+            assert_eq!(duration(interval).as_deref(), expected, "{interval}");
+        }
     }
 }

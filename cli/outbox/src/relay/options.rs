@@ -82,7 +82,7 @@ pub(super) fn parse(json: &str) -> Result<PublishOptions, String> {
 
 /// Parses milliseconds or an `interval`, rounding up. A negative delay is overdue, and becomes 0.
 fn duration(name: &str, text: &str) -> Result<Duration, String> {
-    let ms = text.parse().ok().or_else(|| Some(coercion::interval_seconds(text)? * 1e3));
+    let ms = text.parse().ok().or_else(|| Some(coercion::interval_micros(text)? as f64 / 1e3));
     let ms = ms
         .filter(|ms: &f64| ms.is_finite())
         .ok_or_else(|| format!("{name} is `{}`; use milliseconds", excerpt(text)))?;

@@ -94,6 +94,15 @@ def _check_message(document: Any, descriptor: Any, schema: Schema, path: str) ->
 
     declared = schema.fields()
     by_key = {key: field for field in descriptor.fields for key in (field.name, field.json_name)}
+    for key in declared.keys() - document.keys():
+        # Only a typed dict can omit a key without a default.
+        is_omitted = not declared[key].is_required and declared[key].schema.find("default") is None
+        if is_omitted and key in by_key and not by_key[key].has_presence:
+            raise ValueError(
+                f"{path}.{key}: the omitted key would arrive as zero or empty; make the field "
+                "optional, or a google.protobuf.ListValue or Struct"
+            )
+
     for key, value in document.items():
         if (field := by_key.get(key)) is None:
             continue

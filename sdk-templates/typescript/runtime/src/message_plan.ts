@@ -36,6 +36,8 @@ interface FieldPlan {
   /** The property that holds the field's oneof, if it is in one. */
   readonly oneof: string | undefined;
   readonly isRequired: boolean;
+  /** Whether `null` is a value of the field, as in a Value. Otherwise it leaves the field unset. */
+  readonly takesNull: boolean;
   /** Whether the property exists on every object, as `isPrototypeOf` does. */
   readonly isBuiltIn: boolean;
   readonly write: Write;
@@ -73,6 +75,8 @@ export class MessagePlan {
         name: field.localName,
         oneof: field.oneof?.localName,
         isRequired: field.presence === LEGACY_REQUIRED,
+        takesNull:
+          field.fieldKind === "message" && field.message.typeName === "google.protobuf.Value",
         isBuiltIn: field.localName in Object.prototype,
         write: fieldWriter(field),
       }));
@@ -92,6 +96,9 @@ export class MessagePlan {
       throw new ValueError("the value is nested too deeply, or refers to itself");
     }
     this.#checkKeys(message);
+    if (!isPlain) {
+      this.#checkGetters(message);
+    }
 
     const isMessage = message["$typeName"] === this.#schema.typeName;
     if (message[UNREAD] !== undefined || message["$unknown"] !== undefined) {
@@ -141,8 +148,19 @@ export class MessagePlan {
     }
   }
 
+  /** Refuses an inherited getter with a field's .proto name, which `Object.keys` does not list. */
+  #checkGetters(message: Fields): void {
+    for (const { name, localName } of this.#schema.fields) {
+      const isMisnamed =
+        !this.#keys.has(name) && message[localName] === undefined && message[name] !== undefined;
+      if (isMisnamed && !(name in Object.prototype) && typeof message[name] !== "function") {
+        throw unknownKey(this.#schema, name);
+      }
+    }
+  }
+
   #writeFields(encoding: Encoding, message: Fields, ownOnly: boolean): void {
-    for (const { name, oneof, isRequired, isBuiltIn, write } of this.#fields) {
+    for (const { name, oneof, isRequired, takesNull, isBuiltIn, write } of this.#fields) {
       try {
         if (oneof !== undefined) {
           const selected = message[oneof] as Fields | undefined;
@@ -154,7 +172,7 @@ export class MessagePlan {
 
         const isInherited = (ownOnly || isBuiltIn) && !Object.hasOwn(message, name);
         const value = isInherited ? undefined : message[name];
-        if (value !== undefined && value !== null) {
+        if (value !== undefined && (value !== null || takesNull)) {
           write(encoding, value);
         } else if (isRequired) {
           throw new ValueError("required field not set");

@@ -10,6 +10,7 @@ import {
   ScalarType,
   clone,
   create,
+  createFileRegistry,
   fromBinary,
   toBinary,
 } from "@bufbuild/protobuf";
@@ -227,6 +228,29 @@ test("an_unknown_key_is_refused_at_any_depth", () => {
     () => encode({ ["k".repeat(1e6)]: 1 }),
     (error) => error instanceof RefusedError && error.message.length < 1000,
   );
+});
+
+test("a_getter_with_the_proto_name_of_a_field_is_refused", () => {
+  class Row {
+    get bool_list(): boolean[] {
+      return [true];
+    }
+  }
+  assert.throws(() => encode(new Row()), { path: "bool_list" });
+});
+
+test("null_in_a_value_field_is_sent_as_null", () => {
+  const field = { name: "v", number: 1, type: 11, typeName: ".google.protobuf.Value" };
+  const file = create(wkt.FileDescriptorProtoSchema, {
+    name: "job.proto",
+    syntax: "proto3",
+    dependency: [wkt.ValueSchema.file.proto.name],
+    messageType: [{ name: "Job", field: [field] }],
+  });
+  const schema = createFileRegistry(file, () => wkt.ValueSchema.file).getMessage("Job");
+  assert.ok(schema);
+  assert.deepEqual([...encoder(schema)({ v: null })], [0x0a, 2, 0x08, 0]);
+  assert.deepEqual([...encoder(schema)({ v: undefined })], []);
 });
 
 test("a_leading_byte_order_mark_and_the_key_proto_arrive", () => {

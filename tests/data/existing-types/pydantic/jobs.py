@@ -121,6 +121,15 @@ class Usage(TypedDict):
     cached: NotRequired[int]
 
 
+class Selection(TypedDict):
+    ids: NotRequired[list[int]]
+
+
+class Export(BaseModel):
+    selection: Selection
+    skipped: list[int] = Field(default_factory=list[int])
+
+
 class Completion(BaseModel):
     role: Literal["user", "assistant"]
     content: str | list[dict[str, Any]] | None
@@ -228,6 +237,7 @@ JOBS: dict[type[BaseModel], list[BaseModel]] = {
             parent=Crawl(page=Page[Recipient](items=[], cursor=""), parent=None),
         )
     ],
+    Export: [Export(selection={"ids": []}, skipped=[2**62 + 1])],
     Reindex: [Reindex([1, 2])],
     Login: [Login(name=None), Login(name="Ada")],
 }
@@ -239,6 +249,7 @@ REFUSED: list[tuple[BaseModel, str]] = [
     (Thumbnail(source=Path(), boxes=(), quality=2**53 + 1), "Thumbnail.quality"),
     (Reading(value=0, samples=[math.inf], counters={}), "Reading.samples[0]"),
     (Reading(value=0, samples=[], counters={1: 2**63}), "counters"),
+    (Export(selection={}), "Export.selection.ids"),
     (Reindex([-(2**60)]), "Reindex[0]"),
     (Login(name=None, expires=None), "Login.expires"),
     (Login(name=None, password=SecretStr("a")), "Login.password"),

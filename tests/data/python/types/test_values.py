@@ -90,6 +90,18 @@ def test_a_naive_datetime_is_refused() -> None:
         Values(deadlines={"pay": naive})
 
 
+def test_an_assignment_is_checked_like_an_argument() -> None:
+    message: Any = Values(text="a")
+    with pytest.raises(ValueError, match=r"Values\.at: the datetime has no time zone"):
+        message.at = datetime(1970, 1, 2)
+    with pytest.raises(ValueError, match=r"Values\.object\['id'\]: the integer would lose"):
+        message.object = {"id": 2**53 + 1}
+
+    message.at = NOON
+    message.text = "b"
+    assert message == Values(at=NOON, text="b")
+
+
 def test_a_uuid_becomes_its_text_in_a_field_a_list_and_a_map_key() -> None:
     uuid = UUID(int=42)
     text = "00000000-0000-0000-0000-00000000002a"

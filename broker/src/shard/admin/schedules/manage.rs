@@ -67,7 +67,7 @@ impl Committer<'_> {
                     .into());
             }
         } else {
-            check_message(self.deps(), queue, &definition.message)?;
+            check_message(self.deps(), queue, &definition.message, None)?;
             let values = audited(None, Some(&definition));
             self.change_schedule(
                 Action::ScheduleCreate,
@@ -126,7 +126,8 @@ impl Committer<'_> {
         let wall = self.clock().wall();
         let before = &*known.definition;
         self.planner().check_room_for_schedule(&definition, Some(before))?;
-        check_message(self.deps(), queue_of(self.state(), &set.queue)?, &definition.message)?;
+        let queue = queue_of(self.state(), &set.queue)?;
+        check_message(self.deps(), queue, &definition.message, Some(&before.message))?;
         if definition != *before || known.is_clock_set_back(wall) {
             let values = audited(Some(before), Some(&definition));
             let change = known.update(definition, times_of(known).as_ref(), wall);

@@ -66,6 +66,7 @@ pub(super) fn draft(
         root,
         outline,
         history,
+        hides_defaults: presence::hides_defaults(schema),
         further_keys: FurtherKeys::new(schema),
         names: Messages::default(),
         records: BTreeMap::new(),
@@ -102,6 +103,7 @@ struct Drafter<'a> {
     root: &'a str,
     outline: &'a Outline,
     history: History<'a>,
+    hides_defaults: bool,
     further_keys: FurtherKeys<'a>,
     names: Messages,
     /// The schemas of each drafted message, by its path.
@@ -206,6 +208,7 @@ impl<'a> Drafter<'a> {
             is_required,
             is_nullable: shape.is_nullable,
             default: shape.keywords.default,
+            hides_defaults: self.hides_defaults,
             refuses_zero: shape.keywords.refuses_zero,
             earlier: field.earlier.and_then(|fields| fields.get(field.name)),
             has_older_messages: field.earlier.is_some(),

@@ -10,7 +10,7 @@
 use qwerq_contracts::json::Json;
 
 use super::keywords::is_zero;
-use super::shape::{Kind, Shape};
+use super::shape::{Kind, Shape, get};
 use crate::infer::models::draft::{FieldType, Label, plain_scalar};
 use crate::infer::types::{LIST, STRUCT, VALUE};
 
@@ -22,7 +22,7 @@ const NULL_AND_EMPTY: &str = "null differs from an empty list or map, so its ite
 const NULL_AND_ABSENT: &str = "null differs from an absent key, so it is a Value, which accepts any \
     JSON; if both mean the same, allow only one of them, or let the model default to null";
 const ABSENT_AND_EMPTY: &str = "an absent key differs from an empty list or map, so its items are not \
-    checked; if both mean the same, give it an empty default other than a `default_factory`";
+    checked; if both mean the same, give it an empty default";
 const DEFAULT_AND_EMPTY: &str = "older messages must get its default, so its items are not checked; \
     if they may read it as empty, write `repeated` or `map` in the .proto file, with an empty \
     nested message for items that are objects";
@@ -38,6 +38,8 @@ pub(super) struct Presence<'a> {
     pub(super) is_required: bool,
     pub(super) is_nullable: bool,
     pub(super) default: Option<&'a Json>,
+    /// Whether the schema omits some defaults, so a property that is not required may be always sent.
+    pub(super) hides_defaults: bool,
     pub(super) refuses_zero: bool,
     /// The field's type before this run.
     pub(super) earlier: Option<&'a FieldType>,
@@ -65,7 +67,9 @@ impl Presence<'_> {
             (true, Some(_)) => (VALUE, NULL_AND_DEFAULT),
             (true, None) if collection.is_some() => (VALUE, NULL_AND_EMPTY),
             (true, None) if !self.is_required => (VALUE, NULL_AND_ABSENT),
-            (false, None) if !self.is_required => (collection?, ABSENT_AND_EMPTY),
+            (false, None) if !self.is_required && !self.hides_defaults => {
+                (collection?, ABSENT_AND_EMPTY)
+            }
             // A model sends its default, so only a message without the field needs to be told apart.
             (false, Some(default)) if self.has_older_messages && !is_zero(default) => {
                 (collection?, DEFAULT_AND_EMPTY)
@@ -91,6 +95,7 @@ impl Presence<'_> {
         let may_be_absent = match (self.default, self.earlier) {
             // A stored zero is absent in a plain field, and `optional` would turn it into the default.
             (Some(_), Some(old)) => old.label == Label::Optional,
+            (None, Some(old)) if self.hides_defaults => old.label == Label::Optional,
             // zod exports a property with a default as required.
             (Some(_), None) => self.has_older_messages || !self.is_required,
             (None, _) => !self.is_required,
@@ -124,4 +129,11 @@ impl Presence<'_> {
         let is_message = plain_scalar(ty.element.name()).is_none();
         (is_message || self.refuses_zero).then_some(UNFILLED)
     }
+}
+
+/// Whether a document has the form of pydantic's export: a named model without `$schema`. That export
+/// lacks every `default_factory`. The few properties that can really be absent, such as those of a
+/// `TypedDict`, are not lost either: `from_pydantic` refuses an absence that a field cannot hold.
+pub(super) fn hides_defaults(document: &Json) -> bool {
+    get(document, "$schema").is_none() && super::title(document).is_some()
 }
