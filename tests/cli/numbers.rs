@@ -31,12 +31,13 @@ fn broker_with_events() -> Broker {
 }
 
 #[test]
-fn publish_warns_only_about_a_number_that_loses_digits() {
+fn publish_refuses_only_a_number_that_loses_digits() {
     let broker = broker_with_events();
     for (json, path) in [
         (r#"{"id": ID, "count": ID, "totals": {"a": ID}}"#, None),
         (r#"{"note": "\" ID", "meta": {"ID": "ID", "ok": true}}"#, None),
         (r#"{"meta": {"a": [0.1, -0.0, 1e20, 9007199254740992, 0.10000000000000001]}}"#, None),
+        (r#"{"id": ID.0, "ratio": ID}"#, None),
         (r#"{"ratio": 3.14159265358979323846}"#, None),
         (r#"{"detail": {"id": ID, "@type": "x/Event"}}"#, None),
         (r#"{"id": ID, "note": "\\", "meta": {"user": {"id": ID}}}"#, Some("meta.user.id")),
@@ -44,18 +45,14 @@ fn publish_warns_only_about_a_number_that_loses_digits() {
         (r#"{"meta": {"shortened": 1712238412889623552}}"#, Some("meta.shortened")),
         (r#"{"meta": {"wide": 123456789012345678901234567890}}"#, Some("meta.wide")),
         (r#"{"meta": {"money": 12345678901234567.89}}"#, Some("meta.money")),
-        (r#"{"children": [{"id": 1}, {"tags": {"a": ID}}]}"#, Some("children[1].tags.a")),
+        (r#"{"children": [{"id": 1}, {"tags": {"a": ID}}]}"#, Some("children[1].tags[a]")),
         (r#"{"detail": {"@type": "x/google.protobuf.Value", "value": ID}}"#, Some("detail.value")),
         (r#"{"detail": {"meta": {"a": ID}, "@type": "x/Event"}}"#, Some("detail.meta.a")),
-        (r#"{"ratio": ID}"#, Some("ratio")),
-        (r#"{"id": ID.0}"#, Some("id")),
     ] {
         let output = broker.run(&["publish", "events", &json.replace("ID", ID)]);
-        assert!(output.status.success(), "{json}: {}", stderr(&output));
+        assert_eq!(output.status.success(), path.is_none(), "{json}: {}", stderr(&output));
         match path {
-            Some(path) => {
-                contains_all(&stderr(&output), &[&format!("warning: {path}: the number")])
-            }
+            Some(path) => contains_all(&stderr(&output), &[&format!(" {path}: the number")]),
             None => assert_eq!(stderr(&output), "", "{json}"),
         }
     }
@@ -63,7 +60,7 @@ fn publish_warns_only_about_a_number_that_loses_digits() {
 }
 
 #[test]
-fn each_command_warns_once_and_succeeds() {
+fn each_command_fails_and_advises_quotes() {
     let broker = broker_with_events();
     let body = format!(r#"{{"meta": {{"id": {ID}}}}}"#);
     let lines = format!("{{}}\n{body}\n{body}\n");
@@ -75,7 +72,7 @@ fn each_command_warns_once_and_succeeds() {
         broker.run(&schedule),
     ] {
         let errors = stderr(&output);
-        assert!(output.status.success(), "{errors}");
-        assert_eq!(errors.matches("put the number in quotes").count(), 1, "{errors}");
+        assert_eq!(output.status.code(), Some(1), "{errors}");
+        assert_eq!(errors.matches("put it in quotes").count(), 1, "{errors}");
     }
 }

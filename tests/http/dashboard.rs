@@ -229,27 +229,26 @@ fn the_payload_viewer_shows_zeros_and_the_fields_beside_an_unknown_any() {
     let broker = Broker::start(&[]);
     let proto = r#"syntax = "proto3";
         import "google/protobuf/any.proto";
-        import "google/protobuf/timestamp.proto";
+        import "google/protobuf/field_mask.proto";
         enum Level { LOW = 0; HIGH = 1; }
         message Line { int32 units = 1; }
         message Job {
           string name = 1; bool paid = 2; int64 cents = 3; Level level = 4; optional int32 tries = 5;
-          repeated Line lines = 6; google.protobuf.Any detail = 7; google.protobuf.Timestamp at = 8;
+          repeated Line lines = 6; google.protobuf.Any detail = 7; google.protobuf.FieldMask mask = 8;
           oneof payment { bool cash = 9; }
         }"#;
     let contract = json!({"files": {"job.proto": proto}, "message_type": "Job"}).to_string();
     ask(broker.http, "POST", "/api/v1/schemas/jobs", &[JSON], contract.as_bytes()).ok();
     run_ok(&broker, &["publish", "jobs", r#"{"name": "plain", "lines": [{}]}"#]);
-    // The name `odd`, an `Any` of the type `x/Gone` with the bytes `hi`, and a time after 9999.
-    let odd = "0a036f6464 3a0c0a06782f476f6e6512026869 42080880808080808001".replace(' ', "");
+    // The name `odd`, an `Any` of the type `x/Gone` with the bytes `hi`, and the mask path `A`.
+    let odd = "0a036f6464 3a0c0a06782f476f6e6512026869 42030a0141".replace(' ', "");
     run_ok(&broker, &["publish", "jobs", "--hex", &odd]);
     // An unknown field.
     run_ok(&broker, &["publish", "jobs", "--hex", "7801"]);
 
     let page = |query: &str| broker.get(&format!("/queues/jobs?{query}")).1.replace("&#34;", "\"");
     let plain = r#"{"name":"plain","paid":false,"cents":"0","level":"LOW","lines":[{"units":0}]}"#;
-    let odd =
-        [r#""name": "odd""#, r#""typeUrl": "x/Gone""#, r#""value": "aGk=""#, r#""seconds": "#];
+    let odd = [r#""name": "odd""#, r#""typeUrl": "x/Gone""#, r#""value": "aGk=""#, r#""paths": "#];
     contains_all(&page("state=waiting"), &[plain]);
     contains_all(&page("state=waiting"), &odd);
     contains_all(&page("q=text:%22paid%22:false"), &[plain]);
