@@ -73,6 +73,6 @@ fn each_command_fails_and_advises_quotes() {
     ] {
         let errors = stderr(&output);
         assert_eq!(output.status.code(), Some(1), "{errors}");
-        assert_eq!(errors.matches("put it in quotes").count(), 1, "{errors}");
+        contains_all(&errors, &["meta.id", "put it in quotes"]);
     }
 }

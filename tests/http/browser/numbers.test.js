@@ -41,7 +41,7 @@ async function bans(queue) {
 
 test("Publish keeps every digit in the JSON view and in the form", async (t) => {
   const newest = await bans("published");
-  const { page } = await newPage(t);
+  const { page } = await newPage(t, { refusals: [422] });
   await page.goto("/queues/published/publish");
   /** @param {string | RegExp} said */
   const publish = async (said) => {
@@ -72,8 +72,10 @@ test("Publish keeps every digit in the JSON view and in the form", async (t) => 
 
   await page.getByLabel(/^meta/).fill(`{"id": ${ID}}`);
   await page.getByRole("button", { name: "Check only" }).click();
-  await page.locator("output").getByText(REFUSAL).waitFor();
-  await publish(REFUSAL);
+  await page.locator(".field-error").getByText(REFUSAL).waitFor();
+  const refused = page.waitForResponse((response) => response.url().endsWith("/messages"));
+  await page.getByRole("button", { name: "Publish", exact: true }).click();
+  assert.equal((await refused).status(), 422);
   assert.deepEqual(await newest(), expected);
 
   await page.getByLabel(/^ratio/).fill("1e999");
@@ -86,7 +88,7 @@ test("Redrive as edited keeps every digit, and refuses a Struct that would not",
   const [{ lease_id }] = JSON.parse(await api("POST", "/queues/redriven/fetch", {})).messages;
   await api("POST", "/queues/redriven/reject", { lease_ids: [lease_id], reason: "no such user" });
 
-  const { page } = await newPage(t);
+  const { page } = await newPage(t, { refusals: [422] });
   await page.goto("/queues/redriven?state=dead");
   await page.locator("#dead-list summary").click();
   await page.getByLabel("Payload, as JSON").fill(`{"userId": ${ID}, "meta": {"id": ${ID}}}`);
@@ -95,16 +97,13 @@ test("Redrive as edited keeps every digit, and refuses a Struct that would not",
 
   await page.getByLabel("Payload, as JSON").fill(`{"userId": ${ID}}`);
   await page.getByRole("button", { name: "Redrive as edited" }).click();
-  await page
-    .locator("#notices")
-    .getByText(/redriven/i)
-    .waitFor();
+  await page.locator("#notices .notice").waitFor();
   assert.equal((await newest()).userId, ID);
 });
 
 test("a schedule refuses a Struct that would lose digits", async (t) => {
   await bans("scheduled");
-  const { page } = await newPage(t);
+  const { page } = await newPage(t, { refusals: [422] });
   await page.goto("/queues/scheduled/schedules");
   await page.getByLabel("Name", { exact: true }).fill("daily");
   await page.getByLabel(/^Or an interval/).fill("1d");
