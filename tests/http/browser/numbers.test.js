@@ -73,7 +73,7 @@ test("Publish keeps every digit in the JSON view and in the form", async (t) => 
   await page.getByLabel(/^meta/).fill(`{"id": ${ID}}`);
   await page.getByRole("button", { name: "Check only" }).click();
   await page.locator(".field-error").getByText(REFUSAL).waitFor();
-  const refused = page.waitForResponse((response) => response.url().endsWith("/messages"));
+  const refused = page.waitForResponse("**/messages");
   await page.getByRole("button", { name: "Publish", exact: true }).click();
   assert.equal((await refused).status(), 422);
   assert.deepEqual(await newest(), expected);
