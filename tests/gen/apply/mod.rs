@@ -86,9 +86,10 @@ fn queue(name: &str, message: &str) -> String {
     format!("[[queue]]\nname = '{name}'\nmessage = '{message}'\n")
 }
 
-/// An `[[output]]` table for each language, whose folder has the language's name.
+/// An `[[output]]` table for each language, whose folder has the language's name. They are not
+/// strict, because strict types also depend on the options that the file declares.
 fn all_outputs() -> String {
-    let table = |lang| format!("[[output]]\nlang = '{lang}'\nout = '{lang}'\n");
+    let table = |lang| format!("[[output]]\nlang = '{lang}'\nstrict = false\nout = '{lang}'\n");
     ["python", "rust", "typescript", "go"].map(table).concat() + "module = 'example.com/queues'\n"
 }
 
