@@ -6,9 +6,10 @@ import type { DescEnum, DescField, DescMessage, DescOneof, UnknownField } from "
 import { ScalarType } from "@bufbuild/protobuf";
 import { WireType } from "@bufbuild/protobuf/wire";
 
-import { UNREAD, missingFromCopy, missingFromSubset } from "./reads.js";
+import { limited } from "./failure.js";
+import { UNREAD, UNREAD_NUMBER, missingFromSubset } from "./reads.js";
 import { type WriteScalar, scalarCodec } from "./scalars.js";
-import { ValueError, below, classOf, mismatch } from "./value_error.js";
+import { PATH_BYTES_MAX, ValueError, below, classOf, mismatch } from "./value_error.js";
 import { conversionTo } from "./well_known.js";
 import type { Writer } from "./writer.js";
 
@@ -22,10 +23,6 @@ const DEPTH_MAX = 500;
 /** The state of encoding one message. */
 export interface Encoding {
   readonly writer: Writer;
-  /** Called for each key that is not a field. It may throw a ValueError. */
-  readonly unknownKey: (schema: DescMessage, key: string) => void;
-  /** Called for a message that may be a copy of a subset, with a field that it lacks. */
-  readonly possibleSubset: (schema: DescMessage, field: string) => void;
   depth: number;
 }
 
@@ -39,6 +36,8 @@ interface FieldPlan {
   /** The property that holds the field's oneof, if it is in one. */
   readonly oneof: string | undefined;
   readonly isRequired: boolean;
+  /** Whether `null` is a value of the field, as in a Value. Otherwise it leaves the field unset. */
+  readonly takesNull: boolean;
   /** Whether the property exists on every object, as `isPrototypeOf` does. */
   readonly isBuiltIn: boolean;
   readonly write: Write;
@@ -76,6 +75,8 @@ export class MessagePlan {
         name: field.localName,
         oneof: field.oneof?.localName,
         isRequired: field.presence === LEGACY_REQUIRED,
+        takesNull:
+          field.fieldKind === "message" && field.message.typeName === "google.protobuf.Value",
         isBuiltIn: field.localName in Object.prototype,
         write: fieldWriter(field),
       }));
@@ -94,16 +95,14 @@ export class MessagePlan {
     if (encoding.depth === DEPTH_MAX) {
       throw new ValueError("the value is nested too deeply, or refers to itself");
     }
-    this.#checkKeys(encoding, message);
+    this.#checkKeys(message);
+    if (!isPlain) {
+      this.#checkGetters(message);
+    }
 
     const isMessage = message["$typeName"] === this.#schema.typeName;
-    if (message[UNREAD] !== undefined) {
+    if (message[UNREAD] !== undefined || message["$unknown"] !== undefined) {
       checkWhole(this.#schema, message);
-    } else if (isMessage) {
-      const missing = missingFromCopy(this.#schema, message);
-      if (missing !== undefined) {
-        encoding.possibleSubset(this.#schema, missing);
-      }
     }
 
     encoding.depth += 1;
@@ -114,8 +113,10 @@ export class MessagePlan {
 
     if (isMessage && message["$unknown"]) {
       for (const { no, wireType, data } of message["$unknown"] as UnknownField[]) {
-        encoding.writer.varint(tagOf(no, wireType));
-        encoding.writer.raw(data);
+        if (no !== UNREAD_NUMBER) {
+          encoding.writer.varint(tagOf(no, wireType));
+          encoding.writer.raw(data);
+        }
       }
     }
   }
@@ -133,13 +134,13 @@ export class MessagePlan {
     );
   }
 
-  #checkKeys(encoding: Encoding, message: Fields): void {
+  #checkKeys(message: Fields): void {
     for (const key of Object.keys(message)) {
       if (this.#keys.has(key)) {
         continue;
       }
       if (message[key] !== undefined && typeof message[key] !== "function") {
-        encoding.unknownKey(this.#schema, key);
+        throw unknownKey(this.#schema, key);
       }
     }
     for (const oneof of this.#schema.oneofs) {
@@ -147,8 +148,19 @@ export class MessagePlan {
     }
   }
 
+  /** Refuses an inherited getter with a field's .proto name, which `Object.keys` does not list. */
+  #checkGetters(message: Fields): void {
+    for (const { name, localName } of this.#schema.fields) {
+      const isMisnamed =
+        !this.#keys.has(name) && message[localName] === undefined && message[name] !== undefined;
+      if (isMisnamed && !(name in Object.prototype) && typeof message[name] !== "function") {
+        throw unknownKey(this.#schema, name);
+      }
+    }
+  }
+
   #writeFields(encoding: Encoding, message: Fields, ownOnly: boolean): void {
-    for (const { name, oneof, isRequired, isBuiltIn, write } of this.#fields) {
+    for (const { name, oneof, isRequired, takesNull, isBuiltIn, write } of this.#fields) {
       try {
         if (oneof !== undefined) {
           const selected = message[oneof] as Fields | undefined;
@@ -160,7 +172,7 @@ export class MessagePlan {
 
         const isInherited = (ownOnly || isBuiltIn) && !Object.hasOwn(message, name);
         const value = isInherited ? undefined : message[name];
-        if (value !== undefined && value !== null) {
+        if (value !== undefined && (value !== null || takesNull)) {
           write(encoding, value);
         } else if (isRequired) {
           throw new ValueError("required field not set");
@@ -172,6 +184,22 @@ export class MessagePlan {
       }
     }
   }
+}
+
+function unknownKey(schema: DescMessage, key: string): unknown {
+  const step = /^[\w$]+$/.test(key) ? `.${key}` : `[${JSON.stringify(key)}]`;
+  const problem = `${schema.typeName} has no field ${JSON.stringify(limited(key, PATH_BYTES_MAX))}`;
+  const meant = schema.fields.find((field) =>
+    [field.name, field.jsonName, field.localName].includes(key),
+  );
+
+  let remedy = "leave the key out";
+  if (meant?.oneof !== undefined) {
+    remedy = `write ${meant.oneof.localName}: { case: "${meant.localName}", value }`;
+  } else if (meant !== undefined) {
+    remedy = `write ${meant.localName}`;
+  }
+  return below(step, new ValueError(`${problem}; ${remedy}`));
 }
 
 function checkWhole(schema: DescMessage, message: Fields): void {
