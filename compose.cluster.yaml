@@ -9,8 +9,7 @@
 #
 # Other machines can reach these ports, and without a token they can read and delete everything. Put
 # QWERQ_AUTH_TOKEN into the file .env in this folder, or publish the ports only on loopback, as in
-# 127.0.0.1:9876:9876. Do not rely on your shell for the token: from a shell without it, Compose
-# recreates the nodes without one.
+# 127.0.0.1:9876:9876.
 x-token: &token
   QWERQ_AUTH_TOKEN: ${QWERQ_AUTH_TOKEN:-}
 x-node: &node

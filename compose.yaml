@@ -11,8 +11,7 @@ services:
         PROFILE: dist
     pull_policy: build
     # Other machines can reach these ports. Put QWERQ_AUTH_TOKEN into the file .env in this folder, or
-    # publish them only on loopback, as in 127.0.0.1:9876:9876. Do not rely on your shell for the token:
-    # from a shell without it, Compose recreates the broker without one.
+    # publish them only on loopback, as in 127.0.0.1:9876:9876.
     ports:
       - "9876:9876" # broker
       - "9877:9877" # HTTP: dashboard, REST, metrics, probes

@@ -92,6 +92,8 @@ pub struct Config {
     pub clients_known_after: Duration,
     /// The admin's token. If it is set, every port requires a token.
     pub auth_token: Option<Secret>,
+    /// Whether to start without any token, although the data directory has required one.
+    pub allow_open: bool,
     /// Named tokens from the configuration, in addition to the stored ones.
     pub tokens: Vec<Declared>,
     /// TLS for the client ports, or `None` for plain TCP.
@@ -133,7 +135,23 @@ pub struct Config {
     pub cluster: Option<ClusterConfig>,
 }
 
+/// The cause and the remedy if [`Config::is_cluster_port_open`].
+pub const OPEN_CLUSTER_PORT: &str = "anyone who can reach the cluster's port can act as a node and \
+    change all data; set the same --auth-token-file on all nodes, or --tls-cluster-ca without \
+    --tls optional";
+
 impl Config {
+    /// Returns whether other machines can connect to the cluster's port without proving that they
+    /// are nodes. Named tokens do not protect that port.
+    #[must_use]
+    pub fn is_cluster_port_open(&self) -> bool {
+        self.cluster.as_ref().is_some_and(|cluster| {
+            let verifies_peers =
+                cluster.tls.as_ref().is_some_and(|tls| tls.ca.is_some() && !tls.optional);
+            !cluster.bind.ip().is_loopback() && self.auth_token.is_none() && !verifies_peers
+        })
+    }
+
     /// The usual settings on free ports, for unit tests.
     #[must_use]
     pub fn in_tests(data_dir: &std::path::Path) -> Config {
@@ -147,6 +165,7 @@ impl Config {
             batch_interval: Duration::ZERO,
             clients_known_after: Duration::from_secs(30 * 24 * 60 * 60),
             auth_token: None,
+            allow_open: false,
             tokens: Vec::new(),
             sync_delay: Duration::ZERO,
             commits: Commits::Automatic,

@@ -2,12 +2,14 @@
 //!
 //! A broker without tokens requires no authentication. If damage destroys all tokens, the marker
 //! tells `qwer-q doctor` to keep the broker locked. It is a separate file so that it survives the
-//! loss of the store and journal. It has no effect on a running broker.
+//! loss of the store and journal. It also tells a start that the broker will be closed.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
 use qwerq_core::State;
+
+use crate::system::private;
 
 const NAME: &str = "has-tokens";
 
@@ -53,8 +55,11 @@ impl TokenMark {
         }
         self.is_there = !self.is_there;
         let path = self.data_dir.join(NAME);
-        let changed =
-            if self.is_there { File::create(&path).map(drop) } else { fs::remove_file(&path) };
+        let changed = if self.is_there {
+            private::create_file(&path).map(drop)
+        } else {
+            fs::remove_file(&path)
+        };
         if let Err(error) = changed.and_then(|()| File::open(&self.data_dir)?.sync_all()) {
             tracing::warn!(%error, path = %path.display(), "cannot update the has-tokens marker \
                 file; check the tokens after a repair");

@@ -11,6 +11,7 @@ pub mod error;
 pub mod error_kind;
 mod excerpt;
 pub mod frame;
+pub mod mask;
 pub mod name;
 pub mod op;
 pub mod opcode;

@@ -3407,7 +3407,7 @@ pub struct TokenCreate {
 /// A permission of a token.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TokenRight {
-    /// `publish`, `consume`, `call`, `serve`, `look`, `contract`, `manage`, `monitor` or `admin`.
+    /// `publish`, `consume`, `call`, `serve`, `look`, `check`, `contract`, `manage`, `monitor` or `admin`.
     #[prost(string, tag = "1")]
     pub right: ::prost::alloc::string::String,
     /// The names of queues, in which `*` stands for any characters. `admin` is for all queues and has

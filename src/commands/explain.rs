@@ -5,7 +5,7 @@ use clap::Args;
 use qwerq::{Explain, Explanation, MessageId};
 use qwerq_json as json;
 
-use crate::broker::{self, BrokerArgs};
+use crate::broker::{self, BrokerArgs, RevealArg};
 use crate::failure::Failure;
 use crate::input::queue_arg::{QueueAndGroupArgs, group_help};
 use crate::output::Output;
@@ -37,6 +37,8 @@ pub(crate) struct ExplainArgs {
     #[arg(long)]
     json: bool,
     #[command(flatten)]
+    reveal: RevealArg,
+    #[command(flatten)]
     broker: BrokerArgs,
 }
 
@@ -45,7 +47,7 @@ pub(crate) fn run(args: ExplainArgs) -> Result<(), Failure> {
 }
 
 async fn explain(args: ExplainArgs) -> Result<(), Failure> {
-    let client = args.broker.connect().await?;
+    let client = args.broker.connect_with(args.reveal).await?;
     let request = Explain {
         queue: args.target.queue.clone(),
         group: args.target.group.unwrap_or_default(),

@@ -12,7 +12,7 @@ use qwerq_text::quantity::{self, counted};
 
 use super::message::view::cut;
 use crate::broker::setup::pipelined;
-use crate::broker::{self, BrokerArgs};
+use crate::broker::{self, BrokerArgs, RevealArg};
 use crate::failure::Failure;
 use crate::input::time;
 use crate::output::message_json::MessageLines;
@@ -47,6 +47,8 @@ pub(crate) struct FindArgs {
     #[arg(long)]
     json: bool,
     #[command(flatten)]
+    reveal: RevealArg,
+    #[command(flatten)]
     broker: BrokerArgs,
 }
 
@@ -63,7 +65,7 @@ pub(crate) fn run(args: FindArgs) -> Result<(), Failure> {
 }
 
 async fn find(args: FindArgs) -> Result<(), Failure> {
-    let client = args.broker.connect().await?;
+    let client = args.broker.connect_with(args.reveal).await?;
     let queues = queues(&client, args.queue.as_deref()).await?;
     let (found, notes) = search(&client, &queues, &args).await?.end();
     if found.is_empty() {

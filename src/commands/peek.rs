@@ -4,7 +4,7 @@ use clap::Args;
 use qwerq_proto::wire;
 
 use crate::broker::records::RecordPages;
-use crate::broker::{self, BrokerArgs};
+use crate::broker::{self, BrokerArgs, RevealArg};
 use crate::failure::Failure;
 use crate::input::message_option::parse_delay_key;
 use crate::input::queue_arg::QueueArg;
@@ -55,6 +55,8 @@ pub(crate) struct PeekArgs {
     #[arg(long)]
     json: bool,
     #[command(flatten)]
+    reveal: RevealArg,
+    #[command(flatten)]
     broker: BrokerArgs,
 }
 
@@ -68,7 +70,7 @@ pub(crate) fn run(args: PeekArgs) -> Result<(), Failure> {
 }
 
 async fn search(args: PeekArgs, expression: String) -> Result<(), Failure> {
-    let client = args.broker.connect().await?;
+    let client = args.broker.connect_with(args.reveal).await?;
     let mut output = Output::until_closed();
     let mut contracts = MessageLines::default();
     let report = SearchReport::new();
@@ -95,7 +97,7 @@ async fn search(args: PeekArgs, expression: String) -> Result<(), Failure> {
 }
 
 async fn peek_finished(args: PeekArgs) -> Result<(), Failure> {
-    let client = args.broker.connect().await?;
+    let client = args.broker.connect_with(args.reveal).await?;
     let mut output = Output::until_closed();
     let mut contracts = MessageLines::default();
     let list = wire::RecordList {
@@ -115,7 +117,7 @@ async fn peek_finished(args: PeekArgs) -> Result<(), Failure> {
 }
 
 async fn peek_delayed(args: PeekArgs) -> Result<(), Failure> {
-    let client = args.broker.connect().await?;
+    let client = args.broker.connect_with(args.reveal).await?;
     let mut output = Output::until_closed();
     let mut contracts = MessageLines::default();
     let mut after = None::<String>;
@@ -145,7 +147,7 @@ async fn peek_delayed(args: PeekArgs) -> Result<(), Failure> {
 }
 
 async fn peek(args: PeekArgs) -> Result<(), Failure> {
-    let client = args.broker.connect().await?;
+    let client = args.broker.connect_with(args.reveal).await?;
     let mut output = Output::until_closed();
     let mut contracts = MessageLines::default();
     let mut from_seq = args.from_seq;

@@ -434,17 +434,23 @@ fn a_second_broker_on_the_same_directory_is_refused_and_an_injected_port_only_wa
 }
 
 #[test]
-fn the_log_names_the_data_directory_and_the_key_that_a_variable_overrides() {
+fn the_log_names_the_data_directory_and_two_different_ones_are_refused() {
     let broker = Broker::start(&[]);
     // The directory is in use, so this broker exits after it has logged its settings.
-    let second = Command::new(binary())
-        .args(["serve", "--port", "0", "--metrics-port", "0", "--config"])
-        .arg(settings_file(&broker, "data_dir = 'mounted'\n"))
-        .env("QWERQ_DATA_DIR", broker.data())
-        .env_remove("RUST_LOG")
-        .finish();
+    let serve = |settings: &str| {
+        Command::new(binary())
+            .args(["serve", "--port", "0", "--metrics-port", "0", "--config"])
+            .arg(settings_file(&broker, settings))
+            .env("QWERQ_DATA_DIR", broker.data())
+            .env_remove("RUST_LOG")
+            .finish()
+    };
     let in_use = format!("using the data directory path={}", broker.data().display());
-    contains_all(&stderr(&second), &["`data_dir` in ", "variable QWERQ_DATA_DIR", &in_use]);
+    contains_all(&stderr(&serve("")), &[&in_use]);
+
+    let refused = serve("data_dir = 'mounted'\n");
+    assert_eq!(refused.status.code(), Some(2));
+    contains_all(&stderr(&refused), &["`data_dir` in ", "is mounted", "QWERQ_DATA_DIR is "]);
 }
 
 #[test]

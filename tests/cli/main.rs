@@ -46,6 +46,8 @@ mod operator;
 mod outages;
 // Fan-in: flags, permissions and dumps.
 mod parts;
+// A protected broker stays protected.
+mod protection;
 // A purge of one lane, or by a filter.
 mod purges;
 // The commands of the outbox without a database.

@@ -150,7 +150,7 @@ fn a_router_lists_the_clients_of_the_job_types_that_the_token_may_look_at() {
 
     let blind = run(&broker, ADMIN, "token create blind --publish photos.*");
     let refused = broker.run(&["contract", "clients", "photos", "--auth-token", &blind]);
-    contains_all(&stderr(&refused), &["forbidden", "`look`"]);
+    contains_all(&stderr(&refused), &["forbidden", "`check`"]);
 }
 
 #[test]

@@ -61,7 +61,12 @@ fn session(broker: &Broker, secret: &str) -> LocalSession {
         .expect("the broker is ready")
         .expect("it knows the secret");
     broker.session(
-        Arc::new(Caller { principal, peer: "127.0.0.1:1".into(), interface: Interface::Http }),
+        Arc::new(Caller {
+            principal,
+            peer: "127.0.0.1:1".into(),
+            interface: Interface::Http,
+            reveal: Default::default(),
+        }),
         "test",
     )
 }

@@ -98,7 +98,7 @@ fn declared_groups_come_from_the_broker_unless_the_file_lists_its_own() {
     );
     contains_all(
         &project.exits_with(0, &broker.broker(), &["--auth-token", token.trim()]),
-        &["lacks the `look` permission for orders", "0 written"],
+        &["lacks the `check` permission for orders", "0 written"],
     );
 }
 

@@ -9,12 +9,16 @@ mod bad_deploy;
 mod bounds;
 // The generated TypeScript client in a page.
 mod browser;
+// The permission `check` is enough for CI, and reads no message.
+mod check_permission;
 // The dashboard in a browser.
 mod dashboard;
 // `/api/v1/ws`: the event stream.
 mod events;
 // Tokens that are limited to one group.
 mod group_rights;
+// Fields with `debug_redact` are masked on every interface.
+mod masks;
 // `/metrics`, and the rules and dashboards that read it.
 mod metrics;
 // The permission `monitor` shows counts, and nothing from messages.

@@ -16,7 +16,7 @@ use crate::support::raw::Raw;
 use crate::support::sqs::Sqs;
 
 /// The prefix of every marked text.
-const MARK: &str = "PRIVATE";
+pub(crate) const MARK: &str = "PRIVATE";
 
 /// The places in which the scene has a mark.
 const MARKED: [&str; 16] = [
@@ -30,12 +30,12 @@ const CONTRACT: &str = r#"syntax = "proto3"; message Order { string id = 1; }"#;
 const SQS_ACTIONS: &str = "ReceiveMessage GetQueueUrl GetQueueAttributes ListQueues \
     ListDeadLetterSourceQueues ListQueueTags ListMessageMoveTasks SendMessage PurgeQueue";
 
-fn mark(place: &str) -> String {
+pub(crate) fn mark(place: &str) -> String {
     format!("{MARK}_{place}")
 }
 
 /// Starts a broker whose queue `orders` has marked messages in every state.
-fn scene() -> Broker {
+pub(crate) fn scene() -> Broker {
     let broker = Broker::start_with(&["--sqs-port", "0"], &[("QWERQ_AUTH_TOKEN", ADMIN)]);
     let call = |method, path: &str, body: Value| {
         let answer = request(&broker, ADMIN, method, &format!("/api/v1{path}"), &body);
@@ -131,7 +131,7 @@ fn fail_a_call(broker: &Broker, caller: &mut Raw) {
 }
 
 /// Returns everything that the broker answers to a token, with the request for each answer.
-fn answers(broker: &Broker, secret: &str) -> Vec<(String, String)> {
+pub(crate) fn answers(broker: &Broker, secret: &str) -> Vec<(String, String)> {
     let mut answers = protocol_answers(broker, secret);
     answers.extend(http_answers(broker, secret));
     answers.push(("events".to_owned(), events(broker, secret)));

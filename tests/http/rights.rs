@@ -78,12 +78,13 @@ pub(crate) fn answer(raw: &mut Raw, id: u32) -> Result<(), wire::Error> {
 }
 
 /// The tokens to try: one for each permission, two with two permissions, and one for another queue.
-const TOKENS: [(&str, &[(&str, &str)]); 12] = [
+const TOKENS: [(&str, &[(&str, &str)]); 13] = [
     ("publish", &[("publish", "orders*")]),
     ("consume", &[("consume", "orders*")]),
     ("call", &[("call", "orders*")]),
     ("serve", &[("serve", "orders*")]),
     ("monitor", &[("monitor", "orders*")]),
+    ("check", &[("check", "orders*")]),
     ("look", &[("look", "orders*")]),
     ("contract", &[("contract", "orders*")]),
     ("manage", &[("manage", "orders*")]),
@@ -106,7 +107,8 @@ fn needed(allowed: &[&str]) -> String {
         _ if allowed.len() == TOKENS.len() - 2 && !has("other") && !has("monitor") => {
             "any permission but `monitor`".to_owned()
         }
-        ["monitor", "look"] => "`monitor`".to_owned(),
+        ["monitor", "check", "look"] => "`monitor`".to_owned(),
+        ["check", "look"] => "`check`".to_owned(),
         ["publish", "call", "look"] => "`publish`, `call` or `look`".to_owned(),
         [one] => format!("`{one}`"),
         [] if has("manage") => "`manage`".to_owned(),
@@ -438,6 +440,7 @@ fn table(
         "`call`",
         "`serve`",
         "`monitor`",
+        "`check`",
         "`look`",
         "`contract`",
         "`manage`",

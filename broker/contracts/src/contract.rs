@@ -14,6 +14,7 @@ use crate::descriptors::{
     descriptor_set, error::SchemaError, find::find_message, pool::descriptor_pool, reduced,
     rules::Breach,
 };
+use crate::masks::Marks;
 use crate::registry::Side;
 use crate::stored_files::{StoredFiles, fingerprint_in, refused};
 use crate::validator::{Unknown, check, exact::explain, tables::Tables, violation::Violation};
@@ -35,6 +36,8 @@ pub struct Contract {
     value_rules: Arc<ValueRules>,
     /// The predefined rules that it uses, each with a hash of its expressions.
     predefined: Vec<(String, [u8; 32])>,
+    /// These are not shared by fingerprint either, because it does not cover the types in an `Any`.
+    marks: Option<Arc<Marks>>,
     /// Index of the reply or result type in the tables; the message type is 0.
     reply: Option<u32>,
     files: Vec<ContractFile>,
@@ -122,6 +125,7 @@ impl Contract {
             sorted_fingerprint,
             value_rules: ValueRules::of(schema, raw_files, &roots, &tables),
             predefined: stated_rules::predefined(schema, &roots),
+            marks: Marks::of(schema, &roots, &tables).map(Arc::new),
             tables,
             reply: reply.map(|reply| u32::from(reply != message)),
             files: Vec::new(),
@@ -148,6 +152,7 @@ impl Contract {
             sorted_fingerprint: fingerprint,
             value_rules: Arc::default(),
             predefined: Vec::new(),
+            marks: None,
             tables,
             reply: reply.map(|reply| u32::from(reply != 0)),
             files: Vec::new(),
@@ -343,6 +348,10 @@ impl Contract {
             Side::Message => Some(0),
             Side::Reply => self.reply,
         }
+    }
+
+    pub(crate) fn marks(&self) -> Option<&Marks> {
+        self.marks.as_deref()
     }
 
     pub(crate) fn tables(&self) -> &Arc<Tables> {

@@ -199,6 +199,11 @@ impl Filter {
         }
     }
 
+    /// Returns the compiled expression, and the tables that its field indices refer to.
+    pub(crate) fn parts(&self) -> (&Tables, &Program) {
+        (&self.0.tables, &self.0.program)
+    }
+
     /// Whether the result can change with time.
     #[must_use]
     pub fn uses_now(&self) -> bool {

@@ -197,7 +197,7 @@ fn has_wire_type(field: &FieldInfo, value: RawValue<'_>) -> bool {
     clippy::cast_possible_truncation,
     reason = "a field of 32 bits has the low bits of its varint"
 )]
-fn number(kind: FieldKind, value: RawValue<'_>) -> i128 {
+pub(crate) fn number(kind: FieldKind, value: RawValue<'_>) -> i128 {
     let bits = match value {
         RawValue::Varint(bits) => bits,
         RawValue::Fixed64(bytes) => u64::from_le_bytes(bytes),

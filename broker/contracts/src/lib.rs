@@ -15,6 +15,7 @@
 //! | `value_rules` | the rules of protovalidate, compiled, with a fast and an exact walk of their own |
 //! | `filter` | a condition over the fields of a payload |
 //! | `lane_field` | the field that determines a message's lane, and its value in a payload |
+//! | `masks` | the fields with `debug_redact`, and payloads without their values |
 //! | [`compatibility`] | the breaking changes in a new version, and the clients that they affect |
 //! | `stated_rules` | the value rules as declared in options, for comparing versions |
 //! | [`registry`] | the contracts of all queues, and the choice of the validating version |
@@ -41,6 +42,7 @@ mod filter;
 mod formats;
 pub mod json;
 mod lane_field;
+mod masks;
 mod pattern;
 pub mod proto_text;
 mod raw_fields;
@@ -72,6 +74,7 @@ pub use self::{
     },
     filter::{Filter, FilterConflict},
     lane_field::{LaneField, NoLaneField},
+    masks::{Masked, Masks, PathSecrecy},
     stored_files::StoredFiles,
     validator::{
         Unknown,

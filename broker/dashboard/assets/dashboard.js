@@ -9,7 +9,9 @@ import { startDeadLetters } from "./dead_letters.js";
 import { startFocus } from "./focus.js";
 import { startFreshness } from "./freshness.js";
 import { startLive } from "./live.js";
+import { say } from "./page.js";
 import { startPublishing } from "./publish.js";
+import { isRevealed, startReveal } from "./reveal.js";
 import { startSearch } from "./search.js";
 import { localize } from "./times.js";
 
@@ -34,10 +36,19 @@ document.addEventListener("click", async (event) => {
     document.cookie = `qwerq-theme=${next}; Path=/; Max-Age=31536000; SameSite=Lax`;
     showTheme(next);
   } else if (button.id === "sign-out") {
-    await send("POST", "/api/v1/logout").catch(() => {});
-    location.assign("/login");
+    await signOut();
   }
 });
+
+async function signOut() {
+  try {
+    await send("POST", "/api/v1/logout");
+  } catch (problem) {
+    // 401 means that the login has already ended.
+    if (problem.status !== 401) return say(`You are still signed in: ${problem.message}`, "bad");
+  }
+  location.assign("/login");
+}
 
 /** Closes menus after an outside click or Escape. A menu stays open if its values change the target of a redrive. */
 function closeMenus(except) {
@@ -67,7 +78,8 @@ startActions();
 startCommands();
 startCharts();
 startFreshness();
-startLive();
+if (!isRevealed()) startLive();
+startReveal();
 startPublishing();
 startDeadLetters();
 startCandidates();

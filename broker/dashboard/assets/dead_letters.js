@@ -6,6 +6,7 @@ import { agreedRate, confirmed, withRate } from "./confirm.js";
 import { regainFocus } from "./focus.js";
 import { done, fetched, say, write } from "./page.js";
 import { redrive } from "./redrive.js";
+import { isRevealed } from "./reveal.js";
 import * as units from "./units.js";
 
 export function startDeadLetters() {
@@ -60,7 +61,7 @@ async function clicked(event) {
   const button = event.target.closest("button[data-letters]");
   if (!button || !page()) return;
   const { letters: verb, scope } = button.dataset;
-  const path = `/api/v1/queues/${encodeURIComponent(page().dataset.queue)}/dlq/${verb}`;
+  const path = `/api/v1/queues/${encodeURIComponent(page().dataset.queue)}/dlq/${verb}${isRevealed() ? "?reveal=true" : ""}`;
   const entry = button.closest("[data-id]");
   const command = commandOf(button);
   // Fetch the current count and filter, rather than using those from when the page was loaded.

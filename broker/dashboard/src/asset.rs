@@ -32,6 +32,7 @@ assets! {
     "page.js": "text/javascript; charset=utf-8",
     "publish.js": "text/javascript; charset=utf-8",
     "redrive.js": "text/javascript; charset=utf-8",
+    "reveal.js": "text/javascript; charset=utf-8",
     "search.js": "text/javascript; charset=utf-8",
     "times.js": "text/javascript; charset=utf-8",
     "units.js": "text/javascript; charset=utf-8",

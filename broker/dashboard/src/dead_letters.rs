@@ -44,6 +44,8 @@ struct DeadLetterView {
     message: MessageView,
     /// Unlike the message's `seq`, it is unique on the page.
     position: u64,
+    /// Whether the payload lacks the values of masked fields, so that it must not be edited.
+    is_masked: bool,
     reason: String,
     error: String,
     /// The handler's stack trace, without control characters.
@@ -283,6 +285,7 @@ fn view(message: MessageView, payload: &[u8]) -> DeadLetterView {
             .map(|(_, value)| value.clone())
             .unwrap_or_default()
     };
+    let is_masked = qwerq_proto::mask::is_masked(payload);
     let (form, payload_label, payload) = match message.form {
         "json" => ("json", "Payload, as JSON", message.body.clone()),
         "text" => ("text", "Payload, as text", message.body.clone()),
@@ -298,6 +301,7 @@ fn view(message: MessageView, payload: &[u8]) -> DeadLetterView {
         message.headers.iter().filter(|(name, _)| name != "qwerq-stack").cloned().collect();
     DeadLetterView {
         position: message.seq,
+        is_masked,
         reason: header("qwerq-reason"),
         error: header("qwerq-error"),
         stack: qwerq_proto::printable::lines(&header("qwerq-stack")),

@@ -51,6 +51,8 @@ pub(super) struct Appearance {
     is_admin: bool,
     /// Whether the visitor connected over TLS.
     is_encrypted: bool,
+    /// Whether the visitor may ask for the real values of masked fields.
+    may_reveal: bool,
 }
 
 impl Appearance {
@@ -64,7 +66,18 @@ impl Appearance {
                 "dark" => Some("dark"),
                 _ => None,
             });
-        Appearance { theme, can_sign_out, in_cluster: false, is_admin: true, is_encrypted: false }
+        Appearance {
+            theme,
+            can_sign_out,
+            in_cluster: false,
+            is_admin: true,
+            is_encrypted: false,
+            may_reveal: false,
+        }
+    }
+
+    pub(super) fn with_reveal(self, may_reveal: bool) -> Appearance {
+        Appearance { may_reveal, ..self }
     }
 
     pub(super) fn for_visitor(self, is_admin: bool) -> Appearance {
@@ -98,6 +111,7 @@ impl Appearance {
             can_sign_out: self.can_sign_out,
             in_cluster: self.in_cluster,
             is_admin: self.is_admin,
+            may_reveal: self.may_reveal,
             has_nav: true,
             sought: String::new(),
             version: env!("CARGO_PKG_VERSION"),
@@ -118,6 +132,7 @@ pub(super) struct Frame {
     pub(super) can_sign_out: bool,
     in_cluster: bool,
     is_admin: bool,
+    pub(super) may_reveal: bool,
     pub(super) has_nav: bool,
     /// The text in the search box.
     pub(super) sought: String,

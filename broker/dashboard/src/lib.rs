@@ -48,6 +48,7 @@ mod queue_head;
 mod queue_table;
 mod refusals;
 mod retrying;
+mod reveal;
 mod running;
 mod schedules;
 mod search;

@@ -202,6 +202,10 @@ fn body(payload: &[u8], stated: u32, loaded: Option<&LoadedContract>) -> Body {
         let (text, form) = as_text_or_bytes(payload);
         Body { brief: text.clone(), text, form, violation, note }
     };
+    if payload == qwerq_proto::mask::MASK.as_bytes() {
+        let note = "The whole payload is masked, because it may contain a secret.";
+        return raw(None, Some(note.to_owned()));
+    }
     let Some(loaded) = loaded else { return raw(None, None) };
     if let Err(violation) = loaded.version.contract.validate(payload, Unknown::Accept) {
         // With `stated` 0, the message was accepted without a contract. A mismatch with the one

@@ -48,11 +48,11 @@ fn content(appearance: Appearance, next: &str) -> SignIn {
 }
 
 /// Limits the target of a redirect to a path of this origin. `//host` and `/\host` name another
-/// origin.
+/// origin, also with a tab or a line break in between, which browsers remove.
 fn own_path(next: &str) -> &str {
     let is_own = next.starts_with('/')
         && !next.starts_with("//")
-        && !next.contains('\\')
+        && !next.contains(|c: char| c == '\\' || c.is_control())
         && !next.starts_with("/login");
     if is_own { next } else { "/" }
 }
@@ -68,6 +68,8 @@ mod tests {
             ("", "/"),
             ("//evil.example", "/"),
             ("/\\evil.example", "/"),
+            ("/\t/evil.example", "/"),
+            ("/\r\n/evil.example", "/"),
             ("https://evil.example", "/"),
             ("javascript:alert(1)", "/"),
             ("/login?next=/", "/"),

@@ -18,6 +18,7 @@ use qwerq_web::stored_types::StoredTypes;
 
 use super::frame::{Appearance, ErrorPage, Frame, Section};
 use super::message::LoadedContract;
+use super::reveal;
 
 /// The context of one page request.
 pub(super) struct Visit {
@@ -33,7 +34,8 @@ impl FromRequestParts<HttpState> for Visit {
         let appearance = Appearance::of(&parts.headers, state.has_tokens());
         let caller = caller(parts)?;
         let appearance = appearance.for_visitor(caller.principal.is_admin());
-        let session = state.session(caller, "dashboard");
+        let session = state.session(reveal::as_requested(caller, &parts.uri), "dashboard");
+        let appearance = appearance.with_reveal(reveal::is_offered(&session, &parts.uri));
         let appearance = appearance.in_cluster(session.broker().config().cluster.is_some());
         let appearance = appearance
             .encrypted(parts.extensions.get::<Peer>().is_some_and(|peer| peer.is_encrypted));

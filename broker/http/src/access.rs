@@ -265,6 +265,7 @@ fn attach_caller(request: &mut Request, principal: Principal) {
         principal,
         peer: peer.into(),
         interface: Interface::Http,
+        reveal: Default::default(),
     }));
 }
 

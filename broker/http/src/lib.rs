@@ -37,6 +37,7 @@ mod problem;
 mod problem_view;
 pub mod proto_text;
 mod readiness;
+mod reveal;
 mod router_totals;
 mod ws;
 

@@ -13,7 +13,7 @@ use qwerq_proto::ErrorCode;
 use qwerq_web::server::Peer;
 
 use crate::problem::Problem;
-use crate::{HttpState, access, deadline, denials, ignored_options};
+use crate::{HttpState, access, deadline, denials, ignored_options, reveal};
 
 /// Middleware for all routes. It adds the security headers, and audits refused requests.
 pub(crate) async fn all(State(broker): State<Broker>, request: Request, next: Next) -> Response {
@@ -28,10 +28,11 @@ pub(crate) async fn all(State(broker): State<Broker>, request: Request, next: Ne
 /// Middleware for REST routes. It checks readiness and the request's options, and sets a timeout.
 pub(crate) async fn rest(
     State((state, timeout)): State<(HttpState, Duration)>,
-    request: Request,
+    mut request: Request,
     next: Next,
 ) -> Result<Response, Problem> {
     check_ready(&state.broker)?;
+    reveal::take(&mut request)?;
     let run = |request| async move {
         ignored_options::refuse(State(state), request, next).await.into_response()
     };

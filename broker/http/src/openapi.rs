@@ -17,7 +17,7 @@ use utoipa::openapi::{Content, ContentBuilder, OpenApi as Spec, Ref, RefOr, Resp
 
 use super::login_cookies::COOKIE;
 use super::problem::{self, PROBLEM_JSON};
-use super::{HttpState, generator_workarounds, router};
+use super::{HttpState, generator_workarounds, reveal, router};
 
 /// The regular expression for queue and group names.
 const NAME: &str = "^[A-Za-z0-9][A-Za-z0-9._-]*$";
@@ -77,6 +77,7 @@ fn complete(document: &mut Spec) {
                     add(operation, status);
                 }
                 name_parameters(operation);
+                reveal::describe(path, &method, operation);
                 operation.operation_id =
                     operation.operation_id.take().map(|id| unique(operation.tags.as_deref(), &id));
                 if let Some(RefOr::T(body)) = &mut operation.request_body {

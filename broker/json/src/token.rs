@@ -9,7 +9,8 @@ use utoipa::ToSchema;
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TokenRight {
-    /// `publish`, `consume`, `call`, `serve`, `monitor`, `look`, `contract`, `manage` or `admin`.
+    /// `publish`, `consume`, `call`, `serve`, `monitor`, `check`, `look`, `contract`, `manage` or
+    /// `admin`.
     #[schema(example = "publish")]
     pub right: String,
     /// A queue name pattern, in which `*` matches any characters. `admin` applies to all queues.

@@ -57,7 +57,12 @@ pub(crate) async fn admit(
     };
     let principal =
         principal.inspect_err(|error| broker.record_refused_login(&peer, Interface::Sqs, error))?;
-    Ok(Arc::new(Caller { principal, peer: peer.into(), interface: Interface::Sqs }))
+    Ok(Arc::new(Caller {
+        principal,
+        peer: peer.into(),
+        interface: Interface::Sqs,
+        reveal: Default::default(),
+    }))
 }
 
 /// Returns whether a browser is using a host name that a web page may have pointed at this port.

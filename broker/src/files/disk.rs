@@ -13,6 +13,7 @@ use std::time::Duration;
 use super::{File, Files, Reserve};
 use crate::disk_health::DiskHealth;
 use crate::system::forget_cache;
+use crate::system::private;
 
 /// A locked directory on a real disk.
 #[derive(Clone, Debug)]
@@ -111,7 +112,7 @@ fn create_durably(path: &Path) -> io::Result<()> {
         _ => Path::new("."),
     };
     create_durably(parent)?;
-    match fs::create_dir(path) {
+    match private::create_dir(path) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
         _ => {}
     }
@@ -141,12 +142,12 @@ impl Files for DiskFiles {
 
     fn create(&self, name: &str) -> io::Result<DiskFile> {
         let create =
-            || OpenOptions::new().read(true).write(true).create_new(true).open(self.path(name));
+            || private::options().read(true).write(true).create_new(true).open(self.path(name));
         let create_with_directory = || match create() {
             // The health monitor reports the deleted files. Until a backup has saved their data,
             // the journal must be able to begin new segments.
             Err(error) if self.is_monitored && error.kind() == io::ErrorKind::NotFound => {
-                fs::create_dir_all(&self.directory.path).and_then(|()| create())
+                private::create_dir_all(&self.directory.path).and_then(|()| create())
             }
             created => created,
         };

@@ -13,6 +13,8 @@ use std::time::Duration;
 
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 
+use crate::system::private;
+
 const NAME: &str = "reserve";
 
 /// The size of the file. It exceeds a journal segment, so that the journal can reuse a segment
@@ -76,7 +78,7 @@ impl Reserve {
         };
         let wanted = size.min(bytes + free.saturating_sub(LEFT_FREE_BYTES));
         if wanted > bytes {
-            let file = OpenOptions::new().write(true).create(true).truncate(false).open(path);
+            let file = private::options().write(true).create(true).truncate(false).open(path);
             if let Err(error) =
                 file.and_then(|file| Ok(fallocate(&file, FallocateFlags::empty(), 0, wanted)?))
             {

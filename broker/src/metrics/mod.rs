@@ -35,6 +35,7 @@ pub(crate) use misreads::RecentMisreads;
 pub(crate) use queue_calls::{CallFaults, EndedCall, RECENT_MINUTES};
 pub use queue_calls::{CallTotals, QueueCalls};
 use refusals::Refusals;
+pub(crate) use refusals::field_of;
 pub use refusals::{Outcome, Refusal, Sender, Sent};
 pub use stats::{
     Activity, Baseline, ClockStep, FailingGroup, GroupGap, GroupStats, GroupsOf, HandlerBacklog,
@@ -336,6 +337,11 @@ impl Metrics {
     #[must_use]
     pub fn publishes_refused_lately(&self) -> HashMap<String, u64> {
         self.refusals.refused_lately(now_ms())
+    }
+
+    /// Forgets the refusals of a queue.
+    pub(crate) fn forget_refusals(&self, queue: &str) {
+        self.refusals.forget(queue);
     }
 
     /// Forgets the refusals and the metric series of a queue that was deleted.

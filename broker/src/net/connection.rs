@@ -13,6 +13,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use prost::Message;
 use qwerq_core::SessionId;
+use qwerq_proto::mask::Reveal;
 use qwerq_proto::{
     ErrorCode, Excerpt, Frame, FrameDecoder, FrameError, MAX_FRAME_BYTES,
     MAX_FRAME_BYTES_BEFORE_HELLO, Opcode, encode_frame, wire,
@@ -206,7 +207,8 @@ async fn run_session(
             outbox.append(|out| encode_frame(out, Opcode::HelloAck, request_id, &ack));
             outbox.wake();
             let _entered = shared.connections.enter(session, peer, &client);
-            let caller = Arc::new(Caller { principal, peer: peer.into(), interface });
+            let reveal = Reveal::of(&ack.features);
+            let caller = Arc::new(Caller { principal, peer: peer.into(), interface, reveal });
             let dismissal = shared.calls.opened(session, Arc::clone(&outbox));
             let schema_events = ack.features.iter().any(|feature| feature == hello::SCHEMA_EVENTS);
             let any_node = hello::is_any_node(&ack);

@@ -1,6 +1,7 @@
 //! HELLO: the first frame of a connection, checked before anything else is read.
 
 use qwerq_core::SessionId;
+use qwerq_proto::mask::Reveal;
 use qwerq_proto::{ErrorCode, MAX_FRAME_BYTES, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, wire};
 
 use crate::cluster::{ANY_NODE, Role};
@@ -116,5 +117,6 @@ fn granted(shared: &Shared, asked: &[String]) -> Vec<String> {
     let events = [SCHEMA_EVENTS].into_iter().filter(|name| is_asked(name));
     let of_cluster =
         [CLUSTER, ANY_NODE].into_iter().filter(|name| shared.cluster.is_some() && is_asked(name));
-    events.chain(PROTOCOL_1_FEATURES).chain(of_cluster).map(str::to_owned).collect()
+    let reveal = Reveal::of(asked).feature();
+    events.chain(PROTOCOL_1_FEATURES).chain(of_cluster).chain(reveal).map(str::to_owned).collect()
 }

@@ -186,6 +186,7 @@ impl Shared {
             return;
         }
         let caller = Caller {
+            reveal: Default::default(),
             principal: Principal::Anonymous(Arc::default()),
             peer: peer.into(),
             interface,

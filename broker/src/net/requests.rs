@@ -587,10 +587,27 @@ async fn check(
     }
 
     override_violations(command, refused);
+    if contract.has_masks() {
+        refuse_masks(contract, command);
+    }
     if let Some(path) = policy.lane_by {
         command.lanes = command.read_lanes(contract, &path).map(|lanes| FieldLanes { path, lanes });
     }
     Ok(())
+}
+
+/// Refuses the items that were copied from masked output.
+fn refuse_masks(contract: &QueueContract, command: &mut PublishCommand) {
+    let mut refused = Vec::new();
+    let mut errors = None;
+    for (at, item) in command.publish.items.iter().enumerate() {
+        let keys = [&*item.ordering_key, &*item.lane, &*item.delay_key];
+        if let Err(error) = contract.check_has_no_mask(item.payload, &keys) {
+            let errors = errors.get_or_insert_with(|| for_each_item(&error));
+            refused.extend(errors.next().map(|error| (at, error)));
+        }
+    }
+    override_violations(command, refused);
 }
 
 /// Resolves the contracts that individual items declare. Returns the errors of the items whose

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use qwerq_core::Format;
 
-use crate::config::Config;
+use crate::config::{Config, OPEN_CLUSTER_PORT};
 use crate::front_end::{Broker, FrontEnd};
 use crate::net::{self, Phase};
 
@@ -164,6 +164,9 @@ async fn serve_until_stopped(
 }
 
 fn warn_if_open(shared: &net::Shared) {
+    if shared.config.is_cluster_port_open() {
+        tracing::warn!("THE CLUSTER'S PORT IS OPEN: {OPEN_CLUSTER_PORT}");
+    }
     if !shared.config.bind.is_loopback() && shared.tokens.are_none() {
         tracing::warn!(
             bind = %shared.config.bind,

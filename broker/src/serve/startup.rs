@@ -18,7 +18,7 @@ use crate::front_end::{FrontEnd, HTTP, PROTOCOL_PORT, Task, Threads};
 use crate::metrics::Metrics;
 use crate::net::Shared;
 use crate::policies::Policies;
-use crate::shard::{Command, Ended, Fault, Shard, ShardDeps, Started, Unsaved};
+use crate::shard::{Command, Ended, Fault, Shard, ShardDeps, Started, Unsaved, check_markers};
 use crate::tls::{Peers, Tls, TlsConfig};
 use crate::token::Tokens;
 use crate::traces::Tracer;
@@ -42,6 +42,7 @@ pub(super) async fn start(
     node_name: Option<String>,
     stop: &mut Boxed<'_, ()>,
 ) -> Result<Option<(Running, Ports)>, ServeError> {
+    check_markers(&config).map_err(|error| not_started(&config, error.into()))?;
     let config = Arc::new(config);
     let metrics = Arc::new(Metrics::with_log_counter(Arc::clone(&config.log_lines_dropped)));
     let protect = |files: Option<TlsConfig>, peers| {

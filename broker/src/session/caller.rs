@@ -3,6 +3,8 @@
 use std::fmt;
 use std::sync::Arc;
 
+use qwerq_proto::mask::Reveal;
+
 use crate::token::Principal;
 
 /// The client behind a session.
@@ -14,6 +16,8 @@ pub struct Caller {
     pub peer: Arc<str>,
     /// The interface that it uses.
     pub interface: Interface,
+    /// Whether it asks for the real values of masked fields.
+    pub reveal: Reveal,
 }
 
 /// The interface that a session uses.
@@ -64,6 +68,7 @@ impl Caller {
             principal: Principal::Anonymous(Arc::default()),
             peer: "a test".into(),
             interface: Interface::Protocol,
+            reveal: Reveal::Never,
         })
     }
 }

@@ -35,6 +35,7 @@ use super::publish::relations::Unique;
 use super::publish::rules::RuleTime;
 use super::records::eviction::Eviction;
 use super::schedules::encodings::Encodings;
+use super::screen::reveals::Reveals;
 use super::storage::backup::Backups;
 use super::waiting::Waiting;
 use crate::config::Commits;
@@ -81,6 +82,7 @@ pub(super) struct Leader {
     pub(super) failed_attempts: FailedAttempts,
     pub(super) failure_streaks: FailureStreaks,
     pub(super) progress: Reports,
+    pub(super) reveals: Reveals,
     pub(super) last_backup: LastBackup,
     pub(super) redrive_cursors: RedriveCursors,
     /// The queues for which a warning about dropped results has been logged.
@@ -127,6 +129,7 @@ impl Leader {
             failed_attempts: FailedAttempts::default(),
             failure_streaks: FailureStreaks::default(),
             progress: Reports::default(),
+            reveals: Reveals::default(),
             last_backup: LastBackup::default(),
             redrive_cursors: RedriveCursors::default(),
             warned_of_dropped_results: BTreeSet::default(),

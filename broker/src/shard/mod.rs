@@ -38,6 +38,7 @@ mod queries;
 mod records;
 mod replication;
 mod schedules;
+mod screen;
 mod start;
 mod storage;
 mod task_thread;
@@ -95,6 +96,7 @@ pub use queries::Query;
 #[cfg(test)]
 pub(crate) use replication::simulated::Member;
 pub use start::StartError;
+pub(crate) use start::protection::check_markers;
 pub(crate) use start::{ShardDeps, Started};
 
 /// The maximum number of commands per turn, so that replies and deliveries are not delayed for

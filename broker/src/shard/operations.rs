@@ -31,7 +31,7 @@ macro_rules! handle {
 
 impl Shard {
     /// Runs an operation and queues its reply. An operation with a large reply may run again, so it
-    /// must change nothing.
+    /// must change nothing but the audit trail.
     pub(super) fn operate(
         &mut self,
         context: RequestContext,
@@ -44,7 +44,9 @@ impl Shard {
             QueueDelete(queue) => self.committer(context).queue_delete(requester, &queue.name),
             QueueInfo(queue) => self.view().queue_info(&queue.name),
             QueuePurge(queue) => self.committer(context).queue_purge(requester, &queue.name),
-            RecordList(list) => self.reader().record_list(list),
+            RecordList(list) => self.screened(requester, &list.queue, |shard, screen| {
+                shard.reader().record_list(screen, list)
+            }),
             RecordsPurge(queue) => self.committer(context).records_purge(requester, &queue.name),
             QueueList(list) => self.view().queue_list(requester, list),
             GroupCreate(group) => self.planner().group_create(group, context.created_group),
@@ -58,7 +60,9 @@ impl Shard {
             GroupDelete(group) => self.committer(context).group_delete(group),
             Seek(group) => self.committer(context).seek(group),
             GroupPreview(group) => self.committer(context).group_preview(group),
-            ChangePreview(change) => self.preview_change(change),
+            ChangePreview(change) => self.screened(requester, &change.queue, |shard, screen| {
+                shard.preview_change(screen, change)
+            }),
             CommitOffset(commit) => self.committer(context).commit_offset(commit),
             SchemaGet(get) => self.view().schema_get(get),
             SchemaList(list) => self.view().schema_list(requester, list),
@@ -69,15 +73,19 @@ impl Shard {
                 self.start_read(requester, self.view().schema_counts(requester, &queue.name))
             },
             SchemaDelete(queue) => self.committer(context).schema_delete(&queue.name),
-            Peek(peek) => deferred(if peek.filter.is_empty() {
-                self.peek(requester, peek)
-            } else {
-                self.search(requester, peek)
+            Peek(peek) => self.screened(requester, &peek.queue, |shard, screen| {
+                deferred(if peek.filter.is_empty() {
+                    shard.peek(requester, screen, peek)
+                } else {
+                    shard.search(requester, screen, peek)
+                })
             }),
-            PeekDelayed(peek) => self.reader().peek_delayed(peek),
+            PeekDelayed(peek) => self.screened(requester, &peek.queue, |shard, screen| {
+                shard.reader().peek_delayed(screen, peek)
+            }),
             Dump(dump) => {
                 let (mut reader, cursors) = self.reader_with_cursors();
-                reader.dump(&mut cursors.dumps, requester.session, dump)
+                reader.dump(&mut cursors.dumps, requester, dump)
             },
             CancelDelayed(cancel) => deferred(self.cancel_delayed(requester, cancel)),
             Explain(explain) => {
@@ -89,8 +97,12 @@ impl Shard {
             MessageStatus(status) => {
                 self.start_read(requester, self.view().message_status(requester, status))
             },
-            MessageList(list) => self.reader().message_list(list),
-            MessageGet(name) => self.reader().message_get(name),
+            MessageList(list) => self.screened(requester, &list.queue, |shard, screen| {
+                shard.reader().message_list(screen, list)
+            }),
+            MessageGet(name) => self.screened(requester, &name.queue, |shard, screen| {
+                shard.reader().message_get(screen, name)
+            }),
             MessageRetry(name) => self.committer(context).intervene(name, Intervention::Retry),
             MessageReject(name) => {
                 self.committer(context).intervene(name, Intervention::Reject(&name.reason))
@@ -102,14 +114,18 @@ impl Shard {
             DelayedRun(name) => self.run_delayed(requester, name),
             SetRelease(request) => self.committer(context).release_set(request),
             MessageDrop(name) => self.committer(context).intervene(name, Intervention::Drop),
-            DeadLettersByError(dead_letters) => {
-                self.admin(context).dead_letters_by_error(dead_letters)
-            },
+            DeadLettersByError(wanted) => self.screened(requester, &wanted.queue, |shard, screen| {
+                shard.admin(context).dead_letters_by_error(screen, wanted)
+            }),
             History(history) => self.history_get(requester, history),
-            RefusalsGet(queue) => self.refusals_get(&queue.name),
-            DeadLetters(dead_letters) => self.admin(context).dead_letters(dead_letters),
+            RefusalsGet(queue) => self.refusals_get(requester, &queue.name),
+            DeadLetters(wanted) => self.screened(requester, &wanted.queue, |shard, screen| {
+                shard.admin(context).dead_letters(screen, wanted)
+            }),
             Redrive(redrive) => self.committer(context).redrive(requester, redrive),
-            MessagesPurge(purge) => self.committer(context).messages_purge(purge),
+            MessagesPurge(purge) => self.screened(requester, &purge.queue, |shard, screen| {
+                shard.committer(context).messages_purge(screen, purge)
+            }),
             DeadLettersPurge(dead_letters) => {
                 self.committer(context).dead_letters_purge(requester, dead_letters)
             },
@@ -119,7 +135,7 @@ impl Shard {
             ScheduleResume(schedule) => self.committer(context).schedule_resume(schedule),
             ScheduleRun(schedule) => self.committer(context).schedule_run(schedule),
             ScheduleDelete(schedule) => self.committer(context).schedule_delete(schedule),
-            ScheduleInfo(schedule) => self.view().schedule_info(schedule),
+            ScheduleInfo(schedule) => self.view().schedule_info(requester, schedule),
             ScheduleList(list) => self.view().schedule_list(requester, list),
             Audit(audit) => Ok(self.view().audit(audit)),
             TokenCreate(create) => self.committer(context).token_create(requester, create),
@@ -128,6 +144,8 @@ impl Shard {
             TokenList(_) => Ok(self.view().token_list()),
             Backup(backup) => deferred(self.backup(requester, backup)),
         });
+        self.audit_reveals()?;
+
         // After the reply, because it may close the requester's own connection.
         if succeeded
             && let Operation::TokenCreate(wire::TokenCreate { name, .. })

@@ -28,6 +28,7 @@ macro_rules! view {
             failed_attempts: &$shard.leader.failed_attempts,
             failure_streaks: &$shard.leader.failure_streaks,
             progress: &$shard.leader.progress,
+            reveals: &$shard.leader.reveals,
         }
     };
 }

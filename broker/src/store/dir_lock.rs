@@ -3,11 +3,12 @@
 //! The lock is an `flock`, so it ends with its process. The file's text only names the holder in
 //! the error of a second process.
 
-use std::fs::{self, File, OpenOptions, TryLockError};
+use std::fs::{self, File, TryLockError};
 use std::io::{self, Read as _, Seek as _, Write as _};
 use std::path::Path;
 
 use super::StoreError;
+use crate::system::private;
 
 /// Holds a data directory until dropped.
 #[derive(Debug)]
@@ -18,10 +19,10 @@ pub(super) struct DirLock {
 impl DirLock {
     /// Creates the directory if necessary, and locks it.
     pub(super) fn take(dir: &Path) -> Result<Self, StoreError> {
-        fs::create_dir_all(dir)
+        private::create_dir_all(dir)
             .map_err(|source| denied(existing(dir), "create a directory in", source))?;
         let path = dir.join("lock");
-        let mut file = OpenOptions::new()
+        let mut file = private::options()
             .read(true)
             .write(true)
             .create(true)

@@ -9,7 +9,7 @@
 //! hold; `builder.rs` writes them.
 
 use std::fs;
-use std::io;
+use std::io::{self, Write as _};
 use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::{Path, PathBuf};
 
@@ -17,6 +17,7 @@ use super::dir_lock::{DirLock, denied};
 use super::{FILE, Store, StoreError, is_missing_or_empty};
 use crate::files::DiskFiles;
 use crate::journal::{self, Journal};
+use crate::system::private;
 
 /// The marker file for complete new files. It contains the name of the folder for the old files, or
 /// is empty if they are to be deleted.
@@ -111,7 +112,7 @@ impl Replacement {
             return Err(io::ErrorKind::AlreadyExists.into());
         }
         empty(&self.folder)?;
-        fs::create_dir_all(self.store_dir())?;
+        private::create_dir_all(self.store_dir())?;
         // After a kill the broker must be able to remove the folder.
         self.give_to_owner()?;
         sync(&self.data_dir)
@@ -161,10 +162,10 @@ impl Replacement {
     /// Syncs the new files, and writes the marker that declares them complete.
     fn complete(&self, aside: Option<&str>) -> io::Result<()> {
         let unnamed = self.folder.join(INCOMPLETE);
-        fs::write(&unnamed, aside.unwrap_or_default())?;
+        private::create_file(&unnamed)?.write_all(aside.unwrap_or_default().as_ref())?;
         // These folders need the same owner.
         for name in ["store", "journal"] {
-            fs::create_dir_all(self.folder.join(REPLACED).join(name))?;
+            private::create_dir_all(self.folder.join(REPLACED).join(name))?;
         }
         self.give_to_owner()?;
         sync(&unnamed)?;
@@ -205,7 +206,7 @@ fn switch(data_dir: &Path, folder: &Path) -> io::Result<()> {
     let [new, old, old_aside] = [folder, data_dir, &aside].map(|dir| dir.join("store").join(FILE));
     if new.exists() {
         if old.exists() {
-            fs::create_dir_all(aside.join("store"))?;
+            private::create_dir_all(aside.join("store"))?;
             rename(&old, &old_aside)?;
         }
         rename(&new, &old)?;
@@ -232,7 +233,7 @@ fn switch(data_dir: &Path, folder: &Path) -> io::Result<()> {
 
 /// Moves the files of a journal to another folder.
 fn move_journal(from: &Path, to: &Path) -> io::Result<()> {
-    fs::create_dir_all(to)?;
+    private::create_dir_all(to)?;
     let names =
         fs::read_dir(from)?.map(|file| Ok(file?.file_name())).collect::<io::Result<Vec<_>>>()?;
     names

@@ -1,7 +1,8 @@
 //! Linux-specific functionality, one file per feature, with portable fallbacks for other systems.
 //!
 //! The feature `portable` selects the fallbacks on Linux too, so that the tests can run with them.
-//! `past.rs` is the same on all systems: it shifts their clocks for the demo.
+//! `past.rs` is the same on all systems: it shifts their clocks for the demo. `private.rs` creates
+//! files that only their owner can read.
 
 mod file_cache;
 mod file_limit;
@@ -9,6 +10,7 @@ mod holes;
 pub mod memory;
 mod notsent_lowat;
 pub(crate) mod past;
+pub(crate) mod private;
 mod remote;
 mod scheduling_delay;
 mod steady_clock;

@@ -146,7 +146,8 @@ impl Grants {
     }
 
     /// Returns whether they grant `right` for a whole queue. Dead letters belong to their source
-    /// queue: `look` and `monitor` on it apply to them too, and `manage` allows everything else.
+    /// queue: `look`, `check` and `monitor` on it apply to them too, and `manage` allows everything
+    /// else.
     #[must_use]
     pub fn allow(&self, right: Right, queue: &str) -> bool {
         let (right, queue) = match queue.strip_suffix(DLQ_SUFFIX) {
@@ -189,7 +190,7 @@ impl Grants {
     #[must_use]
     pub fn allow_any(&self, queue: &str) -> bool {
         match queue.ends_with(DLQ_SUFFIX) {
-            true => self.allow(Right::Look, queue),
+            true => self.allow(Right::Check, queue),
             false => self
                 .0
                 .iter()

@@ -14,6 +14,9 @@ pub enum Right {
     /// See metrics, counts and options, but nothing that a message or a handler's error contains.
     /// It allows only the requests and views that name it.
     Monitor,
+    /// See declarations, contracts, clients and counts, as `gen` and `apply --check` need. It shows
+    /// nothing that a message or a handler's error contains.
+    Check,
     /// See statistics, stored messages, and why they are not delivered.
     Look,
     /// Register contracts, and choose the active version.
@@ -26,12 +29,13 @@ pub enum Right {
 
 impl Right {
     /// All permissions.
-    pub const ALL: [Right; 9] = [
+    pub const ALL: [Right; 10] = [
         Right::Publish,
         Right::Consume,
         Right::Call,
         Right::Serve,
         Right::Monitor,
+        Right::Check,
         Right::Look,
         Right::Contract,
         Right::Manage,
@@ -47,6 +51,7 @@ impl Right {
             Right::Call => "call",
             Right::Serve => "serve",
             Right::Monitor => "monitor",
+            Right::Check => "check",
             Right::Look => "look",
             Right::Contract => "contract",
             Right::Manage => "manage",
@@ -66,12 +71,13 @@ impl Right {
             Right::Admin => true,
             Right::Manage => other == Right::Manage || other.only_views(),
             Right::Look => other.only_views(),
+            Right::Check => matches!(other, Right::Check | Right::Monitor),
             _ => self == other,
         }
     }
 
-    /// Returns whether this is `look` or `monitor`.
+    /// Returns whether this is `look`, `check` or `monitor`.
     pub(super) fn only_views(self) -> bool {
-        matches!(self, Right::Look | Right::Monitor)
+        matches!(self, Right::Look | Right::Check | Right::Monitor)
     }
 }

@@ -397,6 +397,9 @@ fn message(queue: &Queue, id: &str, number: u64) -> wire::PublishItem {
     string::encode(1, &id.to_owned(), &mut payload);
     string::encode(2, &subject, &mut payload);
     int64::encode(3, &(490 + chance % 200 * 100).cast_signed(), &mut payload);
+    if queue.name == "payments" {
+        string::encode(4, &format!("4000 0000 0000 {:04}", chance % 10_000), &mut payload);
+    }
     let ordering_key = if is_stock { subject } else { String::new() };
     wire::PublishItem { payload: payload.into(), ordering_key, ..wire::PublishItem::default() }
 }

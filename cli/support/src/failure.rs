@@ -306,6 +306,9 @@ fn next_step(refusal: &Refusal, queue: Option<&str>) -> Option<String> {
                 .into()
         }
         Code::Unauthorized => "set the token with --auth-token or QWERQ_AUTH_TOKEN".into(),
+        Code::Forbidden if refusal.detail("field").is_some() => {
+            "select by a field that is not masked, or add --reveal".into()
+        }
         Code::Forbidden => {
             "use another token, or ask an admin to create one with that permission".into()
         }

@@ -12,7 +12,7 @@
 //! |---|---|
 //! | `repeat` | when a client may send it again after a lost connection: `always`, or another function of `op.rs`; without it never |
 //! | `id` | when it must carry a request id, in the same form |
-//! | `needs` | what the token must allow: a variant of the broker's `Need`. `Monitor` is only for replies without data from messages |
+//! | `needs` | what the token must allow: a variant of the broker's `Need`. `Monitor` and `Check` are only for replies without data from messages. A reply with such data must pass through a `Screen` |
 //! | `queue` | the field that names the queue; without it the request is about no queue |
 //! | `also` | a function of the broker's `session/request.rs` for a permission or an audit name that depends on other fields |
 //! | `audit` | the action in the audit trail; without it the trail records only a missing permission, under the name of the opcode |
@@ -70,7 +70,7 @@ macro_rules! opcode_table {
                 GroupPreview = 0x52, "GROUP_PREVIEW", client, GroupRequest -> Done
                     { repeat: always, needs: Right(Manage), queue: queue, also: group_claim };
                 ChangePreview = 0x53, "CHANGE_PREVIEW", client, ChangePreview -> ChangeEffect
-                    { repeat: always, needs: Right(Look), queue: queue };
+                    { repeat: always, needs: Right(Check), queue: queue };
                 QueueCreate = 0x60, "QUEUE_CREATE", client, QueueCreate -> QueueInfoResponse
                     { repeat: always, needs: Right(Manage), queue: name, also: creating, audit: "queue.create" };
                 QueueUpdate = 0x61, "QUEUE_UPDATE", client, QueueUpdate -> QueueInfoResponse
@@ -139,11 +139,11 @@ macro_rules! opcode_table {
                 SchemaDelete = 0x72, "SCHEMA_DELETE", client, QueueName -> Done
                     { needs: Right(Contract), queue: name, audit: "contract.delete" };
                 SchemaClients = 0x73, "SCHEMA_CLIENTS", client, QueueName -> SchemaClientsResponse
-                    { repeat: always, needs: Right(Look), queue: name };
+                    { repeat: always, needs: Right(Check), queue: name };
                 ClientList = 0xec, "CLIENT_LIST", client, ClientList -> ClientListResponse
-                    { repeat: always, needs: Seen(Look), queue: queue, also: single_queue_claim, large: true };
+                    { repeat: always, needs: Seen(Check), queue: queue, also: single_queue_claim, large: true };
                 SchemaCounts = 0xda, "SCHEMA_COUNTS", client, QueueName -> SchemaCountsResponse
-                    { repeat: always, id: always, needs: Right(Look), queue: name };
+                    { repeat: always, id: always, needs: Right(Check), queue: name };
                 ScheduleCreate = 0xa8, "SCHEDULE_CREATE", client, ScheduleSet -> ScheduleInfoResponse
                     { repeat: always, needs: Right(Manage), queue: queue, also: publishing, audit: "schedule.create" };
                 ScheduleUpdate = 0xa9, "SCHEDULE_UPDATE", client, ScheduleSet -> ScheduleInfoResponse
@@ -157,9 +157,9 @@ macro_rules! opcode_table {
                 ScheduleDelete = 0xad, "SCHEDULE_DELETE", client, ScheduleName -> Done
                     { needs: Right(Manage), queue: queue, also: publishing, audit: "schedule.delete" };
                 ScheduleInfo = 0xae, "SCHEDULE_INFO", client, ScheduleName -> ScheduleInfoResponse
-                    { repeat: always, needs: Right(Look), queue: queue, large: true };
+                    { repeat: always, needs: Right(Check), queue: queue, large: true };
                 ScheduleList = 0xaf, "SCHEDULE_LIST", client, ScheduleList -> ScheduleListResponse
-                    { repeat: always, needs: Seen(Look), queue: queue, also: single_queue_claim, large: true };
+                    { repeat: always, needs: Seen(Check), queue: queue, also: single_queue_claim, large: true };
                 Audit = 0x75, "AUDIT", client, Audit -> AuditRecords { repeat: always, needs: Right(Admin), large: true };
                 TokenCreate = 0x80, "TOKEN_CREATE", client, TokenCreate -> Done { needs: Right(Admin), audit: "token.create" };
                 TokenRotate = 0x81, "TOKEN_ROTATE", client, TokenRotate -> Done { needs: Right(Admin), audit: "token.rotate" };

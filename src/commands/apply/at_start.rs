@@ -10,7 +10,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use qwerq::{Client, Dial, Reconnect};
+use qwerq::{Client, Dial, Reconnect, Reveal};
 use qwerq_broker::front_end::{Broker, Phase};
 use qwerq_broker::problems::Skipped;
 use qwerq_proto::{COMMAND_LINE, ErrorCode};
@@ -208,6 +208,7 @@ async fn connect(broker: &Broker) -> Result<Client, Failure> {
         let builder = Client::builder("localhost:0")
             .name(COMMAND_LINE)
             .version(env!("CARGO_PKG_VERSION"))
+            .reveal(Reveal::IfPermitted)
             .dial(dial.clone());
         match builder
             .token(token)

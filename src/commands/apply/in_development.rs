@@ -24,7 +24,7 @@ pub(crate) fn run(config: &Path, broker: &BrokerArgs) -> Result<(), Failure> {
     let queues = super::read(config, &mut report)?;
     let all = ["*".to_owned()];
     broker::block_on(async {
-        let client = broker.connect().await?;
+        let client = broker.connect_with(qwerq::Reveal::IfPermitted).await?;
         let run = Run {
             broker: Registry::Live(&client),
             compiled: Compiled::default(),

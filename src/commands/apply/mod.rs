@@ -31,6 +31,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use qwerq::Client;
+use qwerq::Reveal;
 use qwerq_broker::{SCHEDULES_BYTES_MAX, SCHEDULES_MAX};
 use qwerq_codegen::config::CONFIG;
 use qwerq_proto::{name, size};
@@ -83,7 +84,7 @@ pub(crate) struct ApplyArgs {
     /// Print the plan without applying it; exit with 4 if there are changes
     #[arg(long)]
     dry_run: bool,
-    /// Change nothing; exit with 1 if `apply` would refuse the file. Needs only the `look`
+    /// Change nothing; exit with 1 if `apply` would refuse the file. Needs only the `check`
     /// permission
     #[arg(long, conflicts_with = "dry_run")]
     check: bool,
@@ -122,7 +123,7 @@ pub(crate) fn run(args: &ApplyArgs) -> Result<(), Failure> {
     take_over.check(&queues)?;
 
     broker::block_on(async {
-        let client = args.broker.connect().await?;
+        let client = args.broker.connect_with(Reveal::IfPermitted).await?;
         let run = Run {
             broker: Registry::Live(&client),
             compiled: plan::Compiled::default(),

@@ -8,7 +8,7 @@ use qwerq_proto::{DEAD_LETTER_RULE, FILTER_RULE, FIND_RULE, LANE_RULE, SCHEDULE_
 use super::protected::{self, ProtectedArgs};
 use super::source::FileArgs;
 use super::{finding, shadow, value_rules};
-use crate::broker::{self, BrokerArgs};
+use crate::broker::{self, BrokerArgs, RevealArg};
 use crate::failure::Failure;
 use crate::input::queue_arg::QueueArg;
 use crate::output::Output;
@@ -38,6 +38,8 @@ pub(super) struct CheckArgs {
     #[arg(long)]
     json: bool,
     #[command(flatten)]
+    reveal: RevealArg,
+    #[command(flatten)]
     broker: BrokerArgs,
 }
 
@@ -51,7 +53,7 @@ pub(super) async fn run(args: CheckArgs) -> Result<(), Failure> {
             args.result.as_deref(),
         )?
     };
-    let client = args.broker.connect().await?;
+    let client = args.broker.connect_with(args.reveal).await?;
     let checked = args
         .protected
         .register(&client, candidate.clone(), None)

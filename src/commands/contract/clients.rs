@@ -78,7 +78,7 @@ async fn of_name(client: &Client, name: &str, is_router: bool) -> Result<Vec<Cli
         }
     };
 
-    // Job types without the `look` permission are left out, unless none would remain.
+    // Job types without the `check` permission are left out, unless none would remain.
     let mut uses = Vec::new();
     let mut refusals = Vec::new();
     for job in jobs.keys() {

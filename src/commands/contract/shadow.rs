@@ -4,7 +4,7 @@
 use qwerq::{Client, Peeked};
 use qwerq_contracts::{Answer, Contract, Unknown, Violation, ViolationKind};
 use qwerq_proto::wire::SchemaRegister;
-use qwerq_proto::{ErrorCode, name};
+use qwerq_proto::{ErrorCode, mask, name};
 use serde_json::{Value, json};
 
 use super::value_rules::now_ms;
@@ -142,6 +142,7 @@ async fn check_delayed(
             .await
             .map_err(|error| broker::failure(error, Some(queue)))?;
         for stored in &page.messages {
+            check_is_unmasked(queue, &stored.message)?;
             delayed.messages += 1;
             if let Some(violation) = refusal(&stored.message) {
                 delayed.refused += 1;
@@ -183,7 +184,19 @@ async fn newest(
 }
 
 async fn peek(client: &Client, queue: &str, from: u64) -> Result<Vec<Peeked>, Failure> {
-    client.peek(queue, from, PAGE).await.map_err(|error| broker::failure(error, Some(queue)))
+    let messages = client.peek(queue, from, PAGE).await;
+    let messages = messages.map_err(|error| broker::failure(error, Some(queue)))?;
+    messages.iter().try_for_each(|message| check_is_unmasked(queue, message))?;
+    Ok(messages)
+}
+
+/// Fails for a masked payload, because the verdict would be about the mask.
+fn check_is_unmasked(queue: &str, message: &Peeked) -> Result<(), Failure> {
+    if !mask::is_masked(&message.payload) {
+        return Ok(());
+    }
+    Err(Failure::failed(format!("cannot check the messages of {queue}, which have masked fields"))
+        .next_step("add --reveal, which needs the `manage` permission"))
 }
 
 impl Shadow {

@@ -6,7 +6,7 @@ use super::by_error;
 use super::choice::{ChoiceArgs, DeadLetters};
 use super::dead_letter::{self, DeadLetter};
 use super::sources::Sources;
-use crate::broker::BrokerArgs;
+use crate::broker::{BrokerArgs, RevealArg};
 use crate::commands::router::RouterArgs;
 use crate::failure::Failure;
 use crate::output::Output;
@@ -25,11 +25,13 @@ pub(super) struct ListArgs {
     #[command(flatten)]
     choice: ChoiceArgs,
     #[command(flatten)]
+    reveal: RevealArg,
+    #[command(flatten)]
     broker: BrokerArgs,
 }
 
 pub(super) async fn run(mut args: ListArgs) -> Result<(), Failure> {
-    let client = args.broker.connect().await?;
+    let client = args.broker.connect_with(args.reveal).await?;
     let mut sources = Sources::resolve(&client, &mut args.choice, &args.router).await?;
     if args.by_error {
         return by_error::run(&client, &args.choice, sources, &args.broker, args.json).await;

@@ -4,7 +4,7 @@ use clap::Args;
 
 use super::choice::{ChoiceArgs, DeadLetters};
 use super::sources::Sources;
-use crate::broker::BrokerArgs;
+use crate::broker::{BrokerArgs, RevealArg};
 use crate::commands::router::RouterArgs;
 use crate::failure::Failure;
 use crate::output::Output;
@@ -20,11 +20,13 @@ pub(super) struct PeekArgs {
     #[command(flatten)]
     choice: ChoiceArgs,
     #[command(flatten)]
+    reveal: RevealArg,
+    #[command(flatten)]
     broker: BrokerArgs,
 }
 
 pub(super) async fn run(mut args: PeekArgs) -> Result<(), Failure> {
-    let client = args.broker.connect().await?;
+    let client = args.broker.connect_with(args.reveal).await?;
     let mut sources = Sources::resolve(&client, &mut args.choice, &args.router).await?;
     let mut output = Output::until_closed();
     while let Some(choice) = sources.next_choice() {

@@ -4,7 +4,7 @@ use clap::Args;
 use qwerq_json::Purged;
 
 use super::choice::ChoiceArgs;
-use crate::broker::{self, BrokerArgs};
+use crate::broker::{self, BrokerArgs, RevealArg};
 use crate::failure::Failure;
 use crate::input::confirmation::ConfirmationArgs;
 use crate::output::search::SearchReport;
@@ -20,6 +20,8 @@ pub(super) struct PurgeArgs {
     #[command(flatten)]
     choice: ChoiceArgs,
     #[command(flatten)]
+    reveal: RevealArg,
+    #[command(flatten)]
     broker: BrokerArgs,
 }
 
@@ -27,7 +29,7 @@ pub(super) async fn run(mut args: PurgeArgs) -> Result<(), Failure> {
     let queue = &args.choice.queue().to_owned();
     args.confirmation
         .ask(&format!("permanently remove {} of queue {queue}", args.choice.words()))?;
-    let client = args.broker.connect().await?;
+    let client = args.broker.connect_with(args.reveal).await?;
     args.choice.resolve(&client).await;
     let report = SearchReport::on(progress::spinner("{spinner} removing ({elapsed}){msg}"));
     let watcher = |step: &_| report.step(step);

@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::choice::ChoiceArgs;
 use super::sources::Sources;
-use crate::broker::{self, BrokerArgs, valid_name};
+use crate::broker::{self, BrokerArgs, RevealArg, valid_name};
 use crate::commands::router::RouterArgs;
 use crate::failure::Failure;
 use crate::output::search::SearchReport;
@@ -33,6 +33,8 @@ pub(super) struct RedriveArgs {
     #[command(flatten)]
     choice: ChoiceArgs,
     #[command(flatten)]
+    reveal: RevealArg,
+    #[command(flatten)]
     broker: BrokerArgs,
 }
 
@@ -42,7 +44,7 @@ pub(super) async fn run(mut args: RedriveArgs) -> Result<(), Failure> {
         (None, true) => RedriveTo::AllGroups,
         (None, false) => RedriveTo::Group,
     };
-    let client = args.broker.connect().await?;
+    let client = args.broker.connect_with(args.reveal).await?;
     let mut sources = Sources::resolve(&client, &mut args.choice, &args.router).await?;
     let queue = args.choice.queue();
     let report = SearchReport::on(progress::spinner("{spinner} redriving ({elapsed}){msg}"));

@@ -13,6 +13,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use qwerq::Reveal;
 use qwerq::Schema;
 use qwerq_codegen::config::{CONFIG, matches};
 use qwerq_proto::name;
@@ -100,7 +101,7 @@ pub(crate) fn run(args: &ExportArgs) -> Result<(), Failure> {
 
 /// Reads the selected queues, and their active contracts.
 async fn read(args: &ExportArgs) -> Result<(setup::Found, BTreeMap<String, Schema>), Failure> {
-    let client = args.broker.connect().await?;
+    let client = args.broker.connect_with(Reveal::IfPermitted).await?;
     let is_wanted = |queue: &str| {
         args.queues.is_empty() || args.queues.iter().any(|pattern| matches(pattern, queue))
     };
@@ -118,6 +119,20 @@ async fn read(args: &ExportArgs) -> Result<(setup::Found, BTreeMap<String, Schem
         );
         return Err(Failure::failed(format!("{what}; nothing is written"))
             .next_step("`qwer-q queue list` shows the queues that the token can view"));
+    }
+
+    for (queue, setup) in queues {
+        let mut declared = setup.schedules.iter().filter(|(_, it)| !it.is_from_code);
+        if let Some((name, _)) = declared.find(|(_, it)| it.is_masked()) {
+            let what = format!(
+                "the token may not read the whole message of schedule {name} of {queue}; nothing \
+                 is written"
+            );
+            return Err(Failure::failed(what).next_step(
+                "use a token with `look` for the queue, or `manage` if its contract masks fields; \
+                 or select other queues with --queue",
+            ));
+        }
     }
 
     let active = queues.values().filter_map(|queue| queue.info.contract.as_ref());

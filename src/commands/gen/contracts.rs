@@ -134,7 +134,7 @@ pub(super) async fn of_broker(
             && !queues.iter().any(|listed| listed.name == *queue)
         {
             output::note(format!(
-                "note: the token lacks the `look` permission for {queue}, so its groups in \
+                "note: the token lacks the `check` permission for {queue}, so its groups in \
                  qwerq.lock were not updated"
             ));
             of_broker.insert(queue.clone(), groups.clone());

@@ -255,7 +255,7 @@ fn subset(plan: &Plan, queue: &str) -> Option<Vec<String>> {
 }
 
 /// Returns the queue's schema mode and compatibility rule. Current brokers send both with the
-/// `active` contract. Otherwise they need the `look` permission, or the defaults are assumed.
+/// `active` contract. Otherwise they need the `check` permission, or the defaults are assumed.
 async fn options(
     client: &Client,
     queue: &str,

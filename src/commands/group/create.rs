@@ -1,6 +1,7 @@
 //! `qwer-q group create`.
 
 use clap::Args;
+use qwerq::Reveal;
 use qwerq::StartAt;
 use qwerq_proto::wire;
 
@@ -30,7 +31,8 @@ pub(super) struct CreateArgs {
 
 pub(super) async fn run(args: CreateArgs) -> Result<(), Failure> {
     let (queue, group) = args.name.names();
-    let client = args.broker.connect().await?;
+    // A filter on a masked field needs the real values for its counts.
+    let client = args.broker.connect_with(Reveal::IfPermitted).await?;
     let mut counts = Vec::new();
     if args.filter.is_some() {
         let changes =

@@ -1,13 +1,13 @@
 //! `qwer-q group update`.
 
 use clap::Args;
-use qwerq::Client;
+use qwerq::{Client, Reveal};
 use qwerq_proto::controls::named;
 use qwerq_proto::wire;
 use qwerq_text::quantity::counted;
 
 use super::GroupOfQueueArgs;
-use crate::broker::BrokerArgs;
+use crate::broker::{BrokerArgs, RevealArg};
 use crate::commands::control::{self, Change};
 use crate::commands::preview;
 use crate::failure::Failure;
@@ -31,6 +31,8 @@ pub(super) struct UpdateArgs {
     #[command(flatten)]
     confirmation: ConfirmationArgs,
     #[command(flatten)]
+    reveal: RevealArg,
+    #[command(flatten)]
     broker: BrokerArgs,
 }
 
@@ -38,7 +40,9 @@ pub(super) async fn run(mut args: UpdateArgs) -> Result<(), Failure> {
     args.options.0.filter = args.filter;
     let (queue, group) = args.name.names();
     let changes = args.options.required()?;
-    let client = args.broker.connect().await?;
+    // The confirmation needs the number of lost messages, also for a filter on a masked field.
+    let reveal = if args.dry_run { args.reveal.into() } else { Reveal::IfPermitted };
+    let client = args.broker.connect_with(reveal).await?;
     let change = preview::of_group(queue, group, changes.clone(), None);
     if args.dry_run {
         return preview::dry_run(&client, &named(queue, group, None), change).await;

@@ -5,7 +5,7 @@ use qwerq_json::Lane;
 use qwerq_proto::controls::{lane_name, summary};
 use qwerq_proto::wire::Lanes;
 
-use crate::broker::BrokerArgs;
+use crate::broker::{BrokerArgs, RevealArg};
 use crate::commands::control::{self, list_cell, pauses_cell};
 use crate::failure::Failure;
 use crate::input::queue_arg::{QueueAndGroupArgs, group_help};
@@ -27,11 +27,13 @@ pub(super) struct ListArgs {
     #[arg(long)]
     json: bool,
     #[command(flatten)]
+    reveal: RevealArg,
+    #[command(flatten)]
     broker: BrokerArgs,
 }
 
 pub(super) async fn run(args: ListArgs) -> Result<(), Failure> {
-    let client = args.broker.connect().await?;
+    let client = args.broker.connect_with(args.reveal).await?;
     let group = args.target.group.as_deref();
     let lanes = match client.list_lanes(&args.target.queue, group, args.limit).await {
         Ok(lanes) => lanes,

@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use super::{explained, retrying, view};
 use crate::broker::records::RecordPages;
-use crate::broker::{BrokerArgs, suggestion};
+use crate::broker::{BrokerArgs, RevealArg, suggestion};
 use crate::commands::dlq::choice::{ChoiceArgs, DeadLetters};
 use crate::commands::dlq::dead_letter;
 use crate::commands::router::RouterArgs;
@@ -67,6 +67,8 @@ pub(super) struct ListArgs {
     /// Print one JSON object per line
     #[arg(long)]
     json: bool,
+    #[command(flatten)]
+    reveal: RevealArg,
     #[command(flatten)]
     broker: BrokerArgs,
 }
@@ -126,7 +128,7 @@ pub(super) async fn run(args: ListArgs) -> Result<(), Failure> {
         ));
     }
 
-    let client = args.broker.connect().await?;
+    let client = args.broker.connect_with(args.reveal).await?;
     if args.by_error {
         let ListArgs { target, router, broker, json, .. } = &args;
         return retrying::list_by_error(&client, target, router, broker, *json).await;

@@ -11,8 +11,8 @@ use qwerq_proto::wire;
 use serde_json::{Value, json};
 
 use super::{NameArgs, explained, view};
-use crate::broker::BrokerArgs;
 use crate::broker::records::RecordPages;
+use crate::broker::{BrokerArgs, RevealArg};
 use crate::commands::dlq::choice::{ChoiceArgs, DeadLetters};
 use crate::commands::dlq::dead_letter::{self, DeadLetter};
 use crate::failure::Failure;
@@ -41,6 +41,8 @@ pub(super) struct ShowArgs {
     #[arg(long)]
     json: bool,
     #[command(flatten)]
+    reveal: RevealArg,
+    #[command(flatten)]
     broker: BrokerArgs,
 }
 
@@ -59,7 +61,7 @@ struct Shown {
 }
 
 pub(super) async fn run(args: ShowArgs) -> Result<(), Failure> {
-    let client = args.broker.connect().await?;
+    let client = args.broker.connect_with(args.reveal).await?;
     let mut output = Output::stdout();
     let Shown { line, delay, groups, mut stacks, dead_letters, records } = match &args.delay_key {
         Some(key) => {

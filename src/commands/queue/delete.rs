@@ -37,7 +37,16 @@ pub(super) async fn run(args: DeleteArgs) -> Result<(), Failure> {
     };
     let mut deleted = vec![name];
     let mut kept = Vec::new();
-    match client.delete_queue(name).await {
+    let mut outcome = client.delete_queue(name).await;
+    // The broker keeps a contract with masks for as long as its dead letters need it.
+    let blocker = outcome.as_ref().err().and_then(|it| it.refusal()?.detail("dead_letter_queue"));
+    if let Some((dlq, _)) = dlq.as_ref().filter(|_| args.with_dead_letters)
+        && blocker == Some(dlq)
+    {
+        client.purge_queue(dlq).await?;
+        outcome = client.delete_queue(name).await;
+    }
+    match outcome {
         // An earlier run may have deleted the queue but not its dead letters.
         Err(error) if args.with_dead_letters && dlq.is_some() && is_missing(&error) => {
             deleted.clear()

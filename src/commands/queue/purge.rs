@@ -5,7 +5,7 @@ use qwerq_proto::wire;
 use qwerq_text::quantity::counted;
 
 use super::{DestroyArgs, messages};
-use crate::broker;
+use crate::broker::{self, RevealArg};
 use crate::failure::Failure;
 use crate::input::filter;
 use crate::output::search::SearchReport;
@@ -22,6 +22,8 @@ pub(super) struct PurgeArgs {
     /// Count the messages that --lane or --where selects, without removing them
     #[arg(long, requires = "some")]
     dry_run: bool,
+    #[command(flatten)]
+    reveal: RevealArg,
     #[command(flatten)]
     destroy: DestroyArgs,
 }
@@ -53,9 +55,9 @@ pub(super) async fn run(args: PurgeArgs) -> Result<(), Failure> {
     say(format!("removed {} from queue {name}", messages(removed)))
 }
 
-async fn some(
-    PurgeArgs { selection: Selection { lane, expression }, dry_run, destroy, finished }: PurgeArgs,
-) -> Result<(), Failure> {
+async fn some(args: PurgeArgs) -> Result<(), Failure> {
+    let PurgeArgs { selection, dry_run, destroy, finished, reveal } = args;
+    let Selection { lane, expression } = selection;
     let name = &*destroy.queue;
     if !dry_run {
         let action =
@@ -63,7 +65,7 @@ async fn some(
         destroy.confirmation.ask(&format!("{action} of queue {name}, which --dry-run counts"))?;
     }
 
-    let client = destroy.broker.connect().await?;
+    let client = destroy.broker.connect_with(reveal).await?;
     let purge = wire::MessagesPurge {
         queue: name.to_owned(),
         lane,

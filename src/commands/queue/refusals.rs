@@ -7,7 +7,7 @@ use qwerq_proto::wire::Refusal;
 use qwerq_text::timestamp;
 
 use super::messages;
-use crate::broker::BrokerArgs;
+use crate::broker::{BrokerArgs, RevealArg};
 use crate::failure::Failure;
 use crate::input::queue_arg::QueueArg;
 use crate::output::Output;
@@ -20,12 +20,14 @@ pub(super) struct RefusalsArgs {
     #[arg(long)]
     json: bool,
     #[command(flatten)]
+    reveal: RevealArg,
+    #[command(flatten)]
     broker: BrokerArgs,
 }
 
 pub(super) async fn run(args: RefusalsArgs) -> Result<(), Failure> {
     let queue: &str = &args.queue;
-    let refusals = args.broker.connect().await?.refusals(queue).await?;
+    let refusals = args.broker.connect_with(args.reveal).await?.refusals(queue).await?;
     let mut output = Output::stdout();
     if args.json {
         for refusal in refusals {

@@ -1,18 +1,28 @@
 //! `qwer-q schedule info`.
 
+use clap::Args;
 use qwerq_json::Schedule;
 use qwerq_proto::duration;
 use qwerq_proto::wire::{PublishItem, ScheduleInfo, ScheduleTime};
 use serde_json::{Value, json};
 
 use super::{NameArgs, view};
+use crate::broker::RevealArg;
 use crate::broker::contract::JsonContract;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::output::table::Table;
 
-pub(super) async fn run(args: &NameArgs) -> Result<(), Failure> {
-    let client = args.broker.connect().await?;
+#[derive(Debug, Args)]
+pub(super) struct InfoArgs {
+    #[command(flatten)]
+    reveal: RevealArg,
+    #[command(flatten)]
+    schedule: NameArgs,
+}
+
+pub(super) async fn run(InfoArgs { reveal, schedule: args }: &InfoArgs) -> Result<(), Failure> {
+    let client = args.broker.connect_with(*reveal).await?;
     let mut info =
         client.schedule_info(&args.queue, &args.name).await.map_err(|error| args.failure(error))?;
     let contract = JsonContract::fetch(&client, &args.queue, None).await?;

@@ -63,7 +63,7 @@ enum ScheduleCommand {
         after_help = "Examples:\n  qwer-q schedule info nightly -q reports\n  qwer-q schedule \
             info nightly -q reports --json | jq .next"
     )]
-    Info(NameArgs),
+    Info(info::InfoArgs),
     /// Pause a schedule. Runs are skipped until it is resumed
     #[command(after_help = "Examples:\n  qwer-q schedule pause nightly -q reports")]
     Pause(NameArgs),

@@ -120,7 +120,6 @@ pub(crate) fn run(args: ServeArgs) -> Result<(), Failure> {
     for warning in sources.warnings.iter().map(String::as_str).chain(UNOPTIMISED_WARNING) {
         tracing::warn!("{warning}");
     }
-    warn_if_cluster_is_open(&settings);
     let data_dir = std::path::absolute(&settings.data_dir);
     let data_dir = data_dir.as_ref().unwrap_or(&settings.data_dir);
     tracing::info!(path = %data_dir.display(), "using the data directory");
@@ -256,6 +255,7 @@ fn config(settings: Settings, log_lines_dropped: Arc<AtomicU64>) -> Result<Confi
         batch_interval: settings.batch_interval,
         clients_known_after: settings.clients_known_after,
         auth_token: settings.auth_token,
+        allow_open: settings.allow_open,
         tokens: settings.tokens,
         sync_delay: Duration::ZERO,
         commits: commits()?,
@@ -406,21 +406,6 @@ fn own_variables() -> Result<BTreeMap<String, String>, Failure> {
                 .next_step("set it to valid UTF-8 text")),
         };
     named.filter(|(name, _)| name.starts_with("QWERQ_")).map(as_text).collect()
-}
-
-fn warn_if_cluster_is_open(settings: &Settings) {
-    let nodes_are_known = settings.auth_token.is_some()
-        || (settings.tls_cluster_ca.is_some() && !settings.tls_is_optional);
-    if settings.cluster_node_id.is_some()
-        && !settings.cluster_bind.ip().is_loopback()
-        && !nodes_are_known
-    {
-        tracing::warn!(
-            bind = %settings.cluster_bind,
-            "THE CLUSTER'S PORT IS OPEN: anyone who can reach this address can act as a node and \
-             change all data; set the same --auth-token-file on all nodes"
-        );
-    }
 }
 
 #[cfg(test)]

@@ -63,6 +63,7 @@ pub(crate) struct Settings {
     pub(crate) auth_token: Option<Secret>,
     /// Read into `auth_token` by `sources.rs`.
     pub(crate) auth_token_file: Option<PathBuf>,
+    pub(crate) allow_open: bool,
     /// Read by `declared.rs`.
     pub(crate) tokens: Vec<Declared>,
     /// PEM certificate file; `None` disables TLS.
@@ -127,6 +128,7 @@ impl Default for Settings {
             batch_interval: Duration::ZERO,
             auth_token: None,
             auth_token_file: None,
+            allow_open: false,
             tokens: Vec::new(),
             tls_cert: None,
             tls_key: None,
@@ -284,6 +286,17 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
         default: "",
         doc: "Read the admin token from this file. Newlines around the token are ignored.",
         set: |s, text| store(&mut s.auth_token_file, path(text).map(Some)),
+    },
+    BrokerSetting {
+        flag: "allow-open",
+        short: None,
+        placeholder: "true|false",
+        default: "false",
+        doc: "Start without a token, although this data directory has required one. It is needed \
+            only once.",
+        set: |s, text| {
+            store(&mut s.allow_open, one_of(text, &["true", "false"]).map(|t| t == "true"))
+        },
     },
     BrokerSetting {
         flag: "tls-cert",

@@ -129,6 +129,7 @@ impl Sources {
 
         for setting in BROKER_SETTINGS {
             self.apply(setting, &mut settings)?;
+            self.check_directory(setting, &settings)?;
             self.warn_if_overridden(setting, &settings);
         }
         for option in queue_default_settings() {
@@ -173,17 +174,53 @@ impl Sources {
         })
     }
 
-    /// Warns if a variable has replaced a different value of the file. An image or a unit may set
-    /// variables that the operator does not know about. `applied` has the value in force.
+    /// Returns whether a variable has replaced a different value of the file. An image or a unit
+    /// may set variables that the operator does not know about. `applied` has the value in force.
+    fn is_overridden<S>(&self, setting: &S, applied: &S::Target) -> bool
+    where
+        S: Setting<Target: Clone + PartialEq>,
+    {
+        let Some((Source::Environment, _)) = self.find(setting) else { return false };
+        let Some(text) = self.file.get(&setting.key()) else { return false };
+        // Compare the parsed values, because `60s` is the same as `1m`.
+        let mut from_file = applied.clone();
+        setting.set(&mut from_file, text).is_err() || from_file != *applied
+    }
+
+    /// Refuses two different data directories. The broker would store its messages in a folder
+    /// that the operator neither mounts nor backs up.
+    fn check_directory(
+        &self,
+        setting: &impl Setting<Target = Settings>,
+        applied: &Settings,
+    ) -> Result<(), Failure> {
+        if setting.flag() != "data-dir" || !self.is_overridden(setting, applied) {
+            return Ok(());
+        }
+        let in_file = &self.file[&setting.key()];
+        let resolved =
+            |path: &Path| path.canonicalize().or_else(|_| std::path::absolute(path)).ok();
+        if resolved(Path::new(in_file)) == resolved(&applied.data_dir) {
+            return Ok(());
+        }
+
+        let text = format!(
+            "`data_dir` in {} is {in_file}, but {} is {}",
+            self.file_name,
+            setting.variable(),
+            applied.data_dir.display()
+        );
+        Err(Failure::usage(text).next_step(
+            "remove the key to use the variable's folder, where earlier versions stored the data, \
+             or set QWERQ_DATA_DIR to an empty string to use the file's",
+        ))
+    }
+
     fn warn_if_overridden<S>(&mut self, setting: &S, applied: &S::Target)
     where
         S: Setting<Target: Clone + PartialEq>,
     {
-        let Some((Source::Environment, _)) = self.find(setting) else { return };
-        let Some(text) = self.file.get(&setting.key()) else { return };
-        // Compare the parsed values, because `60s` is the same as `1m`.
-        let mut from_file = applied.clone();
-        if setting.set(&mut from_file, text).is_err() || from_file != *applied {
+        if setting.flag() != "data-dir" && self.is_overridden(setting, applied) {
             self.warn_of_override(&setting.variable(), &setting.key());
         }
     }
@@ -322,7 +359,6 @@ mod tests {
     fn only_a_variable_that_replaces_a_different_value_of_the_file_causes_a_warning() {
         const LONG: &str = "0123456789abcdef0123456789abcdef";
         for (variable, value, file, ignored) in [
-            ("QWERQ_DATA_DIR", "/data", "data_dir = '/mnt'", Some("data_dir")),
             ("QWERQ_DATA_DIR", "/data", "data_dir = '/data/'", None),
             ("QWERQ_DATA_DIR", "", "data_dir = '/mnt'", None),
             ("QWERQ_DATA_DIR", "/data", "", None),
@@ -347,6 +383,21 @@ mod tests {
         let mut with_flag = sources(&[("port", "3")], &[("QWERQ_PORT", "2")], "port = 1");
         with_flag.settings().expect("good values");
         assert_eq!(with_flag.warnings, [""; 0]);
+    }
+
+    #[test]
+    fn two_different_data_directories_are_refused_unless_a_flag_decides() {
+        let variable = [("QWERQ_DATA_DIR", "/data")];
+        let refusal = sources(&[], &variable, "data_dir = '/mnt'").settings().expect_err("two");
+        let report = refusal.report();
+        assert!(report.contains("/mnt") && report.contains("QWERQ_DATA_DIR is /data"), "{report}");
+
+        let decided = sources(&[("data-dir", "/srv")], &variable, "data_dir = '/mnt'").settings();
+        assert_eq!(decided.expect("the flag wins").data_dir, Path::new("/srv"));
+
+        let here = std::env::current_dir().expect("a folder").join("data");
+        let absolute = [("QWERQ_DATA_DIR", here.to_str().expect("a UTF-8 path"))];
+        sources(&[], &absolute, "data_dir = 'data'").settings().expect("they are the same folder");
     }
 
     #[test]

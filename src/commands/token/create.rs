@@ -23,6 +23,7 @@ Examples:
   qwer-q token create billing --consume orders --publish 'invoices.*'
   qwer-q token create mailer --consume orders:mailer
   qwer-q token create ci --contract '*' --expires 90d
+  qwer-q token create ci --check '*'
   qwer-q token create prometheus --monitor '*' --json | jq -r .secret";
 
 #[derive(Debug, Args)]

@@ -21,7 +21,10 @@ pub(super) struct PermissionArgs {
     /// View metrics, counts and problems, without payloads, headers, keys or error texts
     #[arg(long, value_name = "QUEUE[,QUEUE...]", value_delimiter = ',')]
     monitor: Vec<String>,
-    /// View stored messages, dead letters, and why a message is waiting; includes --monitor
+    /// Run `gen`, `gen verify` and `apply --check`, without reading messages; includes --monitor
+    #[arg(long, value_name = "QUEUE[,QUEUE...]", value_delimiter = ',')]
+    check: Vec<String>,
+    /// View stored messages, dead letters, and why a message is waiting; includes --check
     #[arg(long, value_name = "QUEUE[,QUEUE...]", value_delimiter = ',')]
     look: Vec<String>,
     /// Register contracts, and choose the active version
@@ -45,6 +48,7 @@ impl PermissionArgs {
             ("call", self.call),
             ("serve", self.serve),
             ("monitor", self.monitor),
+            ("check", self.check),
             ("look", self.look),
             ("contract", self.contract),
             ("manage", self.manage),

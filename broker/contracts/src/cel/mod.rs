@@ -21,7 +21,7 @@ mod parser;
 pub(crate) mod print;
 pub(crate) mod program;
 pub(crate) mod selection;
-mod signatures;
+pub(crate) mod signatures;
 mod strings;
 mod time;
 pub(crate) mod types;

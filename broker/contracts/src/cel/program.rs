@@ -12,14 +12,14 @@ use crate::values::{
 
 #[derive(Debug)]
 pub(crate) struct Program {
-    pub(super) root: Node,
+    pub(crate) root: Node,
     /// The number of `Memoized` nodes.
     pub(super) memos: usize,
     pub(crate) uses_now: bool,
 }
 
 #[derive(Debug)]
-pub(super) enum Node {
+pub(crate) enum Node {
     Constant(Constant),
     This,
     Now,
@@ -61,14 +61,14 @@ pub(super) enum Node {
 
 /// A comprehension macro over a list or the keys of a map.
 #[derive(Debug)]
-pub(super) struct Loop {
-    pub(super) kind: LoopKind,
-    pub(super) range: Node,
-    pub(super) condition: Node,
+pub(crate) struct Loop {
+    pub(crate) kind: LoopKind,
+    pub(crate) range: Node,
+    pub(crate) condition: Node,
 }
 
 #[derive(Debug)]
-pub(super) enum LoopKind {
+pub(crate) enum LoopKind {
     All,
     Exists,
     ExistsOne,
@@ -78,7 +78,7 @@ pub(super) enum LoopKind {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Comparison {
+pub(crate) enum Comparison {
     Equal,
     NotEqual,
     Less,
@@ -88,7 +88,7 @@ pub(super) enum Comparison {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Arithmetic {
+pub(crate) enum Arithmetic {
     Add,
     Subtract,
     Multiply,
@@ -97,7 +97,7 @@ pub(super) enum Arithmetic {
 }
 
 #[derive(Debug, Clone, PartialEq)]
-pub(super) enum Constant {
+pub(crate) enum Constant {
     Null,
     Bool(bool),
     Int(i64),

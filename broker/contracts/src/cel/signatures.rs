@@ -3,7 +3,7 @@
 use super::types::Type;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Function {
+pub(crate) enum Function {
     Size,
     Matches,
     Unique,
@@ -18,7 +18,7 @@ pub(super) enum Function {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Conversion {
+pub(crate) enum Conversion {
     Dyn,
     Bool,
     Int,
@@ -31,7 +31,7 @@ pub(super) enum Conversion {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum TextFunction {
+pub(crate) enum TextFunction {
     Contains,
     StartsWith,
     EndsWith,
@@ -50,7 +50,7 @@ pub(super) enum TextFunction {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum TextFormat {
+pub(crate) enum TextFormat {
     Email,
     Hostname,
     Ip,
@@ -61,7 +61,7 @@ pub(super) enum TextFormat {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum TimePart {
+pub(crate) enum TimePart {
     FullYear,
     Month,
     Date,
@@ -76,7 +76,7 @@ pub(super) enum TimePart {
 
 /// How a function is written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Style {
+pub(crate) enum Style {
     /// `f(a, b)`
     Function,
     /// `a.f(b)`

@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, HashMap};
 
 use prost_reflect::{DynamicMessage, Kind, MapKey, MessageDescriptor, ReflectMessage as _, Value};
+use qwerq_proto::mask::{MASK, NUMBERS_FIELD};
 
+use super::HIDDEN_WHOLE;
 use super::decode::any_type;
 use super::display::Viewer;
 use super::error::JsonError;
@@ -12,6 +14,7 @@ use super::time::Time;
 use super::tree::Json;
 use super::well_known::WellKnown;
 use super::{field_mask, scalar};
+use crate::masks::listed_numbers;
 
 /// The maximum nesting depth of messages. It is twice a payload's limit, because an `Any` can hold
 /// another payload.
@@ -44,6 +47,9 @@ pub(super) fn payload(
     let decoded = DynamicMessage::decode(descriptor.clone(), payload);
     message(
         &decoded.map_err(|error| {
+            if payload == MASK.as_bytes() {
+                return JsonError::new(HIDDEN_WHOLE);
+            }
             JsonError::new(format!("not a {}: {error}", descriptor.full_name()))
         })?,
         level,
@@ -122,10 +128,34 @@ fn entries(message: &DynamicMessage, level: Level<'_>) -> Result<Vec<(String, Js
         }
     }
 
+    mask_entries(message, &mut numbered);
+
     // Minus zero can appear twice.
     numbered.sort_by_key(|(number, _)| *number);
     numbered.dedup_by_key(|(number, _)| *number);
     Ok(numbered.into_iter().map(|(_, entry)| entry).collect())
+}
+
+/// Shows the fields that the broker has masked as [`MASK`], whatever their type.
+fn mask_entries(message: &DynamicMessage, numbered: &mut Vec<(u32, (String, Json))>) {
+    let mut list = Vec::new();
+    for field in message.unknown_fields().filter(|field| field.number() == NUMBERS_FIELD) {
+        field.encode(&mut list);
+    }
+    if list.is_empty() {
+        return;
+    }
+
+    let masked = listed_numbers(&list);
+    numbered.retain(|(number, _)| !masked.contains(number));
+    let descriptor = message.descriptor();
+    for number in masked {
+        let field = descriptor.get_field(number).map(|field| Field::of(&field));
+        let extension = || descriptor.get_extension(number).map(|it| Field::of_extension(&it));
+        if let Some(field) = field.or_else(extension) {
+            numbered.push((number, (field.json_name, Json::String(MASK.to_owned()))));
+        }
+    }
 }
 
 /// Converts a field. Returns `None` if it has no known value, such as a number that a closed enum

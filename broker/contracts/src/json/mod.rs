@@ -41,6 +41,10 @@ pub use self::{
     zero_enums::name_zero_enums,
 };
 
+/// Why a payload that the broker has hidden as a whole has no JSON form.
+pub const HIDDEN_WHOLE: &str = "the payload is masked as a whole, because its secrets cannot be \
+    told from the rest; --reveal shows it";
+
 /// Converts JSON text to a payload.
 ///
 /// # Errors

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use prost_reflect::{DynamicMessage, Kind, MessageDescriptor, ReflectMessage as _, Value};
+use qwerq_proto::mask::{NUMBERS_FIELD, SIGNATURE_FIELD};
 
 use super::decode::any_type;
 use super::encode::DEPTH_MAX;
@@ -24,7 +25,8 @@ fn search_message(message: &DynamicMessage, depth: usize, found: &mut BTreeSet<S
     if depth > DEPTH_MAX {
         return;
     }
-    for unknown in message.unknown_fields() {
+    let is_data = |number| !matches!(number, NUMBERS_FIELD | SIGNATURE_FIELD);
+    for unknown in message.unknown_fields().filter(|field| is_data(field.number())) {
         found.insert(format!("field {} of {}", unknown.number(), message.descriptor().full_name()));
     }
     for (field, value) in message.fields() {

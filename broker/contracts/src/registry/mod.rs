@@ -6,6 +6,7 @@
 mod choice;
 mod deleted;
 mod filters;
+mod masks;
 mod misread;
 mod readings;
 mod rules;
@@ -14,7 +15,10 @@ mod unregistered;
 use std::{
     collections::HashMap,
     hash::BuildHasher,
-    sync::{Arc, Mutex, PoisonError, Weak},
+    sync::{
+        Arc, Mutex, PoisonError, Weak,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use arc_swap::ArcSwap;
@@ -43,6 +47,8 @@ pub struct Registry {
     filters: filters::RecentFilters,
     readings: readings::Readings,
     unregistered: unregistered::Unregistered,
+    /// Whether a contract with masks was ever installed.
+    has_masks: AtomicBool,
 }
 
 type Shard = HashMap<String, Arc<QueueContract>, FxBuildHasher>;
@@ -58,6 +64,8 @@ pub struct QueueContract {
     retired: Vec<u32>,
     /// The queue's option `rules`, or `None` until `set_rules` sets it.
     rules: Option<Rules>,
+    /// Whether one of the versions has masks.
+    has_masks: bool,
 }
 
 /// One version of a queue's contract.
@@ -151,6 +159,7 @@ impl Default for Registry {
             filters: Default::default(),
             readings: Default::default(),
             unregistered: Default::default(),
+            has_masks: AtomicBool::new(false),
         }
     }
 }
@@ -259,6 +268,8 @@ impl Registry {
             next.get(queue).map(|known| QueueContract::clone(known)).unwrap_or_default();
         change(&mut contracts);
         contracts.index_fingerprints();
+        contracts.has_masks = contracts.versions.iter().any(|it| it.contract.has_masks());
+        self.has_masks.fetch_or(contracts.has_masks, Ordering::Release);
         let contracts = Arc::new(contracts);
         next.insert(queue.to_owned(), Arc::clone(&contracts));
         shard.store(Arc::new(next));

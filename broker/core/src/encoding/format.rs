@@ -85,6 +85,9 @@ impl Format {
     /// Adds the records of `apply`.
     pub const DECLARATIONS: Format = Format(14);
 
+    /// Adds the permission `check`.
+    pub const CHECK_PERMISSION: Format = Format(14);
+
     /// Adds the origin of a queue that is a copy.
     pub(crate) const COPIES: Format = Format(14);
 

@@ -137,7 +137,7 @@ pub async fn all(
             .map_or_else(String::new, |known| known.client.clone())
     };
     let responders = state.broker.responders().into_iter().filter(|(_, of, ..)| {
-        caller.principal.may(Right::Look, of) && queue.is_none_or(|queue| queue == of)
+        caller.principal.may(Right::Check, of) && queue.is_none_or(|queue| queue == of)
     });
     let responder = |(key, queue, bounds, calls): (
         qwerq_core::SubscriptionKey,

@@ -185,7 +185,14 @@ pub(crate) async fn delete(
 ) -> Result<StatusCode, Problem> {
     let dead_letters = wire::QueueName { name: format!("{name}.dlq") };
     let is_missing = |error: &wire::Error| error.known_code() == Some(ErrorCode::QueueNotFound);
-    let gone = session.ask(op::QueueDelete, &wire::QueueName { name }).await;
+    let queue = wire::QueueName { name };
+    let mut gone = session.ask(op::QueueDelete, &queue).await;
+    // The broker keeps a contract with masks for as long as its dead letters need it.
+    let blocker = gone.as_ref().err().and_then(|error| error.details.get("dead_letter_queue"));
+    if query.with_dead_letters && blocker == Some(&dead_letters.name) {
+        session.ask(op::QueuePurge, &dead_letters).await?;
+        gone = session.ask(op::QueueDelete, &queue).await;
+    }
     if query.with_dead_letters && gone.as_ref().err().is_none_or(is_missing) {
         match session.ask(op::QueueDelete, &dead_letters).await {
             Err(error) if is_missing(&error) => {}

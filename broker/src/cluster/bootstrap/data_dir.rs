@@ -14,6 +14,7 @@ use crate::cluster::raft::applied_state::AppliedState;
 use crate::cluster::raft::hard_state::{self, HardState, HardStateError};
 use crate::files::DiskFiles;
 use crate::store::{Store, StoreError, StoreOptions, begin_journal};
+use crate::system::private;
 
 const INCOMING: &str = "incoming";
 const COMPLETE: &str = "complete";
@@ -44,7 +45,7 @@ pub(crate) fn begin_incoming(data_dir: &Path) -> io::Result<PathBuf> {
         fs::remove_dir_all(&incoming)?;
     }
     let store = incoming.join("store");
-    fs::create_dir_all(&store)?;
+    private::create_dir_all(&store)?;
     Ok(store)
 }
 
@@ -61,8 +62,8 @@ pub(crate) fn forget_incoming(data_dir: &Path) -> io::Result<()> {
 /// Leaves a marker that makes the next startup delete the store and the journal.
 pub(crate) fn discard_data(data_dir: &Path) -> io::Result<()> {
     let incoming = data_dir.join(INCOMING);
-    fs::create_dir_all(&incoming)?;
-    fs::File::create(incoming.join(DISCARD)).map(drop)
+    private::create_dir_all(&incoming)?;
+    private::create_file(incoming.join(DISCARD)).map(drop)
 }
 
 /// Syncs the snapshot, and marks it as complete.
@@ -71,8 +72,9 @@ pub(crate) fn complete_incoming(data_dir: &Path) -> io::Result<()> {
     sync(&incoming.join("store"))?;
     sync(data_dir)?;
     let complete = incoming.join(COMPLETE);
-    let marked =
-        fs::File::create(&complete).and_then(|file| file.sync_all()).and_then(|()| sync(&incoming));
+    let marked = private::create_file(&complete)
+        .and_then(|file| file.sync_all())
+        .and_then(|()| sync(&incoming));
     if marked.is_err() && fs::remove_file(&complete).is_err() && complete.exists() {
         // The marker exists and cannot be removed. The next start would install the snapshot, and
         // lose all later writes to the old files. So the snapshot counts as complete, and the node
@@ -171,7 +173,7 @@ pub(crate) fn name_for_damaged(data_dir: &Path) -> String {
 /// directory.
 pub(crate) fn set_aside(data_dir: &Path) -> Result<PathBuf, DataDirError> {
     let place = data_dir.join(name_for_damaged(data_dir));
-    fs::create_dir(&place).map_err(on(&place, "creating it"))?;
+    private::create_dir(&place).map_err(on(&place, "creating it"))?;
     for name in ["store", "journal"] {
         let from = data_dir.join(name);
         if from.exists() {

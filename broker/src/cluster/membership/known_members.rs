@@ -13,6 +13,7 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::raft::hard_state::HardState;
+use crate::system::private;
 
 /// The file's name, in the data directory.
 pub(crate) const NAME: &str = "members.json";
@@ -42,7 +43,7 @@ impl KnownMembers {
     /// Replaces the file; durable on return.
     pub(crate) fn save(&self, data_dir: &Path) -> io::Result<()> {
         let new = data_dir.join(format!("{NAME}.new"));
-        let mut file = fs::File::create(&new)?;
+        let mut file = private::create_file(&new)?;
         file.write_all(&serde_json::to_vec(self)?)?;
         file.sync_all()?;
         fs::rename(&new, data_dir.join(NAME))?;

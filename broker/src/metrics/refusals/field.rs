@@ -5,7 +5,7 @@ use std::borrow::Cow;
 
 /// `lines[3].price` becomes `lines.price`. Paths do not quote a map key, so a key ends at the first
 /// `]` that ends a step.
-pub(in crate::metrics) fn field_of(path: &str) -> Cow<'_, str> {
+pub(crate) fn field_of(path: &str) -> Cow<'_, str> {
     if !path.contains('[') {
         return Cow::Borrowed(path);
     }

@@ -13,7 +13,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use qwerq_proto::{name, wire};
 
-pub(super) use field::field_of;
+pub(crate) use field::field_of;
 use queue::{Batch, OfQueue};
 
 /// The limits for queues that are known to exist.

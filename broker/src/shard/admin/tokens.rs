@@ -1,14 +1,15 @@
 //! Creates, rotates and revokes tokens, and updates the shared table in which connections look them
 //! up. `crate::token` defines their stored form.
 
-use qwerq_core::Body;
+use qwerq_core::{Body, Format};
 use qwerq_proto::{ErrorCode, Opcode, encode_frame, wire};
 
 use super::committer::Committer;
 use super::{Admin, Planner};
+use crate::config::OPEN_CLUSTER_PORT;
 use crate::session::Requester;
 use crate::shard::connections::reply::{Handled, Reply};
-use crate::token::Record;
+use crate::token::{Record, Right};
 
 /// The maximum number of tokens per broker.
 const TOKENS_MAX: usize = 10_000;
@@ -82,6 +83,16 @@ impl Planner<'_> {
             return Err(ErrorCode::InvalidArgument.with(format!(
                 "there are {TOKENS_MAX} tokens already, which is the limit; revoke some"
             )));
+        }
+
+        let has_check = create.rights.iter().any(|it| it.right == Right::Check.name());
+        if has_check && self.view.state.format() < Format::CHECK_PERMISSION {
+            let text = "the cluster cannot store the permission `check` yet; upgrade all its nodes";
+            return Err(ErrorCode::Unsupported.with(text));
+        }
+        if self.view.deps.config.is_cluster_port_open() {
+            return Err(ErrorCode::InvalidArgument
+                .with(format!("a token would protect nothing: {OPEN_CLUSTER_PORT}")));
         }
 
         if self.view.deps.tokens.are_none() && !record.is_valid_admin() {

@@ -39,7 +39,7 @@ impl View<'_> {
         let mut queues: Vec<&Queue> = if list.queue.is_empty() {
             let rest =
                 self.state.queue_named(first).into_iter().chain(self.state.queues_after(first));
-            rest.filter(|queue| principal.may(Right::Look, &queue.name))
+            rest.filter(|queue| principal.may(Right::Check, &queue.name))
                 .take(PAGE_MAX + 1)
                 .collect()
         } else {

@@ -464,7 +464,7 @@ impl View<'_> {
         let principal = self.principal(requester)?;
         let mut bytes = 0;
         for copy in copies_of(self.state, queue) {
-            if bytes < LISTED_BYTES_MAX && principal.may(Right::Look, &copy.name) {
+            if bytes < LISTED_BYTES_MAX && principal.may(Right::Check, &copy.name) {
                 bytes += copy.name.len();
                 reply.copies.push(copy.name.to_string());
             } else {

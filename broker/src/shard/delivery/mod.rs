@@ -43,6 +43,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::connections::reply;
 use super::lookup::{Gaps, peeked, queue_of};
+use super::screen::Screen;
 use super::{Fault, Shard};
 use crate::limits::{ALLOWANCE_BYTES, DELIVER_BYTES};
 use crate::session::Requester;
@@ -367,7 +368,12 @@ impl Shard {
     }
 
     /// Handles a PEEK without a filter, which returns messages without leasing them.
-    pub(super) fn peek(&mut self, requester: Requester, peek: &wire::Peek) -> Result<(), Fault> {
+    pub(super) fn peek(
+        &mut self,
+        requester: Requester,
+        screen: &Screen,
+        peek: &wire::Peek,
+    ) -> Result<(), Fault> {
         let queue = match queue_of(&self.state, &peek.queue) {
             Ok(queue) => queue,
             Err(error) => {
@@ -383,7 +389,14 @@ impl Shard {
                 break;
             }
             gaps.reach(seq);
-            let put = |stored: &[u8]| put_peeked(&mut fetched, seq, gaps.take(), stored);
+            let put = |stored: &[u8]| {
+                put_peeked(
+                    &mut fetched,
+                    seq,
+                    gaps.take(),
+                    &screen.stored(&queue.name, seq, stored),
+                );
+            };
             self.payloads.with(queue.id, seq, put)?;
         }
         if fetched.is_empty() {

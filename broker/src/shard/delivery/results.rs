@@ -19,6 +19,7 @@ use crate::shard::Shard;
 use crate::shard::connections::reply;
 use crate::shard::dead_letters::postponed::not_written_yet;
 use crate::shard::records::SettleDetails;
+use crate::shard::screen::INVALID_RESULT;
 
 /// The reply to a request about one lease.
 pub(super) fn settled_one(outcome: Result<(), wire::Error>) -> wire::Settled {
@@ -183,7 +184,7 @@ impl Shard {
         id: LeaseId,
         error: wire::Error,
     ) -> wire::Error {
-        let text = format!("the result of the handler is wrong: {}", error.message);
+        let text = format!("{INVALID_RESULT}{}", error.message);
         let proposal = match self.leader.dispatch.reject_result(
             &self.state,
             now,

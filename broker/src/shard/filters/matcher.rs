@@ -60,6 +60,16 @@ impl Matcher {
         self.others.holder = Arc::clone(&holder.name);
     }
 
+    /// Returns the compiled filter and its contract version.
+    pub(in crate::shard) fn compiled(&self) -> (&Arc<ContractVersion>, &Filter) {
+        (&self.version, &self.filter)
+    }
+
+    /// Returns the queue that holds the messages.
+    pub(super) fn holder(&self) -> &str {
+        &self.others.holder
+    }
+
     /// Whether a group's filter definitely does not match a payload that its version accepts.
     pub(super) fn rejects(&self, payload: &[u8]) -> bool {
         matches!(self.filter.matches(payload, 0), Ok(false))

@@ -4,8 +4,8 @@
 //! It changes nothing, and keeps no state between steps. `admin/` validates the changes as if they
 //! were to be applied.
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::{Buf, BufMut, Bytes};
 use std::sync::Arc;
@@ -13,6 +13,7 @@ use std::sync::Arc;
 use qwerq_contracts::registry::Registry;
 use qwerq_core::dispatch::{GroupKey, Held};
 use qwerq_core::options::Mode;
+use qwerq_core::stored::Fields;
 use qwerq_core::{Dispatch, Group, Queue, Seq, State};
 use qwerq_proto::{ErrorCode, wire};
 
@@ -20,6 +21,7 @@ use super::matcher::Matcher;
 use crate::shard::Shard;
 use crate::shard::connections::reply::Handled;
 use crate::shard::lookup::{queue_of, start_of};
+use crate::shard::screen::Screen;
 
 /// Where a step begins. The client carries it from one step to the next.
 struct Cursor {
@@ -58,11 +60,14 @@ impl Cursor {
 /// The groups of a queue as a change would leave them.
 struct Groups<'a> {
     registry: &'a Arc<Registry>,
+    screen: &'a Screen,
     queue: &'a Queue,
     /// The new filter of each group whose filter changes. An empty text removes it.
     changed: BTreeMap<&'a str, &'a str>,
     /// The new groups: where each begins, and its filter.
     new: Vec<(Seq, &'a str)>,
+    /// The filters that the request names.
+    requested: BTreeSet<&'a str>,
     compiled: BTreeMap<&'a str, Option<Matcher>>,
 }
 
@@ -75,7 +80,12 @@ impl<'a> Groups<'a> {
                 new.insert(Matcher::new(self.registry, &self.queue.name, expression).ok())
             }
         };
-        matcher.as_ref().is_none_or(|matcher| matcher.lets_pass(stored))
+        let Some(matcher) = matcher else { return true };
+        // The verdicts of a group's current filter are no secret.
+        let is_requested = self.requested.contains(expression);
+        let may_evaluate = !is_requested
+            || self.screen.may_evaluate(&self.queue.name, matcher, Fields::of(stored));
+        !may_evaluate || matcher.lets_pass(stored)
     }
 
     /// The groups that would lose a message, and whether it would be left without a group.
@@ -125,6 +135,7 @@ impl Shard {
     /// Handles CHANGE_PREVIEW.
     pub(in crate::shard) fn preview_change(
         &mut self,
+        screen: &Screen,
         request: &wire::ChangePreview,
     ) -> Handled<wire::ChangeEffect> {
         // Commit first, to include earlier publishes and settlements.
@@ -134,9 +145,11 @@ impl Shard {
         let mut cursor = Cursor::read(queue, &request.after)?;
         let mut groups = Groups {
             registry: &self.deps.registry,
+            screen,
             queue,
             changed: BTreeMap::new(),
             new: Vec::new(),
+            requested: BTreeSet::new(),
             compiled: BTreeMap::new(),
         };
         for wire::GroupUpdate { group, update, create_at } in &request.groups {
@@ -148,6 +161,11 @@ impl Shard {
                     groups.changed.extend(filter.map(|filter| (group.as_str(), filter)))
                 }
             }
+        }
+
+        groups.requested.extend(groups.changed.values().chain(groups.new.iter().map(|(_, it)| it)));
+        for expression in groups.requested.iter().filter(|expression| !expression.is_empty()) {
+            screen.permit_filter(&Matcher::new(groups.registry, &queue.name, expression)?)?;
         }
 
         let has_filters =

@@ -7,7 +7,8 @@
 use prost::Message as _;
 use qwerq_core::Seq;
 use qwerq_core::record::Record;
-use qwerq_proto::{Opcode, encode_payload_frame, wire};
+use qwerq_core::stored::Fields;
+use qwerq_proto::{Excerpt, Opcode, encode_payload_frame, wire};
 
 use super::matcher::Matcher;
 use crate::limits::{LISTED_BYTES_MAX, LISTED_MAX};
@@ -17,14 +18,23 @@ use crate::shard::delivery::put_peeked;
 use crate::shard::inspect::View;
 use crate::shard::jobs::budget::{Budget, Meter};
 use crate::shard::lookup::{Gaps, queue_of, start_of, stored_from};
+use crate::shard::screen::Screen;
 use crate::shard::{Fault, Shard};
 
 /// Why a filter cannot evaluate some records.
 const NO_PAYLOAD: &str = "the record has no payload, because that is larger than 16 KiB";
 
+/// Why a filter cannot evaluate some dead letters of other queues.
+const IS_MASKED: &str = "the expression reads a field that the message's own queue masks, which \
+    needs --reveal and the permission `manage` for that queue";
+
+/// Replaces the reason why a payload with secrets cannot be evaluated, which could quote one.
+const IS_UNREADABLE: &str = "a message with masked fields cannot be evaluated; --reveal shows why";
+
 /// A search step in progress.
 pub(in crate::shard) struct Search {
     pub(in crate::shard) matcher: Matcher,
+    screen: Screen,
     now_ms: u64,
     meter: Meter,
     searched: wire::Searched,
@@ -37,13 +47,23 @@ impl Search {
         self.meter.count(stored.len());
         self.searched.read += 1;
         is_wanted
-            && self.matcher.matches(stored, self.now_ms).unwrap_or_else(|reason| {
+            && self.evaluate(stored).unwrap_or_else(|reason| {
                 if self.searched.unevaluated == 0 {
                     self.searched.reason = reason.into();
                 }
                 self.searched.unevaluated += 1;
                 false
             })
+    }
+
+    fn evaluate(&self, stored: &[u8]) -> Result<bool, Excerpt> {
+        let holder = self.matcher.holder();
+        if !self.screen.may_evaluate(holder, &self.matcher, Fields::of(stored)) {
+            return Err(IS_MASKED.into());
+        }
+        self.matcher.matches(stored, self.now_ms).map_err(|reason| {
+            if self.screen.hides_payload(holder, stored) { IS_UNREADABLE.into() } else { reason }
+        })
     }
 
     /// Like [`Self::takes`], for a record. A record without its payload cannot be evaluated, and
@@ -76,12 +96,19 @@ impl Shard {
     pub(in crate::shard) fn search(
         &mut self,
         requester: Requester,
+        screen: &Screen,
         peek: &wire::Peek,
     ) -> Result<(), Fault> {
         let begun = queue_of(&self.state, &peek.queue).and_then(|queue| {
             Ok((
                 queue.id,
-                Search::begin(self.view(), self.leader.jobs.budget, &queue.name, &peek.filter)?,
+                Search::begin(
+                    self.view(),
+                    self.leader.jobs.budget,
+                    screen,
+                    &queue.name,
+                    &peek.filter,
+                )?,
             ))
         });
         let (id, mut search) = match begun {
@@ -113,7 +140,8 @@ impl Shard {
             gaps.reach(seq);
             let read = self.payloads.with(id, seq, |stored| {
                 if search.takes(stored, true) {
-                    put_peeked(&mut fetched, seq, gaps.take(), stored);
+                    let shown = screen.stored(&queue.name, seq, stored);
+                    put_peeked(&mut fetched, seq, gaps.take(), &shown);
                     found += 1;
                 }
             })?;
@@ -143,12 +171,15 @@ impl Search {
     pub(in crate::shard) fn begin(
         view: View<'_>,
         budget: Budget,
+        screen: &Screen,
         queue: &str,
         expression: &str,
     ) -> Result<Search, wire::Error> {
         let matcher = Matcher::new(&view.deps.registry, queue, expression)?;
+        screen.permit_filter(&matcher)?;
         Ok(Search {
             matcher,
+            screen: screen.clone(),
             now_ms: view.clock.wall(),
             meter: budget.meter(),
             searched: wire::Searched::default(),

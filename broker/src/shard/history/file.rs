@@ -24,6 +24,7 @@ use qwerq_core::QueueId;
 use super::marks::{Kind, MARKS_MAX, Mark, TEXT_BYTES_MAX};
 use super::series::{HOUR, Ring, Scale, Series, Step, WEEK};
 use super::{History, QUEUES_MAX};
+use crate::system::private;
 
 pub(super) const NAME: &str = "history";
 
@@ -48,7 +49,7 @@ impl Unsaved {
     pub(crate) fn save(self) {
         let new = self.path.with_extension("new");
         let written =
-            File::create(&new).and_then(|file| write(&self.history, BufWriter::new(file)));
+            private::create_file(&new).and_then(|file| write(&self.history, BufWriter::new(file)));
         if let Err(error) = written.and_then(|()| fs::rename(&new, &self.path)) {
             tracing::warn!(%error, path = %self.path.display(), "cannot save the metrics history; no message is affected");
             // Free the space, in case the disk is full.

@@ -35,7 +35,7 @@ impl View<'_> {
         queue: &Queue,
     ) -> wire::Controls {
         let controls = self.controls_of(queue);
-        if principal.may(Right::Look, &queue.name) { controls } else { for_monitoring(controls) }
+        if principal.may(Right::Check, &queue.name) { controls } else { for_monitoring(controls) }
     }
 
     fn controls_of(&self, queue: &Queue) -> wire::Controls {

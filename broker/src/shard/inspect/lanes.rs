@@ -10,7 +10,6 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use qwerq_core::controls::{Controls, GroupOptions, LaneException, OwnLimits};
 use qwerq_core::options::Mode;
-use qwerq_core::stored::Fields;
 use qwerq_core::{Group, GroupId, LaneCensus, LaneCount, Queue, QueueId, Space};
 use qwerq_proto::queue_option::given;
 use qwerq_proto::{ErrorCode, Opcode, wire};
@@ -23,6 +22,7 @@ use crate::shard::Fault;
 use crate::shard::connections::reply::{self, Reply};
 use crate::shard::jobs::budget::Meter;
 use crate::shard::lookup::{group_of, queue_of};
+use crate::shard::screen::Screen;
 
 /// The default number of lanes in a reply.
 const LISTED_DEFAULT: usize = 20;
@@ -59,6 +59,7 @@ impl LaneListJob {
 /// A LANE_LIST request and its progress.
 struct Listing {
     requester: Requester,
+    screen: Screen,
     scope: Scope,
     limit: usize,
     stage: Stage,
@@ -128,8 +129,9 @@ impl Reader<'_> {
         } else {
             LISTED_MAX.min(request.limit as usize)
         };
+        let screen = self.view.screen(requester, &queue.name)?;
         let listing =
-            Arc::new(Mutex::new(Listing { requester, scope, limit, stage: Stage::Queued }));
+            Arc::new(Mutex::new(Listing { requester, screen, scope, limit, stage: Stage::Queued }));
         open.push_back(Arc::downgrade(&listing));
         Ok(LaneListJob(listing))
     }
@@ -165,8 +167,11 @@ impl Reader<'_> {
         let scope = listing.scope;
         let Stage::Naming(counts, lanes) = &mut listing.stage else { return Ok(None) };
         for count in counts {
-            match self.name_of_lane(scope, &count, meter)? {
-                Some(name) => lanes.lanes.push(self.view.lane_on_wire(scope, name, &count)),
+            match self.name_of_lane(scope, &listing.screen, &count, meter)? {
+                Some(mut name) => {
+                    listing.screen.lane(&mut name);
+                    lanes.lanes.push(self.view.lane_on_wire(scope, name, &count));
+                }
                 None => lanes.total -= 1,
             }
             if meter.should_yield() {
@@ -181,31 +186,33 @@ impl Reader<'_> {
     fn name_of_lane(
         &mut self,
         scope: Scope,
+        screen: &Screen,
         count: &LaneCount,
         meter: &mut Meter,
     ) -> Result<Option<String>, Fault> {
         let (queue, group) = self.view.listed_scope(scope).expect("this step has found them");
         let exception =
             scopes(queue, group).find_map(|(_, controls)| controls.lanes.get(&count.lane));
-        if exception.is_some() || count.lane == 0 {
-            return Ok(Some(
-                exception.map_or_else(String::new, |exception| exception.name.clone()),
-            ));
+        let known = exception.map(|exception| exception.name.clone());
+        // Only a message tells whether its lane comes from a masked field.
+        if count.lane == 0 || (known.is_some() && !screen.has_masks()) {
+            return Ok(Some(known.unwrap_or_default()));
         }
 
         let is_there = |seq: &u64| {
             queue.messages().get(*seq).is_some_and(|facts| facts.properties.lane == count.lane)
         };
+        let holder = queue.name.clone();
         for seq in count.samples.into_iter().filter(is_there).collect::<Vec<_>>() {
             let read = |stored: &[u8]| {
                 meter.count(stored.len());
-                Fields::of(stored).lane().to_owned()
+                screen.keys(&holder, seq, stored).lane
             };
             if let Some(name) = self.read_message((scope.queue, Space::Live), seq, read)? {
                 return Ok(Some(name));
             }
         }
-        Ok(None)
+        Ok(known)
     }
 }
 

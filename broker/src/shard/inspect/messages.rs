@@ -14,6 +14,7 @@ use crate::limits::{LISTED_BYTES_MAX, LISTED_MAX};
 use crate::shard::Fault;
 use crate::shard::connections::reply::Handled;
 use crate::shard::lookup::{group_of, queue_of};
+use crate::shard::screen::Screen;
 
 /// The default number of messages that MESSAGE_LIST returns.
 const LISTED_DEFAULT: usize = 100;
@@ -84,6 +85,7 @@ pub(in crate::shard) fn check_id(name: &wire::MessageName) -> Result<(), wire::E
 impl Reader<'_> {
     pub(in crate::shard) fn message_list(
         &mut self,
+        screen: &Screen,
         list: &wire::MessageList,
     ) -> Handled<wire::MessageStates> {
         let max = if list.max == 0 { LISTED_DEFAULT } else { (list.max as usize).min(LISTED_MAX) };
@@ -102,7 +104,9 @@ impl Reader<'_> {
                 bytes += stored.len();
                 let fields = Fields::of(stored);
                 state.id = fields.id().map_or_else(Bytes::new, |id| Bytes::copy_from_slice(&id));
-                state.ordering_key = fields.ordering_key().to_owned();
+                if !fields.ordering_key().is_empty() {
+                    state.ordering_key = screen.keys(&list.queue, seq, stored).ordering_key;
+                }
             })?;
             page.states.push(state);
         }
@@ -111,6 +115,7 @@ impl Reader<'_> {
 
     pub(in crate::shard) fn message_get(
         &mut self,
+        screen: &Screen,
         name: &wire::MessageName,
     ) -> Handled<wire::MessageInfo> {
         check_id(name)?;
@@ -141,19 +146,24 @@ impl Reader<'_> {
         let Some(message) = self.read_named(queue, seq, name, decode)? else {
             return Err(not_found(name).into());
         };
+        let mut message = wire::Delivered { seq, ..message };
+        screen.message(&name.queue, &mut message);
 
         let state = |group| wire::MessageState {
             id: message.id.clone(),
             ordering_key: message.ordering_key.clone(),
             ..self.view.message_state(GroupKey { queue, group }, seq, usize::MAX)
         };
-        let states: Vec<_> = groups.iter().copied().map(state).collect();
+        let mut states: Vec<_> = groups.iter().copied().map(state).collect();
+        for failure in states.iter_mut().flat_map(|state| &mut state.failures) {
+            screen.failure(&mut failure.error);
+        }
         let stacks = groups.iter().zip(&states).filter_map(|(&group, state)| {
             let stack = self.view.failed_attempts.stack_of(GroupKey { queue, group }, seq)?;
             Some((state.group.clone(), stack.to_owned()))
         });
         Ok(wire::MessageInfo {
-            message: Some(wire::Delivered { seq, ..message }),
+            message: Some(message),
             stacks: stacks.take(STACKS_MAX).collect(),
             states,
             next_seq: None,

@@ -43,6 +43,8 @@ use super::jobs::budget::Budget;
 use super::monitoring::activity::Activities;
 use super::monitoring::failure_streaks::FailureStreaks;
 use super::schedules::encodings::Encodings;
+use super::screen::Screen;
+use super::screen::reveals::Reveals;
 use super::storage::payloads::Payloads;
 use super::{Fault, ShardDeps};
 use crate::clock::Clock;
@@ -67,6 +69,7 @@ pub(super) struct View<'a> {
     pub(super) failed_attempts: &'a FailedAttempts,
     pub(super) failure_streaks: &'a FailureStreaks,
     pub(super) progress: &'a Reports,
+    pub(super) reveals: &'a Reveals,
 }
 
 /// A [`View`] that can also read stored messages.
@@ -120,10 +123,11 @@ impl<'a> Reader<'a> {
     /// Begins one step of a filtered request.
     pub(super) fn begin_search(
         &self,
+        screen: &Screen,
         queue: &str,
         expression: &str,
     ) -> Result<Search, wire::Error> {
-        Search::begin(self.view, *self.budget, queue, expression)
+        Search::begin(self.view, *self.budget, screen, queue, expression)
     }
 
     /// Ends the step, with at most `left` messages still to search.

@@ -47,7 +47,7 @@ impl View<'_> {
             limit => usize::try_from(limit).expect("32 bits fit"),
         };
         // Labels hold arbitrary text, and a setup without its filters would be misleading.
-        let needed = if list.with_setup { Right::Look } else { Right::Monitor };
+        let needed = if list.with_setup { Right::Check } else { Right::Monitor };
         let mut found = self
             .state
             .queues_after(&list.after)

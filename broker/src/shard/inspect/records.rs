@@ -11,6 +11,7 @@ use super::{Reader, View};
 use crate::limits::LISTED_MAX;
 use crate::shard::connections::reply::Handled;
 use crate::shard::lookup::queue_of;
+use crate::shard::screen::Screen;
 
 /// The default number of records in a page.
 const LISTED_DEFAULT: usize = 100;
@@ -91,12 +92,13 @@ impl View<'_> {
 impl Reader<'_> {
     pub(in crate::shard) fn record_list(
         &mut self,
+        screen: &Screen,
         list: &wire::RecordList,
     ) -> Handled<wire::Records> {
         let queue = queue_of(self.view.state, &list.queue)?;
         check_outcome(&list.outcome)?;
         let mut search = (!list.filter.is_empty())
-            .then(|| self.begin_search(&queue.name, &list.filter))
+            .then(|| self.begin_search(screen, &queue.name, &list.filter))
             .transpose()?;
         let mut page =
             wire::Records { info: self.view.records_info(queue), ..wire::Records::default() };
@@ -125,8 +127,9 @@ impl Reader<'_> {
             };
             let size = stream.messages().get(end).map(|facts| facts.size as usize);
             if let Some(size) = size
-                && let Some(record) = self.payloads.with(stream.id, end, read)?.flatten()
+                && let Some(mut record) = self.payloads.with(stream.id, end, read)?.flatten()
             {
+                screen.record(&mut record);
                 page.records.push(record);
                 bytes += size as u64;
             }

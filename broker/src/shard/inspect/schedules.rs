@@ -7,6 +7,7 @@ use qwerq_contracts::compatibility::Conversion;
 use qwerq_contracts::registry::{Misread, Route};
 use qwerq_core::schedule::{Blocker, Key, Schedule, Template, Times, Timing};
 use qwerq_core::{Millis, Queue};
+use qwerq_proto::mask::MASK;
 use qwerq_proto::{ErrorCode, excerpt, wire};
 
 use super::View;
@@ -25,9 +26,13 @@ const NEXT_TIMES: usize = 5;
 /// The maximum number of schedules per page. The shard does nothing else while it builds one.
 const LISTED_MAX: usize = 200;
 
+/// The `cause` of a schedule whose message the queue refuses.
+const REFUSED: &str = "refused";
+
 impl<'a> View<'a> {
     pub(in crate::shard) fn schedule_info(
         &self,
+        requester: Requester,
         request: &wire::ScheduleName,
     ) -> Handled<wire::ScheduleInfo> {
         let (key, schedule) = self.schedule_of(&request.queue, &request.name)?;
@@ -35,7 +40,9 @@ impl<'a> View<'a> {
         let mut item = item_of(&schedule.definition.message);
 
         let registry = &self.deps.registry;
-        if let Some(contract) = registry.get(&request.queue)
+        let contract = registry.get(&request.queue);
+        let mut written = contract.as_ref().and_then(|it| it.active()).map_or(0, |it| it.version);
+        if let Some(contract) = contract
             && let Some((active, own)) =
                 contract.active().zip(contract.by_fingerprint(&request.contract))
         {
@@ -46,13 +53,23 @@ impl<'a> View<'a> {
                 &schedule.definition.message,
             ) {
                 Conversion::Unneeded => {}
-                Conversion::Converted(payload) => item.payload = payload.into(),
+                Conversion::Converted(payload) => {
+                    item.payload = payload.into();
+                    written = own.version;
+                }
                 Conversion::Lossy(difference) => {
                     let (written, read) = (active.version, own.version);
                     let misread = Misread { route: Route::Schedule, written, read, difference };
                     info.contract_warning = misread.warning(&request.queue);
                 }
             }
+        }
+
+        if self.principal(requester)?.may(Right::Look, &request.queue) {
+            self.screen(requester, &request.queue)?.schedule(&request.name, written, &mut item);
+        } else {
+            hide_message(&request.name, &mut item);
+            hide_cause(&mut info);
         }
         Ok(wire::ScheduleInfo { message: Some(item), ..info })
     }
@@ -113,16 +130,19 @@ impl<'a> View<'a> {
             name => Box::new(std::iter::once(queue_of(state, name)?)),
         };
         let mut found =
-            queues.filter(|queue| principal.may(Right::Look, &queue.name)).flat_map(|queue| {
+            queues.filter(|queue| principal.may(Right::Check, &queue.name)).flat_map(|queue| {
                 state
                     .schedules()
                     .of(queue.id, if *queue.name == *last_queue { last_name } else { "" })
             });
-        let schedules: Vec<_> = found
+        let mut schedules: Vec<_> = found
             .by_ref()
             .take(LISTED_MAX)
             .map(|(key, schedule)| self.described(key, schedule, 1))
             .collect();
+        for info in schedules.iter_mut().filter(|info| !principal.may(Right::Look, &info.queue)) {
+            hide_cause(info);
+        }
         let last = schedules.last().filter(|_| found.next().is_some());
         let next = last.map(|last| format!("{}/{}", last.queue, last.name)).unwrap_or_default();
         Ok(wire::ScheduleListResponse { schedules, next })
@@ -184,8 +204,13 @@ impl<'a> View<'a> {
                      {seq}`"
                 ),
             ),
+            // The reason can quote the payload.
+            (_, Some(Blocker::Refused(_))) if self.deps.registry.with_masks(queue).is_some() => (
+                REFUSED,
+                format!("the queue refuses the message; see `qwer-q queue refusals {queue}`"),
+            ),
             (_, Some(Blocker::Refused(why))) => {
-                ("refused", format!("the queue refuses the message: {why}"))
+                (REFUSED, format!("the queue refuses the message: {why}"))
             }
             (_, None) => ("", String::new()),
         };
@@ -242,5 +267,28 @@ impl<'a> View<'a> {
             ErrorCode::ScheduleNotFound.with(text).detail("queue", queue)
         })?;
         Ok((key, schedule))
+    }
+}
+
+/// Masks everything in a schedule's message that the permission `check` may not see. The default
+/// ordering key is the schedule's name.
+fn hide_message(name: &str, item: &mut wire::PublishItem) {
+    if !item.payload.is_empty() {
+        item.payload = MASK.into();
+    }
+    if !item.headers.is_empty() {
+        item.headers = vec![wire::Header { name: MASK.to_owned(), value: MASK.to_owned() }];
+    }
+    for key in [&mut item.ordering_key, &mut item.lane] {
+        if !key.is_empty() && key != name {
+            MASK.clone_into(key);
+        }
+    }
+}
+
+/// Removes the error with which the queue refuses a schedule's message.
+fn hide_cause(info: &mut wire::ScheduleInfo) {
+    if info.cause == REFUSED {
+        "the queue refuses the message".clone_into(&mut info.cause_text);
     }
 }

@@ -38,7 +38,7 @@ pub(in crate::shard) struct ImpactJob {
 
 impl View<'_> {
     /// Prepares the job, before `candidate` becomes active. Returns `None` if nothing changes, if
-    /// the client may not look at the queue, or if the reply cannot be sent out of order.
+    /// the client may not check the queue, or if the reply cannot be sent out of order.
     pub(in crate::shard) fn stored_impact(
         &self,
         requester: Requester,
@@ -46,12 +46,12 @@ impl View<'_> {
         candidate: Arc<Contract>,
     ) -> Option<ImpactJob> {
         let queue = self.state.queue_named(name)?;
-        let may_look = self.principal(requester).ok()?.may(Right::Look, name);
+        let may_check = self.principal(requester).ok()?.may(Right::Check, name);
         let contract = self.deps.registry.get(name).unwrap_or_default();
         let active = contract.active().cloned();
         let is_active =
             active.as_ref().is_some_and(|it| it.contract.fingerprint() == candidate.fingerprint());
-        if is_active || !may_look || requester.request_id.is_none() {
+        if is_active || !may_check || requester.request_id.is_none() {
             return None;
         }
 

@@ -112,6 +112,6 @@ impl Shard {
             self.leader.jobs.push(session, rest);
         }
         self.leader.jobs.budget.charge(&meter);
-        Ok(())
+        self.audit_reveals()
     }
 }

@@ -4,7 +4,7 @@ use qwerq_core::schedule::Key;
 use qwerq_proto::{ErrorCode, wire};
 
 use crate::metrics::{Outcome, Refusal, Sender, Sent};
-use crate::session::Item;
+use crate::session::{Item, Requester};
 use crate::shard::Shard;
 use crate::shard::command::PublishCommand;
 use crate::shard::connections::reply::{Handled, ItemReply};
@@ -13,11 +13,17 @@ use crate::shard::lookup::queue_of;
 impl Shard {
     /// Handles REFUSALS_GET. A name without a queue can have refusals too, such as
     /// `queue-not-found`.
-    pub(in crate::shard) fn refusals_get(&self, queue: &str) -> Handled<wire::Refusals> {
-        let refusals = self.deps.metrics.refusals_of(queue);
+    pub(in crate::shard) fn refusals_get(
+        &self,
+        requester: Requester,
+        queue: &str,
+    ) -> Handled<wire::Refusals> {
+        let screen = self.view().screen(requester, queue)?;
+        let mut refusals = self.deps.metrics.refusals_of(queue);
         if refusals.is_empty() {
             queue_of(&self.state, queue)?;
         }
+        screen.refusals(self.state.queue_named(queue), &mut refusals);
         Ok(wire::Refusals { refusals })
     }
 

@@ -115,7 +115,10 @@ impl Shard {
         // Report only the first refusal, because retries concern the same message.
         if self.leader.agenda.waiting(key).is_none() {
             self.note_run(key, Outcome::Refused, error);
-            self.warn_of_schedule(key, why);
+            // The text can quote the payload.
+            let queue = self.state.queue(key.0).map_or("", |queue| &*queue.name);
+            let has_masks = self.deps.registry.with_masks(queue).is_some();
+            self.warn_of_schedule(key, if has_masks { &error.name } else { why });
         }
         self.leader.agenda.refuse(key, why);
     }

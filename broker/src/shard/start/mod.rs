@@ -3,6 +3,7 @@
 //! determines how much of it is committed.
 
 mod last_run;
+pub(crate) mod protection;
 
 use std::sync::mpsc::{Receiver, Sender};
 use std::sync::{Arc, OnceLock};
@@ -58,6 +59,9 @@ pub enum StartError {
     /// The data directory cannot serve as the configured cluster node.
     #[error(transparent)]
     Member(#[from] MemberError),
+    /// The settings would open a protected broker.
+    #[error(transparent)]
+    Unprotected(#[from] protection::Unprotected),
     /// The first commit failed, or the stored data is inconsistent.
     #[error(transparent)]
     Fault(#[from] Fault),
@@ -69,7 +73,7 @@ impl StartError {
         match self {
             StartError::Store(error) => error.is_damage(),
             StartError::Journal(error) => error.is_damage(),
-            StartError::Member(_) | StartError::Fault(_) => false,
+            StartError::Member(_) | StartError::Unprotected(_) | StartError::Fault(_) => false,
         }
     }
 }
@@ -365,6 +369,8 @@ fn open(deps: &ShardDeps, opening: OpenAs<'_>) -> Result<Recovered, StartError> 
         bytes += record.payload.len();
         replay(&mut state, &mut locations, &record)
     })?;
+    protection::check_state(config, &state)?;
+    protection::record(config)?;
     if member.is_some() {
         store.raise_format(Format::PREVIOUS)?;
     } else {

@@ -18,7 +18,7 @@ use std::path::PathBuf;
 use std::task::{Context, Poll, ready};
 
 use clap::Args;
-use qwerq::{Client, ClientBuilder, Reconnect};
+use qwerq::{Client, ClientBuilder, Reconnect, Reveal};
 use qwerq_proto::secret::Secret;
 use qwerq_proto::{COMMAND_LINE, ErrorCode, name};
 use qwerq_text::shell_word;
@@ -104,6 +104,11 @@ impl BrokerArgs {
         Ok(self.builder().connect().await?)
     }
 
+    /// Like [`Self::connect`], but may ask for the real values of masked fields.
+    pub async fn connect_with(&self, reveal: impl Into<Reveal>) -> Result<Client, Failure> {
+        Ok(self.builder().reveal(reveal.into()).connect().await?)
+    }
+
     /// Like [`Self::connect`], but also accepts an older broker. Only the commands that an upgrade
     /// needs may use it.
     pub async fn connect_allowing_older(&self) -> Result<Client, Failure> {
@@ -160,6 +165,20 @@ impl BrokerArgs {
     /// Returns whether `--broker` lists several addresses.
     pub fn is_a_list(&self) -> bool {
         self.broker.contains(',')
+    }
+}
+
+/// The flag of the commands that show or select messages.
+#[derive(Debug, Clone, Copy, Args)]
+pub struct RevealArg {
+    /// Use the real values of masked fields; needs the `manage` permission, and is audited
+    #[arg(long)]
+    reveal: bool,
+}
+
+impl From<RevealArg> for Reveal {
+    fn from(arg: RevealArg) -> Reveal {
+        if arg.reveal { Reveal::Always } else { Reveal::Never }
     }
 }
 

@@ -9,6 +9,7 @@ use std::future::Future;
 use futures_util::{StreamExt, stream};
 use qwerq::Client;
 use qwerq_core::options::Labels;
+use qwerq_proto::mask::{self, MASK};
 use qwerq_proto::{ErrorCode, wire};
 
 use crate::failure::Failure;
@@ -150,6 +151,16 @@ fn setup(info: wire::QueueInfo, controls: wire::Controls) -> Setup {
         group.is_paused = own.pause.is_some();
     }
     Setup { options: info.options.clone().unwrap_or_default(), info, groups, ..Setup::default() }
+}
+
+impl Schedule {
+    /// Whether the broker has masked a part of the schedule's message.
+    pub fn is_masked(&self) -> bool {
+        let set = &self.set;
+        mask::is_masked(set.payload())
+            || [set.ordering_key(), set.lane()].contains(&MASK)
+            || set.headers.iter().any(|header| header.name == MASK)
+    }
 }
 
 fn schedule(info: wire::ScheduleInfo) -> Schedule {

@@ -136,6 +136,7 @@ pub use prost_types;
 pub use qwerq_macros::{Field, contracts, enumeration, message, oneof, queue};
 pub use qwerq_proto as proto;
 pub use qwerq_proto::ErrorCode;
+pub use qwerq_proto::mask::Reveal;
 
 pub use admin::cluster::{ClusterMember, ClusterStatus};
 pub use admin::controls::Target;

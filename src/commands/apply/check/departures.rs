@@ -55,7 +55,7 @@ impl Check<'_> {
                     let copies = counted(known.unlisted_copies, "copy", "copies");
                     format!(
                         "the token may not look at {copies} of {queue}, which may still be in use; \
-                         give it the `look` permission for them"
+                         give it the `check` permission for them"
                     )
                 })
             };

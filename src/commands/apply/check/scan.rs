@@ -36,6 +36,8 @@ pub(super) enum Scanned {
     Wholly,
     /// With the reason.
     Partly(String),
+    /// The token may not read the messages or their masked fields. With the reason.
+    Forbidden(String),
 }
 
 struct Scan<'a, V> {
@@ -61,7 +63,13 @@ pub(super) async fn scan(
         Scan { client, queue, visit, versions: BTreeMap::new(), scanned: Scanned::Wholly };
 
     // In the order in which a message moves, so that it is not missed.
-    scan.delayed().await?;
+    match scan.delayed().await {
+        Err(error) if error.code() == Some(ErrorCode::Forbidden) => {
+            let why = format!("the token may not read the messages of {queue}");
+            return Ok(Scanned::Forbidden(why));
+        }
+        read => read?,
+    }
     scan.live(queue, Place::Waiting).await?;
     for holder in [&*own].into_iter().chain(queue_option::dead_letter_queue(&options)) {
         match scan.live(holder, Place::Dead).await {

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use qwerq_contracts::compatibility::{Conversion, Difference, Effect, Reading};
 use qwerq_contracts::registry::Side;
 use qwerq_contracts::{Contract, Unknown};
+use qwerq_proto::mask::{self, MASK};
 use qwerq_proto::{ErrorCode, STORED_RULE, wire};
 use qwerq_text::quantity::counted;
 
@@ -45,7 +46,7 @@ impl Check<'_> {
         if usage.unlisted_copies > 0 {
             note(format!(
                 "warning: the token may not look at {} of {}, whose clients and messages are \
-                 therefore not checked; give it `look` for the names of `create_named`",
+                 therefore not checked; give it `check` for the names of `create_named`",
                 counted(usage.unlisted_copies, "copy", "copies"),
                 plan.queue
             ));
@@ -124,7 +125,19 @@ impl Check<'_> {
         let Some(suspect) = misreads.chain(removed.first()).next() else { return Ok(()) };
 
         let mut hits = BTreeMap::new();
+        let mut masked = None;
         let count_hits = |place: Place, version: u32, payload: &[u8]| {
+            if masked.is_none()
+                && mask::is_masked(payload)
+                && let Some(writer) = usage.version(version)
+            {
+                let narrowed = probes.get(&version).into_iter().flat_map(|(_, new)| new);
+                masked = first_masked(&writer.contract, payload, narrowed.chain(removed.all()));
+            }
+            if payload == MASK.as_bytes() {
+                return;
+            }
+
             let misread = probes
                 .get(&version)
                 .and_then(|(reading, new)| reading.misread(payload).filter(|it| new.contains(it)));
@@ -140,10 +153,15 @@ impl Check<'_> {
         for (difference, count) in hits.values() {
             harms.with(&value_cause(difference)).messages.push(*count);
         }
-        if let Scanned::Partly(why) = scanned
-            && hits.is_empty()
-        {
-            harms.with(&unread_cause(&suspect.path, &why));
+        let unread = match masked {
+            Some(Difference { path, .. }) => {
+                let why = format!("`{path}` is masked in the messages of {queue}");
+                unread_cause(path, &Scanned::Forbidden(why))
+            }
+            None => unread_cause(&suspect.path, &scanned),
+        };
+        if let Some(cause) = unread.filter(|_| hits.is_empty()) {
+            harms.with(&cause);
         }
         Ok(())
     }
@@ -188,8 +206,8 @@ impl Check<'_> {
                 instead: "drain them before you start typed consumers".to_owned(),
             };
             harms.with(&cause).messages.push(invalid);
-        } else if let Scanned::Partly(why) = scanned {
-            harms.with(&unread_cause(contract.message_type(), &why));
+        } else if let Some(cause) = unread_cause(contract.message_type(), &scanned) {
+            harms.with(&cause);
         }
         Ok(())
     }
@@ -208,11 +226,35 @@ fn value_cause(difference: &Difference) -> Cause {
 }
 
 /// The cause if no harmed message was found, but not all could be read.
-fn unread_cause(path: &str, why: &str) -> Cause {
-    Cause {
+fn unread_cause(path: &str, scanned: &Scanned) -> Option<Cause> {
+    let (why, instead) = match scanned {
+        Scanned::Wholly => return None,
+        Scanned::Partly(why) => {
+            (why, "drain them first, or force the change if none of them is affected")
+        }
+        Scanned::Forbidden(why) => (
+            why,
+            "check this change with a token that has `look` for the queue, or `manage` if the \
+             field is masked",
+        ),
+    };
+    Some(Cause {
         rule: STORED_RULE.to_owned(),
         path: path.to_owned(),
         what: format!("the change may harm stored messages that cannot be checked: {why}"),
-        instead: "drain them first, or force the change if none of them is affected".to_owned(),
+        instead: instead.to_owned(),
+    })
+}
+
+/// Returns the first of the differences that concerns a value which is masked in the payload.
+fn first_masked<'a>(
+    writer: &Contract,
+    payload: &[u8],
+    mut differences: impl Iterator<Item = &'a Difference>,
+) -> Option<&'a Difference> {
+    if payload == MASK.as_bytes() {
+        return differences.next();
     }
+    let fields = writer.masked_fields(payload);
+    differences.find(|difference| fields.contains(&difference.path))
 }

@@ -12,6 +12,7 @@ mod filters;
 mod group_start;
 mod group_warnings;
 mod groups;
+mod masked_schedules;
 mod mode;
 mod new_members;
 mod options;
@@ -230,9 +231,9 @@ pub(super) struct Run<'a> {
     pub(super) take_over: TakeOver<'a>,
     /// Whether the user has given a token, which may lack some permissions.
     pub(super) has_token: bool,
-    /// A dry run needs only the `look` permission.
+    /// A dry run needs only the `check` permission.
     pub(super) is_dry: bool,
-    /// Whether this dry run is `--check`, which sends no request that needs more than `look`.
+    /// Whether this dry run is `--check`, which sends no request that needs more than `check`.
     pub(super) is_check: bool,
     /// Whether to also reset or remove the settings that the file has never declared.
     pub(super) prunes: bool,
@@ -319,7 +320,7 @@ impl Run<'_> {
         if let Err(error) = self.fill(&mut planner, broker).await {
             let help = match error.code() {
                 Some(ErrorCode::Forbidden) if self.is_check => {
-                    "use a token that has the `look` permission for every queue of the file"
+                    "use a token that has the `check` permission for every queue of the file"
                 }
                 Some(ErrorCode::Forbidden) => {
                     "use a token with that permission: `apply` needs look, manage and contract, \
@@ -342,7 +343,7 @@ impl Run<'_> {
     async fn fill(&self, planner: &mut Planner<'_>, broker: &Found) -> Result<(), qwerq::Error> {
         let queue = &planner.wanted.name;
         // The queue listing omits queues that the token may not inspect, so check this one
-        // directly, with a request that needs `look`.
+        // directly, with a request that needs `check`.
         if planner.found.is_none()
             && let Some(client) = self.broker.client()
             && let Err(error) = client.schema_clients(queue).await

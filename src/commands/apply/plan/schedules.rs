@@ -8,7 +8,7 @@ use qwerq_broker::schedule::preview;
 use qwerq_codegen::diagnostic::Place;
 use qwerq_contracts::compatibility::Conversion;
 use qwerq_core::options::{Mode, Rules};
-use qwerq_proto::{PRIORITY_DEFAULT, size, wire};
+use qwerq_proto::{PRIORITY_DEFAULT, mask, size, wire};
 use toml::Value;
 
 use super::contract::Typed;
@@ -40,6 +40,10 @@ impl Planner<'_> {
             }
 
             self.plan.schedule_bytes += schedule.set.payload().len();
+            if mask::is_masked(schedule.set.payload()) {
+                self.check_masked_body(name);
+                continue;
+            }
             let typed =
                 self.contract.as_deref().filter(|_| self.has_new_contract || begins_to_enforce);
             let payload = self.payload_after_contract(schedule.set.payload());
@@ -68,7 +72,11 @@ impl Planner<'_> {
                 (change.kind, &change.name) == (Kind::Schedule, name)
                     && (sets_body || change.action == Action::Delete)
             };
-            if !self.plan.changes.iter().any(replaces_body) {
+            let declares_body =
+                |wanted: &wanted::Schedule| wanted.name == *name && wanted.has_key("body");
+            let is_assumed = mask::is_masked(schedule.set.payload())
+                && self.wanted.schedules.iter().any(declares_body);
+            if !is_assumed && !self.plan.changes.iter().any(replaces_body) {
                 let conversion = self.conversion_of(schedule.set.payload());
                 self.plan.kept_bodies.push((name.clone(), conversion));
             }
@@ -80,6 +88,9 @@ impl Planner<'_> {
         let (Some(new), Some(old)) = (&self.contract, &self.contract_before) else {
             return Conversion::Unneeded;
         };
+        if mask::is_masked(payload) {
+            return Conversion::Unneeded;
+        }
         let reading = new.contract.reading(&old.contract, None);
         new.contract.convert(&old.contract, &reading, payload)
     }
@@ -127,6 +138,10 @@ impl Planner<'_> {
             return self.step(Phase::Members, Step::CreateSchedule(set));
         };
 
+        if mask::is_masked(set.payload()) {
+            self.check_masked_body(&wanted.name);
+        }
+        let before = self.assume_unchanged(wanted, found, &set);
         if *set == before {
             if is_reencoded {
                 self.step(Phase::Members, Step::UpdateSchedule(set));
@@ -339,6 +354,9 @@ impl Planner<'_> {
 
     /// Returns why the contract refuses a payload, if it does.
     fn violation(&self, typed: &Typed, payload: &[u8], rules: Rules) -> Option<String> {
+        if mask::is_masked(payload) {
+            return None;
+        }
         let checked = match rules {
             Rules::Enforce => typed.contract.validate_with_rules(
                 payload,

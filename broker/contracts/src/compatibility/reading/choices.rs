@@ -68,6 +68,12 @@ impl RemovedChoices {
         self.removed.first()
     }
 
+    /// Returns all removed choices.
+    #[must_use]
+    pub fn all(&self) -> &[Difference] {
+        &self.removed
+    }
+
     /// Returns a removed choice that a payload has, at any depth.
     #[must_use]
     pub fn first_in(&self, payload: &[u8]) -> Option<&Difference> {

@@ -2,6 +2,7 @@
 
 pub(in crate::shard) mod compatibility;
 pub(in crate::shard) mod impact;
+mod masks;
 pub(super) mod register;
 mod reused_numbers;
 pub(super) mod value_rules;

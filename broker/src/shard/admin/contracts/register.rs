@@ -66,7 +66,11 @@ impl Committer<'_> {
         let id = queue.id;
         let fingerprint = command.contract.fingerprint();
         let without_effect = self.planner().check_predefined(queue, &command.contract, rules)?;
-        let keeps_text = without_effect.is_some();
+        // The marks inside an `Any` are not part of the fingerprint. A rollback must not lift them.
+        let masking = self.deps().registry.with_masks(&command.queue);
+        let same = masking.as_ref().and_then(|contract| contract.by_fingerprint(fingerprint));
+        let lifts_marks = same.is_some_and(|it| !command.contract.has_marks_of(&it.contract));
+        let keeps_text = without_effect.is_some() || lifts_marks;
         let known =
             version_with(&self.deps().registry, queue, fingerprint).map(|record| record.version);
 

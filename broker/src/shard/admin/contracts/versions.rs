@@ -134,6 +134,9 @@ impl Committer<'_> {
     }
 
     pub(in crate::shard) fn schema_delete(&mut self, name: &str) -> Handled<wire::Done> {
+        // Commit first, so that the checks see all earlier publishes.
+        self.commit()?;
+        self.admin().check_masks_are_unused(name)?;
         let queue = queue_of(self.state(), name)?;
         if queue.schemas().versions().is_empty() {
             return Err(no_such_version(queue, 0).into());
@@ -142,7 +145,9 @@ impl Committer<'_> {
         self.planner().check_has_no_filters(queue)?;
         self.planner().check_dead_letters_need_no_contract(queue)?;
         self.commit_alone(Body::SchemaDeleted { queue: queue.id })?;
-        self.deps().registry.remove(name);
+        if self.deps().registry.remove(name).is_some_and(|contract| contract.has_masks()) {
+            self.deps().metrics.forget_refusals(name);
+        }
         Ok(wire::Done::default())
     }
 }

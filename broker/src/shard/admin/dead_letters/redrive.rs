@@ -36,10 +36,12 @@ use crate::shard::connections::reply::Handled;
 use crate::shard::dead_letters::{is_kept, version_in_source};
 use crate::shard::filters::search::Search;
 use crate::shard::find_field::hashes_in;
+use crate::shard::inspect::View;
 use crate::shard::inspect::dead_letters::source_name;
 use crate::shard::lookup::{group_of, queue_of};
 use crate::shard::publish::lane::{assign_lane, check_lane};
-use crate::written_version::Versioned;
+use crate::shard::screen::Screen;
+use crate::written_version::{Versioned, version_owner};
 use crate::{runtime, timestamp};
 
 /// The default number of dead letters that DEAD_LETTERS returns.
@@ -120,26 +122,30 @@ fn matches(wanted: &wire::DeadLetters, dead_letter: &wire::Delivered) -> bool {
 }
 
 /// Whether a dead letter has the kind of error that a request selects, if it selects one.
-fn is_of_kind(kind: Option<&ErrorKind>, dead_letter: &wire::Delivered) -> bool {
-    kind.is_none_or(|kind| kind.includes(header(dead_letter, ERROR).unwrap_or_default()))
+fn is_of_kind(kind: Option<&ErrorKind>, error: impl FnOnce() -> String) -> bool {
+    kind.is_none_or(|kind| kind.includes(&error()))
 }
 
 /// The kind of error that a request selects and its filter, for its audit record.
-fn audited_choice(wanted: &wire::DeadLetters) -> impl Iterator<Item = wire::AuditValue> + use<> {
+fn audited_choice(
+    view: View<'_>,
+    wanted: &wire::DeadLetters,
+) -> impl Iterator<Item = wire::AuditValue> + use<> {
     let kind = wanted
         .error
         .as_deref()
         .map(|error| value("error", "", secret::hidden(&ErrorKind::of(error).to_string())));
     kind.into_iter().chain(
-        (!wanted.filter.is_empty()).then(|| value("where", "", secret::hidden(&wanted.filter))),
+        (!wanted.filter.is_empty())
+            .then(|| value("where", "", view.audited_filter(&wanted.queue, &wanted.filter))),
     )
 }
 
 /// Builds the audit record of a redrive that moved `count` dead letters.
-fn redrive_record(redrive: &wire::Redrive, count: u64) -> wire::AuditRecord {
+fn redrive_record(view: View<'_>, redrive: &wire::Redrive, count: u64) -> wire::AuditRecord {
     let wanted = redrive.letters.as_ref();
     let mut values = vec![value("letters", count, "")];
-    values.extend(wanted.into_iter().flat_map(audited_choice));
+    values.extend(wanted.into_iter().flat_map(|wanted| audited_choice(view, wanted)));
     if let (Some(payload), Some(wanted)) = (&redrive.payload, wanted) {
         let id = MessageId(wanted.id.as_ref().try_into().expect("a dead letter has this id"));
         values.push(value("payload", "", format!("of {id} replaced by {} bytes", payload.len())));
@@ -167,6 +173,7 @@ fn check_payload(redrive: &wire::Redrive, wanted: &wire::DeadLetters) -> Result<
 impl Admin<'_> {
     pub(in crate::shard) fn dead_letters(
         &mut self,
+        screen: &Screen,
         wanted: &wire::DeadLetters,
     ) -> Handled<wire::Fetched> {
         let wanted = wire::DeadLetters {
@@ -174,9 +181,14 @@ impl Admin<'_> {
             ..wanted.clone()
         };
         let Chosen { queue, base, mut dead_letters, next_page, searched, .. } =
-            self.choose(&wanted, Seq::MAX, Scope::BothQueues)?;
+            self.choose(screen, &wanted, Seq::MAX, Scope::BothQueues)?;
         let letters = dead_letters.iter_mut().map(|(.., dead_letter)| dead_letter);
         self.warn_of_misreads(&wanted, queue, letters);
+        let holder = &self.view.affected_queue(queue).name;
+        for (seq, _, dead_letter) in &mut dead_letters {
+            dead_letter.seq = *seq;
+            screen.message(holder, dead_letter);
+        }
         self.planner().translate_versions(queue, source_name(&wanted.queue), &mut dead_letters);
         let messages = dead_letters
             .into_iter()
@@ -187,15 +199,17 @@ impl Admin<'_> {
 
     pub(in crate::shard) fn dead_letters_by_error(
         &mut self,
+        screen: &Screen,
         wanted: &wire::DeadLetters,
     ) -> Handled<wire::DeadLetterKinds> {
-        let chosen = self.choose(wanted, Seq::MAX, Scope::BothQueues)?;
+        let chosen = self.choose(screen, wanted, Seq::MAX, Scope::BothQueues)?;
+        let holder = &self.view.affected_queue(chosen.queue).name;
         let mut tally = Tally::default();
         for (_, _, dead_letter) in &chosen.dead_letters {
-            let [reason, error, at] = [REASON, ERROR, FAILED_AT]
-                .map(|name| header(dead_letter, name).unwrap_or_default());
+            let [reason, at] =
+                [REASON, FAILED_AT].map(|name| header(dead_letter, name).unwrap_or_default());
             let reason = reason.to_owned();
-            let error = error.to_owned();
+            let error = screen.error_of(holder, dead_letter);
             let at_ms = timestamp::parse_ms(at).unwrap_or_default();
             tally.add(wire::DeadLetterKind {
                 reason,
@@ -413,7 +427,13 @@ impl Admin<'_> {
 
     /// Selects the dead letters below the position `end` that match a request, up to the limits of
     /// one request.
-    fn choose(&mut self, wanted: &wire::DeadLetters, end: Seq, scope: Scope) -> Handled<Chosen> {
+    fn choose(
+        &mut self,
+        screen: &Screen,
+        wanted: &wire::DeadLetters,
+        end: Seq,
+        scope: Scope,
+    ) -> Handled<Chosen> {
         let source = source_name(&wanted.queue);
         self.planner().check_names_source(&wanted.queue)?;
 
@@ -423,8 +443,9 @@ impl Admin<'_> {
             .holder(&wanted.queue, wanted.from_seq)
             .map_or((None, 0), |(dlq, base)| (Some(dlq), base));
         let id = dlq.map_or_else(|| queue_of(self.view.state, source), Ok)?.id;
+        let holder = &*self.view.affected_queue(id).name;
         let mut search = (!wanted.filter.is_empty())
-            .then(|| self.reader.begin_search(source, &wanted.filter))
+            .then(|| self.reader.begin_search(screen, source, &wanted.filter))
             .transpose()?;
         if let (Some(search), Some(dlq)) = (&mut search, dlq) {
             search.matcher.set_holder(dlq);
@@ -464,7 +485,7 @@ impl Admin<'_> {
                 let is_its_own = !is_shared || header(&dead_letter, SOURCE_QUEUE) == Some(source);
                 let is_wanted = is_its_own
                     && matches(wanted, &dead_letter)
-                    && is_of_kind(kind.as_ref(), &dead_letter);
+                    && is_of_kind(kind.as_ref(), || screen.error_of(holder, &dead_letter));
                 search
                     .as_mut()
                     .map_or(is_wanted, |search| search.takes(stored, is_wanted))
@@ -492,7 +513,12 @@ impl Admin<'_> {
         if let Some(from_seq) =
             next_page.filter(|_| next.is_none() && dead_letters.is_empty() && searched.is_none())
         {
-            return self.choose(&wire::DeadLetters { from_seq, ..wanted.clone() }, Seq::MAX, scope);
+            return self.choose(
+                screen,
+                &wire::DeadLetters { from_seq, ..wanted.clone() },
+                Seq::MAX,
+                scope,
+            );
         }
         let next = next_page.filter(|_| dead_letters.len() < max);
         Ok(Chosen { queue: id, base, end: base + end, next, dead_letters, next_page, searched })
@@ -508,12 +534,13 @@ impl Committer<'_> {
         wanted: &wire::DeadLetters,
     ) -> Handled<wire::Purged> {
         self.commit()?;
+        let screen = self.view().screen(requester, &wanted.queue)?;
         let (end, cursor) = self.admin().take_cursor(requester, wanted);
         // `QUEUE.dlq` may hold the only copy of an invalid message, so a purge must name that queue
         // or the message.
         let scope = if wanted.id.is_empty() { Scope::OneQueue } else { Scope::BothQueues };
         let Chosen { queue, dead_letters, end, next, searched, .. } =
-            self.admin().choose(wanted, end, scope)?;
+            self.admin().choose(&screen, wanted, end, scope)?;
         self.admin().save_cursor(cursor, next, end);
         let messages = dead_letters.len() as u64;
         if !dead_letters.is_empty() {
@@ -531,7 +558,7 @@ impl Committer<'_> {
                 queue: wanted.queue.clone(),
                 values: [value("letters", messages, "")]
                     .into_iter()
-                    .chain(audited_choice(wanted))
+                    .chain(audited_choice(self.view(), wanted))
                     .collect(),
                 ..wire::AuditRecord::default()
             });
@@ -560,13 +587,24 @@ impl Committer<'_> {
         } else {
             &redrive.to
         })?;
-        let mut chosen = self.admin().choose(&wanted, end, Scope::BothQueues)?;
+        let screen = self.view().screen(requester, &wanted.queue)?;
+        let mut chosen = self.admin().choose(&screen, &wanted, end, Scope::BothQueues)?;
+        if let Some(edited) = &redrive.payload {
+            let holder = &self.view().affected_queue(chosen.queue).name;
+            let target = &self.view().affected_queue(to).name;
+            for (.., dead_letter) in &chosen.dead_letters {
+                screen.permit_edit(holder, dead_letter, target, edited)?;
+            }
+        }
         if end_seq.is_some() {
             chosen.next = chosen.next_page;
         }
 
         let end = chosen.end;
-        let outcome = self.redrive_all(redrive, to, chosen)?;
+        let mut outcome = self.redrive_all(redrive, to, chosen)?;
+        if let Some(refusal) = outcome.refusal.as_mut().filter(|_| redrive.payload.is_none()) {
+            screen.violation(refusal);
+        }
         self.admin().save_cursor(cursor, outcome.next_seq, end);
         Ok(wire::Redriven { end_seq: end_seq.map(|_| end), ..outcome })
     }
@@ -606,7 +644,8 @@ impl Committer<'_> {
 
             let admitted = match &redrive.payload {
                 None => {
-                    let contract = header(&dead_letter, CONTRACT_QUEUE);
+                    let masked = self.planner().masking_queue(from, &dead_letter);
+                    let contract = header(&dead_letter, CONTRACT_QUEUE).or(masked.as_deref());
                     let transfer =
                         Transfer { message: &dead_letter, from, to, contract, for_all_groups };
                     self.admin().admit_unchanged(seq, transfer)?
@@ -653,7 +692,7 @@ impl Committer<'_> {
                 .push_moved(Origin::Redriven { from: chosen.queue, seqs, to, only }, messages);
         }
         if outcome.redriven > 0 {
-            self.push_record(redrive_record(redrive, outcome.redriven));
+            self.push_record(redrive_record(self.view(), redrive, outcome.redriven));
         }
         self.commit()?;
         Ok(outcome)
@@ -661,6 +700,13 @@ impl Committer<'_> {
 }
 
 impl Planner<'_> {
+    /// Returns the queue whose masks a dead letter in `holder` keeps in a queue without a contract.
+    fn masking_queue(&self, holder: QueueId, dead_letter: &wire::Delivered) -> Option<String> {
+        let owner = version_owner(self.view.affected_queue(holder), dead_letter);
+        let mut queues = owner.into_iter().chain(header(dead_letter, SOURCE_QUEUE));
+        queues.find(|queue| self.view.deps.registry.with_masks(queue).is_some()).map(str::to_owned)
+    }
+
     /// Refuses the name of a `.dlq` in place of its source. It is allowed only if the source has a
     /// named dead letter queue, to address the dead letters that remain in the `.dlq`.
     fn check_names_source(&self, given: &str) -> Result<(), wire::Error> {

@@ -11,6 +11,7 @@ use qwerq_core::options::Mode;
 use qwerq_core::record::Record;
 use qwerq_core::stored::{Fields, key_hash};
 use qwerq_core::{Body, DelayedKey, MessageId, Queue, QueueId, Seq, Space};
+use qwerq_proto::mask::MASK;
 use qwerq_proto::{ErrorCode, secret, wire};
 
 use crate::session::Action;
@@ -21,6 +22,7 @@ use crate::shard::audit::value;
 use crate::shard::connections::reply::Handled;
 use crate::shard::filters::search::Search;
 use crate::shard::lookup::queue_of;
+use crate::shard::screen::Screen;
 
 /// The maximum number of messages that one step examines. Checking a lane needs no read, because it
 /// is in memory.
@@ -94,11 +96,12 @@ fn check(queue: &Queue, request: &wire::MessagesPurge) -> Result<(), wire::Error
 impl Committer<'_> {
     pub(in crate::shard) fn messages_purge(
         &mut self,
+        screen: &Screen,
         request: &wire::MessagesPurge,
     ) -> Handled<wire::MessagesPurged> {
         // Commit first, so that the purge includes all earlier publishes.
         self.commit()?;
-        let Some(mut step) = self.admin().begin_purge(request)? else {
+        let Some(mut step) = self.admin().begin_purge(screen, request)? else {
             return Ok(wire::MessagesPurged::default());
         };
 
@@ -129,11 +132,12 @@ impl Committer<'_> {
             (Action::MessagesPurge, "messages")
         };
         let mut values = vec![value(noun, delayed.len() + seqs.len(), "")];
-        values.extend(request.lane.as_deref().map(|lane| value("lane", "", secret::hidden(lane))));
-        values.extend(
-            (!request.filter.is_empty())
-                .then(|| value("where", "", secret::hidden(&request.filter))),
-        );
+        let is_secret = self.view().plain_screen(&request.queue).has_secret_lanes();
+        let lane = request.lane.as_deref().map(|lane| if is_secret { MASK } else { lane });
+        values.extend(lane.map(|lane| value("lane", "", secret::hidden(lane))));
+        values.extend((!request.filter.is_empty()).then(|| {
+            value("where", "", self.view().audited_filter(&request.queue, &request.filter))
+        }));
         if remembers_keys && !delayed.is_empty() {
             self.push(Body::DelayedKeysForgotten {
                 queue,
@@ -164,15 +168,22 @@ impl Committer<'_> {
 
 impl Admin<'_> {
     /// Begins a step. Returns `None` for the records of a queue that keeps none.
-    fn begin_purge(&self, request: &wire::MessagesPurge) -> Result<Option<PurgeStep>, wire::Error> {
+    fn begin_purge(
+        &self,
+        screen: &Screen,
+        request: &wire::MessagesPurge,
+    ) -> Result<Option<PurgeStep>, wire::Error> {
         let queue = queue_of(self.view.state, &request.queue)?;
         check(queue, request)?;
+        if request.lane.is_some() && screen.has_secret_lanes() {
+            screen.permit_search_by(&queue.options.lane_by)?;
+        }
         let lane = request
             .lane
             .as_deref()
             .map(|name| key_hash(&self.planner().lane_of_messages(queue, name)));
         let search = (!request.filter.is_empty())
-            .then(|| self.reader.begin_search(&queue.name, &request.filter))
+            .then(|| self.reader.begin_search(screen, &queue.name, &request.filter))
             .transpose()?;
 
         let purged = if request.finished { self.view.state.records(queue) } else { Some(queue) };

@@ -13,6 +13,7 @@ use qwerq_core::options::Mode;
 use qwerq_core::stored::key_hash;
 use qwerq_core::{Body, GroupId, Millis, Queue, QueueOptions};
 use qwerq_proto::controls::{lane_name, named};
+use qwerq_proto::mask::MASK;
 use qwerq_proto::queue_option::Scope;
 use qwerq_proto::wire::control::Change;
 use qwerq_proto::{ErrorCode, LANE_BYTES_MAX, secret, wire};
@@ -95,6 +96,10 @@ impl Committer<'_> {
         }
         if let Some(Change::Declare(declaration)) = &request.change {
             return self.declare(requester, request, declaration);
+        }
+
+        if let Some(contract) = self.deps().registry.with_masks(&request.queue) {
+            contract.check_has_no_mask(&[], &[request.lane()])?;
         }
 
         let (request, note) = self.planner().with_stored_lane(request);
@@ -304,7 +309,9 @@ impl Planner<'_> {
         values.extend(
             (before.pause != after.pause).then(|| value("paused", until(before), until(after))),
         );
-        let subject = match (request.lane.as_deref().map(lane_name), request.group.as_str()) {
+        let is_secret = self.view.plain_screen(&request.queue).has_secret_lanes();
+        let lane = request.lane.as_deref().map(|lane| if is_secret { MASK } else { lane });
+        let subject = match (lane.map(lane_name), request.group.as_str()) {
             (None, group) => group.to_owned(),
             (Some(lane), "") => secret::hidden(&lane).to_string(),
             (Some(lane), group) => format!("{} of group {group}", secret::hidden(&lane)),

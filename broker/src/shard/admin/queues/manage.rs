@@ -58,6 +58,9 @@ impl Committer<'_> {
         requester: Requester,
         name: &str,
     ) -> Handled<wire::Done> {
+        // Commit first, so that the check sees all earlier dead letters.
+        self.commit()?;
+        self.admin().check_no_dead_letter_is_masked(name)?;
         let queue = queue_of(self.state(), name)?.id;
         self.commit_alone(Body::QueueDeleted { queue })?;
         self.planner().note_removal(requester, name, "a queue was deleted");

@@ -159,6 +159,7 @@ impl Planner<'_> {
         }
 
         let unknown = self.view.deps.policies.unknown(&queue.name);
+        let has_masks = self.view.deps.registry.with_masks(&queue.name).is_some();
         let began = runtime::now();
         let now_ms = self.view.clock.wall();
         let findings =
@@ -175,11 +176,20 @@ impl Planner<'_> {
                     true => contract.validate_with_rules(payload, unknown, now_ms).err()?,
                     false => contract.validate(payload, unknown).err()?,
                 };
+                // A rule's message can quote any field, and whoever registers it chooses that text.
+                let after = if has_masks || contract.has_masks() {
+                    format!(
+                        "it is refused ({}); the details may quote a masked field",
+                        violation.kind
+                    )
+                } else {
+                    violation.message
+                };
                 Some(wire::SchemaFinding {
                     rule: SCHEDULE_RULE.to_owned(),
                     path: format!("schedule {name}"),
                     before: "its message is accepted".to_owned(),
-                    after: violation.message,
+                    after,
                     breaks_new_readers: true,
                     what: "the new version refuses the message of a schedule".to_owned(),
                     instead: INSTEAD.to_owned(),

@@ -26,6 +26,7 @@ impl Committer<'_> {
         set: &wire::ScheduleSet,
     ) -> Handled<wire::ScheduleInfo> {
         self.commit()?;
+        self.check_has_no_mask(set)?;
         let mut definition = self.check_new_schedule(set)?;
         self.check_unregistered_body(set)?;
         let warning = self.planner().convert_from_client(set, &mut definition.message);
@@ -79,6 +80,12 @@ impl Committer<'_> {
         Ok(self.view().current_schedule(&key))
     }
 
+    /// Refuses a message that was read with masks, and is sent back with them.
+    fn check_has_no_mask(&self, set: &wire::ScheduleSet) -> Result<(), wire::Error> {
+        let Some(contract) = self.deps().registry.with_masks(&set.queue) else { return Ok(()) };
+        contract.check_has_no_mask(set.payload(), &[set.ordering_key(), set.lane()])
+    }
+
     /// Runs all checks that need no queue, so that an invalid request does not create one.
     fn check_new_schedule(&self, set: &wire::ScheduleSet) -> Result<Definition, wire::Error> {
         check_name("schedule", &set.name)?;
@@ -105,6 +112,7 @@ impl Committer<'_> {
         set: &wire::ScheduleSet,
     ) -> Handled<wire::ScheduleInfo> {
         self.commit()?;
+        self.check_has_no_mask(set)?;
         let (_, known) = self.view().schedule_of(&set.queue, &set.name)?;
         let mut definition = definition_of(set, Some(&known.definition), self.clock().wall())?;
         self.check_unregistered_body(set)?;

@@ -11,10 +11,11 @@ use prost::Message;
 use qwerq_core::dispatch::{GroupKey, Head, Obstacle};
 use qwerq_core::stored::{Fields, key_hash};
 use qwerq_core::{Candidates, DelayedKey, MessageId, Probe, Queue, QueueId, Seq, Space};
+use qwerq_proto::mask::MASK;
 use qwerq_proto::{ErrorCode, MESSAGE_ID_BYTES, Opcode, wire};
 
 use super::explanation::{DeadLetter, Explainer, finished, with_progress};
-use crate::dead_letter::{ERROR, GROUP, REASON, SOURCE_QUEUE, SOURCE_SEQ};
+use crate::dead_letter::{GROUP, REASON, SOURCE_QUEUE, SOURCE_SEQ};
 use crate::limits::KEY_BYTES_MAX;
 use crate::session::Requester;
 use crate::shard::Fault;
@@ -22,6 +23,7 @@ use crate::shard::connections::reply::{self, Handled};
 use crate::shard::inspect::{Reader, Step, View, records};
 use crate::shard::jobs::budget::Meter;
 use crate::shard::lookup::{group_of, queue_of};
+use crate::shard::screen::Screen;
 
 /// The maximum number of records in one reply.
 const RECORDS_MAX: usize = 100;
@@ -30,6 +32,7 @@ const RECORDS_MAX: usize = 100;
 #[derive(Debug)]
 pub(in crate::shard) struct ExplainJob {
     requester: Requester,
+    screen: Screen,
     request: wire::Explain,
     cursor: Cursor,
     delayed: Option<DelayedKey>,
@@ -78,6 +81,7 @@ impl View<'_> {
         };
         let job = ExplainJob {
             requester,
+            screen: self.screen(requester, &request.queue)?,
             seq: request.seq,
             request,
             cursor,
@@ -233,7 +237,12 @@ impl View<'_> {
             return if ordering_key.is_empty() {
                 explainer.group(name, head, self.dispatch.group_stats(key), queue.lag(group))
             } else {
-                explainer.key(name, ordering_key, head)
+                let mut told = explainer.key(name, ordering_key, head);
+                if head.seq.is_none() && search.screen.is_masking() {
+                    told.text +=
+                        ", unless that key comes from a masked field, which needs --reveal";
+                }
+                told
             };
         };
 
@@ -302,17 +311,19 @@ impl Reader<'_> {
             }
         }
 
-        let heads = self.view.heads(id, &search);
-        let lanes = self.lanes_of(id, &heads)?;
+        let mut heads = self.view.heads(id, &search);
+        self.hide_secret_key(id, &search, &mut heads)?;
+        let lanes = self.lanes_of(id, &search.screen, &heads)?;
         let mut explanations = self.view.explanations(id, &search, &heads, &lanes);
         let is_about_groups = search.seq.is_none()
             && search.request.id.is_empty()
             && search.request.ordering_key.is_empty();
         self.add_next_steps(id, &mut explanations, (&heads, &lanes), is_about_groups)?;
         if let (Some(waiting), [explanation]) = (search.delayed, &mut explanations[..]) {
+            let delay_key = self.delay_key(id, &search.screen, waiting)?;
             self.view.explain_set(
                 self.view.state.queue(id).expect("just looked up"),
-                waiting,
+                (waiting, &delay_key),
                 explanation,
             );
         }
@@ -400,13 +411,14 @@ impl Reader<'_> {
             {
                 let group = header(GROUP);
                 let reason = header(REASON).unwrap_or_default();
+                let error = search.screen.error_of(&queue, &delivered);
                 search.dead_letters.push(DeadLetter {
                     queue,
                     seq,
                     source_seq,
                     group,
                     reason,
-                    error: header(ERROR).unwrap_or_default(),
+                    error,
                 });
             }
         }
@@ -433,10 +445,11 @@ impl Reader<'_> {
             search.is_match(stored).then(|| records::tracked(number, stored)).flatten()
         };
         let record = self.read_message((id.records(), Space::Live), number, read)?.flatten();
-        if let Some(record) = record.filter(|record| {
+        if let Some(mut record) = record.filter(|record| {
             search.request.group.is_empty()
                 || ["", search.request.group.as_str()].contains(&record.group.as_str())
         }) {
+            search.screen.record(&mut record);
             let message = record
                 .message
                 .as_ref()
@@ -451,11 +464,31 @@ impl Reader<'_> {
         Ok(Cursor::Records(number))
     }
 
+    /// Treats a requested ordering key as unused if it comes from a masked field. Otherwise the
+    /// reply would confirm a guess.
+    fn hide_secret_key(
+        &mut self,
+        id: QueueId,
+        search: &ExplainJob,
+        heads: &mut BTreeMap<String, Head>,
+    ) -> Result<(), Fault> {
+        let wire::Explain { queue, ordering_key, .. } = &search.request;
+        for head in heads.values_mut().filter(|_| !ordering_key.is_empty()) {
+            let Some(seq) = head.seq else { continue };
+            let key = |stored: &[u8]| search.screen.keys(queue, seq, stored).ordering_key;
+            if self.read_message((id, Space::Live), seq, key)?.is_some_and(|key| key == MASK) {
+                *head = Head { seq: None, obstacle: Obstacle::NotFound };
+            }
+        }
+        Ok(())
+    }
+
     /// Reads the lane names of the messages that the explanations mention. Only their stored forms
     /// have them.
     fn lanes_of(
         &mut self,
         id: QueueId,
+        screen: &Screen,
         heads: &BTreeMap<String, Head>,
     ) -> Result<BTreeMap<Seq, String>, Fault> {
         let mut lanes = BTreeMap::new();
@@ -468,9 +501,12 @@ impl Reader<'_> {
                 continue;
             };
             let facts = self.view.state.queue(id).and_then(|queue| queue.messages().get(seq));
-            if facts.is_some_and(|facts| facts.properties.lane != 0) && !lanes.contains_key(&seq) {
+            let has_lane =
+                facts.is_some_and(|it| it.properties.lane != 0 || screen.has_secret_lanes());
+            if has_lane && !lanes.contains_key(&seq) {
+                let holder = &self.view.affected_queue(id).name;
                 let name = self.read_message((id, Space::Live), seq, |stored| {
-                    Fields::of(stored).lane().to_owned()
+                    screen.keys(holder, seq, stored).lane
                 })?;
                 lanes.extend(name.map(|name| (seq, name)));
             }

@@ -18,6 +18,7 @@ use crate::shard::dead_letters::version_in_source;
 use crate::shard::inspect::messages::SETTLED;
 use crate::shard::inspect::{Reader, View, records};
 use crate::shard::publish::relations::wire_parts;
+use crate::shard::screen::Screen;
 
 /// The groups for which a message in the queue gets an entry.
 #[derive(Debug, Clone, Copy)]
@@ -35,12 +36,20 @@ impl Reader<'_> {
     pub(super) fn entries(
         &mut self,
         id: QueueId,
+        screen: &Screen,
         hit: &Hit,
         groups: Groups<'_>,
     ) -> Result<Vec<wire::Tracked>, Fault> {
-        let read = |stored: &[u8]| match hit.place {
-            Place::Stored(Source::Records, _, number) => records::tracked(number, stored),
-            _ => wire::Delivered::decode(stored).ok().map(message_entry),
+        let holder = self.view.holder_at(id, hit.place);
+        let read = |stored: &[u8]| {
+            if let Place::Stored(Source::Records, _, number) = hit.place {
+                let mut record = records::tracked(number, stored)?;
+                screen.record(&mut record);
+                return Some(record);
+            }
+            let mut message = wire::Delivered::decode(stored).ok()?;
+            screen.message(holder, &mut message);
+            Some(message_entry(message))
         };
         let Some(entry) = self.read_at(id, hit.place, read)?.flatten() else {
             return Ok(Vec::new());
@@ -62,7 +71,16 @@ impl Reader<'_> {
                     ..entry
                 }]
             }
-            Place::Stored(Source::Queue, _, seq) => self.view.in_groups(queue, seq, entry, groups),
+            Place::Stored(Source::Queue, _, seq) => {
+                let mut entries = self.view.in_groups(queue, seq, entry, groups);
+                for entry in &mut entries {
+                    screen.failure(&mut entry.error);
+                    for failure in &mut entry.failures {
+                        screen.failure(&mut failure.error);
+                    }
+                }
+                entries
+            }
             Place::Stored(Source::NamedDeadLetters | Source::OwnDeadLetters, holder, _) => {
                 vec![dead_letter_entry(
                     queue,

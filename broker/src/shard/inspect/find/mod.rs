@@ -19,6 +19,7 @@ use crate::shard::connections::reply::{self, Handled};
 use crate::shard::find_field::FindField;
 use crate::shard::jobs::budget::Meter;
 use crate::shard::lookup::queue_of;
+use crate::shard::screen::Screen;
 use crate::timestamp;
 use entries::{Groups, merged, place_in_time};
 use scan::FindJob;
@@ -67,8 +68,13 @@ impl View<'_> {
         }
 
         let max = if find.max == 0 { FOUND_DEFAULT } else { (find.max as usize).min(LISTED_MAX) };
+        let screen = self.screen(requester, &queue.name)?;
+        if screen.is_secret_field(&queue.options.find_by) && !screen.is_masking() {
+            screen.permit_search_by(&queue.options.find_by)?;
+        }
         let job = FindJob::for_value(
             requester,
+            screen,
             queue,
             FindField::of(self.deps, queue),
             id_in(&find.value),
@@ -78,7 +84,7 @@ impl View<'_> {
         Ok(job)
     }
 
-    fn why_not_found(&self, queue: &Queue) -> Vec<String> {
+    fn why_not_found(&self, queue: &Queue, screen: &Screen) -> Vec<String> {
         let could_have_field =
             queue.options.find_by.is_empty() && queue.schemas().active().is_some();
         let field = could_have_field.then(|| {
@@ -88,7 +94,14 @@ impl View<'_> {
                 queue.name
             )
         });
-        self.record_retention_note(queue).into_iter().chain(field).collect()
+        let masks = screen.is_masking().then(|| {
+            format!(
+                "queue `{}` has masked fields; finding a message by one of them, or by a key that \
+                 comes from one, needs --reveal",
+                queue.name
+            )
+        });
+        masks.into_iter().chain(self.record_retention_note(queue)).chain(field).collect()
     }
 
     /// Returns a note on how far back a queue's records reach, or how to enable them. Returns
@@ -167,7 +180,7 @@ impl Reader<'_> {
                 more = true;
                 break;
             }
-            let new = self.entries(job.queue, hit, Groups::All { max: max + 1 })?;
+            let new = self.entries(job.queue, &job.screen, hit, Groups::All { max: max + 1 })?;
             bytes += new.iter().map(Message::encoded_len).sum::<usize>();
             read += hit.bytes;
             meter.count(hit.bytes);
@@ -186,7 +199,11 @@ impl Reader<'_> {
         let surplus = messages.len() - fitting.count();
         messages.drain(..surplus);
         let queue = queue_of(self.view.state, &job.name)?;
-        let notes = if messages.is_empty() { self.view.why_not_found(queue) } else { Vec::new() };
+        let notes = if messages.is_empty() {
+            self.view.why_not_found(queue, &job.screen)
+        } else {
+            Vec::new()
+        };
         let records = self.view.records_info(queue);
         let find_by = queue.options.find_by.clone();
         Ok(wire::Found { messages, more: more || surplus > 0, records, find_by, notes })

@@ -27,6 +27,7 @@ use crate::shard::find_field::FindField;
 use crate::shard::inspect::{Reader, Step, View};
 use crate::shard::jobs::budget::Meter;
 use crate::shard::lookup::queue_not_found;
+use crate::shard::screen::Screen;
 
 /// The number of delayed messages that count as one unit of work, like a chunk of other messages.
 const DELAYED_AT_ONCE: usize = 256;
@@ -104,6 +105,7 @@ enum Stage {
 #[derive(Debug)]
 pub(in crate::shard) struct FindJob {
     pub(super) requester: Requester,
+    pub(super) screen: Screen,
     pub(super) queue: QueueId,
     pub(super) name: String,
     purpose: Purpose,
@@ -128,17 +130,20 @@ pub(in crate::shard) struct FindJob {
 impl FindJob {
     pub(super) fn for_value(
         requester: Requester,
+        screen: Screen,
         queue: &Queue,
         field: FindField,
         id: Option<MessageId>,
         value: &str,
         max: usize,
     ) -> FindJob {
-        let in_field = field.value_named(value);
+        let is_hidden = screen.is_masking() && screen.is_secret_field(field.source());
+        let in_field = field.value_named(value).filter(|_| !is_hidden);
         let probe =
             Probe::for_values(id, field.source(), [value, in_field.as_deref().unwrap_or(value)]);
         FindJob::new(
             requester,
+            screen,
             queue,
             Purpose::Find { value: value.to_owned(), in_field, field, max },
             id,
@@ -148,6 +153,7 @@ impl FindJob {
 
     pub(super) fn for_status(
         requester: Requester,
+        screen: Screen,
         queue: &Queue,
         id: MessageId,
         request: wire::MessageStatus,
@@ -156,12 +162,13 @@ impl FindJob {
         let purpose = Purpose::Status { request, group };
         FindJob {
             stage: Stage::DelayedById(id, u64::MAX),
-            ..FindJob::new(requester, queue, purpose, Some(id), Probe::for_id(id))
+            ..FindJob::new(requester, screen, queue, purpose, Some(id), Probe::for_id(id))
         }
     }
 
     fn new(
         requester: Requester,
+        screen: Screen,
         queue: &Queue,
         purpose: Purpose,
         id: Option<MessageId>,
@@ -169,6 +176,7 @@ impl FindJob {
     ) -> FindJob {
         FindJob {
             requester,
+            screen,
             queue: queue.id,
             name: queue.name.to_string(),
             purpose,
@@ -186,7 +194,13 @@ impl FindJob {
     }
 
     /// Returns the kind of match if a candidate really matches.
-    fn verify(&self, place: Place, hashes: FindHashes, stored: &[u8]) -> Option<&'static str> {
+    fn verify(
+        &self,
+        holder: &str,
+        place: Place,
+        hashes: FindHashes,
+        stored: &[u8],
+    ) -> Option<&'static str> {
         let fields = Fields::of(stored);
         let source = if let Place::Stored(source, ..) = place { source } else { Source::Queue };
         if source == Source::NamedDeadLetters
@@ -199,8 +213,15 @@ impl FindJob {
         match &self.purpose {
             Purpose::Find { .. } if has_id => Some("id"),
             Purpose::Find { value, in_field, field, .. } => match field.value_in(fields, hashes) {
-                Some(found) => (in_field.as_deref() == Some(&*found)).then_some("field"),
-                None => (fields.ordering_key() == value.as_str()).then_some("ordering-key"),
+                Some(found) if in_field.as_deref() == Some(&*found) => {
+                    // The field may be a secret in the queue that a dead letter comes from.
+                    let hides = self.screen.hides_field(holder, stored, field.source());
+                    (!hides).then_some("field")
+                }
+                None if fields.ordering_key() == value.as_str() => {
+                    (!self.screen.hides_key(holder, stored, value)).then_some("ordering-key")
+                }
+                _ => None,
             },
             Purpose::Status { .. } if !has_id => None,
             Purpose::Status { group, .. } => {
@@ -443,6 +464,7 @@ impl Reader<'_> {
         hashes: FindHashes,
         meter: &mut Meter,
     ) -> Result<(), Fault> {
+        let holder = self.view.holder_at(job.queue, place);
         let read = |stored: &[u8]| {
             let hit = |matched| Hit {
                 place,
@@ -450,7 +472,11 @@ impl Reader<'_> {
                 matched,
                 bytes: stored.len(),
             };
-            (stored.len(), Fields::of(stored).id(), job.verify(place, hashes, stored).map(hit))
+            (
+                stored.len(),
+                Fields::of(stored).id(),
+                job.verify(holder, place, hashes, stored).map(hit),
+            )
         };
         let (bytes, id, hit) = self.read_at(job.queue, place, read)?.unwrap_or_default();
         job.count(meter, bytes);
@@ -497,6 +523,15 @@ impl Reader<'_> {
 }
 
 impl<'a> View<'a> {
+    /// Returns the name of the queue that holds a place. Records belong to their `queue`.
+    pub(super) fn holder_at(&self, queue: QueueId, place: Place) -> &'a str {
+        let holder = match place {
+            Place::Stored(Source::NamedDeadLetters | Source::OwnDeadLetters, holder, _) => holder,
+            Place::Stored(Source::Queue | Source::Records, ..) | Place::Delayed(_) => queue,
+        };
+        self.state.queue(holder).map_or("", |holder| &holder.name)
+    }
+
     /// Returns the queue that currently holds the messages of a source, if any.
     fn source_queue(&self, job: &FindJob, source: Source) -> Option<&'a Queue> {
         let state = self.state;

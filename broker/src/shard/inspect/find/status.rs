@@ -8,7 +8,7 @@ use qwerq_contracts::registry::Route;
 use qwerq_core::{MessageId, Queue};
 use qwerq_proto::name::DEFAULT_GROUP;
 use qwerq_proto::tracked::{outcome, state};
-use qwerq_proto::{ErrorCode, MESSAGE_ID_BYTES, excerpt, wire};
+use qwerq_proto::{ErrorCode, MESSAGE_ID_BYTES, excerpt, mask, wire};
 
 use super::enable_records_hint;
 use super::entries::{Groups, merged, place_in_time};
@@ -37,7 +37,11 @@ impl View<'_> {
                 check_sees_results(self.principal(requester)?, &queue.name)?;
             }
         }
-        let job = FindJob::for_status(requester, queue, id, request.clone(), group);
+        let mut screen = self.screen(requester, &queue.name)?;
+        if is_caller(self.principal(requester)?, request) {
+            screen = screen.with_real_results();
+        }
+        let job = FindJob::for_status(requester, screen, queue, id, request.clone(), group);
         Ok(job)
     }
 
@@ -96,7 +100,7 @@ impl Reader<'_> {
             self.view.group_asked_for(queue_of(self.view.state, &job.name)?, &request.group)?;
         let mut entries = Vec::new();
         for hit in &job.hits {
-            entries.extend(self.entries(job.queue, hit, Groups::One(&group))?);
+            entries.extend(self.entries(job.queue, &job.screen, hit, Groups::One(&group))?);
             meter.count(hit.bytes);
         }
 
@@ -127,6 +131,15 @@ impl Reader<'_> {
         let note = self.view.note_for(queue, &entry);
         if request.waits && entry.result.is_some() {
             sees_results.clone()?;
+            // A program must not take a mask for the result that it waits for.
+            if mask::is_masked(entry.result()) {
+                let explained = |error: wire::Error| wire::Error {
+                    message: format!("the result has masked fields: {}", error.message),
+                    ..error
+                };
+                let principal = self.view.principal(job.requester)?;
+                principal.demand(Right::Call, &queue.name).map_err(explained)?;
+            }
         }
 
         let mut status = response(entry, group, note, sees_results.is_ok());
@@ -164,6 +177,13 @@ fn check_sees_results(principal: &Principal, queue: &str) -> Result<(), wire::Er
         ..error
     };
     principal.demand(Right::Call, queue).map_err(explained)
+}
+
+/// Whether a request asks for the result of its own work, as a call does, and gets it without masks.
+/// An operator's view neither waits nor declares a contract, and its token may look at the queue.
+fn is_caller(principal: &Principal, request: &wire::MessageStatus) -> bool {
+    let may = |right| principal.may(right, &request.queue);
+    may(Right::Call) && (request.waits || !request.contract.is_empty() || !may(Right::Look))
 }
 
 fn response(

@@ -9,10 +9,12 @@ use std::collections::{BTreeMap, VecDeque};
 
 use qwerq_core::entry::Origin;
 use qwerq_core::{DelayedKey, Group, Queue, QueueId, Seq, SessionId, Space};
+use qwerq_proto::mask::Reveal;
 use qwerq_proto::{ErrorCode, wire};
 
 use super::{Cursor, Listed, Page};
 use crate::limits::LISTED_MAX;
+use crate::session::Requester;
 use crate::shard::connections::reply::Handled;
 use crate::shard::inspect::Reader;
 use crate::shard::lookup::{group_of, queue_of};
@@ -153,7 +155,7 @@ impl Reader<'_> {
     pub(in crate::shard) fn dump(
         &mut self,
         dumps: &mut Dumps,
-        session: SessionId,
+        requester: Requester,
         request: &wire::Dump,
     ) -> Handled<wire::StoredPage> {
         let queue = queue_of(self.view.state, &request.queue)?;
@@ -162,7 +164,18 @@ impl Reader<'_> {
             group => Some(&queue.groups()[&group_of(self.view.state, &request.queue, group)?.1]),
         };
         let after = Cursor::parse(&request.after)?;
-        let page = dumps.open(session, queue, after)?.page(queue, group, after);
-        self.read_page(page)
+        // A dump is made to be loaded, so it never has masks.
+        let screen = self.view.screen_with(requester, &queue.name, Reveal::Always)?;
+        let page = dumps.open(requester.session, queue, after)?.page(queue, group, after);
+        let mut page = self.read_page(page)?;
+        if page.messages.iter_mut().any(|stored| super::mask(&screen, &queue.name, stored)) {
+            let text = format!(
+                "`{}` holds messages with masked fields, so a dump needs the permission `manage` \
+                 for it, and for the queues that they come from",
+                queue.name
+            );
+            return Err(ErrorCode::Forbidden.with(text).detail("queue", &queue.name).into());
+        }
+        Ok(page)
     }
 }

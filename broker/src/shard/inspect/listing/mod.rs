@@ -10,6 +10,7 @@ use bytes::Bytes;
 use prost::Message;
 use qwerq_core::stored::split_attachment;
 use qwerq_core::{DelayedKey, DelayedMessage, Millis, QueueId, Relation, Seq, Space};
+use qwerq_proto::mask::MASK;
 use qwerq_proto::{ErrorCode, excerpt, wire};
 
 use super::{Reader, View};
@@ -17,6 +18,7 @@ use crate::limits::LISTED_MAX;
 use crate::shard::connections::reply::Handled;
 use crate::shard::lookup::queue_of;
 use crate::shard::publish::relations::wire_parts;
+use crate::shard::screen::Screen;
 
 /// The maximum payload and header bytes of a page with more than one message.
 const PAGE_BYTES: u64 = 2 << 20;
@@ -116,10 +118,21 @@ impl Page {
 impl Reader<'_> {
     pub(in crate::shard) fn peek_delayed(
         &mut self,
+        screen: &Screen,
         peek: &wire::PeekDelayed,
     ) -> Handled<wire::StoredPage> {
         let page = self.view.delayed_page(peek)?;
-        self.read_page(page)
+        let mut page = self.read_page(page)?;
+        for stored in &mut page.messages {
+            mask(screen, &peek.queue, stored);
+        }
+
+        // Finding a message by a masked key would confirm a guess.
+        if !peek.delay_key.is_empty() {
+            let has_key = |message: &wire::Delivered| message.delay_key == peek.delay_key;
+            page.messages.retain(|stored| stored.message.as_ref().is_some_and(has_key));
+        }
+        Ok(page)
     }
 
     /// Reads the messages of a page. A damaged message is left out; it becomes a dead letter.
@@ -162,6 +175,19 @@ impl Reader<'_> {
         let next = page.next.map(|cursor| cursor.to_string()).unwrap_or_default();
         Ok(wire::StoredPage { messages, next, later: page.later })
     }
+}
+
+/// Masks a listed message of `holder`. Returns whether it has secrets that the request may not see.
+fn mask(screen: &Screen, holder: &str, stored: &mut wire::StoredMessage) -> bool {
+    let masked = stored.message.as_mut().and_then(|message| screen.message(holder, message));
+    let Some(masked) = masked.filter(|masked| masked.payload.is_some()) else { return false };
+
+    // The attachment of SQS has the body as it was sent.
+    stored.attachment = Bytes::new();
+    if let Some(part) = stored.part.as_mut().filter(|part| masked.covers(&part.delay_key)) {
+        MASK.clone_into(&mut part.delay_key);
+    }
+    true
 }
 
 impl View<'_> {

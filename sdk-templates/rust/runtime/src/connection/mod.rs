@@ -557,6 +557,7 @@ async fn hello(
         features: [CLUSTER]
             .into_iter()
             .chain(settings.any_node.then_some(ANY_NODE))
+            .chain(settings.reveal.feature())
             .map(str::to_owned)
             .collect(),
     };

@@ -6,6 +6,7 @@ mod identity;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use qwerq_proto::mask::Reveal;
 use qwerq_proto::secret::Secret;
 
 use crate::codec::wire_time::YEAR;
@@ -49,6 +50,7 @@ pub struct ClientBuilder {
     /// `None` for plaintext connections.
     pub(crate) tls: Option<Tls>,
     pub(crate) any_node: bool,
+    pub(crate) reveal: Reveal,
     pub(crate) allows_older_broker: bool,
     pub(crate) hooks: HookList,
     pub(crate) log_to_stderr: bool,
@@ -112,6 +114,7 @@ impl ClientBuilder {
             dial: Dial::tcp(),
             tls: None,
             any_node: false,
+            reveal: Reveal::Never,
             allows_older_broker: false,
             hooks: HookList::default(),
             log_to_stderr: true,
@@ -166,6 +169,15 @@ impl ClientBuilder {
     #[must_use]
     pub fn any_node(mut self) -> ClientBuilder {
         self.any_node = true;
+        self
+    }
+
+    /// Asks for the real values of masked fields in peeks, dead letters and other inspections.
+    /// They need the `manage` permission, and the audit trail records each use. Consumers and
+    /// responders always get the real values.
+    #[must_use]
+    pub fn reveal(mut self, reveal: Reveal) -> ClientBuilder {
+        self.reveal = reveal;
         self
     }
 

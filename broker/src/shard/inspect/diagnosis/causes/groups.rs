@@ -2,7 +2,6 @@
 //! failing, or a limit.
 
 use qwerq_core::dispatch::{GroupKey, Obstacle, Scope, Symptom, SymptomKind};
-use qwerq_core::stored::Fields;
 use qwerq_core::{Group, GroupId, Queue, QueueId, Seq, Space};
 use qwerq_proto::wire;
 
@@ -105,8 +104,11 @@ impl Reader<'_> {
                 .is_some_and(|facts| facts.properties.key | facts.properties.lane != 0)
         };
         let Some(seq) = seq.filter(has_names) else { return Ok(Default::default()) };
+        let holder = &self.view.affected_queue(id).name;
+        let screen = self.view.plain_screen(holder);
         let names = |stored: &[u8]| {
-            (Fields::of(stored).ordering_key().to_owned(), Fields::of(stored).lane().to_owned())
+            let keys = screen.keys(holder, seq, stored);
+            (keys.ordering_key, keys.lane)
         };
         Ok(self.read_message((id, Space::Live), seq, names)?.unwrap_or_default())
     }

@@ -74,7 +74,7 @@ impl Reader<'_> {
             Problem::NeverConsumed(waiting) => {
                 self.view.never_consumed(&mut report, queue, waiting)
             }
-            Problem::StuckSets(sets) => self.view.sets_are_stuck(&mut report, queue, sets),
+            Problem::StuckSets(sets) => self.sets_are_stuck(&mut report, queue, sets)?,
             Problem::ScheduleWaits(overdue_ms) => {
                 self.view.schedule_waits(&mut report, queue, overdue_ms)
             }

@@ -11,7 +11,7 @@ use qwerq_proto::error_kind::Tally;
 use qwerq_proto::wire;
 
 use super::arrival;
-use crate::dead_letter::{ERROR, REASON, SOURCE_QUEUE};
+use crate::dead_letter::{REASON, SOURCE_QUEUE};
 use crate::problems::{Problem, Report, describe_publishers, remedy};
 use crate::quantity::{age, bytes, count, counted};
 use crate::shard::Fault;
@@ -27,7 +27,8 @@ const SAMPLE_BYTES_MAX: u64 = 256 << 10;
 impl View<'_> {
     pub(super) fn publishers(&self, report: &mut Report, queue: &Queue, problem: Problem) {
         let (option, limit) = nearest_limit(queue);
-        let refusals = self.deps.metrics.refusals_of(&queue.name);
+        let mut refusals = self.deps.metrics.refusals_of(&queue.name);
+        self.plain_screen(&queue.name).refusals(Some(queue), &mut refusals);
         let raise = remedy::raise(&queue.name, option, limit);
         describe_publishers(
             report,
@@ -303,14 +304,14 @@ impl Reader<'_> {
             messages.next_at(seq + 1)
         });
         let seqs: Vec<_> = seqs.zip(0..SAMPLE_MAX).map(|(seq, _)| seq).collect();
+        let screen = self.view.plain_screen(&dlq.name);
         let mut errors = Tally::default();
         let mut read_bytes = 0;
         for seq in seqs.into_iter().rev() {
             self.read_message((id, Space::Live), seq, |stored| {
                 read_bytes += stored.len() as u64;
-                let header = |name| Fields::of(stored).header(name).unwrap_or_default().to_owned();
-                let reason = header(REASON);
-                let example = header(ERROR);
+                let reason = Fields::of(stored).header(REASON).unwrap_or_default().to_owned();
+                let example = screen.error_of(&dlq.name, Fields::of(stored));
                 let error = example.clone();
                 errors.add(wire::DeadLetterKind {
                     reason,

@@ -1,23 +1,49 @@
 //! Describes a message that waits for parts, for STATUS and EXPLAIN.
 
-use qwerq_core::{DelayedKey, MissingParts, Queue};
+use qwerq_core::{DelayedKey, MissingParts, Queue, QueueId, Space};
+use qwerq_proto::mask::MASK;
 use qwerq_proto::wire;
 
 use crate::problems::{Problem, Report, remedy};
 use crate::quantity::{age, counted};
-use crate::shard::inspect::View;
+use crate::shard::Fault;
+use crate::shard::inspect::{Reader, View};
 use crate::shard::publish::relations::wire_parts;
+use crate::shard::screen::Screen;
 
-impl View<'_> {
+impl Reader<'_> {
+    /// Returns the delay key of a delayed message, as `screen` shows it.
+    pub(in crate::shard) fn delay_key(
+        &mut self,
+        id: QueueId,
+        screen: &Screen,
+        waiting: DelayedKey,
+    ) -> Result<String, Fault> {
+        let queue = self.view.affected_queue(id);
+        let key = queue.delayed().delay_key(waiting);
+        if !screen.has_masks() || key.is_empty() {
+            return Ok(key.to_owned());
+        }
+        let read = |stored: &[u8]| screen.keys(&queue.name, 0, stored).delay_key;
+        let shown = self.read_message((id, Space::Delayed), waiting.number, read)?;
+        Ok(shown.unwrap_or_else(|| MASK.to_owned()))
+    }
+
     /// Describes the stuck set with the earliest deadline.
-    pub(super) fn sets_are_stuck(&self, report: &mut Report, queue: &Queue, sets: u64) {
+    pub(super) fn sets_are_stuck(
+        &mut self,
+        report: &mut Report,
+        queue: &Queue,
+        sets: u64,
+    ) -> Result<(), Fault> {
         report
             .text(" has ")
             .highlight(counted(sets, "set", "sets"))
             .text(" of parts that cannot complete")
             .detail("sets", sets);
-        if let Some((waiting, missing)) = self.stuck_sets.of(queue).next() {
-            let delay_key = queue.delayed().delay_key(waiting);
+        if let Some((waiting, missing)) = self.view.stuck_sets.of(queue).next() {
+            let screen = self.view.plain_screen(&queue.name);
+            let delay_key = &self.delay_key(queue.id, &screen, waiting)?;
             report
                 .end_title(". ")
                 .text("In ")
@@ -25,7 +51,7 @@ impl View<'_> {
                 .text(format!(", {}. ", absent(missing).join(" and ")));
             report.text(format!(
                 "Publish the set again or release it; its deadline is in {}",
-                self.time_left(waiting)
+                self.view.time_left(waiting)
             ));
             report
                 .detail("lost", missing.lost)
@@ -33,13 +59,16 @@ impl View<'_> {
                 .remedy(remedy::release(&queue.name, delay_key));
         }
         report.text(".");
+        Ok(())
     }
+}
 
+impl View<'_> {
     /// Rewrites the explanation of a delayed message if it waits for parts.
     pub(in crate::shard) fn explain_set(
         &self,
         queue: &Queue,
-        waiting: DelayedKey,
+        (waiting, delay_key): (DelayedKey, &str),
         explanation: &mut wire::Explanation,
     ) {
         let Some(parts) = queue.relations().set(waiting).as_ref().map(wire_parts) else { return };
@@ -63,8 +92,7 @@ impl View<'_> {
                 explanation
                     .details
                     .insert("trouble".to_owned(), Problem::StuckSets(1).kind().to_owned());
-                explanation.next =
-                    Some(remedy::release(&queue.name, queue.delayed().delay_key(waiting)));
+                explanation.next = Some(remedy::release(&queue.name, delay_key));
             }
         }
 

@@ -1,0 +1,65 @@
+//! Chooses the versions of a queue's contract whose marks apply, and refuses masks as values.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use qwerq_proto::mask::MASK;
+use qwerq_proto::{ErrorCode, wire};
+
+use super::{ContractVersion, QueueContract, Registry};
+use crate::Masks;
+
+impl Registry {
+    /// Returns `false` if no queue has masks, so that callers need not look at each message.
+    #[must_use]
+    pub fn may_have_masks(&self) -> bool {
+        self.has_masks.load(Ordering::Acquire)
+    }
+
+    /// Returns the contract of a queue, if one of its versions has masks.
+    #[must_use]
+    pub fn with_masks(&self, queue: &str) -> Option<Arc<QueueContract>> {
+        self.get(queue).filter(|contract| contract.has_masks)
+    }
+}
+
+impl QueueContract {
+    /// Returns whether one of the versions has masks, even a retired one.
+    #[must_use]
+    pub fn has_masks(&self) -> bool {
+        self.has_masks
+    }
+
+    /// Returns the version with this number and all later ones.
+    pub fn versions_from(&self, number: u32) -> impl Iterator<Item = Arc<ContractVersion>> {
+        self.versions.iter().filter(move |it| it.version >= number).cloned()
+    }
+
+    /// Returns the masks of all versions, for payloads whose own version is unknown.
+    ///
+    /// # Panics
+    /// Panics if the contract has no version.
+    #[must_use]
+    pub fn all_masks(&self) -> Masks {
+        let written = self.active().or(self.versions.last()).expect("a contract has a version");
+        Masks::new(written, self.versions_from(0))
+    }
+
+    /// Refuses a new message that has a mask in its payload or in one of its keys.
+    ///
+    /// # Errors
+    /// `invalid-argument`.
+    pub fn check_has_no_mask(&self, payload: &[u8], keys: &[&str]) -> Result<(), wire::Error> {
+        if !self.has_masks {
+            return Ok(());
+        }
+        let has_text = memchr::memmem::find(payload, MASK.as_bytes()).is_some();
+        if keys.contains(&MASK) || (has_text && self.all_masks().has_mask(payload)) {
+            return Err(ErrorCode::InvalidArgument.with(format!(
+                "`{MASK}` stands for a secret, and cannot be stored in its place; send the real \
+                 value, which --reveal shows"
+            )));
+        }
+        Ok(())
+    }
+}
