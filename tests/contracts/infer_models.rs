@@ -358,6 +358,38 @@ fn numbers(project: &Project) -> BTreeMap<String, (&'static str, i64)> {
 }
 
 #[test]
+fn a_password_is_masked_unless_the_file_opts_out() {
+    let project = Project::empty();
+    let before = r#"syntax = "proto3";
+package jobs.v1;
+message Job {
+  optional string old = 1;
+  optional string old_key = 2 [json_name = "old_key"];
+  optional string shown = 3 [debug_redact = false];
+}
+"#;
+    project.write(PROTO, before);
+    let password = json!({"type": "string", "format": "password"});
+    let schema = json!({"type": "object", "properties": {
+        "old": password, "old_key": password, "shown": password,
+        "maybe": {"anyOf": [password, {"type": "null"}]},
+        "several": {"type": "array", "items": password},
+    }})
+    .to_string();
+
+    infer_schema(&project, 0, &schema);
+    let fields = [
+        "old = 1 [debug_redact = true];",
+        "old_key = 2 [json_name = \"old_key\", debug_redact = true];",
+        "shown = 3 [debug_redact = false];",
+        "maybe = 4 [debug_redact = true];",
+        "several = 5 [debug_redact = true];",
+    ];
+    contains_all(&project.read(PROTO), &fields);
+    assert_eq!(infer_schema(&project, 0, &schema), UNCHANGED);
+}
+
+#[test]
 fn a_changed_schema_updates_the_file_and_reports_each_finding_once() {
     let project = Project::empty();
     let mut schema = json!({"type": "object", "required": ["user_id"], "properties": {

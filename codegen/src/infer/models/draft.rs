@@ -81,6 +81,8 @@ pub(super) struct Member {
     pub(super) oneof: Option<String>,
     /// The JSON key, unless it is the field's default JSON name.
     pub(super) json_name: Option<String>,
+    /// Whether the model marks the value as a secret, so that the broker should mask it.
+    pub(super) is_secret: bool,
     /// Remarks that are reported when the field is added.
     pub(super) findings: Vec<&'static str>,
 }

@@ -16,6 +16,9 @@ use crate::descriptor::qualified;
 use crate::diagnostic::{Diagnostic, Diagnostics};
 use crate::infer::types::quoted;
 
+/// The option with which the broker masks a field.
+const MASKED: &str = "debug_redact = true";
+
 /// The result of [`merge`].
 pub(super) struct Merged {
     pub(super) proto: String,
@@ -162,6 +165,15 @@ impl<'a> Merge<'a> {
             self.found.push(error.help("give it a new name, or move it in the .proto file too"));
         }
 
+        // An explicit `debug_redact = false` is the user's choice.
+        if member.is_secret && !old.has_debug_redact {
+            match old.has_options {
+                true => self.editor.insert(old.words_end - 1, &format!(", {MASKED}")),
+                false => self.editor.insert(old.words_end, &format!(" [{MASKED}]")),
+            }
+            self.changes.push(format!("~ {place} is masked"));
+        }
+
         let Some(written) = self.outline.field_type(path, old) else { return };
         // Spare the user the import for a type that they wrote.
         self.import(&written);
@@ -247,9 +259,12 @@ impl<'a> Merge<'a> {
             source += &ty.source(&self.reference(path, &ty.element));
             source.push(' ');
         }
-        match &member.json_name {
-            Some(key) => format!("{source}{name} = {number} [json_name = {}];\n", quoted(key)),
-            None => format!("{source}{name} = {number};\n"),
+        let json_name = member.json_name.as_ref().map(|key| format!("json_name = {}", quoted(key)));
+        let options: Vec<_> =
+            json_name.into_iter().chain(member.is_secret.then(|| MASKED.to_owned())).collect();
+        match options.join(", ").as_str() {
+            "" => format!("{source}{name} = {number};\n"),
+            options => format!("{source}{name} = {number} [{options}];\n"),
         }
     }
 

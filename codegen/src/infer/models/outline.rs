@@ -71,6 +71,11 @@ pub(super) struct DeclaredMember {
     pub(super) written: Option<FieldType>,
     /// The literal of the `json_name` option, with its quotes.
     pub(super) json_name: Option<String>,
+    /// Whether it has the option `debug_redact`, with any value.
+    pub(super) has_debug_redact: bool,
+    pub(super) has_options: bool,
+    /// The end of its last word, which is `]` if it has options.
+    pub(super) words_end: usize,
     pub(super) oneof: Option<String>,
     pub(super) span: Range<usize>,
 }
@@ -271,6 +276,9 @@ fn member(statement: &Statement<'_>, oneof: Option<&str>) -> Option<DeclaredMemb
         number: integer(&words.get(equals + 1..options)?.concat())?,
         written: (!ty.is_empty()).then(|| FieldType::named(&element.concat()).with_label(label)),
         json_name: json_name.map(|option| option[2].to_owned()),
+        has_debug_redact: words[options..].contains(&"debug_redact"),
+        has_options: options < words.len(),
+        words_end: statement.words_end,
         oneof: oneof.map(str::to_owned),
         span: statement.span.clone(),
     })

@@ -22,6 +22,7 @@ __all__ = ["from_pydantic", "to_pydantic"]
 _Message = TypeVar("_Message")
 _Model = TypeVar("_Model")
 
+_PYDANTIC_MASK = "**********"
 _VALUE = "google.protobuf.Value"
 _FREE_FORM = ("google.protobuf.ListValue", "google.protobuf.Struct", _VALUE)
 
@@ -37,7 +38,9 @@ def from_pydantic(model: object, message_type: type[_Message]) -> _Message:
     kind: Any = message_type
     name = type(model).__name__
     document = source.model_dump(mode="json", by_alias=True)
-    _check_serialized(source.model_dump(by_alias=True), document, name)
+    original = source.model_dump(by_alias=True)
+    document = _with_secrets(original, document, kind.DESCRIPTOR, is_masked=False)
+    _check_serialized(original, document, name)
     _check_message(document, kind.DESCRIPTOR, Schema.of(type(model)), name)
 
     # protobuf wants infinity and NaN as strings.
@@ -70,6 +73,34 @@ def _json_format() -> Any:
     return import_module("google.protobuf.json_format")
 
 
+def _with_secrets(original: Any, serialized: Any, descriptor: Any, is_masked: bool) -> Any:
+    """Restores the value of each SecretStr whose field the broker masks."""
+    if is_array(original) and is_array(serialized):
+        return [_with_secrets(*pair, descriptor, is_masked) for pair in zip(original, serialized)]
+    if is_object(original) and is_object(serialized):
+        result: dict[str, Any] = {}
+        for value, (key, item) in zip(original.values(), serialized.items()):
+            field = _field_for_key(descriptor, key)
+            is_marked = field is not None and getattr(field.GetOptions(), "debug_redact", False)
+            inner = field.message_type if field is not None else None
+            result[key] = _with_secrets(value, item, inner, is_masked or is_marked)
+        return result
+
+    if is_masked and hasattr(original, "get_secret_value") and serialized == _PYDANTIC_MASK:
+        secret = original.get_secret_value()
+        return secret if isinstance(secret, str) else serialized
+    return serialized
+
+
+def _field_for_key(descriptor: Any, key: str) -> Any:
+    """Returns the field that holds the value of a JSON key, or None."""
+    if descriptor is None or descriptor.full_name in _FREE_FORM:
+        return None
+    if descriptor.GetOptions().map_entry:
+        return descriptor.fields_by_name["value"]
+    return next((it for it in descriptor.fields if key in (it.name, it.json_name)), None)
+
+
 def _check_serialized(original: Any, serialized: Any, path: str) -> None:
     """Refuses the values that pydantic replaces when it serializes them."""
     if is_object(original) and is_object(serialized):
@@ -80,8 +111,11 @@ def _check_serialized(original: Any, serialized: Any, path: str) -> None:
             _check_serialized(value, result, f"{path}[{index}]")
     elif isinstance(original, float) and serialized is None and not math.isfinite(original):
         raise ValueError(f"{path}: JSON has no {original}")
-    elif hasattr(original, "get_secret_value") and serialized == "**********":
-        raise ValueError(f"{path}: pydantic masks a secret; give the field a serializer")
+    elif hasattr(original, "get_secret_value") and serialized == _PYDANTIC_MASK:
+        raise ValueError(
+            f"{path}: pydantic masks a secret; mark a SecretStr with [debug_redact = true] in the "
+            "contract, or give the field a serializer"
+        )
 
 
 def _check_message(document: Any, descriptor: Any, schema: Schema, path: str) -> None:

@@ -229,7 +229,7 @@ JOBS: dict[type[BaseModel], list[BaseModel]] = {
         )
     ],
     Reindex: [Reindex([1, 2])],
-    Login: [Login(name=None), Login(name="Ada")],
+    Login: [Login(name=None), Login(name="Ada", password=SecretStr("a"))],
 }
 
 # Values that would not arrive as they are, each with the path that the error must name.
@@ -241,5 +241,4 @@ REFUSED: list[tuple[BaseModel, str]] = [
     (Reading(value=0, samples=[], counters={1: 2**63}), "counters"),
     (Reindex([-(2**60)]), "Reindex[0]"),
     (Login(name=None, expires=None), "Login.expires"),
-    (Login(name=None, password=SecretStr("a")), "Login.password"),
 ]

@@ -12,6 +12,8 @@ pub(super) struct Keywords<'a> {
     pub(super) refuses_zero: bool,
     /// Whether an object is limited to the properties that it declares.
     pub(super) is_closed: bool,
+    /// Whether the value is or directly contains a password, as pydantic's `SecretStr` is.
+    pub(super) is_secret: bool,
     /// The schemas that apply only to some values, such as `then`.
     pub(super) conditional: Vec<&'a Json>,
 }
@@ -34,6 +36,7 @@ impl<'a> Keywords<'a> {
             default: get(schema, "default"),
             refuses_zero: refuses_zero(schema),
             is_closed: forbids("additionalProperties") || forbids("unevaluatedProperties"),
+            is_secret: has_password(schema),
             conditional,
         }
     }
@@ -43,6 +46,7 @@ impl<'a> Keywords<'a> {
         self.default = self.default.or(other.default);
         self.refuses_zero |= other.refuses_zero;
         self.is_closed |= other.is_closed;
+        self.is_secret |= other.is_secret;
         self.conditional.extend(other.conditional);
         self
     }
@@ -58,6 +62,13 @@ pub(super) fn is_zero(value: &Json) -> bool {
         Json::Array(items) => items.is_empty(),
         Json::Object(entries) => entries.is_empty(),
     }
+}
+
+/// Looks into lists, maps and unions. The properties of an object are fields of their own.
+fn has_password(schema: &Json) -> bool {
+    let single = ["items", "additionalProperties"].into_iter().filter_map(|it| get(schema, it));
+    let several = ["prefixItems", "anyOf", "oneOf"].into_iter().flat_map(|it| list(schema, it));
+    text(schema, "format") == Some("password") || single.chain(several).any(has_password)
 }
 
 fn refuses_zero(schema: &Json) -> bool {

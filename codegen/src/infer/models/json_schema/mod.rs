@@ -119,6 +119,7 @@ struct Field<'a> {
     earlier: Option<&'a Fields>,
     depth: usize,
     findings: Vec<&'static str>,
+    is_secret: bool,
 }
 
 impl<'a> Drafter<'a> {
@@ -167,6 +168,7 @@ impl<'a> Drafter<'a> {
                 earlier: earlier.as_ref(),
                 depth: depth + 1,
                 findings: Vec::new(),
+                is_secret: false,
             };
             let mut ty = self.property(&mut field, &schemas[index], is_required)?;
             if old.is_some_and(|old| json_literal(old) != quoted(key)) {
@@ -185,6 +187,7 @@ impl<'a> Drafter<'a> {
                 oneof,
                 json_name: (default_json_name(&name) != key).then(|| key.to_owned()),
                 findings: field.findings,
+                is_secret: field.is_secret,
                 name,
             });
         }
@@ -202,6 +205,7 @@ impl<'a> Drafter<'a> {
         for schema in schemas {
             shape = shape.and(self.reader.shape(schema, field.depth)?);
         }
+        field.is_secret |= shape.keywords.is_secret;
         let presence = Presence {
             is_required,
             is_nullable: shape.is_nullable,
@@ -261,6 +265,7 @@ impl<'a> Drafter<'a> {
     ) -> Result<FieldType, Diagnostic> {
         field.depth += 1;
         let shape = self.reader.shape(schema, field.depth)?;
+        field.is_secret |= shape.keywords.is_secret;
         match shape.kind {
             Kind::List(_) | Kind::Tuple | Kind::Map(_) => Ok(field.fall_back(VALUE, NESTED)),
             _ if shape.is_nullable => Ok(field.fall_back(VALUE, NULL_ITEM)),
