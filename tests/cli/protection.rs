@@ -29,13 +29,25 @@ fn a_broker_that_has_required_a_token_opens_only_on_purpose() {
     let data = folder.path().join("data");
     start("export QWERQ_AUTH_TOKEN=s3cret", &data).kill();
     for _ in 0..2 {
-        contains_all(&refusal(&data), &["QWERQ_AUTH_TOKEN", "--allow-open true"]);
+        contains_all(&refusal(&data), &["QWERQ_AUTH_TOKEN", "--allow-open ("]);
     }
 
-    for setup in ["export QWERQ_AUTH_TOKEN=another", "export QWERQ_ALLOW_OPEN=true"] {
+    for setup in ["export QWERQ_AUTH_TOKEN=another", "set -- \"$@\" --allow-open"] {
         start(setup, &data).terminate();
     }
     run_ok(&start("true", &data), &["queue", "list"]);
+}
+
+#[test]
+fn a_restored_backup_of_a_protected_broker_needs_a_token() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let broker = start("export QWERQ_AUTH_TOKEN=s3cret", &folder.path().join("data"));
+    for line in ["publish orders hello", "backup --to copy", "restore --from copy --data-dir new"] {
+        let mut command = broker.command(&words(line));
+        let output = command.current_dir(&folder).env("QWERQ_AUTH_TOKEN", "s3cret").finish();
+        assert!(output.status.success(), "{output:?}");
+    }
+    contains_all(&refusal(&folder.path().join("new")), &["has required a token"]);
 }
 
 #[test]

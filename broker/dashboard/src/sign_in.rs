@@ -48,11 +48,12 @@ fn content(appearance: Appearance, next: &str) -> SignIn {
 }
 
 /// Limits the target of a redirect to a path of this origin. `//host` and `/\host` name another
-/// origin, also with a tab or a line break in between, which browsers remove.
+/// origin, also with a tab or a line break in between, which browsers remove. The page's
+/// script removes a placeholder such as `{name}`.
 fn own_path(next: &str) -> &str {
     let is_own = next.starts_with('/')
         && !next.starts_with("//")
-        && !next.contains(|c: char| c == '\\' || c.is_control())
+        && !next.contains(|c: char| c == '\\' || c == '{' || c.is_control())
         && !next.starts_with("/login");
     if is_own { next } else { "/" }
 }
@@ -70,6 +71,7 @@ mod tests {
             ("/\\evil.example", "/"),
             ("/\t/evil.example", "/"),
             ("/\r\n/evil.example", "/"),
+            ("/{name}/evil.example", "/"),
             ("https://evil.example", "/"),
             ("javascript:alert(1)", "/"),
             ("/login?next=/", "/"),

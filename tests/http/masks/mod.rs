@@ -163,6 +163,51 @@ fn a_dead_letter_keeps_its_masks_in_a_named_queue() {
 }
 
 #[test]
+fn a_redrive_to_a_queue_without_the_marks_needs_reveal() {
+    let scene = one_order(MARKED, login(), true);
+    scene.register("unmarked", UNMARKED);
+    scene.register("marked", MARKED);
+    scene.run_ok(ADMIN, "queue create untyped");
+    for target in ["unmarked", "untyped"] {
+        let refusal = scene.refused(ADMIN, &["dlq", "redrive", "orders", "--to", target]);
+        contains_all(&refusal, &["--reveal"]);
+    }
+
+    scene.run_ok(ADMIN, "dlq redrive orders --to marked");
+    assert_is_clean("peek", &scene.run_ok(&scene.viewer, "peek marked"));
+    scene.run_ok(ADMIN, "consume marked -n 1 --reject declined");
+    scene.run_ok(ADMIN, "dlq redrive marked --to unmarked --reveal");
+    assert_eq!(scene.reveals().len(), 1);
+}
+
+#[test]
+fn a_queue_outlives_the_copies_that_a_dead_letter_handler_leaves() {
+    for (settle, remedy) in [("--ack", "failures --finished"), ("--reject again", "failures.dlq")] {
+        let scene = one_order(MARKED, login(), false);
+        scene.run_ok(ADMIN, "queue create failures --keep-finished 1h");
+        scene.run_ok(ADMIN, "queue update orders --dead-letter-queue failures");
+        scene.run_ok(ADMIN, "consume orders -n 1 --reject declined");
+        scene.run_ok(ADMIN, &format!("consume failures -n 1 {settle}"));
+        if settle != "--ack" {
+            scene.run_ok(ADMIN, "queue purge failures --finished --yes");
+        }
+
+        contains_all(&scene.refused(ADMIN, &["queue", "delete", "orders", "--yes"]), &[remedy]);
+        scene.run_ok(ADMIN, &format!("queue purge {remedy} --yes"));
+        scene.run_ok(ADMIN, "queue delete orders --yes");
+    }
+}
+
+#[test]
+fn a_key_that_encodes_a_secret_is_masked() {
+    let scene = Scene::empty();
+    scene.register("orders", CONTRACT);
+    let message = json!({"body": {"blob": "WlpaWlpa"}, "ordering_key": "WlpaWlpa"});
+    scene.admin("POST", "/queues/orders/messages", message);
+    assert_is_clean("peek", &scene.run_ok(&scene.viewer, "peek orders"));
+}
+
+#[test]
 fn a_mask_is_never_stored_as_a_value() {
     let scene = one_order(CONTRACT, order("ada"), true);
     let letter = scene.run_ok(&scene.manager, "dlq peek orders --json");

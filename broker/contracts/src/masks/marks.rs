@@ -14,7 +14,7 @@ const DEBUG_REDACT: u32 = 16;
 /// The marks of a contract that has some.
 #[derive(Debug)]
 pub(crate) struct Marks {
-    /// The contract's tables. If it has an `Any`, they are extended by all other types of its files.
+    /// The contract's tables. If it has an `Any`, they include all other types of its files.
     pub(super) tables: Arc<Tables>,
     /// For each field, whether it is marked.
     pub(super) is_marked: Box<[bool]>,

@@ -43,6 +43,9 @@ pub struct Masked {
     secrets: Vec<String>,
     /// Whether there are hidden values that `secrets` lacks.
     has_unknown_secrets: bool,
+    /// Whether a secret has no single form as text, as an enum, a float or bytes. Then any key may
+    /// come from it.
+    has_varying_text: bool,
     /// The masked fields that were set.
     set_fields: BTreeSet<(PlaceId, u32)>,
     /// Whether the value of a masked field was [`MASK`] already.
@@ -60,6 +63,9 @@ impl Masked {
     /// Returns whether a key or lane of the message may come from one of its hidden values.
     #[must_use]
     pub fn covers(&self, key: &str) -> bool {
+        if self.has_varying_text && !key.is_empty() {
+            return true;
+        }
         // A lane is the beginning of a longer value, cut at a character boundary.
         let may_be_cut = key.len() + char::MAX_LEN_UTF8 > LANE_BYTES_MAX;
         let is_source = |secret: &String| {
@@ -213,8 +219,15 @@ impl Rewrite<'_> {
     /// Records a value that is left out, and all values inside it.
     fn hide(&mut self, step: Step, value: RawValue<'_>, depth: u32) {
         self.found.is_changed = true;
+        let kind = step.declared.map_or(FieldKind::Bytes, |declared| declared.kind);
+        let is_packed = kind.packable() && matches!(value, RawValue::Bytes(_));
+        self.found.has_varying_text |= step.declared.is_some()
+            && (is_packed
+                || matches!(
+                    kind,
+                    FieldKind::Enum | FieldKind::Float | FieldKind::Double | FieldKind::Bytes
+                ));
         let (RawValue::Bytes(bytes) | RawValue::Group(bytes)) = value else {
-            let kind = step.declared.map_or(FieldKind::Bytes, |declared| declared.kind);
             self.found.add_secret(number(kind, value).to_string());
             return;
         };

@@ -1,8 +1,8 @@
 //! [`Screen`]: decides what one request may see of the secrets in stored messages.
 //!
 //! Everything that an inspecting request takes from a message passes through it: payloads and keys
-//! (`messages.rs`), the broker's own error texts (`errors.rs`), and the results of filters. So every
-//! front end and client gets masks, whatever its version. Deliveries never pass through it.
+//! (`messages.rs`), the broker's own error texts (`errors.rs`), and the results of filters. So
+//! every front end and client gets masks, whatever its version. Deliveries never pass through it.
 //!
 //! `qwerq_contracts::Masks` knows the fields. This module adds queues, permissions and the audit
 //! trail (`reveals.rs`).
@@ -234,7 +234,7 @@ impl Screen {
         self.with_masks(&protection, |masks| masks.secret_read_by(filter)).is_none()
     }
 
-    /// Lets a request replace the payload of a dead letter in `holder`, which then goes to `target`.
+    /// Lets a request replace the payload of a dead letter in `holder`, on its way to `target`.
     ///
     /// # Errors
     /// `invalid-argument` if the new payload was evidently made from the masked one.
@@ -260,6 +260,39 @@ impl Screen {
             return Err(ErrorCode::InvalidArgument.with(text).detail("queue", &self.queue));
         }
         Ok(())
+    }
+
+    /// Lets a request move a dead letter in `holder` to another queue than its source.
+    ///
+    /// # Errors
+    /// `forbidden` if `target` lacks one of its marks, unless the request reveals secrets.
+    pub(super) fn permit_move(
+        &self,
+        holder: &str,
+        (seq, dead_letter): (u64, &wire::Delivered),
+        target: &str,
+    ) -> Result<(), wire::Error> {
+        let protection = self.protection(holder, dead_letter).filter(|_| target != &*self.queue);
+        let Some(protection) = protection else { return Ok(()) };
+
+        let mut kept: Vec<Arc<ContractVersion>> = Vec::new();
+        if let Some(contract) = self.registry.with_masks(target) {
+            kept.extend(contract.versions_from(contract.active().map_or(0, |it| it.version)));
+        }
+        let mut marking = protection.versions.iter().filter(|it| it.contract.has_masks());
+        if marking.all(|own| kept.iter().any(|it| it.contract.has_marks_of(&own.contract))) {
+            return Ok(());
+        }
+        if protection.is_lifted {
+            self.note(Read::Message { id: dead_letter.id.clone(), seq });
+            return Ok(());
+        }
+        let text = format!(
+            "`{target}` does not mask the secret fields of these dead letters; mark them in its \
+             contract, or add --reveal (over HTTP: reveal=true)"
+        );
+        let error = ErrorCode::Forbidden.with(text).detail("queue", &self.queue);
+        Err(error.detail("right", Right::Manage.name()))
     }
 
     fn secret_read_by(&self, version: &Arc<ContractVersion>, filter: &Filter) -> Option<String> {

@@ -18,6 +18,9 @@ use crate::token_mark::TokenMark;
 
 const MARKER: &str = "needs-token";
 
+/// The audit action with which a restore ends.
+const RESTORE: &str = "backup.restore";
+
 /// The number of audit records in which to look for the last client of an earlier release.
 const RECORDS_EXAMINED_MAX: usize = 1_000;
 
@@ -28,7 +31,7 @@ pub enum Unprotected {
     #[error(
         "its broker has required a token, and without one anybody could read and delete its \
          messages; set --auth-token-file or QWERQ_AUTH_TOKEN, or start it once with --allow-open \
-         true (QWERQ_ALLOW_OPEN=true) to open it on purpose"
+         (QWERQ_ALLOW_OPEN=true) to open it on purpose"
     )]
     TokenIsMissing,
     /// Tokens protect the ports for clients, but nothing protects the port for nodes.
@@ -53,7 +56,9 @@ pub(crate) fn check_markers(config: &Config) -> Result<(), Unprotected> {
 /// Checks the settings against the stored data, before that is upgraded.
 pub(super) fn check_state(config: &Config, state: &State) -> Result<(), Unprotected> {
     let has_stored = state.tokens().next().is_some() || TokenMark::is_in(&config.data_dir);
-    let was_closed = state.format() < Format::NEWEST && was_closed_in_earlier_release(state);
+    let is_restored = changes(state).next().is_some_and(|record| record.action == RESTORE);
+    let lacks_marker = is_restored || state.format() < Format::NEWEST;
+    let was_closed = lacks_marker && last_client_had_token(state);
     check(config, has_stored, was_closed)
 }
 
@@ -85,12 +90,17 @@ fn has_configured_tokens(config: &Config) -> bool {
     config.auth_token.is_some() || !config.tokens.is_empty()
 }
 
-/// Earlier releases left no marker, but their audit trail shows whether the last client that
-/// changed something had a token.
-fn was_closed_in_earlier_release(state: &State) -> bool {
+/// Returns the newest changes in the audit trail, newest first.
+fn changes(state: &State) -> impl Iterator<Item = wire::AuditRecord> {
     let records = state.audited_before(u64::MAX).take(RECORDS_EXAMINED_MAX);
     let changes = records.filter(|(_, what, _)| *what == Audited::Change);
-    let mut decoded = changes.filter_map(|(.., record)| wire::AuditRecord::decode(record).ok());
+    changes.filter_map(|(.., record)| wire::AuditRecord::decode(record).ok())
+}
+
+/// Backups and earlier releases have no marker, but their audit trail shows whether the last client
+/// that changed something had a token.
+fn last_client_had_token(state: &State) -> bool {
+    let mut decoded = changes(state).filter(|record| record.action != RESTORE);
     let setup = crate::session::Interface::Setup.to_string();
     let last = decoded.find(|record| !record.by.is_empty() && record.by != setup);
     last.is_some_and(|record| record.who != Principal::Anonymous(Default::default()).to_string())

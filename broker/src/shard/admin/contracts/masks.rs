@@ -5,7 +5,7 @@ use qwerq_core::stored::Fields;
 use qwerq_core::{Queue, Space};
 use qwerq_proto::{ErrorCode, wire};
 
-use crate::dead_letter::SOURCE_QUEUE;
+use crate::dead_letter::{CONTRACT_QUEUE, SOURCE_QUEUE};
 use crate::shard::admin::Admin;
 use crate::shard::connections::reply::Handled;
 use crate::shard::lookup::queue_of;
@@ -51,21 +51,54 @@ impl Admin<'_> {
             (None, Some(named)) if self.may_hold_letters_of(named, name)? => {
                 (named, format!("qwer-q dlq purge {name}"))
             }
-            _ => return Ok(()),
+            _ => return self.check_no_copy_is_masked(queue),
         };
         let error = would_uncover(name, "dead letters", &remedy);
         Err(error.detail("dead_letter_queue", &holder.name).into())
     }
 
-    /// Searches a named dead letter queue. One that is too large to search may have such letters.
+    /// Refuses while the handler of a dead letter queue has left a record or another dead letter of
+    /// one of the source's messages.
+    fn check_no_copy_is_masked(&mut self, source: &Queue) -> Handled<()> {
+        let state = self.view.state;
+        let mut chain = vec![source];
+        let mut next = 0;
+        while let Some(&queue) = chain.get(next) {
+            next += 1;
+            let holders =
+                [state.queue_named(&queue.dlq_name()), state.named_dead_letter_queue(queue)];
+            for holder in holders.into_iter().flatten() {
+                if chain.iter().all(|known| known.id != holder.id) {
+                    chain.push(holder);
+                }
+            }
+        }
+
+        for &holder in &chain[1..] {
+            for (store, flag) in [(Some(holder), ""), (state.records(holder), " --finished")] {
+                if let Some(store) = store
+                    && self.may_hold_letters_of(store, &source.name)?
+                {
+                    let remedy = format!("qwer-q queue purge {}{flag}", holder.name);
+                    return Err(would_uncover(&source.name, "dead letters", &remedy).into());
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Searches a dead letter queue or its records. One that is too large to search may have such letters.
     fn may_hold_letters_of(&mut self, holder: &Queue, source: &str) -> Handled<bool> {
         let messages = holder.messages();
         if messages.bytes() > SEARCHED_BYTES_MAX {
             return Ok(true);
         }
         for seq in std::iter::successors(messages.next_at(0), |seq| messages.next_at(seq + 1)) {
-            let is_of_source =
-                |stored: &[u8]| Fields::of(stored).header(SOURCE_QUEUE) == Some(source);
+            let is_of_source = |stored: &[u8]| {
+                [SOURCE_QUEUE, CONTRACT_QUEUE]
+                    .iter()
+                    .any(|name| Fields::of(stored).header(name) == Some(source))
+            };
             if self.reader.read_message((holder.id, Space::Live), seq, is_of_source)? == Some(true)
             {
                 return Ok(true);

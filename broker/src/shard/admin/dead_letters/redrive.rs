@@ -589,11 +589,12 @@ impl Committer<'_> {
         })?;
         let screen = self.view().screen(requester, &wanted.queue)?;
         let mut chosen = self.admin().choose(&screen, &wanted, end, Scope::BothQueues)?;
-        if let Some(edited) = &redrive.payload {
-            let holder = &self.view().affected_queue(chosen.queue).name;
-            let target = &self.view().affected_queue(to).name;
-            for (.., dead_letter) in &chosen.dead_letters {
-                screen.permit_edit(holder, dead_letter, target, edited)?;
+        let holder = &self.view().affected_queue(chosen.queue).name;
+        let target = &self.view().affected_queue(to).name;
+        for (seq, _, dead_letter) in &chosen.dead_letters {
+            match &redrive.payload {
+                Some(edited) => screen.permit_edit(holder, dead_letter, target, edited)?,
+                None => screen.permit_move(holder, (*seq, dead_letter), target)?,
             }
         }
         if end_seq.is_some() {

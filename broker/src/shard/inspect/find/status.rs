@@ -179,7 +179,7 @@ fn check_sees_results(principal: &Principal, queue: &str) -> Result<(), wire::Er
     principal.demand(Right::Call, queue).map_err(explained)
 }
 
-/// Whether a request asks for the result of its own work, as a call does, and gets it without masks.
+/// Whether a request asks for the result of its own work, as a call does, which is not masked.
 /// An operator's view neither waits nor declares a contract, and its token may look at the queue.
 fn is_caller(principal: &Principal, request: &wire::MessageStatus) -> bool {
     let may = |right| principal.may(right, &request.queue);
