@@ -239,7 +239,7 @@ JOBS: dict[type[BaseModel], list[BaseModel]] = {
     ],
     Export: [Export(selection={"ids": []}, skipped=[2**62 + 1])],
     Reindex: [Reindex([1, 2])],
-    Login: [Login(name=None), Login(name="Ada")],
+    Login: [Login(name=None), Login(name="Ada", password=SecretStr("a"))],
 }
 
 # Values that would not arrive as they are, each with the path that the error must name.
@@ -252,5 +252,4 @@ REFUSED: list[tuple[BaseModel, str]] = [
     (Export(selection={}), "Export.selection.ids"),
     (Reindex([-(2**60)]), "Reindex[0]"),
     (Login(name=None, expires=None), "Login.expires"),
-    (Login(name=None, password=SecretStr("a")), "Login.password"),
 ]
