@@ -61,8 +61,38 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "All messages of a group fail"
-          description: "Group {{ $labels.group }} of {{ $labels.queue }} on {{ $labels.instance }} fails every message. `qwer-q status` shows the error."
+          summary: "Most messages of a group fail"
+          description: "Group {{ $labels.group }} of {{ $labels.queue }} on {{ $labels.instance }} fails most of its messages. `qwer-q status` shows the error."
+      - alert: QwerqFailedExpired
+        expr: >-
+          qwerq_group_failed_expired > 0
+          unless ignoring (queue, group) (qwerq_cluster_is_leader == 0)
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Messages fail until they expire"
+          description: "Group {{ $labels.group }} of {{ $labels.queue }} on {{ $labels.instance }} has failed messages until their time to live ended. `qwer-q status` shows the error."
+      - alert: QwerqLongBackoff
+        expr: >-
+          qwerq_group_long_backoff > 0
+          unless ignoring (queue, group) (qwerq_cluster_is_leader == 0)
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Failed messages wait in backoff"
+          description: "Group {{ $labels.group }} of {{ $labels.queue }} on {{ $labels.instance }} has failed messages with more than a minute to wait. After a fix, run `qwer-q message retry --all`."
+      - alert: QwerqMisread
+        expr: >-
+          qwerq_queue_misread_recently > 0
+          unless ignoring (queue, group) (qwerq_cluster_is_leader == 0)
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A client has misread messages"
+          description: "A client of {{ $labels.queue }} on {{ $labels.instance }} has another contract version, and misreads a field. `qwer-q status` names both."
       - alert: QwerqDeadLetters
         expr: >-
           increase(qwerq_messages_dead_lettered_total[10m]) > 0
@@ -133,9 +163,11 @@ groups:
         annotations:
           summary: "A group is behind"
           description: "Messages of {{ $labels.queue }} on {{ $labels.instance }} wait {{ $value | humanizeDuration }} for group {{ $labels.group }}."
-      # Exclude the streams that are lossy on purpose, with a matcher such as {queue!="ticks"}.
+      # The gaps that `on_full = "drop-oldest"` causes do not count.
       - alert: QwerqGroupSkipped
-        expr: increase(qwerq_group_skipped_total[15m]) > 0
+        expr: >-
+          qwerq_group_skipped_recently > 0
+          unless ignoring (queue, group) (qwerq_cluster_is_leader == 0)
         labels:
           severity: warning
         annotations:

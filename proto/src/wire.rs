@@ -2936,10 +2936,6 @@ pub struct Status {
     /// stopped. `limit` and `total` then count merged problems.
     #[prost(bool, tag = "3")]
     pub merge: bool,
-    /// Report `all-failing` as a problem. Otherwise it is a note, because a handler may fail on
-    /// purpose, for example to poll.
-    #[prost(bool, tag = "4")]
-    pub counts_all_failing: bool,
 }
 /// STATUS_RESPONSE: the reply to STATUS.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -3112,6 +3108,10 @@ pub struct Refusal {
     /// `refused`, `dead-lettered`, or `accepted` where the queue only warns.
     #[prost(string, tag = "12")]
     pub outcome: ::prost::alloc::string::String,
+    /// With `queue-not-found`: the last message came from a typed client, so the queue needs a
+    /// contract too.
+    #[prost(bool, tag = "13")]
+    pub needs_contract: bool,
 }
 /// HISTORY: requests historical metrics. Each node keeps its own history.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

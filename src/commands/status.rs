@@ -26,7 +26,7 @@ Examples:
   qwer-q status
   qwer-q status orders --watch
   qwer-q status photos --expand
-  qwer-q status --check --all-failing
+  qwer-q status --check
   qwer-q status --json | jq -r '.troubles[].text'";
 
 /// The refresh interval of `--watch`.
@@ -45,10 +45,6 @@ pub(crate) struct StatusArgs {
     /// Exit with 4 if there are problems
     #[arg(long, conflicts_with = "watch")]
     check: bool,
-    /// With --check, also exit with 4 if all messages of a group fail. Otherwise that is only a
-    /// note there, because a handler may fail on purpose
-    #[arg(long, requires = "check")]
-    all_failing: bool,
     /// Refresh every 2 seconds, until Ctrl-C
     #[arg(long)]
     watch: bool,
@@ -140,7 +136,6 @@ async fn request(args: &StatusArgs, client: &Client) -> Result<StatusResponse, q
         queue: args.queue.0.clone().unwrap_or_default(),
         limit: args.count,
         merge: !args.json && !args.expand,
-        counts_all_failing: !args.check || args.all_failing,
     };
     client.status_with(&request).await
 }

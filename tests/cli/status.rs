@@ -415,7 +415,13 @@ fn publishing_to_a_missing_queue_or_contract_is_a_problem_until_it_exists() {
         text(&missing["text"]),
         &["orders does not exist, and has refused 1 message from shop-1"],
     );
-    for remedy in missing["remedies"].as_array().expect("a list") {
+    let remedies = missing["remedies"].as_array().expect("a list");
+    let commands: Vec<_> = remedies.iter().map(|remedy| text(&remedy["command"])).collect();
+    assert_eq!(commands, ["qwer-q queue refusals orders", "qwer-q apply"]);
+
+    // Only an untyped publisher is content with a bare queue.
+    shop.publish(&wire::Publish { contract: Vec::new().into(), ..publish.clone() });
+    for remedy in problems(&broker)[0]["remedies"].as_array().expect("a list") {
         run_in_shell(Some(&broker), text(&remedy["command"]));
     }
     run_ok(&broker, &["status", "--check"]);

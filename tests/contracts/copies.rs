@@ -196,8 +196,13 @@ fn an_rpc_that_only_replicas_serve_is_healthy_until_somebody_calls_it() {
 
     copy(&broker, "berlin");
     run_ok(&broker, &words("status --check"));
-    run_ok(&broker, &words("queue delete berlin --yes"));
-    run_ok(&broker, &words("status --check"));
+
+    // The replica has crashed, and then its queue is deleted. A late call is only a note.
+    for step in ["queue info berlin", "queue delete berlin --yes"] {
+        run_ok(&broker, &words(step));
+        assert!(!broker.run(&words("call berlin {}")).status.success());
+        contains_all(&run_ok(&broker, &words("status --check")), &["note", "berlin has failed"]);
+    }
 
     assert!(!broker.run(&words("call orders {}")).status.success());
     until("the failed call shows", || {

@@ -237,8 +237,10 @@ fn a_consumer_is_warned_once_about_a_version_that_it_misreads() {
     let start = wire::StartAt { at: Some(wire::start_at::At::Beginning(true)) };
     assert_eq!(warned(bank.consumer(1, |consume| consume.start_at = Some(start))), [2]);
 
-    until("the note appears", || bank.run("status").contains("misread"));
-    contains_all(&bank.run("status --check"), &["version 1", "version 2", "Payment.cents"]);
+    until("the problem appears", || bank.run("status").contains("misread"));
+    contains_all(&bank.run("status"), &["warn", "version 1", "version 2", "Payment.cents"]);
+    assert_eq!(bank.broker.run(&["status", "--check"]).status.code(), Some(4));
+    assert_eq!(bank.broker.metric("qwerq_queue_misread_recently{queue=\"pay\"}"), 1.0);
     until("the dashboard has it", || bank.broker.get("/").1.contains("Payment.cents"));
 }
 

@@ -192,8 +192,10 @@ tests:
   - name: a group that retention overtakes
     interval: 1m
     input_series:
-      - { series: 'qwerq_group_skipped_total{instance="b", queue="events", group="search"}', values: "0x5 90x30" }
-      - { series: 'qwerq_group_skipped_total{instance="b", queue="events", group="mail"}', values: "0x36" }
+      - { series: 'qwerq_group_skipped_recently{instance="b", queue="events", group="search"}', values: "0x5 1x9 0x20" }
+      # This stream drops its oldest messages on purpose.
+      - { series: 'qwerq_group_skipped_total{instance="b", queue="ticks", group="mail"}', values: "0+90x36" }
+      - { series: 'qwerq_group_skipped_recently{instance="b", queue="ticks", group="mail"}', values: "0x36" }
     alert_rule_test:
       - { eval_time: 5m, alertname: QwerqGroupSkipped }
       - eval_time: 7m
@@ -238,7 +240,7 @@ tests:
               summary: "A group is behind"
               description: "Messages of orders on b wait 11m 40s for group slow."
 
-  - name: a group that fails all its messages, until one succeeds
+  - name: a group that fails most of its messages, until the fix
     interval: 1m
     input_series:
       - { series: 'qwerq_group_all_failing{instance="b", queue="orders", group="billing"}', values: "0 1 1 0" }
@@ -249,9 +251,54 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, instance: b, queue: orders, group: billing }
             exp_annotations:
-              summary: "All messages of a group fail"
-              description: "Group billing of orders on b fails every message. `qwer-q status` shows the error."
+              summary: "Most messages of a group fail"
+              description: "Group billing of orders on b fails most of its messages. `qwer-q status` shows the error."
       - { eval_time: 3m, alertname: QwerqAllFailing }
+
+  - name: messages fail until they expire
+    interval: 1m
+    input_series:
+      - { series: 'qwerq_group_failed_expired{instance="b", queue="orders", group="billing"}', values: "0 1 0" }
+    alert_rule_test:
+      - { eval_time: 0m, alertname: QwerqFailedExpired }
+      - eval_time: 1m
+        alertname: QwerqFailedExpired
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: b, queue: orders, group: billing }
+            exp_annotations:
+              summary: "Messages fail until they expire"
+              description: "Group billing of orders on b has failed messages until their time to live ended. `qwer-q status` shows the error."
+      - { eval_time: 2m, alertname: QwerqFailedExpired }
+
+  - name: failed messages wait in backoff
+    interval: 1m
+    input_series:
+      - { series: 'qwerq_group_long_backoff{instance="b", queue="orders", group="billing"}', values: "0 1 0" }
+    alert_rule_test:
+      - { eval_time: 0m, alertname: QwerqLongBackoff }
+      - eval_time: 1m
+        alertname: QwerqLongBackoff
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: b, queue: orders, group: billing }
+            exp_annotations:
+              summary: "Failed messages wait in backoff"
+              description: "Group billing of orders on b has failed messages with more than a minute to wait. After a fix, run `qwer-q message retry --all`."
+      - { eval_time: 2m, alertname: QwerqLongBackoff }
+
+  - name: a client has misread messages
+    interval: 1m
+    input_series:
+      - { series: 'qwerq_queue_misread_recently{instance="b", queue="orders"}', values: "0 1 0" }
+    alert_rule_test:
+      - { eval_time: 0m, alertname: QwerqMisread }
+      - eval_time: 1m
+        alertname: QwerqMisread
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: b, queue: orders }
+            exp_annotations:
+              summary: "A client has misread messages"
+              description: "A client of orders on b has another contract version, and misreads a field. `qwer-q status` names both."
+      - { eval_time: 2m, alertname: QwerqMisread }
 
   - name: a group that falls behind; a long line that gets shorter does not
     interval: 1m

@@ -1,6 +1,6 @@
 //! A deploy that fails every message, on the command line, in REST and in the dashboard.
 //!
-//! The broker's `shard/monitoring/failure_streaks/tests.rs` tests when that becomes a problem.
+//! The broker's `shard/monitoring/recent_outcomes/tests.rs` tests when that becomes a problem.
 
 use std::collections::BTreeSet;
 
@@ -170,6 +170,35 @@ fn retry_all_takes_only_messages_in_backoff_and_keeps_the_order_of_a_key() {
 }
 
 #[test]
+fn a_long_backoff_fails_the_check_also_after_a_restart_but_chosen_delays_do_not() {
+    let mut broker = Broker::start(LONG_WAITS);
+    run(&broker, "queue create polls --retry-backoff 1s..1h");
+    let mut worker = Raw::hello(broker.address);
+    let polls = fetch_new(&mut worker, "polls", 12);
+    let later = wire::Settle { delay_ms: Some(3_600_000), ..Default::default() };
+    settle(&mut worker, Opcode::Nack, &polls, later);
+    let orders = fetch_new(&mut worker, "orders", 12);
+    fail(&mut worker, &orders, "bug");
+    broker.kill();
+    broker.restart();
+
+    let mut consumer = Raw::hello(broker.address);
+    consumer.consume("polls", "billing", 1);
+    let mut problems = json(&broker, "status")[0]["troubles"].as_array().unwrap().clone();
+    problems.retain(|problem| problem["kind"] == "long-backoff");
+    let [problem] = &problems[..] else { panic!("{problems:?}") };
+    contains_all(problem["text"].as_str().unwrap(), &["orders has 12 failed messages in backoff"]);
+    assert_eq!(broker.run(&words("status --check")).status.code(), Some(4));
+    let gauge = "qwerq_group_long_backoff{queue=\"orders\",group=\"billing\"}";
+    assert_eq!(broker.metric(gauge), 1.0);
+
+    let remedy = "message retry orders -g billing --all";
+    assert_eq!(problem["remedies"][0]["command"], format!("qwer-q {remedy}"));
+    run(&broker, remedy);
+    assert_eq!(broker.metric(gauge), 0.0);
+}
+
+#[test]
 fn retry_all_retries_each_message_once_although_the_worker_still_fails() {
     const COUNT: usize = 5_000;
     let broker = Broker::start(LONG_WAITS);
@@ -286,6 +315,7 @@ mod slow {
         apply_router(&broker, 4);
         let mut worker = Raw::hello(broker.address);
         for job in 0..3 {
+            run(&broker, &format!("group create billing -q photos.job{job}"));
             let jobs = fetch_new(&mut worker, &format!("photos.job{job}"), 10);
             fail(&mut worker, &jobs, ["no module PIL", "no such bucket", "disk full"][job]);
         }
@@ -295,7 +325,9 @@ mod slow {
             consumer.consume(&format!("photos.job{job}"), "billing", 1);
             consumer
         });
-        until("all job types have the problem", || json(&broker, "status")[0]["total"] == 3);
+        until("all job types have the problem", || {
+            broker.get("/api/v1/status").1.matches("all-failing").count() == 3
+        });
         assert!(
             broker
                 .get("/metrics")
@@ -306,7 +338,12 @@ mod slow {
         let retry = "message retry photos --router -g billing --all";
         contains_all(
             &run(&broker, "status"),
-            &["1 problem", "3 job types of photos are failing all their messages", errors, retry],
+            &[
+                "1 problem",
+                "3 job types of photos are failing most of their messages",
+                errors,
+                retry,
+            ],
         );
         contains_all(
             &run(&broker, errors),
@@ -314,9 +351,7 @@ mod slow {
         );
         contains_all(&broker.get("/").1, &["/api/v1/queues/{queue}/groups/billing/messages/retry"]);
 
-        // A handler may poll by failing, so this fails a check only on request.
-        contains_all(&run(&broker, "status --check"), &["No problems", "note", retry]);
-        let checked = broker.run(&words("status --check --all-failing"));
+        let checked = broker.run(&words("status --check"));
         assert_eq!(checked.status.code(), Some(4));
 
         // Only a token with `look` sees the error.

@@ -44,12 +44,7 @@ struct Services {
 /// Renders the main page of a queue that has calls instead of messages.
 pub(super) async fn show(mut visit: Visit, head: QueueHead) -> Result<Response, ErrorPage> {
     let name = head.name.clone();
-    let request = wire::Status {
-        queue: name.clone(),
-        limit: TROUBLES,
-        merge: true,
-        counts_all_failing: true,
-    };
+    let request = wire::Status { queue: name.clone(), limit: TROUBLES, merge: true };
     let status = visit.ask(op::Status, &request).await?;
     let controls = visit.ask(op::ControlsGet, &wire::QueueName { name: name.clone() }).await?;
 

@@ -111,12 +111,7 @@ pub(super) async fn overview(
     if params.q.trim().is_empty() && params.router.is_empty() {
         // A STATUS request would collect the metrics of all queues a second time.
         let limit = if shows_all { TROUBLES_MAX } else { TROUBLES };
-        let request = wire::Status {
-            limit,
-            merge: true,
-            counts_all_failing: true,
-            ..wire::Status::default()
-        };
+        let request = wire::Status { limit, merge: true, ..wire::Status::default() };
         let status = visit.broker().status_from(visit.caller(), &stats, &checked, &request).await;
         let status = StatusView::new(&visit, status.map_err(|error| visit.refused(error))?);
         whole = Some((status, History::of(&mut visit, "", &params.span).await?));

@@ -273,15 +273,7 @@ async fn show(
     let renews_list = current.is_some() && lists.iter().any(|list| list.renews);
 
     let status = visit
-        .ask(
-            op::Status,
-            &wire::Status {
-                queue: name.clone(),
-                limit: TROUBLES,
-                merge: true,
-                counts_all_failing: true,
-            },
-        )
+        .ask(op::Status, &wire::Status { queue: name.clone(), limit: TROUBLES, merge: true })
         .await?;
     let here = current.map_or_else(
         || format!("/queues/{name}?state={}", query.parameters()),

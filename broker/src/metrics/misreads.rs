@@ -1,10 +1,10 @@
-//! Remembers the misread payloads of the last day, for the notes of `status`.
+//! Remembers the misread payloads of the last day, for `status`.
 
 use std::hash::Hash;
 
 use rustc_hash::FxHashMap;
 
-use super::MisreadStats;
+use super::{MisreadStats, Occurrences};
 
 /// How long a misread is reported. Its handler has probably succeeded, so nothing else shows it.
 const REPORTED_MS: u64 = 24 * 60 * 60_000;
@@ -46,7 +46,12 @@ impl<Q: Eq + Hash> RecentMisreads<Q> {
     /// Returns a queue's entries at the wall-clock time `now_ms`.
     pub(crate) fn get(&self, queue: &Q, now_ms: u64) -> Vec<MisreadStats> {
         let entries = self.0.get(queue).into_iter().flatten();
-        entries.filter(|entry| now_ms < entry.last_ms + REPORTED_MS).cloned().collect()
+        let reported = entries.filter(|entry| now_ms < entry.last_ms + REPORTED_MS);
+        let aged = |entry: &MisreadStats| MisreadStats {
+            is_recent: now_ms < entry.last_ms + Occurrences::RECENT_MS,
+            ..entry.clone()
+        };
+        reported.map(aged).collect()
     }
 
     pub(crate) fn forget(&mut self, queue: &Q) {

@@ -37,8 +37,8 @@ pub use queue_calls::{CallTotals, QueueCalls};
 use refusals::Refusals;
 pub use refusals::{Outcome, Refusal, Sender, Sent};
 pub use stats::{
-    Activity, Baseline, ClockStep, FailingGroup, GroupGap, GroupStats, GroupsOf, HandlerBacklog,
-    MemoryStats, MisreadStats, Occurrences, QueueStats, Stats,
+    Activity, Baseline, ClockStep, FailingGroup, Failures, GroupGap, GroupStats, GroupsOf,
+    HandlerBacklog, LongBackoff, MemoryStats, MisreadStats, Occurrences, QueueStats, Stats,
 };
 pub use warnings::Warnings;
 

@@ -145,15 +145,32 @@ impl Stats {
     }
 }
 
-/// A group in which many messages fail, and none succeeds.
+/// A group that fails most of the messages that it has tried recently.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FailingGroup {
     /// The group.
     pub group: GroupId,
-    /// The time of its first failure after its last ack, on the broker's clock.
+    /// When that began, on the broker's clock.
     pub since: u64,
     /// How long ago that was.
     pub age_ms: u64,
+    /// Whether they are many, and have failed for longer than a short interruption.
+    pub is_outage: bool,
+    /// How many of them `on_failure = drop` has deleted.
+    pub dropped: u64,
+    /// How many of them were deleted at the end of their time to live.
+    pub expired: u64,
+}
+
+/// A group in which many failed messages have a long wait for their next attempt.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LongBackoff {
+    /// The group.
+    pub group: GroupId,
+    /// The number of its failed messages that are in backoff.
+    pub waiting: u64,
+    /// Whether there are more messages than were counted.
+    pub is_partial: bool,
 }
 
 /// A dead letter handler that fails or is behind.
@@ -200,8 +217,12 @@ pub struct QueueStats {
     pub blocked_keys: u64,
     /// What is wrong with its groups.
     pub symptoms: Vec<(GroupId, Symptom)>,
-    /// Its groups in which all messages fail.
+    /// Its groups that fail most of their messages, and have many such messages.
     pub failing_groups: Vec<FailingGroup>,
+    /// Its other groups that fail most of their messages, some of them until they expire.
+    pub expiring_groups: Vec<FailingGroup>,
+    /// Its remaining groups with many failed messages in a long backoff.
+    pub long_backoffs: Vec<LongBackoff>,
     /// Its dead letter handlers that fail or are behind.
     pub handler_backlogs: Vec<HandlerBacklog>,
     /// The sum of its groups' [`GroupStats::skipped`].
@@ -370,7 +391,7 @@ pub struct Occurrences {
 
 impl Occurrences {
     /// How long after the last occurrence it still counts as a problem, in milliseconds.
-    const RECENT_MS: u64 = 10 * 60_000;
+    pub(crate) const RECENT_MS: u64 = 10 * 60_000;
 
     pub(crate) fn add(&mut self, count: u64, now: u64) {
         if count > 0 {
@@ -407,6 +428,8 @@ pub struct MisreadStats {
     pub deliveries: u64,
     /// The time of the last one, in milliseconds since 1970.
     pub last_ms: u64,
+    /// Whether that was in the last ten minutes.
+    pub is_recent: bool,
 }
 
 impl MisreadStats {
@@ -421,6 +444,7 @@ impl MisreadStats {
             field: misread.difference.path,
             deliveries: 1,
             last_ms: now_ms,
+            is_recent: true,
         }
     }
 }
@@ -428,6 +452,8 @@ impl MisreadStats {
 /// Messages that a stream deleted before one of its groups had settled them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupGap {
+    /// The group.
+    pub id: GroupId,
     /// The group's name.
     pub group: String,
     /// The number of messages.
@@ -435,6 +461,19 @@ pub struct GroupGap {
     /// When the last one was deleted, in milliseconds since 1970, or `None` if that was before
     /// startup.
     pub last_ms: Option<u64>,
+    /// Whether one was deleted in the last ten minutes, other than by `drop-oldest`.
+    pub is_recent_loss: bool,
+}
+
+/// The ways in which the failed messages of a group are a problem, worst first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Failures {
+    /// See [`QueueStats::failing_groups`].
+    Outage,
+    /// See [`QueueStats::expiring_groups`].
+    Expiring,
+    /// See [`QueueStats::long_backoffs`].
+    LongBackoff,
 }
 
 /// The statistics of one group.
@@ -460,8 +499,10 @@ pub struct GroupStats {
     pub is_paused: bool,
     /// A limit or the pause of a lane keeps messages from its consumers.
     pub is_at_limit: bool,
-    /// Many of its messages fail, and none succeeds.
-    pub is_all_failing: bool,
+    /// The problem that its failed messages are, if any.
+    pub failures: Option<Failures>,
+    /// See [`GroupGap::is_recent_loss`].
+    pub has_recent_loss: bool,
     /// The limits of the whole group that are in force.
     pub limits: Limits,
     /// Deliveries that it has settled, failed ones included.

@@ -12,7 +12,7 @@ use qwerq_proto::{ErrorCode, Opcode, excerpt, name, wire};
 use super::Shared;
 use crate::cluster::{Cluster, Role};
 use crate::metrics::{GroupsOf, QueueStats, Stats, now_ms};
-use crate::problems::{self, Alert, Checked, Finding, Problem, Skipped, Surroundings};
+use crate::problems::{self, Alert, Checked, Finding, Skipped, Surroundings};
 use crate::session::{Caller, action_of};
 use crate::shard::queue_not_found;
 use crate::token::Right;
@@ -261,7 +261,7 @@ impl Shared {
             0 => LIMIT_DEFAULT,
             limit => limit.min(LIMIT_MAX),
         };
-        let (findings, noted) = problems_and_notes(&stats.queues, checked, request);
+        let findings = findings(&stats.queues, checked, request.merge);
         let troubled_queues: HashSet<&str> = findings.iter().map(|it| &*it.queue.name).collect();
         let mut alerts = self.alerts(caller, findings, request.merge).await?;
         let total = alerts.len() + of_broker.len();
@@ -281,11 +281,6 @@ impl Shared {
             notes.extend(problems::chain_notes(&self.metrics, stats.at_ms));
         }
         hide_causes(caller, &mut notes);
-
-        let mut noted = self.alerts(caller, noted, request.merge).await?;
-        noted.truncate(limit);
-        let noted = self.describe_alerts(caller, &noted).await?;
-        notes.extend(noted.into_iter().map(problems::as_note));
         notes.truncate(limit);
 
         let certificates =
@@ -316,21 +311,14 @@ impl Shared {
     }
 }
 
-/// Returns the findings that count as problems, and those that the request wants as notes.
-fn problems_and_notes<'a>(
-    queues: &'a [QueueStats],
-    checked: &[Checked],
-    request: &wire::Status,
-) -> (Vec<Finding<'a>>, Vec<Finding<'a>>) {
+/// Lists the problems of all queues. With `merge`, an outage hides its symptoms.
+fn findings<'a>(queues: &'a [QueueStats], checked: &[Checked], merge: bool) -> Vec<Finding<'a>> {
     let mut findings = Vec::new();
     for (queue, checked) in queues.iter().zip(checked) {
         findings.extend(checked.problems.iter().map(|&problem| Finding { queue, problem }));
     }
-    if !request.counts_all_failing {
-        return findings.into_iter().partition(|it| !matches!(it.problem, Problem::AllFailing(_)));
-    }
-    findings.retain(|finding| !(request.merge && finding.is_part_of_outage()));
-    (findings, Vec::new())
+    findings.retain(|finding| !(merge && finding.is_part_of_outage()));
+    findings
 }
 
 /// Causes quote keys and errors, so `monitor` is not enough to see them.

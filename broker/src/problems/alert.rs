@@ -108,6 +108,12 @@ impl<'a> Alert<'a> {
                 report.remedy(remedy::retry_all_jobs(router, &worst.group));
                 return;
             }
+            (Problem::LongBackoff(_), Some(router)) => {
+                report.text("if the cause is fixed, retry them all.");
+                report.remedy(remedy::retry_all_jobs(router, &worst.group));
+                report.remedy(remedy::retrying_jobs_by_error(router, &worst.group));
+                return;
+            }
             (Problem::DeadLetters { .. }, Some(router)) => {
                 report.text("for example, ").cite(worst).remedy(remedy::dead_jobs_by_error(router));
                 return;
@@ -132,7 +138,7 @@ impl<'a> Alert<'a> {
 }
 
 impl Finding<'_> {
-    /// Whether it concerns single messages of a group in which all messages fail. Its advice to
+    /// Whether it concerns single messages of a group in which most messages fail. Its advice to
     /// reject or drop them would mislead an operator then.
     pub(crate) fn is_part_of_outage(&self) -> bool {
         let Problem::Group(group, Symptom { kind, .. }) = self.problem else { return false };
@@ -144,6 +150,7 @@ impl Finding<'_> {
     fn messages(&self) -> u64 {
         match self.problem {
             Problem::DeadLetters { stored, .. } => stored,
+            Problem::LongBackoff(backoff) => backoff.waiting,
             Problem::NeverConsumed(waiting)
             | Problem::Group(_, Symptom { kind: SymptomKind::NoConsumer { waiting }, .. }) => {
                 waiting
@@ -165,7 +172,10 @@ fn predicate(problem: Problem, messages: u64) -> String {
             SymptomKind::Hanging { .. } => "have hanging handlers",
             SymptomKind::Late => "are falling behind",
         },
-        Problem::AllFailing(_) => "are failing all their messages",
+        Problem::AllFailing(_) => "are failing most of their messages",
+        Problem::LongBackoff(_) => {
+            return format!("have {} failed messages in backoff", count(messages));
+        }
         Problem::NoResponder => "have no responder",
         Problem::NeverConsumed(_) => "have never had a consumer",
         Problem::Paused(None) => "are paused",

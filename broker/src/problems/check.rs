@@ -93,11 +93,17 @@ pub(crate) fn check_queue(
             .then_some(Problem::ClockSetBack(queue.schedule_ahead_ms)),
     ];
     let of_groups = queue.symptoms.iter().map(|(group, symptom)| Problem::Group(*group, *symptom));
+    let losses = queue.gaps.iter().filter(|gap| gap.is_recent_loss);
+    let misreads = queue.misreads.iter().enumerate().filter(|(_, misread)| misread.is_recent);
     let mut problems: Vec<Problem> = found
         .into_iter()
         .flatten()
         .chain(of_groups)
         .chain(queue.failing_groups.iter().copied().map(Problem::AllFailing))
+        .chain(queue.expiring_groups.iter().copied().map(Problem::FailedExpired))
+        .chain(queue.long_backoffs.iter().copied().map(Problem::LongBackoff))
+        .chain(losses.map(|gap| Problem::Skipped(gap.id, gap.skipped)))
+        .chain(misreads.map(|(at, misread)| Problem::Misread(at, misread.deliveries)))
         .chain(queue.handler_backlogs.iter().copied().map(Problem::Handler))
         .chain(surroundings.publisher_problems(queue))
         .collect();

@@ -27,7 +27,7 @@ pub use check::{Checked, check};
 pub(crate) use check::{LATELY_MS, check_queue};
 pub(crate) use disk_health::of_disks;
 pub(crate) use failing_calls::failing_calls;
-pub(crate) use notes::{as_note, notes};
+pub(crate) use notes::{describe_gap, describe_misread, notes};
 pub use problem::{Problem, worse_first};
 pub(crate) use publishers::describe_publishers;
 pub(crate) use report::Report;

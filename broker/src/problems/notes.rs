@@ -1,5 +1,6 @@
 //! Notes: findings that an operator should see, but that may be intended. STATUS lists them apart
-//! from the problems, so they do not fail `status --check`.
+//! from the problems, so they do not fail `status --check`. A misread or a gap becomes a note once it
+//! has stopped being a problem.
 
 use std::cmp::Reverse;
 
@@ -18,21 +19,18 @@ pub(crate) fn notes(stats: &Stats, limit: usize) -> Vec<wire::Trouble> {
     let queues = &stats.queues;
     let mut gaps = Vec::new();
     for queue in queues {
-        gaps.extend(queue.gaps.iter().map(|gap| (&queue.name, gap)));
+        let noted = queue.gaps.iter().filter(|gap| !gap.is_recent_loss);
+        gaps.extend(noted.map(|gap| (&queue.name, gap)));
     }
     gaps.sort_by_key(|(_, gap)| Reverse(gap.skipped));
 
-    let misreads = queues
-        .iter()
-        .flat_map(|queue| queue.misreads.iter().map(|it| describe_misread(&queue.name, it)));
-    let gaps = gaps.into_iter().map(|(queue, gap)| describe_gap(queue, gap));
+    let misreads = queues.iter().flat_map(|queue| {
+        let earlier = queue.misreads.iter().filter(|misread| !misread.is_recent);
+        earlier.map(|misread| describe_misread(&queue.name, misread, NOTE))
+    });
+    let gaps = gaps.into_iter().map(|(queue, gap)| describe_gap(queue, gap, NOTE));
     let clock_step = stats.clock_step.map(describe_clock_step);
     clock_step.into_iter().chain(misreads).chain(gaps).take(limit).collect()
-}
-
-/// Turns the description of a problem into a note.
-pub(crate) fn as_note(problem: wire::Trouble) -> wire::Trouble {
-    wire::Trouble { severity: NOTE.to_owned(), ..problem }
 }
 
 fn describe_clock_step(ClockStep { at_ms, forward_ms }: ClockStep) -> wire::Trouble {
@@ -51,13 +49,19 @@ fn describe_clock_step(ClockStep { at_ms, forward_ms }: ClockStep) -> wire::Trou
         .finish()
 }
 
-fn describe_misread(queue: &str, misread: &MisreadStats) -> wire::Trouble {
-    let MisreadStats { route, group, client, written, read, field, deliveries, last_ms } = misread;
+/// Describes a misread, as a problem or a note.
+pub(crate) fn describe_misread(
+    queue: &str,
+    misread: &MisreadStats,
+    severity: &str,
+) -> wire::Trouble {
+    let MisreadStats { route, group, client, written, read, field, deliveries, last_ms, .. } =
+        misread;
     let [noun, plural] = route.nouns();
     let own = Misread::version_text("contract version", *read);
     let theirs = Misread::version_text("version", *written);
 
-    let mut report = Report::of_queue("misread", NOTE, queue);
+    let mut report = Report::of_queue("misread", severity, queue);
     report
         .since(*last_ms)
         .in_group(group, !group.is_empty())
@@ -86,8 +90,9 @@ fn describe_misread(queue: &str, misread: &MisreadStats) -> wire::Trouble {
     report.finish()
 }
 
-fn describe_gap(queue: &str, gap: &GroupGap) -> wire::Trouble {
-    let mut report = Report::of_queue("skipped", NOTE, queue);
+/// Describes a gap, as a problem or a note.
+pub(crate) fn describe_gap(queue: &str, gap: &GroupGap, severity: &str) -> wire::Trouble {
+    let mut report = Report::of_queue("skipped", severity, queue);
     if let Some(last_ms) = gap.last_ms {
         report.since(last_ms);
     }

@@ -6,7 +6,7 @@ use std::cmp::Ordering;
 use qwerq_core::GroupId;
 use qwerq_core::dispatch::{Symptom, SymptomKind};
 
-use crate::metrics::{FailingGroup, HandlerBacklog};
+use crate::metrics::{FailingGroup, HandlerBacklog, LongBackoff};
 use crate::quantity::{age, count, counted};
 
 /// The age at which a group's backlog becomes `bad` instead of a warning.
@@ -18,8 +18,16 @@ const BAD_LEVEL: u8 = 10;
 /// A problem of a queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Problem {
-    /// Many messages of one of its groups fail, and none succeeds.
+    /// One of its groups fails many messages, and most of its recent ones.
     AllFailing(FailingGroup),
+    /// One of its groups fails most of its few messages, and some have expired as a result.
+    FailedExpired(FailingGroup),
+    /// Many failed messages of one of its groups have a long wait for their next attempt.
+    LongBackoff(LongBackoff),
+    /// Its retention has deleted this many messages that a group had not handled.
+    Skipped(GroupId, u64),
+    /// The entry at this index of its misreads is recent, and has this many payloads.
+    Misread(usize, u64),
     /// It has dead letters.
     DeadLetters {
         /// The number that arrived in the last ten seconds.
@@ -65,6 +73,10 @@ impl Problem {
     pub fn kind(self) -> &'static str {
         match self {
             Problem::AllFailing(_) => "all-failing",
+            Problem::FailedExpired(_) => "failed-expired",
+            Problem::LongBackoff(_) => "long-backoff",
+            Problem::Skipped(..) => "skipped",
+            Problem::Misread(..) => "misread",
             Problem::DeadLetters { .. } => "dead-letters",
             Problem::Refused(_) => "refused",
             Problem::UnregisteredContract(_) => "unregistered-contract",
@@ -100,7 +112,13 @@ impl Problem {
     #[must_use]
     pub fn text(self) -> String {
         match self {
-            Problem::AllFailing(failing) => format!("all failing for {}", age(failing.age_ms)),
+            Problem::AllFailing(failing) => format!("most failing for {}", age(failing.age_ms)),
+            Problem::FailedExpired(failing) => {
+                format!("{} failed and expired", count(failing.expired))
+            }
+            Problem::LongBackoff(backoff) => format!("{} in backoff", count(backoff.waiting)),
+            Problem::Skipped(_, messages) => format!("{} missed", count(messages)),
+            Problem::Misread(_, payloads) => format!("{} misread", count(payloads)),
             Problem::DeadLetters { recent: 0, stored } => {
                 counted(stored, "dead letter", "dead letters")
             }
@@ -166,6 +184,10 @@ impl Problem {
             Problem::ClockSetBack(ms) if ms >= LONG_WAIT_MS => (BAD_LEVEL, ms),
             // The first of the warnings, because it may be the cause of the others.
             Problem::Paused(_) => (8, 0),
+            Problem::FailedExpired(FailingGroup { expired: messages, .. })
+            | Problem::Skipped(_, messages)
+            | Problem::Misread(_, messages) => (7, messages),
+            Problem::LongBackoff(backoff) => (6, backoff.waiting),
             Problem::Handler(backlog) => (6, backlog.waiting),
             Problem::StuckSets(sets) => (6, sets),
             Problem::NearFull(percent) => (5, percent),

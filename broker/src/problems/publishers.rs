@@ -72,6 +72,8 @@ fn still_counts(row: &wire::Refusal, queue: &QueueStats, now: u64) -> bool {
     }
 
     match &row.code {
+        // Replicas come and go. The note `failing-calls` reports the calls that come too late.
+        code if code == ErrorCode::NoResponders.name() && queue.is_copy => false,
         code if code == ErrorCode::QueueFull.name() => queue.fill >= 1.0 || quiet_ms < LATELY_MS,
         code if code == ErrorCode::StorageFull.name() || code == ErrorCode::Overloaded.name() => {
             quiet_ms < LATELY_MS
@@ -157,7 +159,10 @@ pub(crate) fn describe_publishers(
     }
 
     report.remedy(show);
-    if row.code == ErrorCode::QueueNotFound.name() {
+    if row.needs_contract {
+        // A bare queue would lack the contract and the groups that the program expects.
+        report.remedy(remedy::plain("apply", "Apply qwerq.toml"));
+    } else if row.code == ErrorCode::QueueNotFound.name() {
         report.remedy(remedy::of_queue("queue-create", "Create the queue", &queue.name));
     } else if queue.schema_version != 0 && row.code != ErrorCode::QueueFull.name() {
         report.remedy(remedy::of_queue("schema-get", "Show the contract", &queue.name));

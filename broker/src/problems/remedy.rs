@@ -168,9 +168,10 @@ pub(crate) fn delete_group(queue: &str, group: &str) -> wire::Remedy {
     Line::of_group("group-delete", "Delete the group", queue, group).flag("--dry-run").0
 }
 
-pub(crate) fn keep_unmatched(queue: &str) -> wire::Remedy {
+/// `option` is `on_unmatched`, `on_failure` or `on_expiry`.
+pub(crate) fn keep_as_dead_letters(queue: &str, option: &str) -> wire::Remedy {
     Line::of_queue("queue-update", "Keep them as dead letters", queue)
-        .with("--on-unmatched", "on_unmatched", "dlq")
+        .with(&format!("--{}", option.replace('_', "-")), option, "dlq")
         .0
 }
 

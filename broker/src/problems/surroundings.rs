@@ -89,7 +89,9 @@ impl Surroundings {
         };
         let mut found = Vec::new();
         for (name, refusals) in self.refusals.iter().filter(|(name, _)| is_missing(name)) {
-            let queue = QueueStats { name: name.as_str().into(), ..QueueStats::default() };
+            // A replica deletes its copy at shutdown, so any missing queue may have been one.
+            let queue =
+                QueueStats { name: name.as_str().into(), is_copy: true, ..QueueStats::default() };
             for problem in self.publisher_problems(&queue) {
                 let mut report = Report::of_missing_queue(problem.kind(), problem.severity(), name);
                 describe_publishers(&mut report, problem, (&queue, refusals), None, self.now);

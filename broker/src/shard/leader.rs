@@ -30,7 +30,7 @@ use super::delivery::transit::Transits;
 use super::filters::Filters;
 use super::inspect::Cursors;
 use super::jobs::Jobs;
-use super::monitoring::failure_streaks::FailureStreaks;
+use super::monitoring::recent_outcomes::RecentOutcomes;
 use super::publish::relations::Unique;
 use super::publish::rules::RuleTime;
 use super::records::eviction::Eviction;
@@ -79,7 +79,7 @@ pub(super) struct Leader {
     pub(super) clients: Clients,
     pub(super) holders: Holders,
     pub(super) failed_attempts: FailedAttempts,
-    pub(super) failure_streaks: FailureStreaks,
+    pub(super) recent_outcomes: RecentOutcomes,
     pub(super) progress: Reports,
     pub(super) last_backup: LastBackup,
     pub(super) redrive_cursors: RedriveCursors,
@@ -125,7 +125,7 @@ impl Leader {
             clients: Clients::default(),
             holders: Holders::default(),
             failed_attempts: FailedAttempts::default(),
-            failure_streaks: FailureStreaks::default(),
+            recent_outcomes: RecentOutcomes::default(),
             progress: Reports::default(),
             last_backup: LastBackup::default(),
             redrive_cursors: RedriveCursors::default(),

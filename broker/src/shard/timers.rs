@@ -128,7 +128,7 @@ const TIMERS: &[Timer] = &[
         due: |shard| shard.leader.dispatch.next_deadline().map(Due::At),
         action: Action::Batch(|shard, now| {
             for proposal in shard.leader.dispatch.tick(&shard.state, now) {
-                shard.note_failure(&proposal, FailureReport::default());
+                shard.note_failure(&proposal, FailureReport::TIMEOUT);
                 shard.propose_with(now, proposal, SettleDetails::error("the lease ran out"));
             }
             Ok(())

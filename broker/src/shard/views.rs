@@ -26,7 +26,7 @@ macro_rules! view {
             clients: &$shard.leader.clients,
             holders: &$shard.leader.holders,
             failed_attempts: &$shard.leader.failed_attempts,
-            failure_streaks: &$shard.leader.failure_streaks,
+            recent_outcomes: &$shard.leader.recent_outcomes,
             progress: &$shard.leader.progress,
         }
     };

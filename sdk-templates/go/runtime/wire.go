@@ -1137,10 +1137,9 @@ type wireRecords struct {
 }
 
 type wireStatus struct {
-	Queue            string `wire:"1,queue"`
-	Limit            uint32 `wire:"2,limit"`
-	Merge            bool   `wire:"3,merge"`
-	CountsAllFailing bool   `wire:"4,counts_all_failing"`
+	Queue string `wire:"1,queue"`
+	Limit uint32 `wire:"2,limit"`
+	Merge bool   `wire:"3,merge"`
 }
 
 type wireStatusResponse struct {
@@ -1195,18 +1194,19 @@ type wireRefusals struct {
 }
 
 type wireRefusal struct {
-	Client       string `wire:"1,client"`
-	From         string `wire:"2,from"`
-	Code         string `wire:"3,code"`
-	Field        string `wire:"4,field"`
-	Rule         string `wire:"5,rule"`
-	Message      string `wire:"6,message"`
-	Count        uint64 `wire:"7,count"`
-	FirstMS      uint64 `wire:"8,first_ms"`
-	LastMS       uint64 `wire:"9,last_ms"`
-	Payload      []byte `wire:"10,payload"`
-	PayloadBytes uint64 `wire:"11,payload_bytes"`
-	Outcome      string `wire:"12,outcome"`
+	Client        string `wire:"1,client"`
+	From          string `wire:"2,from"`
+	Code          string `wire:"3,code"`
+	Field         string `wire:"4,field"`
+	Rule          string `wire:"5,rule"`
+	Message       string `wire:"6,message"`
+	Count         uint64 `wire:"7,count"`
+	FirstMS       uint64 `wire:"8,first_ms"`
+	LastMS        uint64 `wire:"9,last_ms"`
+	Payload       []byte `wire:"10,payload"`
+	PayloadBytes  uint64 `wire:"11,payload_bytes"`
+	Outcome       string `wire:"12,outcome"`
+	NeedsContract bool   `wire:"13,needs_contract"`
 }
 
 type wireHistory struct {

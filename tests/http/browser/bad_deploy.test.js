@@ -71,7 +71,7 @@ test("a bad deploy is seen, understood and undone", async (t) => {
   await page.goto("/");
   const problem = page.locator(".troubles > [data-kind=all-failing][data-severity=bad]");
   await problem.waitFor({ timeout: 180_000 });
-  assert.match(await problem.innerText(), /orders has been failing all its messages.*since/);
+  assert.match(await problem.innerText(), /orders has been failing most of its messages.*since/);
   assert.match(await problem.innerText(), /40 are being retried.*TypeError: Cannot read prop/);
   assert.equal(await page.locator(".troubles > li").count(), 1);
   await screenshot(page, "bad-deploy-1-seen");

@@ -150,6 +150,9 @@ pub struct Gaps {
     pub inherited: u64,
     /// When the last one was deleted or inherited, or `None` if both numbers are 0.
     pub last_at: Option<Millis>,
+    /// When `max_age` last removed an unsettled message, or a limit did although the stream is not
+    /// meant to drop its oldest messages.
+    pub lost_at: Option<Millis>,
 }
 
 /// Leases and credit of one shard.
@@ -275,7 +278,8 @@ impl Dispatch {
         }
 
         if live.skipped > 0 {
-            live.gaps = Gaps { skipped: 0, inherited: live.skipped, last_at: Some(context.now) };
+            live.gaps =
+                Gaps { inherited: live.skipped, last_at: Some(context.now), ..Gaps::default() };
         }
 
         self.leases.restore(context, &mut live);

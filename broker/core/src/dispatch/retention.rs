@@ -311,6 +311,8 @@ impl Dispatch {
             return;
         }
 
+        self.note_losses(queue, &gone, now);
+
         // The queue is checked again when these removals are applied.
         let stored =
             std::iter::successors(Some(queue.first_seq()), |seq| queue.messages().next_at(seq + 1));
@@ -326,6 +328,31 @@ impl Dispatch {
                 seqs: seqs.to_vec(),
                 ending: Ending::MadeRoom,
             });
+        }
+    }
+
+    /// Marks the groups of a stream that have not settled one of `gone`, unless `drop-oldest` asks
+    /// for its removal.
+    fn note_losses(&mut self, queue: &Queue, gone: &[Seq], now: Millis) {
+        if queue.options.mode != Mode::Stream {
+            return;
+        }
+        let is_unintended = |seq: Seq| {
+            let ages = max_age(&queue.options).zip(queue.messages().get(seq));
+            queue.options.on_full != OnFull::DropOldest
+                || ages.is_some_and(|(age, meta)| meta.at.saturating_add(age) <= now)
+        };
+
+        for group in queue.groups().values() {
+            // The oldest such message is the first to reach the maximum age.
+            let above_floor = &gone[gone.partition_point(|seq| *seq < group.ack_floor())..];
+            let oldest = above_floor.iter().copied().find(|seq| !group.is_settled(*seq));
+            let key = GroupKey { queue: queue.id, group: group.id };
+            if oldest.is_some_and(is_unintended)
+                && let Some(live) = self.groups.get_mut(&key)
+            {
+                live.gaps.lost_at = Some(now);
+            }
         }
     }
 

@@ -44,7 +44,6 @@ pub(crate) async fn list_troubles(
         queue: query.queue.unwrap_or_default(),
         limit: query.limit.unwrap_or(0),
         merge: false,
-        counts_all_failing: true,
     };
     let status = state.broker.status(&caller, &request).await?;
     Ok(Json(status.into()))

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use qwerq_broker::metrics::{GroupStats, QueueStats, Stats};
+use qwerq_broker::metrics::{Failures, GroupStats, QueueStats, Stats};
 
 use super::families::ALL;
 use super::page::Page;
@@ -17,7 +17,7 @@ type OfGroup = fn(&GroupStats) -> Option<String>;
 /// not aggregated.
 type Sum = Option<fn(&QueueStats) -> u64>;
 
-const FAMILIES: [(&str, &str, OfGroup, Sum); 8] = [
+const FAMILIES: [(&str, &str, OfGroup, Sum); 11] = [
     (
         "qwerq_group_paused",
         "1: an operator has paused the group or its queue.",
@@ -32,9 +32,27 @@ const FAMILIES: [(&str, &str, OfGroup, Sum); 8] = [
     ),
     (
         "qwerq_group_all_failing",
-        "1: at least 10 messages of the group are failing, and none has succeeded for 30 s.",
-        |group| Some(u8::from(group.is_all_failing).to_string()),
+        "1: at least 10, and most, of the group's recent messages are failing or were dropped.",
+        |group| Some(u8::from(group.failures == Some(Failures::Outage)).to_string()),
         Some(|queue| queue.failing_groups.len() as u64),
+    ),
+    (
+        "qwerq_group_failed_expired",
+        "1: most of the group's few recent messages are failing, and some have expired.",
+        |group| Some(u8::from(group.failures == Some(Failures::Expiring)).to_string()),
+        Some(|queue| queue.expiring_groups.len() as u64),
+    ),
+    (
+        "qwerq_group_long_backoff",
+        "1: at least 10 failed messages of the group have more than a minute to wait.",
+        |group| Some(u8::from(group.failures == Some(Failures::LongBackoff)).to_string()),
+        Some(|queue| queue.long_backoffs.len() as u64),
+    ),
+    (
+        "qwerq_group_skipped_recently",
+        "1: the group has missed messages in the last 10 min, other than by drop-oldest.",
+        |group| group.skipped.map(|_| u8::from(group.has_recent_loss).to_string()),
+        Some(|queue| queue.gaps.iter().filter(|gap| gap.is_recent_loss).count() as u64),
     ),
     (
         "qwerq_group_in_flight",

@@ -462,6 +462,11 @@ fn queues(page: &mut Page, stats: &Stats, is_labelled: bool) {
     family("qwerq_queue_over_limit", "1: a dead letter queue beyond its limits.", |queue| {
         u64::from(queue.over_limit)
     });
+    family(
+        "qwerq_queue_misread_recently",
+        "1: a client has misread a payload in the last 10 min.",
+        |queue| u64::from(queue.misreads.iter().any(|misread| misread.is_recent)),
+    );
     fill_ratios(page, stats, is_labelled);
 }
 

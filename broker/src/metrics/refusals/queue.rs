@@ -104,6 +104,7 @@ struct Last {
     message: Excerpt<512>,
     payload: Bytes,
     payload_bytes: u64,
+    needs_contract: bool,
 }
 
 #[derive(Debug, Default)]
@@ -136,6 +137,7 @@ impl OfQueue {
                     &refusal.payload[..refusal.payload.len().min(PAYLOAD_BYTES_MAX)],
                 ),
                 payload_bytes: refusal.payload.len() as u64,
+                needs_contract: refusal.error.details.contains_key("needs_contract"),
             };
             let is_open = |row: &Row| {
                 row.kind == *kind
@@ -225,6 +227,7 @@ impl Row {
             payload: self.last.payload.clone(),
             payload_bytes: self.last.payload_bytes,
             outcome: self.kind.outcome.word().to_owned(),
+            needs_contract: self.last.needs_contract,
         }
     }
 }

@@ -39,7 +39,7 @@ impl Shard {
         match &proposal {
             Proposal::Settle { group, ending: Ending::Acked, .. } => {
                 self.activities.of(group.queue).acked += 1;
-                self.leader.failure_streaks.succeeded(*group);
+                self.leader.recent_outcomes.acked(&self.state, now, *group);
             }
             Proposal::Settle { group, ending: Ending::Dropped, .. } => {
                 self.deps.metrics.dropped.add(1);
@@ -51,7 +51,10 @@ impl Shard {
             {
                 self.activities.of(dead_letter.queue).failed += 1;
             }
-            Proposal::Settle { ending: Ending::Expired, .. } => self.deps.metrics.expired.add(1),
+            Proposal::Settle { group, seq, ending: Ending::Expired } => {
+                self.deps.metrics.expired.add(1);
+                self.note_expiry(now, *group, *seq);
+            }
             Proposal::Remove { ending: Ending::Expired, seqs, .. } => {
                 self.deps.metrics.expired.add(seqs.len() as u64)
             }
@@ -243,7 +246,7 @@ impl Shard {
         self.leader.stuck_sets.applied(&self.state, applied);
         self.leader.agenda.applied(&self.state, applied);
         self.leader.failed_attempts.applied(&self.state, applied);
-        self.leader.failure_streaks.applied(&self.state, applied);
+        self.leader.recent_outcomes.applied(&self.state, applied);
         self.leader.filters.groups.applied(&self.state, applied);
     }
 

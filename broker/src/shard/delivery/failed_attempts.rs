@@ -7,13 +7,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use qwerq_core::dispatch::GroupKey;
-use qwerq_core::entry::{Cause, Origin, Rerouted};
-use qwerq_core::{Applied, Group, GroupId, Proposal, QueueId, Seq, State};
+use qwerq_core::dispatch::{Ending, GroupKey};
+use qwerq_core::entry::{Cause, Ended, Origin, Rerouted};
+use qwerq_core::{Applied, Attempt, Group, GroupId, Millis, Proposal, QueueId, Seq, State};
 use qwerq_proto::{Excerpt, wire};
 
 use super::stack_traces::{StackTraces, TraceId};
+use crate::metrics::Occurrences;
 use crate::shard::Shard;
+use crate::shard::monitoring::recent_outcomes::{Fate, is_failing};
 
 /// The maximum number of failed attempts kept per message.
 const PER_MESSAGE_MAX: usize = 10;
@@ -53,6 +55,8 @@ struct MessageAttempts {
     attempts: Vec<wire::FailedAttempt>,
     /// The trace of the last attempt that was not ended by an operator.
     trace: Option<TraceId>,
+    /// Whether that attempt was [`FailureReport::is_unexpected`].
+    is_unexpected: bool,
 }
 
 /// Returns the approximate memory use of `attempts`.
@@ -70,10 +74,17 @@ impl QueueAttempts {
     }
 
     /// Adds an attempt, and drops the message's oldest one if it has too many.
-    fn add(&mut self, message: (Seq, GroupId), attempt: wire::FailedAttempt, stack: &str) {
-        let MessageAttempts { attempts, trace } = self.messages.entry(message).or_default();
+    fn add(
+        &mut self,
+        message: (Seq, GroupId),
+        attempt: wire::FailedAttempt,
+        report: FailureReport<'_>,
+    ) {
+        let MessageAttempts { attempts, trace, is_unexpected } =
+            self.messages.entry(message).or_default();
         if attempt.how != OPERATOR {
-            *trace = self.traces.add(stack);
+            *trace = self.traces.add(report.stack);
+            *is_unexpected = report.is_unexpected;
         }
 
         self.message_bytes -= bytes_of(attempts);
@@ -126,10 +137,21 @@ impl FailedAttempts {
         queue.traces.get(queue.messages.get(&(seq, key.group))?.trace?)
     }
 
+    /// Returns whether that attempt was an unexpected failure, or `None` if it is not kept.
+    pub(in crate::shard) fn was_unexpected(&self, key: GroupKey, seq: Seq) -> Option<bool> {
+        Some(self.queues.get(&key.queue)?.messages.get(&(seq, key.group))?.is_unexpected)
+    }
+
     /// Adds an attempt, and evicts others if that exceeds the memory limit.
-    fn add(&mut self, key: GroupKey, seq: Seq, attempt: wire::FailedAttempt, stack: &str) {
+    fn add(
+        &mut self,
+        key: GroupKey,
+        seq: Seq,
+        attempt: wire::FailedAttempt,
+        report: FailureReport<'_>,
+    ) {
         self.queues.entry(key.queue).or_default();
-        self.change(key.queue, |queue| queue.add((seq, key.group), attempt, stack));
+        self.change(key.queue, |queue| queue.add((seq, key.group), attempt, report));
         while self.bytes > BYTES_MAX
             && let Some(&(_, largest)) = self.by_size.last()
         {
@@ -208,6 +230,8 @@ impl FailedAttempts {
 /// What a consumer has reported about an attempt.
 #[derive(Debug, Clone, Copy, Default)]
 pub(in crate::shard) struct FailureReport<'a> {
+    /// How the attempt has ended, as in [`wire::FailedAttempt`]. The proposal of a drop omits it.
+    pub(in crate::shard) how: &'static str,
     pub(in crate::shard) error: &'a str,
     pub(in crate::shard) stack: &'a str,
     /// Whether the handler has just failed. It is `false` if the handler has decided what happens
@@ -215,38 +239,94 @@ pub(in crate::shard) struct FailureReport<'a> {
     pub(in crate::shard) is_unexpected: bool,
 }
 
+impl FailureReport<'_> {
+    /// The report of a lease that has run out.
+    pub(in crate::shard) const TIMEOUT: FailureReport<'static> =
+        FailureReport { how: "timeout", error: "", stack: "", is_unexpected: true };
+}
+
 impl Shard {
-    /// Records the failed attempt that a proposal ends, if its message will be retried.
+    /// Records the failed attempt that a proposal ends, if its message is retried or dropped.
     #[inline]
     pub(in crate::shard) fn note_failure(
         &mut self,
         proposal: &Proposal,
         report: FailureReport<'_>,
     ) {
-        let Proposal::AttemptEnded { group, ended } = proposal else { return };
+        match *proposal {
+            Proposal::AttemptEnded { group, ref ended } => self.note_retry(group, ended, report),
+            Proposal::Settle { group, seq, ending: Ending::Dropped } if report.is_unexpected => {
+                self.note_drop(group, seq, report);
+            }
+            _ => {}
+        }
+    }
+
+    fn note_retry(&mut self, key: GroupKey, ended: &Ended, report: FailureReport<'_>) {
         let (how, is_unexpected) = match ended.cause {
             Cause::Nack => ("nack", report.is_unexpected),
             Cause::Expired => ("timeout", true),
             // A deploy or a lost machine cuts off all running jobs once, through no fault of theirs.
             Cause::Disconnected => ("disconnect", ended.attempts > 1),
         };
-        let Some(attempt) = self.current_attempt(*group, ended.seq, how, report.error) else {
-            return;
-        };
+        let seq = ended.seq;
+        let Some(attempt) = self.current_attempt(key, seq, how, report.error) else { return };
 
+        let now = self.clock.now();
+        let was_unexpected = self.leader.failed_attempts.was_unexpected(key, seq);
         if is_unexpected {
-            let now = self.clock.now();
-            self.leader.failure_streaks.failed(&self.state, now, *group, ended.seq, &attempt);
-        } else {
-            self.leader.failure_streaks.excuse(*group, ended.seq);
+            let is_known = was_unexpected.unwrap_or_else(|| self.has_failed_before(now, key, seq));
+            let tried_at = self.leader.dispatch.holding(key, seq).map_or(now, |held| held.since);
+            let fate = if is_known { Fate::FailsAgain } else { Fate::BeginsToFail { tried_at } };
+            self.leader.recent_outcomes.failed(&self.state, now, (key, seq), fate, &attempt);
+        } else if was_unexpected == Some(true) {
+            self.leader.recent_outcomes.excuse(key, seq);
         }
-        self.leader.failed_attempts.add(*group, ended.seq, attempt, report.stack);
+        let report = FailureReport { is_unexpected, ..report };
+        self.leader.failed_attempts.add(key, seq, attempt, report);
+    }
+
+    /// Whether a message without kept attempts is an old case. One that began to fail shortly
+    /// before this node's lead is not, so that a restart does not hide an outage.
+    fn has_failed_before(&self, now: Millis, key: GroupKey, seq: Seq) -> bool {
+        self.stored_attempt(key, seq).is_some_and(|earlier| {
+            is_failing(earlier)
+                && (earlier.first_at >= self.leader.dispatch.began_at()
+                    || earlier.first_at + Occurrences::RECENT_MS <= now)
+        })
+    }
+
+    fn note_drop(&mut self, key: GroupKey, seq: Seq, report: FailureReport<'_>) {
+        if let Some(attempt) = self.current_attempt(key, seq, report.how, report.error) {
+            let now = self.clock.now();
+            self.leader.recent_outcomes.failed(
+                &self.state,
+                now,
+                (key, seq),
+                Fate::Dropped,
+                &attempt,
+            );
+        }
+    }
+
+    /// Records that the time to live of a message has ended, if the message was failing.
+    pub(in crate::shard) fn note_expiry(&mut self, now: Millis, key: GroupKey, seq: Seq) {
+        if self.leader.recent_outcomes.of(key).is_some()
+            && self.stored_attempt(key, seq).is_some_and(is_failing)
+            && self.leader.failed_attempts.was_unexpected(key, seq) != Some(false)
+        {
+            self.leader.recent_outcomes.expired(&self.state, now, (key, seq));
+        }
+    }
+
+    fn stored_attempt(&self, key: GroupKey, seq: Seq) -> Option<&Attempt> {
+        self.state.queue(key.queue)?.groups().get(&key.group)?.attempts().get(&seq)
     }
 
     /// Records that an operator has ended the current attempt of a message, if it has one.
     pub(in crate::shard) fn note_interruption(&mut self, key: GroupKey, seq: Seq) {
         if let Some(attempt) = self.current_attempt(key, seq, OPERATOR, "") {
-            self.leader.failed_attempts.add(key, seq, attempt, "");
+            self.leader.failed_attempts.add(key, seq, attempt, FailureReport::default());
         }
     }
 
@@ -281,6 +361,10 @@ mod tests {
         GroupKey { queue: QueueId(queue), group: GroupId(0) }
     }
 
+    fn traced(stack: &str) -> FailureReport<'_> {
+        FailureReport { stack, ..FailureReport::default() }
+    }
+
     fn attempt(attempt: u32) -> wire::FailedAttempt {
         wire::FailedAttempt {
             attempt,
@@ -292,7 +376,7 @@ mod tests {
     #[test]
     fn a_message_keeps_its_last_attempts() {
         let mut failed = FailedAttempts::default();
-        (1..=25).for_each(|number| failed.add(key(0), 7, attempt(number), ""));
+        (1..=25).for_each(|number| failed.add(key(0), 7, attempt(number), traced("")));
         assert!(failed.of(key(0), 7).iter().map(|kept| kept.attempt).eq(16..=25));
         assert_eq!(failed.bytes, bytes_of(failed.of(key(0), 7)));
     }
@@ -300,9 +384,9 @@ mod tests {
     #[test]
     fn memory_limit_evicts_the_newest_attempts_of_the_largest_queue() {
         let mut failed = FailedAttempts::default();
-        failed.add(key(0), 5, attempt(1), "");
-        (0..30_000).for_each(|seq| failed.add(key(1), seq, attempt(1), ""));
-        (0..100).for_each(|seq| failed.add(key(2), seq, attempt(1), ""));
+        failed.add(key(0), 5, attempt(1), traced(""));
+        (0..30_000).for_each(|seq| failed.add(key(1), seq, attempt(1), traced("")));
+        (0..100).for_each(|seq| failed.add(key(2), seq, attempt(1), traced("")));
         assert!(failed.bytes <= BYTES_MAX && failed.bytes > BYTES_MAX / 2);
         let kept = [(0, 5), (1, 0), (1, 29_999), (2, 0), (2, 99)]
             .map(|(queue, seq)| failed.of(key(queue), seq).len());
@@ -313,11 +397,16 @@ mod tests {
     fn messages_share_a_stack_trace_and_an_operator_does_not_erase_it() {
         let mut failed = FailedAttempts::default();
         let stack = "s".repeat(4_096);
-        (0..10_000).for_each(|seq| failed.add(key(0), seq, attempt(1), &stack));
+        (0..10_000).for_each(|seq| failed.add(key(0), seq, attempt(1), traced(&stack)));
         assert_eq!(failed.stack_of(key(0), 9_999), Some(&*stack));
 
-        failed.add(key(0), 0, wire::FailedAttempt { how: OPERATOR.to_owned(), ..attempt(2) }, "");
-        failed.add(key(0), 1, attempt(2), "");
+        failed.add(
+            key(0),
+            0,
+            wire::FailedAttempt { how: OPERATOR.to_owned(), ..attempt(2) },
+            traced(""),
+        );
+        failed.add(key(0), 1, attempt(2), traced(""));
         assert_eq!([0, 1].map(|seq| failed.stack_of(key(0), seq)), [Some(&*stack), None]);
         assert_eq!(failed.last_of(key(0), 0).unwrap().attempt, 1);
     }
@@ -327,7 +416,7 @@ mod tests {
         let mut failed = FailedAttempts::default();
         for queue in 0..40 {
             for seq in 0..100 {
-                failed.add(key(queue), seq, attempt(1), &format!("{seq:4096}"));
+                failed.add(key(queue), seq, attempt(1), traced(&format!("{seq:4096}")));
                 assert!(failed.bytes <= BYTES_MAX);
             }
         }
@@ -344,7 +433,7 @@ mod tests {
         state
             .apply(Entry { now: 1, body: state.create_queue("q", QueueOptions::for_new_queues()) });
         state.apply(Entry { now: 1, body: state.create_group(QueueId(0), "g", 0) });
-        (0..2).for_each(|queue| failed.add(key(queue), 0, attempt(1), ""));
+        (0..2).for_each(|queue| failed.add(key(queue), 0, attempt(1), traced("")));
         failed.applied(&state, &Applied::Queue(QueueId(0)));
         assert_eq!(failed.queues.len(), 2, "new options end nothing");
         failed.applied(&state, &Applied::Sought(QueueId(0), GroupId(0)));

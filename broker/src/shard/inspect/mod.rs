@@ -41,7 +41,7 @@ use super::filters::Filters;
 use super::filters::search::Search;
 use super::jobs::budget::Budget;
 use super::monitoring::activity::Activities;
-use super::monitoring::failure_streaks::FailureStreaks;
+use super::monitoring::recent_outcomes::RecentOutcomes;
 use super::schedules::encodings::Encodings;
 use super::storage::payloads::Payloads;
 use super::{Fault, ShardDeps};
@@ -65,7 +65,7 @@ pub(super) struct View<'a> {
     pub(super) clients: &'a Clients,
     pub(super) holders: &'a Holders,
     pub(super) failed_attempts: &'a FailedAttempts,
-    pub(super) failure_streaks: &'a FailureStreaks,
+    pub(super) recent_outcomes: &'a RecentOutcomes,
     pub(super) progress: &'a Reports,
 }
 

@@ -14,7 +14,7 @@ use super::{Step, View};
 use crate::session::Requester;
 use crate::shard::connections::reply::{self, Handled};
 use crate::shard::jobs::budget::Meter;
-use crate::shard::monitoring::failure_streaks::is_failing;
+use crate::shard::monitoring::recent_outcomes::is_failing;
 
 /// The maximum number of kinds in a reply. Each has a stack trace of up to 4 KiB.
 const KINDS_MAX: usize = 100;

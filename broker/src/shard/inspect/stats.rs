@@ -6,7 +6,7 @@ use qwerq_core::{Group, Millis, Queue};
 use qwerq_proto::router;
 
 use super::View;
-use crate::metrics::{GroupGap, GroupStats, GroupsOf, QueueStats, Stats};
+use crate::metrics::{Failures, GroupGap, GroupStats, GroupsOf, Occurrences, QueueStats, Stats};
 use crate::problems::LATELY_MS;
 use crate::shard::schedules::{overdue_schedule, schedules_ahead};
 
@@ -124,10 +124,10 @@ impl View<'_> {
         for group in queue.groups().values() {
             let of_group = self.group_stats(queue, group, now);
             stats.lag += of_group.lag;
-            if let Some(skipped) = of_group.skipped {
-                stats.skipped += skipped;
-                stats.gaps.extend(self.recent_gap(queue, group, now));
-            }
+            stats.skipped += of_group.skipped.unwrap_or(0);
+            let gap = of_group.skipped.and_then(|_| self.recent_gap(queue, group, now));
+            let has_recent_loss = gap.as_ref().is_some_and(|gap| gap.is_recent_loss);
+            stats.gaps.extend(gap);
             stats.has_filters |= of_group.filtered.is_some();
             stats.in_flight += of_group.in_flight;
             stats.backing_off += of_group.backing_off;
@@ -142,8 +142,7 @@ impl View<'_> {
                     .into_iter()
                     .map(|symptom| (group.id, symptom)),
             );
-            let failing = self.failure_streaks.problem(queue, group, now);
-            stats.failing_groups.extend(failing);
+            let failures = self.add_failures(stats, queue, group, now);
             stats.behind_ms = stats.behind_ms.max(of_group.behind_ms());
             stats.paused_groups += u64::from(of_group.is_paused);
             stats.limited_groups += u64::from(of_group.is_at_limit);
@@ -155,10 +154,10 @@ impl View<'_> {
             stats.ready = stats.ready.max(of_group.lag.saturating_sub(busy));
             largest_lag = largest_lag.max(of_group.lag);
             if list_groups {
-                let is_all_failing = failing.is_some();
                 stats.groups.push(GroupStats {
                     name: group.name.clone(),
-                    is_all_failing,
+                    failures,
+                    has_recent_loss,
                     ..of_group
                 });
             }
@@ -168,14 +167,46 @@ impl View<'_> {
         largest_lag
     }
 
+    /// Adds the worst problem with a group's failed messages, and returns its kind.
+    fn add_failures(
+        &self,
+        stats: &mut QueueStats,
+        queue: &Queue,
+        group: &Group,
+        now: Millis,
+    ) -> Option<Failures> {
+        match self.recent_outcomes.failures(queue, group, now) {
+            Some(failing) if failing.is_outage => {
+                stats.failing_groups.push(failing);
+                Some(Failures::Outage)
+            }
+            Some(failing) if failing.expired > 0 => {
+                stats.expiring_groups.push(failing);
+                Some(Failures::Expiring)
+            }
+            _ => {
+                stats.long_backoffs.push(self.long_backoff(queue, group, now)?);
+                Some(Failures::LongBackoff)
+            }
+        }
+    }
+
     /// Returns the messages that a group has missed, unless its last gap is old and behind it.
-    fn recent_gap(&self, queue: &Queue, group: &Group, now: Millis) -> Option<GroupGap> {
+    pub(in crate::shard) fn recent_gap(
+        &self,
+        queue: &Queue,
+        group: &Group,
+        now: Millis,
+    ) -> Option<GroupGap> {
         let gaps = self.dispatch.group_stats(GroupKey { queue: queue.id, group: group.id }).gaps;
         let last_at = gaps.last_at?;
         if group.skipped() == 0 && now >= last_at + GAP_REPORTED_MS {
             return None;
         }
         Some(GroupGap {
+            id: group.id,
+            is_recent_loss: gaps.skipped > 0
+                && gaps.lost_at.is_some_and(|at| now < at + Occurrences::RECENT_MS),
             group: group.name.clone(),
             skipped: gaps.inherited + gaps.skipped,
             last_ms: (gaps.skipped > 0).then(|| self.clock.wall_at(last_at)),
@@ -211,7 +242,7 @@ impl View<'_> {
         since.map(|since| now.saturating_sub(since))
     }
 
-    /// Computes a group's statistics, without its name and its failures.
+    /// Computes a group's statistics, without its name, its failures and its losses.
     fn group_stats(&self, queue: &Queue, group: &Group, now: Millis) -> GroupStats {
         let is_paused = queue.rules(group).pause().holds(now);
         let stats = self.dispatch.group_stats(GroupKey { queue: queue.id, group: group.id });
@@ -227,7 +258,8 @@ impl View<'_> {
             waiting_ms: waiting_since.map_or(0, |since| now.saturating_sub(since)),
             is_paused,
             is_at_limit: !is_paused && self.dispatch.is_at_limit(queue, group, now),
-            is_all_failing: false,
+            failures: None,
+            has_recent_loss: false,
             limits: queue.rules(group).limits(),
             settlements: stats.settlements,
             settlement_ms: stats.settlement_ms,

@@ -2,7 +2,7 @@
 //! `crate::traces`.
 
 pub(super) mod activity;
-pub(super) mod failure_streaks;
 pub(super) mod latencies;
+pub(super) mod recent_outcomes;
 mod stats;
 pub(super) mod traces;

@@ -50,15 +50,16 @@ impl Shard {
         queue: &str,
         is_typed: bool,
     ) -> Result<(), wire::Error> {
-        self.may_create(queue)?;
         if !is_typed {
-            return Ok(());
+            return self.may_create(queue);
         }
+        let needs_contract = |error: wire::Error| error.detail("needs_contract", "true");
+        self.may_create(queue).map_err(needs_contract)?;
         let text = format!(
             "there is no queue `{queue}`, and a typed client does not create one; declare it in \
              qwerq.toml, and run `qwer-q apply`"
         );
-        Err(ErrorCode::QueueNotFound.with(text).detail("queue", queue))
+        Err(needs_contract(ErrorCode::QueueNotFound.with(text).detail("queue", queue)))
     }
 
     /// Adds a new queue to the batch, and makes the command that needs it wait for the commit.

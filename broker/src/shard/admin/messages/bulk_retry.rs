@@ -16,7 +16,7 @@ use crate::shard::admin::committer::Committer;
 use crate::shard::audit::value;
 use crate::shard::connections::reply::Handled;
 use crate::shard::jobs::budget::Meter;
-use crate::shard::monitoring::failure_streaks::is_failing;
+use crate::shard::monitoring::recent_outcomes::is_failing;
 
 /// The number of messages that one step examines. It is fixed, because a step costs a sync however
 /// few messages it has.

@@ -9,8 +9,7 @@ use crate::error::Error;
 impl Client {
     /// Returns the `limit` most severe current problems, with their start times, causes and
     /// remedies. `limit` defaults to 20 if 0 and is at most 1,000. If `queue` is `None`, checks the
-    /// broker and all queues visible to the token. A group whose messages all fail is among the
-    /// `notes`; see [`Client::status_with`].
+    /// broker and all queues visible to the token.
     ///
     /// # Errors
     /// Fails with `forbidden` or `queue-not-found` for a queue; see [`Error`].
@@ -34,11 +33,10 @@ impl Client {
         limit: u32,
     ) -> Result<wire::StatusResponse, Error> {
         let queue = queue.unwrap_or_default().to_owned();
-        self.status_with(&wire::Status { queue, limit, merge: true, ..wire::Status::default() })
-            .await
+        self.status_with(&wire::Status { queue, limit, merge: true }).await
     }
 
-    /// Like [`Client::status`], with all options of the request, such as `counts_all_failing`.
+    /// Like [`Client::status`], with all options of the request.
     ///
     /// # Errors
     /// The same as [`Client::status`].

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use qwerq_core::QueueId;
 use qwerq_core::dispatch::{GroupKey, SymptomKind};
 
+use crate::metrics::{FailingGroup, LongBackoff};
 use crate::problems::{CommonCause, Problem};
 use crate::shard::Fault;
 use crate::shard::inspect::Reader;
@@ -61,8 +62,9 @@ impl Reader<'_> {
                 }
             }
             // One deploy breaks all job types, although their errors may differ.
-            Problem::AllFailing(failing) => {
-                let group = queue.groups().get(&failing.group);
+            Problem::AllFailing(FailingGroup { group, .. })
+            | Problem::LongBackoff(LongBackoff { group, .. }) => {
+                let group = queue.groups().get(&group);
                 group.and_then(|group| router_cause(router, &group.name))
             }
             Problem::DeadLetters { .. } if router.is_some() => {

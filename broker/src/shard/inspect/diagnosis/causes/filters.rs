@@ -21,7 +21,9 @@ impl View<'_> {
             age(self.ago_ms(dropped.last_at))
         ));
         match queue.options.on_unmatched {
-            OnUnmatched::Drop => report.remedy(remedy::keep_unmatched(&queue.name)),
+            OnUnmatched::Drop => {
+                report.remedy(remedy::keep_as_dead_letters(&queue.name, "on_unmatched"))
+            }
             OnUnmatched::Dlq => report.text(" Such messages are now dead-lettered."),
         };
         report.remedy(remedy::filters(&queue.name));

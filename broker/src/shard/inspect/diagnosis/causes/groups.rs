@@ -12,7 +12,7 @@ use crate::quantity::{age, counted};
 use crate::shard::Fault;
 use crate::shard::clients::seen::Role;
 use crate::shard::inspect::{Reader, View};
-use crate::shard::monitoring::failure_streaks::is_failing;
+use crate::shard::monitoring::recent_outcomes::is_failing;
 
 impl Reader<'_> {
     pub(super) fn symptom(

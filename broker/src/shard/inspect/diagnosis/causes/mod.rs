@@ -1,13 +1,13 @@
 //! Adds causes and remedies to the problems that `crate::problems` detects, using details such as
 //! lease holders and last errors.
 //!
-//! The work per problem is bounded. `groups.rs`, `all_failing.rs` and `lateness.rs` cover groups,
+//! The work per problem is bounded. `groups.rs`, `failures.rs` and `lateness.rs` cover groups,
 //! `filters.rs` filters, `sets.rs` fan-in sets, `handlers.rs` dead letter handlers, and `queues.rs`
 //! the rest. `next_step.rs` adds them to EXPLAIN. `common.rs` finds the causes by which problems
 //! are merged.
 
-mod all_failing;
 mod common;
+mod failures;
 mod filters;
 mod groups;
 mod handlers;
@@ -21,7 +21,7 @@ use std::sync::Arc;
 use qwerq_core::{Millis, Queue, QueueId, Seq, SessionId};
 use qwerq_proto::wire;
 
-use crate::problems::{Problem, Report};
+use crate::problems::{Problem, Report, describe_gap, describe_misread};
 use crate::shard::Fault;
 use crate::shard::inspect::{Reader, View};
 
@@ -60,9 +60,24 @@ impl Reader<'_> {
             | Problem::InvalidMessages(_) => self.view.publishers(&mut report, queue, problem),
             Problem::Unmatched(_) => self.view.unmatched(&mut report, queue),
             Problem::Unevaluated(_) => self.view.unevaluated(&mut report, queue),
-            Problem::AllFailing(failing) => {
-                let described = self.view.all_failing(&mut report, queue, failing);
+            Problem::AllFailing(failing) | Problem::FailedExpired(failing) => {
+                let described = self.view.most_fail(&mut report, queue, failing);
                 return Ok(described.map(|()| report.finish()));
+            }
+            Problem::LongBackoff(backoff) => {
+                let described = failures::describe_backoff(&mut report, queue, backoff);
+                return Ok(described.map(|()| report.finish()));
+            }
+            Problem::Skipped(group, _) => {
+                let group = queue.groups().get(&group);
+                let gap =
+                    group.and_then(|it| self.view.recent_gap(queue, it, self.view.clock.now()));
+                return Ok(gap.map(|gap| describe_gap(&queue.name, &gap, problem.severity())));
+            }
+            Problem::Misread(at, _) => {
+                let misreads = self.view.queue_stats(queue, false).misreads;
+                let describe = |it| describe_misread(&queue.name, it, problem.severity());
+                return Ok(misreads.get(at).map(describe));
             }
             Problem::Handler(backlog) => {
                 let described = self.view.handler_is_behind(&mut report, queue, backlog);

@@ -1,4 +1,4 @@
-//! Tests of the problem `all-failing`, on a shard whose clock the test advances.
+//! Tests of the problems with failed messages and gaps, on a shard whose clock the test advances.
 
 use bytes::Bytes;
 use prost::Message;
@@ -6,7 +6,8 @@ use qwerq_core::SessionId;
 use qwerq_proto::{Opcode, wire};
 use tempfile::TempDir;
 
-use crate::problems::{self, Problem, Surroundings};
+use crate::metrics::Failures;
+use crate::problems::{self, Surroundings};
 use crate::session::{Caller, Operation, Requester};
 use crate::shard::command::Command;
 use crate::shard::tests::{CLIENT, Stepped};
@@ -46,8 +47,8 @@ impl Scene {
         let mut scene =
             Scene { stepped: Stepped::start(data.path()), held: Vec::new(), _data: data };
         let options = wire::QueueOptions {
-            max_deliveries: Some(30),
-            retry_backoff_first_ms: Some(1_000),
+            max_deliveries: options.max_deliveries.or(Some(30)),
+            retry_backoff_first_ms: options.retry_backoff_first_ms.or(Some(1_000)),
             retry_backoff_max_ms: Some(3_600_000),
             ..options
         };
@@ -120,24 +121,53 @@ impl Scene {
         self.receive().await;
     }
 
-    /// Returns the text of the problem, if the queue has it.
+    /// Publishes a few messages in each second, and handles them by their position.
+    async fn traffic(&mut self, seconds: u32, per_second: u32, handler: impl Fn(u64) -> Verdict) {
+        for _ in 0..seconds {
+            self.publish(per_second, 0).await;
+            self.run(1, &handler).await;
+        }
+    }
+
+    /// Returns the text of `all-failing`, if the queue has that problem.
     fn problem(&mut self) -> Option<String> {
+        self.of_kind("all-failing")
+    }
+
+    /// Returns the severity and the text of a problem, if the queue has it.
+    fn of_kind(&mut self, kind: &str) -> Option<String> {
         let view = self.stepped.shard.view();
         let queue = view.state.queue_named("jobs").unwrap();
         let id = queue.id;
         let stats = view.queue_stats(queue, true);
         let found = problems::check_queue(&stats, None, &Surroundings::default()).problems;
-        let problem = found.into_iter().find(|it| matches!(it, Problem::AllFailing(_)));
-        assert_eq!(stats.groups[0].is_all_failing, problem.is_some());
+        let is_outage = found.iter().any(|it| it.kind() == "all-failing");
+        assert_eq!(stats.groups[0].failures == Some(Failures::Outage), is_outage);
 
-        let described = self.stepped.shard.reader().cause(id, problem?).unwrap().unwrap();
-        assert_eq!(described.severity, "bad");
-        Some(qwerq_proto::report_text::sentence(&described))
+        let problem = found.into_iter().find(|it| it.kind() == kind)?;
+        let described = self.stepped.shard.reader().cause(id, problem).unwrap().unwrap();
+        Some(format!("{}: {}", described.severity, qwerq_proto::report_text::sentence(&described)))
+    }
+
+    /// Asserts that the failed messages are no problem of any kind.
+    fn assert_healthy(&mut self, case: &str) {
+        for kind in ["all-failing", "failed-expired", "long-backoff"] {
+            assert_eq!(self.of_kind(kind), None, "{case}");
+        }
     }
 }
 
+/// A handler that fails `failing` of each `period` messages, at every attempt.
+fn fails(failing: u64, period: u64) -> impl Fn(u64) -> Verdict {
+    move |seq| if seq % period < failing { throws("bug") } else { acks() }
+}
+
+fn backoff_of(minutes: u64) -> wire::QueueOptions {
+    wire::QueueOptions { retry_backoff_first_ms: Some(minutes * 60_000), ..Default::default() }
+}
+
 #[tokio::test]
-async fn ten_failing_messages_are_a_problem_after_30_s_and_until_one_succeeds() {
+async fn ten_failing_messages_are_a_problem_after_30_s_and_until_they_succeed() {
     let mut scene = Scene::plain().await;
     scene.publish(12, 0).await;
     let broken =
@@ -147,27 +177,159 @@ async fn ten_failing_messages_are_a_problem_after_30_s_and_until_one_succeeds() 
 
     scene.run(11, broken).await;
     let text = scene.problem().unwrap();
+    assert!(text.starts_with("bad: "), "{text}");
     assert!(text.contains("12 are being retried") && text.contains("\"bug "), "{text}");
 
-    // The other messages stay in backoff, but nothing fails any more.
-    scene.publish(1, 0).await;
-    scene.run(1, |seq| if seq == 12 { acks() } else { broken(seq) }).await;
-    assert_eq!(scene.problem(), None);
+    scene.run(35, |_| acks()).await;
+    scene.assert_healthy("after the fix");
 }
 
 #[tokio::test]
-async fn nine_failing_messages_or_failures_among_successes_are_no_problem() {
+async fn a_deploy_that_fails_most_messages_is_a_problem_within_a_minute() {
+    for (failing, per_second) in [(9, 1), (9, 20), (6, 20)] {
+        let mut scene = Scene::plain().await;
+        scene.traffic(50, per_second, fails(1, 50)).await;
+        assert_eq!(scene.problem(), None);
+
+        let first = 50 * u64::from(per_second);
+        let deployed = |seq| if seq < first { fails(1, 50)(seq) } else { fails(failing, 10)(seq) };
+        scene.traffic(50, per_second, deployed).await;
+        for _ in 0..10 {
+            assert!(scene.problem().is_some(), "{failing} in 10, {per_second}/s");
+            scene.traffic(1, per_second, deployed).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn few_failures_and_those_that_a_retry_mends_are_no_problem() {
     let mut few = Scene::plain().await;
     few.publish(9, 0).await;
     few.run(60, |_| throws("bug")).await;
-    assert_eq!(few.problem(), None);
+    few.assert_healthy("nine messages");
 
-    let mut mixed = Scene::plain().await;
-    mixed.publish(50, 0).await;
-    for _ in 0..5 {
-        mixed.publish(1, 0).await;
-        mixed.run(20, |seq| if seq < 50 { throws("bug") } else { acks() }).await;
-        assert_eq!(mixed.problem(), None);
+    let mut batch = Scene::plain().await;
+    batch.publish(600, 0).await;
+    batch.run(60, fails(1, 50)).await;
+    batch.assert_healthy("one in fifty");
+
+    let mut retried = Scene::plain().await;
+    let seen = std::cell::RefCell::new(std::collections::HashSet::new());
+    for _ in 0..50 {
+        let fails_once = |seq| if seen.borrow_mut().insert(seq) { throws("cold") } else { acks() };
+        retried.traffic(1, 20, fails_once).await;
+        retried.assert_healthy("second attempts succeed");
+    }
+}
+
+#[tokio::test]
+async fn one_bad_job_in_fifty_is_no_problem_if_it_ends_long_after_the_rest_of_its_batch() {
+    let plain = wire::QueueOptions::default;
+    let on_failure = Some("drop".to_owned());
+    let drops = wire::QueueOptions { on_failure, max_deliveries: Some(5), ..plain() };
+    let expires = wire::QueueOptions { message_ttl_ms: Some(20_000), ..plain() };
+    for (name, options, verdict) in [
+        ("timeouts", plain(), None),
+        ("drops", drops, throws("bug")),
+        ("expiry", expires, throws("bug")),
+    ] {
+        let consume = wire::Consume { prefetch: 1_000, ..subscription() };
+        let mut scene = Scene::new(options, consume).await;
+        for _batch in 0..2 {
+            scene.publish(600, 0).await;
+            for _ in 0..16 {
+                scene.run(5, |seq| if seq % 50 == 0 { verdict.clone() } else { acks() }).await;
+                scene.assert_healthy(name);
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn dropped_messages_count_for_ten_minutes() {
+    let drops = || wire::QueueOptions {
+        on_failure: Some("drop".to_owned()),
+        max_deliveries: Some(1),
+        ..wire::QueueOptions::default()
+    };
+    let mut scene = Scene::new(drops(), subscription()).await;
+    scene.publish(12, 0).await;
+    scene.run(31, |_| throws("bug")).await;
+    let text = scene.problem().unwrap();
+    assert!(text.contains("12 were just dropped") && text.contains("\"bug\""), "{text}");
+    scene.stepped.shard.clock.skip(600_000);
+    scene.assert_healthy("ten minutes later");
+
+    let mut rejecting = Scene::new(drops(), subscription()).await;
+    rejecting.publish(12, 0).await;
+    rejecting.run(31, |_| Some((Opcode::Reject, wire::Settle::default()))).await;
+    rejecting.assert_healthy("rejections");
+}
+
+#[tokio::test]
+async fn a_long_backoff_is_a_warning_after_the_fix_until_it_is_nearly_over() {
+    let mut scene = Scene::new(backoff_of(8), subscription()).await;
+    scene.publish(120, 0).await;
+    scene.run(31, fails(9, 10)).await;
+    assert!(scene.problem().is_some());
+    assert_eq!(scene.of_kind("long-backoff"), None);
+
+    scene.traffic(2, 1, |_| acks()).await;
+    assert_eq!(scene.problem(), None);
+    let text = scene.of_kind("long-backoff").unwrap();
+    assert!(text.starts_with("warn: jobs has 108 failed messages in backoff"), "{text}");
+
+    scene.stepped.shard.clock.skip(400_000);
+    scene.assert_healthy("less than a minute is left");
+}
+
+#[tokio::test]
+async fn messages_that_fail_until_they_expire_are_a_problem_if_they_are_the_majority() {
+    let short = || wire::QueueOptions { message_ttl_ms: Some(12_000), ..Default::default() };
+    let mut scene = Scene::new(short(), subscription()).await;
+    scene.publish(2, 0).await;
+    scene.run(20, |_| throws("535")).await;
+    let text = scene.of_kind("failed-expired").unwrap();
+    assert!(text.contains("2 have just expired") && text.contains("\"535\""), "{text}");
+    scene.traffic(3, 1, |_| acks()).await;
+    scene.assert_healthy("after the fix");
+
+    let mut rare = Scene::new(short(), subscription()).await;
+    for _ in 0..60 {
+        rare.traffic(1, 2, fails(1, 50)).await;
+        rare.assert_healthy("one in fifty");
+    }
+
+    let mut waiting = Scene::new(short(), subscription()).await;
+    let snooze = wire::Settle { snooze: true, delay_ms: Some(2_000), ..Default::default() };
+    waiting.publish(20, 0).await;
+    waiting.run(1, |_| throws("a short outage")).await;
+    waiting.run(40, |_| Some((Opcode::Nack, snooze.clone()))).await;
+    waiting.assert_healthy("snoozes");
+}
+
+#[tokio::test]
+async fn a_gap_is_a_problem_for_ten_minutes_unless_drop_oldest_has_caused_it() {
+    for (on_full, max_age_ms, is_problem) in
+        [("reject", 2_000, true), ("drop-oldest", 2_000, true), ("drop-oldest", 3_600_000, false)]
+    {
+        let options = wire::QueueOptions {
+            mode: Some("stream".to_owned()),
+            on_full: Some(on_full.to_owned()),
+            max_age_ms: Some(max_age_ms),
+            max_messages: Some(if is_problem { 100 } else { 5 }),
+            ..wire::QueueOptions::default()
+        };
+        let mut scene = Scene::new(options, wire::Consume { prefetch: 1, ..subscription() }).await;
+        scene.publish(20, 0).await;
+        scene.run(10, |_| None).await;
+        assert_eq!(scene.of_kind("skipped").is_some(), is_problem, "{on_full} {max_age_ms}");
+
+        scene.stepped.shard.clock.skip(600_000);
+        assert_eq!(scene.of_kind("skipped"), None);
+        let view = scene.stepped.shard.view();
+        let stats = view.queue_stats(view.state.queue_named("jobs").unwrap(), false);
+        assert_eq!(stats.gaps.len(), 1, "the note stays");
     }
 }
 
@@ -196,8 +358,8 @@ async fn the_problem_is_found_with_keys_batches_streams_and_timeouts() {
 
 #[tokio::test]
 async fn snoozes_chosen_delays_and_rejections_do_not_count() {
-    let later = wire::Settle { delay_ms: Some(5_000), ..wire::Settle::default() };
-    let snooze = wire::Settle { snooze: true, ..wire::Settle::default() };
+    let later = wire::Settle { delay_ms: Some(500_000), ..wire::Settle::default() };
+    let snooze = wire::Settle { snooze: true, ..later.clone() };
     for verdict in
         [(Opcode::Nack, later), (Opcode::Nack, snooze), (Opcode::Reject, wire::Settle::default())]
     {
@@ -208,7 +370,7 @@ async fn snoozes_chosen_delays_and_rejections_do_not_count() {
         scene.publish(20, 0).await;
         scene.run(1, |_| throws("a short outage")).await;
         scene.run(45, |_| Some(verdict.clone())).await;
-        assert_eq!(scene.problem(), None, "{verdict:?}");
+        scene.assert_healthy(&format!("{verdict:?}"));
     }
 }
 

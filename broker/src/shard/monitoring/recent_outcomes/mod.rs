@@ -1,0 +1,354 @@
+//! Detects groups that fail most of their messages, as after a bad deploy.
+//!
+//! From its first failure on, a group's outcomes are counted in steps of a few seconds. A step
+//! remembers only a sample of its failed messages, and the state tells whether those still fail.
+//! So memory does not grow with the backlog, and an ack costs one lookup, or none while no group
+//! has failures. `inspect/diagnosis/causes/failures.rs` describes the problems.
+
+use std::collections::VecDeque;
+
+use qwerq_core::dispatch::{GRACE_MS, GroupKey};
+use qwerq_core::{Applied, Attempt, Group, Millis, Queue, Seq, State};
+use qwerq_proto::wire;
+use rustc_hash::FxHashMap;
+
+use crate::metrics::{FailingGroup, Occurrences};
+
+/// How many different messages must be failing. Fewer may simply be bad messages.
+pub(in crate::shard) const FAILING_MIN: u64 = 10;
+
+/// The outcomes of this period always count. Older ones count only if these decide nothing.
+const WINDOW_MS: u64 = 40_000;
+
+/// The length of a step.
+const STEP_MS: u64 = 5_000;
+
+/// The number of steps that are kept: the window, and enough for a queue with little traffic.
+const STEPS_MAX: usize = 64;
+
+/// The number of failed messages that a step remembers.
+const SAMPLED_MAX: usize = 32;
+
+/// The maximum number of unsettled messages that [`overtaken_by`] examines.
+const OVERTAKEN_GAPS_MAX: usize = 1_000;
+
+/// The outcomes of all groups that have failures.
+#[derive(Debug, Default)]
+pub(in crate::shard) struct RecentOutcomes(FxHashMap<GroupKey, Outcomes>);
+
+/// The outcomes of one group.
+#[derive(Debug, Default)]
+pub(in crate::shard) struct Outcomes {
+    /// The steps that had an outcome, oldest first.
+    steps: VecDeque<Step>,
+    /// Since when most messages have been failing, as of the last complete step.
+    since: Option<Millis>,
+    failed_at: Millis,
+    acked_at: Millis,
+    /// The most recent failure. In a large backlog, `FailedAttempts` keeps only the oldest messages.
+    pub(in crate::shard) last: wire::FailedAttempt,
+}
+
+#[derive(Debug, Default)]
+struct Step {
+    at: Millis,
+    acked: u64,
+    /// The messages that began to fail, and the first few of them.
+    failed: u64,
+    sample: Vec<Seq>,
+    /// When the earliest of them was delivered.
+    tried_at: Option<Millis>,
+    /// How many of them were deleted since, and when the last one was.
+    dropped: u64,
+    expired: u64,
+    lost_at: Millis,
+}
+
+/// The sum of a group's most recent steps.
+#[derive(Debug, Default)]
+struct Tally {
+    acked: u64,
+    /// The messages that still fail, were dropped or have expired.
+    failing: u64,
+    dropped: u64,
+    expired: u64,
+    /// The first failure of those messages, and their first delivery.
+    since: Option<Millis>,
+    tried_at: Option<Millis>,
+}
+
+/// What became of a message whose attempt has failed.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::shard) enum Fate {
+    /// It will be retried, and had not failed before this delivery.
+    BeginsToFail { tried_at: Millis },
+    /// It will be retried once more.
+    FailsAgain,
+    /// `on_failure = drop` has deleted it.
+    Dropped,
+}
+
+/// Whether a message has failed, and its handler has not snoozed it since.
+pub(in crate::shard) fn is_failing(attempt: &Attempt) -> bool {
+    attempt.ended > 0 && !attempt.snoozed
+}
+
+impl RecentOutcomes {
+    /// Counts an attempt that has failed unexpectedly.
+    pub(in crate::shard) fn failed(
+        &mut self,
+        state: &State,
+        now: Millis,
+        (key, seq): (GroupKey, Seq),
+        fate: Fate,
+        attempt: &wire::FailedAttempt,
+    ) {
+        let Some(group) = group_of(state, key) else { return };
+        let outcomes = self.0.entry(key).or_insert_with(|| Outcomes {
+            steps: [Step { at: now, acked: overtaken_by(group, seq), ..Step::default() }].into(),
+            ..Outcomes::default()
+        });
+        match fate {
+            Fate::BeginsToFail { tried_at } => {
+                let step = outcomes.step(group, now);
+                step.failed += 1;
+                step.tried_at = earlier(step.tried_at, Some(tried_at));
+                if step.sample.len() < SAMPLED_MAX {
+                    step.sample.push(seq);
+                }
+            }
+            Fate::FailsAgain => {}
+            Fate::Dropped => outcomes.lose(group, now, seq).dropped += 1,
+        }
+        outcomes.failed_at = now;
+        outcomes.last.clone_from(attempt);
+    }
+
+    /// Counts a failing message that is deleted because its time to live has ended.
+    pub(in crate::shard) fn expired(
+        &mut self,
+        state: &State,
+        now: Millis,
+        (key, seq): (GroupKey, Seq),
+    ) {
+        if let Some((outcomes, group)) = self.0.get_mut(&key).zip(group_of(state, key)) {
+            outcomes.lose(group, now, seq).expired += 1;
+            outcomes.failed_at = now;
+        }
+    }
+
+    /// Stops counting a message whose last attempt was no unexpected failure.
+    pub(in crate::shard) fn excuse(&mut self, key: GroupKey, seq: Seq) {
+        let steps = self.0.get_mut(&key).into_iter().flat_map(|it| &mut it.steps);
+        for step in steps.rev() {
+            if let Some(at) = step.sample.iter().position(|known| *known == seq) {
+                // It stands for its share of the messages that the sample omits.
+                step.failed -= step.failed / step.sample.len() as u64;
+                step.sample.swap_remove(at);
+                return;
+            }
+        }
+    }
+
+    /// Counts an ack, if its group has failures.
+    #[inline]
+    pub(in crate::shard) fn acked(&mut self, state: &State, now: Millis, key: GroupKey) {
+        if self.0.is_empty() {
+            return;
+        }
+        let Some(outcomes) = self.0.get_mut(&key) else { return };
+        outcomes.acked_at = now;
+        match outcomes.steps.back_mut().filter(|step| step.includes(now)) {
+            Some(step) => step.acked += 1,
+            None => self.ack_in_new_step(state, now, key),
+        }
+    }
+
+    /// Begins a step with an ack, or forgets the group if it has recovered.
+    #[cold]
+    fn ack_in_new_step(&mut self, state: &State, now: Millis, key: GroupKey) {
+        let Some((outcomes, group)) = self.0.get_mut(&key).zip(group_of(state, key)) else {
+            return;
+        };
+        if group.attempts().is_empty() && outcomes.tally(group, now).failing == 0 {
+            self.0.remove(&key);
+        } else {
+            outcomes.step(group, now).acked += 1;
+        }
+    }
+
+    /// Forgets a group that has committed an offset, has been moved or was deleted.
+    #[inline]
+    pub(in crate::shard) fn applied(&mut self, state: &State, applied: &Applied) {
+        match *applied {
+            Applied::SettledThrough(queue, group) | Applied::Sought(queue, group) => {
+                self.0.remove(&GroupKey { queue, group });
+            }
+            Applied::Queue(id) | Applied::Group(id, _) => {
+                self.0.retain(|key, _| key.queue != id || group_of(state, *key).is_some());
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns the outcomes of a group, if it has failures.
+    pub(in crate::shard) fn of(&self, key: GroupKey) -> Option<&Outcomes> {
+        self.0.get(&key)
+    }
+
+    /// Returns the failures of a group that fails most of its messages and is not paused.
+    pub(in crate::shard) fn failures(
+        &self,
+        queue: &Queue,
+        group: &Group,
+        now: Millis,
+    ) -> Option<FailingGroup> {
+        let outcomes = self.of(GroupKey { queue: queue.id, group: group.id })?;
+        if outcomes.has_calmed_down(now) || queue.rules(group).pause().holds(now) {
+            return None;
+        }
+
+        let tally = outcomes.tally(group, now);
+        let first = tally.since.filter(|_| tally.is_mostly_failing())?;
+        let since = outcomes.since.map_or(first, |since| since.min(first));
+        Some(FailingGroup {
+            group: group.id,
+            since,
+            age_ms: now.saturating_sub(since),
+            is_outage: tally.is_outage(now),
+            dropped: tally.dropped,
+            expired: tally.expired,
+        })
+    }
+}
+
+impl Outcomes {
+    /// Returns a sample of the messages that began to fail, the most recent first.
+    pub(in crate::shard) fn sample(&self) -> impl Iterator<Item = Seq> {
+        self.steps.iter().rev().flat_map(|step| step.sample.iter().rev().copied())
+    }
+
+    /// Whether the last failure is long past, or a message has succeeded well after it.
+    fn has_calmed_down(&self, now: Millis) -> bool {
+        now >= self.failed_at + Occurrences::RECENT_MS || self.acked_at >= self.failed_at + GRACE_MS
+    }
+
+    /// Returns the step of `now`, which it begins if necessary.
+    fn step(&mut self, group: &Group, now: Millis) -> &mut Step {
+        if !self.steps.back().is_some_and(|step| step.includes(now)) {
+            let tally = self.tally(group, now);
+            let first = tally.since.filter(|_| tally.is_mostly_failing());
+            self.since = first.map(|first| self.since.unwrap_or(first));
+            if self.steps.len() == STEPS_MAX {
+                self.steps.pop_front();
+            }
+            self.steps.push_back(Step { at: now, ..Step::default() });
+        }
+        self.steps.back_mut().expect("there is a current step")
+    }
+
+    /// Returns the step that counts the loss of a message: that of its first failure, if it is
+    /// still kept.
+    fn lose(&mut self, group: &Group, now: Millis, seq: Seq) -> &mut Step {
+        let first_at = group.attempts().get(&seq).map(|attempt| attempt.first_at);
+        let own = first_at.and_then(|at| self.steps.iter().rposition(|step| step.at <= at));
+        let step = match own {
+            Some(index) => &mut self.steps[index],
+            None => self.step(group, now),
+        };
+        step.lost_at = now;
+        step
+    }
+
+    /// Adds up the steps of the window, and then older ones until they decide for or against an
+    /// outage.
+    fn tally(&self, group: &Group, now: Millis) -> Tally {
+        let mut tally = Tally::default();
+        let mut steps = self.steps.iter().rev().peekable();
+        while let Some(step) =
+            steps.next_if(|step| now < step.at + WINDOW_MS || !tally.decides(now))
+        {
+            tally.add(step, group, now);
+        }
+
+        // Failures can take longer than acks, as timeouts do. Both belong to the same messages.
+        let tried_at = tally.tried_at.unwrap_or(now);
+        for step in steps.take_while(|step| step.at >= tried_at) {
+            tally.add(step, group, now);
+        }
+        tally
+    }
+}
+
+impl Step {
+    fn includes(&self, now: Millis) -> bool {
+        now < self.at + STEP_MS
+    }
+
+    /// Estimates from the sample how many of its failed messages still fail.
+    fn still_failing(&self, group: &Group) -> u64 {
+        let attempts = self.sample.iter().filter_map(|seq| group.attempts().get(seq));
+        let failing = attempts.filter(|attempt| is_failing(attempt)).count() as u64;
+        (self.failed * failing).checked_div(self.sample.len() as u64).unwrap_or(0)
+    }
+}
+
+impl Tally {
+    fn add(&mut self, step: &Step, group: &Group, now: Millis) {
+        self.acked += step.acked;
+        let mut failing = step.still_failing(group);
+        if now < step.lost_at + Occurrences::RECENT_MS {
+            self.dropped += step.dropped;
+            self.expired += step.expired;
+            failing += step.dropped + step.expired;
+        }
+
+        if failing > 0 {
+            self.failing += failing;
+            self.since = Some(step.at);
+            self.tried_at = earlier(self.tried_at, step.tried_at);
+        }
+    }
+
+    fn decides(&self, now: Millis) -> bool {
+        self.is_outage(now) || (self.acked >= FAILING_MIN && !self.is_mostly_failing())
+    }
+
+    fn is_mostly_failing(&self) -> bool {
+        self.failing > self.acked
+    }
+
+    /// Whether many messages fail, and for longer than a short interruption.
+    fn is_outage(&self, now: Millis) -> bool {
+        self.failing >= FAILING_MIN
+            && self.is_mostly_failing()
+            && self.since.is_some_and(|since| now >= since + GRACE_MS)
+    }
+}
+
+/// Counts the later messages that were settled before the first failure of a group, whose acks
+/// were not counted until then. A filter settles messages without trying them.
+fn overtaken_by(group: &Group, seq: Seq) -> u64 {
+    let mut settled = 0;
+    let mut next = seq + 1;
+    for _ in 0..OVERTAKEN_GAPS_MAX {
+        if next >= group.settled_end() || group.filter().is_some() {
+            break;
+        }
+        let unsettled = group.next_unsettled(next);
+        settled += unsettled - next;
+        next = unsettled + 1;
+    }
+    settled
+}
+
+fn earlier(one: Option<Millis>, other: Option<Millis>) -> Option<Millis> {
+    one.into_iter().chain(other).min()
+}
+
+fn group_of(state: &State, key: GroupKey) -> Option<&Group> {
+    state.queue(key.queue)?.groups().get(&key.group)
+}
+
+#[cfg(test)]
+mod tests;
