@@ -5,7 +5,7 @@ use std::fmt::Display;
 use std::str::FromStr;
 
 use qwerq_proto::{
-    ErrorCode, FRAME_OVERHEAD_BYTES, LANE_BY_BYTES_MAX, MAX_FRAME_BYTES, excerpt, name,
+    ErrorCode, FRAME_OVERHEAD_BYTES, LANE_BY_BYTES_MAX, MAX_FRAME_BYTES, duration, excerpt, name,
     queue_option, rate, wire,
 };
 
@@ -161,6 +161,8 @@ pub fn merged(
         }
     }
 
+    check_limits(given)?;
+    check_backoff(given, (base.retry_backoff_first_ms, base.retry_backoff_max_ms))?;
     if options.visibility_timeout_ms == 0 || options.max_deliveries == 0 {
         return Err(ErrorCode::InvalidArgument
             .with("visibility_timeout and max_deliveries must be at least 1"));
@@ -178,6 +180,39 @@ pub fn merged(
         return Err(ErrorCode::WrongMode.with(text));
     }
     Ok(options)
+}
+
+/// Refuses 0 for the limits that cannot be turned off, because it would stop the queue.
+fn check_limits(given: &wire::QueueOptions) -> Result<(), wire::Error> {
+    let limits = [
+        ("max_unsettled", given.max_unsettled),
+        ("max_message_bytes", given.max_message_bytes),
+        ("dedup_max_keys", given.dedup_max_keys),
+    ];
+    let Some((option, _)) = limits.into_iter().find(|(_, limit)| *limit == Some(0)) else {
+        return Ok(());
+    };
+    let text = format!("{option} must be at least 1; this limit cannot be turned off");
+    Err(ErrorCode::InvalidArgument.with(text).detail("field", option))
+}
+
+/// Checks that a backoff does not descend. `stored_ms` is the first and the maximum delay before
+/// the change, which may be repeated as they are.
+///
+/// # Errors
+/// `invalid-argument` if `given` sets a maximum below its first delay.
+pub fn check_backoff(given: &wire::QueueOptions, stored_ms: (u64, u64)) -> Result<(), wire::Error> {
+    match given.retry_backoff_first_ms.zip(given.retry_backoff_max_ms) {
+        Some((first, max)) if max < first && (first, max) != stored_ms => {
+            let text = format!(
+                "retry_backoff cannot be {}..{}: the maximum delay is shorter than the initial delay",
+                duration::format_ms(first),
+                duration::format_ms(max)
+            );
+            Err(ErrorCode::InvalidArgument.with(text).detail("field", "retry_backoff_max_ms"))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Whether one of the options about lanes is set.

@@ -161,7 +161,12 @@ impl Planner<'_> {
                 // The wire form omits the labels and the secrets of the origin.
                 let config = &self.view.deps.config;
                 let given = options_on_wire(&origin.options, config.schema_mode);
-                let options = merged(&config.queue_defaults, &given, true)?;
+                let base = QueueOptions {
+                    retry_backoff_first_ms: origin.options.retry_backoff_first_ms,
+                    retry_backoff_max_ms: origin.options.retry_backoff_max_ms,
+                    ..config.queue_defaults.clone()
+                };
+                let options = merged(&base, &given, true)?;
                 self.check_dead_letter_queue(name, &options.dead_letter_queue)?;
                 // Groups are not copied, so consumers must be able to create theirs.
                 Ok(QueueOptions { groups: Groups::Auto, ..options })

@@ -4,7 +4,7 @@
 //! The table in `qwerq_proto::queue_option` defines the options of each scope.
 
 use qwerq_core::controls::{GroupOptions, OwnLimits};
-use qwerq_core::wire_options::read_rate;
+use qwerq_core::wire_options::{check_backoff, read_rate};
 use qwerq_proto::controls::INHERIT;
 use qwerq_proto::queue_option::{Scope, given};
 use qwerq_proto::{ErrorCode, excerpt, wire};
@@ -22,6 +22,7 @@ pub(in crate::shard::admin) fn changed(
 ) -> Result<GroupOptions, wire::Error> {
     let mut options = own_options_on_wire(before);
     let mut set = changes.set.clone().unwrap_or_default();
+    check_backoff(&set, before.retry_backoff_ms.unwrap_or(queue_backoff_ms))?;
     for name in &changes.inherit {
         let option = scope
             .options()
