@@ -1,6 +1,8 @@
 //! Merges the FIND replies of several queues: the messages in publish order, and notes on what the
 //! search did not cover.
 
+use std::cmp::Reverse;
+
 use qwerq_proto::{name, wire};
 
 /// Maximum number of queues that the notes list individually when a search finds nothing.
@@ -19,6 +21,8 @@ pub struct Findings {
     without_records: Vec<String>,
     /// The queues that were searched by a field instead of the ordering key, each with that field.
     by_field: Vec<(String, String)>,
+    /// The queues without a match, each with its number of messages and records.
+    unread: Vec<(u64, String)>,
 }
 
 impl Findings {
@@ -58,6 +62,10 @@ impl Findings {
         if !found.find_by.is_empty() {
             self.by_field.push((queue.name.clone(), found.find_by));
         }
+        if found.messages.is_empty() {
+            let records = queue.records.map_or(0, |records| records.count);
+            self.unread.push((queue.depth + records, queue.name.clone()));
+        }
         if !found.messages.is_empty() {
             self.notes.extend(found.notes);
         } else if found.records.is_some() {
@@ -83,13 +91,26 @@ impl Findings {
         self.messages.len()
     }
 
+    /// Returns the queues in which a payload may still hold the value, because only ids and keys
+    /// were compared. The largest come first. [`Findings::end`] then has no note about them.
+    pub fn take_unread(&mut self) -> Vec<String> {
+        let mut unread = std::mem::take(&mut self.unread);
+        // An id is unique. Otherwise even an empty queue may have dead letters, which matters only
+        // while nothing is found.
+        let is_id = self.messages.iter().any(|(_, tracked)| tracked.matched == "id");
+        unread.retain(|(size, _)| !is_id && (*size > 0 || self.messages.is_empty()));
+        unread.sort_by_key(|(size, _)| Reverse(*size));
+        unread.into_iter().map(|(_, queue)| queue).collect()
+    }
+
     /// Returns the messages with their queues, oldest first, and human-readable notes.
     ///
     /// If nothing was found, the notes explain how far back the records reach or how to enable
     /// them, and which ordering keys were not searched.
     #[must_use]
-    pub fn end(self) -> (Vec<(String, wire::Tracked)>, Vec<String>) {
-        let Findings { mut messages, mut notes, reaches, without_records, by_field } = self;
+    pub fn end(mut self) -> (Vec<(String, wire::Tracked)>, Vec<String>) {
+        let unread = self.take_unread();
+        let Findings { mut messages, mut notes, reaches, without_records, by_field, .. } = self;
         messages.sort_by_key(|(_, tracked)| {
             tracked.message.as_ref().map(|message| message.published_at_ms)
         });
@@ -104,6 +125,7 @@ impl Findings {
             }));
             notes.extend(no_records(&without_records));
             notes.extend(unsearched_keys(&by_field));
+            notes.extend(unread_payloads(&unread));
         }
         (messages, notes)
     }
@@ -123,6 +145,18 @@ fn no_records(queues: &[String]) -> Option<String> {
         _ => (format!("{} queues keep", queues.len()), "QUEUE"),
     };
     Some(format!("{subject} no records of finished messages; {}", Findings::advice(example)))
+}
+
+fn unread_payloads(queues: &[String]) -> Option<String> {
+    let (named, others) = queues.split_at(queues.len().min(NAMED_MAX));
+    let example = named.first()?;
+    let others =
+        if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
+    Some(format!(
+        "only ids and keys were compared in {}{others}; `qwer-q peek {example} --where \
+         EXPRESSION`, or the queue's page in the dashboard, searches the payloads",
+        named.join(", ")
+    ))
 }
 
 fn unsearched_keys(by_field: &[(String, String)]) -> Option<String> {

@@ -332,8 +332,14 @@ impl Planner<'_> {
                     format!("this replaces its pause {}", timestamp::until(former.until_ms))
                 });
                 let has_readers = queue.options.mode == Mode::Stream && request.group.is_empty();
+                let active = queue.schemas().active();
+                let takes_calls = request.group.is_empty()
+                    && active.is_some_and(|active| active.reply_type.is_some());
                 replaced
                     .into_iter()
+                    .chain(
+                        takes_calls.then(|| "calls go on; a pause holds only messages".to_owned()),
+                    )
                     .chain(has_readers.then(|| "readers without a group go on".to_owned()))
                     .collect()
             }
