@@ -254,7 +254,13 @@ impl FromRequestParts<HttpState> for Session {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, state: &HttpState) -> Result<Session, Problem> {
-        Ok(Session(state.session(caller(parts)?, &client_name(&parts.headers, "http"))))
+        // A page cannot set its User-Agent, which would name the browser.
+        let client = if parts.headers.contains_key("qwerq-dashboard") {
+            "dashboard".to_owned()
+        } else {
+            client_name(&parts.headers, "http")
+        };
+        Ok(Session(state.session(caller(parts)?, &client)))
     }
 }
 

@@ -99,6 +99,8 @@ pub(crate) struct LetterChoice {
     /// Only those that became dead letters before this time.
     #[schema(format = DateTime)]
     until: Option<String>,
+    /// Only those at or after this position in the dead letter queue.
+    from_seq: u64,
     /// At most this many, oldest first.
     max: Option<u32>,
 }
@@ -277,6 +279,8 @@ pub(crate) struct RedriveRequest {
     /// Only those that became dead letters before this time.
     #[schema(format = DateTime)]
     until: Option<String>,
+    /// Only those at or after this position in the dead letter queue.
+    from_seq: u64,
     /// At most this many, oldest first.
     max: Option<u32>,
     /// Send them to this queue instead of their source queue.
@@ -358,16 +362,27 @@ pub(crate) async fn redrive(
     let rounding = new_message::rounding_warning(request.body.as_deref(), typed.as_ref());
     let (pace, positions) = request.pace()?.unzip();
     let RedriveRequest {
-        group, ids, reason, error, filter, since, until, max, to, all_groups, ..
+        group,
+        ids,
+        reason,
+        error,
+        filter,
+        since,
+        until,
+        from_seq,
+        max,
+        to,
+        all_groups,
+        ..
     } = request;
-    let choice = LetterChoice { group, ids, reason, error, filter, since, until, max };
+    let choice = LetterChoice { group, ids, reason, error, filter, since, until, from_seq, max };
     let mut all = Redriven { warnings: Vec::from_iter(rounding), ..Redriven::default() };
     let mut left = Remaining::of(&choice);
     let deadline = Instant::now() + PACED_TIME_MAX;
     let to = to.unwrap_or_default();
     let mut end_seq = positions.as_ref().map(|positions| positions.end);
     for mut letters in choice.into_wire(lookup_name(&session, queue).await)? {
-        letters.from_seq = positions.as_ref().map_or(0, |positions| positions.start);
+        letters.from_seq = from_seq.max(positions.as_ref().map_or(0, |positions| positions.start));
         let mut due = Instant::now();
         while left.limit(&mut letters) {
             if let (Some(pace), Some(end)) = (pace, end_seq) {
@@ -469,6 +484,7 @@ impl LetterChoice {
             filter: searched::filter(self.filter)?,
             since_ms: time("since", self.since)?,
             until_ms: time("until", self.until)?,
+            from_seq: self.from_seq,
             ..wire::DeadLetters::default()
         };
         let mut ids = match self.ids {
