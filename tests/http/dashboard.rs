@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use crate::support::broker::Broker;
 use crate::support::cli::{contains_all, json_lines, run_ok, stderr};
 use crate::support::http::ask;
+use crate::support::nodes::Nodes;
 use crate::support::page::Page;
 use crate::support::patience::until;
 use crate::support::raw::Raw;
@@ -64,6 +65,55 @@ fn forms_keep_numbers_exact_in_a_browser() {
     if browser::is_ready() {
         browser::run(&Broker::start(&[]), "numbers.test.js", "", &[]);
     }
+}
+
+/// Runs a test file against a broker with a token. The test may run commands, and pause the broker.
+fn run_with_token(test: &str) {
+    if browser::is_ready() {
+        let broker = Broker::start_with(&[], &[("QWERQ_AUTH_TOKEN", TOKEN)]);
+        let path = tool::path();
+        let environment =
+            [("PATH", &*path.to_string_lossy()), ("QWERQ_PID", &broker.pid().to_string())];
+        browser::run(&broker, test, TOKEN, &environment);
+    }
+}
+
+#[test]
+fn a_page_keeps_what_was_typed() {
+    run_with_token("drafts.test.js");
+}
+
+#[test]
+fn an_action_does_once_what_its_dialog_counted() {
+    run_with_token("actions.test.js");
+}
+
+#[test]
+fn forms_apply_the_rules_of_the_broker() {
+    run_with_token("rules.test.js");
+}
+
+#[test]
+fn a_page_says_when_it_is_stale_or_may_not_know() {
+    run_with_token("stale.test.js");
+}
+
+#[test]
+fn pages_stay_truthful_through_a_failover() {
+    if !browser::is_ready() {
+        return;
+    }
+    let nodes = Nodes::formed(3);
+    let leader = nodes.leader();
+    let describe = |id: u64| {
+        let origin = format!("http://{}", nodes.http(id));
+        json!({"id": id, "pid": nodes.pid(id), "address": nodes.client(id).to_string(), "origin": origin})
+    };
+    let listed: Value = [leader].into_iter().chain(nodes.followers(leader)).map(describe).collect();
+    let path = tool::path();
+    let environment = [("PATH", &*path.to_string_lossy()), ("QWERQ_NODES", &listed.to_string())];
+    let address = nodes.client(leader).to_string();
+    browser::run_at(&address, nodes.http(leader), "failover.test.js", "", &environment);
 }
 
 #[test]

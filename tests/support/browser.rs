@@ -4,6 +4,7 @@
 //! The tests are skipped if Node, Chromium or the pinned packages are missing. In CI they fail
 //! instead.
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::Command;
 
@@ -48,11 +49,22 @@ pub fn is_ready() -> bool {
 /// Runs a test file against the broker with extra environment variables. `token` is empty for an
 /// open broker.
 pub fn run(broker: &Broker, test: &str, token: &str, environment: &[(&str, &str)]) {
+    run_at(&broker.broker(), broker.http, test, token, environment);
+}
+
+/// Like [`run`], for a broker or a node at these addresses.
+pub fn run_at(
+    address: &str,
+    http: SocketAddr,
+    test: &str,
+    token: &str,
+    environment: &[(&str, &str)],
+) {
     let done = Command::new("node")
         .args(["--test", test])
         .current_dir(folder())
-        .env("QWERQ_BROKER", broker.broker())
-        .env("QWERQ_HTTP", broker.http.to_string())
+        .env("QWERQ_BROKER", address)
+        .env("QWERQ_HTTP", http.to_string())
         .env("QWERQ_TOKEN", token)
         .env("QWERQ_CHROMIUM", chromium())
         // An inherited test context would change the behaviour of the inner runner.

@@ -364,6 +364,11 @@ impl Nodes {
         signal::signal(&self.running[&id].child, signal);
     }
 
+    /// Returns the process id of a running node.
+    pub fn pid(&self, id: u64) -> u32 {
+        self.running[&id].child.id()
+    }
+
     pub fn pause(&self, id: u64) {
         self.signal(id, Signal::STOP);
     }

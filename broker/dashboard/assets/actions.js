@@ -7,72 +7,68 @@
 // | attribute | meaning |
 // |---|---|
 // | data-body | JSON that is merged with the form's values |
+// | data-changed | only the values that differ from their data-initial are sent |
 // | data-queues | the request is sent once per queue, with `{queue}` in the path replaced by its name |
-// | data-confirm, data-confirm-text | the visitor must type this name first; data-preview is a path that returns the counts for the text |
-// | data-question, data-yes | the visitor must confirm first |
+// | data-confirm, data-confirm-text | the visitor must type this name first |
+// | data-question, data-yes | the visitor must confirm first; with data-asks-if, only if that count is above 0 |
+// | data-preview | a path that returns the counts for the text of the dialog |
 // | data-done, data-not-removed | the notice shown afterwards; the second if the response has `removed: false` |
 
 import { send } from "./api.js";
 import { commandOf } from "./command.js";
-import { agreed, agreedRate, confirmed, withRate } from "./confirm.js";
-import { regainFocus } from "./focus.js";
-import { done, refresh, say, write } from "./page.js";
-import { redrive } from "./redrive.js";
-import * as units from "./units.js";
+import { agreed, confirmed } from "./confirm.js";
+import { onMatching } from "./letter-actions.js";
+import { once } from "./once.js";
+import { done, refresh, say } from "./page.js";
+import { membersOf } from "./values.js";
 
 /** Maximum number of notes shown after a request for several queues. */
 const NOTES_MAX = 3;
 
+const PLACEHOLDER = /\{([\w.]+)\}/g;
+
 export function startActions() {
   document.addEventListener("submit", (event) => {
-    const form = event.target;
-    if (!form.dataset.path && !event.submitter?.dataset.path) return;
+    const { target: form, submitter } = event;
+    const data = { ...form.dataset, ...submitter?.dataset };
+    if (!data.path) return;
     event.preventDefault();
-    act(form, event.submitter);
+    const place = { buttons: [...form.querySelectorAll("button")], output: form.querySelector("output") };
+    once([data.method, data.path, data.body, data.command, data.line].join(), place, (begin) => {
+      const [, queue, verb] = /^\/api\/v1\/queues\/([^/]+)\/dlq\/(redrive|purge)$/.exec(data.path) ?? [];
+      if (!verb) return act(form, submitter, data, begin);
+      return onMatching({ verb, begin }, data.queues ? data.queues.split(" ") : [queue], JSON.parse(data.body), data.queues ? data.line : "");
+    });
   });
 }
 
-/** Returns a form's values as an object. With data-changed, it includes only the changed ones. */
-function collected(form) {
-  const body = {};
-  for (const control of form.elements) {
-    if (!control.name || control.disabled) continue;
-    if (control.type === "checkbox") {
-      if (control.checked) body[control.name] = true;
-      continue;
-    }
-    const initial = control.dataset.initial ?? "";
-    if (form.hasAttribute("data-changed") ? control.value === initial : control.value === "") continue;
-    const read = units[control.dataset.type];
-    try {
-      body[control.name] = control.value.trim() === "inherit" ? "inherit" : read ? read(control.value) : control.value;
-    } catch (error) {
-      control.focus();
-      throw control.dataset.key ? new Error(`\`${control.dataset.key}\`: ${error.message}`) : error;
-    }
-  }
-  return body;
+/** Returns the controls whose values are sent. */
+function given(form) {
+  const isGiven = (control) => control.value !== (form.hasAttribute("data-changed") ? (control.dataset.initial ?? "") : "");
+  return [...form.elements].filter((control) => control.name && !control.disabled && isGiven(control));
 }
 
 /** Fills the placeholders of a path such as `/api/v1/queues/{name}`, and removes those members from `body`. */
 function filled(path, body) {
-  return path.replace(/\{(\w+)\}/g, (_, name) => {
+  return path.replace(PLACEHOLDER, (_, name) => {
     const value = body[name] ?? "";
     delete body[name];
     return encodeURIComponent(value);
   });
 }
 
-/** Fills the placeholders of a template such as `Removed {messages} messages` from a response. */
+const valueAt = (path, answer) => path.split(".").reduce((object, name) => object?.[name], answer) ?? 0;
+
+/** Fills the placeholders of a template such as `Removed {records.count} records` from a response. */
 function sentence(template, answer) {
-  return template.replace(/\{(\w+)\}/g, (_, name) => String(answer?.[name] ?? 0));
+  return template.replace(PLACEHOLDER, (_, path) => String(valueAt(path, answer)));
 }
 
-/** Sends the request for every queue, and then throws if any failed. A queue that has been deleted is not a failure. */
+/** Sends the request for every queue, and then throws if any failed. A missing queue or group is not a failure. */
 async function sendForEach({ method, path, queues }, body) {
   const outcomes = await Promise.allSettled(queues.split(" ").map((queue) => send(method, filled(path, { queue }), body)));
-  const failed = outcomes.filter(({ reason }) => reason && reason.code !== "queue-not-found");
-  if (failed.length > 0) throw new Error(`${failed.length} of ${outcomes.length} job types were not changed: ${failed[0].reason.message}`);
+  const failed = outcomes.filter(({ reason }) => reason && !["queue-not-found", "group-not-found"].includes(reason.code));
+  if (failed.length > 0) throw new Error(`The request failed for ${failed.length} of ${outcomes.length} job types: ${failed[0].reason.message}`);
   const notes = outcomes.flatMap(({ value }) => value?.notes ?? []);
   const retried = outcomes.reduce((sum, { value }) => sum + (value?.retried ?? 0), 0);
   return { notes: [...new Set(notes)].slice(0, NOTES_MAX), retried };
@@ -91,42 +87,39 @@ async function payloadWarnings(path, body) {
   return warnings.map((warning) => `Warning: ${warning}.`);
 }
 
-async function act(form, submitter) {
-  const data = { ...form.dataset, ...submitter?.dataset };
-  const output = form.querySelector("output");
-  const buttons = [...form.querySelectorAll("button")].filter((button) => !button.disabled);
-  try {
-    const command = commandOf(form, submitter);
-    if (data.path.endsWith("/dlq/redrive")) {
-      const rate = await agreedRate(data.question, data.yes, command);
-      if (rate === null) return;
-      buttons.forEach((button) => (button.disabled = true));
-      const paths = data.queues ? data.queues.split(" ").map((queue) => filled(data.path, { queue })) : [data.path];
-      return await done(await redrive(paths, [JSON.parse(data.body)], rate), withRate(command, rate));
-    }
-    if (data.question && !(await agreed(data.question, data.yes, command, submitter?.classList.contains("danger")))) return;
-    const counts = data.preview ? await send("GET", data.preview) : null;
-    if (data.confirm && !(await confirmed(data.confirm, sentence(data.confirmText ?? "", counts), command))) return;
-    const body = { ...JSON.parse(data.body ?? "{}"), ...collected(form) };
-    buttons.forEach((button) => (button.disabled = true));
-    const answer = await (data.queues ? sendForEach(data, body) : send(data.method, filled(data.path, body), body));
-    if (data.then?.startsWith("/")) return location.assign(data.then.replace("{name}", encodeURIComponent(answer?.name ?? "")));
-    if (data.notRemoved && !answer.removed) return await refresh().then(() => say(data.notRemoved, "bad"));
-    const stored = (answer?.verdict?.warnings ?? []).filter(({ rule }) => rule === "stored-messages");
-    const notes = [...(answer?.notes ?? []), ...stored.map(({ path, what }) => `${path}: ${what}`)].map((note) => `${note}.`);
-    const warnings = await payloadWarnings(data.validate, body.body);
-    await done([sentence(data.done ?? "Done.", { ...answer, ...answer?.effect }), ...notes, ...warnings].join(" "), command);
-  } catch (problem) {
-    if (output?.isConnected) {
-      output.dataset.kind = "bad";
-      write(output, problem.message);
-    } else {
-      say(problem.message, "bad");
-    }
-    const named = problem.body?.details?.field;
-    if (named) form.elements[named]?.focus();
-  } finally {
-    buttons.forEach((button) => (button.disabled = false));
-    regainFocus();
-  }
+/** Asks for confirmation with the current counts, and once more if they grow while the dialog is open. */
+async function isMeant(data, values, command, isDestructive) {
+  const template = data.confirmText || data.question;
+  if (!template) return true;
+  const count = async () => ({ ...values, ...(data.preview ? await send("GET", filled(data.preview, { ...values })) : {}) });
+  const before = await count();
+  if (data.asksIf && before[data.asksIf] === 0) return true;
+  const text = sentence(template, before);
+  if (!(await (data.confirm ? confirmed(data.confirm, text, command) : agreed(text, data.yes, command, isDestructive)))) return false;
+
+  const after = await count();
+  if (![...template.matchAll(PLACEHOLDER)].some(([, path]) => valueAt(path, after) > valueAt(path, before))) return true;
+  const again = sentence(template, after).replace(/ Type [^.]*:$/, "");
+  return agreed(`Nothing was done yet, because more messages have arrived. ${again} This includes any that arrive until you confirm.`, "Confirm again", command, true);
+}
+
+async function act(form, submitter, data, begin) {
+  const command = commandOf(form, submitter);
+  const sent = given(form).map((control) => [control, control.value]);
+  const body = { ...JSON.parse(data.body || "{}"), ...(await membersOf(given(form))) };
+  if (!(await isMeant(data, body, command, submitter?.classList.contains("danger")))) return;
+  await begin();
+  const answer = await (data.queues ? sendForEach(data, body) : send(data.method, filled(data.path, body), body)).catch((problem) => {
+    form.elements[problem.body?.details?.field]?.focus();
+    throw problem;
+  });
+  // What is saved is no draft any more, so the refresh shows it as the broker has stored it.
+  if (form.hasAttribute("data-changed")) for (const [control, value] of sent) control.dataset.initial = value;
+
+  if (data.then?.startsWith("/")) return location.assign(data.then.replace("{name}", encodeURIComponent(answer?.name ?? "")));
+  if (data.notRemoved && !answer.removed) return await refresh().then(() => say(data.notRemoved, "bad"));
+  const stored = (answer?.verdict?.warnings ?? []).filter(({ rule }) => rule === "stored-messages");
+  const notes = [...(answer?.notes ?? []), ...stored.map(({ path, what }) => `${path}: ${what}`)].map((note) => `${note}.`);
+  const warnings = await payloadWarnings(data.validate, body.body);
+  await done([sentence(data.done ?? "Done.", { ...answer, ...answer?.effect }), ...notes, ...warnings].join(" "), command);
 }

@@ -1,5 +1,11 @@
 // Calls the broker's REST API as the signed-in visitor. Errors are thrown as a `Problem` with the stable code.
 
+import { hasDrafts } from "./drafts.js";
+import { encoded } from "./json.js";
+
+/** The statuses with which a proxy or the broker gives up on a request that may still take effect. */
+const UNDECIDED = [502, 503, 504];
+
 export class Problem extends Error {
   constructor(status, body) {
     super(body?.detail || body?.title || `the broker answered ${status}`);
@@ -9,29 +15,51 @@ export class Problem extends Error {
   }
 }
 
-/** Sends one request. Returns the JSON response, or null if it has no body. */
-export async function send(method, path, body, signal) {
-  const init = { method, signal, credentials: "same-origin", headers: { accept: "application/json" } };
+/**
+ * Sends one request. Returns the JSON response, or null if it has no body.
+ * @param {string} method
+ * @param {string} path
+ * @param {unknown} [body]
+ * @param {{ signal?: AbortSignal, headers?: object, onlyReads?: boolean, parse?: (text: string) => unknown }} [options]
+ * @returns {Promise<any>}
+ */
+export async function send(method, path, body, { signal, headers, onlyReads = method === "GET", parse = JSON.parse } = {}) {
+  const init = { method, signal, credentials: "same-origin", headers: { accept: "application/json", "qwerq-dashboard": "1", ...headers } };
   if (method !== "GET" && method !== "DELETE") {
     init.headers["content-type"] = "application/json";
-    init.body = JSON.stringify(body ?? {});
+    init.body = encoded(body ?? {});
   }
+  const undecided = "The request may or may not have taken effect, so check before you repeat it.";
   let response;
+  let text;
   try {
     response = await fetch(path, init);
+    text = await response.text();
   } catch {
-    throw new Problem(0, { detail: "the broker cannot be reached; is it running?" });
+    if (!signal?.aborted) doubt();
+    throw new Problem(0, { detail: onlyReads ? "the broker cannot be reached; is it running?" : `No answer came from the broker. ${undecided}` });
   }
-  const text = await response.text();
   let answer = null;
   try {
-    answer = text === "" ? null : JSON.parse(text);
+    answer = text === "" ? null : response.ok ? parse(text) : JSON.parse(text);
   } catch {
     answer = { detail: text.trim() };
   }
   if (response.ok) return answer;
+
+  const problem = new Problem(response.status, answer);
   if (response.status === 401 && path !== "/api/v1/login") {
-    location.assign(`/login?next=${encodeURIComponent(location.pathname + location.search)}`);
+    if (!hasDrafts()) location.assign(`/login?next=${encodeURIComponent(location.pathname + location.search)}`);
+    problem.message = "Your login has ended, so nothing was done.";
+    doubt();
+  } else if (UNDECIDED.includes(response.status)) {
+    if (!onlyReads) problem.message += `\n${undecided}`;
+    doubt();
   }
-  throw new Problem(response.status, answer);
+  throw problem;
+}
+
+/** Has freshness.js find out whether the page is still served. */
+function doubt() {
+  document.dispatchEvent(new Event("qwerq:doubt"));
 }

@@ -3,39 +3,39 @@
 import { send } from "./api.js";
 import { commandOf } from "./command.js";
 import { confirmed } from "./confirm.js";
+import { once } from "./once.js";
 import { done, write } from "./page.js";
 
 export function startCandidates() {
   document.addEventListener("submit", (event) => {
-    if (event.target.id !== "candidate") return;
+    const { target: form, submitter } = event;
+    if (form.id !== "candidate") return;
     event.preventDefault();
-    judge(event.target, event.submitter?.value ?? "check", commandOf(event.target, event.submitter));
+    const place = { buttons: [...form.querySelectorAll("button")], output: form.querySelector("output") };
+    once("candidate", place, (begin) => judge(form, submitter?.value ?? "check", commandOf(form, submitter), begin));
   });
 }
 
-async function judge(form, verb, command) {
+async function judge(form, verb, command, begin) {
   const queue = form.dataset.queue;
-  const { message_type, reply_type, result_type, path, text } = Object.fromEntries(new FormData(form));
-  const output = form.querySelector("output");
-  const buttons = [...form.querySelectorAll("button")];
+  const values = () => Object.fromEntries(new FormData(form));
+  const asked = values();
+  const { message_type, reply_type, result_type, path, text } = asked;
   if (verb === "register" && !(await confirmed(queue, "This becomes the queue's active contract, if it passes the compatibility check. Type the queue's name to confirm:", command))) return;
-  buttons.forEach((button) => (button.disabled = true));
-  try {
-    const body = { message_type, root: path, files: { ...(await imports(queue)), [path]: text } };
-    if (reply_type !== "") body.reply_type = reply_type;
-    if (result_type !== "") body.result_type = result_type;
-    const suffix = verb === "check" ? "/check" : "";
-    const answer = await send("POST", `/api/v1/schemas/${encodeURIComponent(queue)}${suffix}`, body);
-    if (verb === "register") {
-      await done(`Version ${answer.version} is active.`, command);
-    } else {
-      show(output, answer);
-    }
-  } catch (problem) {
-    show(output, { allowed: false }, problem.message);
-  } finally {
-    buttons.forEach((button) => (button.disabled = false));
+  await begin();
+  const body = { message_type, root: path, files: { ...(await imports(queue)), [path]: text } };
+  if (reply_type !== "") body.reply_type = reply_type;
+  if (result_type !== "") body.result_type = result_type;
+
+  // The check also explains a refusal, with more details than the error of a registration.
+  const route = `/api/v1/schemas/${encodeURIComponent(queue)}`;
+  const verdict = await send("POST", `${route}/check`, body, { onlyReads: true });
+  if (verb === "register" && verdict.allowed) {
+    const answer = await send("POST", route, body);
+    return done([`Version ${answer.version} is active.`, ...remarks(answer.verdict)].join("\n"), command);
   }
+  const isEdited = JSON.stringify(values()) !== JSON.stringify(asked);
+  if (verb === "register" || !isEdited) show(form.querySelector("output"), verdict, verb);
 }
 
 /** Returns the files of the active version, to resolve the pasted file's imports. A queue without a contract has none. */
@@ -49,22 +49,36 @@ async function imports(queue) {
   }
 }
 
-/** Shows a verdict, with one line per finding. */
-function show(output, verdict, sentence) {
+/** Shows a verdict, with one item per finding. */
+function show(output, verdict, verb) {
   output.dataset.kind = verdict.allowed ? "good" : "bad";
   const what = verdict.existed ? `version ${verdict.version}, which is already registered` : `version ${verdict.version}, a new version`;
-  const allowed = `It satisfies the rule ${verdict.compatibility}. It would be ${what}.`;
-  const head = document.createElement("p");
-  write(head, sentence ?? (verdict.allowed ? allowed : `A registration would be refused: it breaks the rule ${verdict.compatibility}.`));
+  const refused = `${verb === "register" ? "Nothing was registered" : "A registration would be refused"}: it breaks the rule ${verdict.compatibility}.`;
+  const head = element("p", verdict.allowed ? `It satisfies the rule ${verdict.compatibility}. It would be ${what}.` : refused);
   const list = document.createElement("ul");
-  for (const finding of [...(verdict.breaks ?? []), ...(verdict.warnings ?? [])]) list.append(item(finding));
+  list.append(...[...verdict.breaks.map(described), ...remarks(verdict)].map((text) => element("li", text)));
   output.replaceChildren(head, list);
 }
 
-function item(finding) {
-  const line = document.createElement("li");
+/** Returns everything in a verdict that does not refuse the version. */
+function remarks({ warnings, rule_warnings, notes = [] }) {
+  return [...[...warnings.map(described), ...rule_warnings].map((text) => `Warning: ${text}`), ...notes];
+}
+
+/** Describes a finding in a few lines: the change, its effect, the readers that it breaks, and the remedy. */
+function described(finding) {
   const where = [finding.new_place || finding.old_place, finding.path].filter(Boolean).join(" ");
   const change = [finding.before, finding.after].filter(Boolean).join(" → ");
-  write(line, `${finding.rule}: ${[where, change, finding.what, finding.instead].filter(Boolean).join(" · ")}`);
-  return line;
+  const readers = finding.clients.filter((client) => client.breaks).map(reader);
+  return [`${finding.rule}: ${[where, change].filter(Boolean).join(" · ")}`, finding.what, ...readers, finding.instead && `Instead: ${finding.instead}`].filter(Boolean).join("\n");
+}
+
+function reader({ client, group, reads, connected }) {
+  return `It breaks ${client}${group ? ` in the group ${group}` : ""}${reads ? `, which reads ${reads}` : ""}${connected ? " (connected)" : ""}.`;
+}
+
+function element(tag, text) {
+  const made = document.createElement(tag);
+  write(made, text);
+  return made;
 }

@@ -4,8 +4,10 @@
 // data-flag and the members of data-body add flags. The command appears in the button's title, the confirmation dialog,
 // the notice, and the form's own .command element if it has one.
 
+import { textOf } from "./values.js";
+
 /** The CLI flag for each member of a request body. */
-const FLAGS = { group: "--group", reason: "--reason", error: "--error", where: "--where", id: "--id", to: "--to", all_groups: "--all-groups" };
+const FLAGS = { group: "--group", reason: "--reason", error: "--error", where: "--where", id: "--id", to: "--to", all_groups: "--all-groups", since: "--since", until: "--until", max: "--count" };
 
 /** Characters that a terminal would act on, or that change how the text around them is shown. */
 const CONTROLS = /[\p{Cc}\p{Bidi_Control}\u2028\u2029]/u;
@@ -21,7 +23,8 @@ export function quoted(text) {
 /** Formats a flag and its value, with a leading space. */
 export function flag(name, value) {
   if (value === true) return ` ${name}`;
-  return ` ${name}${value.startsWith("-") ? "=" : " "}${quoted(value)}`;
+  const text = String(value);
+  return ` ${name}${text.startsWith("-") ? "=" : " "}${quoted(text)}`;
 }
 
 /** Appends the flags for the members of `body` to `command`. A lane is a positional argument. */
@@ -37,10 +40,7 @@ export function commandOf(form, submitter) {
   if (data.line || !data.command) return data.line ?? "";
   const named = data.command.replace(/\{(\w+)\}/g, (_, name) => quoted(form.elements[name].value || name.toUpperCase()));
   const given = [...form.querySelectorAll("[data-flag]")].filter((control) => !control.disabled && control.value !== (control.dataset.initial ?? ""));
-  // The first and maximum backoff share one flag.
-  const backoff = () => [...new Set(["first", "max"].map((end) => form.elements[`retry_backoff_${end}_ms`].value.trim()))].join("..");
-  const flags = new Map(given.map(({ dataset, value }) => [dataset.flag, dataset.flag === "--retry-backoff" ? backoff() : value]));
-  return withBody(named + [...flags].map(([name, value]) => flag(name, value)).join(""), JSON.parse(data.body ?? "{}"));
+  return withBody(named + given.map((control) => flag(control.dataset.flag, textOf(control))).join(""), JSON.parse(data.body ?? "{}"));
 }
 
 /** Shows a command in the .command child of `place`, or hides that element if the command is empty. */

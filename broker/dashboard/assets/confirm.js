@@ -3,7 +3,7 @@
 // behave as usual.
 
 import { flag, showCommand } from "./command.js";
-import * as units from "./units.js";
+import { intervalMs } from "./values.js";
 
 /** Asks the visitor to type `name`, and returns whether they confirmed. */
 export async function confirmed(name, text, command) {
@@ -21,14 +21,14 @@ export async function agreed(text, action, command, isDestructive) {
 /** Asks for a rate limit, such as `10/s`. Returns an empty string for no limit, or null if cancelled. */
 export function agreedRate(text, action, command) {
   const label = "Rate limit, such as 10/s or 100/m. Leave it empty to send all at once.";
-  return asked({ text, action, command: (rate) => withRate(command, rate), label, check: (typed) => typed === "" || units.rate(typed) });
+  return asked({ text, action, command: (rate) => withRate(command, rate), label, check: (typed) => typed === "" || intervalMs(typed) });
 }
 
 export function withRate(command, rate) {
   return rate === "" ? command : command + flag("--rate", rate);
 }
 
-/** Opens the dialog. Returns the input, or null if cancelled. `check` throws if the input is invalid. */
+/** Opens the dialog. Returns the input, or null if cancelled. `check` throws or rejects if the input is invalid. */
 function asked({ text, action, command, label = "", name = "", check = () => {}, isDestructive = false }) {
   const dialog = document.getElementById("confirm");
   // A double click opens only one dialog.
@@ -49,11 +49,13 @@ function asked({ text, action, command, label = "", name = "", check = () => {},
   // Validate on submit, so that Enter works like the button.
   form.addEventListener(
     "submit",
-    (event) => {
+    async (event) => {
+      event.preventDefault();
+      const typed = input.value;
       try {
-        check(input.value.trim());
+        await check(typed.trim());
+        if (!signal.aborted && input.value === typed) dialog.close("go");
       } catch (error) {
-        event.preventDefault();
         missing(error.message);
         input.focus();
       }

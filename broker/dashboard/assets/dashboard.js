@@ -9,6 +9,7 @@ import { startDeadLetters } from "./dead_letters.js";
 import { startFocus } from "./focus.js";
 import { startFreshness } from "./freshness.js";
 import { startLive } from "./live.js";
+import { startOnce } from "./once.js";
 import { startPublishing } from "./publish.js";
 import { startSearch } from "./search.js";
 import { localize } from "./times.js";
@@ -62,6 +63,9 @@ showTheme(theme());
 localize(document);
 // A link to a dead letter opens it.
 if (/^#(letter|record)-\d+$/.test(location.hash)) document.querySelector(location.hash)?.setAttribute("open", "");
+// An outcome is about the values that were sent, so an edit ends it.
+document.addEventListener("input", ({ target }) => target.closest("form, .entry")?.querySelector("output")?.replaceChildren());
+startOnce();
 startFocus();
 startActions();
 startCommands();

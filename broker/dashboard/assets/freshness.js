@@ -2,17 +2,23 @@
 //
 // Elements with data-live are updated from events (live.js). Elements with data-renew and an id are fetched every few
 // seconds, from the URL in data-renew or else the page's own. All other content, and anything inside data-loaded, dates
-// from when the page was loaded. The indicator shows "Live" only while everything is current.
+// from when the page was loaded. The indicator shows "Live" only while everything is current. If the page cannot be
+// fetched, stale.js says why, until it can be again.
 
-import { fetched } from "./page.js";
+import { fetched, replace } from "./page.js";
+import { isStale, showStale } from "./stale.js";
 
 const RENEW_MS = 5_000;
 const POINTING_MS = 1_500;
-const HEARD_WITHIN_MS = 5_000;
+const HEARD_WITHIN_MS = 4_000;
 const RENEWED_WITHIN_MS = 15_000;
+const ANSWERED_WITHIN_MS = 10_000;
 
 let [loadedAt, heardAt, renewedAt] = [Date.now(), Date.now(), Date.now()];
 let [pointedAt, isRenewing] = [0, false];
+
+/** Whether events have ever arrived. A proxy may block them, which does not matter to a page that is only fetched. */
+let hasEvents = false;
 
 export function startFreshness() {
   if (!document.getElementById("live")) return;
@@ -22,35 +28,40 @@ export function startFreshness() {
   });
   setInterval(show, 1_000);
   setInterval(renew, RENEW_MS);
-  document.addEventListener("visibilitychange", renew);
+  document.addEventListener("visibilitychange", () => renew());
+  document.addEventListener("qwerq:doubt", () => renew(true));
   document.addEventListener("pointermove", () => (pointedAt = Date.now()));
   show();
 }
 
 /** Records that an event has just updated the metrics. */
 export function heard() {
-  heardAt = Date.now();
+  [heardAt, hasEvents] = [Date.now(), true];
   show();
 }
 
-/** Refreshes the parts that events do not cover, except those that the visitor is using. */
-async function renew() {
+/** Refreshes the parts that events do not cover, except those in use. A page without any is fetched only if in doubt. */
+async function renew(isInDoubt = isStale()) {
   const parts = () => [...document.querySelectorAll("main [data-renew]")];
   // Send only one request at a time, and discard a response that predates an action's refresh.
-  if (document.hidden || isRenewing || parts().length === 0) return;
+  if (document.hidden || isRenewing || (parts().length === 0 && !isInDoubt)) return;
   const asked = loadedAt;
   isRenewing = true;
-  const fresh = await fetched(parts()[0].dataset.renew || location.href, { signal: AbortSignal.timeout(60_000) }).catch(() => null);
+  const overdue = setTimeout(() => showStale({ status: 0 }), ANSWERED_WITHIN_MS);
+  const fresh = await fetched(parts()[0]?.dataset.renew || location.href, { signal: AbortSignal.timeout(60_000) }).catch(showStale);
+  clearTimeout(overdue);
   isRenewing = false;
-  if (!fresh || asked !== loadedAt) return;
+  if (fresh) showStale(null);
+  if (!fresh || asked !== loadedAt) return show();
   let isWhole = true;
   for (const part of parts()) {
     const newer = fresh.querySelector(`#${CSS.escape(part.id)}`);
     if (!newer || newer.innerHTML === part.innerHTML) continue;
     if (isInUse(part)) isWhole = false;
-    else part.replaceChildren(...newer.childNodes);
+    else replace(part, newer);
   }
   if (isWhole) renewedAt = Date.now();
+  document.dispatchEvent(new Event("qwerq:renewed"));
   show();
 }
 
@@ -59,7 +70,7 @@ async function renew() {
  * being about to click a button, which must not be replaced by another message's.
  */
 function isInUse(part) {
-  if (part.querySelector(":focus-visible, select:focus, details[open]") || (!getSelection().isCollapsed && part.contains(getSelection().anchorNode))) return true;
+  if (part.querySelector(":is(input, select, textarea):focus, details[open]") || (!getSelection().isCollapsed && part.contains(getSelection().anchorNode))) return true;
   const isAimedAt = document.getElementById("confirm").open || (part.matches(":hover") && Date.now() - pointedAt < POINTING_MS);
   return isAimedAt && part.querySelector("form") !== null;
 }
@@ -71,7 +82,8 @@ function show() {
     ["[data-live]", heardAt, HEARD_WITHIN_MS],
     ["[data-renew]", renewedAt, RENEWED_WITHIN_MS],
   ].filter(([selector]) => main.querySelector(selector));
-  const isLate = moving.some(([, at, within]) => now - at > within);
+  const isSilent = hasEvents && now - heardAt > HEARD_WITHIN_MS;
+  const isLate = isStale() || isSilent || moving.some(([, at, within]) => now - at > within);
   const isLoaded = moving.length === 0 || main.querySelector("[data-loaded]") !== null;
   const oldest = Math.min(...moving.map(([, at]) => at), ...(isLoaded ? [loadedAt] : []));
   const state = isLate ? "lost" : isLoaded ? "loaded" : "live";

@@ -7,7 +7,10 @@
 import { heard } from "./freshness.js";
 
 const RETRY_MIN_MS = 1_000;
-const RETRY_MAX_MS = 30_000;
+const RETRY_MAX_MS = 5_000;
+
+/** A connection without an event for this long is replaced, because its loss may never be reported. */
+const SILENT_MAX_MS = 15_000;
 
 /** Maximum number of queues that the broker lets a client watch by name. */
 const WATCHED_MAX = 200;
@@ -26,6 +29,7 @@ export function startLive() {
 class Live {
   #socket = null;
   #retry = RETRY_MIN_MS;
+  #silence = 0;
 
   constructor() {
     document.addEventListener("qwerq:refreshed", () => this.#ask());
@@ -43,13 +47,31 @@ class Live {
       this.#retry = RETRY_MIN_MS;
       this.#ask();
     });
-    socket.addEventListener("message", ({ data }) => this.#event(JSON.parse(data)));
-    socket.addEventListener("close", () => {
-      this.#socket = null;
-      if (document.hidden) return;
-      setTimeout(() => this.connect(), this.#retry);
-      this.#retry = Math.min(this.#retry * 2, RETRY_MAX_MS);
+    socket.addEventListener("message", ({ data }) => {
+      this.#expect(socket);
+      this.#event(JSON.parse(data));
     });
+    socket.addEventListener("close", () => this.#lost(socket));
+    this.#expect(socket);
+  }
+
+  #expect(socket) {
+    clearTimeout(this.#silence);
+    this.#silence = setTimeout(() => this.#lost(socket), SILENT_MAX_MS);
+  }
+
+  #lost(socket) {
+    if (socket !== this.#socket) return;
+    this.#socket = null;
+    socket.close();
+    if (document.hidden) return;
+    // The first retry is soon enough to find out why, and spares a page that is being left.
+    const isFirst = this.#retry === RETRY_MIN_MS;
+    setTimeout(() => {
+      if (isFirst) document.dispatchEvent(new Event("qwerq:doubt"));
+      this.connect();
+    }, this.#retry);
+    this.#retry = Math.min(this.#retry * 2, RETRY_MAX_MS);
   }
 
   /** Subscribes to the queues that the page shows. */

@@ -3,8 +3,8 @@
 //
 // It is independent of queues and the API, which publish.js handles.
 
+import { json, numberText } from "./json.js";
 import { write } from "./page.js";
-import { json, numberText } from "./units.js";
 
 const RANGES = {
   int32: [-(2n ** 31n), 2n ** 31n - 1n],
@@ -12,6 +12,9 @@ const RANGES = {
   int64: [-(2n ** 63n), 2n ** 63n - 1n],
   uint64: [0n, 2n ** 64n - 1n],
 };
+
+/** The kinds whose JSON is a string that may be empty. */
+const TEXTS = ["string", "bytes", "fieldmask"];
 
 /** An invalid field value. `element` is the input. */
 class Unfit extends Error {
@@ -30,6 +33,7 @@ export class MessageForm {
     this.#root = root;
     this.#type = type;
     root.addEventListener("click", (event) => this.#clicked(event));
+    root.addEventListener("input", ({ target }) => target.removeAttribute("data-empty"));
     root.addEventListener("change", (event) => this.#changed(event));
     this.clear();
   }
@@ -50,7 +54,7 @@ export class MessageForm {
     }
   }
 
-  /** Fills the inputs from protobuf JSON. Throws if a value has no matching input. */
+  /** Fills the inputs from protobuf JSON. Throws if the inputs cannot hold exactly this value. */
   write(value) {
     this.clear();
     writeMessage(this.#root, value, "");
@@ -172,7 +176,7 @@ function chosenDefault(field) {
   const kind = valueOf(field).dataset.kind;
   if (kind === "message") return {};
   if (kind === "bool") return false;
-  if (kind === "string" || kind === "bytes" || kind === "fieldmask") return "";
+  if (TEXTS.includes(kind)) return "";
   if (kind in RANGES || kind === "float" || kind === "double") return 0;
   if (kind === "enum") return 0;
   throw new Unfit(controlOf(field), "the chosen field needs a value");
@@ -224,7 +228,7 @@ function readValue(value) {
   if (kind === "message") return isSet(value) ? readMessage(value.querySelector(":scope > .nest")) : undefined;
   const control = controlOf(value);
   const text = control.value;
-  if (text === "") return undefined;
+  if (text === "") return control.hasAttribute("data-empty") ? "" : undefined;
   if (kind in RANGES) return integer(control, kind, text.trim());
   switch (kind) {
     case "bool":
@@ -278,17 +282,24 @@ function isObject(value) {
 
 function writeMessage(body, message, path) {
   if (!isObject(message)) throw new Error(`${path || "the message"} is not an object`);
+  const pathOf = (name) => (path === "" ? name : `${path}.${name}`);
+  const unknown = Object.keys(message).find((name) => !fieldNamed(body, name));
+  if (unknown !== undefined) throw new Error(`the contract has no field ${pathOf(unknown)}`);
+
+  // The members of a oneof share one place, and so do the two spellings of a field.
+  const taken = new Map();
   for (const [name, value] of Object.entries(message)) {
     const field = fieldNamed(body, name);
-    const here = path === "" ? name : `${path}.${name}`;
-    if (!field) throw new Error(`the contract has no field ${here}`);
-    if (field.parentElement.hasAttribute("data-choice") && value !== null) choose(field.parentElement, field.dataset.name);
-    writeField(field, value, here);
+    if (value === null && !(field.dataset.card === "one" && valueOf(field).dataset.kind === "json")) continue;
+    const choice = field.parentElement.hasAttribute("data-choice") ? field.parentElement : null;
+    if (taken.has(choice ?? field)) throw new Error(`only one of ${taken.get(choice ?? field)} and ${pathOf(name)} can be set`);
+    taken.set(choice ?? field, pathOf(name));
+    if (choice) choose(choice, field.dataset.name);
+    writeField(field, value, pathOf(name));
   }
 }
 
 function writeField(field, value, path) {
-  if (value === null && valueOf(field)?.dataset.kind !== "json") return;
   switch (field.dataset.card) {
     case "many":
       if (!Array.isArray(value)) throw new Error(`${path} is not a list`);
@@ -298,7 +309,7 @@ function writeField(field, value, path) {
       if (!isObject(value)) throw new Error(`${path} is not an object`);
       for (const [key, one] of Object.entries(value)) {
         const item = add(field);
-        controlOf(item.querySelector(":scope > .key")).value = key;
+        writeText(item.querySelector(":scope > .key"), key, `the key of ${path}[${key}]`);
         writeValue(item.querySelector(":scope > .value"), one, `${path}[${key}]`);
       }
       break;
@@ -315,7 +326,25 @@ function writeValue(value, content, path) {
   if (kind === "json") control.value = JSON.stringify(content);
   else if (kind === "enum") writeEnum(control, single, path);
   else if (typeof single === "object") throw new Error(`${path} is not a single value`);
-  else control.value = String(single);
+  else if (!fits(content, kind)) throw new Error(`${path}: ${JSON.stringify(content)} has the wrong type`);
+  else writeText(value, String(single), path);
+}
+
+/** Returns whether a single value keeps its JSON type in an input of this kind. Numbers may be written as strings. */
+function fits(content, kind) {
+  if (kind === "bool") return typeof content === "boolean";
+  return kind in RANGES || kind === "float" || kind === "double" || typeof content === "string";
+}
+
+/** Sets an input, and throws if it changes the text, as a list without that entry or a field without CRLF does. */
+function writeText(value, text, path) {
+  const control = controlOf(value);
+  control.value = text;
+  if (control.value !== text || (text === "" && !TEXTS.includes(value.dataset.kind))) {
+    throw new Error(`${path}: its field cannot hold ${JSON.stringify(text)}`);
+  }
+  // An empty input otherwise means that the field is not set.
+  control.toggleAttribute("data-empty", text === "");
 }
 
 /**

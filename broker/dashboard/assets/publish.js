@@ -2,9 +2,11 @@
 
 import { send } from "./api.js";
 import { commandOf, flag, showCommand } from "./command.js";
+import { Verbatim, encoded, json, objectOf } from "./json.js";
 import { MessageForm } from "./message-form.js";
+import { once } from "./once.js";
 import { write } from "./page.js";
-import * as units from "./units.js";
+import { membersOf } from "./values.js";
 
 export function startPublishing() {
   const page = document.getElementById("publish");
@@ -17,6 +19,8 @@ class Publishing {
   #form = null;
   #json;
   #output;
+  /** The last message whose publish has not succeeded, and its idempotency key. */
+  #unconfirmed = null;
 
   constructor(page) {
     this.#page = page;
@@ -28,10 +32,10 @@ class Publishing {
       this.#form = new MessageForm(fields, page.dataset.type);
       page.addEventListener("change", (event) => event.target.name === "mode" && this.#switched(event.target.value));
     }
-    page.querySelector("#check").addEventListener("click", () => this.#run(() => this.#check()));
+    page.querySelector("#check").addEventListener("click", () => this.#run((begin) => this.#check(begin)));
     page.addEventListener("submit", (event) => {
       event.preventDefault();
-      this.#run(() => this.#publish());
+      this.#run((begin) => this.#publish(begin));
     });
     page.querySelector("#add-header").addEventListener("click", () => this.#addHeader());
     page.querySelector("#headers").addEventListener("click", (event) => {
@@ -56,7 +60,7 @@ class Publishing {
       this.#json.value = JSON.stringify(read.value, null, 2);
     } else {
       try {
-        this.#form.write(units.json(this.#json.value || "{}"));
+        this.#form.write(json(this.#json.value || "{}"));
       } catch (error) {
         back();
         return this.#say(`The form cannot show this: ${error.message}.`, "bad");
@@ -75,7 +79,7 @@ class Publishing {
     }
     this.#json.removeAttribute("aria-invalid");
     try {
-      return units.json(this.#json.value);
+      return new Verbatim(this.#json.value);
     } catch (error) {
       this.#json.setAttribute("aria-invalid", "true");
       this.#json.focus();
@@ -84,40 +88,42 @@ class Publishing {
     }
   }
 
-  async #run(action) {
-    const buttons = [...this.#page.querySelectorAll(".send button")];
-    buttons.forEach((button) => (button.disabled = true));
-    try {
-      await action();
-    } catch (problem) {
-      this.#refused(problem);
-    } finally {
-      buttons.forEach((button) => (button.disabled = false));
-    }
+  #run(action) {
+    once("publish", { buttons: [...this.#page.querySelectorAll(".send button")] }, (begin) => action(begin).catch((problem) => this.#refused(problem)));
   }
 
-  async #check() {
+  async #check(begin) {
     const content = this.#content();
     if (content === undefined) return;
     this.#showCommand(content);
+    await begin();
     const warnings = await this.#validated(content);
     const verdict = this.#form ? "The contract accepts it." : "There is no contract to check it against.";
     this.#say(`${verdict} Nothing was sent.${warnings}`, warnings === "" ? "good" : "bad");
   }
 
-  async #publish() {
+  async #publish(begin) {
     const content = this.#content();
     if (content === undefined) return;
-    const message = { ...content, ...this.#envelope() };
-    this.#showCommand(message);
+    this.#showCommand(content);
+    const message = { ...content, ...(await this.#envelope()) };
+    await begin();
     const warnings = await this.#validated(content);
-    const answer = await send("POST", `/api/v1/queues/${this.#queue}/messages`, message);
+    const headers = { "idempotency-key": this.#keyOf(encoded(message)) };
+    const answer = await send("POST", `/api/v1/queues/${this.#queue}/messages`, message, { headers });
+    this.#unconfirmed = null;
     this.#say(receipt(answer) + warnings, answer.dead_lettered || warnings !== "" ? "bad" : "good");
   }
 
-  #showCommand({ body, payload_text, headers = {} }) {
-    const flags = Object.entries(headers).map(([name, value]) => flag("--header", `${name}=${value}`));
-    showCommand(this.#page, commandOf(this.#page) + flags.join("") + flag("--body", payload_text ?? JSON.stringify(body)));
+  /** Returns the key with which a message is stored once, although it is sent again after a lost response. */
+  #keyOf(message) {
+    if (this.#unconfirmed?.message !== message) this.#unconfirmed = { message, key: `dashboard-${crypto.getRandomValues(new BigUint64Array(2)).join("-")}` };
+    return this.#unconfirmed.key;
+  }
+
+  #showCommand({ body, payload_text }) {
+    const flags = this.#headers().map(([name, value]) => flag("--header", `${name}=${value}`));
+    showCommand(this.#page, commandOf(this.#page) + flags.join("") + flag("--body", payload_text ?? encoded(body)));
   }
 
   /** Returns `{ body }` if the queue has a contract, and otherwise `{ payload_text }`. */
@@ -132,25 +138,19 @@ class Publishing {
   /** Throws if the contract refuses the content. Returns the broker's warnings as sentences. */
   async #validated(content) {
     if (!this.#form) return "";
-    const { warnings = [] } = await send("POST", `/api/v1/schemas/${this.#queue}/validate`, content);
+    const { warnings = [] } = await send("POST", `/api/v1/schemas/${this.#queue}/validate`, content, { onlyReads: true });
     return warnings.map((warning) => ` Warning: ${warning}.`).join("");
   }
 
-  #envelope() {
-    const envelope = {};
-    for (const control of this.#page.querySelectorAll("[data-envelope]")) {
-      if (control.value === "") continue;
-      try {
-        const read = units[control.dataset.type];
-        envelope[control.name] = read ? read(control.value) : control.value;
-      } catch (error) {
-        control.focus();
-        throw error;
-      }
-    }
-    const headers = [...this.#page.querySelectorAll("#headers > li")].map((item) => [...item.querySelectorAll("input")].map((input) => input.value));
-    if (headers.length > 0) envelope.headers = Object.fromEntries(headers);
-    return envelope;
+  async #envelope() {
+    const headers = this.#headers();
+    const members = await membersOf([...this.#page.querySelectorAll("[data-envelope]")].filter((control) => control.value !== ""));
+    return headers.length > 0 ? { ...members, headers: objectOf(headers) } : members;
+  }
+
+  /** Returns the name and value of each header. The broker refuses a name that appears twice. */
+  #headers() {
+    return [...this.#page.querySelectorAll("#headers > li")].map((item) => [...item.querySelectorAll("input")].map((input) => input.value));
   }
 
   #addHeader() {

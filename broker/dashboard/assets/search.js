@@ -19,6 +19,8 @@ export function startSearch() {
   });
   const start = () => document.querySelectorAll("[data-list]").forEach((place) => count(place) < ENOUGH && goOn(place));
   document.addEventListener("qwerq:refreshed", start);
+  // Only the lists that renew themselves, so that a search that was stopped stays so.
+  document.addEventListener("qwerq:renewed", () => document.querySelectorAll("[data-renew] [data-list]:has([data-stop][hidden])").forEach((place) => count(place) < ENOUGH && goOn(place)));
   start();
 }
 
@@ -46,8 +48,7 @@ async function goOn(place) {
 
 async function part(place, signal) {
   const page = await fetched(place.dataset.next, { signal });
-  const found = page?.querySelector(`[data-list="${place.dataset.list}"]`);
-  if (!page) throw new Error("the broker returned an error");
+  const found = page.querySelector(`[data-list="${place.dataset.list}"]`);
   // An action has replaced the page meanwhile.
   if (!place.isConnected) return;
   list(place).append(...(list(place, page)?.children ?? []));

@@ -24,17 +24,22 @@ assets! {
     "command.js": "text/javascript; charset=utf-8",
     "confirm.js": "text/javascript; charset=utf-8",
     "dashboard.js": "text/javascript; charset=utf-8",
+    "drafts.js": "text/javascript; charset=utf-8",
     "focus.js": "text/javascript; charset=utf-8",
     "freshness.js": "text/javascript; charset=utf-8",
     "dead_letters.js": "text/javascript; charset=utf-8",
+    "json.js": "text/javascript; charset=utf-8",
+    "letter-actions.js": "text/javascript; charset=utf-8",
     "live.js": "text/javascript; charset=utf-8",
     "message-form.js": "text/javascript; charset=utf-8",
+    "once.js": "text/javascript; charset=utf-8",
     "page.js": "text/javascript; charset=utf-8",
     "publish.js": "text/javascript; charset=utf-8",
     "redrive.js": "text/javascript; charset=utf-8",
     "search.js": "text/javascript; charset=utf-8",
+    "stale.js": "text/javascript; charset=utf-8",
     "times.js": "text/javascript; charset=utf-8",
-    "units.js": "text/javascript; charset=utf-8",
+    "values.js": "text/javascript; charset=utf-8",
 }
 
 /// A static asset

@@ -64,7 +64,7 @@ pub(super) async fn show(mut visit: Visit, head: QueueHead) -> Result<Response, 
 
     let history = History::of_calls(&visit, &name);
     Ok(page(&CallsPage {
-        status: StatusView::new(&visit, status),
+        status: StatusView::new(&visit, status, &[]),
         services,
         calls: figures(&controls.calls.unwrap_or_default()),
         charts: [history.calls()].into_iter().chain(history.durations("Mean duration")).collect(),

@@ -5,7 +5,7 @@ use askama::Template;
 use axum::http::StatusCode;
 use axum::response::Response;
 use qwerq_broker::front_end::{ClusterStatus, Member, runs_alone};
-use qwerq_broker::quantity::count;
+use qwerq_broker::quantity::{age, count};
 use qwerq_json::role_of;
 
 use super::frame::{Appearance, ErrorPage, Frame, Section, page};
@@ -15,6 +15,8 @@ struct MemberView {
     id: String,
     role: String,
     leads: bool,
+    /// Whether it has stopped answering this node.
+    is_silent: bool,
     votes: &'static str,
     clients: String,
     /// The URL of the node's dashboard. Empty if it is unknown, or if this node serves the page.
@@ -122,6 +124,7 @@ impl MemberView {
             },
             role: role_of(&member.to_wire(), status.leader).unwrap_or("–").to_owned(),
             leads: status.leader == Some(member.id),
+            is_silent: member.last_contact_ms.is_some() && !member.answers(),
             votes: if member.voter { "yes" } else { "no" },
             clients: or_dash(&member.client_address),
             dashboard: if member.id == status.node_id {
@@ -132,7 +135,7 @@ impl MemberView {
             nodes: or_dash(&member.raft_address),
             lag: member.lag.map_or_else(|| "–".to_owned(), count),
             last_contact: match member.last_contact_ms {
-                Some(ms) if !member.answers() => format!("{} ms: no answer", count(ms)),
+                Some(ms) if !member.answers() => format!("{} ago", age(ms)),
                 Some(ms) => format!("{} ms ago", count(ms)),
                 None => "–".to_owned(),
             },

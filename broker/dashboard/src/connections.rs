@@ -3,6 +3,7 @@
 use askama::Template;
 use axum::response::Response;
 use qwerq_broker::quantity::{count, counted};
+use qwerq_broker::token::Right;
 use qwerq_http::dashboard::{Connection, connected};
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -67,7 +68,9 @@ pub(super) async fn connections(
         connections = Some(all.into_iter().map(ConnectionView::from).collect());
     }
     Ok(page(&ConnectionsPage {
-        frame: visit.frame("Clients", Section::Connections),
+        frame: visit
+            .frame("Clients", Section::Connections)
+            .listing(visit.may_everywhere(Right::Look)),
         summary,
         services,
         pager,

@@ -75,6 +75,8 @@ struct ContractPage {
     shown: u32,
     files: Vec<FileView>,
     gen_commands: [&'static str; 4],
+    /// Whether the visitor may see the clients and the stored messages.
+    may_look: bool,
     clients: Vec<ClientView>,
     message_type: String,
     reply_type: String,
@@ -95,7 +97,7 @@ pub(super) async fn contract(
     QueueName(name): QueueName,
     LenientQuery(shown): LenientQuery<Params>,
 ) -> Result<Response, ErrorPage> {
-    let queue = visit.queue(&name).await?;
+    let queue = visit.queue_of_contract(&name).await?;
     let head = QueueHead::of(&mut visit, &queue, Tab::Contract).await?;
     let list = wire::SchemaList { all_versions: true, queue: name.clone() };
     let list = visit.ask(op::SchemaList, &list).await?;
@@ -110,11 +112,13 @@ pub(super) async fn contract(
             Some(visit.ask(op::SchemaGet, &get).await?)
         }
     };
-    let clients = visit.clients(Some(&name)).await?;
-    let mut counts = wire::SchemaCounts::default();
-    if got.is_some() {
-        counts = visit.ask(op::SchemaCounts, &wire::QueueName { name: name.clone() }).await?;
+    let may_look = visit.may_look(&name);
+    let clients = if may_look { visit.clients(Some(&name)).await? } else { Vec::new() };
+    let mut counts = None;
+    if got.is_some() && may_look {
+        counts = Some(visit.ask(op::SchemaCounts, &wire::QueueName { name: name.clone() }).await?);
     }
+    let path = root_file(&mut visit, &name).await.unwrap_or_else(|| "message.proto".to_owned());
     let (current, sources) =
         got.map(|got| (got.version.unwrap_or_default(), got.sources)).unwrap_or_default();
     let older = list
@@ -123,8 +127,9 @@ pub(super) async fn contract(
         .map(|version| version.version)
         .filter(|version| *version < current.version)
         .max();
-    let view =
-        |version: wire::SchemaVersion| version_view(version, &counts, current.version, older);
+    let view = |version: wire::SchemaVersion| {
+        version_view(version, counts.as_ref(), current.version, older)
+    };
     let mut versions: Vec<VersionView> = list.versions.into_iter().map(view).collect();
     versions.sort_by_key(|version| std::cmp::Reverse(version.number));
     let files: Vec<FileView> = sources.into_iter().filter(bundled::is_shown).map(file).collect();
@@ -137,10 +142,8 @@ pub(super) async fn contract(
         compatibility: queue.options.and_then(|options| options.compatibility).unwrap_or_default(),
         versions,
         shown: current.version,
-        path: files
-            .iter()
-            .find(|file| !file.is_folded)
-            .map_or_else(|| "message.proto".to_owned(), |file| file.path.clone()),
+        path,
+        may_look,
         files,
         gen_commands: GEN_COMMANDS,
         clients: SchemaClient::latest_builds(clients).into_iter().map(client).collect(),
@@ -151,9 +154,23 @@ pub(super) async fn contract(
     }))
 }
 
+/// Returns the file of the active version that a pasted text replaces: the one with the message
+/// type, or the one with the answer type if it imports that.
+async fn root_file(visit: &mut Visit, queue: &str) -> Option<String> {
+    let active = visit.active_contract(queue).await?;
+    let message = active.message?;
+    let own = message.parent_file();
+    let answer = active.version.contract.reply_type().or(active.version.contract.result_type());
+    let of_answer = answer.and_then(|name| message.parent_pool().get_message_by_name(name));
+    let importing = of_answer
+        .map(|answer| answer.parent_file())
+        .filter(|file| file.dependencies().any(|import| import == own));
+    Some(importing.unwrap_or(own).name().to_owned())
+}
+
 fn version_view(
     version: wire::SchemaVersion,
-    counts: &wire::SchemaCounts,
+    counts: Option<&wire::SchemaCounts>,
     shown: u32,
     older: Option<u32>,
 ) -> VersionView {
@@ -183,7 +200,10 @@ fn version_view(
             .chars()
             .take(FINGERPRINT_DIGITS)
             .collect(),
-        stored: StoredCount::new(counts, version.version).cells(),
+        stored: counts.map_or_else(
+            || ["–"; 3].map(str::to_owned),
+            |counts| StoredCount::new(counts, version.version).cells(),
+        ),
         is_shown: version.version == shown,
         is_older: Some(version.version) == older,
         can_activate: !version.active,

@@ -11,7 +11,7 @@ use super::extract::LenientQuery;
 use super::frame::{ErrorPage, Frame, Section, page};
 use super::pager::{self, Pager};
 use super::time::Time;
-use super::visit::Visit;
+use super::visit::{EVERY_QUEUE, Visit};
 
 /// The query parameters of the contracts page.
 #[derive(Debug, Default, Deserialize, IntoParams)]
@@ -70,7 +70,9 @@ pub(super) async fn contracts(
         format!("/contracts?page={number}")
     });
     Ok(page(&ContractsPage {
-        frame: visit.frame("Contracts", Section::Contracts),
+        frame: visit
+            .frame("Contracts", Section::Contracts)
+            .listing(visit.caller().principal.knows(EVERY_QUEUE)),
         summary,
         command: "qwer-q contract register -q orders -p order.proto -m shop.v1.Order",
         gen_commands: GEN_COMMANDS,

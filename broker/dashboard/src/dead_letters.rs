@@ -9,7 +9,6 @@ use askama::Template;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use qwerq_broker::front_end::QueueNames;
-use qwerq_broker::quantity::count;
 use qwerq_core::dispatch::Reason;
 use qwerq_proto::{OWN_DLQ_BASE, op, wire};
 
@@ -24,7 +23,7 @@ use super::queue::{List, Listing};
 use super::queue_head::QueueHead;
 use super::search::{self, Progress};
 use super::state::State;
-use super::time::{Time, now_ms};
+use super::time::Time;
 use super::visit::Visit;
 
 /// Dead letters per page.
@@ -54,10 +53,14 @@ struct DeadLetterView {
     attempts: String,
     first_failed: Time,
     failed: Time,
+    /// The exact time of `failed`, which tells it from a dead letter with the same id.
+    failed_at: String,
     payload_label: &'static str,
     payload: String,
     /// The encoding of `payload`: `json`, `text` or `base64`.
     form: &'static str,
+    /// Whether its lines end with CRLF. An editor returns LF, so the script restores them.
+    has_crlf: bool,
     rows: usize,
 }
 
@@ -83,8 +86,6 @@ struct DeadLetters<'a> {
     /// The filter as a REST request body.
     filter: String,
     matching: &'static str,
-    /// How many dead letters match on all pages, as text.
-    matching_count: String,
     has_contract: bool,
     /// The message type of edited payloads.
     contract: String,
@@ -141,16 +142,6 @@ pub(super) async fn list(visit: &mut Visit, listing: &Listing<'_>) -> Result<Lis
     }
 
     let is_filtered = wanted != all;
-    let matching_count = match &kinds {
-        Some(kinds) if is_filtered || head.shares_dead_letters => {
-            format!(
-                "{}{}",
-                if count_from == 0 && kinds.further.is_none() { "" } else { "at least " },
-                count(kinds.letters)
-            )
-        }
-        _ => count(head.dead),
-    };
     let is_empty = dead_letters.is_empty() && next.is_none();
 
     let mut reasons = vec![("", "any")];
@@ -177,12 +168,11 @@ pub(super) async fn list(visit: &mut Visit, listing: &Listing<'_>) -> Result<Lis
             .and_then(|options| options.max_deliveries)
             .unwrap_or_default(),
         reasons: choices(&reasons, &params.reason),
-        filter: kinds::selection(&wanted, None, now_ms()),
+        filter: kinds::selection(&wanted, None, None),
         error: params.error.clone(),
         is_filtered,
         kinds,
         matching: if is_filtered { "that match" } else { "of them" },
-        matching_count,
         groups: queue.groups.iter().map(|group| group.name.clone()).collect(),
         group: params.group.clone(),
         dead_letters,
@@ -283,9 +273,13 @@ fn view(message: MessageView, payload: &[u8]) -> DeadLetterView {
             .map(|(_, value)| value.clone())
             .unwrap_or_default()
     };
+    let breaks = |end: &str| message.body.matches(end).count();
+    let has_crlf = message.form == "text" && breaks("\r") > 0;
+    // No editor can keep a mix of line endings.
+    let is_mixed = has_crlf && [breaks("\r"), breaks("\n")] != [breaks("\r\n"); 2];
     let (form, payload_label, payload) = match message.form {
         "json" => ("json", "Payload, as JSON", message.body.clone()),
-        "text" => ("text", "Payload, as text", message.body.clone()),
+        "text" if !is_mixed => ("text", "Payload, as text", message.body.clone()),
         _ => ("base64", "Payload, in base64", BASE64.encode(payload)),
     };
     let path = match header("qwerq-reason").as_str() {
@@ -306,6 +300,8 @@ fn view(message: MessageView, payload: &[u8]) -> DeadLetterView {
         attempts: header("qwerq-attempts"),
         first_failed: Time::parse(&header("qwerq-first-failed-at")),
         failed: Time::parse(&header("qwerq-failed-at")),
+        failed_at: header("qwerq-failed-at"),
+        has_crlf,
         rows: payload.lines().count().clamp(3, EDITOR_ROWS_MAX),
         payload_label,
         payload,

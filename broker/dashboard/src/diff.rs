@@ -75,7 +75,7 @@ pub(super) async fn diff(
     QueueName(name): QueueName,
     LenientQuery(params): LenientQuery<Params>,
 ) -> Result<Response, ErrorPage> {
-    let queue = visit.queue(&name).await?;
+    let queue = visit.queue_of_contract(&name).await?;
     let head = QueueHead::of(&mut visit, &queue, Tab::Contract).await?;
     let from = version(&mut visit, &name, &params.from).await?;
     let to = version(&mut visit, &name, &params.to).await?;

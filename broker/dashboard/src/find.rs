@@ -10,6 +10,7 @@ use std::sync::Arc;
 use askama::Template;
 use axum::response::Response;
 use qwerq_broker::metrics::GroupsOf;
+use qwerq_broker::token::Right;
 use qwerq_json::Findings;
 use qwerq_proto::tracked::state;
 use qwerq_proto::{ErrorCode, FIND_VALUE_BYTES_MAX, op, wire};
@@ -26,6 +27,9 @@ use super::visit::Visit;
 
 /// Maximum number of queues listed as name matches.
 const NAMES_MAX: usize = 20;
+
+/// Maximum number of links to the searches of single queues.
+const UNREAD_MAX: usize = 50;
 
 /// Maximum number of queues that one request searches for messages.
 const QUEUES_MAX: usize = 200;
@@ -71,6 +75,9 @@ struct FindPage {
     more_names: Option<String>,
     hits: Vec<Hit>,
     notes: Vec<String>,
+    /// The queues without a match, whose own search also reads the payloads.
+    unread: Vec<String>,
+    more_unread: usize,
     progress: Progress,
 }
 
@@ -124,6 +131,8 @@ pub(super) async fn find(
         }
     }
 
+    let mut unread = findings.take_unread();
+    let more_unread = unread.split_off(unread.len().min(UNREAD_MAX)).len();
     let (found, notes) = findings.end();
     let mut hits = Vec::new();
     let mut explained = BTreeSet::new();
@@ -142,7 +151,8 @@ pub(super) async fn find(
     let progress =
         Progress::new(hits.len(), looked_at, queues.iter().map(|queue| queue.depth).sum(), next);
     let frame = visit.frame("Search", Section::Nowhere).searching(&params.q);
-    Ok(page(&FindPage { frame, names, more_names, hits, notes, progress }))
+    let frame = frame.listing(visit.may_everywhere(Right::Look));
+    Ok(page(&FindPage { frame, names, more_names, hits, notes, unread, more_unread, progress }))
 }
 
 /// Searches one queue and adds the results to `findings`. Returns the number of messages and

@@ -100,6 +100,7 @@ impl Appearance {
             is_admin: self.is_admin,
             has_nav: true,
             sought: String::new(),
+            is_partial: false,
             version: env!("CARGO_PKG_VERSION"),
         }
     }
@@ -121,12 +122,19 @@ pub(super) struct Frame {
     pub(super) has_nav: bool,
     /// The text in the search box.
     pub(super) sought: String,
+    /// Whether the page lists things of all queues, of which the visitor's token may hide some.
+    pub(super) is_partial: bool,
     pub(super) version: &'static str,
 }
 
 impl Frame {
     pub(super) fn searching(self, sought: &str) -> Frame {
         Frame { sought: sought.to_owned(), ..self }
+    }
+
+    /// Marks a list as partial, unless the visitor may see it for all queues.
+    pub(super) fn listing(self, sees_all: bool) -> Frame {
+        Frame { is_partial: !sees_all, ..self }
     }
 
     pub(super) fn nav(&self) -> Vec<NavItem> {

@@ -66,6 +66,7 @@ pub(super) async fn group_options(
         options.push(OptionView {
             value: if is_own { option.value } else { INHERIT.to_owned() },
             is_changed: is_own,
+            kind: "group-option",
             about: format!("{} The queue has {}.", option.about, wider.value),
             ..wider
         });

@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use askama::Template;
 use axum::response::Response;
 use qwerq_broker::metrics::{GroupsOf, QueueStats};
-use qwerq_broker::quantity::counted;
 use qwerq_broker::timestamp;
 use qwerq_broker::token::Right;
 use qwerq_proto::{ErrorCode, OWN_DLQ_BASE, op, wire};
@@ -22,7 +21,7 @@ use super::link::encoded;
 use super::message::{PageContracts, glimpse};
 use super::pager::Pager;
 use super::state::State;
-use super::time::{Time, now_ms};
+use super::time::Time;
 use super::timeline;
 use super::visit::Visit;
 
@@ -161,18 +160,13 @@ fn redrive_all(
         return None;
     }
 
-    let until = timestamp::format_ms(now_ms() + 1);
-    let types = counted(names.len() as u64, "job type", "job types");
     Some(Action {
         label: "Redrive all".to_owned(),
         subject: router.to_owned(),
         command: format!("qwer-q dlq redrive {router} --router"),
         path: "/api/v1/queues/{queue}/dlq/redrive".to_owned(),
         queues: names.join(" "),
-        body: object([("until", Some(until.as_str()))]),
-        question: format!(
-            "This sends all dead jobs of {types} back to the groups in which they failed."
-        ),
+        body: object([]),
         ..Action::default()
     })
 }

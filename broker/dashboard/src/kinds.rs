@@ -22,8 +22,6 @@ const ROWS: usize = 20;
 pub(super) struct Kinds {
     /// The error kinds, most frequent first.
     pub(super) rows: Vec<KindRow>,
-    /// How many dead letters were counted.
-    pub(super) letters: u64,
     /// A sentence about the dead letters that the rows omit.
     pub(super) left_out: String,
     /// The URL that continues counting, if this page did not reach the end.
@@ -33,7 +31,6 @@ pub(super) struct Kinds {
 
 pub(super) struct KindRow {
     pub(super) count: String,
-    pub(super) letters: String,
     /// The count as a percentage of the most frequent kind's count.
     pub(super) percent: u64,
     pub(super) reason: String,
@@ -72,7 +69,6 @@ impl Kinds {
 
         let (mut all, others) = tally.finish();
         let rare = others + all.drain(all.len().min(ROWS)..).map(|kind| kind.count).sum::<u64>();
-        let letters = rare + all.iter().map(|kind| kind.count).sum::<u64>();
         let most = all.first().map_or(1, |kind| kind.count.max(1));
         let left_out = if rare == 0 {
             String::new()
@@ -87,7 +83,6 @@ impl Kinds {
             };
             KindRow {
                 count: count(kind.count),
-                letters: counted(kind.count, "dead letter", "dead letters"),
                 percent: (kind.count * 100).div_ceil(most),
                 first: Time::short(kind.first_ms),
                 last: Time::short(kind.last_ms),
@@ -95,7 +90,7 @@ impl Kinds {
                 body: selection(
                     &only,
                     Some(kind.first_ms).filter(|_| wanted.from_seq > 0),
-                    kind.last_ms,
+                    Some(kind.last_ms),
                 ),
                 reason: kind.reason,
                 error: kind.error,
@@ -103,7 +98,7 @@ impl Kinds {
             }
         };
         let further = next.map(|next| format!("{}&count_from={next}", address(wanted)));
-        Ok(Kinds { rows: all.into_iter().map(row).collect(), letters, left_out, further, searched })
+        Ok(Kinds { rows: all.into_iter().map(row).collect(), left_out, further, searched })
     }
 
     pub(super) fn warning(&self) -> String {
@@ -113,15 +108,19 @@ impl Kinds {
 
 /// Returns the REST request body that selects the same dead letters, from `first_ms` to `last_ms`
 /// inclusive.
-pub(super) fn selection(wanted: &wire::DeadLetters, first_ms: Option<u64>, last_ms: u64) -> String {
+pub(super) fn selection(
+    wanted: &wire::DeadLetters,
+    first_ms: Option<u64>,
+    last_ms: Option<u64>,
+) -> String {
     let since = first_ms.map(timestamp::format_ms);
-    let until = timestamp::format_ms(last_ms.saturating_add(1));
+    let until = last_ms.map(|last_ms| timestamp::format_ms(last_ms.saturating_add(1)));
     let given = [("reason", &wanted.reason), ("group", &wanted.group), ("where", &wanted.filter)];
     let given =
         given.map(|(name, value)| (name, Some(value.as_str()).filter(|value| !value.is_empty())));
     object(given.into_iter().chain([
         ("error", wanted.error.as_deref()),
         ("since", since.as_deref()),
-        ("until", Some(&*until)),
+        ("until", until.as_deref()),
     ]))
 }

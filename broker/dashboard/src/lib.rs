@@ -27,6 +27,7 @@ mod error_pages;
 mod extract;
 mod find;
 mod form;
+mod form_value;
 mod frame;
 mod group_options;
 mod groups;
@@ -106,6 +107,7 @@ fn pages() -> OpenApiRouter<HttpState> {
         .routes(routes!(schedules::schedules))
         .routes(routes!(diff::diff))
         .routes(routes!(options::options))
+        .routes(routes!(form_value::form_value))
 }
 
 /// The routes that a visitor needs before signing in.

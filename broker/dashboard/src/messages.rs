@@ -174,7 +174,8 @@ pub(super) async fn list(
             .all(|given| given.is_empty());
     let bytes: usize = step.found.iter().map(|found| found.message.payload.len()).sum();
     let renews = is_first
-        && progress.is_none()
+        // After "Retry all", the retries that are due fill the scan for a while.
+        && (progress.is_none() || (state == State::Retrying && !is_search))
         && !matches!(state, State::Stored | State::Finished)
         && step.errors.as_ref().is_none_or(|errors| errors.renews)
         && bytes <= RENEWED_BYTES_MAX;

@@ -1,6 +1,8 @@
 //! The fields of the option forms, grouped by purpose and labelled with their keys in qwerq.toml.
 
-use qwerq_proto::queue_option::{QueueOption, Value, ValueKind, given};
+use qwerq_cli_support::input::queue_option::{flags, shown};
+use qwerq_cli_support::input::setting::Setting;
+use qwerq_proto::queue_option::QueueOption;
 use qwerq_proto::wire;
 
 /// The heading of each section, and the keys of its options.
@@ -44,13 +46,11 @@ pub(super) struct OptionView {
     pub(super) flag: &'static str,
     /// Its key in qwerq.toml.
     pub(super) key: String,
-    /// The key, followed by which end it is for the two fields of `retry_backoff`.
-    pub(super) label: String,
     /// Its value in human-readable form, such as `30s`.
     pub(super) value: String,
     /// Whether it differs from the value that it would have otherwise.
     pub(super) is_changed: bool,
-    /// How `assets/actions.js` parses it: `text`, `number`, `duration` or `size`.
+    /// How `form_value.rs` parses it: `option` or `group-option`.
     pub(super) kind: &'static str,
     /// The allowed values. Empty for a free-form input.
     pub(super) choices: Vec<&'static str>,
@@ -89,48 +89,20 @@ pub(super) fn sections(mut options: Vec<OptionView>) -> Vec<OptionSection> {
 
 /// Returns every option that is set, with its description.
 pub(super) fn views(options: &wire::QueueOptions) -> Vec<OptionView> {
-    given(options).into_iter().map(|(option, value)| view(option, &value)).collect()
-}
-
-fn view(option: &QueueOption, value: &Value) -> OptionView {
-    let key = key_of(option);
-    let label = match (option.kind, option.flag) {
-        (ValueKind::Backoff, _) => format!("{key} (first)"),
-        (_, None) => format!("{key} (maximum)"),
-        (_, Some(_)) => key.clone(),
+    let view = |(key, value): (String, String)| {
+        let option = flags().find(|option| option.key() == key)?;
+        Some(OptionView {
+            name: option.name,
+            flag: Setting::flag(option),
+            key,
+            value,
+            is_changed: false,
+            kind: "option",
+            choices: option.kind.words().collect(),
+            about: option.sentence_naming(QueueOption::key),
+        })
     };
-    OptionView {
-        name: option.name,
-        flag: flag_of(option),
-        key,
-        label,
-        value: option.kind.written(value),
-        is_changed: false,
-        kind: match option.kind {
-            ValueKind::Word(_)
-            | ValueKind::Compatibility
-            | ValueKind::FieldPath
-            | ValueKind::QueueName
-            | ValueKind::Rate => "text",
-            ValueKind::Count | ValueKind::CountOrNone | ValueKind::CountOrAuto => "number",
-            ValueKind::Duration
-            | ValueKind::DurationAboveZero
-            | ValueKind::DurationOrNone
-            | ValueKind::Backoff => "duration",
-            ValueKind::Size => "size",
-        },
-        choices: option.kind.words().collect(),
-        about: option.sentence_naming(key_of),
-    }
-}
-
-fn flag_of(option: &QueueOption) -> &'static str {
-    // Only the maximum backoff has no flag of its own.
-    option.flag.unwrap_or("retry-backoff")
-}
-
-fn key_of(option: &QueueOption) -> String {
-    flag_of(option).replace('-', "_")
+    shown(options).into_iter().filter_map(view).collect()
 }
 
 #[cfg(test)]
@@ -151,6 +123,7 @@ mod tests {
         for name in &shown {
             assert!(debug.contains(&format!("{name}: Some(")), "{name} in {debug}");
         }
-        assert_eq!(debug.matches(": Some(").count(), shown.len());
+        // Both ends of the backoff share one field.
+        assert_eq!(debug.matches(": Some(").count(), shown.len() + 1);
     }
 }

@@ -5,7 +5,7 @@ use axum::response::Response;
 use qwerq_broker::quantity::{bytes, count};
 use qwerq_broker::token::Right;
 use qwerq_core::wire_options::{merged, options_on_wire};
-use qwerq_proto::{name, wire};
+use qwerq_proto::{name, queue_option, wire};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -24,9 +24,9 @@ struct OptionsPage {
     sections: Vec<OptionSection>,
     facts: Vec<(&'static str, String)>,
     made: Time,
-    depth: String,
-    /// The number of records, or `None` if the queue keeps none.
-    records: Option<String>,
+    has_records: bool,
+    /// The sentence about the dead letters that outlast the queue, with a leading space.
+    dead_letters: String,
 }
 
 /// The options of a queue
@@ -51,6 +51,11 @@ pub(super) async fn options(
         ("Positions", format!("{} to {}", count(queue.first_seq), count(queue.next_seq))),
         ("Size", bytes(queue.bytes)),
     ];
+    let dead_letters = match queue_option::dead_letter_queue(&given) {
+        _ if is_dlq => String::new(),
+        Some(named) => format!(" Its dead letters stay in {named}."),
+        None => format!(" Its dead letters stay in {queue_name}{}.", name::DLQ_SUFFIX),
+    };
     let mut shown = views(&given);
     shown.retain(|option| applies(option.name, head.is_stream, is_dlq));
     let defaults = views(&defaults(&visit, given.mode.as_deref()));
@@ -70,8 +75,8 @@ pub(super) async fn options(
         sections: sections(shown),
         facts,
         made: Time::at(queue.created_at_ms),
-        depth: count(queue.depth),
-        records: queue.records.map(|records| count(records.count)),
+        has_records: queue.records.is_some(),
+        dead_letters,
     }))
 }
 

@@ -113,7 +113,8 @@ pub(super) async fn overview(
         let limit = if shows_all { TROUBLES_MAX } else { TROUBLES };
         let request = wire::Status { limit, merge: true, ..wire::Status::default() };
         let status = visit.broker().status_from(visit.caller(), &stats, &checked, &request).await;
-        let status = StatusView::new(&visit, status.map_err(|error| visit.refused(error))?);
+        let status =
+            StatusView::new(&visit, status.map_err(|error| visit.refused(error))?, &stats.queues);
         whole = Some((status, History::of(&mut visit, "", &params.span).await?));
     }
 
@@ -144,7 +145,9 @@ pub(super) async fn overview(
         ("backlog", "By backlog"),
     ];
     Ok(page(&Overview {
-        frame: visit.frame("Queues", Section::Queues),
+        frame: visit
+            .frame("Queues", Section::Queues)
+            .listing(known == 0 || visit.may_everywhere(Right::Monitor)),
         is_empty: all == 0,
         may_create: visit.caller().principal.may_somewhere(Right::Manage),
         queues: known,

@@ -307,7 +307,7 @@ async fn show(
         may_look,
         publishers,
         more_publishers,
-        status: StatusView::new(&visit, status),
+        status: StatusView::new(&visit, status, &[]),
         calls: controls.calls.as_ref().map(calls::figures).unwrap_or_default(),
         running,
         states,

@@ -59,6 +59,7 @@ pub(super) struct QueueHead {
     /// only permitted actions.
     pub(super) may_manage: bool,
     pub(super) may_contract: bool,
+    pub(super) may_monitor: bool,
 }
 
 impl QueueHead {
@@ -91,9 +92,19 @@ impl QueueHead {
                 stats.has_no_messages() && stats.group_count == 0 && stats.schedules == 0
             });
         let tabs = [
-            link(Tab::Messages, if is_only_called { "Calls" } else { "Messages" }, "", true),
+            link(
+                Tab::Messages,
+                if is_only_called { "Calls" } else { "Messages" },
+                "",
+                may(Right::Monitor),
+            ),
             link(Tab::Consumers, "Consumers", "/consumers", may(Right::Look)),
-            link(Tab::Contract, "Contract", "/contract", !is_dlq && may(Right::Look)),
+            link(
+                Tab::Contract,
+                "Contract",
+                "/contract",
+                !is_dlq && visit.caller().principal.knows(&queue.name),
+            ),
             link(Tab::Options, "Options", "/options", may(Right::Manage)),
         ];
         let takes_messages = !is_dlq && !is_only_called;
@@ -119,6 +130,7 @@ impl QueueHead {
             shares_dead_letters,
             may_manage: may(Right::Manage),
             may_contract: may(Right::Contract),
+            may_monitor: may(Right::Monitor),
             mode,
         })
     }

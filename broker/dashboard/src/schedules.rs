@@ -108,7 +108,9 @@ pub(super) async fn all_schedules(
         (!listed.next.is_empty()).then(|| format!("/schedules?after={}", encoded(&listed.next)));
     let rows: Vec<_> = listed.schedules.into_iter().map(|info| view(&visit, info)).collect();
     Ok(page(&AllSchedulesPage {
-        frame: visit.frame("Schedules", Section::Schedules),
+        frame: visit
+            .frame("Schedules", Section::Schedules)
+            .listing(visit.may_everywhere(Right::Look)),
         may_change: rows.iter().any(|schedule| schedule.may_change),
         schedules: rows,
         pager: Pager {

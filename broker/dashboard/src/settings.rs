@@ -120,7 +120,7 @@ fn limits(config: &Config) -> GroupView {
 fn defaults(config: &Config) -> GroupView {
     let mut facts = vec![fact("auto-create", config.auto_create.to_string())];
     let options = options_on_wire(&config.queue_defaults, config.schema_mode);
-    facts.extend(views(&options).into_iter().map(|option| fact(&option.label, option.value)));
+    facts.extend(views(&options).into_iter().map(|option| fact(&option.key, option.value)));
     GroupView {
         title: "New queues",
         text: "The options of queues that do not set them.".to_owned(),

@@ -4,8 +4,8 @@
 //! The broker determines the problems and remedies. This module maps each suggested command to the
 //! equivalent request or page.
 
+use qwerq_broker::metrics::QueueStats;
 use qwerq_broker::quantity::{bytes, count, counted};
-use qwerq_broker::timestamp;
 use qwerq_broker::token::Right;
 use qwerq_proto::report_text::{FAILING_CALLS, healthy_queues};
 use qwerq_proto::wire;
@@ -43,7 +43,12 @@ pub(super) struct TroubleRow {
 }
 
 impl StatusView {
-    pub(super) fn new(visit: &Visit, status: wire::StatusResponse) -> StatusView {
+    /// `queues` holds the job types of the routers that the problems name.
+    pub(super) fn new(
+        visit: &Visit,
+        status: wire::StatusResponse,
+        queues: &[QueueStats],
+    ) -> StatusView {
         let row = |trouble: wire::Trouble| {
             let may_manage = std::iter::once(&trouble.queue)
                 .chain(&trouble.queues)
@@ -51,7 +56,7 @@ impl StatusView {
             let mut actions: Vec<_> = trouble
                 .remedies
                 .iter()
-                .filter_map(|remedy| action(&trouble, remedy, status.at_ms, may_manage))
+                .filter_map(|remedy| action(&trouble, remedy, queues, may_manage))
                 .collect();
             actions.dedup_by(|later, first| !later.href.is_empty() && later.href == first.href);
             let main = actions
@@ -170,7 +175,7 @@ fn machine(status: &wire::StatusResponse) -> Vec<Dated> {
 fn action(
     trouble: &wire::Trouble,
     remedy: &wire::Remedy,
-    now_ms: u64,
+    queues: &[QueueStats],
     may_manage: bool,
 ) -> Option<Action> {
     let given = |name: &str| remedy.arguments.get(name).map(String::as_str);
@@ -178,6 +183,11 @@ fn action(
     let group = given("group").unwrap_or(&trouble.group);
     let seq = given("seq").and_then(|seq| seq.parse::<u64>().ok());
     let page = |rest: &str| link(format!("/queues/{queue}{rest}"));
+    // Like its command, a router's remedy also covers the job types without the problem.
+    let job_types = |is_affected: fn(&QueueStats) -> bool| {
+        let jobs = queues.iter().filter(|job| job.router() == given("router") && is_affected(job));
+        jobs.map(|job| &*job.name).collect::<Vec<_>>()
+    };
     let action = match remedy.action.split_once('-').unwrap_or((&remedy.action, "")) {
         ("cluster", _) => link("/cluster".to_owned()),
         ("queue", "create") if may_manage => link("/new".to_owned()),
@@ -194,7 +204,8 @@ fn action(
             Some(router) => link(format!("/jobs?router={router}&state=dead")),
             None => page("?state=dead"),
         },
-        ("peek", _) => page("?state=waiting"),
+        // The messages that wait for a consumer may also be in backoff.
+        ("peek", _) => page("?state=stored"),
         ("schema", _) => page("/contract"),
         ("schedule", _) => page("/schedules"),
         ("lane", "list" | "update") => page("/lanes"),
@@ -212,40 +223,29 @@ fn action(
                 "The set is released.",
             )
         }
-        ("message", "retry") if seq.is_none() && trouble.queues.is_empty() => {
+        ("message", "retry") if seq.is_none() && given("router").is_none() => {
             Some(Action::retry_all(queue, group))
         }
         ("message", "retry") if seq.is_none() => {
-            Some(Action { queues: trouble.queues.join(" "), ..Action::retry_all("{queue}", group) })
+            let queues = job_types(|_| true).join(" ");
+            Some(Action { queues, ..Action::retry_all("{queue}", group) })
         }
         ("message", verb) => Some(Action::on_message(verb, queue, group, seq?)),
         ("dlq", "redrive") => {
-            let until = timestamp::format_ms(now_ms + 1);
-            let body = object([
-                ("group", given("group")),
-                ("reason", given("reason")),
-                ("error", given("error")),
-                ("until", Some(&*until)),
-            ]);
-            post(
-                queue,
-                "/dlq/redrive",
-                body,
-                format!(
-                    "This sends these dead letters of {queue} back to the groups in which they \
-                     failed."
-                ),
-                "",
-            )
+            let body = object(["group", "reason", "error"].map(|name| (name, given(name))));
+            post(queue, "/dlq/redrive", body, String::new(), "")
         }
         ("dlq", _) => page("?state=dead"),
-        ("queue", "resume") if !trouble.queues.is_empty() => Some(Action {
-            path: "/api/v1/queues/{queue}/resume".to_owned(),
-            queues: trouble.queues.join(" "),
-            body: object([]),
-            done: format!("Resumed {} job types.", trouble.queues.len()),
-            ..Action::default()
-        }),
+        ("queue", "resume") if given("router").is_some() => {
+            let paused = job_types(|job| job.is_paused);
+            Some(Action {
+                path: "/api/v1/queues/{queue}/resume".to_owned(),
+                queues: paused.join(" "),
+                body: object([]),
+                done: format!("Resumed {} job types.", paused.len()),
+                ..Action::default()
+            })
+        }
         ("queue", "resume") => resume(queue, "/resume", object([])),
         ("group", "resume") => resume(queue, &format!("/groups/{group}/resume"), object([])),
         ("lane", "resume") => resume(

@@ -4,6 +4,7 @@ use askama::Template;
 use axum::response::Response;
 use qwerq_broker::metrics::GroupsOf;
 use qwerq_broker::quantity::{bytes, count, counted};
+use qwerq_broker::token::Right;
 use qwerq_proto::duration;
 use qwerq_proto::wire;
 use serde::Deserialize;
@@ -71,7 +72,9 @@ pub(super) async fn streams(
     let trends =
         chart::trends(&visit, streams.iter().map(|stream| stream.name.clone()).collect()).await;
     Ok(page(&Streams {
-        frame: visit.frame("Streams", Section::Streams),
+        frame: visit
+            .frame("Streams", Section::Streams)
+            .listing(visit.may_everywhere(Right::Monitor)),
         summary,
         command: "qwer-q queue create events --mode stream --max-age 7d",
         rows: streams.into_iter().zip(trends).map(|(stream, trend)| row(stream, trend)).collect(),

@@ -12,12 +12,15 @@ use qwerq_broker::token::Right;
 use qwerq_http::HttpState;
 use qwerq_http::dashboard::{Problem, caller};
 use qwerq_proto::op::Operation;
-use qwerq_proto::{op, wire};
+use qwerq_proto::{ErrorCode, op, wire};
 use qwerq_web::server::Peer;
 use qwerq_web::stored_types::StoredTypes;
 
 use super::frame::{Appearance, ErrorPage, Frame, Section};
 use super::message::LoadedContract;
+
+/// A name that only a permission for all queues covers.
+pub(super) const EVERY_QUEUE: &str = "*";
 
 /// The context of one page request.
 pub(super) struct Visit {
@@ -100,6 +103,28 @@ impl Visit {
     /// Fetches one queue.
     pub(super) async fn queue(&mut self, name: &str) -> Result<wire::QueueInfo, ErrorPage> {
         self.ask(op::QueueInfo, &wire::QueueName { name: name.to_owned() }).await
+    }
+
+    /// Like [`Visit::queue`], for the pages of a contract. A visitor who may read the contract but
+    /// not monitor the queue gets only the name and the options.
+    pub(super) async fn queue_of_contract(
+        &mut self,
+        name: &str,
+    ) -> Result<wire::QueueInfo, ErrorPage> {
+        let principal = &self.caller().principal;
+        if principal.may(Right::Monitor, name) || !principal.knows(name) {
+            return self.queue(name).await;
+        }
+        self.leads()?;
+        let missing = || ErrorCode::QueueNotFound.with(format!("there is no queue `{name}`"));
+        let view = self.broker().queue(name).await.ok_or_else(|| self.refused(missing()))?;
+        let options = Some(view.options.clone());
+        Ok(wire::QueueInfo { name: name.to_owned(), options, ..wire::QueueInfo::default() })
+    }
+
+    /// Returns whether the visitor has a permission for every queue.
+    pub(super) fn may_everywhere(&self, right: Right) -> bool {
+        self.caller().principal.may(right, EVERY_QUEUE)
     }
 
     /// Returns the clients of one queue, or of all queues that the visitor may look at.

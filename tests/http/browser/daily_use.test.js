@@ -148,7 +148,7 @@ test("options are grouped, named as in qwerq.toml, and marked when changed", asy
 
   await timeout.fill("60000");
   await page.keyboard.press("Enter");
-  const error = page.getByText("visibility_timeout: 60000 needs a unit, as in 60000ms");
+  const error = page.getByText("visibility_timeout: '60000' is not a duration; write it as 500ms");
   assert.ok(((await error.boundingBox())?.y ?? Infinity) < 800, "the error is in view");
   await timeout.fill("60000ms");
   await page.keyboard.press("Enter");

@@ -381,14 +381,14 @@ test("the form and the JSON are two views of one message", async (t) => {
 
 test("a queue without a contract takes text", async (t) => {
   await api("PUT", "/queues/text", {});
-  const { page } = await visit(t, "/queues/text/publish");
+  const { page } = await visit(t, "/queues/text/publish", { refusals: [400] });
   await page.getByLabel("Payload as text").fill("hellö");
   await page.getByLabel("Delay", { exact: true }).fill("1h");
   await page.getByRole("button", { name: "Publish", exact: true }).click();
   await page.getByText(/Published \w{26}, delayed/).waitFor();
   await page.getByLabel("Delay", { exact: true }).fill("soon");
   await page.getByRole("button", { name: "Publish", exact: true }).click();
-  await page.getByText("is written as 500ms").waitFor();
+  await page.locator("output[data-kind=bad]").getByText("soon").waitFor();
 });
 
 test("messages are found by position, key and text, and shown by their contract", async (t) => {
@@ -469,6 +469,7 @@ test("Enter confirms when the name is right, and says what is missing when it is
   const { page } = await visit(t, "/queues/enter/options");
   const dialog = page.getByRole("dialog");
   await page.getByRole("button", { name: "Purge" }).click();
+  await dialog.waitFor();
   await page.keyboard.press("Enter");
   await dialog.getByText("Type enter first.").waitFor();
   await page.keyboard.type("entre");
@@ -637,7 +638,7 @@ test("a queue is made, changed, emptied and deleted", async (t) => {
   await page.getByText(/^Options \(/).click();
   await page.locator("[name=visibility_timeout_ms]").fill("a while");
   await page.getByRole("button", { name: "Create" }).click();
-  await page.getByText('"a while" is written as').waitFor();
+  await page.getByText(/visibility_timeout: .*a while/).waitFor();
   await page.locator("[name=visibility_timeout_ms]").fill("90s");
   await page.getByRole("button", { name: "Create" }).click();
   await page.waitForURL("**/queues/made.here");
@@ -645,7 +646,7 @@ test("a queue is made, changed, emptied and deleted", async (t) => {
   await page.getByRole("link", { name: "Options" }).click();
   await page.locator("[name=max_deliveries]").fill("0");
   await page.getByRole("button", { name: "Save changes" }).click();
-  await page.getByText("visibility_timeout and max_deliveries must be at least 1").waitFor();
+  await page.getByText("max_deliveries: '0' is not a positive whole number").waitFor();
   await page.locator("[name=max_deliveries]").fill("9");
   await page.locator("[name=max_bytes]").fill("64MiB");
   await page.getByRole("button", { name: "Save changes" }).click();
@@ -703,6 +704,7 @@ test("a group of a stream is moved and removed", async (t) => {
   const { page } = await visit(t, "/queues/log/consumers");
   await page.getByLabel(/^to: beginning/).fill("offset=7");
   await page.getByRole("button", { name: "Move", exact: true }).click();
+  await page.getByRole("dialog").getByRole("button", { name: "Move" }).click();
   await notice(page, "The group was moved. Unsettled messages that it skips: 7.");
   // A tick from before the move may still be on its way; the next one is from after it.
   await page.waitForFunction(() => document.querySelector("[data-group=readers] [data-live=ack_floor]").textContent === "7");
@@ -804,7 +806,7 @@ test("the command lines that pages show do the same in a shell, whatever a clien
   await run(/^Redrive these .*broken/);
   assert.deepEqual((await api("GET", "/queues/shell/dlq")).letters.map((letter) => letter.error), ["another"]);
   await page.goto("/queues/shell/options");
-  await page.locator("[name=retry_backoff_max_ms]").fill("5m");
+  await page.locator("[data-key=retry_backoff]").fill("1s..5m");
   await page.locator("[name=max_bytes]").fill("64MiB");
   await run("Save changes");
   const { options } = await api("GET", "/queues/shell");
@@ -844,6 +846,7 @@ test("messages and dead letters are filtered in the words of their contract", as
   await notice(page, "Purged: 2.");
   await ask("total_cents == 0");
   await page.getByRole("button", { name: /^Redrive these 1/ }).click();
+  await page.getByRole("dialog").waitFor();
   await page.keyboard.press("Enter");
   await notice(page, "Redriven: 1.");
   assert.deepEqual((await api("GET", "/queues/asked/dlq")).letters.map((letter) => letter.body.id), ["W-1", "W-2", "W-3"]);

@@ -164,7 +164,7 @@ test("the search box finds a queue, an ordering key, a message id and a finished
     await leads(page, () => page.keyboard.press("Enter"));
   };
   await search("News");
-  assert.deepEqual(await page.locator(".names a").allInnerTexts(), ["newsletter"]);
+  assert.deepEqual(await page.getByRole("region", { name: "Queues", exact: true }).locator("a").allInnerTexts(), ["newsletter"]);
   await search("sku-9017");
   await page.locator(".hit").getByText("key sku-9017 waits in group warehouse").waitFor();
   const [letter] = (await get("/queues/refunds/dlq")).letters;
@@ -194,7 +194,7 @@ test("a failed refund is found by its customer and redriven", async (t) => {
 });
 
 test("the remedies end the blocked key and the dead letters", async (t) => {
-  const page = await visit(t, "/");
+  const page = await visit(t, "/", { refusals: [400] });
   const dialog = page.getByRole("dialog");
   await trouble(page, "stock").locator("summary").click();
   await trouble(page, "stock").locator(".danger", { hasText: "Drop message" }).click();
@@ -218,7 +218,7 @@ test("the remedies end the blocked key and the dead letters", async (t) => {
   await page.keyboard.press("Enter");
   await dialog.getByText("is not a rate").waitFor();
   await dialog.getByRole("textbox").fill("8/s");
-  await dialog.getByText(/^qwer-q dlq redrive refunds --reason rejected --error 'no such payment .*' --rate 8\/s$/).waitFor();
+  await dialog.getByText(/^qwer-q dlq redrive refunds --reason rejected --error 'no such payment .*' --until \S+ --count \d+ --rate 8\/s$/).waitFor();
   await page.keyboard.press("Enter");
   await notice(page, `Redriven: ${count}.`);
   assert.deepEqual(rates, ["8/s"]);

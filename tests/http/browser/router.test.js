@@ -96,3 +96,19 @@ test("the dead jobs of all job types are redriven with one button", async (t) =>
   await page.locator("#notices").getByText("Redriven: 2.").waitFor();
   await page.getByText("No dead letters.").waitFor();
 });
+
+test("Retry all of a router also retries the job types with only a few failures", async (t) => {
+  const hour = 3_600_000;
+  for (const [queue, count] of [["photos.job11", 10], ["photos.job12", 10], ["photos.job13", 2]]) {
+    const init = { method: "PATCH", headers: { "content-type": "application/json" }, body: JSON.stringify({ retry_backoff_first_ms: hour }) };
+    assert.ok((await fetch(`${broker.origin}/api/v1/queues/${queue}`, init)).ok);
+    await post(`${queue}/messages`, Array.from({ length: count }, () => ({ body: {} })));
+    const { messages } = await post(`${queue}/fetch`, { max: count });
+    await post(`${queue}/nack`, { lease_ids: messages.map((message) => message.lease_id) });
+  }
+  const { page } = await newPage(t, { refusals: [404] });
+  await page.goto("/");
+  await page.locator("[data-kind=long-backoff]").getByRole("button", { name: "Retry all now" }).click();
+  await page.getByRole("dialog").getByRole("button", { name: "Retry all now" }).click();
+  await page.locator("#notices").getByText("Retried: 22.").waitFor();
+});

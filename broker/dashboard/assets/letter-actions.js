@@ -1,0 +1,169 @@
+// Redrives and purges dead letters, for every button that does so. The broker counts a selection
+// when the dialog opens, and the request is limited to what was counted.
+
+import { send } from "./api.js";
+import { withBody } from "./command.js";
+import { agreedRate, confirmed, withRate } from "./confirm.js";
+import { done, refresh } from "./page.js";
+import { redrive } from "./redrive.js";
+
+/**
+ * @typedef {Record<string, unknown> & { max?: number, ids?: string[] }} Choice A request body.
+ * @typedef {{ queue: string, choice: Choice }} Selection
+ * @typedef {{ verb: string, begin: () => Promise<void> }} Action
+ */
+
+const whole = new Intl.NumberFormat("en-US");
+
+/** The list of dead letters on this page, if there is one. */
+const list = () => document.getElementById("letters");
+
+/**
+ * Acts on all dead letters of some queues that match `choice`, and the page's own filters.
+ * @param {Action} action
+ * @param {string[]} queues
+ * @param {Choice} choice
+ * @param {string} routerCommand The command for all queues, or empty if there is only one.
+ */
+export async function onMatching(action, queues, choice, routerCommand) {
+  if (list()?.hasAttribute("data-by-text")) {
+    throw new Error(
+      "A search for text cannot limit this button. Select the dead letters in the list, or " +
+        "search with an expression.",
+    );
+  }
+  const all = await Promise.all(queues.map((queue) => counted(queue, withFilters(choice))));
+  const selections = all.filter((selection) => selection.choice.max !== 0);
+  if (selections.length === 0) {
+    await refresh();
+    throw new Error("No dead letter matches any more.");
+  }
+  const command = routerCommand || commandOfLetters(action.verb, selections);
+  await run(action, selections, command, true);
+}
+
+/**
+ * Acts on single dead letters.
+ * @param {Action} action
+ * @param {Selection[]} selections
+ * @param {Choice | null} payload The members of an edited payload, which no command can send.
+ */
+export function onSingle(action, selections, payload) {
+  const command = payload ? "" : commandOfLetters(action.verb, selections);
+  const edited = selections.map((it) => ({ ...it, choice: { ...it.choice, ...payload } }));
+  return run(action, edited, command, false);
+}
+
+/**
+ * Returns `choice`, narrowed by the page's search and filters.
+ * @param {Choice} choice
+ * @returns {Choice}
+ */
+export function withFilters(choice) {
+  return { ...JSON.parse(list()?.dataset.filter ?? "{}"), ...choice };
+}
+
+/**
+ * Returns one command for each selection.
+ * @param {string} verb
+ * @param {Selection[]} selections
+ */
+export function commandOfLetters(verb, selections) {
+  const target = verb === "redrive" ? destination() : {};
+  const lines = selections.map(({ queue, choice }) =>
+    withBody(`qwer-q dlq ${verb} ${queue}`, { ...choice, ...target, id: choice.ids?.[0] }),
+  );
+  return lines.join("\n");
+}
+
+/**
+ * Counts the dead letters that match, and limits the choice to them.
+ * @param {string} queue
+ * @param {Choice} choice
+ * @returns {Promise<Selection>}
+ */
+async function counted(queue, choice) {
+  const query = new URLSearchParams(/** @type {Record<string, string>} */ (choice));
+  /** @type {{ kinds: Array<{ count: number, last_at: string }>, others: number }} */
+  const { kinds, others } = await send("GET", `/api/v1/queues/${queue}/dlq/by-error?${query}`);
+  const max = kinds.reduce((sum, kind) => sum + kind.count, others);
+  // The rare kinds come without their times.
+  if (max === 0 || others > 0) return { queue, choice: { ...choice, max } };
+  const newest = Math.max(...kinds.map((kind) => Date.parse(kind.last_at)));
+  return { queue, choice: { ...choice, until: new Date(newest + 1).toISOString(), max } };
+}
+
+/**
+ * Returns the target of a redrive: the original groups, all groups, or another queue.
+ * @returns {{ to?: string, all_groups?: boolean }}
+ */
+function destination() {
+  const [to, allGroups] = ["to", "all_groups"].map(
+    (name) => /** @type {HTMLInputElement | null} */ (list()?.querySelector(`[name=${name}]`)),
+  );
+  if (to?.value.trim()) return { to: to.value.trim() };
+  return allGroups?.checked ? { all_groups: true } : {};
+}
+
+/**
+ * @param {Action} action
+ * @param {Selection[]} selections
+ * @param {string} command
+ * @param {boolean} asksRate
+ */
+async function run({ verb, begin }, selections, command, asksRate) {
+  const count = selections.reduce((sum, { choice }) => sum + (choice.max ?? 0), 0);
+  const letters = count === 1 ? "one dead letter" : `${whole.format(count)} dead letters`;
+  if (verb === "purge") {
+    const text = `This removes ${letters} permanently. Type the queue's name to confirm:`;
+    if (!(await confirmed(selections[0].queue, text, command))) return;
+    await begin();
+    return finish(await purge(selections), count, command);
+  }
+
+  const target = destination();
+  const text = `This redelivers ${letters}. ${described(target)}`;
+  const rate = asksRate ? await agreedRate(text, `Redrive ${whole.format(count)}`, command) : "";
+  if (rate === null) return;
+  await begin();
+  const requests = selections.map(({ queue, choice }) => ({
+    path: `/api/v1/queues/${queue}/dlq/redrive`,
+    choice: { ...choice, ...target },
+  }));
+  return finish(await redrive(requests, rate), count, withRate(command, rate));
+}
+
+/** @param {{ to?: string, all_groups?: boolean }} target */
+function described(target) {
+  if (target.to) return `They go to ${target.to}.`;
+  return target.all_groups
+    ? "Every group gets them."
+    : "They go back to the groups in which they failed.";
+}
+
+/** @param {Selection[]} selections */
+async function purge(selections) {
+  let purged = 0;
+  let kept = "";
+  for (const { queue, choice } of selections) {
+    const answer = await send("POST", `/api/v1/queues/${queue}/dlq/purge`, choice);
+    purged += answer.purged;
+    kept = answer.kept ? ` Kept in ${queue}.dlq: ${answer.kept}. Select them to purge them.` : "";
+  }
+  return { text: `Purged: ${purged}.${kept}`, found: kept === "" ? purged : null };
+}
+
+/**
+ * Shows the outcome, and how many of the counted dead letters were gone.
+ * @param {{ text: string, found: number | null }} outcome `found` is null if it is unknown.
+ * @param {number} count
+ * @param {string} command
+ */
+function finish({ text, found }, count, command) {
+  if (found === 0) {
+    const subject = count === 1 ? "The dead letter is" : "The dead letters are";
+    throw new Error(`${subject} no longer there, so nothing was done.`);
+  }
+  const gone = found !== null && found < count ? ` No longer there: ${count - found}.` : "";
+  return done(text + gone, command);
+}

@@ -1,0 +1,148 @@
+// An action does what its dialog counted, once.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import { screenshot } from "./harness.js";
+import {
+  api,
+  confirm,
+  deadLetters,
+  fill,
+  notice,
+  press,
+  settle,
+  stored,
+  typed,
+  visit,
+} from "./scene.js";
+
+/** @param {string} queue */
+const letters = async (queue) => (await api("GET", `/queues/${queue}/dlq`)).letters;
+
+test("a double click publishes once, and so does a repeat after a lost response", async (t) => {
+  await api("PUT", "/queues/once", {});
+  await api("PUT", "/queues/once/schedules/daily", { every_ms: 86_400_000, payload_text: "run" });
+  const { page, problems } = await visit(t, "/queues/once/schedules");
+  /**
+   * The second click of a slow double click comes after the response.
+   * @param {RegExp} name
+   * @param {string} text
+   */
+  const doubleClick = async (name, text) => {
+    await press(page, name);
+    await page.getByText(text).waitFor();
+    await page.getByRole("button", { name }).hover();
+    await page.mouse.down({ clickCount: 2 });
+    await page.mouse.up({ clickCount: 2 });
+  };
+  await doubleClick(/^Run now/, "published its message");
+  await page.goto("/queues/once/publish");
+  await page.getByLabel("Payload as text").fill("clicked");
+  await doubleClick(/^Publish$/, "Published as 1");
+
+  await page.route("**/messages", (route) => route.fetch().then(() => route.abort()), { times: 1 });
+  await page.getByLabel("Payload as text").fill("lost");
+  await press(page, /^Publish$/);
+  await page.getByText("may or may not have taken effect").waitFor();
+  await press(page, /^Publish$/);
+  await page.getByText("A duplicate").waitFor();
+  assert.deepEqual(
+    (await stored("once")).map((it) => it.payload_text),
+    ["run", "clicked", "lost"],
+  );
+  assert.match(problems.splice(0).join(), /ERR_FAILED/);
+});
+
+test("a purge counts when it asks, and asks again if more have arrived", async (t) => {
+  await api("PUT", "/queues/purged", {});
+  const { page } = await visit(t, "/queues/purged/options");
+  await fill("purged", 500);
+  await press(page, "Purge");
+  await page.getByRole("dialog").getByText("500 now").waitFor();
+  await fill("purged", 7);
+  await confirm(page, "500 now", "purged");
+  await page.getByRole("dialog").getByText("507 now").waitFor();
+  await screenshot(page, "purge-asks-again");
+  assert.equal((await api("GET", "/queues/purged")).depth, 507);
+  await confirm(page, "507 now");
+  await notice(page, "Purged: 507.");
+
+  await press(page, "Delete");
+  await page.getByRole("dialog").getByText("Its dead letters stay in purged.dlq.").waitFor();
+});
+
+test("a button acts on its own dead letter, also if another has the same id", async (t) => {
+  await api("PUT", "/queues/twins", { mode: "stream" });
+  await deadLetters("twins", [{ payload_text: "x" }], "first");
+  for (const reason of ["second", "third"]) {
+    await api("POST", "/queues/twins/groups/crm/seek", { from: "beginning" });
+    await settle("reject", "twins", reason);
+  }
+  const { page } = await visit(t, "/queues/twins?state=dead");
+  await page.locator("#letter-1 summary").click();
+  await press(page, "Purge dead letter 1");
+  await confirm(page, "This removes one dead letter", "twins");
+  await notice(page, "Purged: 1.");
+  assert.deepEqual(
+    (await letters("twins")).map((/** @type {{ error: string }} */ it) => it.error),
+    ["first", "third"],
+  );
+
+  await api("POST", "/queues/twins/dlq/purge", { error: "first" });
+  await page.locator("#letter-0 summary").click();
+  await press(page, "Redrive as edited");
+  await page.locator("output[data-kind=bad]").getByText("no longer there").waitFor();
+  assert.equal((await letters("twins")).length, 1);
+});
+
+test("the banner's redrive follows the search, and leaves later dead letters", async (t) => {
+  await typed("searched");
+  await deadLetters(
+    "searched",
+    Array.from({ length: 30 }, (_, total) => ({ body: { total } })),
+  );
+  const { page } = await visit(t, "/queues/searched?state=dead&q=text:total");
+  const banner = page.locator(".troubles");
+  const redrive = async () => {
+    await banner.getByText("More").click();
+    await banner.getByRole("button", { name: /^Redrive/ }).click();
+  };
+  await redrive();
+  await notice(page, "A search for text cannot limit this button.");
+
+  await page.goto("/queues/searched?state=dead&q=total<19");
+  await redrive();
+  await page.getByRole("dialog").waitFor();
+  await deadLetters("searched", [{ body: { total: 1 } }]);
+  await confirm(page, "This redelivers 19 dead letters.");
+  await notice(page, "Redriven: 19.");
+  assert.equal((await letters("searched")).length, 12);
+});
+
+test("a running redrive keeps its Stop through another action", async (t) => {
+  await deadLetters(
+    "paced",
+    ["a", "b", "c"].map((text) => ({ payload_text: text })),
+  );
+  const { page } = await visit(t, "/queues/paced?state=dead");
+  await press(page, "Redrive all of them");
+  await confirm(page, "This redelivers 3", "1/h");
+  await notice(page, "The redrive runs at 1/h.");
+  await page.locator("#letter-2 summary").click();
+  await press(page, "Redrive unchanged");
+  await notice(page, "Redriven: 1.");
+  await screenshot(page, "running-redrive");
+  await page.getByRole("button", { name: "Stop" }).click();
+  await notice(page, "The redrive is stopped.");
+  assert.equal(await page.getByRole("button", { name: "Stop" }).count(), 0);
+});
+
+test("a page does not bring its deleted queue back", async (t) => {
+  await api("PUT", "/queues/gone", { mode: "stream" });
+  const { page } = await visit(t, "/queues/gone/publish", { refusals: [404] });
+  await api("DELETE", "/queues/gone");
+  await press(page, /^Publish$/);
+  await page.locator("output[data-kind=bad]").getByText("gone", { exact: true }).waitFor();
+  assert.deepEqual((await api("GET", "/queues?search=gone")).queues, []);
+});
