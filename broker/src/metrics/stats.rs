@@ -160,6 +160,8 @@ pub struct FailingGroup {
     pub dropped: u64,
     /// How many of them were deleted at the end of their time to live.
     pub expired: u64,
+    /// How many of them `max_age` or a size limit has deleted.
+    pub evicted: u64,
 }
 
 /// A group in which many failed messages have a long wait for their next attempt.

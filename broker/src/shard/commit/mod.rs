@@ -58,6 +58,12 @@ impl Shard {
             Proposal::Remove { ending: Ending::Expired, seqs, .. } => {
                 self.deps.metrics.expired.add(seqs.len() as u64)
             }
+            Proposal::Floor { queue, to } => self.note_eviction(now, *queue, 0..*to),
+            Proposal::Remove { queue, seqs, ending: Ending::MadeRoom } => {
+                for &seq in seqs {
+                    self.note_eviction(now, *queue, seq..seq + 1);
+                }
+            }
             Proposal::DeadLetter(dead_letter) if dead_letter.reason == Reason::Expired => {
                 self.deps.metrics.expired.add(1)
             }

@@ -6,6 +6,7 @@
 //! costs one lookup per entry. `inspect/messages.rs` reports the attempts.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use qwerq_core::dispatch::{Ending, GroupKey};
 use qwerq_core::entry::{Cause, Ended, Origin, Rerouted};
@@ -317,6 +318,18 @@ impl Shard {
         {
             self.leader.recent_outcomes.expired(&self.state, now, (key, seq));
         }
+    }
+
+    /// Records that `max_age` or a size limit deletes these messages, of which some may be failing.
+    pub(in crate::shard) fn note_eviction(
+        &mut self,
+        now: Millis,
+        queue: QueueId,
+        seqs: Range<Seq>,
+    ) {
+        let failed_attempts = &self.leader.failed_attempts;
+        let is_excused = |key, seq| failed_attempts.was_unexpected(key, seq) == Some(false);
+        self.leader.recent_outcomes.evicted(&self.state, now, (queue, seqs), is_excused);
     }
 
     fn stored_attempt(&self, key: GroupKey, seq: Seq) -> Option<&Attempt> {

@@ -180,7 +180,8 @@ impl View<'_> {
                 stats.failing_groups.push(failing);
                 Some(Failures::Outage)
             }
-            Some(failing) if failing.expired > 0 => {
+            // A single message may simply be bad.
+            Some(failing) if failing.expired > 1 => {
                 stats.expiring_groups.push(failing);
                 Some(Failures::Expiring)
             }

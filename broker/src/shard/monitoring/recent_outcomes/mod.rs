@@ -6,9 +6,10 @@
 //! has failures. `inspect/diagnosis/causes/failures.rs` describes the problems.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 
 use qwerq_core::dispatch::{GRACE_MS, GroupKey};
-use qwerq_core::{Applied, Attempt, Group, Millis, Queue, Seq, State};
+use qwerq_core::{Applied, Attempt, Group, Millis, Queue, QueueId, Seq, State};
 use qwerq_proto::wire;
 use rustc_hash::FxHashMap;
 
@@ -58,9 +59,12 @@ struct Step {
     sample: Vec<Seq>,
     /// When the earliest of them was delivered.
     tried_at: Option<Millis>,
+    /// When one of them last failed a retry.
+    failed_again_at: Option<Millis>,
     /// How many of them were deleted since, and when the last one was.
     dropped: u64,
     expired: u64,
+    evicted: u64,
     lost_at: Millis,
 }
 
@@ -68,10 +72,11 @@ struct Step {
 #[derive(Debug, Default)]
 struct Tally {
     acked: u64,
-    /// The messages that still fail, were dropped or have expired.
+    /// The messages that still fail, or were deleted while they did.
     failing: u64,
     dropped: u64,
     expired: u64,
+    evicted: u64,
     /// The first failure of those messages, and their first delivery.
     since: Option<Millis>,
     tried_at: Option<Millis>,
@@ -117,7 +122,11 @@ impl RecentOutcomes {
                     step.sample.push(seq);
                 }
             }
-            Fate::FailsAgain => {}
+            Fate::FailsAgain => {
+                if let Some(index) = outcomes.step_of(group, seq) {
+                    outcomes.steps[index].failed_again_at = Some(now);
+                }
+            }
             Fate::Dropped => outcomes.lose(group, now, seq).dropped += 1,
         }
         outcomes.failed_at = now;
@@ -134,6 +143,32 @@ impl RecentOutcomes {
         if let Some((outcomes, group)) = self.0.get_mut(&key).zip(group_of(state, key)) {
             outcomes.lose(group, now, seq).expired += 1;
             outcomes.failed_at = now;
+        }
+    }
+
+    /// Counts the failing messages among `seqs`, which a limit of their queue is about to delete.
+    pub(in crate::shard) fn evicted(
+        &mut self,
+        state: &State,
+        now: Millis,
+        (queue, seqs): (QueueId, Range<Seq>),
+        is_excused: impl Fn(GroupKey, Seq) -> bool,
+    ) {
+        if self.0.is_empty() {
+            return;
+        }
+        for group in state.queue(queue).into_iter().flat_map(|queue| queue.groups().values()) {
+            let key = GroupKey { queue, group: group.id };
+            let Some(outcomes) = self.0.get_mut(&key) else { continue };
+            for (&seq, attempt) in group.attempts().range(seqs.clone()) {
+                if is_failing(attempt)
+                    && !is_excused(key, seq)
+                    && let Some(index) = outcomes.step_of(group, seq)
+                {
+                    outcomes.steps[index].evicted += 1;
+                    outcomes.steps[index].lost_at = now;
+                }
+            }
         }
     }
 
@@ -204,11 +239,11 @@ impl RecentOutcomes {
         now: Millis,
     ) -> Option<FailingGroup> {
         let outcomes = self.of(GroupKey { queue: queue.id, group: group.id })?;
-        if outcomes.has_calmed_down(now) || queue.rules(group).pause().holds(now) {
+        let tally = outcomes.tally(group, now);
+        if outcomes.has_calmed_down(&tally, now) || queue.rules(group).pause().holds(now) {
             return None;
         }
 
-        let tally = outcomes.tally(group, now);
         let first = tally.since.filter(|_| tally.is_mostly_failing())?;
         let since = outcomes.since.map_or(first, |since| since.min(first));
         Some(FailingGroup {
@@ -218,6 +253,7 @@ impl RecentOutcomes {
             is_outage: tally.is_outage(now),
             dropped: tally.dropped,
             expired: tally.expired,
+            evicted: tally.evicted,
         })
     }
 }
@@ -228,9 +264,11 @@ impl Outcomes {
         self.steps.iter().rev().flat_map(|step| step.sample.iter().rev().copied())
     }
 
-    /// Whether the last failure is long past, or a message has succeeded well after it.
-    fn has_calmed_down(&self, now: Millis) -> bool {
-        now >= self.failed_at + Occurrences::RECENT_MS || self.acked_at >= self.failed_at + GRACE_MS
+    /// Whether the last failure is long past, or a message has succeeded well after it. One
+    /// success does not outweigh dropped messages, which no retry can mend.
+    fn has_calmed_down(&self, tally: &Tally, now: Millis) -> bool {
+        now >= self.failed_at + Occurrences::RECENT_MS
+            || (self.acked_at >= self.failed_at + GRACE_MS && tally.dropped < FAILING_MIN)
     }
 
     /// Returns the step of `now`, which it begins if necessary.
@@ -247,12 +285,16 @@ impl Outcomes {
         self.steps.back_mut().expect("there is a current step")
     }
 
+    /// Returns the index of the step in which a message first failed, if it is still kept.
+    fn step_of(&self, group: &Group, seq: Seq) -> Option<usize> {
+        let first_at = group.attempts().get(&seq)?.first_at;
+        self.steps.iter().rposition(|step| step.at <= first_at)
+    }
+
     /// Returns the step that counts the loss of a message: that of its first failure, if it is
     /// still kept.
     fn lose(&mut self, group: &Group, now: Millis, seq: Seq) -> &mut Step {
-        let first_at = group.attempts().get(&seq).map(|attempt| attempt.first_at);
-        let own = first_at.and_then(|at| self.steps.iter().rposition(|step| step.at <= at));
-        let step = match own {
+        let step = match self.step_of(group, seq) {
             Some(index) => &mut self.steps[index],
             None => self.step(group, now),
         };
@@ -261,13 +303,18 @@ impl Outcomes {
     }
 
     /// Adds up the steps of the window, and then older ones until they decide for or against an
-    /// outage.
+    /// outage. Recent acks cannot decide against it before each step is counted whose retries have
+    /// failed within the window.
     fn tally(&self, group: &Group, now: Millis) -> Tally {
+        let is_recent = |time: Millis| now < time + WINDOW_MS;
+        let oldest_retried = self.steps.iter().find(|it| it.failed_again_at.is_some_and(is_recent));
+        let is_retried = |step: &Step| oldest_retried.is_some_and(|oldest| step.at >= oldest.at);
+
         let mut tally = Tally::default();
         let mut steps = self.steps.iter().rev().peekable();
-        while let Some(step) =
-            steps.next_if(|step| now < step.at + WINDOW_MS || !tally.decides(now))
-        {
+        while let Some(step) = steps.next_if(|step| {
+            is_recent(step.at) || !(tally.is_outage(now) || (tally.is_well() && !is_retried(step)))
+        }) {
             tally.add(step, group, now);
         }
 
@@ -300,7 +347,8 @@ impl Tally {
         if now < step.lost_at + Occurrences::RECENT_MS {
             self.dropped += step.dropped;
             self.expired += step.expired;
-            failing += step.dropped + step.expired;
+            self.evicted += step.evicted;
+            failing += step.dropped + step.expired + step.evicted;
         }
 
         if failing > 0 {
@@ -310,8 +358,8 @@ impl Tally {
         }
     }
 
-    fn decides(&self, now: Millis) -> bool {
-        self.is_outage(now) || (self.acked >= FAILING_MIN && !self.is_mostly_failing())
+    fn is_well(&self) -> bool {
+        self.acked >= FAILING_MIN && !self.is_mostly_failing()
     }
 
     fn is_mostly_failing(&self) -> bool {

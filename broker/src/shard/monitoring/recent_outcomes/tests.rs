@@ -246,6 +246,40 @@ async fn one_bad_job_in_fifty_is_no_problem_if_it_ends_long_after_the_rest_of_it
 }
 
 #[tokio::test]
+async fn a_trickle_of_successes_does_not_hide_a_burst_whose_retries_fail() {
+    let mut scene = Scene::plain().await;
+    scene.publish(386, 0).await;
+    let handler = |seq| if seq < 386 { fails(9, 10)(seq) } else { acks() };
+    scene.traffic(35, 1, handler).await;
+    for _ in 0..20 {
+        scene.traffic(1, 1, handler).await;
+        assert!(scene.problem().is_some());
+    }
+}
+
+#[tokio::test]
+async fn failing_messages_that_a_limit_deletes_count() {
+    let drops_oldest = wire::QueueOptions {
+        on_full: Some("drop-oldest".to_owned()),
+        max_messages: Some(30),
+        ..Default::default()
+    };
+    let ages = wire::QueueOptions {
+        mode: Some("stream".to_owned()),
+        max_age_ms: Some(10_000),
+        ..Default::default()
+    };
+    for options in [drops_oldest, ages] {
+        let mut scene = Scene::new(options, subscription()).await;
+        scene.traffic(40, 10, fails(1, 50)).await;
+        scene.assert_healthy("one in fifty");
+        scene.traffic(55, 10, |_| throws("bug")).await;
+        let text = scene.problem().unwrap();
+        assert!(text.contains("deleted by a limit") && text.contains("\"bug\""), "{text}");
+    }
+}
+
+#[tokio::test]
 async fn dropped_messages_count_for_ten_minutes() {
     let drops = || wire::QueueOptions {
         on_failure: Some("drop".to_owned()),
@@ -257,6 +291,8 @@ async fn dropped_messages_count_for_ten_minutes() {
     scene.run(31, |_| throws("bug")).await;
     let text = scene.problem().unwrap();
     assert!(text.contains("12 were just dropped") && text.contains("\"bug\""), "{text}");
+    scene.traffic(1, 1, |_| acks()).await;
+    assert!(scene.problem().is_some(), "after one success");
     scene.stepped.shard.clock.skip(600_000);
     scene.assert_healthy("ten minutes later");
 
@@ -299,6 +335,11 @@ async fn messages_that_fail_until_they_expire_are_a_problem_if_they_are_the_majo
         rare.traffic(1, 2, fails(1, 50)).await;
         rare.assert_healthy("one in fifty");
     }
+
+    let mut last = Scene::new(short(), subscription()).await;
+    last.publish(50, 0).await;
+    last.run(20, |seq| if seq == 49 { throws("bug") } else { acks() }).await;
+    last.assert_healthy("the last of fifty");
 
     let mut waiting = Scene::new(short(), subscription()).await;
     let snooze = wire::Settle { snooze: true, delay_ms: Some(2_000), ..Default::default() };

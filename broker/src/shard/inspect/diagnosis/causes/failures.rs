@@ -149,6 +149,7 @@ fn fates(failing: FailingGroup, retried: u64, is_partial: bool) -> String {
         (bound, retried, ["is being retried", "are being retried"]),
         ("", failing.dropped, ["was just dropped", "were just dropped"]),
         ("", failing.expired, ["has just expired", "have just expired"]),
+        ("", failing.evicted, ["was just deleted by a limit", "were just deleted by a limit"]),
     ];
     let given = fates.into_iter().filter(|(_, messages, _)| *messages > 0);
     let parts = given.map(|(bound, messages, [one, many])| {
