@@ -52,6 +52,10 @@ export async function send(method, path, body, { signal, headers, onlyReads = me
     if (!hasDrafts()) location.assign(`/login?next=${encodeURIComponent(location.pathname + location.search)}`);
     problem.message = "Your login has ended, so nothing was done.";
     doubt();
+  } else if (problem.code === "not-leader") {
+    // The broker's text names the leader's port for clients, which a browser cannot open.
+    problem.message = "This node does not lead now. Check on the leader's page before you repeat the request.";
+    doubt();
   } else if (UNDECIDED.includes(response.status)) {
     if (!onlyReads) problem.message += `\n${undecided}`;
     doubt();

@@ -32,6 +32,8 @@ async function judge(form, verb, command, begin) {
   const verdict = await send("POST", `${route}/check`, body, { onlyReads: true });
   if (verb === "register" && verdict.allowed) {
     const answer = await send("POST", route, body);
+    // What is registered is no draft any more.
+    form.elements.text.dataset.initial = text;
     return done([`Version ${answer.version} is active.`, ...remarks(answer.verdict)].join("\n"), command);
   }
   const isEdited = JSON.stringify(values()) !== JSON.stringify(asked);

@@ -6,6 +6,7 @@ import { startCandidates } from "./candidate.js";
 import { startCharts } from "./chart.js";
 import { startCommands } from "./command.js";
 import { startDeadLetters } from "./dead_letters.js";
+import { startDrafts } from "./drafts.js";
 import { startFocus } from "./focus.js";
 import { startFreshness } from "./freshness.js";
 import { startLive } from "./live.js";
@@ -66,6 +67,7 @@ if (/^#(letter|record)-\d+$/.test(location.hash)) document.querySelector(locatio
 // An outcome is about the values that were sent, so an edit ends it.
 document.addEventListener("input", ({ target }) => target.closest("form, .entry")?.querySelector("output")?.replaceChildren());
 startOnce();
+startDrafts();
 startFocus();
 startActions();
 startCommands();

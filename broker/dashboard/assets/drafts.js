@@ -21,6 +21,50 @@ export function carryDrafts(old, fresh) {
   }
 }
 
+/** Asks before a page load discards a long text, and remembers the line endings of a pasted one. */
+export function startDrafts() {
+  addEventListener("beforeunload", (event) => {
+    if (editedIn(document.body, "textarea[data-guarded]").length > 0) event.preventDefault();
+  });
+  document.addEventListener("beforeinput", ({ target, data }) => {
+    if (target instanceof HTMLTextAreaElement && data) inserting(target, data, false);
+  });
+  document.addEventListener("paste", ({ target, clipboardData }) => {
+    if (!(target instanceof HTMLTextAreaElement)) return;
+    inserting(target, clipboardData?.getData("text") ?? "", true);
+  });
+}
+
+/**
+ * Returns the controls that match `selector` and hold a draft.
+ * @param {Element} root
+ * @param {string} selector
+ */
+export function editedIn(root, selector) {
+  return controlsIn(root).filter((control) => control.matches(selector) && isDraft(control));
+}
+
+/**
+ * Returns the value of a control with its original line endings, which a textarea turns into LF.
+ * @param {Control} control
+ */
+export function exactText(control) {
+  return control.hasAttribute("data-crlf") ? control.value.replaceAll("\n", "\r\n") : control.value;
+}
+
+/**
+ * Adopts the line endings of an inserted text, unless the editor keeps lines of its own.
+ * @param {HTMLTextAreaElement} area
+ * @param {string} text
+ * @param {boolean} isOriginal Whether the browser has not yet changed its line endings.
+ */
+function inserting(area, text, isOriginal) {
+  const kept = area.value.slice(0, area.selectionStart) + area.value.slice(area.selectionEnd);
+  if (kept.includes("\n")) return;
+  if (text.includes("\r\n")) area.toggleAttribute("data-crlf", true);
+  else if (isOriginal && text.includes("\n")) area.removeAttribute("data-crlf");
+}
+
 /** Returns whether leaving the page would discard something. */
 export function hasDrafts() {
   return controlsIn(document.body).some((control) => control.closest("main") && isDraft(control));
@@ -93,4 +137,5 @@ function copy(from, to) {
     to.add(new Option(from.value));
   }
   to.value = from.value;
+  to.toggleAttribute("data-crlf", from.hasAttribute("data-crlf"));
 }

@@ -4,6 +4,7 @@
 import { send } from "./api.js";
 import { withBody } from "./command.js";
 import { agreedRate, confirmed, withRate } from "./confirm.js";
+import { editedIn } from "./drafts.js";
 import { done, refresh } from "./page.js";
 import { redrive } from "./redrive.js";
 
@@ -32,6 +33,7 @@ export async function onMatching(action, queues, choice, routerCommand) {
         "search with an expression.",
     );
   }
+  if (action.verb === "redrive") refuseEdited([...document.querySelectorAll("#letters .entry")]);
   const all = await Promise.all(queues.map((queue) => counted(queue, withFilters(choice))));
   const selections = all.filter((selection) => selection.choice.max !== 0);
   if (selections.length === 0) {
@@ -40,6 +42,20 @@ export async function onMatching(action, queues, choice, routerCommand) {
   }
   const command = routerCommand || commandOfLetters(action.verb, selections);
   await run(action, selections, command, true);
+}
+
+/**
+ * Throws if one of these dead letters is edited, because a redrive would send the original.
+ * @param {Element[]} entries
+ */
+export function refuseEdited(entries) {
+  const edited = entries.filter((entry) => editedIn(entry, "textarea").length > 0);
+  if (edited.length === 0) return;
+  const numbers = edited.map((entry) => entry.querySelector(".seq")?.textContent).join(", ");
+  throw new Error(
+    `Nothing was done, because this would discard your edit of dead letter ${numbers}. ` +
+      "Press its own button first: Redrive as edited, or Redrive unchanged.",
+  );
 }
 
 /**

@@ -355,7 +355,9 @@ function writeText(value, text, path) {
 function singleValue(content, kind) {
   const text = numberText(content);
   if (text === undefined) return content;
-  return (kind in RANGES || kind === "enum") && Number.isSafeInteger(Number(text)) ? Number(text) : text;
+  // With more digits than a safe integer has, a fraction may have been rounded away.
+  const digits = text.replace(/e.*|\D/gi, "").replace(/^0+|0+$/g, "");
+  return (kind in RANGES || kind === "enum") && digits.length <= 16 && Number.isSafeInteger(Number(text)) ? Number(text) : text;
 }
 
 function writeEnum(control, content, path) {

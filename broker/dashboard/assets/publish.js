@@ -2,6 +2,7 @@
 
 import { send } from "./api.js";
 import { commandOf, flag, showCommand } from "./command.js";
+import { exactText } from "./drafts.js";
 import { Verbatim, encoded, json, objectOf } from "./json.js";
 import { MessageForm } from "./message-form.js";
 import { once } from "./once.js";
@@ -110,7 +111,12 @@ class Publishing {
     await begin();
     const warnings = await this.#validated(content);
     const headers = { "idempotency-key": this.#keyOf(encoded(message)) };
-    const answer = await send("POST", `/api/v1/queues/${this.#queue}/messages`, message, { headers });
+    const path = `/api/v1/queues/${this.#queue}/messages`;
+    const answer = await send("POST", path, message, { headers }).catch((problem) => {
+      // The queue has no room for the page's own key.
+      if (problem.code === "dedup-full" && !message.idempotency_key) return send("POST", path, message);
+      throw problem;
+    });
     this.#unconfirmed = null;
     this.#say(receipt(answer) + warnings, answer.dead_lettered || warnings !== "" ? "bad" : "good");
   }
@@ -132,7 +138,7 @@ class Publishing {
       const body = this.#body();
       return body === undefined ? undefined : { body };
     }
-    return { payload_text: this.#json.value };
+    return { payload_text: exactText(this.#json) };
   }
 
   /** Throws if the contract refuses the content. Returns the broker's warnings as sentences. */

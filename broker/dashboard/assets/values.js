@@ -2,6 +2,7 @@
 // a data-type (form_value.rs), so that its rules have no second copy here.
 
 import { send } from "./api.js";
+import { exactText } from "./drafts.js";
 import { Verbatim, json } from "./json.js";
 
 /** @typedef {HTMLInputElement | HTMLSelectElement | HTMLTextAreaElement} Control */
@@ -34,7 +35,7 @@ export async function membersOf(controls) {
  * @param {Control} control
  */
 export function textOf(control) {
-  return control.dataset.type ? control.value.trim() : control.value;
+  return control.dataset.type ? control.value.trim() : exactText(control);
 }
 
 /**

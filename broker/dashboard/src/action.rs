@@ -74,8 +74,8 @@ impl Action {
             path: format!("/api/v1/queues/{queue}/groups/{group}/messages/retry"),
             body: object([]),
             question: format!(
-                "This ends the backoff of all failed messages in the group {group}. Each uses up \
-                 an attempt, so deploy the fix first."
+                "This ends the backoff of all failed messages in the group {group}, including those \
+                 that a search hides. Each uses up an attempt, so deploy the fix first."
             ),
             done: "Retried: {retried}.".to_owned(),
             ..Action::default()

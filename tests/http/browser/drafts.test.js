@@ -48,6 +48,46 @@ test("a second editor and the destination survive a redrive", async (t) => {
   assert.deepEqual(await stored("edited"), []);
 });
 
+test("a redrive of several letters or a page load does not discard an edit", async (t) => {
+  await deadLetters(
+    "several",
+    ["a", "b"].map((text) => ({ payload_text: text })),
+  );
+  const { page } = await visit(t, "/queues/several?state=dead");
+  await page.locator(".entry summary").first().click();
+  await page.locator(".entry textarea").first().fill("fixed");
+  const refusal = page.getByText("this would discard your edit");
+  await press(page, "Redrive all of them");
+  await refusal.first().waitFor();
+  await page.getByLabel("Select all on this page").check();
+  await press(page, "Redrive 2 selected");
+  await page.getByText("Destination").click();
+  await page.getByLabel("To another queue").fill("elsewhere");
+
+  /** @type {string[]} */
+  const asked = [];
+  page.on("dialog", (dialog) => asked.push(dialog.type()) && dialog.accept());
+  await page.reload();
+  await page.getByText("Destination: elsewhere").waitFor();
+  assert.deepEqual(asked, ["beforeunload"]);
+  assert.deepEqual(await stored("several"), []);
+});
+
+test("a publish keeps inserted line endings, and needs no room for a key", async (t) => {
+  await api("PUT", "/queues/pasted", { dedup_max_keys: 1 });
+  const { page } = await visit(t, "/queues/pasted/publish", { refusals: [409, 429, 503, 507] });
+  for (const [seq, text] of ["a\r\nb", "c"].entries()) {
+    await page.getByLabel("Payload as text").selectText();
+    await page.keyboard.insertText(text);
+    await page.getByRole("button", { name: "Publish", exact: true }).press("Enter");
+    await page.getByText(`Published as ${seq},`).waitFor();
+  }
+  assert.deepEqual(
+    (await stored("pasted")).map((it) => it.payload_text),
+    ["a\r\nb", "c"],
+  );
+});
+
 test("an edit keeps the line endings of a text", async (t) => {
   await deadLetters(
     "lines",
