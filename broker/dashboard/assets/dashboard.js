@@ -6,9 +6,11 @@ import { startCandidates } from "./candidate.js";
 import { startCharts } from "./chart.js";
 import { startCommands } from "./command.js";
 import { startDeadLetters } from "./dead_letters.js";
+import { startDrafts } from "./drafts.js";
 import { startFocus } from "./focus.js";
 import { startFreshness } from "./freshness.js";
 import { startLive } from "./live.js";
+import { startOnce } from "./once.js";
 import { say } from "./page.js";
 import { startPublishing } from "./publish.js";
 import { isRevealed, startReveal } from "./reveal.js";
@@ -73,6 +75,10 @@ showTheme(theme());
 localize(document);
 // A link to a dead letter opens it.
 if (/^#(letter|record)-\d+$/.test(location.hash)) document.querySelector(location.hash)?.setAttribute("open", "");
+// An outcome is about the values that were sent, so an edit ends it.
+document.addEventListener("input", ({ target }) => target.closest("form, .entry")?.querySelector("output")?.replaceChildren());
+startOnce();
+startDrafts();
 startFocus();
 startActions();
 startCommands();

@@ -44,12 +44,7 @@ struct Services {
 /// Renders the main page of a queue that has calls instead of messages.
 pub(super) async fn show(mut visit: Visit, head: QueueHead) -> Result<Response, ErrorPage> {
     let name = head.name.clone();
-    let request = wire::Status {
-        queue: name.clone(),
-        limit: TROUBLES,
-        merge: true,
-        counts_all_failing: true,
-    };
+    let request = wire::Status { queue: name.clone(), limit: TROUBLES, merge: true };
     let status = visit.ask(op::Status, &request).await?;
     let controls = visit.ask(op::ControlsGet, &wire::QueueName { name: name.clone() }).await?;
 
@@ -69,7 +64,7 @@ pub(super) async fn show(mut visit: Visit, head: QueueHead) -> Result<Response, 
 
     let history = History::of_calls(&visit, &name);
     Ok(page(&CallsPage {
-        status: StatusView::new(&visit, status),
+        status: StatusView::new(&visit, status, &[]),
         services,
         calls: figures(&controls.calls.unwrap_or_default()),
         charts: [history.calls()].into_iter().chain(history.durations("Mean duration")).collect(),

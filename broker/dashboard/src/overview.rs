@@ -111,14 +111,10 @@ pub(super) async fn overview(
     if params.q.trim().is_empty() && params.router.is_empty() {
         // A STATUS request would collect the metrics of all queues a second time.
         let limit = if shows_all { TROUBLES_MAX } else { TROUBLES };
-        let request = wire::Status {
-            limit,
-            merge: true,
-            counts_all_failing: true,
-            ..wire::Status::default()
-        };
+        let request = wire::Status { limit, merge: true, ..wire::Status::default() };
         let status = visit.broker().status_from(visit.caller(), &stats, &checked, &request).await;
-        let status = StatusView::new(&visit, status.map_err(|error| visit.refused(error))?);
+        let status =
+            StatusView::new(&visit, status.map_err(|error| visit.refused(error))?, &stats.queues);
         whole = Some((status, History::of(&mut visit, "", &params.span).await?));
     }
 
@@ -149,7 +145,9 @@ pub(super) async fn overview(
         ("backlog", "By backlog"),
     ];
     Ok(page(&Overview {
-        frame: visit.frame("Queues", Section::Queues),
+        frame: visit
+            .frame("Queues", Section::Queues)
+            .listing(known == 0 || visit.may_everywhere(Right::Monitor)),
         is_empty: all == 0,
         may_create: visit.caller().principal.may_somewhere(Right::Manage),
         queues: known,
