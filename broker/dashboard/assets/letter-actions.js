@@ -7,6 +7,7 @@ import { agreedRate, confirmed, withRate } from "./confirm.js";
 import { editedIn } from "./drafts.js";
 import { done, refresh } from "./page.js";
 import { redrive } from "./redrive.js";
+import { isRevealed } from "./reveal.js";
 
 /**
  * @typedef {Record<string, unknown> & { max?: number, ids?: string[] }} Choice A request body.
@@ -18,6 +19,15 @@ const whole = new Intl.NumberFormat("en-US");
 
 /** The list of dead letters on this page, if there is one. */
 const list = () => document.getElementById("letters");
+
+/**
+ * Returns the route of an action. On a page with real values, it may select and edit by them.
+ * @param {string} queue
+ * @param {string} verb
+ */
+function pathOf(queue, verb) {
+  return `/api/v1/queues/${queue}/dlq/${verb}${isRevealed() ? "?reveal=true" : ""}`;
+}
 
 /**
  * Acts on all dead letters of some queues that match `choice`, and the page's own filters.
@@ -100,6 +110,7 @@ export function commandOfLetters(verb, selections) {
  */
 async function counted(queue, choice) {
   const query = new URLSearchParams(/** @type {Record<string, string>} */ (choice));
+  if (isRevealed()) query.set("reveal", "true");
   /** @type {{ kinds: Array<{ count: number, last_at: string }>, others: number }} */
   const { kinds, others } = await send("GET", `/api/v1/queues/${queue}/dlq/by-error?${query}`);
   const max = kinds.reduce((sum, kind) => sum + kind.count, others);
@@ -143,7 +154,7 @@ async function run({ verb, begin }, selections, command, asksRate) {
   if (rate === null) return;
   await begin();
   const requests = selections.map(({ queue, choice }) => ({
-    path: `/api/v1/queues/${queue}/dlq/redrive`,
+    path: pathOf(queue, "redrive"),
     choice: { ...choice, ...target },
   }));
   return finish(await redrive(requests, rate), count, withRate(command, rate));
@@ -162,7 +173,7 @@ async function purge(selections) {
   let purged = 0;
   let kept = "";
   for (const { queue, choice } of selections) {
-    const answer = await send("POST", `/api/v1/queues/${queue}/dlq/purge`, choice);
+    const answer = await send("POST", pathOf(queue, "purge"), choice);
     purged += answer.purged;
     kept = answer.kept ? ` Kept in ${queue}.dlq: ${answer.kept}. Select them to purge them.` : "";
   }
