@@ -212,3 +212,24 @@ fn a_late_delete_removes_the_dead_letter_unless_it_is_in_flight() {
     }
     assert_eq!((queue.counts(), dead.counts()), ([0, 0, 0], [0, 1, 0]));
 }
+
+#[test]
+fn a_task_does_not_move_a_secret_to_a_queue_that_would_show_it() {
+    let (broker, sqs) = start(&[]);
+    let [dead, other] = ["dead", "other"].map(|name| sqs.create(name, json!({})));
+    sqs.create("logins", dead.as_target(1));
+    let folder = tempfile::tempdir().expect("a folder");
+    let proto = folder.path().join("login.proto");
+    let source = "syntax = 'proto3'; message Login { string code = 1 [debug_redact = true]; }";
+    std::fs::write(&proto, source).expect("the folder is writable");
+    let proto = proto.to_str().expect("the path is text");
+    for queue in ["logins", "dead"] {
+        run_ok(&broker, &["contract", "register", queue, "-p", proto, "-m", "Login"]);
+    }
+    dead.send(r#"{"code": "4711"}"#);
+
+    sqs.ok("StartMessageMoveTask", json!({"SourceArn": dead.arn, "DestinationArn": other.arn}));
+    let failed = task(&sqs, &dead, "FAILED");
+    assert!(failed["FailureReason"].to_string().contains("does not mask"), "{failed}");
+    assert_eq!((dead.counts()[0], other.counts()[0]), (1, 0));
+}

@@ -143,7 +143,10 @@ impl Admin<'_> {
                 .get(requester.session)
                 .ok_or_else(|| ErrorCode::Cancelled.with("the client has gone"))?;
             session.caller.principal.demand(Right::Publish, name)?;
-            self.planner().redrive_target(name)
+            let to = self.planner().redrive_target(name)?;
+            let holder = &self.planner().found(from).name;
+            self.view.screen(requester, holder)?.permit_move(holder, (seq, message), name)?;
+            Ok(to)
         });
         let to = match to {
             Ok(to) => to,
