@@ -35,7 +35,7 @@ pub(crate) struct TokenArgs {
 enum TokenCommand {
     /// Create a token and print its secret once
     #[command(after_help = create::EXAMPLES)]
-    Create(create::CreateArgs),
+    Create(Box<create::CreateArgs>),
     /// List all tokens
     #[command(
         after_help = "Examples:\n  qwer-q token list\n  qwer-q token list --json | jq -r .name"
@@ -64,7 +64,7 @@ enum TokenCommand {
 pub(crate) fn run(args: TokenArgs) -> Result<(), Failure> {
     broker::block_on(async {
         match args.command {
-            TokenCommand::Create(args) => create::run(args).await,
+            TokenCommand::Create(args) => create::run(*args).await,
             TokenCommand::List(args) => list::run(args).await,
             TokenCommand::Show(args) => show::run(args).await,
             TokenCommand::Rotate(args) => rotate::run(args).await,
