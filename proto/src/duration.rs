@@ -1,7 +1,7 @@
 //! Durations as users write them: `500ms`, `30s`, `1m30s`, `1.5h`, `7d`, and a bare `0`.
 //!
 //! The syntax is that of Go's `time.ParseDuration`, with `d` for days and without negative values.
-//! `qwerq-macros` and the dashboard's `assets/units.js` have their own parsers of it.
+//! `qwerq-macros` has its own parser of it.
 
 use std::time::Duration;
 
