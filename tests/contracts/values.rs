@@ -61,7 +61,7 @@ fn json_that_would_change_is_refused_on_every_route() {
         let answer = post(&broker, "messages", &format!(r#"{{"body": {body}}}"#));
         contains_all(&answer.problem(422, "schema-violation").to_string(), &[reason]);
         let answer = sqs.queue("events").call("SendMessage", json!({"MessageBody": body}));
-        contains_all(&answer.text(), &[reason]);
+        contains_all(answer.text(), &[reason]);
     }
     assert_eq!(json_lines(&broker, &words("peek events")), [] as [Value; 0]);
 }
@@ -111,7 +111,7 @@ fn a_stored_time_that_is_out_of_range_is_redriven_but_cannot_be_an_edit() {
 
     let id = json_lines(&broker, &words("dlq list events --json")).remove(0)["id"].clone();
     let edit = json!({"ids": [id], "payload_base64": "CgcIgKDxwrE0"}).to_string();
-    contains_all(&post(&broker, "dlq/redrive", &edit).text(), &["time-range"]);
+    contains_all(post(&broker, "dlq/redrive", &edit).text(), &["time-range"]);
 
     assert!(broker.run(&words("dlq redrive events")).status.success());
     let delivered = json_lines(&broker, &words("consume events -n 1 --json")).remove(0);

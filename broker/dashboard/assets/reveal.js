@@ -15,15 +15,17 @@ function showButton() {
   const button = document.getElementById("reveal");
   if (!button) return;
   button.textContent = isRevealed() ? "Mask again" : "Reveal";
-  button.hidden = !isRevealed() && !/\[masked\]|masked field/.test(document.getElementById("main").textContent);
+  const text = document.getElementById("main")?.textContent ?? "";
+  button.hidden = !isRevealed() && !/\[masked\]|masked field/.test(text);
 }
 
+/** @param {Event} event */
 function clicked({ target }) {
-  const button = target.closest("button[data-reveal]");
-  if (!button) return;
+  const button = target instanceof Element && target.closest("button[data-reveal]");
+  if (!(button instanceof HTMLElement)) return;
   const address = new URL(location.href);
   if (isRevealed()) address.searchParams.delete("reveal");
   else address.searchParams.set("reveal", "true");
-  address.hash = button.dataset.reveal;
+  address.hash = button.dataset.reveal ?? "";
   location.replace(address);
 }

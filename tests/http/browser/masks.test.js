@@ -12,6 +12,7 @@ const SECRET = /ZZZZZZZZZZZZ_code/;
  * Opens a page as the admin.
  * @param {import("node:test").TestContext} t
  * @param {string} path
+ * @returns {Promise<import("playwright-core").Page>}
  */
 async function visit(t, path) {
   const { page } = await newPage(t, { refusals: [401, 503] });
@@ -24,7 +25,8 @@ async function visit(t, path) {
 test("a dead letter is revealed before it is edited", async (t) => {
   const page = await visit(t, "/queues/orders?state=dead");
   /** @param {string | RegExp} name */
-  const click = (name) => leads(page, () => page.getByRole("button", { name, exact: true }).click());
+  const click = (name) =>
+    leads(page, () => page.getByRole("button", { name, exact: true }).click());
   assert.doesNotMatch(await page.content(), SECRET);
   await click("Reveal");
   assert.match(await page.content(), SECRET);
@@ -48,7 +50,9 @@ test("a login stays on this origin", async (t) => {
 
 test("a failed sign-out shows an error", async (t) => {
   const page = await visit(t, "/settings");
-  await page.route("**/api/v1/logout", (route) => route.fulfill({ status: 503, body: "the proxy is down" }));
+  await page.route("**/api/v1/logout", (route) =>
+    route.fulfill({ status: 503, body: "the proxy is down" }),
+  );
   await page.getByRole("button", { name: "Sign out" }).click();
   await page.getByText("You are still signed in: the proxy is down").waitFor();
   assert.equal(page.url(), `${broker.origin}/settings`);
