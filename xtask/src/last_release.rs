@@ -234,10 +234,11 @@ fn rename_private_names(tree: &Path) -> Result<()> {
             bail!("{RENAMES}: expected `FILE | OLD TEXT | NEW TEXT`: {line}");
         };
 
+        let [old, new] = [old, new].map(|text| text.replace("\\n", "\n"));
         let file = tree.join("sdk-templates").join(file);
         let text = fs::read_to_string(&file).with_context(|| format!("{RENAMES}: {line}"))?;
-        ensure!(text.contains(old), "{RENAMES}: the file has no such text: {line}");
-        fs::write(file, text.replace(old, &new.replace("\\n", "\n")))?;
+        ensure!(text.contains(&old), "{RENAMES}: the file has no such text: {line}");
+        fs::write(file, text.replace(&old, &new))?;
     }
     Ok(())
 }
