@@ -198,6 +198,44 @@ fn a_long_backoff_fails_the_check_also_after_a_restart_but_chosen_delays_do_not(
     assert_eq!(broker.metric(gauge), 0.0);
 }
 
+/// Fails `count` new jobs of one job type of the router `photos`.
+fn fail_jobs(broker: &Broker, worker: &mut Raw, job: usize, count: usize) {
+    run(broker, &format!("group create billing -q photos.job{job}"));
+    let jobs = fetch_new(worker, &format!("photos.job{job}"), count);
+    fail(worker, &jobs, "bug");
+}
+
+#[test]
+fn the_long_backoffs_of_a_router_are_summed_by_group() {
+    let broker = Broker::start(LONG_WAITS);
+    apply_router(&broker, 6);
+    let mut worker = Raw::hello(broker.address);
+    for job in 0..3 {
+        fail_jobs(&broker, &mut worker, job, 3);
+    }
+    // Neither another group nor a queue that only shares the prefix belongs to the sum.
+    let unrelated = fetch_new(&mut worker, "photos.unrelated", 3);
+    fail(&mut worker, &unrelated, "bug");
+    run(&broker, "group create other -q photos.job5");
+    worker.publish_payloads("photos.job5", &[&b""[..]]);
+    let fetched = post(&broker, "", "/api/v1/queues/photos.job5/fetch", &json!({"group": "other"}));
+    let nack = json!({"lease_ids": [fetched.ok()["messages"][0]["lease_id"]]});
+    post(&broker, "", "/api/v1/queues/photos.job5/nack", &nack).ok();
+    let has_problem = || broker.get("/api/v1/status").1.contains("long-backoff");
+    assert!(!has_problem());
+
+    fail_jobs(&broker, &mut worker, 3, 1);
+    let retry = "message retry photos --router -g billing --all";
+    contains_all(
+        &run(&broker, "status"),
+        &["4 job types of photos have 10 failed messages in backoff", retry],
+    );
+    let gauge = "qwerq_group_long_backoff{queue=\"photos.job3\",group=\"billing\"}";
+    assert_eq!(broker.metric(gauge), 1.0);
+    run(&broker, retry);
+    assert!(!has_problem());
+}
+
 #[test]
 fn retry_all_retries_each_message_once_although_the_worker_still_fails() {
     const COUNT: usize = 5_000;
@@ -377,6 +415,31 @@ mod slow {
             &as_admin("message retry photos --all"),
             &["30 messages of photos are due now"],
         );
+    }
+
+    #[test]
+    fn a_router_with_few_failures_in_each_job_type_is_failing_until_most_jobs_succeed() {
+        let broker = Broker::start(LONG_WAITS);
+        apply_router(&broker, 6);
+        let mut worker = Raw::hello(broker.address);
+        for job in 0..6 {
+            fail_jobs(&broker, &mut worker, job, 8);
+        }
+        let problems = || broker.get("/api/v1/status").1.matches("all-failing").count();
+        assert_eq!(problems(), 0);
+
+        until("all job types have the problem", || problems() == 6);
+        let title = "6 job types of photos are failing most of their messages";
+        contains_all(&run(&broker, "status"), &[title]);
+        let gauge = "qwerq_group_all_failing{queue=\"photos.job5\",group=\"billing\"}";
+        assert_eq!(broker.metric(gauge), 1.0);
+
+        // One more failure keeps this job type in the sum, with its successes.
+        let mut worker = Raw::hello(broker.address);
+        let jobs = fetch_new(&mut worker, "photos.job0", 61);
+        fail(&mut worker, &jobs[..1], "bug");
+        settle(&mut worker, Opcode::Ack, &jobs[1..], wire::Settle::default());
+        assert_eq!(problems(), 0);
     }
 
     #[test]

@@ -19,6 +19,7 @@ use super::{History, QUEUES_MAX};
 use crate::metrics::{Activity, Baseline, QueueStats};
 use crate::problems::{Surroundings, check_queue};
 use crate::shard::Shard;
+use crate::shard::inspect::router_failures::RouterFailures;
 
 /// The number of queues that one turn samples, so that other commands wait much less than a
 /// millisecond.
@@ -263,8 +264,9 @@ impl Shard {
         let now = self.clock.now();
         let after = Arc::clone(&pass.after);
         let before = pass.candidates.len();
+        let mut routers = RouterFailures::default();
         for queue in self.state.queues_after(&after).take(QUEUES_PER_TURN) {
-            let stats = self.view().queue_stats(queue, false);
+            let stats = self.view().stats_in_pass(queue, false, &mut routers);
             let wait_ms = self.view().oldest_wait_ms(queue, now);
             let severity = pass
                 .surroundings

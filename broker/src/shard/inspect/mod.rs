@@ -20,6 +20,7 @@ pub(super) mod owners;
 pub(super) mod queues;
 pub(super) mod records;
 pub(super) mod retrying;
+pub(super) mod router_failures;
 pub(super) mod schedules;
 mod seek_warnings;
 pub(super) mod stats;

@@ -9,6 +9,7 @@ use qwerq_core::wire_options::options_on_wire;
 use qwerq_core::{Millis, Obstacle, Queue, Rejection};
 use qwerq_proto::{ErrorCode, wire};
 
+use super::router_failures::RouterFailures;
 use super::{View, contracts, owners};
 use crate::limits::{GROUPS_LISTED_MAX, LISTED_BYTES_MAX, LISTED_WHOLE_BYTES_MAX};
 use crate::policies::QueueView;
@@ -26,7 +27,7 @@ const QUEUE_TAGS_BYTES: usize = 8;
 
 impl View<'_> {
     pub(in crate::shard) fn queue_info(&self, name: &str) -> Handled<wire::QueueInfo> {
-        Ok(self.info(queue_of(self.state, name)?))
+        Ok(self.info(queue_of(self.state, name)?, &mut RouterFailures::default()))
     }
 
     /// The requested queues that the caller may see. A long list comes in pages, because the shard
@@ -61,6 +62,7 @@ impl View<'_> {
         let mut labels = Vec::new();
         let mut declarations = Vec::new();
         let mut bytes = 0;
+        let mut routers = RouterFailures::default();
         let config = &self.deps.config;
         let defaults =
             list.with_setup.then(|| options_on_wire(&config.queue_defaults, config.schema_mode));
@@ -74,7 +76,7 @@ impl View<'_> {
         while queues.len() < limit
             && let Some(queue) = found.next()
         {
-            let info = self.info(queue);
+            let info = self.info(queue, &mut routers);
             let set = Some(self.controls_for(principal, queue))
                 .filter(|set| set.pause.is_some() || !set.groups.is_empty());
             bytes += info.encoded_len()
@@ -111,8 +113,8 @@ impl View<'_> {
         Ok(wire::QueueListResponse { queues, next, controls, labels, defaults, declarations })
     }
 
-    fn info(&self, queue: &Queue) -> wire::QueueInfo {
-        let stats = self.queue_stats(queue, true);
+    fn info(&self, queue: &Queue, routers: &mut RouterFailures) -> wire::QueueInfo {
+        let stats = self.stats_in_pass(queue, true, routers);
         let group_owners = owners::group_owners(queue);
         let owner_of_group = |name: &str| group_owners.get(&queue.group(name)?.id).copied();
         let groups =

@@ -6,8 +6,12 @@ use qwerq_core::{Group, Millis, Queue};
 use qwerq_proto::router;
 
 use super::View;
-use crate::metrics::{Failures, GroupGap, GroupStats, GroupsOf, Occurrences, QueueStats, Stats};
+use super::router_failures::RouterFailures;
+use crate::metrics::{
+    FailingGroup, Failures, GroupGap, GroupStats, GroupsOf, Occurrences, QueueStats, Stats,
+};
 use crate::problems::LATELY_MS;
+use crate::shard::monitoring::recent_outcomes::FAILING_MIN;
 use crate::shard::schedules::{overdue_schedule, schedules_ahead};
 
 /// The maximum number of queues per reply, so that other commands wait about a millisecond at most.
@@ -26,8 +30,9 @@ impl View<'_> {
     ) {
         let count = self.state.queue_count();
         stats.queues.reserve(count.min(QUEUES_AT_ONCE));
+        let mut routers = RouterFailures::default();
         for queue in self.state.queues_after(after).take(QUEUES_AT_ONCE) {
-            let queue_stats = self.queue_stats(queue, groups_of.wants(count));
+            let queue_stats = self.stats_in_pass(queue, groups_of.wants(count), &mut routers);
             stats.consumers += queue_stats.consumers;
             stats.groups += queue_stats.group_count;
             stats.lag += queue_stats.lag;
@@ -38,6 +43,16 @@ impl View<'_> {
 
     /// Computes a queue's statistics, including those of each group if `groups` is set.
     pub(in crate::shard) fn queue_stats(&self, queue: &Queue, groups: bool) -> QueueStats {
+        self.stats_in_pass(queue, groups, &mut RouterFailures::default())
+    }
+
+    /// Like [`View::queue_stats`], for a pass over many queues, which share `routers`.
+    pub(in crate::shard) fn stats_in_pass(
+        &self,
+        queue: &Queue,
+        groups: bool,
+        routers: &mut RouterFailures,
+    ) -> QueueStats {
         let is_stream = queue.options.mode == Mode::Stream;
         let now = self.clock.now();
         let (schedules, schedules_waiting) = self.agenda.count(queue.id);
@@ -85,7 +100,7 @@ impl View<'_> {
         stats.unmatched_lately = stats.activity.unmatched_dropped.if_recent(now);
         stats.unevaluated_lately = stats.activity.unevaluated.if_recent(now);
 
-        let largest_lag = self.add_group_stats(&mut stats, queue, now, groups);
+        let largest_lag = self.add_group_stats(&mut stats, queue, now, groups, routers);
         if queue.groups().is_empty() {
             // The first group will find all messages ready. A stream keeps messages by design, so
             // they do not count as unclaimed.
@@ -119,6 +134,7 @@ impl View<'_> {
         queue: &Queue,
         now: Millis,
         list_groups: bool,
+        routers: &mut RouterFailures,
     ) -> u64 {
         let mut largest_lag = 0;
         for group in queue.groups().values() {
@@ -142,7 +158,7 @@ impl View<'_> {
                     .into_iter()
                     .map(|symptom| (group.id, symptom)),
             );
-            let failures = self.add_failures(stats, queue, group, now);
+            let failures = self.add_failures(stats, queue, group, now, routers);
             stats.behind_ms = stats.behind_ms.max(of_group.behind_ms());
             stats.paused_groups += u64::from(of_group.is_paused);
             stats.limited_groups += u64::from(of_group.is_at_limit);
@@ -174,10 +190,12 @@ impl View<'_> {
         queue: &Queue,
         group: &Group,
         now: Millis,
+        routers: &mut RouterFailures,
     ) -> Option<Failures> {
+        let mut of_router = || routers.of(self, queue, group, now);
         match self.recent_outcomes.failures(queue, group, now) {
-            Some(failing) if failing.is_outage => {
-                stats.failing_groups.push(failing);
+            Some(failing) if failing.is_outage || of_router().is_outage => {
+                stats.failing_groups.push(FailingGroup { is_outage: true, ..failing });
                 Some(Failures::Outage)
             }
             // A single message may simply be bad.
@@ -186,7 +204,11 @@ impl View<'_> {
                 Some(Failures::Expiring)
             }
             _ => {
-                stats.long_backoffs.push(self.long_backoff(queue, group, now)?);
+                let waits = self.long_waits(queue, group, now);
+                if waits == 0 || (waits < FAILING_MIN && of_router().long_waits < FAILING_MIN) {
+                    return None;
+                }
+                stats.long_backoffs.push(self.long_backoff(group));
                 Some(Failures::LongBackoff)
             }
         }

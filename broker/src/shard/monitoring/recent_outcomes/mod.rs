@@ -238,12 +238,7 @@ impl RecentOutcomes {
         group: &Group,
         now: Millis,
     ) -> Option<FailingGroup> {
-        let outcomes = self.of(GroupKey { queue: queue.id, group: group.id })?;
-        let tally = outcomes.tally(group, now);
-        if outcomes.has_calmed_down(&tally, now) || queue.rules(group).pause().holds(now) {
-            return None;
-        }
-
+        let (outcomes, tally) = self.current(queue, group, now)?;
         let first = tally.since.filter(|_| tally.is_mostly_failing())?;
         let since = outcomes.since.map_or(first, |since| since.min(first));
         Some(FailingGroup {
@@ -255,6 +250,32 @@ impl RecentOutcomes {
             expired: tally.expired,
             evicted: tally.evicted,
         })
+    }
+
+    /// Whether these groups have an outage when their outcomes are summed.
+    pub(in crate::shard) fn is_joint_outage(
+        &self,
+        groups: &[(&Queue, &Group)],
+        now: Millis,
+    ) -> bool {
+        let mut sum = Tally::default();
+        for (_, tally) in groups.iter().filter_map(|(queue, group)| self.current(queue, group, now))
+        {
+            sum.acked += tally.acked;
+            sum.failing += tally.failing;
+            sum.since = earlier(sum.since, tally.since);
+        }
+        sum.is_outage(now)
+    }
+
+    /// Returns a group's outcomes and their tally, unless it has calmed down or is paused.
+    fn current(&self, queue: &Queue, group: &Group, now: Millis) -> Option<(&Outcomes, Tally)> {
+        let outcomes = self.of(GroupKey { queue: queue.id, group: group.id })?;
+        let tally = outcomes.tally(group, now);
+        if outcomes.has_calmed_down(&tally, now) || queue.rules(group).pause().holds(now) {
+            return None;
+        }
+        Some((outcomes, tally))
     }
 }
 

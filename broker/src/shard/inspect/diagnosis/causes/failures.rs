@@ -86,30 +86,24 @@ impl<'a> View<'a> {
         typical.1
     }
 
-    /// Counts the failed messages in backoff, if many of them have a long wait left and the group
-    /// is not paused.
-    pub(in crate::shard) fn long_backoff(
-        &self,
-        queue: &Queue,
-        group: &Group,
-        now: Millis,
-    ) -> Option<LongBackoff> {
-        if (group.attempts().len() as u64) < FAILING_MIN || queue.rules(group).pause().holds(now) {
-            return None;
+    /// Counts the failed messages that have a long backoff left, up to `FAILING_MIN`. A paused
+    /// group has none.
+    pub(in crate::shard) fn long_waits(&self, queue: &Queue, group: &Group, now: Millis) -> u64 {
+        if queue.rules(group).pause().holds(now) {
+            return 0;
         }
-        let due_after = |time: Millis| {
-            let attempts = group.attempts().iter().take(COUNTED_MAX);
-            attempts.filter(move |(_, attempt)| is_failing(attempt) && attempt.not_before > time)
-        };
+        let waits = due_after(group, now + LATE_MS).take(EXAMINED_MAX);
+        let backoffs = waits.filter(|(seq, it)| self.is_backoff(queue, group, **seq, it));
+        backoffs.take(usize::try_from(FAILING_MIN).expect("it is small")).count() as u64
+    }
 
-        let long_waits = due_after(now + LATE_MS).take(EXAMINED_MAX);
-        let mut backoffs = long_waits.filter(|(seq, it)| self.is_backoff(queue, group, **seq, it));
-        backoffs.nth(usize::try_from(FAILING_MIN - 1).expect("it is small"))?;
-        Some(LongBackoff {
+    /// Counts all failed messages of a group that are in backoff.
+    pub(in crate::shard) fn long_backoff(&self, group: &Group) -> LongBackoff {
+        LongBackoff {
             group: group.id,
-            waiting: due_after(now).count() as u64,
+            waiting: due_after(group, self.clock.now()).count() as u64,
             is_partial: group.attempts().len() > COUNTED_MAX,
-        })
+        }
     }
 
     /// Whether the broker has set the wait of a message, and not its handler. A restart loses that
@@ -140,6 +134,12 @@ pub(super) fn describe_backoff(
         .remedy(remedy::retry_all(&queue.name, &group.name))
         .remedy(remedy::retrying_by_error(&queue.name, &group.name));
     Some(())
+}
+
+/// Returns the failed messages whose next attempt is due after `time`.
+fn due_after(group: &Group, time: Millis) -> impl Iterator<Item = (&Seq, &Attempt)> {
+    let attempts = group.attempts().iter().take(COUNTED_MAX);
+    attempts.filter(move |(_, attempt)| is_failing(attempt) && attempt.not_before > time)
 }
 
 /// Lists what became of the failed messages, as in `12 are being retried, and 3 were just dropped`.
