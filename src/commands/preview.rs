@@ -4,8 +4,8 @@
 use std::time::SystemTime;
 
 use qwerq::Client;
+use qwerq_cli_support::group_expiry;
 use qwerq_proto::{change_effect, wire};
-use qwerq_text::quantity::counted;
 
 use super::contract::now_ms;
 use super::control;
@@ -57,16 +57,8 @@ pub(super) async fn expiring_groups(
     expiry_ms: u64,
 ) -> Result<Vec<String>, qwerq::Error> {
     let clients = client.schema_clients(&queue.name).await?;
-    let mut expiring = Vec::new();
-    for group in queue.groups.iter().filter(|it| it.lag > 0 && it.consumers == 0) {
-        let consumers = clients.iter().filter(|it| it.group == group.name);
-        let used_ms = consumers.map(|it| it.last_seen_ms).fold(queue.created_at_ms, u64::max);
-        if used_ms.saturating_add(expiry_ms) <= now_ms(SystemTime::now()) {
-            let backlog = counted(group.lag, "waiting message", "waiting messages");
-            expiring.push(format!("group {} with {backlog}", group.name));
-        }
-    }
-    Ok(expiring)
+    let expiring = group_expiry::expiring(queue, &clients, expiry_ms, now_ms(SystemTime::now()));
+    Ok(expiring.into_iter().map(group_expiry::describe).collect())
 }
 
 /// Implements `--dry-run`. `subject` names the queue or group to update.

@@ -11,12 +11,14 @@
 // | data-queues | the request is sent once per queue, with `{queue}` in the path replaced by its name |
 // | data-confirm, data-confirm-text | the visitor must type this name first |
 // | data-question, data-yes | the visitor must confirm first; with data-asks-if, only if that count is above 0 |
-// | data-preview | a path that returns the counts for the text of the dialog |
+// | data-preview | a path that returns the counts for the text of the dialog; `{body}` is the JSON of the request |
+// | data-destructive | the button of the dialog is marked as dangerous |
 // | data-done, data-not-removed | the notice shown afterwards; the second if the response has `removed: false` |
 
 import { send } from "./api.js";
 import { commandOf } from "./command.js";
 import { agreed, confirmed } from "./confirm.js";
+import { encoded } from "./json.js";
 import { onMatching } from "./letter-actions.js";
 import { once } from "./once.js";
 import { done, refresh, say } from "./page.js";
@@ -78,14 +80,15 @@ async function sendForEach({ method, path, queues }, body) {
 async function isMeant(data, values, command, isDestructive) {
   const template = data.confirmText || data.question;
   if (!template) return true;
-  const count = async () => ({ ...values, ...(data.preview ? await send("GET", filled(data.preview, { ...values })) : {}) });
+  const count = async () => ({ ...values, ...(data.preview ? await send("GET", filled(data.preview, { ...values, body: encoded(values) })) : {}) });
   const before = await count();
   if (data.asksIf && before[data.asksIf] === 0) return true;
   const text = sentence(template, before);
   if (!(await (data.confirm ? confirmed(data.confirm, text, command) : agreed(text, data.yes, command, isDestructive)))) return false;
 
   const after = await count();
-  if (![...template.matchAll(PLACEHOLDER)].some(([, path]) => valueAt(path, after) > valueAt(path, before))) return true;
+  const counts = data.asksIf ? [data.asksIf] : [...template.matchAll(PLACEHOLDER)].map(([, path]) => path);
+  if (!counts.some((path) => valueAt(path, after) > valueAt(path, before))) return true;
   const again = sentence(template, after).replace(/ Type [^.]*:$/, "");
   return agreed(`Nothing was done yet, because more messages have arrived. ${again} This includes any that arrive until you confirm.`, "Confirm again", command, true);
 }
@@ -94,7 +97,7 @@ async function act(form, submitter, data, begin) {
   const command = commandOf(form, submitter);
   const sent = given(form).map((control) => [control, control.value]);
   const body = { ...JSON.parse(data.body || "{}"), ...(await membersOf(given(form))) };
-  if (!(await isMeant(data, body, command, submitter?.classList.contains("danger")))) return;
+  if (!(await isMeant(data, body, command, "destructive" in data || submitter?.classList.contains("danger")))) return;
   await begin();
   const answer = await (data.queues ? sendForEach(data, body) : send(data.method, filled(data.path, body), body)).catch((problem) => {
     form.elements[problem.body?.details?.field]?.focus();

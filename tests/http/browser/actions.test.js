@@ -146,3 +146,47 @@ test("a page does not bring its deleted queue back", async (t) => {
   await page.locator("output[data-kind=bad]").getByText("gone", { exact: true }).waitFor();
   assert.deepEqual((await api("GET", "/queues?search=gone")).queues, []);
 });
+
+test("options that delete messages, a backlog or records ask with the count", async (t) => {
+  await api("PUT", "/queues/aged", { mode: "stream", on_full: "drop-oldest" });
+  await api("PUT", "/queues/aged/groups/crm", {});
+  await fill("aged", 100);
+  await api("PUT", "/queues/recorded", { keep_finished_ms: 60_000 });
+  await deadLetters("recorded", [{ payload_text: "x" }]);
+  const { page } = await visit(t, "/");
+  const dialog = page.getByRole("dialog");
+  /**
+   * @param {string} queue
+   * @param {string} option
+   * @param {string} text
+   */
+  const save = async (queue, option, text) => {
+    await page.goto(`/queues/${queue}/options`);
+    await page.locator(`[data-key=${option}]`).fill(text);
+    await press(page, "Save changes");
+  };
+
+  for (const [queue, option, text, question] of [
+    ["aged", "max_age", "1ms", "remove 100 stored messages; group crm loses 100 waiting messages"],
+    ["aged", "group_expiry", "1ms", "group_expiry deletes group crm with 100 waiting messages"],
+    ["recorded", "keep_finished", "none", "erases the queue's 1 record"],
+  ]) {
+    const before = (await api("GET", `/queues/${queue}`)).options;
+    await save(queue, option, text);
+    await dialog.getByText(question).waitFor();
+    await dialog.getByRole("button", { name: "Cancel" }).click();
+    assert.deepEqual((await api("GET", `/queues/${queue}`)).options, before);
+  }
+
+  await save("aged", "max_messages", "500");
+  await notice(page, "The options were saved.");
+
+  await save("aged", "max_messages", "10");
+  await dialog.getByText("remove 90 stored messages").waitFor();
+  await screenshot(page, "options-ask");
+  await fill("aged", 5);
+  await confirm(page, "remove 90 stored messages");
+  await confirm(page, "remove 95 stored messages");
+  await notice(page, "The options were saved.");
+  assert.equal((await api("GET", "/queues/aged")).options.max_messages, 10);
+});
