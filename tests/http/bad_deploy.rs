@@ -198,6 +198,35 @@ fn a_long_backoff_fails_the_check_also_after_a_restart_but_chosen_delays_do_not(
     assert_eq!(broker.metric(gauge), 0.0);
 }
 
+#[test]
+fn one_end_of_a_backoff_never_makes_it_descend() {
+    let broker = Broker::start(&[]);
+    let send = |method: &str, path: &str, body: Value| {
+        let headers = [("content-type", "application/json")];
+        ask(broker.http, method, path, &headers, body.to_string().as_bytes())
+    };
+    let backoff = |answer: Answer| {
+        let options = &answer.ok()["options"];
+        json!([options["retry_backoff_first_ms"], options["retry_backoff_max_ms"]])
+    };
+    let first = |ms: u64| json!({"retry_backoff_first_ms": ms});
+    let max = |ms: u64| json!({"retry_backoff_max_ms": ms});
+
+    let queue = "/api/v1/queues/orders";
+    send("PUT", queue, max(10)).problem(400, "invalid-argument");
+    for _ in 0..2 {
+        assert_eq!(backoff(send("PUT", queue, first(7_200_000))), json!([7_200_000, 7_200_000]));
+    }
+    run(&broker, "group create billing -q orders");
+    for (path, longer) in [(queue, 8_000_000), ("/api/v1/queues/orders/groups/billing", 9_000_000)]
+    {
+        send("PATCH", path, max(10)).problem(400, "invalid-argument");
+        assert_eq!(backoff(send("PATCH", path, first(longer))), json!([longer, longer]));
+        assert_eq!(backoff(send("PATCH", path, first(20))), json!([20, longer]));
+        assert_eq!(backoff(send("PATCH", path, max(20))), json!([20, 20]));
+    }
+}
+
 /// Fails `count` new jobs of one job type of the router `photos`.
 fn fail_jobs(broker: &Broker, worker: &mut Raw, job: usize, count: usize) {
     run(broker, &format!("group create billing -q photos.job{job}"));

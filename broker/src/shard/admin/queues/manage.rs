@@ -4,6 +4,7 @@ use qwerq_core::wire_options::{has_lane_options, merged};
 use qwerq_core::{Body, Queue, QueueId, QueueOptions};
 use qwerq_proto::{ErrorCode, wire};
 
+use super::backoff::with_both_ends;
 use super::labels::changed_labels;
 use crate::session::{Operation, Requester};
 use crate::shard::Fault;
@@ -118,11 +119,11 @@ impl Planner<'_> {
         let given = create.options.clone().unwrap_or_default();
         match self.view.state.queue_named(&create.name) {
             None => {
-                let options = merged(&self.view.deps.config.queue_defaults, &given, true)?;
+                let options = changed(&self.view.deps.config.queue_defaults, &given, true)?;
                 self.check_dead_letter_queue(&create.name, &options.dead_letter_queue)?;
                 Ok(Some(self.view.state.create_queue(&create.name, options)))
             }
-            Some(queue) if merged(&queue.options, &given, false)? == queue.options => Ok(None),
+            Some(queue) if changed(&queue.options, &given, false)? == queue.options => Ok(None),
             Some(_) => Err(ErrorCode::QueueExists
                 .with(format!(
                     "queue `{0}` exists with other options; see `qwer-q queue info {0}`, and \
@@ -148,7 +149,7 @@ impl Planner<'_> {
         given: &wire::QueueOptions,
         may_change_mode: bool,
     ) -> Result<QueueOptions, wire::Error> {
-        let options = merged(&queue.options, given, false)?;
+        let options = changed(&queue.options, given, false)?;
         if options.mode != queue.options.mode {
             if !may_change_mode {
                 let text =
@@ -205,4 +206,14 @@ impl Planner<'_> {
             self.view.sessions.get(requester.session).map(|session| session.caller.to_string());
         tracing::info!(queue, by, "{what}");
     }
+}
+
+/// Returns `base` with the options of a request, which may set only one end of the backoff.
+fn changed(
+    base: &QueueOptions,
+    given: &wire::QueueOptions,
+    is_new: bool,
+) -> Result<QueueOptions, wire::Error> {
+    let stored_ms = (base.retry_backoff_first_ms, base.retry_backoff_max_ms);
+    merged(base, &with_both_ends(given, stored_ms), is_new)
 }

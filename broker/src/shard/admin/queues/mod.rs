@@ -1,5 +1,6 @@
 //! Creates, updates, purges and deletes queues, and manages their labels, pauses and limits.
 
+mod backoff;
 pub(super) mod control;
 mod copies;
 mod declaration;

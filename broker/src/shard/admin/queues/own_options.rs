@@ -9,6 +9,7 @@ use qwerq_proto::controls::INHERIT;
 use qwerq_proto::queue_option::{Scope, given};
 use qwerq_proto::{ErrorCode, excerpt, wire};
 
+use super::backoff::with_both_ends;
 use crate::shard::audit::value;
 use crate::shard::inspect::controls::own_options_on_wire;
 
@@ -21,8 +22,6 @@ pub(in crate::shard::admin) fn changed(
     queue_backoff_ms: (u64, u64),
 ) -> Result<GroupOptions, wire::Error> {
     let mut options = own_options_on_wire(before);
-    let mut set = changes.set.clone().unwrap_or_default();
-    check_backoff(&set, before.retry_backoff_ms.unwrap_or(queue_backoff_ms))?;
     for name in &changes.inherit {
         let option = scope
             .options()
@@ -35,6 +34,11 @@ pub(in crate::shard::admin) fn changed(
         options.retry_backoff_first_ms = None;
         options.retry_backoff_max_ms = None;
     }
+    let own_backoff_ms = options.retry_backoff_first_ms.zip(options.retry_backoff_max_ms);
+    let stored_ms = own_backoff_ms.unwrap_or(queue_backoff_ms);
+    let mut set = with_both_ends(&changes.set.clone().unwrap_or_default(), stored_ms);
+    check_backoff(&set, stored_ms)?;
+
     for option in scope.options() {
         option.transfer(&mut set, &mut options);
     }
