@@ -20,7 +20,7 @@ import { commandOf } from "./command.js";
 import { agreed, confirmed } from "./confirm.js";
 import { encoded } from "./json.js";
 import { onMatching } from "./letter-actions.js";
-import { once } from "./once.js";
+import { once, runSchedule } from "./once.js";
 import { done, refresh, say } from "./page.js";
 import { membersOf } from "./values.js";
 
@@ -95,6 +95,9 @@ async function isMeant(data, values, command, isDestructive) {
 
 async function act(form, submitter, data, begin) {
   const command = commandOf(form, submitter);
+  const [, schedule] = /^(.*\/schedules\/[^/]+)\/run$/.exec(data.path) ?? [];
+  if (schedule) return (await runSchedule(schedule, command, begin)) && done(data.done, command);
+
   const sent = given(form).map((control) => [control, control.value]);
   const body = { ...JSON.parse(data.body || "{}"), ...(await membersOf(given(form))) };
   if (!(await isMeant(data, body, command, "destructive" in data || submitter?.classList.contains("danger")))) return;

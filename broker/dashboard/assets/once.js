@@ -1,6 +1,7 @@
 // Lets each action run once, however it is pressed, and only on the queue that the page shows.
 
 import { send } from "./api.js";
+import { agreed } from "./confirm.js";
 import { regainFocus } from "./focus.js";
 import { say, write } from "./page.js";
 
@@ -9,6 +10,12 @@ import { say, write } from "./page.js";
  * @type {Set<string>}
  */
 const running = new Set();
+
+/**
+ * For each schedule whose last "Run now" has failed, its number of runs before that request.
+ * @type {Map<string, number>}
+ */
+const runsBeforeFailure = new Map();
 
 /** Ignores the second click of a double click, and a key that is held down. */
 export function startOnce() {
@@ -55,6 +62,28 @@ export async function once(name, { buttons, output }, action) {
     for (const button of enabled) button.disabled = false;
     regainFocus();
   }
+}
+
+/**
+ * Runs a schedule. That request has no idempotency key, so a repeat after a lost response asks
+ * first if the schedule has published since.
+ * @param {string} schedule Its path in the API.
+ * @param {string} command
+ * @param {() => Promise<void>} begin
+ * @returns {Promise<boolean>} False if the visitor has cancelled.
+ */
+export async function runSchedule(schedule, command, begin) {
+  const { runs } = await send("GET", schedule);
+  const question =
+    "Your last attempt showed an error, but the schedule has published since. Publish again?";
+  const hasRun = runs > (runsBeforeFailure.get(schedule) ?? runs);
+  if (hasRun && !(await agreed(question, "Run again", command, false))) return false;
+
+  await begin();
+  runsBeforeFailure.set(schedule, runs);
+  await send("POST", `${schedule}/run`);
+  runsBeforeFailure.delete(schedule);
+  return true;
 }
 
 /** Throws if the page's queue is gone, because some requests would create a new one. */

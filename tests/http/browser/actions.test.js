@@ -190,3 +190,29 @@ test("options that delete messages, a backlog or records ask with the count", as
   await notice(page, "The options were saved.");
   assert.equal((await api("GET", "/queues/aged")).options.max_messages, 10);
 });
+
+test("Run now asks before it repeats a run whose response was lost", async (t) => {
+  await api("PUT", "/queues/lost", {});
+  await api("PUT", "/queues/lost/schedules/daily", { every_ms: 86_400_000, payload_text: "run" });
+  const { page, problems } = await visit(t, "/queues/lost/schedules");
+  /** @param {(route: import("playwright-core").Route) => Promise<void>} lose */
+  const runAndLose = async (lose) => {
+    await page.reload();
+    await page.route("**/run", lose, { times: 1 });
+    await press(page, /^Run now/);
+    await page.getByText("may or may not have taken effect").waitFor();
+    await press(page, /^Run now/);
+  };
+
+  await runAndLose((route) => route.abort());
+  await notice(page, "published its message");
+  assert.equal((await stored("lost")).length, 1);
+
+  await runAndLose((route) => route.fetch().then(() => route.abort()));
+  await page.getByRole("dialog").getByText("has published since").waitFor();
+  assert.equal((await stored("lost")).length, 2);
+  await confirm(page, "has published since");
+  await notice(page, "published its message");
+  assert.equal((await stored("lost")).length, 3);
+  assert.match(problems.splice(0).join(), /ERR_FAILED/);
+});
