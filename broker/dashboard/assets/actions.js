@@ -8,6 +8,7 @@
 // |---|---|
 // | data-body | JSON that is merged with the form's values |
 // | data-changed | only the values that differ from their data-initial are sent |
+// | data-creates | the request is refused if a queue has the form's `name` already |
 // | data-queues | the request is sent once per queue, with `{queue}` in the path replaced by its name |
 // | data-confirm, data-confirm-text | the visitor must type this name first |
 // | data-question, data-yes | the visitor must confirm first; with data-asks-if, only if that count is above 0 |
@@ -93,6 +94,13 @@ async function isMeant(data, values, command, isDestructive) {
   return agreed(`Nothing was done yet, because more messages have arrived. ${again} This includes any that arrive until you confirm.`, "Confirm again", command, true);
 }
 
+/** Throws if the queue exists, in which case the API would report success. */
+async function checkIsNew(name) {
+  const { queues } = await send("GET", `/api/v1/queues?limit=1000&search=${encodeURIComponent(name)}`);
+  const found = queues.find((queue) => queue.name === name);
+  if (found) throw new Error(`The ${found.options.mode} ${name} exists already. Choose another name.`);
+}
+
 async function act(form, submitter, data, begin) {
   const command = commandOf(form, submitter);
   const [, schedule] = /^(.*\/schedules\/[^/]+)\/run$/.exec(data.path) ?? [];
@@ -100,6 +108,7 @@ async function act(form, submitter, data, begin) {
 
   const sent = given(form).map((control) => [control, control.value]);
   const body = { ...JSON.parse(data.body || "{}"), ...(await membersOf(given(form))) };
+  if ("creates" in data) await checkIsNew(body.name);
   if (!(await isMeant(data, body, command, "destructive" in data || submitter?.classList.contains("danger")))) return;
   await begin();
   const answer = await (data.queues ? sendForEach(data, body) : send(data.method, filled(data.path, body), body)).catch((problem) => {

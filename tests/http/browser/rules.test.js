@@ -119,6 +119,17 @@ test("a new queue gets only the options that were changed", async (t) => {
   assert.deepEqual((await request).postDataJSON(), { max_deliveries: 3 });
 });
 
+test("a new queue cannot have the name of an existing one", async (t) => {
+  await api("PUT", "/queues/taken", { mode: "stream" });
+  const { page } = await visit(t, "/new");
+  await page.getByLabel(/^Name/).fill("taken");
+  await press(page, "Create");
+  await page.locator("output[data-kind=bad]").getByText("stream taken exists already").waitFor();
+  await page.getByLabel(/^Name/).fill("take");
+  await leads(page, () => press(page, "Create"));
+  assert.equal((await api("GET", "/queues/take")).options.mode, "queue");
+});
+
 test("a check names the readers that break, and ends with an edit", async (t) => {
   const order = `syntax = "proto3"; import "base.proto"; import "buf/validate/validate.proto";
     message Order { Money total = 1; string id = 2; }`;
