@@ -108,9 +108,11 @@ impl QueueHead {
             link(Tab::Options, "Options", "/options", may(Right::Manage)),
         ];
         let takes_messages = !is_dlq && !is_only_called;
+        // The page also reads the queue's options.
+        let may_open_publish = may(Right::Publish) && may(Right::Monitor);
         let buttons = [
             link(Tab::Schedules, "Schedules", "/schedules", takes_messages && may(Right::Look)),
-            link(Tab::Publish, "Publish", "/publish", takes_messages && may(Right::Publish)),
+            link(Tab::Publish, "Publish", "/publish", takes_messages && may_open_publish),
         ];
         Ok(QueueHead {
             name: queue.name.clone(),

@@ -88,6 +88,18 @@ test("a token is told what it cannot see, and reads the contracts that it may", 
   await screenshot(page, "contract-token");
 });
 
+test("a token gets the Publish button only if it can open that page", async (t) => {
+  await typed("offered");
+  for (const granted of [["publish"], ["publish", "monitor"]]) {
+    const rights = granted.map((right) => ({ right, queues: "offered" }));
+    const { secret } = await api("POST", "/tokens", { name: granted.join("-"), rights });
+    const { page } = await visit(t, "/queues/offered/contract", { token: secret });
+    const link = page.getByRole("link", { name: "Publish", exact: true });
+    assert.equal(await link.count(), granted.length - 1);
+    if (granted.length > 1) await leads(page, () => link.click());
+  }
+});
+
 test("a queue for calls offers no pause", async (t) => {
   await api("POST", "/schemas/quote", { files: { "order.proto": PROTO }, reply_type: "Order" });
   const { page } = await visit(t, "/queues/quote/consumers");
