@@ -100,6 +100,16 @@ test("a token gets the Publish button only if it can open that page", async (t) 
   }
 });
 
+test("the overview's verdict says that a token sees only some queues", async (t) => {
+  await api("PUT", "/queues/mine", {});
+  const rights = [{ right: "manage", queues: "mine" }];
+  const { secret } = await api("POST", "/tokens", { name: "mine", rights });
+  const { page } = await visit(t, "/", { token: secret });
+  assert.match(await page.locator("#status .head").innerText(), /visible to your token: /);
+  const { page: admin } = await visit(t, "/");
+  assert.doesNotMatch(await admin.locator("#status .head").innerText(), /your token/);
+});
+
 test("a queue for calls offers no pause", async (t) => {
   await api("POST", "/schemas/quote", { files: { "order.proto": PROTO }, reply_type: "Order" });
   const { page } = await visit(t, "/queues/quote/consumers");
