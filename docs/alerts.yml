@@ -77,7 +77,7 @@ groups:
         expr: >-
           qwerq_group_long_backoff > 0
           unless ignoring (queue, group) (qwerq_cluster_is_leader == 0)
-        for: 0m
+        for: 5m
         labels:
           severity: warning
         annotations:

@@ -273,17 +273,18 @@ tests:
   - name: failed messages wait in backoff
     interval: 1m
     input_series:
-      - { series: 'qwerq_group_long_backoff{instance="b", queue="orders", group="billing"}', values: "0 1 0" }
+      - { series: 'qwerq_group_long_backoff{instance="b", queue="orders", group="billing"}', values: "0 1 0 1x5 0" }
     alert_rule_test:
-      - { eval_time: 0m, alertname: QwerqLongBackoff }
-      - eval_time: 1m
+      - { eval_time: 1m, alertname: QwerqLongBackoff }
+      - { eval_time: 7m, alertname: QwerqLongBackoff }
+      - eval_time: 8m
         alertname: QwerqLongBackoff
         exp_alerts:
           - exp_labels: { severity: warning, instance: b, queue: orders, group: billing }
             exp_annotations:
               summary: "Failed messages wait in backoff"
               description: "Group billing of orders on b has failed messages with more than a minute to wait. After a fix, run `qwer-q message retry --all`."
-      - { eval_time: 2m, alertname: QwerqLongBackoff }
+      - { eval_time: 9m, alertname: QwerqLongBackoff }
 
   - name: a client has misread messages
     interval: 1m
