@@ -8,17 +8,20 @@
 // |---|---|
 // | data-body | JSON that is merged with the form's values |
 // | data-changed | only the values that differ from their data-initial are sent |
+// | data-creates | the request is refused if a queue has the form's `name` already |
 // | data-queues | the request is sent once per queue, with `{queue}` in the path replaced by its name |
 // | data-confirm, data-confirm-text | the visitor must type this name first |
 // | data-question, data-yes | the visitor must confirm first; with data-asks-if, only if that count is above 0 |
-// | data-preview | a path that returns the counts for the text of the dialog |
+// | data-preview | a path that returns the counts for the text of the dialog; `{body}` is the JSON of the request |
+// | data-destructive | the button of the dialog is marked as dangerous |
 // | data-done, data-not-removed | the notice shown afterwards; the second if the response has `removed: false` |
 
 import { send } from "./api.js";
 import { commandOf } from "./command.js";
 import { agreed, confirmed } from "./confirm.js";
+import { encoded } from "./json.js";
 import { onMatching } from "./letter-actions.js";
-import { once } from "./once.js";
+import { once, runSchedule } from "./once.js";
 import { done, refresh, say } from "./page.js";
 import { membersOf } from "./values.js";
 
@@ -78,23 +81,35 @@ async function sendForEach({ method, path, queues }, body) {
 async function isMeant(data, values, command, isDestructive) {
   const template = data.confirmText || data.question;
   if (!template) return true;
-  const count = async () => ({ ...values, ...(data.preview ? await send("GET", filled(data.preview, { ...values })) : {}) });
+  const count = async () => ({ ...values, ...(data.preview ? await send("GET", filled(data.preview, { ...values, body: encoded(values) })) : {}) });
   const before = await count();
   if (data.asksIf && before[data.asksIf] === 0) return true;
   const text = sentence(template, before);
   if (!(await (data.confirm ? confirmed(data.confirm, text, command) : agreed(text, data.yes, command, isDestructive)))) return false;
 
   const after = await count();
-  if (![...template.matchAll(PLACEHOLDER)].some(([, path]) => valueAt(path, after) > valueAt(path, before))) return true;
+  const counts = data.asksIf ? [data.asksIf] : [...template.matchAll(PLACEHOLDER)].map(([, path]) => path);
+  if (!counts.some((path) => valueAt(path, after) > valueAt(path, before))) return true;
   const again = sentence(template, after).replace(/ Type [^.]*:$/, "");
   return agreed(`Nothing was done yet, because more messages have arrived. ${again} This includes any that arrive until you confirm.`, "Confirm again", command, true);
 }
 
+/** Throws if the queue exists, in which case the API would report success. */
+async function checkIsNew(name) {
+  const { queues } = await send("GET", `/api/v1/queues?limit=1000&search=${encodeURIComponent(name)}`);
+  const found = queues.find((queue) => queue.name === name);
+  if (found) throw new Error(`The ${found.options.mode} ${name} exists already. Choose another name.`);
+}
+
 async function act(form, submitter, data, begin) {
   const command = commandOf(form, submitter);
+  const [, schedule] = /^(.*\/schedules\/[^/]+)\/run$/.exec(data.path) ?? [];
+  if (schedule) return (await runSchedule(schedule, command, begin)) && done(data.done, command);
+
   const sent = given(form).map((control) => [control, control.value]);
   const body = { ...JSON.parse(data.body || "{}"), ...(await membersOf(given(form))) };
-  if (!(await isMeant(data, body, command, submitter?.classList.contains("danger")))) return;
+  if ("creates" in data) await checkIsNew(body.name);
+  if (!(await isMeant(data, body, command, "destructive" in data || submitter?.classList.contains("danger")))) return;
   await begin();
   const answer = await (data.queues ? sendForEach(data, body) : send(data.method, filled(data.path, body), body)).catch((problem) => {
     form.elements[problem.body?.details?.field]?.focus();

@@ -88,6 +88,28 @@ test("a token is told what it cannot see, and reads the contracts that it may", 
   await screenshot(page, "contract-token");
 });
 
+test("a token gets the Publish button only if it can open that page", async (t) => {
+  await typed("offered");
+  for (const granted of [["publish"], ["publish", "monitor"]]) {
+    const rights = granted.map((right) => ({ right, queues: "offered" }));
+    const { secret } = await api("POST", "/tokens", { name: granted.join("-"), rights });
+    const { page } = await visit(t, "/queues/offered/contract", { token: secret });
+    const link = page.getByRole("link", { name: "Publish", exact: true });
+    assert.equal(await link.count(), granted.length - 1);
+    if (granted.length > 1) await leads(page, () => link.click());
+  }
+});
+
+test("the overview's verdict says that a token sees only some queues", async (t) => {
+  await api("PUT", "/queues/mine", {});
+  const rights = [{ right: "manage", queues: "mine" }];
+  const { secret } = await api("POST", "/tokens", { name: "mine", rights });
+  const { page } = await visit(t, "/", { token: secret });
+  assert.match(await page.locator("#status .head").innerText(), /visible to your token: /);
+  const { page: admin } = await visit(t, "/");
+  assert.doesNotMatch(await admin.locator("#status .head").innerText(), /your token/);
+});
+
 test("a queue for calls offers no pause", async (t) => {
   await api("POST", "/schemas/quote", { files: { "order.proto": PROTO }, reply_type: "Order" });
   const { page } = await visit(t, "/queues/quote/consumers");
