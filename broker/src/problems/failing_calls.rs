@@ -3,11 +3,11 @@
 use std::cmp::Reverse;
 
 use qwerq_proto::report_text::FAILING_CALLS;
-use qwerq_proto::wire;
+use qwerq_proto::{ErrorCode, excerpt, wire};
 
 use super::notes::NOTE;
 use super::{Checked, Problem, Report, remedy};
-use crate::metrics::{CallFaults, CallOutcome, Metrics, QueueStats, RECENT_MINUTES};
+use crate::metrics::{CallFaults, CallOutcome, Metrics, QueueStats, RECENT_MINUTES, now_ms};
 use crate::quantity::{count, counted};
 
 /// A queue gets the note once this percentage of its recent calls has failed.
@@ -23,6 +23,12 @@ pub(crate) fn failing_calls(
 ) -> Vec<wire::Trouble> {
     let mut failing = metrics.queue_calls.faults(metrics.uptime());
     failing.retain(|it| it.faults * 100 >= it.calls * FAULTS_PERCENT);
+    let is_missing = |name: &str| queues.binary_search_by(|it| (*it.name).cmp(name)).is_err();
+    for refused in without_responder(metrics) {
+        if is_missing(&refused.queue) && failing.iter().all(|it| it.queue != refused.queue) {
+            failing.push(refused);
+        }
+    }
     failing.sort_by_cached_key(|it| (Reverse(it.faults), it.queue.clone()));
 
     let mut notes = Vec::new();
@@ -37,6 +43,23 @@ pub(crate) fn failing_calls(
         }
     }
     notes
+}
+
+/// Returns the recent calls that found no responder, by name. The counts of calls have no entry
+/// for a name that nobody has served, but the refusals do.
+fn without_responder(metrics: &Metrics) -> impl Iterator<Item = CallFaults> {
+    let since_ms = now_ms().saturating_sub(RECENT_MINUTES * 60_000);
+    metrics.refusals_since(since_ms).into_iter().filter_map(|(queue, rows)| {
+        let unanswered = rows.iter().filter(|row| row.code == ErrorCode::NoResponders.name());
+        let calls: u64 = unanswered.map(|row| row.count).sum();
+        (calls > 0).then(|| CallFaults {
+            queue,
+            calls,
+            faults: calls,
+            last_outcome: CallOutcome::NoResponders,
+            last_error: excerpt(""),
+        })
+    })
 }
 
 fn describe(faults: &CallFaults, exists: bool) -> wire::Trouble {
