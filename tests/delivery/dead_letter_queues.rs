@@ -194,7 +194,10 @@ fn lists_combine_the_default_and_the_named_dead_letter_queue() {
     );
 
     contains_all(&run(&broker, "explain orders --seq 1"), &["orders.dlq"]);
-    contains_all(&broker.get("/queues/orders/dead-letters").1, &[">x</textarea>", ">c</textarea>"]);
+    contains_all(
+        &broker.get("/queues/orders/dead-letters").1,
+        &[">\nx</textarea>", ">\nc</textarea>"],
+    );
     let page = |query: &str| {
         http::ask(broker.http, "GET", &format!("/api/v1/queues/orders/dlq?{query}"), &[], b"").ok()
     };
