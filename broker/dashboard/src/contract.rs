@@ -154,8 +154,8 @@ pub(super) async fn contract(
     }))
 }
 
-/// Returns the file of the active version that a pasted text replaces: the one with the message
-/// type, or the one with the answer type if it imports that.
+/// Returns the name of the .proto file that pasted text replaces. That is the file of the message
+/// type, unless the file of the reply or result type imports it.
 async fn root_file(visit: &mut Visit, queue: &str) -> Option<String> {
     let active = visit.active_contract(queue).await?;
     let message = active.message?;

@@ -1,5 +1,6 @@
 //! Lets a page show the real values of masked fields, if its address has `reveal=true`. The broker
-//! checks the permission and writes the audit record. `assets/reveal.js` runs the button.
+//! checks the permission and writes the audit record. The Reveal button, which adds that
+//! parameter, is in `assets/reveal.js`.
 
 use std::sync::Arc;
 

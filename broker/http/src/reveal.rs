@@ -33,7 +33,8 @@ const READING: [&str; 16] = [
     "streams/{queue}/messages",
 ];
 
-/// The other routes that select messages by their content.
+/// The routes that change something and accept `reveal`, because their filter or payload may
+/// involve a masked field.
 const CHANGING: [(Method, &str); 5] = [
     (Method::PATCH, "queues/{queue}/groups/{group}"),
     (Method::POST, "queues/{queue}/dlq/purge"),

@@ -48,7 +48,8 @@ pub struct Masked {
     has_varying_text: bool,
     /// The masked fields that were set.
     set_fields: BTreeSet<(PlaceId, u32)>,
-    /// Whether the value of a masked field was [`MASK`] already.
+    /// Whether a masked field of the input held the text [`MASK`], as it does in a payload that was
+    /// copied from masked output.
     had_mask: bool,
     is_changed: bool,
 }

@@ -1,9 +1,11 @@
 //! Detects groups that fail most of their messages, as after a bad deploy.
 //!
 //! From its first failure on, a group's outcomes are counted in steps of a few seconds. A step
-//! remembers only a sample of its failed messages, and the state tells whether those still fail.
-//! So memory does not grow with the backlog, and an ack costs one lookup, or none while no group
-//! has failures. `inspect/diagnosis/causes/failures.rs` describes the problems.
+//! keeps only a sample of its failed messages, so that memory does not grow with the backlog. The
+//! group's stored attempts show whether the sampled messages still fail. Counting an ack takes one
+//! map lookup, which is skipped while no group has failures.
+//!
+//! `inspect/diagnosis/causes/failures.rs` turns the counts into the texts of `status`.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -395,8 +397,9 @@ impl Tally {
     }
 }
 
-/// Counts the later messages that were settled before the first failure of a group, whose acks
-/// were not counted until then. A filter settles messages without trying them.
+/// Counts the messages after `seq` that the group has already settled. Acks are only counted from a
+/// group's first failure on, so this estimates the successes just before it. Returns 0 for a group
+/// with a filter, because a filter also settles the messages that it skips.
 fn overtaken_by(group: &Group, seq: Seq) -> u64 {
     let mut settled = 0;
     let mut next = seq + 1;
