@@ -4,6 +4,7 @@ use std::path::Path;
 
 use super::files::{Files, Language};
 use super::try_install;
+use crate::browser;
 use crate::step::{Step, root};
 use crate::typescript::{self, RUNTIME, TOOLS};
 
@@ -20,6 +21,8 @@ pub(super) fn steps(files: &Files) -> Vec<Step> {
     try_install(typescript::install_for_checks);
     // The client's packages include the types of Node.
     try_install(typescript::install);
+    // The browser tests get their types from playwright-core.
+    try_install(browser::install);
 
     let linted = files.to_lint(&JAVASCRIPT);
     let mut typed = files.to_type_check(&JAVASCRIPT);
