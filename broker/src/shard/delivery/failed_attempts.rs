@@ -279,7 +279,7 @@ impl Shard {
             let is_known = was_unexpected.unwrap_or_else(|| self.has_failed_before(now, key, seq));
             let tried_at = self.leader.dispatch.holding(key, seq).map_or(now, |held| held.since);
             let fate = if is_known { Fate::FailsAgain } else { Fate::BeginsToFail { tried_at } };
-            self.leader.recent_outcomes.failed(&self.state, now, (key, seq), fate, &attempt);
+            self.count_failure(now, (key, seq), fate, &attempt);
         } else if was_unexpected == Some(true) {
             self.leader.recent_outcomes.excuse(key, seq);
         }
@@ -300,14 +300,20 @@ impl Shard {
     fn note_drop(&mut self, key: GroupKey, seq: Seq, report: FailureReport<'_>) {
         if let Some(attempt) = self.current_attempt(key, seq, report.how, report.error) {
             let now = self.clock.now();
-            self.leader.recent_outcomes.failed(
-                &self.state,
-                now,
-                (key, seq),
-                Fate::Dropped,
-                &attempt,
-            );
+            self.count_failure(now, (key, seq), Fate::Dropped, &attempt);
         }
+    }
+
+    fn count_failure(
+        &mut self,
+        now: Millis,
+        (key, seq): (GroupKey, Seq),
+        fate: Fate,
+        attempt: &wire::FailedAttempt,
+    ) {
+        let acked = self.activities.get(key.queue).acked;
+        let recent = acked.saturating_sub(self.history.acked_at_baseline(key.queue));
+        self.leader.recent_outcomes.failed(&self.state, now, (key, seq), fate, attempt, recent);
     }
 
     /// Records that the time to live of a message has ended, if the message was failing.

@@ -2,7 +2,7 @@
 //! queues, and marks for events.
 //!
 //! All times are logical, so setting the wall clock causes no gap or overlap. Replies convert them.
-//! The history is not part of the state, and nothing depends on it. Start at `sampling.rs`;
+//! The history is not part of the state, and no message depends on it. Start at `sampling.rs`;
 //! docs/adr/operations/0049-metrics-history.md has the reasons.
 
 mod choice;

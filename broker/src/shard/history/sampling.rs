@@ -77,6 +77,15 @@ struct QueueSampling {
     traffic: [Traffic; 2],
 }
 
+impl QueueSampling {
+    /// Returns the counters at the start of `done`, the last complete step.
+    fn traffic_before(&self, done: u64) -> Traffic {
+        let [start, end] = self.traffic;
+        // An idle step has no sample, because its counters are those of the previous one.
+        if self.sampled < done { end } else { start }
+    }
+}
+
 /// The counters of [`Activity`] that have a live rate.
 #[derive(Clone, Copy, Default)]
 struct Traffic {
@@ -114,6 +123,11 @@ impl Recorder {
             })
             .collect();
         Recorder { history, file: Some(path), queues, ..Recorder::default() }
+    }
+
+    /// Returns a queue's count of acks as it was 10 to 20 seconds ago.
+    pub(in crate::shard) fn acked_at_baseline(&self, queue: QueueId) -> u64 {
+        self.queues.get(&queue).map_or(0, |known| known.traffic_before(self.done).acked)
     }
 
     /// Forgets a queue that was deleted.
@@ -189,10 +203,7 @@ impl Shard {
 
         let done = self.history.done;
         let counters = self.history.queues.iter().filter_map(|(id, known)| {
-            let [start, end] = known.traffic;
-            // An idle step has no sample, because its counters are those of the previous one.
-            let traffic = if known.sampled < done { end } else { start };
-            Some((Arc::clone(&self.state.queue(*id)?.name), traffic.into()))
+            Some((Arc::clone(&self.state.queue(*id)?.name), known.traffic_before(done).into()))
         });
         Some(Baseline {
             age_ms: now.saturating_sub(done.saturating_sub(1) * STEP_MS),

@@ -35,6 +35,9 @@ const SAMPLED_MAX: usize = 32;
 /// The maximum number of unsettled messages that [`overtaken_by`] examines.
 const OVERTAKEN_GAPS_MAX: usize = 1_000;
 
+/// Failures are the bad end of a batch if this many acks came just before each of them.
+const BATCH_ACKS_PER_FAILURE: u64 = 20;
+
 /// The outcomes of all groups that have failures.
 #[derive(Debug, Default)]
 pub(in crate::shard) struct RecentOutcomes(FxHashMap<GroupKey, Outcomes>);
@@ -56,6 +59,8 @@ pub(in crate::shard) struct Outcomes {
 struct Step {
     at: Millis,
     acked: u64,
+    /// The acks of the seconds before its last failure.
+    acked_before: u64,
     /// The messages that began to fail, and the first few of them.
     failed: u64,
     sample: Vec<Seq>,
@@ -82,6 +87,8 @@ struct Tally {
     /// The first failure of those messages, and their first delivery.
     since: Option<Millis>,
     tried_at: Option<Millis>,
+    /// The acks of the seconds before that failure.
+    acked_before: u64,
 }
 
 /// What became of a message whose attempt has failed.
@@ -101,7 +108,8 @@ pub(in crate::shard) fn is_failing(attempt: &Attempt) -> bool {
 }
 
 impl RecentOutcomes {
-    /// Counts an attempt that has failed unexpectedly.
+    /// Counts an attempt that has failed unexpectedly. `queue_acks` is the number of recent acks in
+    /// all groups of its queue.
     pub(in crate::shard) fn failed(
         &mut self,
         state: &State,
@@ -109,8 +117,9 @@ impl RecentOutcomes {
         (key, seq): (GroupKey, Seq),
         fate: Fate,
         attempt: &wire::FailedAttempt,
+        queue_acks: u64,
     ) {
-        let Some(group) = group_of(state, key) else { return };
+        let Some((queue, group)) = state.queue(key.queue).zip(group_of(state, key)) else { return };
         let outcomes = self.0.entry(key).or_insert_with(|| Outcomes {
             steps: [Step { at: now, acked: overtaken_by(group, seq), ..Step::default() }].into(),
             ..Outcomes::default()
@@ -130,6 +139,9 @@ impl RecentOutcomes {
                 }
             }
             Fate::Dropped => outcomes.lose(group, now, seq).dropped += 1,
+        }
+        if let Some(step) = outcomes.steps.back_mut().filter(|step| step.includes(now)) {
+            step.acked_before = queue_acks / queue.groups().len() as u64;
         }
         outcomes.failed_at = now;
         outcomes.last.clone_from(attempt);
@@ -270,11 +282,14 @@ impl RecentOutcomes {
         sum.is_outage(now)
     }
 
-    /// Returns a group's outcomes and their tally, unless it has calmed down or is paused.
+    /// Returns a group's outcomes and their tally, unless its failures do not count.
     fn current(&self, queue: &Queue, group: &Group, now: Millis) -> Option<(&Outcomes, Tally)> {
         let outcomes = self.of(GroupKey { queue: queue.id, group: group.id })?;
         let tally = outcomes.tally(group, now);
-        if outcomes.has_calmed_down(&tally, now) || queue.rules(group).pause().holds(now) {
+        if outcomes.has_calmed_down(&tally, now)
+            || tally.is_end_of_batch(queue, group)
+            || queue.rules(group).pause().holds(now)
+        {
             return None;
         }
         Some((outcomes, tally))
@@ -377,8 +392,16 @@ impl Tally {
         if failing > 0 {
             self.failing += failing;
             self.since = Some(step.at);
+            self.acked_before = step.acked_before;
             self.tried_at = earlier(self.tried_at, step.tried_at);
         }
+    }
+
+    /// Whether a few bad messages have followed many good ones, and nothing else is left to try.
+    fn is_end_of_batch(&self, queue: &Queue, group: &Group) -> bool {
+        self.failing > 0
+            && self.acked_before >= self.failing * BATCH_ACKS_PER_FAILURE
+            && queue.lag(group) <= group.attempts().len() as u64
     }
 
     fn is_well(&self) -> bool {

@@ -246,6 +246,26 @@ async fn one_bad_job_in_fifty_is_no_problem_if_it_ends_long_after_the_rest_of_it
 }
 
 #[tokio::test]
+async fn bad_jobs_at_the_end_of_a_batch_are_no_problem_unless_they_hold_up_others() {
+    let ends_badly = |seq| if seq < 588 { acks() } else { throws("bug") };
+    let mut batch = Scene::plain().await;
+    batch.publish(600, 0).await;
+    for _ in 0..16 {
+        batch.run(5, ends_badly).await;
+        assert_eq!(batch.problem(), None);
+    }
+    batch.traffic(45, 1, ends_badly).await;
+    assert!(batch.problem().is_some(), "later jobs fail too");
+
+    let mut keyed = Scene::new(wire::QueueOptions::default(), subscription()).await;
+    keyed.publish(588, 0).await;
+    keyed.run(4, ends_badly).await;
+    keyed.publish(60, 12).await;
+    keyed.run(55, ends_badly).await;
+    assert!(keyed.problem().is_some(), "their keys are stuck");
+}
+
+#[tokio::test]
 async fn a_trickle_of_successes_does_not_hide_a_burst_whose_retries_fail() {
     let mut scene = Scene::plain().await;
     scene.publish(386, 0).await;
