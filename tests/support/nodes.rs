@@ -234,15 +234,10 @@ impl Nodes {
         let binary = self.binaries.get(&id).map_or(binary(), String::as_str);
         let mut command =
             self.disks.get(&id).map_or_else(|| Command::new(binary), |disk| disk.command(binary));
-        command.args([
-            "serve",
-            "--port",
-            "0",
-            "--metrics-port",
-            "0",
-            "--cluster-bind",
-            "127.0.0.1:0",
-        ]);
+        command.args(["serve", "--port", "0", "--metrics-port", "0"]);
+        if !self.flags.iter().any(|flag| flag == "--cluster-bind") {
+            command.args(["--cluster-bind", "127.0.0.1:0"]);
+        }
         let advertised = self
             .advertised
             .get(&id)

@@ -4,6 +4,7 @@
 use qwerq_proto::{Opcode, wire};
 
 use crate::support::broker::binary;
+use crate::support::cli::{contains_all, stderr};
 use crate::support::nodes::Nodes;
 use crate::support::project::Project;
 use crate::support::raw::Raw;
@@ -58,6 +59,9 @@ fn a_cluster_records_declarations_and_origins_only_after_its_upgrade() {
     apply(&nodes, "first");
     assert!(apply(&nodes, "second").contains("? schedule first"));
     assert_eq!(copy(&nodes), "");
+
+    let refused = nodes.run_anywhere(&["token", "create", "ci", "--check", "*"]);
+    contains_all(&stderr(&refused), &["cannot store the permission `check` yet"]);
 
     // The older node can lead only if it has read all of that.
     nodes.start(OLDER);
