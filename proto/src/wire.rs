@@ -169,6 +169,10 @@ pub struct PublishItem {
     /// PUBLISH, so that one atomic publish can mix versions.
     #[prost(bytes = "bytes", tag = "17")]
     pub contract: ::prost::bytes::Bytes,
+    /// The payload is a copy of a stored message, as from a dump. The broker accepts its times even
+    /// if they are out of range.
+    #[prost(bool, tag = "18")]
+    pub was_stored: bool,
 }
 /// Fan-in: the parts that a delayed message waits for. It is due when all have finished, or else at
 /// its deadline. It then gets the headers `qwerq-parts`, `qwerq-parts-acknowledged`,

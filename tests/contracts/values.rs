@@ -5,7 +5,7 @@ use std::fs;
 use serde_json::{Value, json};
 
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, fails, json_lines, run_ok, words};
+use crate::support::cli::{contains_all, fails, json_lines, run_ok, with_stdin, words};
 use crate::support::http::{Answer, ask};
 use crate::support::sqs;
 
@@ -116,4 +116,21 @@ fn a_stored_time_that_is_out_of_range_is_redriven_but_cannot_be_an_edit() {
     assert!(broker.run(&words("dlq redrive events")).status.success());
     let delivered = json_lines(&broker, &words("consume events -n 1 --json")).remove(0);
     assert_eq!(delivered["payload_base64"], "CgcIgKDxwrE0");
+}
+
+#[test]
+fn a_dump_with_a_time_that_is_out_of_range_loads_whole() {
+    let source = Broker::start(&[]);
+    run_ok(&source, &["publish", "events", "--hex", FAR_FUTURE]);
+    register(&source, &["--force"]);
+
+    for command in ["queue dump events", "queue dump events --bodies"] {
+        let dump = String::from_utf8(source.run(&words(command)).stdout).unwrap();
+        let target = Broker::start(&[]);
+        register(&target, &[]);
+        let loaded = with_stdin(&target, &words("queue load events"), &dump);
+        assert!(loaded.status.success(), "{command}: {loaded:?}");
+        let delivered = json_lines(&target, &words("consume events -n 1 --json")).remove(0);
+        assert_eq!(delivered["payload_base64"], "CgcIgKDxwrE0");
+    }
 }

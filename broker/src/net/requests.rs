@@ -580,8 +580,8 @@ async fn check(
         for (at, item) in command.publish.items.iter().enumerate() {
             let own = command.item_versions.get(at).and_then(|number| contract.version(*number));
             let version = own.unwrap_or(&version);
-            if let Err(violation) = version.contract.validate(item.payload, unknown) {
-                command.violations.push((at, violation.to_error(version.version)));
+            if let Err(error) = item.validate(version, unknown) {
+                command.violations.push((at, error));
             }
         }
     }

@@ -65,26 +65,20 @@ pub(super) async fn check(
             || (holds_memory && now - began >= STALL_TIMEOUT && budget.has_waiting_request());
         let checked = match skips_rules {
             false => offload(version.contract.fingerprint(), item.payload, || {
-                contract.check(version, Side::Message, item.payload, unknown, now_ms).map_err(
-                    |error| {
-                        if error_bytes < ALL_RULES_BYTES {
-                            contract.with_all_rules(Side::Message, item.payload, now_ms, error)
-                        } else {
-                            error
-                        }
-                    },
-                )
+                item.check(contract, version, unknown, now_ms).map_err(|error| {
+                    if error_bytes < ALL_RULES_BYTES {
+                        contract.with_all_rules(Side::Message, item.payload, now_ms, error)
+                    } else {
+                        error
+                    }
+                })
             }),
             true if contract.enforced().is_some() => {
                 let text = "checking the value rules of this publish took too long while other \
                     clients were waiting for memory; send fewer messages at once";
                 Err(ErrorCode::Overloaded.with(text).retry_after_ms(100))
             }
-            true => version
-                .contract
-                .validate(item.payload, unknown)
-                .map(|()| None)
-                .map_err(|broken| broken.to_error(version.version)),
+            true => item.validate(version, unknown).map(|()| None),
         };
         match checked {
             Ok(warning) => command.rules.warnings.extend(warning.map(|warning| (at, warning))),

@@ -6,7 +6,9 @@
 use std::ops::{Deref, Range};
 
 use bytes::Bytes;
-use qwerq_proto::wire::PublishItem;
+use qwerq_contracts::Unknown;
+use qwerq_contracts::registry::{ContractVersion, QueueContract, Side};
+use qwerq_proto::wire::{self, PublishItem};
 
 /// The options of a message that has none.
 static NO_OPTIONS: PublishItem = PublishItem {
@@ -27,6 +29,7 @@ static NO_OPTIONS: PublishItem = PublishItem {
     parts: None,
     part: None,
     contract: Bytes::new(),
+    was_stored: false,
 };
 
 /// The messages of a publish, in order.
@@ -107,6 +110,37 @@ impl<'a> Item<'a> {
     #[inline]
     pub(crate) fn options(self) -> &'a PublishItem {
         self.options
+    }
+
+    /// Validates the structure of the payload.
+    #[inline]
+    pub(crate) fn validate(
+        self,
+        version: &ContractVersion,
+        unknown: Unknown,
+    ) -> Result<(), wire::Error> {
+        let checked = if self.was_stored {
+            version.contract.validate_stored(self.payload, unknown)
+        } else {
+            version.contract.validate(self.payload, unknown)
+        };
+        checked.map_err(|violation| violation.to_error(version.version))
+    }
+
+    /// Validates the structure and the value rules, as [`QueueContract::check`] does.
+    #[inline]
+    pub(crate) fn check(
+        self,
+        contract: &QueueContract,
+        version: &ContractVersion,
+        unknown: Unknown,
+        now_ms: u64,
+    ) -> Result<Option<wire::Error>, wire::Error> {
+        if self.was_stored {
+            contract.check_stored(version, self.payload, unknown, now_ms)
+        } else {
+            contract.check(version, Side::Message, self.payload, unknown, now_ms)
+        }
     }
 }
 

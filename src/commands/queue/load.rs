@@ -282,6 +282,10 @@ impl Load {
                         *options = std::mem::take(options).attachment(attachment.into());
                     }
 
+                    if dumped.is_bytes {
+                        *options = std::mem::take(options).was_stored();
+                    }
+
                     number += 1;
                     if number <= skip {
                         keys.skip(dumped.identity);

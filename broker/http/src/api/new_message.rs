@@ -208,6 +208,7 @@ impl NewMessage {
             priority: self.priority,
             delay_key: self.delay_key.unwrap_or_default(),
             attachment: Bytes::new(),
+            was_stored: false,
             max_delay_ms: self.max_delay_ms,
             unique_key: self.unique_key.unwrap_or_default(),
             parts: self.parts.map(|NewParts { count, group, require_success }| {

@@ -240,8 +240,8 @@ impl Shard {
         command.schema_version = active.version;
         let unknown = self.deps.policies.unknown(&queue.name);
         for (at, item) in command.publish.items.iter().enumerate() {
-            if let Err(violation) = active.contract.validate(item.payload, unknown) {
-                command.violations.push((at, violation.to_error(active.version)));
+            if let Err(error) = item.validate(active, unknown) {
+                command.violations.push((at, error));
             }
         }
         Ok(())

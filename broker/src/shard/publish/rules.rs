@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use qwerq_contracts::Unknown;
-use qwerq_contracts::registry::Side;
 use qwerq_core::options::Rules;
 use qwerq_core::{Admission, Millis, Pending, Queue, QueueId};
 use qwerq_proto::ErrorCode;
@@ -70,7 +69,7 @@ pub(super) fn enforce_rules(
             continue;
         }
         let checked = time
-            .spend(|| contract.check(active, Side::Message, item.payload, Unknown::Accept, now_ms))
+            .spend(|| item.check(&contract, active, Unknown::Accept, now_ms))
             .ok_or_else(|| {
                 let text = format!(
                     "the value rules of `{}` have changed while this publish waited; send it again",

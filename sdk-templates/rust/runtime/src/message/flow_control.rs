@@ -24,6 +24,7 @@ pub struct FlowOptions {
     pub(crate) parts: Option<wire::Parts>,
     pub(crate) part: Option<wire::Part>,
     pub(crate) contract: Option<[u8; 32]>,
+    pub(crate) was_stored: bool,
 }
 
 impl FlowOptions {

@@ -269,6 +269,14 @@ impl PublishOptions {
         self
     }
 
+    /// Marks the message as a copy of a stored one. The broker then accepts a `Timestamp` or
+    /// `Duration` that is out of range, because it still delivers the original.
+    #[must_use]
+    pub fn was_stored(mut self) -> PublishOptions {
+        self.flow_mut().was_stored = true;
+        self
+    }
+
     /// Validates this message against the contract version with this fingerprint instead of the
     /// publisher's, so that one atomic publish can mix versions.
     #[must_use]

@@ -44,6 +44,7 @@ mod item {
     pub(super) const PARTS: u32 = 15;
     pub(super) const PART: u32 = 16;
     pub(super) const CONTRACT: u32 = 17;
+    pub(super) const WAS_STORED: u32 = 18;
 }
 
 /// A message with its precomputed encoded size.
@@ -123,6 +124,7 @@ impl<'m> Item<'m> {
                     + number(item::MAX_DELAY_MS, flow.max_delay.map(millis))
                     + bytes_len(item::UNIQUE_KEY, text(&flow.unique_key))
                     + flow.contract.map_or(0, |contract| bytes_len(item::CONTRACT, &contract))
+                    + number(item::WAS_STORED, flow.was_stored.then_some(1))
                     + flow
                         .parts
                         .as_ref()
@@ -183,6 +185,9 @@ impl<'m> Item<'m> {
 
             if let Some(contract) = &flow.contract {
                 encode_bytes(item::CONTRACT, contract, out);
+            }
+            if flow.was_stored {
+                encoding::bool::encode(item::WAS_STORED, &true, out);
             }
         }
         debug_assert_eq!(out.len() - begin, self.encoded_len());
@@ -377,6 +382,7 @@ mod tests {
                         attachment: lane.clone().unwrap_or_default().into(),
                         max_delay: ttl.map(Duration::from_millis),
                         unique_key: lane.clone(),
+                        was_stored: lane.is_some(),
                         contract: priority.map(|byte| [byte; 32]),
                         parts: priority.map(|count| wire::Parts {
                             count: count.into(),
@@ -415,6 +421,7 @@ mod tests {
             parts: options.get_parts().cloned().map(Box::new),
             part: options.get_part().cloned().map(Box::new),
             contract: options.flow().and_then(|flow| flow.contract).into_iter().flatten().collect(),
+            was_stored: options.flow().is_some_and(|flow| flow.was_stored),
         }
     }
 

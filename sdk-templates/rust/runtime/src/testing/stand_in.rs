@@ -94,6 +94,7 @@ impl Outgoing {
             priority,
             delay_key: text(item.delay_key),
             attachment: item.attachment,
+            was_stored: item.was_stored,
             contract: item.contract[..].try_into().ok(),
             max_delay: item.max_delay_ms.map(Duration::from_millis),
             unique_key: text(item.unique_key),
