@@ -16,7 +16,7 @@ use crate::support::examples::START_MODES;
 use crate::support::http::ask;
 use crate::support::page::{Block, Page, without_ids_and_times};
 use crate::support::patience::until;
-use crate::support::project::{NOBODY, Project};
+use crate::support::project::{NOBODY, Project, order};
 use crate::support::{cargo, go, python, report, tool};
 
 fn root() -> &'static Path {
@@ -36,26 +36,17 @@ fn every_command_does_what_the_readme_shows() {
     symlink(modules, project.path("node_modules")).expect("the folder is ours");
 
     let unindented = |text: &str| text.lines().map(str::trim).collect::<Vec<_>>().join("\n");
-    for block in ["proto", "toml", "ts"].into_iter().flat_map(|language| page.code(language)) {
+    for block in ["proto", "ts"].into_iter().flat_map(|language| page.code(language)) {
         let (comment, excerpt) = block.text.split_once('\n').expect("it has several lines");
         let (_, name) = comment.split_once(' ').expect("the first line names the file");
-        if let Some(name) = name.strip_prefix("add to ") {
-            // The page's `npx tsc` compiles these additions with the rest of the project.
-            let existing = fs::read_to_string(project.path(name)).unwrap_or_default();
-            fs::write(project.path(name), existing + excerpt).expect("the folder is ours");
-        } else {
-            assert!(unindented(&project.read(name)).contains(&unindented(excerpt)), "{name}");
-        }
+        assert!(unindented(&project.read(name)).contains(&unindented(excerpt)), "{name}");
     }
 
     let folder = project.folder.path();
     let compared = page.run(&Broker::dev(folder, &[]), folder, |_| {
         until("`dev` has regenerated", || project.command(NOBODY, &["--check"]).status.success());
     });
-    assert_eq!(
-        compared, 5,
-        "the README shows the worker's line, the compiler's error, the registry, a refusal and a reply"
-    );
+    assert_eq!(compared, 2, "the README shows the programs' output and the compiler's error");
     assert!(
         project.read("tracking/queues/__init__.py").contains("shipments"),
         "the other team's client has the queue that only the registry knows"
@@ -170,6 +161,19 @@ fn apply_and_export_do_what_their_page_shows() {
         Page::read("docs/guides/apply.md").run(&Broker::start(&[]), folder.path(), |_| {}) >= 3,
         "the page shows what it prints"
     );
+}
+
+#[test]
+fn an_invalid_payload_is_refused_as_the_guide_to_contracts_shows() {
+    let page = Page::read("docs/guides/contracts.md");
+    let project = Project::new(&page.code("toml")[0].text);
+    project.write("order.proto", &order("  int64 total_cents = 3;\n"));
+
+    let broker = Broker::start(&[]);
+    let applied = broker.command(&["apply"]).current_dir(project.folder.path()).finish();
+    assert!(applied.status.success(), "{applied:?}");
+
+    assert_eq!(page.run(&broker, project.folder.path(), |_| {}), 1);
 }
 
 #[test]
