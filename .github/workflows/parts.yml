@@ -34,7 +34,7 @@ jobs:
         with:
           go-version: 1.26.8
           cache: false
-      - uses: mamba-org/setup-micromamba@v2 # installs helm for the tests
+      - uses: mamba-org/setup-micromamba@v3 # installs helm for the tests
         if: matrix.part == 'slow'
         with:
           micromamba-version: 2.9.0-0

@@ -50,7 +50,7 @@ jobs:
         env:
           # A Rust project from `init` depends on the tag in this repository.
           QWERQ_RELEASE_REPOSITORY: ${{ github.server_url }}/${{ github.repository }}
-      - uses: actions/upload-artifact@v5
+      - uses: actions/upload-artifact@v6
         with:
           name: packages-${{ matrix.os }}
           path: target/packages/*.*
@@ -65,12 +65,12 @@ jobs:
       packages: write # the image
     steps:
       - uses: actions/checkout@v6
-      - uses: actions/download-artifact@v6
+      - uses: actions/download-artifact@v7
         with:
           pattern: packages-*
           path: target/packages
           merge-multiple: true
-      - uses: docker/login-action@v3
+      - uses: docker/login-action@v4
         with:
           registry: ghcr.io
           username: ${{ github.actor }}
@@ -89,7 +89,7 @@ jobs:
       id-token: write # trusted publishing to the registries of crates, npm and PyPI
     steps:
       - uses: actions/checkout@v6
-      - uses: actions/download-artifact@v6
+      - uses: actions/download-artifact@v7
         with:
           pattern: packages-*
           path: target/packages
@@ -121,8 +121,8 @@ jobs:
     steps:
       - uses: actions/checkout@v6
       - run: cargo --locked xtask book
-      - uses: actions/upload-pages-artifact@v4
+      - uses: actions/upload-pages-artifact@v5
         with:
           path: target/book/html
-      - uses: actions/deploy-pages@v4
+      - uses: actions/deploy-pages@v5
         id: pages

@@ -8,11 +8,11 @@ jobs:
   shop:
     runs-on: ubuntu-latest
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           fetch-depth: 2
       - uses: jonas/qwer-q@v0.2.0 # until that release exists, name a commit
-      - uses: actions/checkout@v4 # the client packages
+      - uses: actions/checkout@v6 # the client packages
         with:
           repository: jonas/qwer-q
           ref: v0.2.0
