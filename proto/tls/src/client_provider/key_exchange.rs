@@ -8,8 +8,8 @@ use rustls::ffdhe_groups::FfdheGroup;
 use rustls::{Error, NamedGroup, PeerMisbehaved};
 
 /// The groups in order of preference. The first message of a handshake has a key share for the
-/// first group only, and a broker that prefers another group asks again. This is therefore the order
-/// of the `ring` provider in rustls, which brokers use.
+/// first group only, and a broker that prefers another group asks again. A rustls server ranks the
+/// groups itself, and prefers P-384 to the other two.
 pub(super) static GROUPS: [&dyn SupportedKxGroup; 3] = [
     &Curve { name: NamedGroup::secp384r1, algorithm: &agreement::ECDH_P384 },
     &Curve { name: NamedGroup::X25519, algorithm: &agreement::X25519 },

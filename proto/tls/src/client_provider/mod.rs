@@ -5,7 +5,8 @@
 //! signatures, and rustls derives the keys. Private keys, QUIC and the extraction of traffic
 //! secrets are not supported.
 //!
-//! `tests/client_provider/` compares this provider with the one in rustls.
+//! It is modelled on the `ring` provider of [rustls](https://github.com/rustls/rustls), by Joseph
+//! Birr-Pixton and contributors. `tests/client_provider/` compares the two.
 
 mod hashing;
 mod key_exchange;
