@@ -1,8 +1,8 @@
 //! The protocol over WebSocket: a binary message holds whole frames.
 //!
-//! Written by hand, because libraries buffer whole messages: an unauthenticated client could make
-//! the broker hold 16 MiB. Here bytes pass through as they arrive, so the limits of frames hold as
-//! on TCP. `broker/http/src/ws.rs` has the handshake. See `frame.rs`.
+//! Libraries buffer whole messages, so each connection could hold 16 MiB outside the memory budget.
+//! Here bytes pass through as they arrive, so the budget and the limits of frames hold as on TCP.
+//! `broker/http/src/ws.rs` has the handshake. See `frame.rs`.
 
 mod frame;
 
