@@ -191,7 +191,7 @@ fn named_tokens_and_an_open_cluster_port_exclude_each_other() {
     nodes.bootstrap_alone(1);
     nodes.leader();
     let refused = nodes.run(1, &create);
-    assert_eq!(refused.status.code(), Some(1));
+    assert_eq!(refused.status.code(), Some(2));
     contains_all(&stderr(&refused), &["would protect nothing", "--auth-token-file"]);
     nodes.stop(1);
 
