@@ -14,7 +14,7 @@ use crate::output::table::{Overflow, Table};
 
 /// Text that `--help` prints after the flags.
 pub(super) const EXAMPLES: &str = "\
-Without a queue, it covers all queues that the token may look at. Admins also see token names.
+Without a queue, it covers all queues that the token may check. Admins also see token names.
 
 Examples:
   qwer-q contract clients orders

@@ -34,7 +34,7 @@ pub(super) struct RegisterArgs {
     /// request/reply queue, such as pricing.get_quote; QUEUE replaces `pricing`
     #[arg(long, value_name = "SERVICE", conflicts_with_all = ["message", "reply", "result"])]
     service: Option<String>,
-    /// Register the contract even if it breaks the compatibility rule
+    /// Register the contract even if it breaks the compatibility rule or a known client
     #[arg(long)]
     force: bool,
     /// Set what the queue does with a payload that breaks a value rule: accept it, accept and

@@ -71,8 +71,9 @@ enum MessageCommand {
     Drop(change::DropArgs),
     /// Release a fan-in message that is waiting for its parts, as if its deadline had passed
     #[command(
-        after_help = "Unfinished parts count as missing. A message that requires success becomes \
-            a dead letter.\n\nExamples:\n  qwer-q message release reports --delay-key may"
+        after_help = "Unfinished parts count as missing. If a part is missing or has failed, the \
+            message becomes a dead letter, unless it accepts failures.\n\n\
+            Examples:\n  qwer-q message release reports --delay-key may"
     )]
     Release(release::ReleaseArgs),
 }

@@ -61,7 +61,7 @@ pub(super) struct BreakingArgs {
     /// applies to one queue. Can be repeated [default: as in qwerq.toml, else wire-json,full]
     #[arg(long, value_name = "[QUEUE=]RULE")]
     compatibility: Vec<QueueRule>,
-    /// Validate qwerq.toml for `apply --prune`, which removes the settings that the file omits
+    /// Validate qwerq.toml for `apply --prune`, which also removes settings made by hand
     #[arg(long)]
     prune: bool,
     /// Also print CI annotations that mark the affected lines in a pull request
