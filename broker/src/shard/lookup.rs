@@ -10,7 +10,7 @@ use qwerq_contracts::registry::Registry;
 use qwerq_core::options::Mode;
 use qwerq_core::{GroupId, Queue, SchemaRecord, Seq, State};
 use qwerq_proto::wire::start_at::At;
-use qwerq_proto::{ErrorCode, excerpt, name, wire};
+use qwerq_proto::{ErrorCode, excerpt, name, router, wire};
 
 use crate::clock::Clock;
 use crate::limits::{LISTED_BYTES_MAX, LISTED_MAX};
@@ -18,6 +18,24 @@ use crate::limits::{LISTED_BYTES_MAX, LISTED_MAX};
 /// Looks up a queue by name.
 pub(super) fn queue_of<'a>(state: &'a State, name: &str) -> Result<&'a Queue, wire::Error> {
     state.queue_named(name).ok_or_else(|| queue_not_found(name))
+}
+
+/// Returns the name of the router that a queue is a job type of.
+pub(super) fn router_of(queue: &Queue) -> Option<&str> {
+    let service = queue.options.labels.get(router::LABEL)?;
+    let (router, _) = router::split(&queue.name)?;
+    router::is_valid(&queue.name, service).then_some(router)
+}
+
+/// Refuses a router's name in place of a new queue, which no worker would read.
+pub(super) fn check_is_no_router(state: &State, name: &str) -> Result<(), wire::Error> {
+    let prefix = format!("{name}.");
+    let mut below = state.queues_after(&prefix).take_while(|it| it.name.starts_with(&prefix));
+    if below.any(|queue| router_of(queue) == Some(name)) {
+        let text = format!("`{name}` is a job router; publish to one of its queues, `{name}.JOB`");
+        return Err(ErrorCode::QueueNotFound.with(text).detail("queue", name));
+    }
+    Ok(())
 }
 
 /// Returns the error for a queue that does not exist.

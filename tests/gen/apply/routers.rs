@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use super::{all_outputs, apply, exits_with, export_and_compare, queue};
 use crate::support::broker::Broker;
 use crate::support::cli::{contains_all, fails, json_lines, run_ok, stderr, words};
+use crate::support::http::ask;
 use crate::support::project::{NOBODY, Project};
 
 const MESSAGES: &str = "syntax = 'proto3';
@@ -280,6 +281,19 @@ fn a_router_in_place_of_a_queue_is_refused_with_its_job_queues() {
         run_ok(&broker, &words(&as_publisher));
         run_ok(&broker, &words("queue delete photos --yes"));
     }
+}
+
+#[test]
+fn a_rest_publish_to_a_router_creates_no_queue() {
+    let (broker, _project) = applied(ROUTER);
+    let json = [("content-type", "application/json")];
+    let publish = |queue: &str| {
+        let path = format!("/api/v1/queues/{queue}/messages");
+        ask(broker.http, "POST", &path, &json, br#"{"payload_text": "a"}"#)
+    };
+    let refusal = publish("photos").problem(404, "queue-not-found").to_string();
+    contains_all(&refusal, &["`photos` is a job router"]);
+    assert_eq!(publish("photo").status, 200);
 }
 
 #[test]

@@ -4,9 +4,9 @@
 use std::collections::HashMap;
 
 use qwerq_core::{Group, Millis, Queue};
-use qwerq_proto::router;
 
 use super::View;
+use crate::shard::lookup::router_of;
 
 /// The sums that one pass over the queues has computed, by router and group. Without them, a pass
 /// would take quadratic time in the number of job types.
@@ -39,10 +39,4 @@ fn sum(view: &View<'_>, router: &str, group: &str, now: Millis) -> Sum {
         is_outage: view.recent_outcomes.is_joint_outage(&groups, now),
         long_waits: groups.iter().map(|(queue, group)| view.long_waits(queue, group, now)).sum(),
     }
-}
-
-fn router_of(queue: &Queue) -> Option<&str> {
-    let service = queue.options.labels.get(router::LABEL)?;
-    let (router, _) = router::split(&queue.name)?;
-    router::is_valid(&queue.name, service).then_some(router)
 }

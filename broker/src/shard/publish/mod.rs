@@ -29,7 +29,7 @@ use qwerq_proto::{ErrorCode, excerpt, name};
 use super::command::{Command, PublishCommand};
 use super::connections::reply::{self, ItemReply, PublishReply, Reply};
 use super::find_field::FindField;
-use super::lookup::queue_not_found;
+use super::lookup::{check_is_no_router, queue_not_found};
 use super::{Fault, Shard};
 use crate::limits::BATCH_ITEM_BYTES;
 use crate::policies::contract_required;
@@ -212,6 +212,7 @@ impl Shard {
         }
         if command.may_create {
             self.memory.check_not_full()?;
+            check_is_no_router(&self.state, queue)?;
             self.may_create_for(queue, command.is_typed()).map(|()| None)
         } else {
             Err(queue_not_found(queue))
