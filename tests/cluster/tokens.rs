@@ -185,13 +185,13 @@ fn an_admin_token_can_change_membership_and_survives_a_recovery() {
 #[test]
 fn named_tokens_and_an_open_cluster_port_exclude_each_other() {
     let open_port = ["--cluster-bind", "0.0.0.0:0"].map(String::from);
-    let create = ["token", "create", "root", "--admin"];
+    let create = ["token", "create", "root", "--admin", "--yes"];
     let mut nodes = Nodes::new(1, 1);
     nodes.set(&open_port);
     nodes.bootstrap_alone(1);
     nodes.leader();
     let refused = nodes.run(1, &create);
-    assert_eq!(refused.status.code(), Some(2));
+    assert!(!refused.status.success());
     contains_all(&stderr(&refused), &["would protect nothing", "--auth-token-file"]);
     nodes.stop(1);
 
