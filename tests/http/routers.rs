@@ -11,6 +11,7 @@ use crate::support::child::Finish;
 use crate::support::cli::{contains_all, json_lines, run_ok, stderr, stdout, words};
 use crate::support::handlers::handler;
 use crate::support::http::ask;
+use crate::support::memory::own_bytes;
 use crate::support::patience::until;
 use crate::support::raw::Raw;
 
@@ -31,9 +32,14 @@ fn with_router(jobs: usize) -> Broker {
 }
 
 pub(crate) fn apply_router(broker: &Broker, jobs: usize) {
-    let folder = tempfile::tempdir().expect("a temporary directory");
     let rpcs: String = (0..jobs).map(|n| format!("rpc Job{n}(Photo) returns (Photo);")).collect();
-    let proto = format!("syntax = \"proto3\"; message Photo {{}} service Photos {{ {rpcs} }}");
+    apply(broker, &format!("message Photo {{}} service Photos {{ {rpcs} }}"));
+}
+
+/// Applies the router `Photos` of these definitions.
+fn apply(broker: &Broker, definitions: &str) {
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let proto = format!("syntax = \"proto3\"; {definitions}");
     fs::write(folder.path().join("photos.proto"), proto).expect("a writable folder");
     fs::write(folder.path().join("qwerq.toml"), CONFIG).expect("a writable folder");
 
@@ -50,6 +56,30 @@ fn post(broker: &Broker, job: usize, route: &str, body: &Value) -> Value {
     let path = format!("/api/v1/queues/photos.job{job}/{route}");
     let headers = [("content-type", "application/json")];
     ask(broker.http, "POST", &path, &headers, body.to_string().as_bytes()).ok()
+}
+
+#[test]
+fn json_for_all_job_types_of_a_router_needs_the_types_of_its_file_only_once() {
+    const JOBS: usize = 60;
+    let broker = Broker::start(&["--durability", "none"]);
+    let mut rpcs = String::new();
+    let mut messages = String::new();
+    for job in 0..JOBS {
+        let fields: Vec<_> = (1..=20).map(|n| format!("string f{job}x{n} = {n};")).collect();
+        rpcs.push_str(&format!("rpc Job{job}(Photo{job}) returns (Photo{job});"));
+        messages.push_str(&format!("message Photo{job} {{ {} }}", fields.concat()));
+    }
+    apply(&broker, &format!("{messages} service Photos {{ {rpcs} }}"));
+    let body = |job: usize| json!({ format!("f{job}x20"): "cat.jpg" });
+
+    // The types of this file take about 2 MiB.
+    let before = own_bytes(&broker);
+    for job in 0..JOBS {
+        post(&broker, job, "messages", &json!({ "body": body(job) }));
+        assert_eq!(post(&broker, job, "fetch", &json!({}))["messages"][0]["body"], body(job));
+    }
+    let grown = own_bytes(&broker).saturating_sub(before);
+    assert!(grown < 25 << 20, "{grown} bytes for {JOBS} job types");
 }
 
 #[test]

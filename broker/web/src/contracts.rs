@@ -1,10 +1,9 @@
 //! A cache of contract descriptors, for converting payloads to and from JSON. Descriptors are large
-//! and slow to build, so they are cached by fingerprint.
+//! and slow to build, so `kept_types.rs` keeps them by fingerprint.
 //!
 //! For a new message, the registry selects the version and validates the bytes. `stored_types.rs`
 //! finds the type of a stored one.
 
-use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
@@ -15,10 +14,15 @@ use qwerq_proto::{ErrorCode, Opcode, op, wire};
 use qwerq_contracts::Unknown;
 use qwerq_contracts::json::{JsonError, Transcoder, decode_for};
 use qwerq_contracts::registry::ContractVersion;
-use qwerq_contracts::{Fingerprint, compile_memory, message_descriptor};
+use qwerq_contracts::{PoolError, compile_memory, descriptor_pool};
 
-/// Maximum number of cached contracts. The oldest one is evicted first.
-const KEPT_MAX: usize = 256;
+use crate::kept_types::{Files, KeptTypes};
+
+/// The maximum size of the cache, by its own estimate. A memory limit can lower it.
+const KEPT_BYTES_MAX: u64 = 512 << 20;
+
+/// The number of locks over which descriptor sets are spread while they load.
+const LOAD_LOCKS: usize = 61;
 
 /// Loaded types take up to this many times the memory that compiling them does.
 const MEMORY_FACTOR: u64 = 2;
@@ -34,7 +38,28 @@ pub struct Types {
     pub result: Option<MessageDescriptor>,
     message_transcoder: Transcoder,
     result_transcoder: Option<Transcoder>,
-    memory_bytes: u64,
+}
+
+impl Types {
+    pub(crate) fn new(
+        message: MessageDescriptor,
+        reply: Option<MessageDescriptor>,
+        result: Option<MessageDescriptor>,
+    ) -> Types {
+        Types {
+            message_transcoder: Transcoder::new(&message),
+            result_transcoder: result.as_ref().map(Transcoder::new),
+            message,
+            reply,
+            result,
+        }
+    }
+
+    /// Estimates the bytes that the types take beside their pool.
+    pub(crate) fn own_bytes(&self) -> u64 {
+        let result = self.result_transcoder.as_ref().map_or(0, Transcoder::heap_bytes);
+        (size_of::<Types>() + self.message_transcoder.heap_bytes() + result) as u64
+    }
 }
 
 /// A contract version with its loaded types.
@@ -51,18 +76,14 @@ pub struct Typed {
 /// Recently loaded types, by contract fingerprint.
 #[derive(Debug)]
 pub struct TypeCache {
-    kept: Mutex<VecDeque<(Fingerprint, Arc<Types>)>>,
+    kept: Mutex<KeptTypes>,
+    /// Concurrent requests for the job types of a router must not each build its pool.
+    loading: [tokio::sync::Mutex<()>; LOAD_LOCKS],
 }
 
 impl Cache for TypeCache {
-    /// The newest entry stays unless `bytes` is 0, or every request for it would load it again.
     fn shrink_to(&self, bytes: u64) -> u64 {
-        let mut kept = self.lock();
-        let mut size: u64 = kept.iter().map(|(_, types)| types.memory_bytes).sum();
-        while size > bytes && (kept.len() > 1 || bytes == 0) {
-            size -= kept.pop_front().map_or(0, |(_, types)| types.memory_bytes);
-        }
-        size
+        self.lock().shrink_to(bytes)
     }
 }
 
@@ -70,7 +91,8 @@ impl TypeCache {
     /// Creates a cache that follows the broker's memory limit.
     #[must_use]
     pub fn new(broker: &Broker) -> Arc<TypeCache> {
-        let cache = Arc::new(TypeCache { kept: Mutex::default() });
+        let loading = std::array::from_fn(|_| tokio::sync::Mutex::default());
+        let cache = Arc::new(TypeCache { kept: Mutex::default(), loading });
         broker.budget().add_cache(Arc::<TypeCache>::clone(&cache));
         cache
     }
@@ -118,7 +140,8 @@ impl TypeCache {
         queue: &str,
         version: &Arc<ContractVersion>,
     ) -> Result<Typed, wire::Error> {
-        let types = match self.kept(version.contract.fingerprint()) {
+        let kept = self.lock().types(version.contract.fingerprint());
+        let types = match kept {
             Some(types) => types,
             // The box keeps the future of every JSON request small.
             None => Box::pin(self.load(session, queue, version)).await?,
@@ -142,16 +165,28 @@ impl TypeCache {
             fingerprint: Bytes::new(),
         };
         let schema = session.ask(op::SchemaGet, &get).await?;
-        let memory_bytes = MEMORY_FACTOR * compile_memory(&schema.descriptor_set);
-        let _permit = session.broker().budget().take_for_contract(memory_bytes).await;
+        let _turn = self.loading[schema.descriptor_set.len() % LOAD_LOCKS].lock().await;
         // Another request may have loaded the types meanwhile.
-        if let Some(types) = self.kept(fingerprint) {
+        if let Some(types) = self.lock().types(fingerprint) {
             return Ok(types);
         }
-        session.broker().budget().shrink_caches_for(memory_bytes);
 
-        let made = tokio::task::spawn_blocking(move || types(&schema, memory_bytes)).await;
-        let types = made
+        let files = self.lock().files(&schema.descriptor_set);
+        let (memory_bytes, _permit) = if files.is_some() {
+            (0, None)
+        } else {
+            let bytes = MEMORY_FACTOR * compile_memory(&schema.descriptor_set);
+            let permit = session.broker().budget().take_for_contract(bytes).await;
+            session.broker().budget().shrink_caches_for(bytes);
+            (bytes, Some(permit))
+        };
+
+        let made = tokio::task::spawn_blocking(move || {
+            let files = files.map_or_else(|| build(&schema.descriptor_set, memory_bytes), Ok)?;
+            Ok((Arc::new(types(&schema, &files)?), files))
+        });
+        let (types, files) = made
+            .await
             .unwrap_or_else(|_| Err("the descriptor library failed to load it".to_owned()))
             .map_err(|why| {
                 let text = format!(
@@ -160,26 +195,14 @@ impl TypeCache {
                 );
                 ErrorCode::SchemaInvalid.with(text)
             })?;
-        Ok(self.keep(*fingerprint, Arc::new(types)))
-    }
 
-    fn kept(&self, fingerprint: &Fingerprint) -> Option<Arc<Types>> {
-        self.lock()
-            .iter()
-            .find(|(known, _)| known == fingerprint)
-            .map(|(_, types)| Arc::clone(types))
-    }
-
-    fn keep(&self, fingerprint: Fingerprint, types: Arc<Types>) -> Arc<Types> {
         let mut kept = self.lock();
-        if kept.len() == KEPT_MAX {
-            kept.pop_front();
-        }
-        kept.push_back((fingerprint, Arc::clone(&types)));
-        types
+        kept.add(*fingerprint, &types, files);
+        kept.shrink_to(KEPT_BYTES_MAX);
+        Ok(types)
     }
 
-    fn lock(&self) -> MutexGuard<'_, VecDeque<(Fingerprint, Arc<Types>)>> {
+    fn lock(&self) -> MutexGuard<'_, KeptTypes> {
         // A panic cannot leave the data inconsistent.
         self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -227,18 +250,16 @@ fn violation(error: &JsonError) -> wire::Error {
     if error.path.is_empty() { violation } else { violation.detail("path", &error.path) }
 }
 
-fn types(schema: &wire::SchemaResponse, memory_bytes: u64) -> Result<Types, String> {
+fn build(set: &[u8], memory_bytes: u64) -> Result<Files, String> {
+    let pool = descriptor_pool(set).map_err(|error| error.to_string())?;
+    // The set may be a slice of a reply that also has the sources.
+    Ok(Files { set: Bytes::copy_from_slice(set), pool, memory_bytes })
+}
+
+fn types(schema: &wire::SchemaResponse, files: &Files) -> Result<Types, String> {
     let version = schema.version.as_ref().ok_or("it has no version")?;
-    let message = message_descriptor(&schema.descriptor_set, &version.message_type)
-        .map_err(|error| error.to_string())?;
-    let reply = message.parent_pool().get_message_by_name(&version.reply_type);
-    let result = message.parent_pool().get_message_by_name(&version.result_type);
-    Ok(Types {
-        message_transcoder: Transcoder::new(&message),
-        result_transcoder: result.as_ref().map(Transcoder::new),
-        message,
-        reply,
-        result,
-        memory_bytes,
-    })
+    let find = |name: &str| files.pool.get_message_by_name(name);
+    let message = find(&version.message_type)
+        .ok_or_else(|| PoolError::NoMessage(version.message_type.clone()).to_string())?;
+    Ok(Types::new(message, find(&version.reply_type), find(&version.result_type)))
 }

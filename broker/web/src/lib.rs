@@ -16,6 +16,7 @@ pub mod contracts;
 pub mod deadline;
 mod half_close;
 pub mod json_lists;
+mod kept_types;
 mod limiter;
 pub mod server;
 pub mod stored_types;

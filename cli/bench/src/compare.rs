@@ -1,9 +1,12 @@
 //! `--compare`: compares this binary's broker with an older one, in alternating pairs.
 //!
-//! Both sides use this binary's client, so a ratio reflects only changes in the broker.
+//! Both sides use this binary's client, so a ratio reflects only changes in the broker. The
+//! exception is the scenario `commands`, which runs each binary's own commands.
 
 use std::path::Path;
 
+use crate::dedup::Extra;
+use crate::load::Load;
 use crate::measurement::Measurements;
 use crate::pairs::{PAIRS, order, short};
 use crate::process::{BrokerProcess, Launch};
@@ -75,6 +78,12 @@ async fn measure(bench: &Bench, launch: &Launch, scenario: Scenario) -> Result<V
             .await?;
             vec![("rules.enforced.per_s".to_owned(), run.per_second(), "msg/s")]
         }
+        Scenario::Dedup => {
+            let load = Load { extra: Some(Extra::RandomKey), ..load };
+            let broker = bench.broker_of(launch).await?;
+            let run = publish::run(&broker.target, &load, sample, contract).await?;
+            vec![measurement("dedup.publish", "per_s", run.per_second(), "msg/s")]
+        }
         Scenario::RoundTrip | Scenario::Groups | Scenario::Keys => {
             let run =
                 round_trip::run(&bench.broker_of(launch).await?.target, &load, sample, contract)
@@ -93,6 +102,7 @@ async fn measure(bench: &Bench, launch: &Launch, scenario: Scenario) -> Result<V
         }
         Scenario::Json => json::publishes(launch, &load).await?,
         Scenario::RestReads => json::reads(launch, &load).await?,
+        Scenario::Commands => bench.commands(launch).await?,
         Scenario::Latency => {
             let latency = single::run(
                 &bench.broker_of(launch).await?.target,
@@ -144,7 +154,6 @@ async fn measure(bench: &Bench, launch: &Launch, scenario: Scenario) -> Result<V
         Scenario::Monitoring
         | Scenario::Batches
         | Scenario::Outage
-        | Scenario::Dedup
         | Scenario::Writes
         | Scenario::Status
         | Scenario::Checkpoint
@@ -160,9 +169,9 @@ async fn measure(bench: &Bench, launch: &Launch, scenario: Scenario) -> Result<V
             let failure =
                 Failure::usage(format!("--compare does not measure {}", super::name(scenario)));
             return Err(failure.next_step(
-                "name publish, rules, round-trip, drain, groups, keys, latency, call, json, \
-                 rest-reads, cluster, memory or stalls with --scenario, and a size with \
-                 --payload-bytes",
+                "name publish, rules, dedup, round-trip, drain, groups, keys, latency, call, \
+                 json, rest-reads, commands, cluster, memory or stalls with --scenario, and a \
+                 size with --payload-bytes",
             ));
         }
     })

@@ -12,6 +12,7 @@ mod batches;
 mod bound;
 mod call;
 mod cluster;
+mod commands;
 mod compare;
 mod contracts;
 mod cores;
@@ -88,8 +89,8 @@ Examples:
 /// Arguments of `qwer-q bench`.
 #[derive(Debug, Args)]
 pub struct BenchArgs {
-    /// What to measure; can be repeated [default: all but drain, bare-log, sizes, stalls,
-    /// checkpoint, dedup, writes, status, records, find and batches]
+    /// What to measure; can be repeated [default: all but drain, commands, bare-log, sizes,
+    /// stalls, checkpoint, dedup, writes, status, records, find and batches]
     #[arg(long, value_enum)]
     scenario: Vec<Scenario>,
     /// Payload size in bytes

@@ -71,6 +71,8 @@ pub(crate) enum Scenario {
     Json,
     /// Read a queue, the statistics and a page of messages over REST
     RestReads,
+    /// The commands peek, queue dump, consume and queue load on a backlog of 50,000 messages
+    Commands,
     /// Baseline: a minimal TCP server that only appends and syncs messages
     BareLog,
     /// Publish messages of 16 B to 64 KiB, compared with raw disk throughput
@@ -100,6 +102,7 @@ impl Scenario {
             self,
             Scenario::BareLog
                 | Scenario::Batches
+                | Scenario::Commands
                 | Scenario::Drain
                 | Scenario::Sizes
                 | Scenario::Stalls
@@ -127,6 +130,7 @@ impl Scenario {
                 | Scenario::Sqs
                 | Scenario::Json
                 | Scenario::RestReads
+                | Scenario::Commands
                 | Scenario::Stalls
                 | Scenario::Checkpoint
                 | Scenario::Dedup
@@ -234,6 +238,7 @@ impl Bench {
             Scenario::RestReads => crate::json::reads(&self.launch, &self.load)
                 .await
                 .map(|all| measurements.add_all(all)),
+            Scenario::Commands => self.commands(&self.launch).await.map(|all| measurements.add_all(all)),
             Scenario::BareLog => self.bare_log(measurements),
             Scenario::Sizes => self.sizes(measurements).await,
             Scenario::Stalls => self.stalls(measurements).await,

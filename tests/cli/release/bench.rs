@@ -179,6 +179,10 @@ fn a_comparison_has_the_rates_of_both_binaries_and_their_ratio() {
         "cluster",
         "--scenario",
         "rules",
+        "--scenario",
+        "dedup",
+        "--scenario",
+        "commands",
         "--messages",
         "200",
         "--window",
@@ -189,6 +193,9 @@ fn a_comparison_has_the_rates_of_both_binaries_and_their_ratio() {
         "compare.round_trip.contract.per_s",
         "compare.cluster.publish.contract.per_s",
         "compare.rules.enforced.per_s",
+        "compare.dedup.publish.contract.per_s",
+        "compare.commands.consume.contract.per_s",
+        "compare.commands.load.contract.per_s",
     ] {
         let ratio = value(name) / value(&format!("{name}_of_old"));
         assert!(

@@ -61,13 +61,19 @@ impl Kind {
 }
 
 /// The loads in the order of the report: first all throughputs, then all latencies.
-pub const LOADS: [Load; 9] = [
+pub const LOADS: [Load; 10] = [
     Load { name: "publish, 1 in flight", kind: Kind::Publish, window: 1, payload_bytes: 256 },
     Load { name: "publish, 256 in flight", kind: Kind::Publish, window: 256, payload_bytes: 256 },
     Load {
         name: "publish, 1,024 in flight",
         kind: Kind::Publish,
         window: 1_024,
+        payload_bytes: 256,
+    },
+    Load {
+        name: "publish, 8,192 in flight",
+        kind: Kind::Publish,
+        window: 8_192,
         payload_bytes: 256,
     },
     Load {
@@ -182,6 +188,8 @@ impl Load {
         let candidates: &[u32] = match self.kind {
             _ if self.window == 1 => return Ok(1),
             Kind::Latency(_) | Kind::Delivery(_) => &[1, 2, 8, 64],
+            // A broker whose batches are limited needs more of them to fill the window.
+            Kind::Publish if self.window > 1_024 => &[1, 2, 4, 8, 16, 32],
             Kind::Publish | Kind::Deduplicated | Kind::RoundTrip => &[1, 2, 4, 8],
         };
         let mut best = (1, f64::INFINITY);

@@ -32,16 +32,20 @@ impl Sampler {
         self.due
     }
 
-    /// Updates the metrics if a sample is due.
+    /// Updates the metrics if a sample is due. `measured_at` is when a round last set the age of the
+    /// oldest row. Reading it again would visit all sent rows that are not vacuumed yet.
     pub(super) async fn sample(
         &mut self,
         database: &Database,
         metrics: &Metrics,
+        measured_at: Option<Instant>,
     ) -> Result<(), Problem> {
         if Instant::now() < self.due {
             return Ok(());
         }
-        if let Some(ms) = oldest_ms(database).await? {
+        if measured_at.is_none_or(|at| at.elapsed() >= INTERVAL)
+            && let Some(ms) = oldest_ms(database).await?
+        {
             metrics.oldest_ms.set(ms);
         }
         if let Some(rows) = self.refused_rows(database).await? {

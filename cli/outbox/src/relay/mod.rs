@@ -1,9 +1,10 @@
 //! `qwer-q outbox relay`: the flags, and the loop that connects and reconnects.
 //!
 //! `rounds.rs` processes the queues while `lease.rs` holds the lease. `rows.rs` has the statements,
-//! `keys.rs` deduplicates resends, `message.rs` turns a row into a message, and `batch.rs`
-//! publishes. `monitor.rs` serves the metrics that `backlog.rs` samples. `options.rs` and
-//! `contracts.rs` read the JSON columns, and `coercion.rs` converts SQL's value formats for them.
+//! `listing.rs` reads a backlog, `keys.rs` deduplicates resends, `message.rs` turns a row into a
+//! message, and `batch.rs` publishes. `monitor.rs` serves the metrics that `backlog.rs` samples.
+//! `options.rs` and `contracts.rs` read the JSON columns, and `coercion.rs` converts SQL's value
+//! formats for them.
 
 mod backlog;
 mod batch;
@@ -11,6 +12,7 @@ mod coercion;
 mod contracts;
 mod keys;
 mod lease;
+mod listing;
 mod message;
 mod monitor;
 mod options;
@@ -244,7 +246,7 @@ impl Relay<'_> {
         let database = self.database.as_ref().expect("the database connects first");
         let mut connecting = pin!(self.args.broker.builder().name("qwer-q-outbox").connect());
         loop {
-            self.sampler.sample(database, &self.metrics).await?;
+            self.sampler.sample(database, &self.metrics, None).await?;
             if let Ok(connected) = timeout_at(self.sampler.due(), &mut connecting).await {
                 return Ok(connected?);
             }
@@ -261,7 +263,7 @@ impl Relay<'_> {
             if broker.state() == ConnectionState::Closed {
                 return Err(qwerq::Error::Closed.into());
             }
-            self.sampler.sample(database, &self.metrics).await?;
+            self.sampler.sample(database, &self.metrics, self.rounds.measured_at()).await?;
             if self.lease.due() <= Instant::now() {
                 let broker_id = binding::id_of(broker).map_err(Lost::Broker)?;
                 self.lease.renew(database, &broker_id, &self.rounds.held_queues()).await?;
@@ -278,7 +280,7 @@ impl Relay<'_> {
                 }
                 Some(_) => {}
                 None => {
-                    self.rounds.clear_held_metric();
+                    self.rounds.suspend();
                     next_step = self.lease.due();
                 }
             }
@@ -301,7 +303,7 @@ impl Relay<'_> {
     /// Drops the connection that has failed.
     async fn close(&mut self, lost: Lost) -> Problem {
         self.metrics.is_active.store(false, Relaxed);
-        self.rounds.clear_held_metric();
+        self.rounds.suspend();
         match lost {
             Lost::Database(problem) => {
                 self.database = None;

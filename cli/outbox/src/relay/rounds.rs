@@ -1,9 +1,12 @@
 //! The relay's main loop. Each round sends one batch per non-empty queue, in name order, so that no
 //! queue starves another.
 //!
+//! A round searches the index for queues with rows, but steps over those that are known to have a
+//! backlog: `listing.rs` reads them.
+//!
 //! This module only schedules the work. `rows.rs` accesses the database, and `batch.rs` the broker.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound::{Excluded, Unbounded};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -18,8 +21,11 @@ use tokio::time::Instant;
 use super::batch::{self, Destination, Stop};
 use super::contracts::Contracts;
 use super::keys::Keys;
+use super::listing::Listing;
 use super::monitor::Metrics;
-use super::rows::{self, BATCH_BYTES_MAX, BATCH_ROWS_MAX, Head, Refused, RowSummary, Scope};
+use super::rows::{
+    self, BATCH_BYTES_MAX, BATCH_ROWS_MAX, Head, Position, Refused, RowSummary, Scope,
+};
 use super::{Lost, WARNING_INTERVAL};
 use crate::database::{Database, Problem};
 
@@ -40,6 +46,9 @@ const HOLD: RangeInclusive<Duration> = Duration::from_millis(20)..=Duration::fro
 /// The maximum delay that slow polls add between rounds.
 const SLOW_POLL_WAIT_MAX: Duration = Duration::from_secs(1);
 
+/// After a search that takes this long, the backlogs get rounds of their own.
+const SLOW_SEARCH: Duration = Duration::from_millis(10);
+
 /// After this time without rows the relay forgets a queue.
 const QUEUE_IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 
@@ -50,8 +59,14 @@ pub(super) struct Rounds {
     poll: Duration,
     metrics: Arc<Metrics>,
     queues: BTreeMap<String, Queue>,
+    /// The queues whose last turn has left rows.
+    backlogs: BTreeMap<String, Listing>,
     /// The current round, or `None` if the next step starts one.
     round: Option<Round>,
+    /// Until this time, rounds visit only the backlogs, if there are any.
+    search_at: Instant,
+    /// When a round last set the metric for the age of the oldest row.
+    measured_at: Option<Instant>,
 }
 
 /// A round in progress.
@@ -59,9 +74,13 @@ struct Round {
     began: Instant,
     /// The last queue that had its turn.
     after: Option<String>,
-    /// Whether any queue has more rows than fitted in its batch.
-    has_more: bool,
+    /// The queues with a backlog whose turn is still to come, in name order.
+    backlogs: VecDeque<String>,
+    /// Whether it also looks for rows in the other queues.
+    searches: bool,
     slowest_poll: Duration,
+    /// The slowest of the polls for the other queues.
+    slowest_search: Duration,
     oldest_ms: u64,
 }
 
@@ -89,7 +108,15 @@ struct Hold {
 
 impl Rounds {
     pub(super) fn new(poll: Duration, metrics: Arc<Metrics>) -> Rounds {
-        Rounds { poll, metrics, queues: BTreeMap::new(), round: None }
+        Rounds {
+            poll,
+            metrics,
+            queues: BTreeMap::new(),
+            backlogs: BTreeMap::new(),
+            round: None,
+            search_at: Instant::now(),
+            measured_at: None,
+        }
     }
 
     /// Gives the next queue its turn, or ends the round. Returns how long to wait before the next
@@ -99,34 +126,53 @@ impl Rounds {
         database: &Database,
         target: Destination<'_>,
     ) -> Result<Duration, Lost> {
-        let now = Instant::now();
-        let new = || Round {
-            began: now,
-            after: None,
-            has_more: false,
-            slowest_poll: Duration::ZERO,
-            oldest_ms: 0,
-        };
-        let mut round = self.round.take().unwrap_or_else(new);
-        let after = round.after.as_deref();
-        let mut later = self.queues.range::<str, _>((after.map_or(Unbounded, Excluded), Unbounded));
-        let held = later.find(|(_, queue)| queue.waits(now)).map(|(name, _)| name.as_str());
-        let head = rows::find_head(database, after, held).await?;
-        round.slowest_poll = round.slowest_poll.max(now.elapsed());
-        let Some(head) = head else { return Ok(self.end(&round)) };
-        let turn = self.turn(database, target, &head).await;
-        round.has_more |= turn.as_ref().is_ok_and(|has_more| *has_more);
-        round.oldest_ms = round.oldest_ms.max(head.age_ms);
+        let mut round = self.round.take().unwrap_or_else(|| self.begin());
+        let began = Instant::now();
+        let mut head = None;
+        if round.searches {
+            head = self.search(database, &round).await?;
+            round.slowest_search = round.slowest_search.max(began.elapsed());
+        }
+
+        let mut listing = Listing::default();
+        if head.is_none() {
+            let Some(queue) = round.backlogs.pop_front() else {
+                round.slowest_poll = round.slowest_poll.max(began.elapsed());
+                return Ok(self.end(&round));
+            };
+            let listings = self.backlogs.len();
+            listing = self.backlogs.remove(&queue).unwrap_or_default();
+            head = listing.next_head(database, &queue, listings).await?;
+            round.after = Some(queue);
+        }
+        round.slowest_poll = round.slowest_poll.max(began.elapsed());
+
+        let mut turn = Ok(false);
+        if let Some(head) = head {
+            turn = self.turn(database, target, &head).await;
+            if matches!(turn, Ok(true)) {
+                self.backlogs.insert(head.queue.clone(), listing);
+            }
+            round.oldest_ms = round.oldest_ms.max(head.age_ms);
+            round.after = Some(head.queue);
+        }
 
         // Continue the round after a failure, so that a queue whose statements always fail cannot
         // starve the others.
-        self.round = Some(Round { after: Some(head.queue), ..round });
+        self.round = Some(round);
         turn.map(|_| Duration::ZERO)
     }
 
-    /// Resets the held queues metric while this relay is not active.
-    pub(super) fn clear_held_metric(&self) {
+    /// Resets the held queues metric while this relay is not active. It also forgets the listed
+    /// ids, because the next connection may reach a restored database that reuses them.
+    pub(super) fn suspend(&mut self) {
         self.metrics.held_queues.store(0, Relaxed);
+        self.backlogs.clear();
+    }
+
+    /// Returns when a round last set the metric for the age of the oldest row.
+    pub(super) fn measured_at(&self) -> Option<Instant> {
+        self.measured_at
     }
 
     /// Returns one line per held queue: its name, a space and the reason.
@@ -137,8 +183,34 @@ impl Rounds {
         held.take(HELD_QUEUES_NAMED_MAX).collect()
     }
 
+    fn begin(&self) -> Round {
+        let began = Instant::now();
+        Round {
+            began,
+            after: None,
+            backlogs: self.backlogs.keys().cloned().collect(),
+            searches: self.backlogs.is_empty() || self.search_at <= began,
+            slowest_poll: Duration::ZERO,
+            slowest_search: Duration::ZERO,
+            oldest_ms: 0,
+        }
+    }
+
+    /// Finds the round's next queue with rows, unless a known backlog comes first.
+    async fn search(&self, database: &Database, round: &Round) -> Result<Option<Head>, Problem> {
+        let now = Instant::now();
+        let after = round.after.as_deref();
+        let before = round.backlogs.front().map(String::as_str);
+        let mut later = self.queues.range::<str, _>((after.map_or(Unbounded, Excluded), Unbounded));
+        let held = later.find(|(_, queue)| queue.waits(now)).map(|(name, _)| name.as_str());
+        rows::find_head(database, Position::Between { after, before, held }).await
+    }
+
     /// Ends the round, and returns how long to wait before the next one.
     fn end(&mut self, round: &Round) -> Duration {
+        if !round.searches {
+            return Duration::ZERO;
+        }
         self.queues.retain(|_, queue| queue.seen_at.elapsed() < QUEUE_IDLE_TIMEOUT);
         // These queues had no rows in this round, so something else has removed the rows that were
         // on hold.
@@ -152,18 +224,21 @@ impl Rounds {
             Relaxed,
         );
         self.metrics.oldest_ms.set(round.oldest_ms);
+        self.measured_at = Some(Instant::now());
         self.metrics
             .poll_us
             .store(u64::try_from(round.slowest_poll.as_micros()).unwrap_or(u64::MAX), Relaxed);
-        if round.has_more {
-            return Duration::ZERO;
-        }
 
-        // Dead rows that an old snapshot retains make each poll slow. In that case, poll less
+        // Dead rows that an old snapshot retains make each search slow. In that case, search less
         // often.
-        self.poll
-            .saturating_sub(round.began.elapsed())
-            .max((2 * round.slowest_poll).min(SLOW_POLL_WAIT_MAX))
+        let pause = (2 * round.slowest_search).min(SLOW_POLL_WAIT_MAX);
+        if self.backlogs.is_empty() {
+            return self.poll.saturating_sub(round.began.elapsed()).max(pause);
+        }
+        if round.slowest_search >= SLOW_SEARCH {
+            self.search_at = Instant::now() + pause;
+        }
+        Duration::ZERO
     }
 
     /// Gives a queue its turn, unless it is on hold. Returns whether more rows can follow at once.
@@ -238,7 +313,7 @@ impl Queue {
                 self.hold = None;
                 self.rows_max = (4 * self.rows_max).min(BATCH_ROWS_MAX);
                 let is_full = batch.len() == BATCH_ROWS_MAX || batch[0].bytes > BATCH_BYTES_MAX;
-                return Ok(is_full || batch.len() < head.rows.len());
+                return Ok(is_full || head.is_cut || batch.len() < head.rows.len());
             }
             Some(Stop::Held(reason)) => reason,
             Some(Stop::Late) => "a batch took longer than the lease; raise --lease".to_owned(),

@@ -1,8 +1,8 @@
 //! The statements that move rows out of the outbox: find, claim, then delete or refuse.
 //!
-//! No statement depends on previously seen ids, because a lower id can commit later. They avoid
-//! joins and always name a range of ids, because the table is usually empty, so its statistics are
-//! wrong exactly when it is large.
+//! A lower id can commit later, so only `listing.rs` may start a read at a previously seen id. The
+//! statements avoid joins and always name a range of ids, because the table is usually empty, so
+//! its statistics are wrong exactly when it is large.
 
 use qwerq_proto::printable;
 use tokio_postgres::types::Type;
@@ -59,6 +59,17 @@ pub(super) struct Head {
     pub(super) age_ms: u64,
     /// The rows, ordered by id.
     pub(super) rows: Vec<RowSummary>,
+    /// Whether rows were left out that the batch had room for.
+    pub(super) is_cut: bool,
+}
+
+/// Where to look for a [`Head`].
+#[derive(Clone, Copy)]
+pub(super) enum Position<'a> {
+    /// In the first queue between these two that has rows. If it is `held`, its rows are left out.
+    Between { after: Option<&'a str>, before: Option<&'a str>, held: Option<&'a str> },
+    /// In this queue, from an id on.
+    Within { queue: &'a str, from: i64 },
 }
 
 /// A row without its content.
@@ -66,7 +77,7 @@ pub(super) struct Head {
 pub(super) struct RowSummary {
     pub(super) id: i64,
     pub(super) bytes: u64,
-    has_key: bool,
+    pub(super) has_key: bool,
 }
 
 /// A row with its content and its deduplication key.
@@ -92,22 +103,25 @@ pub(super) struct Refused {
     pub(super) error: String,
 }
 
-/// Finds the first queue after `after` that has rows. If it is `held`, its rows are not listed.
+/// Finds the oldest rows at a position.
 pub(super) async fn find_head(
     database: &Database,
-    after: Option<&str>,
-    held: Option<&str>,
+    position: Position<'_>,
 ) -> Result<Option<Head>, Problem> {
     let outbox = &database.tables.outbox;
-    // The settings must take effect before planning, in the same transaction. That requires a
-    // single simple query, which cannot have parameters.
-    let literal = |text: &str| format!("E'{}'", text.replace('\\', "\\\\").replace('\'', "''"));
-    let is_next = after.map_or_else(
-        || "queue is not null".to_owned(),
-        |queue| format!("queue > {}", literal(queue)),
-    );
-    let is_wanted =
-        held.map_or_else(|| "true".to_owned(), |queue| format!("head.queue <> {}", literal(queue)));
+    let compare = |left: &str, queue: Option<&str>, otherwise: &str| {
+        queue.map_or_else(|| otherwise.to_owned(), |queue| format!("{left} {}", literal(queue)))
+    };
+    let (is_next, is_wanted) = match position {
+        Position::Between { after, before, held } => {
+            let is_after = compare("queue >", after, "queue is not null");
+            let is_before = compare("queue <", before, "true");
+            (format!("{is_after} and {is_before}"), compare("head.queue <>", held, "true"))
+        }
+        Position::Within { queue, from } => {
+            (format!("queue = {} and id >= {from}", literal(queue)), "true".to_owned())
+        }
+    };
 
     // Measuring a JSON value decompresses it. PostgreSQL evaluates `sized` lazily, so it stops at
     // the first row that exceeds the batch.
@@ -146,7 +160,33 @@ pub(super) async fn find_head(
         queue: row.try_get(0)?.unwrap_or_default().to_owned(),
         age_ms: row.try_get(1)?.and_then(|ms| ms.parse().ok()).unwrap_or_default(),
         rows: row.try_get(2)?.unwrap_or_default().split(',').map_while(seen).collect(),
+        is_cut: false,
     }))
+}
+
+/// Returns the lowest `count` ids of a queue in ascending order, as one snapshot sees them.
+pub(super) async fn list_ids(
+    database: &Database,
+    queue: &str,
+    count: usize,
+) -> Result<Vec<i64>, Problem> {
+    let statements = format!(
+        "{READ_SETTINGS}
+        select array_to_string(array(
+            select id from {} where queue = {} order by id limit {count}
+        ), ',')",
+        database.tables.outbox,
+        literal(queue)
+    );
+    let Some(row) = database.first_row_of(&statements).await? else { return Ok(Vec::new()) };
+    let ids = row.try_get(0)?.unwrap_or_default();
+    Ok(ids.split(',').map_while(|id| id.parse().ok()).collect())
+}
+
+/// Quotes text for a read. [`READ_SETTINGS`] must take effect before planning, in the same
+/// transaction. That requires a single simple query, which cannot have parameters.
+fn literal(text: &str) -> String {
+    format!("E'{}'", text.replace('\\', "\\\\").replace('\'', "''"))
 }
 
 /// Assigns a key to each of these rows that has none, and returns the rows ordered by id.

@@ -13,6 +13,9 @@ import * as Opcode from "./opcode.js";
 import { type PartCounts, partCounts } from "./parts.js";
 import type { Loop } from "./shutdown.js";
 
+/** A smaller body is cheaper to keep than its delivery is to copy. */
+const RENEWED_BYTES_MIN = Number(process.env.MIN ?? 512);
+
 /** Turns a payload into what the holder sees. */
 export type Decode<T> = (payload: Uint8Array, what: string, message?: { readonly queue: string; readonly id: string }) => T;
 
@@ -39,6 +42,11 @@ export class StoredMessage<T> {
   /** @internal Returns the same message as an instance of another class. */
   as<M>(kind: new (queue: string, arrival: Arrival, decode: Decode<T>) => M): M {
     return new kind(this.queue, this.#arrival, this.#decode);
+  }
+
+  /** @internal */
+  protected rebuilt<M>(make: (arrival: Arrival, decode: Decode<T>) => M): M {
+    return make(this.#arrival, this.#decode);
   }
 
   /** The message. Throws a DecodeError when the payload is not what the contract says. */
@@ -151,6 +159,19 @@ export class Delivery<T> extends StoredMessage<T> {
     this.rejectConfirmed = this.rejectConfirmed.bind(this);
     this.release = this.release.bind(this);
     this.extend = this.extend.bind(this);
+  }
+
+  /**
+   * @internal Returns the object to hand to the program. A message that has waited is in V8's old generation, where it would keep its decoded
+   * body alive until a major collection. A new object dies together with its body.
+   */
+  renewed(): Delivery<T> {
+    const lease = this.#lease;
+    // If the collector already watches this object, dropping it would drop the lease.
+    if (this.payload.length < RENEWED_BYTES_MIN || (lease !== undefined && lease.unwatched !== this)) {
+      return this;
+    }
+    return this.rebuilt((arrival, decode) => new Delivery(this.queue, arrival, decode, lease, this.#log));
   }
 
   /** The lease's id; `undefined` for a reader without leases. */

@@ -400,7 +400,8 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
     }
   }
 
-  #take(first: Delivery<T>, by: By): Delivery<T> {
+  #take(waiting: Delivery<T>, by: By): Delivery<T> {
+    const first = waiting.renewed();
     this.#shift();
     this.#started += 1;
     this.#suspects = first.attempt > 1 ? SUSPECTS : Math.max(0, this.#suspects - 1);

@@ -29,6 +29,66 @@ fn a_lower_id_that_commits_late_arrives_and_an_open_transaction_delays_nothing()
 }
 
 #[test]
+fn a_late_commit_with_rows_on_both_sides_of_the_relays_position_keeps_its_order() {
+    let Some(fixture) = Fixture::new() else { return };
+    // The relay waits in the delete of its third batch until the table `gate` has a row.
+    fixture.postgres.sql(
+        "create table gate ();
+        create function wait() returns trigger language plpgsql as $$ begin
+            while not exists (select from gate) loop perform pg_sleep(0.01); end loop; return old;
+        end $$;
+        create trigger wait before delete on qwerq_outbox
+            for each row when (old.payload = '1200') execute function wait();",
+    );
+    let late = fixture.session();
+    late.run(&format!("begin; {}", insert("a", &["first"])));
+    fixture.postgres.sql(&insert_numbers("a", 1_700));
+    late.run(&format!("savepoint s; {} release s", insert("a", &["second"])));
+    fixture.postgres.sql(
+        "insert into qwerq_outbox (queue, payload)
+        select 'a', n::text::bytea from generate_series(1701, 3000) n",
+    );
+
+    let relay = Relay::start(&fixture.postgres.url(), &fixture.broker.broker(), &["--lease", "60s"]);
+    relay.until("it waits", || {
+        fixture.postgres.count("pg_stat_activity where wait_event = 'PgSleep'") == 1
+    });
+    late.run("commit");
+    fixture.insert("a", &["third"]);
+    fixture.postgres.sql("insert into gate default values");
+    fixture.until_outbox_has(&relay, 0);
+
+    let (numbers, words): (Vec<String>, Vec<String>) =
+        fixture.texts("a").into_iter().partition(|text| text.parse::<u64>().is_ok());
+    assert_eq!(words, ["first", "second", "third"]);
+    assert_numbers(&numbers, 3_000);
+}
+
+#[test]
+fn a_backlog_does_not_keep_the_queues_before_and_after_it_waiting() {
+    let Some(fixture) = Fixture::new() else { return };
+    // The delete of row 1200 adds a row to two other queues. The last delete in `b` records how
+    // many of them are left.
+    fixture.postgres.sql(&format!(
+        "create table waiting (others bigint);
+        create function watch() returns trigger language plpgsql as $$ begin
+            if old.payload = '1200' then {} {}
+            else insert into waiting select count(*) from qwerq_outbox where queue <> 'b';
+            end if; return old;
+        end $$;
+        create trigger watch before delete on qwerq_outbox
+            for each row when (old.payload in ('1200', '20000')) execute function watch(); {}",
+        insert("a", &["1"]),
+        insert("c", &["1"]),
+        insert_numbers("b", 20_000)
+    ));
+    fixture.until_outbox_has(&fixture.relay_with_long_lease(), 0);
+
+    assert_eq!(fixture.postgres.sql("select others from waiting"), "0");
+    assert_numbers(&fixture.texts("b"), 20_000);
+}
+
+#[test]
 fn writers_that_lock_the_business_row_first_keep_their_order_whoever_began_first() {
     let Some(fixture) = Fixture::new() else { return };
     fixture.run_on_broker("queue create a");

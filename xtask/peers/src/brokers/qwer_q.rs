@@ -43,7 +43,7 @@ impl Broker for QwerQ {
     async fn connect(port: u16) -> Result<QwerQ> {
         let builder = Client::builder(format!("127.0.0.1:{port}"))
             .token("")
-            .publish_window(1_024)
+            .publish_window(8_192)
             .reconnect(Reconnect::never());
         let client = builder.connect().await?;
         Ok(QwerQ { publisher: client.publisher(QUEUE), client })

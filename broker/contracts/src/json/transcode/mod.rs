@@ -37,6 +37,12 @@ impl Transcoder {
         &self.descriptor
     }
 
+    /// Estimates the heap size of its tables in bytes, excluding the descriptor's pool.
+    #[must_use]
+    pub fn heap_bytes(&self) -> usize {
+        self.plan.heap_bytes()
+    }
+
     /// Converts JSON text to a payload.
     ///
     /// # Errors

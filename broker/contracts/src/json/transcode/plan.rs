@@ -81,6 +81,18 @@ impl Plan {
         }
         Plan(forms)
     }
+
+    pub(super) fn heap_bytes(&self) -> usize {
+        /// The allocation of a typical key, and the map's own bytes for it.
+        const KEY_BYTES: usize = 48;
+
+        let fields = self.0.iter().map(|form| match form {
+            Form::Object(fields) => fields.capacity(),
+            _ => 0,
+        });
+        self.0.capacity() * size_of::<Form>()
+            + fields.sum::<usize>() * (size_of::<(Box<str>, FieldPlan)>() + KEY_BYTES)
+    }
 }
 
 /// Numbers message types in the order in which fields refer to them.

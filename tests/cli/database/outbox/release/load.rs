@@ -243,6 +243,47 @@ fn stale_table_statistics_do_not_cause_repeated_scans_of_a_backlog() {
     assert!(read < 10 * rows, "{read} rows were read for {rows}");
 }
 
+/// Drains two queues while an old snapshot is open. Returns the pages that were read for each row.
+fn pages_for_a_row(rows_per_queue: u64) -> Option<u64> {
+    let fixture = Fixture::new()?;
+    let rows = 2 * rows_per_queue;
+    let figure = |sum: &str, view: &str| -> u64 {
+        let query = format!("select {sum} from {view} where relname = 'qwerq_outbox'");
+        fixture.postgres.sql(&query).parse().expect("a number")
+    };
+    let pages = || {
+        let sum = "heap_blks_read + heap_blks_hit + idx_blks_read + idx_blks_hit";
+        figure(sum, "pg_statio_user_tables")
+    };
+    fixture.postgres.sql("alter table qwerq_outbox set (autovacuum_enabled = false)");
+    for queue in ["a", "b"] {
+        fixture.postgres.sql(&insert_numbers(queue, rows_per_queue));
+    }
+    until("the server has counted", || figure("n_tup_ins", "pg_stat_user_tables") == rows);
+    let before = pages();
+    let dump = fixture.session();
+    dump.run("begin isolation level repeatable read; select 1");
+
+    // Each poll of the drained table would visit all rows again.
+    let flags = ["--poll", "60s", "--lease", "60s"];
+    let mut relay = Relay::start(&fixture.postgres.url(), &fixture.broker.broker(), &flags);
+    until_count("rows were sent", rows, || {
+        format!("{:.0}", relay.metric("sent_rows_total")).parse().expect("a number")
+    });
+    assert!(relay.terminate().success());
+    until("the server has counted", || figure("n_tup_del", "pg_stat_user_tables") == rows);
+
+    assert_numbers(&fixture.texts("b"), rows_per_queue);
+    Some((pages() - before) / rows)
+}
+
+#[test]
+fn under_an_old_snapshot_ten_times_the_backlog_costs_about_as_many_pages_for_each_row() {
+    let Some(few) = pages_for_a_row(4_000) else { return };
+    let Some(many) = pages_for_a_row(40_000) else { return };
+    assert!(many <= 2 * few, "{few} pages for each of 8,000 rows, and {many} for 80,000");
+}
+
 /// Returns the relay's peak resident memory, in bytes.
 fn peak_bytes(relay: &Relay) -> u64 {
     let status =
