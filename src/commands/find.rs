@@ -1,7 +1,7 @@
 //! `qwer-q find`: searches all queues and message states for an id or a value, and prints a
 //! timeline of the matches.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::SystemTime;
 
 use clap::Args;
@@ -72,11 +72,10 @@ async fn find(args: FindArgs) -> Result<(), Failure> {
         return Err(not_found(&args.value, &queues, notes));
     }
 
-    let mut contracts = BTreeMap::<String, MessageLines>::new();
+    let mut contracts = MessageLines::default();
     let mut messages = Vec::new();
     for (queue, tracked) in found {
-        let object =
-            contracts.entry(queue.clone()).or_default().tracked(&client, &queue, &tracked).await?;
+        let object = contracts.tracked(&client, &queue, &tracked).await?;
         messages.push((tracked, object));
     }
 

@@ -18,9 +18,18 @@ impl Body {
     /// Replaces a tree with its text, to save memory.
     pub fn compact(&mut self) {
         if let Body::Tree(tree) = self
-            && let Ok(text) = to_raw_value(tree)
+            && let Ok(text) = Body::text_of(tree)
         {
             *self = Body::Text(text);
         }
+    }
+
+    /// Returns the compact text of a tree. Unlike a generic function, this one is optimised even if
+    /// the caller's crate is not.
+    ///
+    /// # Errors
+    /// Fails if the tree has digits that are not a number.
+    pub fn text_of(tree: &Json) -> serde_json::Result<Box<RawValue>> {
+        to_raw_value(tree)
     }
 }

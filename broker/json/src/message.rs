@@ -126,6 +126,13 @@ impl Message {
         }
     }
 
+    /// Returns the message as compact JSON. Unlike a generic function, this one is optimised even
+    /// if the caller's crate is not.
+    #[must_use]
+    pub fn to_json(&self) -> String {
+        serde_json::to_string(self).expect("strings and numbers always serialise")
+    }
+
     /// Adds the raw payload beside the body. A message with another queue's contract has both,
     /// because a reader without a permission for that queue gets no body.
     #[must_use]

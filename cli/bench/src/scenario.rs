@@ -238,7 +238,9 @@ impl Bench {
             Scenario::RestReads => crate::json::reads(&self.launch, &self.load)
                 .await
                 .map(|all| measurements.add_all(all)),
-            Scenario::Commands => self.commands(&self.launch).await.map(|all| measurements.add_all(all)),
+            Scenario::Commands => {
+                self.commands(&self.launch).await.map(|all| measurements.add_all(all))
+            }
             Scenario::BareLog => self.bare_log(measurements),
             Scenario::Sizes => self.sizes(measurements).await,
             Scenario::Stalls => self.stalls(measurements).await,

@@ -10,9 +10,10 @@ use std::time::SystemTime;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use qwerq::{Message, Peeked, PublishOptions, Schema, StoredMessage};
+use qwerq_contracts::json::Json;
 use qwerq_contracts::{Answer, Contract};
 use qwerq_proto::{PRIORITY_DEFAULT, excerpt};
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, ser};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
@@ -21,6 +22,7 @@ use super::load_keys::Identity;
 use crate::broker::contract::JsonContract;
 use crate::failure::Failure;
 use crate::input::time;
+use crate::output;
 
 /// The version of the format.
 const VERSION: u64 = 1;
@@ -130,8 +132,14 @@ pub(super) struct Entry {
     schema_version: Option<u32>,
     #[serde(default, deserialize_with = "keep_null", skip_serializing_if = "Option::is_none")]
     body: Option<Box<RawValue>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(serialize_with = "long_text", skip_serializing_if = "Option::is_none")]
     payload_base64: Option<String>,
+}
+
+/// Writes a string that another crate has quoted, because this one is not optimised.
+fn long_text<S: Serializer>(text: &Option<String>, to: S) -> Result<S::Ok, S::Error> {
+    let json = text.clone().map_or(Json::Null, Json::String);
+    qwerq_json::Body::text_of(&json).map_err(ser::Error::custom)?.serialize(to)
 }
 
 /// Reads a body. `null` does not mean that it is absent, because it is a `google.protobuf.Value`.
@@ -260,16 +268,7 @@ impl Entry {
 /// Appends a line.
 pub(super) fn put_line(out: &mut String, line: &impl Serialize) {
     let json = serde_json::to_string(line).expect("strings and numbers always serialise");
-    if json.bytes().all(|byte| byte < 0x7f) {
-        out.push_str(&json);
-    } else {
-        for unit in json.encode_utf16() {
-            match u8::try_from(unit) {
-                Ok(byte @ ..0x7f) => out.push(char::from(byte)),
-                _ => out.push_str(&format!("\\u{unit:04x}")),
-            }
-        }
-    }
+    output::push_as_ascii(out, &json);
     out.push('\n');
 }
 

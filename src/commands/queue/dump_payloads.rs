@@ -121,7 +121,7 @@ impl Payloads {
             .decode(&message.payload)
             .map_err(|error| format!("{}: {}", excerpt(&error.path), excerpt(&error.message)))?;
         json::name_zero_enums(contract.descriptor(), &mut decoded);
-        let json = serde_json::value::to_raw_value(&decoded).map_err(|error| error.to_string())?;
+        let json = qwerq_json::Body::text_of(&decoded).map_err(|error| error.to_string())?;
 
         for omitted in json::omitted(contract.descriptor(), &message.payload) {
             let warning =

@@ -1,5 +1,5 @@
 //! `qwer-q queue load`: publishes the messages of a dump in their order. `dump_file.rs` reads the
-//! lines, and `load_input.rs` checks them first.
+//! lines, `load_input.rs` checks them first, and `load_chunks.rs` parses them ahead.
 //!
 //! Only one atomic publish is in flight at a time, and the first refusal stops the load. The queue
 //! therefore always holds a prefix of the dump, and `--skip` resumes after it. Idempotency keys
@@ -19,6 +19,7 @@ use qwerq_proto::queue_option::AUTO_COUNT;
 use serde::Serialize;
 
 use super::dump_file::{Dumped, Read, Reader};
+use super::load_chunks::{self, Chunk};
 use super::load_input::checked_stdin;
 use super::load_keys::Keys;
 use super::load_target::Target;
@@ -28,18 +29,7 @@ use crate::commands::new_queue::NewQueue;
 use crate::failure::Failure;
 use crate::input::interruption::Interruption;
 use crate::input::queue_arg::QueueArg;
-use crate::input::reading::{self, Line};
-use crate::input::text;
 use crate::output::{self, Output, progress};
-
-/// Maximum messages per publish.
-const BATCH_MESSAGES: usize = 1_000;
-
-/// Maximum bytes of input per publish, unless it is a single message.
-const BATCH_BYTES: usize = 2 << 20;
-
-/// Maximum number of omitted header names that the warning lists.
-const HEADER_NAMES_MAX: usize = 16;
 
 /// Text that `--help` prints after the flags.
 pub(super) const EXAMPLES: &str = "If the load stops, it prints the --skip value to resume with. \
@@ -224,84 +214,73 @@ struct Load {
 impl Load {
     async fn all(&mut self, input: File, skip: u64) -> Result<(), Failure> {
         let interruption = Interruption::catch();
-        let mut lines = reading::lines(input, text::JSON_BYTES_MAX);
-        let mut reader = Reader::new(self.target.encoder.clone());
+        let mut chunks = load_chunks::parse_ahead(input, Reader::new(self.target.encoder.clone()));
         let mut keys = Keys::default();
         let mut number = 0;
-        let mut bytes = 0;
         let mut knows_ttl = true;
         loop {
-            let line = tokio::select! {
+            let chunk = tokio::select! {
                 biased;
                 () = interruption.happened() => return Err(self.stopped(Failure::failed("the load was interrupted"))),
-                line = lines.recv() => line,
+                chunk = chunks.recv() => chunk,
             };
-            let Some(Line { number: line, text, .. }) = line else { break };
-            let length = text.as_ref().map_or(0, String::len);
-            if self.batch.len() == BATCH_MESSAGES || bytes + length > BATCH_BYTES {
-                self.send_batch().await?;
-                bytes = 0;
+            let Chunk { lines, broker_headers, is_last } = chunk.expect("parsing does not panic");
+            self.broker_headers = broker_headers;
+            for line in lines {
+                match line.map_err(|failure| self.unreadable(failure))? {
+                    Read::Head(head) => {
+                        knows_ttl = head.missing.is_empty();
+                        if !knows_ttl {
+                            output::note(format!(
+                                "warning: the dump is from an older broker, and lacks {}",
+                                head.missing.join(" and ")
+                            ));
+                        }
+                    }
+                    Read::Message(mut dumped) => {
+                        // A message that was already due has released its delay key, so it must not
+                        // replace one that still waits.
+                        let options = &mut dumped.message.options;
+                        self.may_have_delayed |= options.deliver_at.is_some();
+                        if self.may_have_delayed
+                            && options.deliver_at.is_none()
+                            && options.get_delay_key().is_some()
+                        {
+                            *options = std::mem::take(options).delay_key("");
+                        }
+
+                        if let Some(attachment) = dumped.attachment.take()
+                            && self
+                                .takes_attachments()
+                                .await
+                                .map_err(|failure| self.stopped(failure))?
+                        {
+                            *options = std::mem::take(options).attachment(attachment.into());
+                        }
+
+                        number += 1;
+                        if number <= skip {
+                            keys.skip(dumped.identity);
+                            continue;
+                        }
+                        if number <= self.keyed_through {
+                            options.idempotency_key = Some(keys.issue(dumped.identity));
+                        }
+
+                        match timed(*dumped, knows_ttl, SystemTime::now()) {
+                            Some(message) => self.batch.push((number, message)),
+                            None => self.counts.expired += 1,
+                        }
+                    }
+                    Read::End(_) => {}
+                }
             }
-
-            let broker_headers = &mut self.broker_headers;
-            let keeps = &mut |name: &str| {
-                let is_reserved = name.starts_with("qwerq-");
-                if is_reserved && broker_headers.len() < HEADER_NAMES_MAX {
-                    broker_headers.insert(qwerq_proto::excerpt(name).to_string());
-                }
-                !is_reserved
-            };
-            match reader.read(line, text, keeps).map_err(|failure| self.unreadable(failure))? {
-                Read::Head(head) => {
-                    knows_ttl = head.missing.is_empty();
-                    if !knows_ttl {
-                        output::note(format!(
-                            "warning: the dump is from an older broker, and lacks {}",
-                            head.missing.join(" and ")
-                        ));
-                    }
-                }
-                Read::Message(mut dumped) => {
-                    // A message that was already due has released its delay key, so it must not
-                    // replace one that still waits.
-                    let options = &mut dumped.message.options;
-                    self.may_have_delayed |= options.deliver_at.is_some();
-                    if self.may_have_delayed
-                        && options.deliver_at.is_none()
-                        && options.get_delay_key().is_some()
-                    {
-                        *options = std::mem::take(options).delay_key("");
-                    }
-
-                    if let Some(attachment) = dumped.attachment.take()
-                        && self
-                            .takes_attachments()
-                            .await
-                            .map_err(|failure| self.stopped(failure))?
-                    {
-                        *options = std::mem::take(options).attachment(attachment.into());
-                    }
-
-                    number += 1;
-                    if number <= skip {
-                        keys.skip(dumped.identity);
-                        continue;
-                    }
-                    if number <= self.keyed_through {
-                        options.idempotency_key = Some(keys.issue(dumped.identity));
-                    }
-
-                    bytes += length;
-                    match timed(*dumped, knows_ttl, SystemTime::now()) {
-                        Some(message) => self.batch.push((number, message)),
-                        None => self.counts.expired += 1,
-                    }
-                }
-                Read::End(_) => self.send_batch().await?,
+            self.send_batch().await?;
+            if is_last {
+                break;
             }
         }
 
-        reader.finish().map_err(|failure| self.unreadable(failure))?;
         match number < skip {
             true => Err(Failure::usage(format!(
                 "--skip is {skip}, but the dump has only {}",
@@ -334,7 +313,7 @@ impl Load {
     async fn send_batch(&mut self) -> Result<(), Failure> {
         let batch = std::mem::take(&mut self.batch);
         let mut rest = &batch[..];
-        let mut size = BATCH_MESSAGES;
+        let mut size = load_chunks::MESSAGES_MAX;
         while let Some(&(first, _)) = rest.first() {
             let is_keyed = first <= self.keyed_through;
             if !is_keyed {

@@ -13,6 +13,7 @@ mod history;
 mod info;
 mod list;
 mod load;
+mod load_chunks;
 mod load_input;
 mod load_keys;
 mod load_target;

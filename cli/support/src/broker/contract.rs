@@ -3,11 +3,13 @@
 //! This module neither validates payloads (the broker does) nor compiles .proto files
 //! (`qwerq-codegen` does).
 
-use prost_reflect::MessageDescriptor;
+use std::sync::{Arc, OnceLock};
+
+use prost_reflect::{DescriptorPool, MessageDescriptor};
 use qwerq::Client;
 use qwerq_contracts::Unknown;
-use qwerq_contracts::json::{self, Json, JsonError};
-use qwerq_contracts::message_descriptor;
+use qwerq_contracts::json::{self, Json, JsonError, Transcoder};
+use qwerq_contracts::{PoolError, descriptor_pool};
 use qwerq_proto::{ErrorCode, name};
 
 use crate::failure::Failure;
@@ -18,6 +20,8 @@ pub struct JsonContract {
     message: MessageDescriptor,
     /// How its queue treats unknown fields.
     unknown: Unknown,
+    /// It is built for the first JSON that is encoded.
+    transcoder: Arc<OnceLock<Transcoder>>,
 }
 
 impl JsonContract {
@@ -56,9 +60,19 @@ impl JsonContract {
 
     /// Returns a type that refuses every unknown key, also a reserved one.
     pub fn new(descriptor_set: &[u8], message_type: &str) -> Result<JsonContract, String> {
-        message_descriptor(descriptor_set, message_type)
-            .map(|message| JsonContract { message, unknown: Unknown::Refuse })
-            .map_err(|error| error.to_string())
+        let pool = descriptor_pool(descriptor_set).map_err(|error| error.to_string())?;
+        JsonContract::in_pool(&pool, message_type)
+    }
+
+    /// Like [`JsonContract::new`], for a pool that is already built.
+    pub(crate) fn in_pool(
+        pool: &DescriptorPool,
+        message_type: &str,
+    ) -> Result<JsonContract, String> {
+        let message = pool
+            .get_message_by_name(message_type)
+            .ok_or_else(|| PoolError::NoMessage(message_type.to_owned()).to_string())?;
+        Ok(JsonContract { message, unknown: Unknown::Refuse, transcoder: Arc::default() })
     }
 
     pub fn descriptor(&self) -> &MessageDescriptor {
@@ -73,6 +87,10 @@ impl JsonContract {
     /// Encodes protobuf JSON as a payload. Unknown fields are errors, because they would be lost.
     /// A permissive queue ignores those that the type reserves.
     pub fn encode(&self, text: &str) -> Result<Vec<u8>, String> {
+        let transcoder = self.transcoder.get_or_init(|| Transcoder::new(&self.message));
+        if let Some(payload) = transcoder.try_decode(text.as_bytes()) {
+            return Ok(payload.into());
+        }
         let payload = json::decode_for(&self.message, text.as_bytes(), self.unknown);
         payload.map(Vec::from).map_err(|error| format!("not a {}: {error}", self.message_type()))
     }

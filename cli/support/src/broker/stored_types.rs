@@ -5,10 +5,11 @@ use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 use std::time::SystemTime;
 
+use prost_reflect::DescriptorPool;
 use qwerq::{Client, Schema, SchemaVersion};
 use qwerq_contracts::registry::Side;
 use qwerq_contracts::written_version::VersionMark;
-use qwerq_contracts::{Answer, Contract, json};
+use qwerq_contracts::{Answer, Contract, descriptor_pool, json};
 use qwerq_proto::{ErrorCode, name, wire};
 
 use super::contract::JsonContract;
@@ -23,12 +24,18 @@ pub struct StoredTypes {
     /// By queue and number. `None` stands for a version that is not available.
     versions: HashMap<(String, u32), Option<Arc<Version>>>,
     histories: HashMap<String, History>,
+    /// By descriptor set, which is the same for all job types of a router.
+    pools: HashMap<Vec<u8>, Arc<LazyPool>>,
 }
+
+/// The pool of a descriptor set, or why it cannot be built.
+type LazyPool = OnceLock<Result<DescriptorPool, String>>;
 
 /// One version of a queue's contract. Its types are built on first use.
 #[derive(Debug)]
 pub struct Version {
     pub schema: Schema,
+    pool: Arc<LazyPool>,
     contract: OnceLock<Option<Contract>>,
     message: OnceLock<Result<JsonContract, String>>,
     answer: OnceLock<Result<JsonContract, String>>,
@@ -75,7 +82,11 @@ impl StoredTypes {
         let key = (queue.to_owned(), number);
         if number != 0 && !self.versions.contains_key(&key) {
             let schema = fetch(client, queue, Some(number)).await?;
-            self.versions.insert(key.clone(), schema.map(Version::new).map(Arc::new));
+            let version = schema.map(|schema| {
+                let pool = self.pools.entry(schema.descriptor_set.to_vec()).or_default();
+                Arc::new(Version::new(schema, Arc::clone(pool)))
+            });
+            self.versions.insert(key.clone(), version);
         }
         Ok(self.versions.get(&key).cloned().flatten())
     }
@@ -134,9 +145,10 @@ impl History {
 }
 
 impl Version {
-    fn new(schema: Schema) -> Version {
+    fn new(schema: Schema, pool: Arc<LazyPool>) -> Version {
         Version {
             schema,
+            pool,
             contract: OnceLock::new(),
             message: OnceLock::new(),
             answer: OnceLock::new(),
@@ -152,7 +164,10 @@ impl Version {
             Side::Message => (&self.message, self.schema.version.message_type.as_str()),
             Side::Reply => (&self.answer, self.answer_type().name().unwrap_or_default()),
         };
-        built.get_or_init(|| JsonContract::new(&self.schema.descriptor_set, name)).clone()
+        let pool = self.pool.get_or_init(|| {
+            descriptor_pool(&self.schema.descriptor_set).map_err(|error| error.to_string())
+        });
+        built.get_or_init(|| JsonContract::in_pool(pool.as_ref()?, name)).clone()
     }
 
     fn declares_all_of(&self, side: Side, payload: &[u8]) -> bool {

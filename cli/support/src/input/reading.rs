@@ -45,12 +45,8 @@ pub struct ReadAheadPermit {
     _bytes: Option<OwnedSemaphorePermit>,
 }
 
-/// Reads lines on a background thread until the input ends or the receiver is dropped.
-pub fn lines(input: impl Read + Send + 'static, bytes_max: usize) -> mpsc::Receiver<Line> {
-    texts(input, Form::Lines, bytes_max)
-}
-
-/// Like [`lines`], but splits the input according to the given format.
+/// Splits the input according to `form`, on a background thread, until the input ends or the
+/// receiver is dropped.
 pub fn texts(
     input: impl Read + Send + 'static,
     form: Form,
@@ -97,7 +93,7 @@ mod tests {
 
     #[tokio::test]
     async fn lines_are_numbered_and_blank_ones_skipped() {
-        let mut lines = lines(&b"one\r\n\n  \n\xff\nfive"[..], 100);
+        let mut lines = texts(&b"one\r\n\n  \n\xff\nfive"[..], Form::Lines, 100);
         let mut seen = Vec::new();
         while let Some(line) = lines.recv().await {
             seen.push((line.number, line.text.ok()));

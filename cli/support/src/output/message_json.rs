@@ -1,8 +1,12 @@
 //! Formats the Rust client's messages as JSON lines, in the same format as the REST API.
 //!
 //! Each contract version is fetched once, and decodes the payloads that were published with it.
+//!
+//! The commands' crate is not optimised, and would compile the async functions that it awaits. So
+//! those that run for each message of `consume` or `peek` return a boxed future.
 
 use bytes::Bytes;
+use futures_util::future::LocalBoxFuture;
 use prost_reflect::MessageDescriptor;
 use qwerq::{Client, Delivery, Headers, Peeked, StoredMessage};
 use qwerq_contracts::registry::Side;
@@ -42,33 +46,37 @@ macro_rules! delivered {
 
 impl MessageLines {
     /// Formats `delivery` as a JSON line, without a trailing newline.
-    pub async fn delivery_line(
-        &mut self,
-        client: &Client,
-        delivery: &Delivery,
-    ) -> Result<String, Failure> {
-        Ok(line(&self.delivery(client, delivery).await?))
+    pub fn delivery_line<'a>(
+        &'a mut self,
+        client: &'a Client,
+        delivery: &'a Delivery,
+    ) -> LocalBoxFuture<'a, Result<String, Failure>> {
+        Box::pin(async move { Ok(message_line(&self.delivery(client, delivery).await?)) })
     }
 
     /// Like [`Self::delivery_line`], but includes the lease id so that another client can settle
     /// the message.
-    pub async fn leased_line(
-        &mut self,
-        client: &Client,
-        delivery: &Delivery,
-    ) -> Result<String, Failure> {
+    pub fn leased_line<'a>(
+        &'a mut self,
+        client: &'a Client,
+        delivery: &'a Delivery,
+    ) -> LocalBoxFuture<'a, Result<String, Failure>> {
         let lease_id = delivery.lease_id().map(|lease| hex::encode(&lease[..]));
-        Ok(line(&Message { lease_id, ..self.delivery(client, delivery).await? }))
+        Box::pin(async move {
+            Ok(message_line(&Message { lease_id, ..self.delivery(client, delivery).await? }))
+        })
     }
 
     /// Formats a peeked message of `queue` as a JSON line.
-    pub async fn peeked_line(
-        &mut self,
-        client: &Client,
-        queue: &str,
-        message: &Peeked,
-    ) -> Result<String, Failure> {
-        Ok(line(&self.message(client, queue, &on_wire(message)).await?))
+    pub fn peeked_line<'a>(
+        &'a mut self,
+        client: &'a Client,
+        queue: &'a str,
+        message: &'a Peeked,
+    ) -> LocalBoxFuture<'a, Result<String, Failure>> {
+        Box::pin(
+            async move { Ok(message_line(&self.message(client, queue, &on_wire(message)).await?)) },
+        )
     }
 
     /// Formats a delayed message of `queue` as a JSON line.
@@ -144,9 +152,9 @@ impl MessageLines {
     ) -> Result<String, Failure> {
         let message = record.message.clone().unwrap_or_default();
         if record.payload_left_out {
-            return Ok(line(&Message::head(queue, &message)));
+            return Ok(message_line(&Message::head(queue, &message)));
         }
-        Ok(line(&self.message(client, queue, &message).await?))
+        Ok(message_line(&self.message(client, queue, &message).await?))
     }
 
     async fn delivery(&mut self, client: &Client, delivery: &Delivery) -> Result<Message, Failure> {
@@ -225,6 +233,10 @@ fn headers(headers: &Headers) -> Vec<wire::Header> {
         .collect()
 }
 
+fn message_line(message: &Message) -> String {
+    super::json_for_stdout(message.to_json())
+}
+
 fn line(object: &impl Serialize) -> String {
     super::json_for_stdout(
         serde_json::to_string(object).expect("strings and numbers always serialise"),
@@ -254,7 +266,7 @@ mod tests {
             payload,
             ..wire::Delivered::default()
         };
-        line(&Message::new("orders", &delivered, contract.map(JsonContract::descriptor)))
+        message_line(&Message::new("orders", &delivered, contract.map(JsonContract::descriptor)))
     }
 
     const START: &str = concat!(

@@ -16,7 +16,9 @@ pub mod search;
 pub mod secrets;
 pub mod table;
 
+use std::fmt::Write as _;
 use std::io::{self, IsTerminal, Write};
+use std::sync::LazyLock;
 
 use qwerq_proto::printable;
 use rustix::termios::tcgetwinsize;
@@ -109,10 +111,22 @@ pub fn say(text: impl AsRef<str>) -> Result<(), Failure> {
 /// Prepares a JSON line for output without `--json`. On a terminal, also escapes the control
 /// characters that JSON permits, without changing any value.
 pub fn json_for_stdout(json: String) -> String {
-    if json.contains(printable::is_control) && io::stdout().is_terminal() {
-        printable::line(&json).into_owned()
-    } else {
-        json
+    static IS_TERMINAL: LazyLock<bool> = LazyLock::new(|| io::stdout().is_terminal());
+
+    if *IS_TERMINAL { printable::line(&json).into_owned() } else { json }
+}
+
+/// Appends JSON, and escapes DEL and all characters beyond ASCII.
+pub fn push_as_ascii(out: &mut String, json: &str) {
+    if json.is_ascii() && !json.contains('\u{7f}') {
+        out.push_str(json);
+        return;
+    }
+    for unit in json.encode_utf16() {
+        match u8::try_from(unit) {
+            Ok(byte @ ..0x7f) => out.push(char::from(byte)),
+            _ => write!(out, "\\u{unit:04x}").expect("a string grows"),
+        }
     }
 }
 

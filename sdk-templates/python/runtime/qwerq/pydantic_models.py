@@ -10,7 +10,8 @@ import base64
 import json
 import math
 import struct
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from functools import lru_cache
 from importlib import import_module
 from typing import Any, TypeVar
 
@@ -39,12 +40,15 @@ def from_pydantic(model: object, message_type: type[_Message]) -> _Message:
     name = type(model).__name__
     document = source.model_dump(mode="json", by_alias=True)
     original = source.model_dump(by_alias=True)
-    document = _with_secrets(original, document, kind.DESCRIPTOR, is_masked=False)
+    text = json.dumps(document)
+    if _PYDANTIC_MASK in text:
+        document = _with_secrets(original, document, kind.DESCRIPTOR, is_masked=False)
+        text = json.dumps(document)
     _check_serialized(original, document, name)
     _check_message(document, kind.DESCRIPTOR, Schema.of(type(model)), name)
 
     # protobuf wants infinity and NaN as strings.
-    document = json.loads(json.dumps(document), parse_constant=str)
+    document = json.loads(text, parse_constant=str)
     json_format = _json_format()
     try:
         # The constructor of a strict message would need every field.
@@ -98,7 +102,13 @@ def _field_for_key(descriptor: Any, key: str) -> Any:
         return None
     if descriptor.GetOptions().map_entry:
         return descriptor.fields_by_name["value"]
-    return next((it for it in descriptor.fields if key in (it.name, it.json_name)), None)
+    return _fields_by_key(descriptor).get(key)
+
+
+@lru_cache(maxsize=1024)
+def _fields_by_key(descriptor: Any) -> Mapping[str, Any]:
+    """Returns the fields of a message by their names and their JSON names."""
+    return {key: field for field in descriptor.fields for key in (field.name, field.json_name)}
 
 
 def _check_serialized(original: Any, serialized: Any, path: str) -> None:
@@ -127,7 +137,7 @@ def _check_message(document: Any, descriptor: Any, schema: Schema, path: str) ->
         return
 
     declared = schema.fields()
-    by_key = {key: field for field in descriptor.fields for key in (field.name, field.json_name)}
+    by_key = _fields_by_key(descriptor)
     for key in declared.keys() - document.keys():
         # Only a typed dict can omit a key without a default.
         is_omitted = not declared[key].is_required and declared[key].schema.find("default") is None
@@ -142,7 +152,7 @@ def _check_message(document: Any, descriptor: Any, schema: Schema, path: str) ->
             continue
         own = declared.get(key)
         if value is not None:
-            _check_field(value, field, own.schema if own else Schema({}, {}), f"{path}.{key}")
+            _check_field(value, field, own.schema if own else Schema({}, {}, {}), f"{path}.{key}")
         elif not _keeps_none(field, own is None or own.is_none_if_absent()):
             raise ValueError(
                 f"{path}.{key}: None would arrive as the field's default; let the model default "

@@ -23,15 +23,19 @@ class Schema:
 
     node: _Node
     definitions: Mapping[str, _Node]
+    known_fields: dict[int, Mapping[str, ModelField]]
+    """The fields of the model's nodes by `id`, so that the items of a list share theirs."""
 
     @staticmethod
     def of(model: Any) -> Schema:
         """Returns the schema of a model class."""
         root: _Node = model.__pydantic_core_schema__
-        return Schema(root, {node["ref"]: node for node in root.get("definitions", ())})
+        return Schema(root, {node["ref"]: node for node in root.get("definitions", ())}, {})
 
-    def fields(self) -> dict[str, ModelField]:
+    def fields(self) -> Mapping[str, ModelField]:
         """Returns the fields of an object, by their key in its serialized JSON."""
+        if (known := self.known_fields.get(id(self.node))) is not None:
+            return known
         *wrappers, record = self._layers()
         if record.get("type") not in _RECORDS:
             return {}
@@ -44,11 +48,12 @@ class Schema:
             nodes = {node["name"]: node for node in nodes}
         fields: dict[str, ModelField] = {}
         for name, node in nodes.items():
-            schema = Schema(node["schema"], self.definitions)
+            schema = Schema(node["schema"], self.definitions, self.known_fields)
             is_required = node.get("required", True) and schema.find("default") is None
             input_path = _input_path(name, node) if by_alias else [name]
             field = ModelField(input_path, schema, is_required)
             fields[node.get("serialization_alias", name)] = field
+        self.known_fields[id(self.node)] = fields
         return fields
 
     def computed_keys(self) -> list[str]:
@@ -64,7 +69,7 @@ class Schema:
         if container.get("type") == "tuple":
             position = min(index, container.get("variadic_item_index", index))
             node = node[position] if position < len(node) else {}
-        return Schema(node, self.definitions)
+        return Schema(node, self.definitions, self.known_fields)
 
     def choice(self, value: Any) -> Schema:
         """Returns the member of a union that has serialized `value`, or else this schema."""
@@ -84,7 +89,7 @@ class Schema:
         for choice in choices.values() if union.get("type") == "tagged-union" else choices:
             # A member may be paired with a label.
             node: Any = choice[0] if is_array(choice) else choice
-            member = Schema(node, self.definitions)
+            member = Schema(node, self.definitions, self.known_fields)
             yield member
             yield from member._members()
 

@@ -14,7 +14,7 @@ import { type PartCounts, partCounts } from "./parts.js";
 import type { Loop } from "./shutdown.js";
 
 /** A smaller body is cheaper to keep than its delivery is to copy. */
-const RENEWED_BYTES_MIN = Number(process.env.MIN ?? 512);
+const RENEWED_BYTES_MIN = 8 * 1024;
 
 /** Turns a payload into what the holder sees. */
 export type Decode<T> = (payload: Uint8Array, what: string, message?: { readonly queue: string; readonly id: string }) => T;

@@ -6,7 +6,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 
-import type { Delivery } from "../src/index.js";
+import type { Delivery, Subscription } from "../src/index.js";
 import * as Opcode from "../src/opcode.js";
 import { DeliverSchema, PublishAckSchema } from "../src/wire_broker_pb.js";
 import {
@@ -26,7 +26,7 @@ import { test } from "./support/patience.js";
 import { type Scene, leaseId, scene } from "./support/scene.js";
 
 setFlagsFromString("--expose-gc");
-const collectGarbage = runInNewContext("gc") as () => void;
+const collectGarbage = runInNewContext("gc") as (options?: { type: "minor" }) => void;
 
 /** How a handler ends. The payload of a job or a call is its outcome. */
 const SUCCEEDS = 1;
@@ -238,4 +238,61 @@ test("a_shared_signal_has_no_listener_after_its_publishes_have_failed", async (t
   await broker.close();
   await results;
   assert.equal(getEventListeners(signal, "abort").length, 0);
+});
+
+/** Subscribes, and lets `count` large messages wait until they are in the old generation. */
+async function withOldMessages<T>(
+  { client, peer }: Scene,
+  count: number,
+  leaseMs: bigint,
+  decode: () => T,
+): Promise<Subscription<T>> {
+  const consumer = client.consume("reports", {}, new Uint8Array(0), decode);
+  const { subscription } = await acceptConsume(peer);
+  const messages = Array.from({ length: 1 + count }, (_, seq) => ({
+    leaseId: leaseId(seq),
+    seq: BigInt(seq),
+    id: new Uint8Array(16),
+    attempt: 1,
+    leaseMs,
+    payload: new Uint8Array(10_000),
+  }));
+  peer.send(Opcode.Message, DeliverSchema, { subscription, messages });
+  (await consumer.next()).value?.ack();
+  await peer.expect(Opcode.Ack, SettleSchema);
+  for (let round = 0; round < 3; round += 1) {
+    collectGarbage();
+  }
+  return consumer;
+}
+
+test("a_minor_collection_frees_the_bodies_of_large_messages_that_have_waited", async (t) => {
+  const count = 20;
+  // A body takes at least 40 kB.
+  const decode = () => new Array<number>(10_000).fill(0);
+  const consumer = await withOldMessages(await scene(t), count, 600_000n, decode);
+
+  const before = process.memoryUsage().heapUsed;
+  for (let left = count; left > 0; left -= 1) {
+    const message = (await consumer.next()).value ?? assert.fail();
+    assert.equal(message.body.length, 10_000);
+    message.ack();
+  }
+  collectGarbage({ type: "minor" });
+  const kept = process.memoryUsage().heapUsed - before;
+  assert(kept < count * 30_000, `${kept} bytes are kept for ${count} messages`);
+});
+
+test("a_large_message_that_was_renewed_while_it_waited_keeps_its_lease", async (t) => {
+  const stage = await scene(t);
+  const consumer = await withOldMessages(stage, 1, 3_000n, () => undefined);
+  await stage.peer.expect(Opcode.Extend, SettleSchema);
+
+  const message = (await consumer.next()).value ?? assert.fail();
+  for (let round = 0; round < 3; round += 1) {
+    collectGarbage();
+    await nextTurn();
+  }
+  await stage.peer.expect(Opcode.Extend, SettleSchema);
+  assert(message.held);
 });

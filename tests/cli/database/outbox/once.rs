@@ -49,7 +49,8 @@ fn a_late_commit_with_rows_on_both_sides_of_the_relays_position_keeps_its_order(
         select 'a', n::text::bytea from generate_series(1701, 3000) n",
     );
 
-    let relay = Relay::start(&fixture.postgres.url(), &fixture.broker.broker(), &["--lease", "60s"]);
+    let relay =
+        Relay::start(&fixture.postgres.url(), &fixture.broker.broker(), &["--lease", "60s"]);
     relay.until("it waits", || {
         fixture.postgres.count("pg_stat_activity where wait_event = 'PgSleep'") == 1
     });
