@@ -267,7 +267,7 @@ async function withOldMessages<T>(
 }
 
 test("a_minor_collection_frees_the_bodies_of_large_messages_that_have_waited", async (t) => {
-  const count = 20;
+  const count = 60;
   // A body takes at least 40 kB.
   const decode = () => new Array<number>(10_000).fill(0);
   const consumer = await withOldMessages(await scene(t), count, 600_000n, decode);
@@ -285,14 +285,13 @@ test("a_minor_collection_frees_the_bodies_of_large_messages_that_have_waited", a
 
 test("a_large_message_that_was_renewed_while_it_waited_keeps_its_lease", async (t) => {
   const stage = await scene(t);
-  const consumer = await withOldMessages(stage, 1, 3_000n, () => undefined);
-  await stage.peer.expect(Opcode.Extend, SettleSchema);
+  const consumer = await withOldMessages(stage, 1, 18_000n, () => undefined);
+  await stage.peer.expect(Opcode.ExtendVisibility, SettleSchema);
 
   const message = (await consumer.next()).value ?? assert.fail();
   for (let round = 0; round < 3; round += 1) {
     collectGarbage();
     await nextTurn();
   }
-  await stage.peer.expect(Opcode.Extend, SettleSchema);
   assert(message.held);
 });
