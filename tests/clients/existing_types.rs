@@ -116,6 +116,7 @@ fn pydantic_models_publish_and_validate_again() {
     fixture.adopt(&fixture.run(Command::new(&python).arg("models.py")));
 
     fixture.run(Command::new(&python).arg("round_trip.py"));
+    fixture.run(Command::new(&python).arg("cost.py"));
     let printed = fixture.run(Command::new(&python).arg("recipe.py"));
     assert_eq!(printed, "email='ada@example.com' seats=3 referrer=None tags=[]\n");
 }

@@ -196,9 +196,9 @@ impl TypeCache {
                 ErrorCode::SchemaInvalid.with(text)
             })?;
 
-        let mut kept = self.lock();
-        kept.add(*fingerprint, &types, files);
-        kept.shrink_to(KEPT_BYTES_MAX);
+        self.lock().add(*fingerprint, &types, files);
+        self.shrink_to(KEPT_BYTES_MAX);
+        session.broker().budget().shrink_caches_for(0);
         Ok(types)
     }
 

@@ -59,7 +59,7 @@ pub(super) struct Head {
     pub(super) age_ms: u64,
     /// The rows, ordered by id.
     pub(super) rows: Vec<RowSummary>,
-    /// Whether rows were left out that the batch had room for.
+    /// Whether a backlog continues after these rows, although the batch had room for more.
     pub(super) is_cut: bool,
 }
 

@@ -14,7 +14,7 @@ import { type PartCounts, partCounts } from "./parts.js";
 import type { Loop } from "./shutdown.js";
 
 /** A smaller body is cheaper to keep than its delivery is to copy. */
-const RENEWED_BYTES_MIN = 8 * 1024;
+const COPIED_BYTES_MIN = 8 * 1024;
 
 /** Turns a payload into what the holder sees. */
 export type Decode<T> = (payload: Uint8Array, what: string, message?: { readonly queue: string; readonly id: string }) => T;
@@ -165,10 +165,10 @@ export class Delivery<T> extends StoredMessage<T> {
    * @internal Returns the object to hand to the program. A message that has waited is in V8's old generation, where it would keep its decoded
    * body alive until a major collection. A new object dies together with its body.
    */
-  renewed(): Delivery<T> {
+  youngCopy(): Delivery<T> {
     const lease = this.#lease;
     // If the collector already watches this object, dropping it would drop the lease.
-    if (this.payload.length < RENEWED_BYTES_MIN || (lease !== undefined && lease.unwatched !== this)) {
+    if (this.payload.length < COPIED_BYTES_MIN || (lease !== undefined && lease.unwatched !== this)) {
       return this;
     }
     return this.rebuilt((arrival, decode) => new Delivery(this.queue, arrival, decode, lease, this.#log));

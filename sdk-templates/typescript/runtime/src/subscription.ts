@@ -401,7 +401,7 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
   }
 
   #take(waiting: Delivery<T>, by: By): Delivery<T> {
-    const first = waiting.renewed();
+    const first = waiting.youngCopy();
     this.#shift();
     this.#started += 1;
     this.#suspects = first.attempt > 1 ? SUSPECTS : Math.max(0, this.#suspects - 1);
