@@ -19,6 +19,7 @@ pub mod lock;
 mod lower;
 pub mod output;
 mod parallel;
+pub mod saved_text;
 
 pub use compile::service;
 pub use config::file_map;

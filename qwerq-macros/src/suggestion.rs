@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
+use strsim::osa_distance;
 use toml::de::{DeTable, DeValue};
 
 /// The remedy for anything that exists only in Rust, if `gen` infers the contracts.
@@ -36,9 +37,9 @@ pub(crate) fn nearest<'c>(
     wrong: &str,
     candidates: impl IntoIterator<Item = &'c str>,
 ) -> Option<&'c str> {
-    let near = candidates
-        .into_iter()
-        .map(|candidate| (distance(&wrong.to_lowercase(), &candidate.to_lowercase()), candidate));
+    let near = candidates.into_iter().map(|candidate| {
+        (osa_distance(&wrong.to_lowercase(), &candidate.to_lowercase()), candidate)
+    });
     let (distance, candidate) = near.min_by_key(|(distance, _)| *distance)?;
     let longer = wrong.chars().count().max(candidate.chars().count());
     (distance <= longer.div_ceil(3)).then_some(candidate)
@@ -58,29 +59,6 @@ pub(crate) fn hint<'c>(
         1..=8 => format!("available: {}", known.join(", ")),
         more => format!("available: {}, and {} more", known[..8].join(", "), more - 8),
     }
-}
-
-/// The edit distance, counting insertions, deletions, substitutions and adjacent swaps.
-fn distance(from: &str, to: &str) -> usize {
-    let from: Vec<char> = from.chars().collect();
-    let to: Vec<char> = to.chars().collect();
-    let mut before = Vec::new();
-    let mut last: Vec<usize> = (0..=to.len()).collect();
-    for (row, a) in from.iter().enumerate() {
-        let mut next = vec![row + 1];
-        for (column, b) in to.iter().enumerate() {
-            let mut best = (last[column] + usize::from(a != b))
-                .min(last[column + 1] + 1)
-                .min(next[column] + 1);
-            if row > 0 && column > 0 && *a == to[column - 1] && from[row - 1] == *b {
-                let swapped: &Vec<usize> = &before;
-                best = best.min(swapped[column - 1] + 1);
-            }
-            next.push(best);
-        }
-        before = std::mem::replace(&mut last, next);
-    }
-    last[to.len()]
 }
 
 #[cfg(test)]
@@ -107,7 +85,5 @@ mod tests {
             assert_eq!(hint(wrong, queues), expected, "{wrong}");
         }
         assert_eq!(hint("x", []), "none are defined");
-        assert_eq!(distance("ab", "ba"), 1);
-        assert_eq!(distance("", "abc"), 3);
     }
 }

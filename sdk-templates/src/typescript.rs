@@ -347,7 +347,6 @@ const RUNTIME: &[(&str, &str)] = &[
     ("queue.ts", include_str!("../typescript/runtime/src/queue.ts")),
     ("queue_controls.ts", include_str!("../typescript/runtime/src/queue_controls.ts")),
     ("queue_outbox.ts", include_str!("../typescript/runtime/src/queue_outbox.ts")),
-    ("reader.ts", include_str!("../typescript/runtime/src/reader.ts")),
     ("reads.ts", include_str!("../typescript/runtime/src/reads.ts")),
     ("real_timers.ts", include_str!("../typescript/runtime/src/real_timers.ts")),
     ("recent_settlements.ts", include_str!("../typescript/runtime/src/recent_settlements.ts")),

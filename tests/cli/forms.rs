@@ -12,15 +12,12 @@ use serde_json::json;
 /// Returns the text as Notepad, Excel and PowerShell would save it.
 fn forms(text: &str) -> Vec<Vec<u8>> {
     let windows = text.replace('\n', "\r\n");
-    let utf16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>();
     let marked = format!("\u{feff}{windows}");
-    vec![
-        text.into(),
-        windows.clone().into(),
-        marked.clone().into(),
-        utf16(&marked),
-        utf16(&windows),
-    ]
+    vec![text.into(), windows.into(), marked.clone().into(), utf16(&marked)]
+}
+
+fn utf16(text: &str) -> Vec<u8> {
+    text.encode_utf16().flat_map(u16::to_le_bytes).collect()
 }
 
 fn with_bytes(broker: &Broker, args: &[&str], input: &[u8]) -> Output {
@@ -116,11 +113,45 @@ fn settings_and_token_files_are_read_in_every_encoding() {
         // The value that `$(cat token)` would produce.
         let variable = String::from_utf8(token).unwrap_or_else(|_| "s3cret".to_owned());
         let mut info = broker.command(&["queue", "info", "q"]);
-        if !variable.contains('\0') {
-            info.env("QWERQ_AUTH_TOKEN", variable.trim_end_matches('\n'));
-            contains_all(&String::from_utf8_lossy(&info.finish().stdout), &["max_deliveries", "7"]);
-        }
+        info.env("QWERQ_AUTH_TOKEN", variable.trim_end_matches('\n'));
+        contains_all(&String::from_utf8_lossy(&info.finish().stdout), &["max_deliveries", "7"]);
     }
+}
+
+#[test]
+fn a_proto_file_and_its_import_are_read_in_every_encoding() {
+    let broker = Broker::start(&[]);
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let path = folder.path().join("order.proto").display().to_string();
+    let order = "syntax = 'proto3';\nimport 'line.proto';\nmessage Order { Line line = 1; }\n";
+    let line = "syntax = 'proto3';\nmessage Line { string sku = 1 [json_name = 'Käse']; }\n";
+    for (number, (order, line)) in forms(order).into_iter().zip(forms(line)).enumerate() {
+        fs::write(&path, order).expect("the folder is ours");
+        fs::write(folder.path().join("line.proto"), line).expect("the folder is ours");
+
+        let queue = format!("q{number}");
+        run_ok(&broker, &["contract", "register", &queue, "-p", &path, "-m", "Order"]);
+        run_ok(&broker, &["publish", &queue, "--body", r#"{"line": {"sku": "a"}}"#]);
+        let messages = json_lines(&broker, &["peek", &queue]);
+        assert_eq!(messages[0]["body"], json!({"line": {"Käse": "a"}}));
+    }
+}
+
+#[test]
+fn utf_16_without_its_mark_is_neither_published_nor_taken_for_a_token() {
+    let broker = Broker::start(&[]);
+    run_ok(&broker, &["queue", "create", "plain"]);
+    let refused = with_bytes(&broker, &["publish", "plain"], &utf16("one\r\ntwo\r\n"));
+    assert_eq!(refused.status.code(), Some(1));
+    contains_all(&stderr(&refused), &["UTF-16 without a byte order mark", "save it as UTF-8"]);
+    assert!(json_lines(&broker, &["peek", "plain"]).is_empty());
+
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    fs::write(folder.path().join("token"), utf16("s3cret")).expect("the folder is ours");
+    let serve = ["serve", "--data-dir", "data", "--auth-token-file", "token"];
+    let refused = Command::new(binary()).current_dir(&folder).args(serve).finish();
+    assert_eq!(refused.status.code(), Some(2));
+    contains_all(&stderr(&refused), &["UTF-16 with a byte order mark"]);
 }
 
 #[test]

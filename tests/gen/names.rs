@@ -102,7 +102,7 @@ fn a_checkout_with_other_line_ends_or_byte_order_marks_is_up_to_date() {
     fs::write(project.path("src/queues/clients.rs"), utf16).expect("it can be written");
     contains_all(
         &project.exits_with(1, NOBODY, &["--check"]),
-        &["clients.rs: stale\n", "it is UTF-16"],
+        &["clients.rs: stale\n", "it is not UTF-8"],
     );
     contains_all(&project.exits_with(0, NOBODY, &[]), &[" in src/queues"]);
 }

@@ -151,8 +151,7 @@ fn text_that_is_not_utf_8_is_refused_with_the_cause_whatever_its_file_is_called(
     let utf_16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>();
     let latin_1 = [b"// \xe9\n", ORDER.as_bytes()].concat();
     for (bytes, cause) in [
-        (utf_16(&format!("\u{feff}{ORDER}")), ":1:1: the file is UTF-16"),
-        (utf_16(ORDER), ":1:1: the file is UTF-16"),
+        (utf_16(ORDER), ":1:1: the file is not UTF-8 (it looks like UTF-16 without"),
         (latin_1, ":1:4: the file is not UTF-8"),
     ] {
         for name in ["order.proto", "order.txt"] {

@@ -1,127 +1,27 @@
-//! Encodes spans as OTLP, using the subset of opentelemetry-proto 1.x that traces need.
-//!
-//! The messages are defined here because a span's fields are fixed, and the OpenTelemetry crates
-//! would add a second HTTP stack.
+//! Converts spans to OTLP messages. `export.rs` sends them.
 
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
+use opentelemetry_proto::tonic::collector::trace::v1::{
+    ExportTracePartialSuccess, ExportTraceServiceRequest, ExportTraceServiceResponse,
+};
+use opentelemetry_proto::tonic::common::v1::{
+    AnyValue, InstrumentationScope, KeyValue, any_value::Value,
+};
+use opentelemetry_proto::tonic::resource::v1::Resource;
+use opentelemetry_proto::tonic::trace::v1::{
+    ResourceSpans, ScopeSpans, Span as OtlpSpan, Status, span::SpanKind, status::StatusCode,
+};
 use prost::Message;
 
 use super::span::{Span, Work};
 
-/// `opentelemetry.proto.collector.trace.v1.ExportTraceServiceRequest`.
-#[derive(Clone, PartialEq, Message)]
-pub(super) struct Request {
-    #[prost(message, repeated, tag = "1")]
-    resource_spans: Vec<ResourceSpans>,
+/// Decodes the partial success in a collector's response. It is empty if `body` is not OTLP. A
+/// message without rejected spans is a warning.
+pub(super) fn partial_success(body: &[u8]) -> ExportTracePartialSuccess {
+    let response = ExportTraceServiceResponse::decode(body).unwrap_or_default();
+    response.partial_success.unwrap_or_default()
 }
-
-#[derive(Clone, PartialEq, Message)]
-struct ResourceSpans {
-    #[prost(message, optional, tag = "1")]
-    resource: Option<Resource>,
-    #[prost(message, repeated, tag = "2")]
-    scope_spans: Vec<ScopeSpans>,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct Resource {
-    #[prost(message, repeated, tag = "1")]
-    attributes: Vec<KeyValue>,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct ScopeSpans {
-    #[prost(message, optional, tag = "1")]
-    scope: Option<Scope>,
-    #[prost(message, repeated, tag = "2")]
-    spans: Vec<OtlpSpan>,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct Scope {
-    #[prost(string, tag = "1")]
-    name: String,
-    #[prost(string, tag = "2")]
-    version: String,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct OtlpSpan {
-    #[prost(bytes = "vec", tag = "1")]
-    trace_id: Vec<u8>,
-    #[prost(bytes = "vec", tag = "2")]
-    span_id: Vec<u8>,
-    #[prost(bytes = "vec", tag = "4")]
-    parent_span_id: Vec<u8>,
-    #[prost(string, tag = "5")]
-    name: String,
-    #[prost(int32, tag = "6")]
-    kind: i32,
-    #[prost(fixed64, tag = "7")]
-    start_time_unix_nano: u64,
-    #[prost(fixed64, tag = "8")]
-    end_time_unix_nano: u64,
-    #[prost(message, repeated, tag = "9")]
-    attributes: Vec<KeyValue>,
-    #[prost(message, optional, tag = "15")]
-    status: Option<Status>,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct Status {
-    #[prost(string, tag = "2")]
-    message: String,
-    #[prost(int32, tag = "3")]
-    code: i32,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct KeyValue {
-    #[prost(string, tag = "1")]
-    key: String,
-    #[prost(message, optional, tag = "2")]
-    value: Option<AnyValue>,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct AnyValue {
-    #[prost(oneof = "Value", tags = "1, 3")]
-    value: Option<Value>,
-}
-
-#[derive(Clone, PartialEq, prost::Oneof)]
-enum Value {
-    #[prost(string, tag = "1")]
-    Text(String),
-    #[prost(int64, tag = "3")]
-    Number(i64),
-}
-
-/// `ExportTraceServiceResponse`.
-#[derive(Clone, PartialEq, Message)]
-struct Response {
-    #[prost(message, optional, tag = "1")]
-    partial_success: Option<PartialSuccess>,
-}
-
-/// `ExportTracePartialSuccess`. A message without rejected spans is a warning.
-#[derive(Clone, PartialEq, Message)]
-pub(super) struct PartialSuccess {
-    #[prost(int64, tag = "1")]
-    pub(super) rejected_spans: i64,
-    #[prost(string, tag = "2")]
-    pub(super) error_message: String,
-}
-
-/// Decodes the partial success in a collector's response. It is empty if `body` is not OTLP.
-pub(super) fn partial_success(body: &[u8]) -> PartialSuccess {
-    Response::decode(body).ok().and_then(|response| response.partial_success).unwrap_or_default()
-}
-
-const KIND_INTERNAL: i32 = 1;
-const KIND_SERVER: i32 = 2;
-const STATUS_ERROR: i32 = 2;
 
 /// One reading of the monotonic clock and of the wall clock, to convert between them.
 #[derive(Debug, Clone, Copy)]
@@ -161,7 +61,7 @@ impl Epoch {
 }
 
 /// A batch of spans of this process; `instance` tells it from other brokers.
-pub(super) fn request(spans: &[Span], epoch: Epoch, instance: &str) -> Request {
+pub(super) fn request(spans: &[Span], epoch: Epoch, instance: &str) -> ExportTraceServiceRequest {
     let version = env!("CARGO_PKG_VERSION");
     let resource = Resource {
         attributes: vec![
@@ -169,16 +69,23 @@ pub(super) fn request(spans: &[Span], epoch: Epoch, instance: &str) -> Request {
             text("service.version", version),
             text("service.instance.id", instance),
         ],
+        ..Resource::default()
     };
-    let scope = Scope { name: "qwer-q".to_owned(), version: version.to_owned() };
+    let scope = InstrumentationScope {
+        name: "qwer-q".to_owned(),
+        version: version.to_owned(),
+        ..InstrumentationScope::default()
+    };
     let scope_spans = ScopeSpans {
         scope: Some(scope),
         spans: spans.iter().map(|span| on_wire(span, epoch)).collect(),
+        ..ScopeSpans::default()
     };
-    Request {
+    ExportTraceServiceRequest {
         resource_spans: vec![ResourceSpans {
             resource: Some(resource),
             scope_spans: vec![scope_spans],
+            ..ResourceSpans::default()
         }],
     }
 }
@@ -195,8 +102,7 @@ fn on_wire(span: &Span, epoch: Epoch) -> OtlpSpan {
     }
 
     if span.attempt > 0 {
-        let value = Some(AnyValue { value: Some(Value::Number(span.attempt.into())) });
-        attributes.push(KeyValue { key: "qwerq.attempt".to_owned(), value });
+        attributes.push(attribute("qwerq.attempt", Value::IntValue(span.attempt.into())));
     }
     if let Some(error) = &span.error {
         attributes.push(text("error.type", error));
@@ -213,9 +119,9 @@ fn on_wire(span: &Span, epoch: Epoch) -> OtlpSpan {
             operation.to_owned()
         },
         kind: if matches!(span.work, Work::Validate | Work::Commit) {
-            KIND_INTERNAL
+            SpanKind::Internal.into()
         } else {
-            KIND_SERVER
+            SpanKind::Server.into()
         },
         start_time_unix_nano: epoch.unix_nanos(span.started),
         end_time_unix_nano: epoch.unix_nanos(span.ended),
@@ -223,15 +129,18 @@ fn on_wire(span: &Span, epoch: Epoch) -> OtlpSpan {
         status: span
             .error
             .as_ref()
-            .map(|error| Status { message: error.clone(), code: STATUS_ERROR }),
+            .map(|error| Status { message: error.clone(), code: StatusCode::Error.into() }),
+        ..OtlpSpan::default()
     }
 }
 
 fn text(key: &str, value: &str) -> KeyValue {
-    KeyValue {
-        key: key.to_owned(),
-        value: Some(AnyValue { value: Some(Value::Text(value.to_owned())) }),
-    }
+    attribute(key, Value::StringValue(value.to_owned()))
+}
+
+fn attribute(key: &str, value: Value) -> KeyValue {
+    let value = Some(AnyValue { value: Some(value) });
+    KeyValue { key: key.to_owned(), value, ..KeyValue::default() }
 }
 
 #[cfg(test)]

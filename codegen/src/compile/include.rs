@@ -11,7 +11,7 @@ use super::load::Files;
 use super::mistake::SourceError;
 use super::parse::{ParsedFile, line_ends, parse};
 use super::{Breach, CompileError, hints, is_built_in};
-use crate::{diagnostic::Diagnostic, parallel};
+use crate::{diagnostic::Diagnostic, parallel, saved_text};
 
 /// The file name assigned to source read from a pipe.
 const PIPE: &str = "contract.proto";
@@ -103,7 +103,7 @@ impl Files for IncludeDirs {
         if name == self.root_name
             && let Some((path, bytes)) = self.root.take()
         {
-            return self.sources.bytes(name, &path, bytes).map(Some);
+            return self.sources.bytes(name, &path, &bytes).map(Some);
         }
         if let Some((file, sources)) = self.parsed.remove(name) {
             self.sources.files.extend(sources.files);
@@ -166,7 +166,7 @@ impl Sources {
         for dir in dirs {
             let path = dir.join(name);
             return match fs::read(&path) {
-                Ok(bytes) => self.bytes(name, &path, bytes).map(Some),
+                Ok(bytes) => self.bytes(name, &path, &bytes).map(Some),
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                 Err(error) => Err(SourceError::Diagnostic(
                     Diagnostic::error(format!("cannot read it: {error}")).at(shown(&path), None),
@@ -176,33 +176,14 @@ impl Sources {
         Ok(None)
     }
 
-    /// Checks the encoding of a file's contents and parses them.
-    fn bytes(
-        &mut self,
-        name: &str,
-        path: &Path,
-        bytes: Vec<u8>,
-    ) -> Result<ParsedFile, SourceError> {
-        let refused = |what: &str, before: &[u8]| {
-            let place = Some(line_column(before));
+    /// Decodes a file's contents and parses them.
+    fn bytes(&mut self, name: &str, path: &Path, bytes: &[u8]) -> Result<ParsedFile, SourceError> {
+        let text = saved_text::text(bytes).map_err(|wrong| {
             SourceError::Diagnostic(
-                Diagnostic::error(what)
-                    .at(shown(path), place)
-                    .help("save it as UTF-8, the only encoding that protobuf supports"),
+                Diagnostic::error(format!("the file is not UTF-8 ({})", wrong.cause()))
+                    .at(shown(path), Some(line_column(&wrong.before)))
+                    .help("save it as UTF-8"),
             )
-        };
-
-        // Without a BOM, ASCII encoded as UTF-16 is valid UTF-8 with interleaved NUL bytes.
-        if matches!(
-            bytes[..],
-            [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0, 1..=255, ..] | [1..=255, 0, ..]
-        ) {
-            return Err(refused("the file is UTF-16", &[]));
-        }
-
-        let text = String::from_utf8(bytes).map_err(|error| {
-            let valid = error.utf8_error().valid_up_to();
-            refused("the file is not UTF-8", &error.as_bytes()[..valid])
         })?;
         self.file(name, path, &text)
     }

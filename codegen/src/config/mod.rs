@@ -16,7 +16,6 @@ mod table;
 
 use std::{
     collections::BTreeSet,
-    fs,
     io::ErrorKind,
     path::{Path, PathBuf},
 };
@@ -28,6 +27,7 @@ use crate::{
     diagnostic::{Diagnostic, Diagnostics, Place},
     groups::Groups,
     output::{MANIFEST, lock_files::LOCK},
+    saved_text,
 };
 
 pub use approval::{ApprovalScope, Approvals, ContractBreaks};
@@ -100,7 +100,7 @@ impl Config {
     /// # Errors
     /// Fails if the file is unreadable or invalid. Parse errors include the line and column.
     pub fn read(path: &Path) -> Result<Option<Config>, Diagnostics> {
-        Config::of(path, fs::read_to_string(path))
+        Config::of(path, saved_text::read(path))
     }
 
     /// Like [`Config::read`], but takes the result of reading the file.

@@ -8,19 +8,21 @@ use std::{collections::BTreeSet, fs};
 use super::compiled::Files;
 use super::layout::Input;
 use super::{named_types, normal};
-use crate::{compile::hints, config::QueueConfig, descriptor::qualified, diagnostic::Diagnostic};
+use crate::{
+    compile::hints, config::QueueConfig, descriptor::qualified, diagnostic::Diagnostic, saved_text,
+};
 
 /// A file that does not compile, because of its own error or that of an import.
 #[derive(Debug)]
 pub(super) struct FailedFile {
     name: String,
-    /// `None` if the file is not UTF-8 text.
+    /// `None` if the file is not text.
     text: Option<String>,
 }
 
 impl FailedFile {
     pub(super) fn read(input: &Input) -> FailedFile {
-        let text = fs::read_to_string(&input.path).ok().filter(|text| !text.contains('\0'));
+        let text = saved_text::read(&input.path).ok();
         FailedFile { name: input.name.clone(), text }
     }
 

@@ -7,7 +7,7 @@ use std::{
 
 use yaml_rust2::{Yaml, YamlLoader};
 
-use crate::{diagnostic::Diagnostic, output::saved_text};
+use crate::{diagnostic::Diagnostic, saved_text};
 
 pub(super) const BUF_YAML: &str = "buf.yaml";
 pub(super) const BUF_WORK_YAML: &str = "buf.work.yaml";

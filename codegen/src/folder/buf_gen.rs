@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use yaml_rust2::{Yaml, YamlLoader};
 
-use crate::output::saved_text;
+use crate::saved_text;
 
 /// The `go_package` rules of one `buf.gen.yaml`.
 #[derive(Debug)]

@@ -5,7 +5,6 @@
 use std::{
     cell::OnceCell,
     collections::{BTreeMap, BTreeSet, HashMap},
-    fs,
     path::{Path, PathBuf},
     rc::Rc,
 };
@@ -27,6 +26,7 @@ use crate::{
         wire_fields,
     },
     diagnostic::Diagnostic,
+    saved_text,
 };
 
 /// A compiled file.
@@ -459,7 +459,7 @@ fn importers_first(paths: &[PathBuf], names: &[String]) -> Vec<usize> {
         paths.iter().filter(|path| path.extension().is_some_and(|extension| extension == "proto"))
     {
         // Read errors are reported during compilation.
-        let text = fs::read_to_string(path).unwrap_or_default();
+        let text = saved_text::read(path).unwrap_or_default();
         for behind in text.split("import").skip(1) {
             let quoted = behind
                 .trim_start()

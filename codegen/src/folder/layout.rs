@@ -11,7 +11,7 @@ use std::{
 
 use super::buf::Workspace;
 use super::files::{self, name_of};
-use crate::{config::Config, diagnostic::Diagnostic};
+use crate::{config::Config, diagnostic::Diagnostic, saved_text};
 
 const USE_BUF_HELP: &str = "to use buf's import paths, list its module folders as `from` in \
     qwerq.toml, and update your imports";
@@ -224,7 +224,7 @@ impl Layout {
         let count = self.inputs.len();
         for input in candidates {
             let bytes = fs::read(&input.path).unwrap_or_default();
-            let text = String::from_utf8_lossy(&bytes);
+            let text = saved_text::plain(&bytes);
             if types.iter().any(|name| may_define(&input.path, &text, name))
                 && !files::is_excluded(&input.name, config.excluded())
                 && self.inputs.iter().all(|other| other.name != input.name)
@@ -252,7 +252,7 @@ fn names_in_use(config: &Config) -> BTreeSet<String> {
     let mut names: BTreeSet<String> =
         chosen.map(|name| key(super::normal(name.get_ref()))).collect();
     for path in config.earlier_runs() {
-        let text = fs::read_to_string(path).unwrap_or_default();
+        let text = saved_text::read(path).unwrap_or_default();
         names.extend(text.lines().map(|line| key(line.trim_matches([' ', '"', ',']))));
     }
     names

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use super::{DESCRIPTORS, Files, LOCK, Lock, LockedContract};
 use crate::contract::ContractSource;
-use crate::output::{conflict_markers, saved_text};
+use crate::{output::conflict_markers, saved_text};
 
 /// The usable parts of a lock that [`Lock::read`] refuses.
 #[derive(Debug, Default)]

@@ -27,9 +27,9 @@ use crate::groups::Groups;
 use crate::members::{self, Member};
 use crate::output::conflict_markers;
 pub use crate::output::lock_files::{DESCRIPTORS, LOCK};
-use crate::output::saved_text;
 use crate::output::{Stale, difference};
 use crate::routers::Routers;
+use crate::saved_text;
 pub use damaged::{DamagedLock, ListedContract};
 
 /// The format that this version writes, and the only one that it reads.
@@ -362,7 +362,7 @@ impl Lock {
                 Some(_) if name == DESCRIPTORS => stale.push(Stale::Changed(path, String::new())),
                 Some(there) => {
                     let diff = difference(
-                        &saved_text::plain(&there),
+                        &saved_text::generated(&there),
                         name,
                         &String::from_utf8_lossy(&fresh),
                     );
@@ -546,7 +546,7 @@ fn member(line: &str) -> Option<((String, String), String)> {
 
 /// Returns whether a file is up to date. The lock file is compared as normalized text.
 fn is_same(name: &str, there: &[u8], fresh: &[u8]) -> bool {
-    there == fresh || name == LOCK && saved_text::plain(there).as_bytes() == fresh
+    there == fresh || name == LOCK && saved_text::generated(there).as_bytes() == fresh
 }
 
 /// A TOML string.

@@ -8,7 +8,6 @@ pub(crate) mod conflict_markers;
 pub(crate) mod lock_files;
 pub mod members;
 pub(crate) mod runtime_version;
-pub(crate) mod saved_text;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -18,6 +17,7 @@ use std::{
 
 use similar::TextDiff;
 
+use crate::saved_text;
 use members::Member;
 
 /// The file name of the manifest, which lists an output's member names and generated paths.
@@ -306,8 +306,8 @@ fn slashed(path: &Path) -> String {
 
 /// How the text of a file differs from what we would write.
 pub(crate) fn difference(there: &str, path: &str, fresh: &str) -> String {
-    if saved_text::is_utf16(there) {
-        return "it is UTF-16, and compilers read UTF-8".to_owned();
+    if there.starts_with(saved_text::MARK) {
+        return "it is not UTF-8, the only encoding that compilers read".to_owned();
     }
     TextDiff::from_lines(there, fresh)
         .unified_diff()
@@ -320,7 +320,7 @@ pub(crate) fn difference(there: &str, path: &str, fresh: &str) -> String {
 /// foreign.
 pub(crate) fn read(path: &Path) -> Result<Option<String>, OutputError> {
     match fs::read(path) {
-        Ok(bytes) => Ok(Some(saved_text::plain(&bytes))),
+        Ok(bytes) => Ok(Some(saved_text::generated(&bytes))),
         Err(error)
             if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) =>
         {

@@ -3,13 +3,19 @@
 //! Chain verification is left to rustls. Details that cannot be parsed here are omitted from error
 //! messages.
 
+use std::ops::RangeInclusive;
 use std::time::SystemTime;
 
 use jiff::Timestamp;
-use jiff::civil::DateTime;
-use jiff::tz::TimeZone;
 use ring::digest;
 use rustls::pki_types::CertificateDer;
+use x509_cert::certificate::{CertificateInner, Raw};
+use x509_cert::der::oid::db::{rfc4519, rfc5280, rfc5912};
+use x509_cert::der::{AnyRef, Decode, Tagged};
+use x509_cert::ext::pkix::{AuthorityKeyIdentifier, SubjectKeyIdentifier};
+use x509_cert::name::Name;
+use x509_cert::spki::AlgorithmIdentifierRef;
+use x509_cert::time::Time;
 
 /// The subject, issuer and validity period of a certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,158 +31,110 @@ pub struct Facts {
     pub not_after: SystemTime,
     /// Whether the certificate has subject alternative names. Most clients ignore the common name.
     pub has_names: bool,
-    /// The DER-encoded distinguished names of the subject and issuer.
-    subject_der: Vec<u8>,
-    issuer_der: Vec<u8>,
+    /// The distinguished names of the subject and issuer.
+    subject_name: Name,
+    issuer_name: Name,
     /// The identifiers of the subject's and the issuer's key, if the certificate has them.
     subject_key_id: Option<Vec<u8>>,
     issuer_key_id: Option<Vec<u8>>,
 }
 
-const SEQUENCE: u8 = 0x30;
-const OCTET_STRING: u8 = 0x04;
-const UTC_TIME: u8 = 0x17;
-const GENERALIZED_TIME: u8 = 0x18;
-/// The version, which certificates of version 1 leave out.
-const VERSION: u8 = 0xa0;
-const EXTENSIONS: u8 = 0xa3;
-/// 2.5.4.3 and 2.5.4.10, with their tags and lengths.
-const COMMON_NAME: &[u8] = &[0x06, 0x03, 0x55, 0x04, 0x03];
-const ORGANISATION: &[u8] = &[0x06, 0x03, 0x55, 0x04, 0x0a];
-/// 2.5.29.17, with its tag and length.
-const ALTERNATIVE_NAMES: &[u8] = &[0x06, 0x03, 0x55, 0x1d, 0x11];
-/// 2.5.29.14 and 2.5.29.35, likewise.
-const SUBJECT_KEY_ID: &[u8] = &[0x06, 0x03, 0x55, 0x1d, 0x0e];
-const AUTHORITY_KEY_ID: &[u8] = &[0x06, 0x03, 0x55, 0x1d, 0x23];
-/// The first field of the authority key identifier.
-const KEY_IDENTIFIER: u8 = 0x80;
-
 /// Names are truncated to this many characters.
 const NAME_CHARS_MAX: usize = 100;
 
 impl Facts {
-    /// Parses a DER certificate. Returns `None` if it is malformed.
+    /// Parses a DER certificate. Returns `None` if it is malformed or has unsupported parts, such
+    /// as a date before 1970.
     #[must_use]
     pub fn of(certificate: &CertificateDer<'_>) -> Option<Facts> {
-        let mut rest = certificate.as_ref();
-        let mut certificate = value(&mut rest, SEQUENCE)?;
-        let mut fields = value(&mut certificate, SEQUENCE)?;
-        if fields.first() == Some(&VERSION) {
-            next(&mut fields)?;
-        }
-
-        let _serial = next(&mut fields)?;
-        let _algorithm = next(&mut fields)?;
-        let issuer = value(&mut fields, SEQUENCE)?;
-        let mut validity = value(&mut fields, SEQUENCE)?;
-        let subject = value(&mut fields, SEQUENCE)?;
-        let extensions =
-            std::iter::from_fn(|| next(&mut fields)).find(|(tag, _)| *tag == EXTENSIONS);
-        let extensions =
-            extensions.and_then(|(_, mut list)| value(&mut list, SEQUENCE)).unwrap_or_default();
-        let subject_key_id = extension(extensions, SUBJECT_KEY_ID)
-            .and_then(|mut content| value(&mut content, OCTET_STRING));
-        let issuer_key_id = extension(extensions, AUTHORITY_KEY_ID)
-            .and_then(|mut content| value(&mut value(&mut content, SEQUENCE)?, KEY_IDENTIFIER));
+        // `Raw` accepts the overlong serial numbers of some private CAs.
+        let certificate = CertificateInner::<Raw>::from_der(certificate).ok()?;
+        let fields = certificate.tbs_certificate();
+        let subject_key = fields.get_extension::<SubjectKeyIdentifier>().ok().flatten();
+        let issuer_key = fields.get_extension::<AuthorityKeyIdentifier>().ok().flatten();
+        let mut extensions = fields.extensions().into_iter().flatten();
         Some(Facts {
-            subject: name(subject),
-            issuer: name(issuer),
-            not_before: time(&mut validity)?,
-            not_after: time(&mut validity)?,
-            has_names: extension(extensions, ALTERNATIVE_NAMES).is_some(),
-            subject_der: subject.to_vec(),
-            issuer_der: issuer.to_vec(),
-            subject_key_id: subject_key_id.map(<[u8]>::to_vec),
-            issuer_key_id: issuer_key_id.map(<[u8]>::to_vec),
+            subject: shown(fields.subject()),
+            issuer: shown(fields.issuer()),
+            not_before: instant(fields.validity().not_before),
+            not_after: instant(fields.validity().not_after),
+            has_names: extensions.any(|it| it.extn_id == rfc5280::ID_CE_SUBJECT_ALT_NAME),
+            subject_name: fields.subject().clone(),
+            issuer_name: fields.issuer().clone(),
+            subject_key_id: subject_key.map(|(_, key)| key.0.as_bytes().to_vec()),
+            issuer_key_id: issuer_key
+                .and_then(|(_, key)| key.key_identifier)
+                .map(|id| id.as_bytes().to_vec()),
         })
     }
 
-    /// Whether this certificate's issuer is the subject of `other`. Does not verify the signature.
+    /// Whether `other` has the name and the key of this certificate's issuer. Compares the key
+    /// identifiers where both exist, and does not verify the signature.
     pub(crate) fn is_issued_by(&self, other: &Facts) -> bool {
-        self.issuer_der == other.subject_der
-    }
-
-    /// Like [`Facts::is_issued_by`], but false for a CA that has the issuer's name and another key.
-    pub(crate) fn is_issued_by_key_of(&self, other: &Facts) -> bool {
         match (&self.issuer_key_id, &other.subject_key_id) {
             (Some(wanted), Some(found)) if wanted != found => false,
-            _ => self.is_issued_by(other),
+            _ => self.issuer_name == other.subject_name,
         }
     }
 
-    /// Whether the issuer and the subject are the same.
+    /// Whether the certificate is its own issuer. An intermediate with its root's name is not.
     pub(crate) fn is_self_signed(&self) -> bool {
         self.is_issued_by(self)
     }
+}
+
+/// Returns the validity period alone, also of a certificate that has no [`Facts`].
+pub(crate) fn period(certificate: &CertificateDer<'_>) -> Option<RangeInclusive<SystemTime>> {
+    let [signed, _, _] = <[AnyRef<'_>; 3]>::from_der(certificate).ok()?;
+    signed.decode_as::<Vec<AnyRef<'_>>>().ok()?.into_iter().find_map(|field| {
+        let [start, end] = field.decode_as::<[AnyRef<'_>; 2]>().ok()?;
+        // Dates before 1970 do not parse.
+        let start = start.decode_as().map_or(SystemTime::UNIX_EPOCH, instant);
+        Some(start..=instant(end.decode_as().ok()?))
+    })
 }
 
 /// Returns the certificate hash for `tls-server-end-point` channel binding (RFC 5929), or `None` if
 /// the signature algorithm has no supported hash function.
 #[must_use]
 pub fn end_point_hash(certificate: &CertificateDer<'_>) -> Option<Vec<u8>> {
-    const OBJECT_IDENTIFIER: u8 = 0x06;
-    /// 1.2.840.113549.1.1 and 1.2.840.10045.4.3; one more number names the hash.
-    const RSA: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x01];
-    const ECDSA: &[u8] = &[0x2a, 0x86, 0x48, 0xce, 0x3d, 0x04, 0x03];
-    let mut parts = value(&mut certificate.as_ref(), SEQUENCE)?;
-    let _signed = next(&mut parts)?;
-    let algorithm = value(&mut value(&mut parts, SEQUENCE)?, OBJECT_IDENTIFIER)?;
-    let hash = match algorithm.split_last()? {
+    let [_, algorithm, _] = <[AnyRef<'_>; 3]>::from_der(certificate).ok()?;
+    let algorithm: AlgorithmIdentifierRef<'_> = algorithm.decode_as().ok()?;
+    let mut identifier = algorithm.oid;
+    if identifier == rfc5912::ID_RSASSA_PSS {
+        // The hash is the parameter [0], which is left out for SHA-1 (RFC 4055).
+        let parameters: Vec<AnyRef<'_>> = algorithm.parameters?.decode_as().ok()?;
+        identifier = match parameters.first().filter(|it| it.tag().number().value() == 0) {
+            Some(hash) => AlgorithmIdentifierRef::from_der(hash.value()).ok()?.oid,
+            None => rfc5912::ID_SHA_1,
+        };
+    }
+
+    let hash = match identifier {
         // RFC 5929 replaces MD5 and SHA-1 with SHA-256.
-        (4 | 5 | 11, RSA) | (2, ECDSA) => &digest::SHA256,
-        (12, RSA) | (3, ECDSA) => &digest::SHA384,
-        (13, RSA) | (4, ECDSA) => &digest::SHA512,
+        rfc5912::MD_5_WITH_RSA_ENCRYPTION
+        | rfc5912::SHA_1_WITH_RSA_ENCRYPTION
+        | rfc5912::ID_SHA_1
+        | rfc5912::SHA_256_WITH_RSA_ENCRYPTION
+        | rfc5912::ECDSA_WITH_SHA_256
+        | rfc5912::ID_SHA_256 => &digest::SHA256,
+        rfc5912::SHA_384_WITH_RSA_ENCRYPTION
+        | rfc5912::ECDSA_WITH_SHA_384
+        | rfc5912::ID_SHA_384 => &digest::SHA384,
+        rfc5912::SHA_512_WITH_RSA_ENCRYPTION
+        | rfc5912::ECDSA_WITH_SHA_512
+        | rfc5912::ID_SHA_512 => &digest::SHA512,
         _ => return None,
     };
     Some(digest::digest(hash, certificate.as_ref()).as_ref().to_vec())
 }
 
-/// Whether the input is exactly one DER SEQUENCE, as a complete certificate or key is.
-pub(crate) fn is_one_sequence(mut der: &[u8]) -> bool {
-    value(&mut der, SEQUENCE).is_some() && der.is_empty()
-}
-
-/// Tag and value of the next element.
-fn next<'a>(input: &mut &'a [u8]) -> Option<(u8, &'a [u8])> {
-    let [tag, first, rest @ ..] = *input else { return None };
-    let (length, rest) = match *first {
-        short @ 0..0x80 => (usize::from(short), rest),
-        long => {
-            let (digits, rest) = rest.split_at_checked(usize::from(long & 0x7f))?;
-            // Anything longer would not fit in a handshake.
-            let length = (digits.len() <= 3).then(|| {
-                digits.iter().fold(0, |length, digit| length << 8 | usize::from(*digit))
-            })?;
-            (length, rest)
-        }
-    };
-    let (value, rest) = rest.split_at_checked(length)?;
-    *input = rest;
-    Some((*tag, value))
-}
-
-/// Returns the value of the next element if it has the expected tag.
-fn value<'a>(input: &mut &'a [u8], expected: u8) -> Option<&'a [u8]> {
-    next(input).filter(|(tag, _)| *tag == expected).map(|(_, value)| value)
-}
-
-/// Returns the content of the extension with the given object identifier.
-fn extension<'a>(mut extensions: &'a [u8], identifier: &[u8]) -> Option<&'a [u8]> {
-    let mut fields = std::iter::from_fn(|| value(&mut extensions, SEQUENCE))
-        .find_map(|extension| extension.strip_prefix(identifier))?;
-    // The flag `critical` may come before the content.
-    let (_, content) =
-        std::iter::from_fn(|| next(&mut fields)).find(|(tag, _)| *tag == OCTET_STRING)?;
-    Some(content)
-}
-
 /// Returns the common name, or else the organisation, of a distinguished name.
-fn name(name: &[u8]) -> Option<String> {
-    [COMMON_NAME, ORGANISATION].into_iter().find_map(|kind| {
-        let at = name.windows(kind.len()).position(|window| window == kind)?;
-        let (_, text) = next(&mut &name[at + kind.len()..])?;
+fn shown(name: &Name) -> Option<String> {
+    [rfc4519::COMMON_NAME, rfc4519::ORGANIZATION_NAME].into_iter().find_map(|kind| {
+        let attribute = name.iter().find(|attribute| attribute.oid == kind)?;
         // The name is untrusted input that ends up in terminals and logs.
-        let text: String = String::from_utf8_lossy(text)
+        let text: String = String::from_utf8_lossy(attribute.value.value())
             .chars()
             .filter(|c| !c.is_control())
             .take(NAME_CHARS_MAX)
@@ -185,19 +143,10 @@ fn name(name: &[u8]) -> Option<String> {
     })
 }
 
-/// Parses `YYMMDDHHMMSSZ` or `YYYYMMDDHHMMSSZ` (RFC 5280).
-fn time(input: &mut &[u8]) -> Option<SystemTime> {
-    let (tag, text) = next(input)?;
-    let text = std::str::from_utf8(text).ok()?;
-    let century = match tag {
-        UTC_TIME if text < "50" => "20",
-        UTC_TIME => "19",
-        GENERALIZED_TIME => "",
-        _ => return None,
-    };
-    let time = DateTime::strptime("%Y%m%d%H%M%SZ", format!("{century}{text}")).ok()?;
+fn instant(time: Time) -> SystemTime {
     // The last second of 9999 means "never expires", and is beyond jiff's range.
-    SystemTime::try_from(TimeZone::UTC.to_timestamp(time).unwrap_or(Timestamp::MAX)).ok()
+    let last = SystemTime::try_from(Timestamp::MAX).expect("the system's time reaches 9999");
+    last.min(SystemTime::UNIX_EPOCH + time.to_unix_duration())
 }
 
 /// Formats the UTC date, such as `2026-12-23`.
@@ -207,32 +156,11 @@ pub(crate) fn day(time: SystemTime) -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     #[test]
-    fn certificate_times_parse_to_the_right_instant_and_date() {
-        for (tag, text, seconds, shown) in [
-            (UTC_TIME, "700101000000Z", 0, "1970-01-01"),
-            (UTC_TIME, "000229235959Z", 951_868_799, "2000-02-29"),
-            (UTC_TIME, "491231235959Z", 2_524_607_999, "2049-12-31"),
-            (GENERALIZED_TIME, "20500301000000Z", 2_529_705_600, "2050-03-01"),
-            (GENERALIZED_TIME, "21000228120000Z", 4_107_499_200, "2100-02-28"),
-            (GENERALIZED_TIME, "99981231235959Z", 253_370_764_799, "9998-12-31"),
-        ] {
-            let mut element = vec![tag, u8::try_from(text.len()).expect("short")];
-            element.extend_from_slice(text.as_bytes());
-            let time = time(&mut &element[..]).expect(text);
-            assert_eq!(time, SystemTime::UNIX_EPOCH + Duration::from_secs(seconds), "{text}");
-            assert_eq!(day(time), shown);
-        }
-    }
-
-    #[test]
     fn a_certificate_that_never_expires_has_a_last_day() {
-        let last = time(&mut &b"\x18\x0f99991231235959Z"[..]).expect("RFC 5280 has it");
-        assert_eq!(day(last), "9999-12-30");
+        assert_eq!(day(instant(Time::INFINITY)), "9999-12-30");
     }
 
     #[test]

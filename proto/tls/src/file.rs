@@ -7,12 +7,18 @@ use std::fs::File;
 use std::io::{ErrorKind, Read};
 use std::path::Path;
 
+use pem::Pem;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-
-use crate::pem::{self, Block};
+use x509_cert::der::{AnyRef, Decode};
 
 /// The maximum file size. A system's whole CA bundle takes a few hundred KiB.
 const BYTES_MAX: u64 = 16 << 20;
+
+/// The remedy for a damaged file.
+const COPY_AGAIN: &str = "copy the file again from where it was made";
+
+/// The label of a key that has a password.
+const ENCRYPTED: &str = "ENCRYPTED PRIVATE KEY";
 
 /// PEM blocks that are often mistaken for a certificate or key, as `(label suffix, explanation)`.
 const OTHER_BLOCKS: [(&str, &str); 7] = [
@@ -64,30 +70,23 @@ pub fn is_file_name(path: &Path) -> bool {
 /// Reads the certificates in a file. Fails if there are none.
 pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, FileError> {
     let blocks = read(path, "certificate")?;
-    let wanted = blocks
+    let certificates = blocks
         .iter()
-        .filter(|block| matches!(block.label.as_str(), "CERTIFICATE" | "X509 CERTIFICATE"));
-    let certificates: Result<Vec<_>, _> =
-        wanted.map(|block| block.der().map(CertificateDer::from)).collect();
-    non_empty(certificates, "certificate (-----BEGIN CERTIFICATE-----)", &blocks)
+        .filter(|block| is_certificate(block))
+        .map(|block| CertificateDer::from(block.contents().to_vec()));
+    non_empty(certificates.collect(), "certificate (-----BEGIN CERTIFICATE-----)", &blocks)
         .map_err(|why| FileError::new(path, why))
 }
 
 /// Reads the private keys in a file. Fails if there are none.
 pub(crate) fn keys(path: &Path) -> Result<Vec<PrivateKeyDer<'static>>, FileError> {
     let blocks = read(path, "private key")?;
-    let plain = blocks.iter().filter(|block| !block.is_encrypted());
-    let keys = plain.filter_map(|block| match block.label.as_str() {
-        "PRIVATE KEY" => Some(block.der().map(|der| PrivateKeyDer::Pkcs8(der.into()))),
-        "RSA PRIVATE KEY" => Some(block.der().map(|der| PrivateKeyDer::Pkcs1(der.into()))),
-        "EC PRIVATE KEY" => Some(block.der().map(|der| PrivateKeyDer::Sec1(der.into()))),
-        "DSA PRIVATE KEY" => {
-            Some(Err("DSA keys are not supported; use ECDSA P-256, or RSA".to_owned()))
-        }
-        _ => None,
-    });
-    let keys: Result<Vec<_>, _> = keys.collect();
-    if keys.as_ref().is_ok_and(Vec::is_empty) && blocks.iter().any(Block::is_encrypted) {
+    let keys: Vec<_> = blocks.iter().filter_map(key).collect();
+    let has = |label: &str| keys.is_empty() && blocks.iter().any(|block| block.tag() == label);
+    if has("DSA PRIVATE KEY") {
+        return Err(FileError::new(path, "DSA keys are not supported; use ECDSA P-256, or RSA"));
+    }
+    if has(ENCRYPTED) {
         return Err(FileError::new(
             path,
             "its key has a password; remove it with `openssl pkey -in FILE -out FILE.key`",
@@ -97,18 +96,28 @@ pub(crate) fn keys(path: &Path) -> Result<Vec<PrivateKeyDer<'static>>, FileError
         .map_err(|why| FileError::new(path, why))
 }
 
+fn is_certificate(block: &Pem) -> bool {
+    matches!(block.tag(), "CERTIFICATE" | "X509 CERTIFICATE")
+}
+
+fn key(block: &Pem) -> Option<PrivateKeyDer<'static>> {
+    let der = || block.contents().to_vec();
+    match block.tag() {
+        "PRIVATE KEY" => Some(PrivateKeyDer::Pkcs8(der().into())),
+        "RSA PRIVATE KEY" => Some(PrivateKeyDer::Pkcs1(der().into())),
+        "EC PRIVATE KEY" => Some(PrivateKeyDer::Sec1(der().into())),
+        _ => None,
+    }
+}
+
 /// Turns an empty result into an error that describes what the file contains instead.
-fn non_empty<T>(
-    found: Result<Vec<T>, String>,
-    what: &str,
-    blocks: &[Block],
-) -> Result<Vec<T>, String> {
-    if !found.as_ref().is_ok_and(Vec::is_empty) {
-        return found;
+fn non_empty<T>(found: Vec<T>, what: &str, blocks: &[Pem]) -> Result<Vec<T>, String> {
+    if !found.is_empty() {
+        return Ok(found);
     }
     let other = blocks
         .iter()
-        .find_map(|block| OTHER_BLOCKS.iter().find(|(label, _)| block.label.ends_with(label)));
+        .find_map(|block| OTHER_BLOCKS.iter().find(|(label, _)| block.tag().ends_with(label)));
     Err(match other {
         Some((_, instead)) => format!("it has no {what}, but {instead}"),
         None => format!("it has no {what}"),
@@ -116,7 +125,7 @@ fn non_empty<T>(
 }
 
 /// Reads the PEM blocks in a file. `what` names the expected content in errors.
-fn read(path: &Path, what: &str) -> Result<Vec<Block>, FileError> {
+fn read(path: &Path, what: &str) -> Result<Vec<Pem>, FileError> {
     let mut bytes = Vec::new();
     if let Err(error) =
         File::open(path).and_then(|file| file.take(BYTES_MAX + 1).read_to_end(&mut bytes))
@@ -147,8 +156,8 @@ fn read(path: &Path, what: &str) -> Result<Vec<Block>, FileError> {
         ));
     }
 
-    let text = pem::text(&bytes);
-    let blocks = pem::blocks(&text).map_err(|why| FileError::new(path, why))?;
+    let text = without_comments(bytes);
+    let blocks = blocks(&text).map_err(|why| FileError::new(path, why))?;
     // In base64, `LS0t` is a run of dashes, and `MI`, `MH` or `MC` starts a certificate or key.
     match text.trim_start().as_bytes() {
         _ if !blocks.is_empty() => Ok(blocks),
@@ -162,6 +171,57 @@ fn read(path: &Path, what: &str) -> Result<Vec<Block>, FileError> {
         )),
         _ => Ok(blocks),
     }
+}
+
+/// Removes `#` comment lines, and the invisible characters that copying adds. Each line ends with a
+/// space, because `pem` takes an empty line for the end of headers.
+fn without_comments(mut bytes: Vec<u8>) -> String {
+    bytes.retain(u8::is_ascii);
+    let text = String::from_utf8_lossy(&bytes);
+    let is_code = |line: &&str| !line.trim_start().starts_with('#');
+    let lines = text.split('\n').flat_map(|line| line.split('\r').filter(is_code).chain([" \n"]));
+    lines.collect()
+}
+
+/// Parses each block by itself, because `pem::parse_many` skips incomplete ones. The errors of
+/// `pem` are not shown, since they can quote a key.
+fn blocks(text: &str) -> Result<Vec<Pem>, String> {
+    if text.contains("B\0E\0G\0I\0N") {
+        return Err("it has text in UTF-16; save it as UTF-8".to_owned());
+    }
+
+    let starts: Vec<usize> = text.match_indices("-----BEGIN ").map(|(at, _)| at).collect();
+    let mut blocks = Vec::new();
+    for (number, &start) in starts.iter().enumerate() {
+        let part = &text[start..starts.get(number + 1).copied().unwrap_or(text.len())];
+        match pem::parse(part).ok().filter(is_complete) {
+            Some(block) => blocks.push(block),
+            None if part.contains("Proc-Type:") => blocks.push(Pem::new(ENCRYPTED, [])),
+            None => return Err(damaged(&text[..start], part)),
+        }
+    }
+
+    if text.matches("--END ").count() > blocks.len() {
+        return Err(format!("it is damaged: a block has no line with -----BEGIN; {COPY_AGAIN}"));
+    }
+    Ok(blocks)
+}
+
+/// Explains why `block`, which follows the text `before`, cannot be read.
+fn damaged(before: &str, block: &str) -> String {
+    let line = before.matches('\n').count() + 1;
+    let start = format!("it is damaged at line {line}: the block that begins there has");
+    if block.contains("\\n") {
+        format!("{start} a literal \\n; replace each with a line break")
+    } else {
+        format!("{start} missing or wrong characters, or no line with -----END; {COPY_AGAIN}")
+    }
+}
+
+/// Whether a certificate or key has its declared length. Base64 stays valid if a line is lost.
+fn is_complete(block: &Pem) -> bool {
+    let is_used = is_certificate(block) || key(block).is_some();
+    !is_used || AnyRef::from_der(block.contents()).is_ok()
 }
 
 /// Returns the command that converts a binary file to PEM, if the format is recognised.

@@ -23,7 +23,6 @@ mod certificate;
 mod client_provider;
 mod file;
 mod identity;
-mod pem;
 mod refusal;
 mod trust;
 mod validity;

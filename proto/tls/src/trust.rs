@@ -14,7 +14,7 @@ use rustls::{
 };
 
 use crate::admission::Admission;
-use crate::certificate::Facts;
+use crate::certificate::period;
 use crate::client_provider::client_provider;
 use crate::file::{self, FileError};
 use crate::identity::Identity;
@@ -262,12 +262,12 @@ pub(crate) fn is_pinned(
     if !pinned.iter().any(|pinned| pinned.as_ref() == presented.as_ref()) {
         return Ok(false);
     }
-    let Some(facts) = Facts::of(presented) else { return Ok(false) };
+    let Some(period) = period(presented) else { return Ok(false) };
     let now = std::time::SystemTime::UNIX_EPOCH + std::time::Duration::from_secs(now.as_secs());
-    if now > facts.not_after {
+    if now > *period.end() {
         return Err(CertificateError::Expired);
     }
-    if now < facts.not_before {
+    if now < *period.start() {
         return Err(CertificateError::NotValidYet);
     }
     Ok(true)

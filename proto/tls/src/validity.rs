@@ -48,7 +48,7 @@ impl Lapse {
             .collect();
         loop {
             let issuers =
-                others.iter().enumerate().filter(|(_, issuer)| signed.is_issued_by_key_of(issuer));
+                others.iter().enumerate().filter(|(_, issuer)| signed.is_issued_by(issuer));
             let (at, _) = issuers.min_by_key(|(_, issuer)| lapse(issuer, None).is_some())?;
             signed = others.swap_remove(at);
             let name = signed.subject.clone().unwrap_or_else(|| "without a name".to_owned());
@@ -108,7 +108,7 @@ fn longest_lived_issuer(signed: &Facts, candidates: &[Facts], now: SystemTime) -
         let is_better = best.is_none_or(|(_, until)| {
             issuer.not_after > until && issuer.not_before <= until.max(now)
         });
-        if is_better && signed.is_issued_by_key_of(issuer) {
+        if is_better && signed.is_issued_by(issuer) {
             best = Some((at, issuer.not_after));
         }
     }

@@ -1,5 +1,5 @@
 //! In-memory handshake tests: which certificates are trusted, how rejections are explained, and
-//! which file encodings are accepted.
+//! which files are accepted.
 
 #![expect(clippy::unwrap_used, reason = "tests panic when something is not as expected")]
 
@@ -164,14 +164,14 @@ fn own_certificate_loads_outside_its_validity_period() {
 }
 
 #[test]
-fn pem_loads_in_any_encoding_and_wrong_files_are_explained() {
+fn pem_loads_as_editors_save_it_and_wrong_files_are_explained() {
     let certificates = Certificates::new();
     let pem = certificates.authority.pem();
     let utf16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>();
     for saved in [
         format!("\u{feff}{pem}").into_bytes(),
         pem.replace('\n', "\r\n").into_bytes(),
-        utf16(&format!("\u{feff}{}", pem.replace('\n', "\r\n"))),
+        format!("# {}\n{pem}", pem.replace('\n', "\n# ")).into_bytes(),
         format!("Die Behörde:\nsubject=CN = BACK-END CA\n\n{pem}\n").into_bytes(),
     ] {
         let path = certificates.write("saved.pem", &saved);
@@ -190,11 +190,16 @@ fn pem_loads_in_any_encoding_and_wrong_files_are_explained() {
             format!("{pem}\n{}", &pem[..200]).as_bytes(),
             &format!("damaged at line {}: the block that begins", pem.lines().count() + 2),
         ),
-        ("headless.pem", &pem.as_bytes()[28..], "has no line with BEGIN"),
+        ("headless.pem", &pem.as_bytes()[28..], "has no line with -----BEGIN"),
+        ("dash.pem", format!("{pem}{}", &pem[1..]).as_bytes(), "has no line with -----BEGIN"),
+        ("endless.pem", format!("{}\n{pem}", &pem[..93]).as_bytes(), "damaged at line 1"),
+        ("escaped.pem", pem.replace('\n', "\\n").as_bytes(), "has a literal \\n"),
+        ("utf16.pem", &utf16(&format!("\u{feff}{pem}")), "text in UTF-16"),
+        ("appended.pem", &[pem.as_bytes(), &utf16(&pem)].concat(), "text in UTF-16"),
         (
             "short.pem",
             [&pem[..93], &pem[158..]].concat().as_bytes(),
-            "damaged at line 1: characters",
+            "damaged at line 1: the block that begins there has missing or wrong characters",
         ),
         (
             "disabled.pem",
@@ -245,7 +250,7 @@ impl Certificates {
 }
 
 #[test]
-fn chain_and_key_load_despite_escapes_and_whitespace() {
+fn chain_and_key_load_despite_whitespace_and_other_blocks() {
     let certificates = Certificates::new();
     let between = CertifiedIssuer::signed_by(
         params("Between", 2120),
@@ -261,18 +266,17 @@ fn chain_and_key_load_despite_escapes_and_whitespace() {
         + &key.serialize_pem();
     for text in [
         all.replace("-----\n-----", "----------"),
-        all.replace('\n', "\\n"),
-        format!(
-            "{{\"pem\": \"{}\"}}",
-            all.replace('\n', "\\r\\n").replace('/', "\\/").replace('+', "\\u002B")
-        ),
-        all.replace('\n', "\\\\n"),
+        all.replace('\n', "\n\n"),
+        all.replace('\n', "\r\r\n"),
         all.replace('\n', " "),
         all.replace('\n', ""),
         all.replace('\n', "\r"),
         format!("tls.crt: |\n  {}", all.replace('\n', "\t\n  ")),
         all.replace('\n', "\n\u{a0}\n\u{feff}"),
-        all[1..].to_owned(),
+        format!(
+            "-----BEGIN RSA PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\nDEK-Info: AES-128-CBC,00\n\n\
+             AAAA\n-----END RSA PRIVATE KEY-----\n{all}"
+        ),
         format!(
             "-----BEGIN EC PARAMETERS-----\nBggqhkjOPQMBBw==\n-----END EC PARAMETERS-----\n{all}"
         ),
@@ -382,5 +386,44 @@ fn a_chain_expires_with_the_first_intermediate_that_has_no_replacement() {
         let file = others.into_iter().fold(leaf.clone(), |file, pem: &String| file + pem);
         let expiry = certificates.identity(&file).chain_expiry();
         assert_eq!(expiry, Some(date_time_ymd(year, 2, 3).into()), "{case}");
+    }
+}
+
+#[test]
+fn an_intermediate_with_the_name_of_its_root_counts_for_the_expiry() {
+    let certificates = Certificates::new();
+    let [key, between_key] = [(); 2].map(|()| KeyPair::generate().unwrap());
+    let mut between = params("The Authority", 2021);
+    between.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    between.use_authority_key_identifier_extension = true;
+    let between =
+        CertifiedIssuer::signed_by(between, between_key, &certificates.authority).unwrap();
+    let mut leaf = params("The Broker", 2120);
+    leaf.use_authority_key_identifier_extension = true;
+    let leaf = leaf.signed_by(&key, &between).unwrap().pem() + &key.serialize_pem();
+
+    let identity = certificates.identity(&(leaf + &certificates.authority.pem() + &between.pem()));
+    assert_eq!(identity.chain_expiry(), Some(date_time_ymd(2021, 2, 3).into()));
+    assert_eq!(
+        identity.lapse().unwrap().to_string(),
+        "depends on an intermediate certificate (The Authority) that has expired on 2021-02-03"
+    );
+}
+
+#[test]
+fn a_certificate_without_facts_loads_and_is_trusted_as_the_ca_file_until_it_expires() {
+    let certificates = Certificates::new();
+    let key = KeyPair::generate().unwrap();
+    for (until, is_trusted) in [(2120, true), (2021, false)] {
+        let mut params = params("Between", until);
+        params.not_before = date_time_ymd(1969, 12, 31);
+        let pem = params.self_signed(&key).unwrap().pem();
+        let identity = certificates.identity(&(key.serialize_pem() + &pem));
+        assert_eq!(identity.facts, None);
+
+        let trust = Trust::file(&certificates.write("own.pem", pem.as_bytes())).unwrap();
+        let server = identity.server(false).unwrap();
+        let result = handshake(trust.client(None).unwrap(), server, "broker.test");
+        assert_eq!(result.is_ok(), is_trusted, "{result:?}");
     }
 }

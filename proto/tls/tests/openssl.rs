@@ -1,4 +1,4 @@
-//! Tests the client's crypto provider against `openssl s_server`.
+//! Tests the client's crypto provider against `openssl s_server`, and certificates from `openssl`.
 
 #![cfg(test)]
 
@@ -7,7 +7,8 @@ use std::net::TcpStream;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use qwerq_tls::{Trust, server_name};
+use qwerq_tls::{Identity, Trust, end_point_hash, server_name};
+use ring::digest::{SHA256, SHA384, SHA512, digest};
 use rustls::{AlertDescription, CipherSuite, ClientConnection, Error, NamedGroup, StreamOwned};
 use tempfile::TempDir;
 
@@ -256,5 +257,24 @@ fn every_kind_of_server_key_is_accepted() {
             let server = Server::start(&certificate, version);
             assert_round_trip(&mut server.connect(), 100);
         }
+    }
+}
+
+#[test]
+fn channel_binding_uses_the_hash_of_the_signature() {
+    const PSS: &str = "-sigopt rsa_padding_mode:pss";
+    for (key, options, hash) in [
+        (P384, "-sha384".to_owned(), &SHA384),
+        (RSA, "-sha512".to_owned(), &SHA512),
+        (RSA, format!("-sha1 {PSS}"), &SHA256),
+        (RSA, format!("-sha256 {PSS}"), &SHA256),
+        (RSA, format!("-sha384 {PSS}"), &SHA384),
+        (RSA, format!("-sha512 {PSS} -sigopt rsa_mgf1_md:sha256"), &SHA512),
+    ] {
+        let directory = certificate(&format!("{key} {options}"));
+        let path = |name: &str| directory.path().join(name);
+        let identity = Identity::read(&path("cert.pem"), &path("key.pem")).unwrap();
+        let der = &identity.chain()[0];
+        assert_eq!(end_point_hash(der).as_deref(), Some(digest(hash, der).as_ref()), "{options}");
     }
 }

@@ -78,8 +78,8 @@ pub(crate) fn read(text: &str) -> Result<LockFile, String> {
 
 fn contract(mut table: Table<'_>) -> Result<ContractEntry, String> {
     let queue = table.string("queue")?;
-    let fingerprint = unhex(&table.string("fingerprint")?)
-        .ok_or_else(|| format!("queue {queue}: its fingerprint is not 64 hexadecimal digits"))?;
+    let fingerprint = hex::FromHex::from_hex(table.string("fingerprint")?)
+        .map_err(|_| format!("queue {queue}: its fingerprint is not 64 hexadecimal digits"))?;
 
     let contract = ContractEntry {
         queue,
@@ -180,12 +180,6 @@ impl<'a> Table<'a> {
 fn error_at(source: &str, offset: usize, message: &str) -> String {
     let line = 1 + source.bytes().take(offset).filter(|byte| *byte == b'\n').count();
     format!("line {line}: {message}")
-}
-
-fn unhex(digits: &str) -> Option<[u8; 32]> {
-    let pair = |pair: &[u8]| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok();
-    let bytes: Option<Vec<u8>> = digits.as_bytes().chunks(2).map(pair).collect();
-    bytes?.try_into().ok()
 }
 
 #[cfg(test)]

@@ -193,12 +193,10 @@ fn json_may_have_a_bom_and_other_encodings_are_refused_by_name() {
         .chars()
         .map(|letter| u8::try_from(u32::from(letter)).expect("Latin-1"))
         .collect::<Vec<_>>();
-    for (body, named) in
-        [(&utf16[..], "UTF-16"), (&utf16[2..], "UTF-16"), (&latin1, "not in UTF-8")]
-    {
+    for body in [&utf16[..], &utf16[2..], &latin1] {
         let refused = publish(body).problem(400, "invalid-argument");
         assert!(
-            refused["detail"].as_str().is_some_and(|detail| detail.contains(named)),
+            refused["detail"].as_str().is_some_and(|detail| detail.contains("not in UTF-8")),
             "{refused}"
         );
     }

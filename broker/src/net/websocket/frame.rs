@@ -2,35 +2,35 @@
 //!
 //! It performs no I/O and does not interpret payloads.
 
-use bytes::{Buf, BytesMut};
+use std::io::Cursor;
 
-pub(super) const CONTINUATION: u8 = 0x0;
-pub(super) const TEXT: u8 = 0x1;
-pub(super) const BINARY: u8 = 0x2;
-pub(super) const CLOSE: u8 = 0x8;
-pub(super) const PING: u8 = 0x9;
-pub(super) const PONG: u8 = 0xa;
+use bytes::{Buf, BytesMut};
+use tungstenite::protocol::frame::FrameHeader;
+use tungstenite::protocol::frame::coding::{Control, Data, OpCode};
+
+pub(super) const CONTINUATION: OpCode = OpCode::Data(Data::Continue);
+pub(super) const TEXT: OpCode = OpCode::Data(Data::Text);
+pub(super) const BINARY: OpCode = OpCode::Data(Data::Binary);
+pub(super) const CLOSE: OpCode = OpCode::Control(Control::Close);
+pub(super) const PING: OpCode = OpCode::Control(Control::Ping);
+pub(super) const PONG: OpCode = OpCode::Control(Control::Pong);
 
 /// The maximum payload size of a control frame.
 pub(super) const CONTROL_BYTES_MAX: usize = 125;
-
-const FIN: u8 = 0x80;
-const RESERVED: u8 = 0x70;
-const MASKED: u8 = 0x80;
 
 /// A client's frame header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Header {
     /// Whether this is the last frame of its message.
     pub(super) fin: bool,
-    pub(super) opcode: u8,
+    pub(super) opcode: OpCode,
     pub(super) mask: [u8; 4],
     pub(super) length: u64,
 }
 
 impl Header {
     pub(super) fn is_control(&self) -> bool {
-        self.opcode & 0x8 != 0
+        matches!(self.opcode, OpCode::Control(_))
     }
 }
 
@@ -39,46 +39,25 @@ impl Header {
 /// # Errors
 /// Returns a description of the client's violation of the RFC.
 pub(super) fn take_header(raw: &mut BytesMut) -> Result<Option<Header>, &'static str> {
-    let &[first, second, ..] = raw.as_ref() else { return Ok(None) };
-    if first & RESERVED != 0 {
+    let mut cursor = Cursor::new(&raw[..]);
+    let parsed = FrameHeader::parse(&mut cursor)
+        .map_err(|_| "a WebSocket frame has an opcode that RFC 6455 does not define")?;
+    let Some((parsed, length)) = parsed else { return Ok(None) };
+
+    if parsed.rsv1 || parsed.rsv2 || parsed.rsv3 {
         return Err("a WebSocket frame has reserved bits set, and no extension was negotiated");
     }
-    if second & MASKED == 0 {
-        return Err("a WebSocket frame from the client is not masked");
-    }
-
-    let short = second & !MASKED;
-    let extended = match short {
-        126 => 2,
-        127 => 8,
-        _ => 0,
-    };
-    let Some(rest) = raw.get(2..2 + extended + 4) else { return Ok(None) };
-    let (length, mask) = rest.split_at(extended);
-    let mask = <[u8; 4]>::try_from(mask).expect("four bytes are left");
-    let length = match short {
-        126 | 127 => length.iter().fold(0_u64, |length, byte| length << 8 | u64::from(*byte)),
-        short => u64::from(short),
-    };
-    let header = Header { fin: first & FIN != 0, opcode: first & 0x0f, mask, length };
-    let least = match short {
-        126 => 126,
-        127 => 1 << 16,
-        _ => 0,
-    };
-    if length < least || length > i64::MAX.cast_unsigned() {
+    let mask = parsed.mask.ok_or("a WebSocket frame from the client is not masked")?;
+    let header_bytes = parsed.len(length);
+    if cursor.position() != header_bytes as u64 || length > i64::MAX.cast_unsigned() {
         return Err("the length of a WebSocket frame is not written in the shortest form");
     }
 
-    match header.opcode {
-        CONTINUATION | TEXT | BINARY => {}
-        CLOSE | PING | PONG if !header.fin || short > 125 => {
-            return Err("a WebSocket control frame is fragmented, or has more than 125 bytes");
-        }
-        CLOSE | PING | PONG => {}
-        _ => return Err("a WebSocket frame has an opcode that RFC 6455 does not define"),
+    let header = Header { fin: parsed.is_final, opcode: parsed.opcode, mask, length };
+    if header.is_control() && (!header.fin || length > CONTROL_BYTES_MAX as u64) {
+        return Err("a WebSocket control frame is fragmented, or has more than 125 bytes");
     }
-    raw.advance(2 + extended + 4);
+    raw.advance(header_bytes);
     Ok(Some(header))
 }
 
@@ -98,20 +77,11 @@ pub(super) fn unmask(mask: [u8; 4], at: u64, bytes: &mut [u8]) {
 }
 
 /// Builds the header of an unfragmented, unmasked message of `length` bytes.
-pub(super) fn header_of(opcode: u8, length: usize) -> Vec<u8> {
-    let mut header = vec![FIN | opcode];
-    match (u8::try_from(length), u16::try_from(length)) {
-        (Ok(short @ ..=125), _) => header.push(short),
-        (_, Ok(medium)) => {
-            header.push(126);
-            header.extend_from_slice(&medium.to_be_bytes());
-        }
-        _ => {
-            header.push(127);
-            header.extend_from_slice(&(length as u64).to_be_bytes());
-        }
-    }
-    header
+pub(super) fn header_of(opcode: OpCode, length: usize) -> Vec<u8> {
+    let header = FrameHeader { opcode, ..FrameHeader::default() };
+    let mut bytes = Vec::new();
+    header.format(length as u64, &mut bytes).expect("writing to a vector cannot fail");
+    bytes
 }
 
 #[cfg(test)]
@@ -122,7 +92,7 @@ mod tests {
     fn headers_of_every_length_are_parsed_only_when_complete() {
         for length in [0, 125, 126, 65_535, 65_536, 1 << 40] {
             let mut bytes = header_of(BINARY, length);
-            bytes[1] |= MASKED;
+            bytes[1] |= 0x80;
             bytes.extend_from_slice(&[1, 2, 3, 4]);
             for cut in 0..bytes.len() {
                 assert_eq!(

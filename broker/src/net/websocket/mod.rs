@@ -13,6 +13,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use bytes::{Buf, BytesMut};
 use qwerq_proto::{ErrorCode, FRAME_HEADER_BYTES};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tungstenite::protocol::frame::coding::OpCode;
 
 use crate::session::Outbox;
 
@@ -313,7 +314,7 @@ impl<W: AsyncWrite + Unpin> WebSocketSink<W> {
     /// Writes one WebSocket message, and reports the payload's progress to `wrote`.
     async fn message(
         &mut self,
-        opcode: u8,
+        opcode: OpCode,
         payload: &[u8],
         wrote: &(impl Fn(usize) + Sync),
     ) -> io::Result<()> {
@@ -363,7 +364,7 @@ mod tests {
 
     /// Bytes of a masked client frame.
     fn masked(first: u8, payload: &[u8]) -> Vec<u8> {
-        let mut frame = header_of(first & 0x0f, payload.len());
+        let mut frame = header_of(BINARY, payload.len());
         frame[0] = first;
         frame[1] |= 0x80;
         let mask = [7, 0, 99, 255];

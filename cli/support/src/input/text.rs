@@ -1,16 +1,13 @@
-//! Decodes text from files, stdin and arguments into UTF-8 without a byte order mark (BOM).
+//! Reads text from files, stdin and arguments, within size limits and line by line.
 //!
-//! Notepad and Excel write a BOM, and Windows PowerShell writes UTF-16. Binary input (`--raw`,
-//! `--hex`) bypasses this module.
+//! [`saved_text`] handles the encodings. Binary input (`--raw`, `--hex`) bypasses this module.
 
-use std::fs::File;
-use std::io::{self, BufRead, BufReader, Cursor, Read};
-use std::path::Path;
+use std::io::{self, BufRead, BufReader, Read};
 
+use qwerq_codegen::saved_text::{self, MARK};
 use qwerq_proto::{FRAME_OVERHEAD_BYTES, MAX_FRAME_BYTES, size};
 
-/// The byte order mark.
-const BOM: char = '\u{feff}';
+pub use qwerq_codegen::saved_text::read as file;
 
 /// Maximum message size in bytes.
 pub const MESSAGE_BYTES_MAX: usize = (MAX_FRAME_BYTES - FRAME_OVERHEAD_BYTES) as usize;
@@ -33,12 +30,7 @@ pub fn token(text: &str) -> &str {
 }
 
 fn strip_bom(text: &str) -> &str {
-    text.trim_start_matches(BOM)
-}
-
-/// Reads a text file and converts it to UTF-8.
-pub fn file(path: &Path) -> io::Result<String> {
-    all(File::open(path)?, usize::MAX)
+    text.trim_start_matches(MARK)
 }
 
 /// Reads all of `input` as text. Fails if it exceeds `bytes_max` bytes.
@@ -49,7 +41,7 @@ pub fn all(input: impl Read, bytes_max: usize) -> io::Result<String> {
     if bytes.len() > bytes_max {
         return Err(too_long(bytes_max));
     }
-    utf8(bytes)
+    Ok(saved_text::checked(bytes)?)
 }
 
 /// An iterator over lines, without line endings. An unreadable line yields an error, and iteration
@@ -112,7 +104,8 @@ impl Iterator for Lines {
     type Item = io::Result<String>;
 
     fn next(&mut self) -> Option<io::Result<String>> {
-        let line = self.next_bytes().and_then(|line| line.map(utf8).transpose()).transpose()?;
+        let bytes = self.next_bytes().transpose()?;
+        let line = bytes.and_then(|bytes| Ok(saved_text::checked(bytes)?));
         // Concatenated files can each have a byte order mark.
         Some(line.map(|line| strip_bom(line.strip_suffix('\r').unwrap_or(&line)).to_owned()))
     }
@@ -126,141 +119,26 @@ fn too_long(bytes_max: usize) -> io::Error {
     )
 }
 
-fn utf8(bytes: Vec<u8>) -> io::Result<String> {
-    let text = String::from_utf8(bytes).map_err(|error| {
-        let (before, rest) = error.as_bytes().split_at(error.utf8_error().valid_up_to());
-        let at = before.iter().rev().take_while(|byte| **byte != b'\n').count() + 1;
-        let why = match rest {
-            [0xed, 0xa0..=0xbf, ..] => {
-                format!(
-                    "a character is incomplete at position {at} of its line, where a program \
-                    has cut the text; correct it there"
-                )
-            }
-            _ => format!(
-                "it is not UTF-8 (byte {:#04x} at position {at} of its line); save it as \
-                UTF-8",
-                rest[0]
-            ),
-        };
-        io::Error::new(io::ErrorKind::InvalidData, why)
-    })?;
-    Ok(if text.starts_with(BOM) { strip_bom(&text).to_owned() } else { text })
-}
-
-/// Converts the input to UTF-8. Detects the encoding from the first bytes, without waiting for more
-/// than the shortest possible line.
-fn decoded<'a>(mut input: impl Read + 'a) -> io::Result<Box<dyn BufRead + 'a>> {
-    let mut start = Vec::new();
-    let mut is_eof = input.by_ref().take(2).read_to_end(&mut start)? < 2;
-    if matches!(start[..], [0, 1..=255] | [1..=255, 0]) {
-        // Without a BOM, UTF-16 text in Latin letters is recognised by its zero bytes (RFC 4627,
-        // section 3).
-        is_eof = input.by_ref().take(2).read_to_end(&mut start)? < 2;
-    }
-
-    let (order, mark) = match start[..] {
-        [0xff, 0xfe, ..] => (Some(Order::Little), 2),
-        [0xfe, 0xff, ..] => (Some(Order::Big), 2),
-        [1..=255, 0, 1..=255, 0] => (Some(Order::Little), 0),
-        [0, 1..=255, 0, 1..=255] => (Some(Order::Big), 0),
-        _ => (None, 0),
-    };
-
-    // Do not read from a terminal again after EOF.
-    let rest = input.take(if is_eof { 0 } else { u64::MAX });
-    let rest =
-        BufReader::with_capacity(CHUNK_BYTES, Cursor::new(start.split_off(mark)).chain(rest));
-    Ok(match order {
-        Some(order) => {
-            Box::new(BufReader::new(Utf16 { input: rest, order, next: None, ready: Vec::new() }))
-        }
-        None => Box::new(rest),
+/// Buffers the input, and converts it to UTF-8.
+fn decoded<'a>(input: impl Read + 'a) -> io::Result<Box<dyn BufRead + 'a>> {
+    let mut input = BufReader::with_capacity(CHUNK_BYTES, input);
+    // The decoder waits for three bytes. That would hold back a first line such as `1`, and make a
+    // terminal ask for a second Ctrl-D.
+    Ok(match input.fill_buf()?.first() {
+        None => Box::new(io::empty()),
+        Some(first) if first.is_ascii() => Box::new(input),
+        Some(_) => Box::new(BufReader::new(saved_text::decoded(input))),
     })
-}
-
-#[derive(Debug, Clone, Copy)]
-enum Order {
-    Little,
-    Big,
-}
-
-/// Transcodes UTF-16 to UTF-8. Invalid input becomes invalid UTF-8, so that only its line is
-/// refused.
-struct Utf16<R> {
-    input: BufReader<R>,
-    order: Order,
-    /// The code unit that followed an unpaired surrogate, to be decoded next.
-    next: Option<u16>,
-    /// Bytes of a character that did not fit into the caller's buffer.
-    ready: Vec<u8>,
-}
-
-impl<R: Read> Utf16<R> {
-    /// Reads one code unit, or returns `None` at the end of the input.
-    fn unit(&mut self) -> io::Result<Option<u16>> {
-        let mut bytes = Vec::with_capacity(2);
-        self.input.by_ref().take(2).read_to_end(&mut bytes)?;
-        match (bytes[..].try_into(), self.order) {
-            (Ok(bytes), Order::Little) => Ok(Some(u16::from_le_bytes(bytes))),
-            (Ok(bytes), Order::Big) => Ok(Some(u16::from_be_bytes(bytes))),
-            (Err(_), _) => {
-                // The input ends with half a code unit.
-                self.ready.extend(bytes.iter().map(|_| 0xff));
-                Ok(None)
-            }
-        }
-    }
-
-    /// Decodes the next character into `ready`. Returns `false` at the end of the input.
-    fn character(&mut self) -> io::Result<bool> {
-        let Some(first) = self.next.take().map_or_else(|| self.unit(), |unit| Ok(Some(unit)))?
-        else {
-            return Ok(false);
-        };
-        let second = if (0xd800..0xdc00).contains(&first) { self.unit()? } else { None };
-        match char::decode_utf16([Some(first), second].into_iter().flatten()).next() {
-            Some(Ok(character)) => {
-                self.ready.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes())
-            }
-            _ => {
-                // Encode the unpaired surrogate as three bytes, which is invalid UTF-8.
-                let [high, low] = first.to_be_bytes();
-                self.ready.extend([0xed, 0x80 | (high & 0x0f) << 2 | low >> 6, 0x80 | low & 0x3f]);
-                self.next = second;
-            }
-        }
-        Ok(true)
-    }
-}
-
-impl<R: Read> Read for Utf16<R> {
-    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        // Return what is available instead of blocking, because the next line may be typed later.
-        while self.ready.len() < out.len()
-            && (self.ready.is_empty() || self.input.buffer().len() >= 4)
-        {
-            if !self.character()? {
-                break;
-            }
-        }
-        let length = self.ready.len().min(out.len());
-        out[..length].copy_from_slice(&self.ready[..length]);
-        self.ready.drain(..length);
-        Ok(length)
-    }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::io::Cursor;
+
     use super::*;
 
-    fn utf16(text: &str, order: Order) -> Vec<u8> {
-        let bytes = |unit: u16| match order {
-            Order::Little => unit.to_le_bytes(),
-            Order::Big => unit.to_be_bytes(),
-        };
-        text.encode_utf16().flat_map(bytes).collect()
+    fn utf16(text: &str, unit: fn(u16) -> [u8; 2]) -> Vec<u8> {
+        text.encode_utf16().flat_map(unit).collect()
     }
 
     fn lines(bytes: Vec<u8>, bytes_max: usize) -> Vec<Option<String>> {
@@ -273,10 +151,8 @@ mod tests {
         for (what, bytes) in [
             ("plain", text.as_bytes().to_vec()),
             ("with a mark", format!("\u{feff}{text}").into_bytes()),
-            ("UTF-16 with a mark", utf16(&format!("\u{feff}{text}"), Order::Little)),
-            ("UTF-16, the other way round", utf16(&format!("\u{feff}{text}"), Order::Big)),
-            ("UTF-16 without a mark", utf16(text, Order::Little)),
-            ("the other way round without a mark", utf16(text, Order::Big)),
+            ("UTF-16 with a mark", utf16(&format!("\u{feff}{text}"), u16::to_le_bytes)),
+            ("UTF-16, the other way round", utf16(&format!("\u{feff}{text}"), u16::to_be_bytes)),
         ] {
             assert_eq!(all(Cursor::new(bytes.clone()), 100).ok().as_deref(), Some(text), "{what}");
             assert_eq!(
@@ -284,6 +160,18 @@ mod tests {
                 [Some("{\"id\": \"o-1\"}".to_owned()), Some("Käse 🧀".to_owned())],
                 "{what}"
             );
+        }
+    }
+
+    #[test]
+    fn every_line_of_utf_16_without_a_mark_is_refused_with_the_cause() {
+        for unit in [u16::to_le_bytes, u16::to_be_bytes] {
+            for text in ["a\nb\n", "one\r\n\r\nKäse", "{}"] {
+                let bytes = utf16(text, unit);
+                let error = all(&bytes[..], 100).expect_err(text).to_string();
+                assert!(error.contains("UTF-16 without a byte order mark"), "{error}");
+                assert_eq!(lines(bytes, 100).into_iter().flatten().next(), None, "{text:?}");
+            }
         }
     }
 
@@ -319,19 +207,16 @@ mod tests {
     }
 
     #[test]
-    fn an_unpaired_surrogate_invalidates_only_its_line() {
+    fn half_a_character_of_utf_16_becomes_the_replacement_character() {
         let units = |text: &str| text.encode_utf16().collect::<Vec<_>>();
         for (half, behind) in [(0xd83d, "ef"), (0xdc00, "ef"), (0xd83d, ""), (0xd83d, "🧀")] {
-            let text =
-                [units("\u{feff}a\nb\nc"), vec![half], units(behind), units("\ng\n")].concat();
+            let text = [units("\u{feff}a\nc"), vec![half], units(behind), units("\ng\n")].concat();
             let bytes: Vec<u8> = text.into_iter().flat_map(u16::to_le_bytes).collect();
-            let expected = [Some("a".to_owned()), Some("b".to_owned()), None, Some("g".to_owned())];
-            assert_eq!(lines(bytes.clone(), 100), expected, "{half:x} {behind}");
-            let error = all(Cursor::new(bytes), 100).expect_err("half a character").to_string();
-            assert!(error.contains("a character is incomplete at position 2"), "{error}");
+            let expected = ["a".to_owned(), format!("c\u{fffd}{behind}"), "g".to_owned()];
+            assert_eq!(lines(bytes, 100), expected.map(Some), "{half:x} {behind}");
         }
-        let odd = [utf16("\u{feff}a\nb", Order::Big), vec![0]].concat();
-        assert_eq!(lines(odd, 100), [Some("a".to_owned()), None]);
+        let odd = [utf16("\u{feff}a\nb", u16::to_be_bytes), vec![0]].concat();
+        assert_eq!(lines(odd, 100), [Some("a".to_owned()), Some("b\u{fffd}".to_owned())]);
     }
 
     /// Reports EOF only once, as a terminal does after Ctrl-D.
@@ -360,6 +245,12 @@ mod tests {
             );
         }
         assert_eq!(all(Terminal(vec![b""]), 100).ok().as_deref(), Some(""));
+    }
+
+    #[test]
+    fn a_short_first_line_is_returned_before_the_next_is_typed() {
+        let first = Lines::new(Terminal(vec![b"1\n"]), 100).next();
+        assert_eq!(first.and_then(Result::ok).as_deref(), Some("1"));
     }
 
     #[test]

@@ -51,7 +51,7 @@ pub fn read(path: &Path) -> Result<Secret, Failure> {
     let token = match bytes.len() > FILE_BYTES_MAX {
         true => Err("it is longer than 64 KiB".to_owned()),
         false => text::all(&bytes[..], usize::MAX)
-            .map_err(|_| "it is not text".to_owned())
+            .map_err(|_| "it is not text in UTF-8, or in UTF-16 with a byte order mark".to_owned())
             .and_then(|text| parse(&text)),
     };
     token.map_err(|why| {

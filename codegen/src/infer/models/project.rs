@@ -19,7 +19,7 @@ use crate::diagnostic::{Diagnostic, Diagnostics};
 use crate::folder::{self, real_path};
 use crate::infer::types::quoted;
 use crate::lock::{LOCK, Lock};
-use crate::{output::saved_text, service};
+use crate::{saved_text, service};
 
 /// The default is an empty project, for a draft that is only printed.
 #[derive(Default)]

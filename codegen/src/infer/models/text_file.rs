@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use super::FileUpdate;
 use crate::compile::has_cr_line_ends;
 use crate::diagnostic::Diagnostic;
-use crate::output::saved_text;
+use crate::saved_text;
 
 /// The maximum size of a file.
 const BYTES_MAX: usize = 4 << 20;
@@ -37,11 +37,10 @@ impl TextFile {
             return Err(error(format!("the file is larger than {} MiB", BYTES_MAX >> 20)));
         }
 
-        let mut text = saved_text::plain(&bytes);
-        if !saved_text::is_utf16(&text) && std::str::from_utf8(&bytes).is_err() {
-            return Err(error("the file is not UTF-8".to_owned()).help("save it as UTF-8"));
-        }
-
+        let decoded = saved_text::text(&bytes).map_err(|wrong| {
+            error(format!("the file is not UTF-8 ({})", wrong.cause())).help("save it as UTF-8")
+        })?;
+        let mut text = decoded.replace("\r\n", "\n");
         let mut line_ending = bytes.contains(&b'\r').then_some("\r\n");
         if has_cr_line_ends(&text) {
             text = text.replace('\r', "\n");

@@ -4,6 +4,7 @@
 //! Operates on encoded bytes to preserve custom options. Fields are ordered as in protobuf-es:
 //! known fields by number, then unknown fields in their original order.
 
+use base64::prelude::{BASE64_STANDARD_NO_PAD, Engine};
 use prost::encoding::{WireType, decode_key, decode_varint, encode_key, encode_varint};
 use qwerq_contracts::default_json_name;
 
@@ -29,7 +30,7 @@ struct WireField<'a> {
 /// Applies `renames` to a FileDescriptorProto and encodes it in base64. Returns `None` if it is
 /// malformed.
 pub(super) fn embed(raw: &[u8], renames: &Renames) -> Option<String> {
-    Some(base64(&rewrite(Part::File, raw, &mut Vec::new(), renames)?))
+    Some(BASE64_STANDARD_NO_PAD.encode(rewrite(Part::File, raw, &mut Vec::new(), renames)?))
 }
 
 fn rewrite(part: Part, bytes: &[u8], path: &mut Vec<i32>, renames: &Renames) -> Option<Vec<u8>> {
@@ -173,33 +174,9 @@ fn take<'a>(rest: &mut &'a [u8], length: usize) -> Option<&'a [u8]> {
     Some(head)
 }
 
-/// The standard alphabet, without padding.
-fn base64(bytes: &[u8]) -> String {
-    const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let mut text = String::with_capacity(bytes.len().div_ceil(3) * 4);
-    for chunk in bytes.chunks(3) {
-        let of = |at: usize| u32::from(chunk.get(at).copied().unwrap_or_default());
-        let bits = of(0) << 16 | of(1) << 8 | of(2);
-        for digit in 0..=chunk.len() {
-            let sextet = bits >> (18 - 6 * digit) & 63;
-            text.push(char::from(ALPHABET[usize::try_from(sextet).expect("six bits")]));
-        }
-    }
-    text
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn base64_has_no_padding() {
-        for (bytes, text) in
-            [("", ""), ("f", "Zg"), ("fo", "Zm8"), ("foo", "Zm9v"), ("foob", "Zm9vYg")]
-        {
-            assert_eq!(base64(bytes.as_bytes()), text);
-        }
-    }
 
     #[test]
     fn fields_are_sorted_and_defaults_are_omitted() {

@@ -1,6 +1,8 @@
 // Messages as they arrive in MESSAGE and FETCHED, read by hand: they come by the thousand.
 
-import { Reader } from "./reader.js";
+import type { BinaryReader } from "@bufbuild/protobuf/wire";
+
+import { hasField, readPayload } from "./wire_codec.js";
 
 /** The `Delivered` of docs/reference/protocol.md. Payload and ids are views into what was read. */
 export interface Arrival {
@@ -36,19 +38,23 @@ const FETCHED_MESSAGES = 0x0a;
 
 /** A MESSAGE: which subscription, and what. */
 export function decodeDeliver(payload: Uint8Array): { subscription: number; messages: Arrival[] } {
-  const reader = new Reader(payload);
+  return readPayload(payload, readDeliver);
+}
+
+function readDeliver(reader: BinaryReader): { subscription: number; messages: Arrival[] } {
   const messages: Arrival[] = [];
   let subscription = 0;
   let reportBegun = false;
-  for (let tag = reader.tag(); tag !== 0; tag = reader.tag()) {
+  while (reader.pos < reader.len) {
+    const tag = reader.uint32();
     if (tag === DELIVER_MESSAGES) {
-      messages.push(readArrival(reader.message()));
+      messages.push(readArrival(reader));
     } else if (tag === DELIVER_SUBSCRIPTION) {
-      subscription = reader.number();
+      subscription = reader.uint32();
     } else if (tag === DELIVER_REPORT_BEGUN) {
-      reportBegun = reader.number() !== 0;
+      reportBegun = reader.bool();
     } else {
-      reader.skip(tag);
+      reader.skip(tag & 7);
     }
   }
   if (reportBegun) {
@@ -59,19 +65,23 @@ export function decodeDeliver(payload: Uint8Array): { subscription: number; mess
 
 /** The messages of a FETCHED. */
 export function decodeFetched(payload: Uint8Array): Arrival[] {
-  const reader = new Reader(payload);
+  return readPayload(payload, readFetched);
+}
+
+function readFetched(reader: BinaryReader): Arrival[] {
   const messages: Arrival[] = [];
-  for (let tag = reader.tag(); tag !== 0; tag = reader.tag()) {
+  while (reader.pos < reader.len) {
+    const tag = reader.uint32();
     if (tag === FETCHED_MESSAGES) {
-      messages.push(readArrival(reader.message()));
+      messages.push(readArrival(reader));
     } else {
-      reader.skip(tag);
+      reader.skip(tag & 7);
     }
   }
   return messages;
 }
 
-function readArrival(reader: Reader): Arrival {
+function readArrival(reader: BinaryReader): Arrival {
   const arrival: Arrival = {
     leaseId: NOTHING,
     seq: 0n,
@@ -88,78 +98,82 @@ function readArrival(reader: Reader): Arrival {
     delayKey: "",
     payload: NOTHING,
   };
-  for (let tag = reader.tag(); tag !== 0; tag = reader.tag()) {
+  const end = reader.uint32() + reader.pos;
+  while (hasField(reader, end)) {
+    const tag = reader.uint32();
     switch (tag) {
       case 0x0a:
         arrival.leaseId = reader.bytes();
         break;
       case 0x10:
-        arrival.seq = reader.bigint();
+        arrival.seq = BigInt(reader.uint64());
         break;
       case 0x18:
-        arrival.attempt = reader.number();
+        arrival.attempt = reader.uint32();
         break;
       case 0x20:
-        arrival.skipped = reader.bigint();
+        arrival.skipped = BigInt(reader.uint64());
         break;
       case 0x28:
-        arrival.leaseMs = reader.number();
+        arrival.leaseMs = Number(reader.uint64());
         break;
       case 0x32:
         arrival.id = reader.bytes();
         break;
       case 0x38:
-        arrival.publishedAtMs = reader.number();
+        arrival.publishedAtMs = Number(reader.uint64());
         break;
       case 0x40:
-        arrival.schemaVersion = reader.number();
+        arrival.schemaVersion = reader.uint32();
         break;
       case 0x4a:
         if (arrival.headers === NO_HEADERS) {
           arrival.headers = [];
         }
-        arrival.headers.push(readHeader(reader.message()));
+        arrival.headers.push(readHeader(reader));
         break;
       case 0x52:
-        arrival.orderingKey = reader.text();
+        arrival.orderingKey = reader.string();
         break;
       case 0x5a:
-        arrival.lane = reader.text();
+        arrival.lane = reader.string();
         break;
       case 0x60:
-        arrival.priority = reader.number();
+        arrival.priority = reader.uint32();
         break;
       case 0x6a:
-        arrival.delayKey = reader.text();
+        arrival.delayKey = reader.string();
         break;
       case 0x7a:
         arrival.payload = reader.bytes();
         break;
       case 0x80:
-        arrival.lastAttempt = reader.number() !== 0;
+        arrival.lastAttempt = reader.bool();
         break;
       case 0x8a:
-        arrival.warning = reader.text();
+        arrival.warning = reader.string();
         break;
       case 0x90:
-        arrival.follows = reader.bigint();
+        arrival.follows = BigInt(reader.uint64());
         break;
       default:
-        reader.skip(tag);
+        reader.skip(tag & 7);
     }
   }
   return arrival;
 }
 
-function readHeader(reader: Reader): { name: string; value: string } {
+function readHeader(reader: BinaryReader): { name: string; value: string } {
   const header = { name: "", value: "" };
-  for (let tag = reader.tag(); tag !== 0; tag = reader.tag()) {
+  const end = reader.uint32() + reader.pos;
+  while (hasField(reader, end)) {
+    const tag = reader.uint32();
     if (tag === 0x0a) {
-      header.name = reader.text();
+      header.name = reader.string();
     } else if (tag === 0x12) {
-      header.value = reader.text();
+      header.value = reader.string();
     } else {
-      reader.skip(tag);
+      reader.skip(tag & 7);
     }
   }
   return header;

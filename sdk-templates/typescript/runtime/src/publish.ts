@@ -1,13 +1,14 @@
 // What a publisher says and what it gets back, and how both are written: items are encoded where they are made, a frame is put together
 // from items. Knows no socket; read on in `publish_batch`.
 
+import type { BinaryReader } from "@bufbuild/protobuf/wire";
+
 import { encode, encodeExactly, millis, wholeNumber } from "./encode.js";
 import { type QwerqError, fromWire, invalid } from "./errors.js";
 import { formatId, parseId } from "./message_id.js";
 import type { Part, Parts } from "./parts.js";
-import { Reader } from "./reader.js";
 import type { RetryKey } from "./retry_key.js";
-import { fromWireBytes } from "./wire_codec.js";
+import { fromWireBytes, hasField, readPayload } from "./wire_codec.js";
 import { ErrorSchema, PublishItemSchema, PublishSchema } from "./wire_pb.js";
 
 /** String headers, by name. */
@@ -179,19 +180,23 @@ export function encodePublish(queue: string, contract: Uint8Array, items: readon
 
 /** One result for each item. Read by hand: results come by the thousand. */
 export function decodePublishAck(payload: Uint8Array): (Published | QwerqError)[] {
-  const reader = new Reader(payload);
+  return readPayload(payload, readPublishAck);
+}
+
+function readPublishAck(reader: BinaryReader): (Published | QwerqError)[] {
   const results: Result[] = [];
   let durability = 0;
   let contractUnknown = false;
-  for (let tag = reader.tag(); tag !== 0; tag = reader.tag()) {
+  while (reader.pos < reader.len) {
+    const tag = reader.uint32();
     if (tag === 0x0a) {
-      results.push(readResult(reader.message()));
+      results.push(readResult(reader));
     } else if (tag === 0x10) {
-      durability = reader.number();
+      durability = reader.uint32();
     } else if (tag === 0x18) {
-      contractUnknown = reader.number() !== 0;
+      contractUnknown = reader.bool();
     } else {
-      reader.skip(tag);
+      reader.skip(tag & 7);
     }
   }
   const name = DURABILITIES[durability] ?? "unknown";
@@ -213,36 +218,38 @@ interface Result {
   deadLettered: boolean;
 }
 
-function readResult(reader: Reader): Result {
+function readResult(reader: BinaryReader): Result {
   const result: Result = { id: NOTHING, seq: undefined, schemaVersion: 0, duplicate: false, replaced: false, error: undefined, deadLettered: false };
-  for (let tag = reader.tag(); tag !== 0; tag = reader.tag()) {
+  const end = reader.uint32() + reader.pos;
+  while (hasField(reader, end)) {
+    const tag = reader.uint32();
     switch (tag) {
       case 0x0a:
         result.id = reader.bytes();
         break;
       case 0x10:
-        result.seq = reader.bigint();
+        result.seq = BigInt(reader.uint64());
         break;
       case 0x18:
-        result.schemaVersion = reader.number();
+        result.schemaVersion = reader.uint32();
         break;
       case 0x20:
-        result.duplicate = reader.number() !== 0;
+        result.duplicate = reader.bool();
         break;
       case 0x2a:
         result.error = fromWire(fromWireBytes(ErrorSchema, reader.bytes()));
         break;
       case 0x30:
-        result.deadLettered = reader.number() !== 0;
+        result.deadLettered = reader.bool();
         break;
       case 0x38:
-        result.replaced = reader.number() !== 0;
+        result.replaced = reader.bool();
         break;
       case 0x40:
-        result.late = { late: reader.number() !== 0 };
+        result.late = { late: reader.bool() };
         break;
       default:
-        reader.skip(tag);
+        reader.skip(tag & 7);
     }
   }
   return result;

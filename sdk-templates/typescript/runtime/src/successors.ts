@@ -1,6 +1,8 @@
 // The other nodes of a cluster, as CLUSTER_STATUS_RESPONSE lists them: where another leader may be while the one that led does not answer.
 
-import { Reader } from "./reader.js";
+import type { BinaryReader } from "@bufbuild/protobuf/wire";
+
+import { hasField, readPayload } from "./wire_codec.js";
 
 /** Where a node serves clients if it leads, as `leaderAddress` takes it. */
 export type Successor = { leader: string; leader_http: string };
@@ -14,33 +16,39 @@ const MEMBER_HTTP_ADDRESS = 0x22;
 
 /** All nodes but the one that answers. */
 export function decodeSuccessors(payload: Uint8Array): Successor[] {
-  const reader = new Reader(payload);
+  return readPayload(payload, readSuccessors);
+}
+
+function readSuccessors(reader: BinaryReader): Successor[] {
   const successors = new Map<number, Successor>();
   let self = 0;
-  for (let tag = reader.tag(); tag !== 0; tag = reader.tag()) {
+  while (reader.pos < reader.len) {
+    const tag = reader.uint32();
     if (tag === NODE_ID) {
-      self = reader.number();
+      self = Number(reader.uint64());
     } else if (tag === MEMBERS) {
-      readMember(reader.message(), successors);
+      readMember(reader, successors);
     } else {
-      reader.skip(tag);
+      reader.skip(tag & 7);
     }
   }
   successors.delete(self);
   return [...successors.values()];
 }
 
-function readMember(reader: Reader, members: Map<number, Successor>): void {
+function readMember(reader: BinaryReader, members: Map<number, Successor>): void {
   const member = { leader: "", leader_http: "" };
-  for (let tag = reader.tag(); tag !== 0; tag = reader.tag()) {
+  const end = reader.uint32() + reader.pos;
+  while (hasField(reader, end)) {
+    const tag = reader.uint32();
     if (tag === MEMBER_ID) {
-      members.set(reader.number(), member);
+      members.set(Number(reader.uint64()), member);
     } else if (tag === MEMBER_CLIENT_ADDRESS) {
-      member.leader = reader.text();
+      member.leader = reader.string();
     } else if (tag === MEMBER_HTTP_ADDRESS) {
-      member.leader_http = reader.text();
+      member.leader_http = reader.string();
     } else {
-      reader.skip(tag);
+      reader.skip(tag & 7);
     }
   }
 }

@@ -12,6 +12,8 @@ import {
 } from "@bufbuild/protobuf";
 import { BinaryReader, BinaryWriter, WireType } from "@bufbuild/protobuf/wire";
 
+import { ProtocolError } from "./errors.js";
+
 type Fields = Message & Record<string, unknown>;
 
 /** The names of the reader and writer methods for the scalar types that the protocol uses. */
@@ -102,4 +104,21 @@ function readField(reader: BinaryReader, field: DescField, message: Fields): voi
 
 function methodOf({ scalar }: DescField): Method {
   return ScalarType[scalar as ScalarType].toLowerCase() as Method;
+}
+
+/** Runs a decoder that needs no descriptors. Throws `ProtocolError` if the payload is malformed. */
+export function readPayload<T>(payload: Uint8Array, read: (reader: BinaryReader) => T): T {
+  try {
+    return read(new BinaryReader(payload));
+  } catch (cause) {
+    throw new ProtocolError("malformed-message", "the payload is malformed", { cause });
+  }
+}
+
+/** Whether a nested message has another field. It shares the reader, since a new one is slow. */
+export function hasField(reader: BinaryReader, end: number): boolean {
+  if (reader.pos > end) {
+    throw new RangeError("a field is longer than its message");
+  }
+  return reader.pos < end;
 }

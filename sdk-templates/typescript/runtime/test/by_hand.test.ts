@@ -32,7 +32,7 @@ const arrivals = [
     schemaVersion: 300,
     headers: [{ name: "a", value: "é" }, { name: "", value: "" }],
     orderingKey: "O-1",
-    lane: "é",
+    lane: "\ufeffé",
     priority: 0,
     delayKey: "k",
     payload: new Uint8Array(300).fill(1),
@@ -61,7 +61,7 @@ test("unknown_fields_are_passed_over_and_broken_bytes_are_a_protocol_error", () 
   assert.deepEqual(decodeFetched(Uint8Array.from(unknown)), []);
   assert.deepEqual(decodePublishAck(Uint8Array.from(unknown)), []);
   const whole = toBinary(DeliverSchema, create(DeliverSchema, { messages: arrivals }));
-  const bad = [[0x12, 0x7f], [0x12, 0xff, 0xff, 0xff, 0xff, 0x7f], new Array<number>(11).fill(0xff), [0x0b], [0x0f], [...whole.slice(0, -1)]];
+  const bad = [[0x12, 0x7f], [0x12, 0xff, 0xff, 0xff, 0xff, 0x7f], new Array<number>(11).fill(0xff), [0x0b], [0x0f], [0x12, 2, 0x0a, 2, 8, 5], [...whole.slice(0, -1)]];
   for (const bytes of bad) {
     assert.throws(() => decodeDeliver(Uint8Array.from(bytes)), ProtocolError, String(bytes));
   }

@@ -7,6 +7,7 @@
 mod layout;
 
 use qwerq_proto::printable;
+use unicode_width::UnicodeWidthStr;
 
 use crate::failure::Failure;
 use crate::output::{self, Output};
@@ -58,11 +59,11 @@ impl Table {
         Ok(())
     }
 
-    /// Renders the table within `max_width` characters, or without a limit if that is `None`.
+    /// Renders the table within `max_width` terminal columns, or without a limit if that is `None`.
     fn lines(&self, colour: bool, max_width: Option<usize>) -> Vec<String> {
         let natural: Vec<usize> = (0..self.head.len())
             .map(|column| {
-                let cells = self.rows.iter().map(|row| row[column].chars().count());
+                let cells = self.rows.iter().map(|row| row[column].width());
                 cells.chain([self.head[column].len()]).max().unwrap_or(0)
             })
             .collect();
@@ -89,7 +90,7 @@ impl Table {
         for ((cell, shown), right) in cells.zip(shown).zip(&self.right) {
             let Some(shown) = shown else { continue };
             let cell = shortened(cell, shown);
-            let padding = " ".repeat(shown.width - cell.chars().count());
+            let padding = " ".repeat(shown.width.saturating_sub(cell.width()));
             let (before, after) = if *right { (padding.as_str(), "") } else { ("", &*padding) };
             line.push_str(&format!("{before}{cell}{after}{:GAP$}", ""));
         }
@@ -107,13 +108,19 @@ pub fn age(ms: u64) -> String {
 
 /// Truncates a cell to the width of its column.
 fn shortened(cell: &str, shown: &Shown) -> String {
-    let Some(over) = cell.chars().count().checked_sub(shown.width).filter(|over| *over > 0) else {
+    if cell.width() <= shown.width {
         return cell.to_owned();
-    };
-    let kept = shown.width.saturating_sub(1);
-    match shown.keeps_end {
-        true => std::iter::once('…').chain(cell.chars().skip(over + 1)).collect(),
-        false => cell.chars().take(kept).chain(['…']).collect(),
+    }
+
+    // The ellipsis takes one column.
+    let fits = |part: &str| part.width() < shown.width;
+    let cuts: Vec<usize> = cell.char_indices().map(|(at, _)| at).chain([cell.len()]).collect();
+    if shown.keeps_end {
+        let first = cuts.partition_point(|at| !fits(&cell[*at..]));
+        format!("…{}", &cell[cuts[first.min(cuts.len() - 1)]..])
+    } else {
+        let count = cuts.partition_point(|at| fits(&cell[..*at]));
+        format!("{}…", &cell[..cuts[count.saturating_sub(1)]])
     }
 }
 
@@ -147,6 +154,22 @@ mod tests {
             "jonas@laptop".into(),
         ]);
         table
+    }
+
+    #[test]
+    fn wide_characters_take_two_columns_and_combining_marks_none() {
+        let table = |rule: Overflow| {
+            let mut table = Table::new(&["KEY", ">N"]).with_overflow(&[("KEY", rule)]);
+            table.row(vec!["注文番号".into(), "1".into()]);
+            table.row(vec!["e\u{301}🧀".into(), "2".into()]);
+            table
+        };
+        assert_eq!(
+            table(Overflow::KeepStart(3)).lines(false, None),
+            ["KEY       N", "注文番号  1", "e\u{301}🧀       2"]
+        );
+        assert_eq!(table(Overflow::KeepStart(3)).lines(false, Some(9))[1], "注文…   1");
+        assert_eq!(table(Overflow::KeepEnd(3)).lines(false, Some(8))[1], "…番号  1");
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use std::mem;
 
+use percent_encoding::percent_decode_str;
 use qwerq_contracts::json::Json;
 use qwerq_proto::excerpt;
 
@@ -267,17 +268,7 @@ pub(super) fn too_large(reason: &str) -> Diagnostic {
 
 /// Decodes one step of a JSON Pointer in a URI fragment.
 fn unescape(step: &str) -> String {
-    let mut parts = step.split('%');
-    let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
-    for part in parts {
-        let (byte, rest) = match part.get(..2).map(|digits| u8::from_str_radix(digits, 16)) {
-            Some(Ok(byte)) => (byte, &part[2..]),
-            _ => (b'%', part),
-        };
-        bytes.push(byte);
-        bytes.extend_from_slice(rest.as_bytes());
-    }
-    String::from_utf8_lossy(&bytes).replace("~1", "/").replace("~0", "~")
+    percent_decode_str(step).decode_utf8_lossy().replace("~1", "/").replace("~0", "~")
 }
 
 pub(super) fn get<'a>(schema: &'a Json, keyword: &str) -> Option<&'a Json> {
