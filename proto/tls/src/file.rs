@@ -190,11 +190,12 @@ fn blocks(text: &str) -> Result<Vec<Pem>, String> {
         return Err("it has text in UTF-16; save it as UTF-8".to_owned());
     }
 
-    let starts: Vec<usize> = text.match_indices("-----BEGIN ").map(|(at, _)| at).collect();
+    // The first and last dashes are easily lost in copying, so they are restored.
+    let starts: Vec<usize> = text.match_indices("-BEGIN ").map(|(at, _)| at).collect();
     let mut blocks = Vec::new();
     for (number, &start) in starts.iter().enumerate() {
         let part = &text[start..starts.get(number + 1).copied().unwrap_or(text.len())];
-        match pem::parse(part).ok().filter(is_complete) {
+        match pem::parse(format!("----{}----", part.trim_end())).ok().filter(is_complete) {
             Some(block) => blocks.push(block),
             None if part.contains("Proc-Type:") => blocks.push(Pem::new(ENCRYPTED, [])),
             None => return Err(damaged(&text[..start], part)),

@@ -191,7 +191,6 @@ fn pem_loads_as_editors_save_it_and_wrong_files_are_explained() {
             &format!("damaged at line {}: the block that begins", pem.lines().count() + 2),
         ),
         ("headless.pem", &pem.as_bytes()[28..], "has no line with -----BEGIN"),
-        ("dash.pem", format!("{pem}{}", &pem[1..]).as_bytes(), "has no line with -----BEGIN"),
         ("endless.pem", format!("{}\n{pem}", &pem[..93]).as_bytes(), "damaged at line 1"),
         ("escaped.pem", pem.replace('\n', "\\n").as_bytes(), "has a literal \\n"),
         ("utf16.pem", &utf16(&format!("\u{feff}{pem}")), "text in UTF-16"),
@@ -266,6 +265,7 @@ fn chain_and_key_load_despite_whitespace_and_other_blocks() {
         + &key.serialize_pem();
     for text in [
         all.replace("-----\n-----", "----------"),
+        all[1..all.len() - 2].to_owned(),
         all.replace('\n', "\n\n"),
         all.replace('\n', "\r\r\n"),
         all.replace('\n', " "),
