@@ -252,7 +252,7 @@ fn names_in_use(config: &Config) -> BTreeSet<String> {
     let mut names: BTreeSet<String> =
         chosen.map(|name| key(super::normal(name.get_ref()))).collect();
     for path in config.earlier_runs() {
-        let text = saved_text::read(path).unwrap_or_default();
+        let text = saved_text::read(&path).unwrap_or_default();
         names.extend(text.lines().map(|line| key(line.trim_matches([' ', '"', ',']))));
     }
     names

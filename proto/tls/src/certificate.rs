@@ -85,9 +85,9 @@ impl Facts {
 
 /// Returns the validity period alone, also of a certificate that has no [`Facts`].
 pub(crate) fn period(certificate: &CertificateDer<'_>) -> Option<RangeInclusive<SystemTime>> {
-    let [signed, _, _] = <[AnyRef<'_>; 3]>::from_der(certificate).ok()?;
+    let [signed, _, _] = elements(AnyRef::from_der(certificate).ok()?)?;
     signed.decode_as::<Vec<AnyRef<'_>>>().ok()?.into_iter().find_map(|field| {
-        let [start, end] = field.decode_as::<[AnyRef<'_>; 2]>().ok()?;
+        let [start, end] = elements(field)?;
         // Dates before 1970 do not parse.
         let start = start.decode_as().map_or(SystemTime::UNIX_EPOCH, instant);
         Some(start..=instant(end.decode_as().ok()?))
@@ -98,7 +98,7 @@ pub(crate) fn period(certificate: &CertificateDer<'_>) -> Option<RangeInclusive<
 /// the signature algorithm has no supported hash function.
 #[must_use]
 pub fn end_point_hash(certificate: &CertificateDer<'_>) -> Option<Vec<u8>> {
-    let [_, algorithm, _] = <[AnyRef<'_>; 3]>::from_der(certificate).ok()?;
+    let [_, algorithm, _] = elements(AnyRef::from_der(certificate).ok()?)?;
     let algorithm: AlgorithmIdentifierRef<'_> = algorithm.decode_as().ok()?;
     let mut identifier = algorithm.oid;
     if identifier == rfc5912::ID_RSASSA_PSS {
@@ -127,6 +127,11 @@ pub fn end_point_hash(certificate: &CertificateDer<'_>) -> Option<Vec<u8>> {
         _ => return None,
     };
     Some(digest::digest(hash, certificate.as_ref()).as_ref().to_vec())
+}
+
+/// Splits a SEQUENCE of exactly `N` elements, without parsing them.
+fn elements<const N: usize>(sequence: AnyRef<'_>) -> Option<[AnyRef<'_>; N]> {
+    sequence.decode_as::<Vec<AnyRef<'_>>>().ok()?.try_into().ok()
 }
 
 /// Returns the common name, or else the organisation, of a distinguished name.
