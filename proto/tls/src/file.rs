@@ -157,7 +157,7 @@ fn read(path: &Path, what: &str) -> Result<Vec<Pem>, FileError> {
     }
 
     let text = without_comments(bytes);
-    let blocks = blocks(&text).map_err(|why| FileError::new(path, why))?;
+    let blocks = blocks(&text, what).map_err(|why| FileError::new(path, why))?;
     // In base64, `LS0t` is a run of dashes, and `MI`, `MH` or `MC` starts a certificate or key.
     match text.trim_start().as_bytes() {
         _ if !blocks.is_empty() => Ok(blocks),
@@ -184,8 +184,9 @@ fn without_comments(mut bytes: Vec<u8>) -> String {
 }
 
 /// Parses each block by itself, because `pem::parse_many` skips incomplete ones. The errors of
-/// `pem` are not shown, since they can quote a key.
-fn blocks(text: &str) -> Result<Vec<Pem>, String> {
+/// `pem` are not shown, since they can quote a key. Damage matters only in a block whose label names
+/// `what`.
+fn blocks(text: &str, what: &str) -> Result<Vec<Pem>, String> {
     if text.contains("B\0E\0G\0I\0N") {
         return Err("it has text in UTF-16; save it as UTF-8".to_owned());
     }
@@ -195,14 +196,17 @@ fn blocks(text: &str) -> Result<Vec<Pem>, String> {
     let mut blocks = Vec::new();
     for (number, &start) in starts.iter().enumerate() {
         let part = &text[start..starts.get(number + 1).copied().unwrap_or(text.len())];
-        match pem::parse(format!("----{}----", part.trim_end())).ok().filter(is_complete) {
+        let is_wanted = part.split("--").next().is_some_and(|it| it.contains(&what.to_uppercase()));
+        let parsed = pem::parse(format!("----{}----", part.trim_end())).ok();
+        match parsed.map(|it| Pem::new(it.tag().trim(), it.contents())).filter(is_complete) {
             Some(block) => blocks.push(block),
             None if part.contains("Proc-Type:") => blocks.push(Pem::new(ENCRYPTED, [])),
-            None => return Err(damaged(&text[..start], part)),
+            None if is_wanted => return Err(damaged(&text[..start], part)),
+            None => {}
         }
     }
 
-    if text.matches("--END ").count() > blocks.len() {
+    if text.matches("--END ").count() > starts.len() {
         return Err(format!("it is damaged: a block has no line with -----BEGIN; {COPY_AGAIN}"));
     }
     Ok(blocks)

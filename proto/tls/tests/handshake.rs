@@ -171,6 +171,9 @@ fn pem_loads_as_editors_save_it_and_wrong_files_are_explained() {
     for saved in [
         format!("\u{feff}{pem}").into_bytes(),
         pem.replace('\n', "\r\n").into_bytes(),
+        pem.replace("CERTIFICATE", " CERTIFICATE ").into_bytes(),
+        format!("{pem}-----BEGIN PRIVATE KEY-----\n<removed>\n-----END PRIVATE KEY-----")
+            .into_bytes(),
         format!("# {}\n{pem}", pem.replace('\n', "\n# ")).into_bytes(),
         format!("Die Behörde:\nsubject=CN = BACK-END CA\n\n{pem}\n").into_bytes(),
     ] {

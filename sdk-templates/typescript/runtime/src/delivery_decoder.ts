@@ -106,13 +106,13 @@ function readArrival(reader: BinaryReader): Arrival {
         arrival.leaseId = reader.bytes();
         break;
       case 0x10:
-        arrival.seq = BigInt(reader.uint64());
+        arrival.seq = reader.uint64() as bigint;
         break;
       case 0x18:
         arrival.attempt = reader.uint32();
         break;
       case 0x20:
-        arrival.skipped = BigInt(reader.uint64());
+        arrival.skipped = reader.uint64() as bigint;
         break;
       case 0x28:
         arrival.leaseMs = Number(reader.uint64());
@@ -154,7 +154,7 @@ function readArrival(reader: BinaryReader): Arrival {
         arrival.warning = reader.string();
         break;
       case 0x90:
-        arrival.follows = BigInt(reader.uint64());
+        arrival.follows = reader.uint64() as bigint;
         break;
       default:
         reader.skip(tag & 7);

@@ -228,7 +228,7 @@ function readResult(reader: BinaryReader): Result {
         result.id = reader.bytes();
         break;
       case 0x10:
-        result.seq = BigInt(reader.uint64());
+        result.seq = reader.uint64() as bigint;
         break;
       case 0x18:
         result.schemaVersion = reader.uint32();
