@@ -14,7 +14,7 @@ const COMPILER: Layers = Layers {
         &["config"],
         &["ir"],
         &["compile", "output"],
-        &["contract", "descriptor", "diagnostic", "parallel"],
+        &["contract", "descriptor", "diagnostic", "parallel", "saved_text"],
     ],
 };
 
