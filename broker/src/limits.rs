@@ -89,7 +89,10 @@ const _: () = assert!(
         + DELIVERY_FIELDS_BYTES
         <= DELIVERY_BYTES
 );
-const _: () = assert!(DELIVERY_BYTES + DEAD_LETTER_OVERHEAD_BYTES <= FRAME_OVERHEAD_BYTES as usize);
+const _: () = assert!(
+    DELIVERY_BYTES + DEAD_LETTER_OVERHEAD_BYTES + qwerq_proto::UNIQUE_KEY_BYTES_MAX
+        <= FRAME_OVERHEAD_BYTES as usize
+);
 
 // Frames that carry lists. The first entry may fill the frame, but no further entry is added that
 // would overflow it.

@@ -167,6 +167,16 @@ words! {
 }
 
 words! {
+    /// How long a message holds its unique key.
+    UniqueUntil, "unique_until", "started, finished" {
+        /// Until a group has received it.
+        Started = "started";
+        /// Until all groups have settled it.
+        Finished = "finished";
+    }
+}
+
+words! {
     /// How much of a contract a new version must keep.
     Level, "compatibility level", "none, wire, wire-json, source" {
         /// Any change is allowed.

@@ -291,6 +291,17 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         scope: Scope::Queue,
     },
     QueueOption {
+        number: 39,
+        name: "unique_until",
+        flag: Some("unique-until"),
+        kind: ValueKind::Word("started|finished"),
+        default: "started",
+        sentence: "How long a message holds its unique key: until a consumer has received it, or \
+            also while it runs and is retried.",
+        field: Field::Text(|options| &mut options.unique_until),
+        scope: Scope::Queue,
+    },
+    QueueOption {
         number: 16,
         name: "message_ttl_ms",
         flag: Some("message-ttl"),

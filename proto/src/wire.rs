@@ -152,10 +152,10 @@ pub struct PublishItem {
     /// `parts`.
     #[prost(uint64, optional, tag = "13")]
     pub max_delay_ms: ::core::option::Option<u64>,
-    /// The publish is a duplicate while a message with this key waits in the queue and no group has
-    /// begun it. At most 1,024 bytes. Empty if there is none. The broker refuses it in a stream, and
-    /// with a delay (also the queue's), a `delay_key`, `parts` or `part`. The waiting message takes
-    /// over a later expiry and a higher priority from its duplicate.
+    /// The publish is a duplicate while another message holds this key: until that message has started
+    /// or finished, as the queue's `unique_until` says. At most 1,024 bytes. Empty if there is none.
+    /// The broker refuses it in a stream, and with a `delay_key`, `parts` or `part`. A waiting message
+    /// takes over a later expiry and a higher priority from its duplicate.
     #[prost(string, tag = "14")]
     pub unique_key: ::prost::alloc::string::String,
     /// The message waits for parts. It needs a `delay_key`, and a delay or `deliver_at_ms`, which is
@@ -589,6 +589,9 @@ pub struct Delivered {
     /// message that will be redelivered, they only release their leases.
     #[prost(uint64, optional, tag = "18")]
     pub follows: ::core::option::Option<u64>,
+    /// The unique key as published. The message may have released it since.
+    #[prost(string, tag = "19")]
+    pub unique_key: ::prost::alloc::string::String,
 }
 /// CREDIT: changes how much a subscription may hold.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1339,6 +1342,8 @@ pub struct QueueOptions {
     pub lane_burst: ::core::option::Option<u32>,
     #[prost(string, optional, tag = "38")]
     pub on_incompatible: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "39")]
+    pub unique_until: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// QUEUE_CREATE: creates a queue. If it exists with the same options, that is no error. With other options the reply is `queue-exists`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1388,7 +1393,7 @@ pub struct QueueUpdate {
     #[prost(bool, tag = "5")]
     pub changes_mode: bool,
 }
-/// QUEUE_INFO, QUEUE_PURGE, RECORDS_PURGE, QUEUE_DELETE, CONTROLS_GET, REFUSALS_GET, SCHEMA_DELETE, SCHEMA_CLIENTS and SCHEMA_COUNTS: names a queue.
+/// QUEUE_INFO, QUEUE_DELETE, CONTROLS_GET, REFUSALS_GET, SCHEMA_DELETE, SCHEMA_CLIENTS and SCHEMA_COUNTS: names a queue.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct QueueName {
     /// The name of the queue.
@@ -1510,6 +1515,9 @@ pub struct QueueInfo {
     /// The queue of which QUEUE_COPY has made this one a copy. Empty if it is no copy.
     #[prost(string, tag = "19")]
     pub origin: ::prost::alloc::string::String,
+    /// The number that the next delayed message gets.
+    #[prost(uint64, tag = "20")]
+    pub next_delayed: u64,
 }
 /// A consumer group's statistics.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1538,6 +1546,20 @@ pub struct GroupInfo {
     /// The owner of the group. Empty if it has none.
     #[prost(string, tag = "8")]
     pub owner: ::prost::alloc::string::String,
+}
+/// QUEUE_PURGE and RECORDS_PURGE: removes the messages or the records of a queue.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueuePurge {
+    /// The name of the queue.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Keeps the messages from this position on, or the records from this number on. Pass `next_seq`
+    /// or `next_record` of an earlier QUEUE_INFO to remove only what it counted.
+    #[prost(uint64, optional, tag = "2")]
+    pub end_seq: ::core::option::Option<u64>,
+    /// Keeps the delayed messages from this number on. Pass `next_delayed` of the same QUEUE_INFO.
+    #[prost(uint64, optional, tag = "3")]
+    pub end_delayed: ::core::option::Option<u64>,
 }
 /// QUEUE_PURGED: the reply to QUEUE_PURGE, RECORDS_PURGE and DEAD_LETTERS_PURGE.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2423,6 +2445,9 @@ pub struct Explain {
     /// The ordering key to explain.
     #[prost(string, tag = "5")]
     pub ordering_key: ::prost::alloc::string::String,
+    /// The unique key whose holder to explain. The details then have its `id`.
+    #[prost(string, tag = "6")]
+    pub unique_key: ::prost::alloc::string::String,
 }
 /// EXPLAINED: the reply to EXPLAIN.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2672,6 +2697,9 @@ pub struct RecordsInfo {
     /// was full or the message was damaged.
     #[prost(uint64, tag = "4")]
     pub missed: u64,
+    /// The number that the next record gets.
+    #[prost(uint64, tag = "5")]
+    pub next_record: u64,
 }
 /// The state or final outcome of one message in one group.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2740,7 +2768,7 @@ pub struct Tracked {
     /// `message` has no payload, because it is larger than 16 KiB.
     #[prost(bool, tag = "19")]
     pub payload_left_out: bool,
-    /// FIND: what has matched: `id`, `field` or `ordering-key`.
+    /// FIND: what has matched: `id`, `field`, `ordering-key` or `unique-key`.
     #[prost(string, tag = "20")]
     pub matched: ::prost::alloc::string::String,
     /// The queue that holds the message in the `dead-letter` state.
@@ -2755,7 +2783,8 @@ pub struct Find {
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
     /// An id, as a ULID or a UUID. Or the whole value of the queue's `find_by` field, with a number in decimal. Or an ordering key, if the
-    /// queue has no `find_by` or the message has no value in that field. 1 to 1,024 bytes.
+    /// queue has no `find_by` or the message has no value in that field. Or a unique key that a message holds.
+    /// 1 to 1,024 bytes.
     #[prost(string, tag = "2")]
     pub value: ::prost::alloc::string::String,
     /// The maximum number of results, up to 1,000. Defaults to 100 if 0.

@@ -7,12 +7,13 @@ use qwerq_json as json;
 
 use crate::broker::{self, BrokerArgs, RevealArg};
 use crate::failure::Failure;
+use crate::input::message_option::parse_unique_key;
 use crate::input::queue_arg::{QueueAndGroupArgs, group_help};
 use crate::output::Output;
 
 /// Text that `--help` prints after the flags.
 pub(super) const EXAMPLES: &str = "The first line shows the cause, and the last line suggests a \
-    fix. Without --id, --seq or --key, the command explains the queue's consumer groups.
+    fix. Without a message or a key, the command explains the queue's consumer groups.
 
 Examples:
   qwer-q explain orders
@@ -33,6 +34,9 @@ pub(crate) struct ExplainArgs {
     /// Explain why the next message with this ordering key is waiting
     #[arg(long, value_name = "KEY")]
     key: Option<String>,
+    /// Explain the message that holds this unique key
+    #[arg(long, value_name = "KEY", conflicts_with_all = ["id", "seq", "key"], value_parser = parse_unique_key)]
+    unique_key: Option<String>,
     /// Print one JSON object per explanation
     #[arg(long)]
     json: bool,
@@ -54,6 +58,7 @@ async fn explain(args: ExplainArgs) -> Result<(), Failure> {
         id: args.id.map(|id| id.as_bytes().to_vec().into()).unwrap_or_default(),
         seq: args.seq,
         ordering_key: args.key.unwrap_or_default(),
+        unique_key: args.unique_key.unwrap_or_default(),
     };
     let explanations = client
         .explain(request)

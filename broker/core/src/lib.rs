@@ -57,6 +57,7 @@ pub use ids::{
 pub use messages::find::{Candidates, FindHashes, Probe};
 pub use messages::id_cache::IdCache;
 pub use messages::properties::{Priority, Properties};
+pub use messages::unique_keys::{UniqueKey, UniqueKeys, Uniqueness};
 pub use messages::{MessageMeta, Messages};
 pub use queue::Queue;
 pub use queue::declaration::Declaration;

@@ -3,13 +3,11 @@
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
-use qwerq_core::dispatch::{UniqueKey, UniqueKeys};
 use qwerq_core::entry::{Item, ItemKey, Publish};
 use qwerq_core::{
     Body, Entry, MessageId, NewRelation, Properties, QueueId, QueueOptions, RetryKey, RowChange,
-    Set, State,
+    Set, State, UniqueKey, Uniqueness,
 };
 
 const QUEUE: QueueId = QueueId(0);
@@ -59,6 +57,7 @@ fn plain() -> Item {
         dedup: None,
         delay_key: None,
         relation: None,
+        uniqueness: None,
     }
 }
 
@@ -66,42 +65,52 @@ fn publish(state: &mut State, item: Item) {
     state.apply(Entry { now: 1, body: Body::Publish(Publish { queue: QUEUE, items: vec![item] }) });
 }
 
-fn unique_key(number: u64) -> UniqueKey {
-    [0, 1].map(|half| BuildHasherDefault::<DefaultHasher>::default().hash_one((half, number)))
+fn unique(number: u64) -> Item {
+    let key = UniqueKey::of(&format!("{number:036}")).unwrap();
+    Item { uniqueness: Some(Box::new(Uniqueness { key, id: ID, is_durable: true })), ..plain() }
 }
 
 #[test]
 fn a_unique_key_takes_at_most_100_bytes_and_none_once_its_message_is_gone() {
-    let mut state = with_queue();
-    let mut keys = UniqueKeys::default();
-    let mut held = 0_u64;
-    let mut counted = |change: &mut dyn FnMut()| {
+    // Every message has a key, or one in ten.
+    for step in [1, 10] {
+        let mut state = with_queue();
         let before = HELD.get();
-        change();
-        held = held.wrapping_add(HELD.get().wrapping_sub(before));
-        held
-    };
+        let mut most = 0;
 
-    // The backlog grows, and then keeps its length while its messages come and go.
-    let mut most = 0;
-    for seq in 0..3 * COUNT {
-        publish(&mut state, plain());
-        state.apply(Entry {
-            now: 1,
-            body: Body::Floor { queue: QUEUE, to: seq.saturating_sub(COUNT - 1) },
-        });
-        most = most.max(counted(&mut || {
-            keys.stored(state.queue(QUEUE).unwrap(), unique_key(seq), ID, seq);
-            if seq % 50 == 0 {
-                keys.tidy(&state);
+        // The backlog grows, and then keeps its length while its messages come and go.
+        let backlog = COUNT * step;
+        for seq in 0..2 * backlog {
+            publish(&mut state, if seq % step == 0 { unique(seq) } else { plain() });
+            if seq % 500 == 0 {
+                let to = seq.saturating_sub(backlog);
+                state.apply(Entry { now: 1, body: Body::Floor { queue: QUEUE, to } });
+                drop(state.take_changes());
+                most = most.max(HELD.get().wrapping_sub(before));
             }
-        }));
-    }
+        }
+        println!("a unique key takes {} bytes", most / COUNT);
+        assert!(most <= 100 * COUNT, "{} bytes", most / COUNT);
 
-    println!("a unique key takes {} bytes", most / COUNT);
-    assert!(most <= 100 * COUNT, "{} bytes", most / COUNT);
-    state.apply(Entry { now: 1, body: Body::Floor { queue: QUEUE, to: 3 * COUNT } });
-    assert!(counted(&mut || keys.tidy(&state)) < 1_000);
+        state.apply(Entry { now: 1, body: Body::Floor { queue: QUEUE, to: 2 * backlog } });
+        drop(state.take_changes());
+        assert!(HELD.get().wrapping_sub(before) / COUNT <= 3, "only empty buffers are left");
+    }
+}
+
+#[test]
+fn a_unique_key_takes_at_most_100_bytes_if_it_is_delayed_or_repeated() {
+    let kinds: [fn(u64) -> Item; 2] =
+        [|number| Item { due: 3_600_000 + number, ..unique(number) }, |number| unique(number % 7)];
+    for (kind, item) in kinds.into_iter().enumerate() {
+        let mut state = with_queue();
+        let before = HELD.get();
+        (0..COUNT).for_each(|number| publish(&mut state, item(number)));
+        drop(state.take_changes());
+
+        let each = HELD.get().wrapping_sub(before) / COUNT;
+        assert!(each <= 100, "{kind}: {each} bytes with its message");
+    }
 }
 
 #[test]
@@ -177,10 +186,12 @@ fn the_estimate_of_a_queue_is_near_its_allocations_and_falls_with_a_purge() {
     fn delayed(number: u64) -> Item {
         Item { due: 3_600_000 + number * 7_919 % 100_000, ..plain() }
     }
-    let kinds: [fn(u64) -> Item; 5] = [
+    let kinds: [fn(u64) -> Item; 7] = [
         |number| with(Properties { key: number + 1, expires_at: 9, ..Properties::PLAIN }),
         |number| with(Properties { lane: number + 1, ..Properties::PLAIN }),
+        unique,
         delayed,
+        |number| Item { due: 3_600_000, ..unique(number) },
         |number| Item { delay_key: Some(format!("{number:0100}").into()), ..delayed(number) },
         |number| Item { dedup: Some(ItemKey::Own(Box::new((number.to_string(), ID)))), ..plain() },
     ];
@@ -195,7 +206,7 @@ fn the_estimate_of_a_queue_is_near_its_allocations_and_falls_with_a_purge() {
         let estimate = state.queue(QUEUE).unwrap().memory_bytes();
         assert!((held * 2 / 3..held * 3 / 2).contains(&estimate), "{kind}: {estimate} for {held}");
 
-        if kind < 2 {
+        if kind < 3 {
             state.apply(Entry { now: 1, body: Body::Floor { queue: QUEUE, to: COUNT } });
             assert_eq!(state.queue(QUEUE).unwrap().memory_bytes(), 0, "{kind}");
         }

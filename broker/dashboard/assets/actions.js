@@ -13,6 +13,7 @@
 // | data-confirm, data-confirm-text | the visitor must type this name first |
 // | data-question, data-yes | the visitor must confirm first; with data-asks-if, only if that count is above 0 |
 // | data-preview | a path that returns the counts for the text of the dialog; `{body}` is the JSON of the request |
+// | data-bound | a query, filled from the preview, that limits the request to what the dialog has counted |
 // | data-destructive | the button of the dialog is marked as dangerous |
 // | data-done, data-not-removed | the notice shown afterwards; the second if the response has `removed: false` |
 
@@ -77,21 +78,26 @@ async function sendForEach({ method, path, queues }, body) {
   return { notes: [...new Set(notes)].slice(0, NOTES_MAX), retried };
 }
 
-/** Asks for confirmation with the current counts, and once more if they grow while the dialog is open. */
-async function isMeant(data, values, command, isDestructive) {
+/**
+ * Asks for confirmation with the current counts. Returns the query that limits the request to them, or null if the visitor
+ * declines. A request without such a limit has an empty query, and is confirmed again if the counts grow meanwhile.
+ */
+async function confirmedQuery(data, values, command, isDestructive) {
   const template = data.confirmText || data.question;
-  if (!template) return true;
+  if (!template) return "";
   const count = async () => ({ ...values, ...(data.preview ? await send("GET", filled(data.preview, { ...values, body: encoded(values) })) : {}) });
   const before = await count();
-  if (data.asksIf && before[data.asksIf] === 0) return true;
+  if (data.asksIf && before[data.asksIf] === 0) return "";
   const text = sentence(template, before);
-  if (!(await (data.confirm ? confirmed(data.confirm, text, command) : agreed(text, data.yes, command, isDestructive)))) return false;
+  if (!(await (data.confirm ? confirmed(data.confirm, text, command) : agreed(text, data.yes, command, isDestructive)))) return null;
+  if (data.bound) return `?${sentence(data.bound, before)}`;
 
   const after = await count();
   const counts = data.asksIf ? [data.asksIf] : [...template.matchAll(PLACEHOLDER)].map(([, path]) => path);
-  if (!counts.some((path) => valueAt(path, after) > valueAt(path, before))) return true;
+  if (!counts.some((path) => valueAt(path, after) > valueAt(path, before))) return "";
   const again = sentence(template, after).replace(/ Type [^.]*:$/, "");
-  return agreed(`Nothing was done yet, because more messages have arrived. ${again} This includes any that arrive until you confirm.`, "Confirm again", command, true);
+  const isAgreed = await agreed(`Nothing was done yet, because more messages have arrived. ${again} This includes any that arrive until you confirm.`, "Confirm again", command, true);
+  return isAgreed ? "" : null;
 }
 
 /** Throws if the queue exists, in which case the API would report success. */
@@ -109,9 +115,10 @@ async function act(form, submitter, data, begin) {
   const sent = given(form).map((control) => [control, control.value]);
   const body = { ...JSON.parse(data.body || "{}"), ...(await membersOf(given(form))) };
   if ("creates" in data) await checkIsNew(body.name);
-  if (!(await isMeant(data, body, command, "destructive" in data || submitter?.classList.contains("danger")))) return;
+  const query = await confirmedQuery(data, body, command, "destructive" in data || submitter?.classList.contains("danger"));
+  if (query === null) return;
   await begin();
-  const answer = await (data.queues ? sendForEach(data, body) : send(data.method, filled(data.path, body), body)).catch((problem) => {
+  const answer = await (data.queues ? sendForEach(data, body) : send(data.method, filled(data.path, body) + query, body)).catch((problem) => {
     form.elements[problem.body?.details?.field]?.focus();
     throw problem;
   });

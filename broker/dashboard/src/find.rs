@@ -46,7 +46,7 @@ const HITS_MAX: usize = 100;
 #[serde(default)]
 pub(super) struct Params {
     /// Part of a queue's name, a message id, the whole value of a queue's `find_by` field, or a
-    /// whole ordering key.
+    /// whole ordering key or unique key.
     q: String,
     /// The queue at which the search continues.
     queue: String,

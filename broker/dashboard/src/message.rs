@@ -174,6 +174,7 @@ fn marks(message: &wire::Delivered) -> Vec<MarkView> {
             message.priority.map(|priority| priority.to_string()).unwrap_or_default(),
         ),
         ("Delay key", "delay key", message.delay_key.clone()),
+        ("Unique key", "unique key", message.unique_key.clone()),
     ];
     let given = all.into_iter().filter(|(.., value)| !value.is_empty());
     let tag = |short: &str, value: &str| {

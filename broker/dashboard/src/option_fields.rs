@@ -23,7 +23,7 @@ const SECTIONS: [(&str, &[&str]); 8] = [
     ),
     (
         "Delay, expiry and duplicates",
-        &["delay", "message_ttl", "on_expiry", "dedup_window", "dedup_max_keys"],
+        &["delay", "message_ttl", "on_expiry", "dedup_window", "dedup_max_keys", "unique_until"],
     ),
     ("Contract", &["schema_mode", "on_invalid", "rules", "compatibility", "on_incompatible"]),
     ("Consumer groups", &["groups", "group_expiry", "on_unmatched", "max_unsettled"]),
@@ -63,6 +63,7 @@ pub(super) fn applies(option: &str, is_stream: bool, is_dlq: bool) -> bool {
         // The mode is fixed when a queue is created.
         "mode" => false,
         "max_age_ms" => is_stream,
+        "unique_until" => !is_stream && !is_dlq,
         // A dead letter queue retries without limit and keeps its messages.
         "on_failure" | "dead_letter_queue" | "message_ttl_ms" | "delay_ms" | "find_by" => !is_dlq,
         _ if option.starts_with("lane_") || option.starts_with("keep_finished") => {

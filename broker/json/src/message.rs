@@ -50,6 +50,9 @@ pub struct Message {
     /// The key that identifies the message while it is delayed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub delay_key: Option<String>,
+    /// The unique key that it was published with.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unique_key: Option<String>,
     /// The version of the contract that accepted it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub schema_version: Option<u32>,
@@ -95,6 +98,7 @@ impl Message {
             lane: non_empty(delivered.lane.clone()),
             priority: delivered.priority,
             delay_key: non_empty(delivered.delay_key.clone()),
+            unique_key: non_empty(delivered.unique_key.clone()),
             schema_version: Some(delivered.schema_version).filter(|version| *version > 0),
             skipped: Some(delivered.skipped).filter(|skipped| *skipped > 0),
             lease_id: leased.then(|| hex::encode(&delivered.lease_id)),
@@ -174,6 +178,9 @@ pub struct DelayedMessage {
     /// Its delay key.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub delay_key: Option<String>,
+    /// The unique key that it was published with.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unique_key: Option<String>,
     /// The version of the contract that accepted it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub schema_version: Option<u32>,
@@ -204,6 +211,7 @@ impl DelayedMessage {
             lane,
             priority,
             delay_key,
+            unique_key,
             schema_version,
             ..
         } = Message::head(queue, message);
@@ -222,6 +230,7 @@ impl DelayedMessage {
             lane,
             priority,
             delay_key,
+            unique_key,
             schema_version,
             payload,
         }

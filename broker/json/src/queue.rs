@@ -46,6 +46,8 @@ pub struct Queue {
     pub first_seq: u64,
     /// Position that the next message will get.
     pub next_seq: u64,
+    /// The number that the next delayed message will get.
+    pub next_delayed: u64,
     /// When it was created.
     #[schema(format = DateTime)]
     pub created_at: String,
@@ -89,6 +91,7 @@ impl Queue {
             in_flight: queue.in_flight,
             first_seq: queue.first_seq,
             next_seq: queue.next_seq,
+            next_delayed: queue.next_delayed,
             created_at: format_ms(queue.created_at_ms),
             contract: queue.contract.map(SchemaVersion::from),
             options: queue.options.unwrap_or_default().into(),

@@ -80,6 +80,9 @@ pub struct TrackedMessage {
     /// Its delay key.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub delay_key: Option<String>,
+    /// The unique key that it was published with.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unique_key: Option<String>,
     /// The version of the contract that accepted it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub schema_version: Option<u32>,
@@ -114,6 +117,7 @@ impl TrackedMessage {
             lane,
             priority,
             delay_key,
+            unique_key,
             schema_version,
             ..
         } = Message::head(queue, &message);
@@ -143,6 +147,7 @@ impl TrackedMessage {
             lane,
             priority,
             delay_key,
+            unique_key,
             schema_version,
             payload_bytes: tracked.payload_bytes,
             payload_left_out: tracked.payload_left_out,
@@ -272,10 +277,13 @@ pub struct Records {
     /// Messages that ended without a record since the broker started, because the disk was full or
     /// the message was damaged.
     pub missed: u64,
+    /// The number that the next record will get.
+    pub next_record: u64,
 }
 
 impl From<wire::RecordsInfo> for Records {
-    fn from(wire::RecordsInfo { count, bytes, oldest_ms, missed }: wire::RecordsInfo) -> Records {
-        Records { count, bytes, oldest_at: oldest_ms.map(format_ms), missed }
+    fn from(info: wire::RecordsInfo) -> Records {
+        let wire::RecordsInfo { count, bytes, oldest_ms, missed, next_record } = info;
+        Records { count, bytes, oldest_at: oldest_ms.map(format_ms), missed, next_record }
     }
 }

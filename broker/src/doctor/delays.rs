@@ -128,7 +128,7 @@ impl Examination {
                 due: 0,
                 dedup: None,
             };
-            dead_letters.push((id, key, MovedMessage { head, stored }));
+            dead_letters.push((id, key, MovedMessage { head, stored, uniqueness: None }));
         }
         Ok(dead_letters)
     }

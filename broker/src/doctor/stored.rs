@@ -11,9 +11,10 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use prost::Message as _;
 use qwerq_core::record::Record;
-use qwerq_core::stored::key_hash;
+use qwerq_core::stored::{Fields, key_hash};
 use qwerq_core::{
-    Body, DecodeError, DelayedKey, MessageMeta, Millis, Priority, Properties, QueueId, Space, State,
+    Body, DecodeError, DelayedKey, Format, MessageId, MessageMeta, Millis, Priority, Properties,
+    QueueId, Space, State, UniqueKey, Uniqueness,
 };
 use qwerq_proto::wire;
 
@@ -22,6 +23,7 @@ use super::examination::Examination;
 use super::report::Finding;
 use super::{DoctorError, on};
 use crate::cluster::{self, AppliedState, KnownMembers};
+use crate::dead_letter::REASON;
 use crate::store::{About, MessageKey, Piece, StoreFlaw};
 
 /// The length of the prefix of a stored message that contains its id.
@@ -199,6 +201,7 @@ impl Examination {
         let index = Index::of(state);
         let mut found = BTreeMap::<_, Vec<_>>::new();
         let mut delay_keys = BTreeMap::new();
+        let mut unique_keys = Vec::new();
         let mut may_be_final_steps = BTreeSet::new();
         let has_unknown_losses = stored.lost().any(|about| *about == About::Rows);
         self.store.read(&mut |piece| {
@@ -214,6 +217,12 @@ impl Examination {
                     facts_of(bytes)
                 };
                 found.entry(numbering(key)).or_default().push((key.number, facts));
+                if let (queue, Space::Live) = numbering(key)
+                    && !queue.is_records()
+                {
+                    unique_keys
+                        .extend(uniqueness_of(bytes).map(|found| (queue, key.number, found)));
+                }
 
                 if let (queue, Space::Delayed) = numbering(key) {
                     // Every final step has a delay key. Its relation may be in a lost or later row.
@@ -261,6 +270,10 @@ impl Examination {
                     }
                 }
             }
+        }
+        for (queue, seq, uniqueness) in unique_keys {
+            let is_durable = self.state.format() >= Format::UNIQUE_KEYS;
+            self.state.adopt_unique_key(queue, seq, Uniqueness { is_durable, ..uniqueness });
         }
         self.state.repair();
         Ok(has_found)
@@ -336,7 +349,10 @@ fn facts_of(stored: &[u8]) -> MessageMeta {
     let headers =
         message.headers.iter().map(|header| header.name.len() + header.value.len()).sum::<usize>();
     let size = u32::try_from(
-        message.payload.len() + headers + qwerq_core::stored::split_attachment(stored).0.len(),
+        message.payload.len()
+            + headers
+            + message.unique_key.len()
+            + qwerq_core::stored::split_attachment(stored).0.len(),
     )
     .unwrap_or(u32::MAX - 1);
     let at = if stored.is_empty() { now() } else { message.published_at_ms };
@@ -351,6 +367,13 @@ fn facts_of(stored: &[u8]) -> MessageMeta {
         },
         at,
     }
+}
+
+/// Reconstructs a message's unique key from its stored form. A dead letter holds none.
+fn uniqueness_of(stored: &[u8]) -> Option<Uniqueness> {
+    let fields = Fields::of(stored);
+    let key = UniqueKey::of(fields.unique_key()).filter(|_| fields.header(REASON).is_none())?;
+    Some(Uniqueness { key, id: MessageId(fields.id()?), is_durable: true })
 }
 
 /// Like [`facts_of`], for the record of a finished message.

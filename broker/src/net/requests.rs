@@ -601,7 +601,7 @@ fn refuse_masks(contract: &QueueContract, command: &mut PublishCommand) {
     let mut refused = Vec::new();
     let mut errors = None;
     for (at, item) in command.publish.items.iter().enumerate() {
-        let keys = [&*item.ordering_key, &*item.lane, &*item.delay_key];
+        let keys = [&*item.ordering_key, &*item.lane, &*item.delay_key, &*item.unique_key];
         if let Err(error) = contract.check_has_no_mask(item.payload, &keys) {
             let errors = errors.get_or_insert_with(|| for_each_item(&error));
             refused.extend(errors.next().map(|error| (at, error)));

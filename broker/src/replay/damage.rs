@@ -140,5 +140,9 @@ fn substitute(
 
     // The stored form has no ordering key either.
     let properties = Properties::PLAIN;
-    MovedMessage { head: ItemHead { size, properties, due: 0, dedup: None }, stored }
+    MovedMessage {
+        head: ItemHead { size, properties, due: 0, dedup: None },
+        stored,
+        uniqueness: None,
+    }
 }

@@ -66,4 +66,6 @@ pub(crate) fn replay(
 pub(crate) struct MovedMessage {
     pub(crate) head: ItemHead,
     pub(crate) stored: Vec<u8>,
+    /// The unique key that it has there. A dead letter has only the key's text, in `stored`.
+    pub(crate) uniqueness: Option<qwerq_core::Uniqueness>,
 }

@@ -2,7 +2,7 @@
 //! gate: an entry that the leader proposes once every member reads that format. Until then it
 //! writes only what the last release reads, so that a node can still be rolled back.
 
-use qwerq_core::{Body, Format, Millis, State};
+use qwerq_core::{Body, Format, MessageId, Millis, State, UniqueKey, Uniqueness};
 
 use super::Shard;
 use crate::store::{Store, StoreError};
@@ -16,6 +16,12 @@ pub(super) const RAISE_FORMAT: Body = Body::FormatRaised { format: Format::NEWES
 /// Returns the format in which a shard with this state writes.
 pub(super) fn written_format(state: &State) -> Format {
     state.format().max(Format::PREVIOUS)
+}
+
+/// Returns the unique key of a message that is admitted now. It is stored only after the gate.
+#[inline]
+pub(super) fn uniqueness(state: &State, key: UniqueKey, id: MessageId) -> Uniqueness {
+    Uniqueness { key, id, is_durable: state.format() >= Format::UNIQUE_KEYS }
 }
 
 /// Marks the store with the newest format, so that older versions refuse the directory before they

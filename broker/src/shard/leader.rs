@@ -31,7 +31,6 @@ use super::filters::Filters;
 use super::inspect::Cursors;
 use super::jobs::Jobs;
 use super::monitoring::recent_outcomes::RecentOutcomes;
-use super::publish::relations::Unique;
 use super::publish::rules::RuleTime;
 use super::records::eviction::Eviction;
 use super::schedules::encodings::Encodings;
@@ -46,7 +45,6 @@ pub(super) struct Leader {
     pub(super) agenda: Agenda,
     pub(super) encodings: Encodings,
     pub(super) pending: Pending,
-    pub(super) unique: Unique,
     pub(super) set_retries: SetRetries,
     pub(super) stuck_sets: StuckSets,
     pub(super) pipeline: Pipeline,
@@ -98,7 +96,6 @@ impl Leader {
             agenda: Agenda::default(),
             encodings: Encodings::default(),
             pending: Pending::default(),
-            unique: Unique::default(),
             set_retries: SetRetries::default(),
             stuck_sets: StuckSets::default(),
             pipeline: Pipeline::new(commits),

@@ -43,11 +43,11 @@ impl Shard {
             QueueUpdate(update) => self.committer(context).queue_update(update),
             QueueDelete(queue) => self.committer(context).queue_delete(requester, &queue.name),
             QueueInfo(queue) => self.view().queue_info(&queue.name),
-            QueuePurge(queue) => self.committer(context).queue_purge(requester, &queue.name),
+            QueuePurge(purge) => self.committer(context).queue_purge(requester, purge),
             RecordList(list) => self.screened(requester, &list.queue, |shard, screen| {
                 shard.reader().record_list(screen, list)
             }),
-            RecordsPurge(queue) => self.committer(context).records_purge(requester, &queue.name),
+            RecordsPurge(purge) => self.committer(context).records_purge(requester, purge),
             QueueList(list) => self.view().queue_list(requester, list),
             GroupCreate(group) => self.planner().group_create(group, context.created_group),
             Control(control) => self.committer(context).control(requester, control),

@@ -18,7 +18,6 @@ macro_rules! view {
             sessions: &$shard.sessions,
             activities: &$shard.activities,
             dispatch: &$shard.leader.dispatch,
-            unique_keys: &$shard.leader.unique.keys,
             agenda: &$shard.leader.agenda,
             encodings: &$shard.leader.encodings,
             stuck_sets: &$shard.leader.stuck_sets,

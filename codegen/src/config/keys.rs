@@ -232,6 +232,7 @@ const OPTION_WRONG_NAMES: &[(&str, &[&str])] = &[
     ("max_in_flight", &["concurrency", "max_concurrency", "max_ack_pending"]),
     ("rate", &["rate_limit", "throttle", "limiter"]),
     ("dedup_window", &["dedup", "deduplication", "duplicate_window"]),
+    ("unique_until", &["unique", "unique_for", "lock"]),
     ("mode", &["stream", "kind"]),
 ];
 

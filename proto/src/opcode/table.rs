@@ -78,7 +78,7 @@ macro_rules! opcode_table {
                 QueueDelete = 0x62, "QUEUE_DELETE", client, QueueName -> Done { needs: Right(Manage), queue: name, audit: "queue.delete" };
                 QueueInfo = 0x63, "QUEUE_INFO", client, QueueName -> QueueInfoResponse
                     { repeat: always, needs: Right(Monitor), queue: name };
-                QueuePurge = 0x65, "QUEUE_PURGE", client, QueueName -> QueuePurged
+                QueuePurge = 0x65, "QUEUE_PURGE", client, QueuePurge -> QueuePurged
                     { needs: Right(Manage), queue: name, audit: "queue.purge" };
                 MessagesPurge = 0xe8, "MESSAGES_PURGE", client, MessagesPurge -> MessagesPurged
                     { needs: Right(Manage), queue: queue, audit: "messages.purge" };
@@ -125,7 +125,7 @@ macro_rules! opcode_table {
                     { repeat: always, id: always, needs: Outcome, queue: queue };
                 RecordList = 0xd5, "RECORD_LIST", client, RecordList -> Records
                     { repeat: always, needs: Right(Look), queue: queue, large: true };
-                RecordsPurge = 0xd8, "RECORDS_PURGE", client, QueueName -> QueuePurged
+                RecordsPurge = 0xd8, "RECORDS_PURGE", client, QueuePurge -> QueuePurged
                     { needs: Right(Manage), queue: name, audit: "records.purge" };
                 DeadLettersByError = 0xc8, "DEAD_LETTERS_BY_ERROR", client, DeadLetters -> DeadLetterKinds
                     { repeat: always, needs: Right(Look), queue: queue, large: true };

@@ -36,9 +36,9 @@ func MaxDelay(delay time.Duration) PublishOption {
 	return func(o *publishOptions) { o.maxDelay = &delay }
 }
 
-// UniqueKey skips the publish, and sets [Published.Duplicate], if a message with the same key is
-// waiting and no group has started it. The key is limited to 1,024 bytes. It cannot be combined
-// with a delay or with parts.
+// UniqueKey skips the publish, and sets [Published.Duplicate], while another message holds the
+// key: until that message has started or finished, as the queue's unique_until says. The key is
+// limited to 1,024 bytes. It cannot be combined with a delay key or with parts.
 func UniqueKey(key string) PublishOption { return func(o *publishOptions) { o.uniqueKey = key } }
 
 func checkLength(what, text string, bytesMax int) error {

@@ -67,7 +67,6 @@ func newOutboxRow(contract *Contract, payload []byte, options []PublishOption) (
 }
 
 func (o *publishOptions) checkForOutbox(payloadBytes int) error {
-	isDelayed := o.delay != nil && *o.delay > 0 || !o.deliverAt.IsZero() || o.delayKey != ""
 	switch {
 	case payloadBytes > outboxMessageBytesMax:
 		const text = "the message has %d bytes, but the limit is %d; publish a reference to the data"
@@ -78,8 +77,8 @@ func (o *publishOptions) checkForOutbox(payloadBytes int) error {
 		return Fail(ErrInvalidArgument, "the message has both Delay and DeliverAt; give one of them")
 	case o.maxDelay != nil && o.delayKey == "":
 		return Fail(ErrInvalidArgument, "MaxDelay applies only to replaceable messages; give a DelayKey too")
-	case o.uniqueKey != "" && isDelayed:
-		return Fail(ErrInvalidArgument, "a message with a UniqueKey cannot be delayed; use a DelayKey instead")
+	case o.uniqueKey != "" && o.delayKey != "":
+		return Fail(ErrInvalidArgument, "the message has both a UniqueKey and a DelayKey; give one of them")
 	}
 	key := func(what, text string) error {
 		return cmp.Or(checkLength(what, text, keyBytesMax), checkNoNUL(what, text))

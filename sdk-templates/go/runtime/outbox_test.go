@@ -56,7 +56,7 @@ func TestWhatABrokerOrPostgreSQLWouldRefuseIsRefusedBeforeTheInsert(t *testing.T
 		"not negative":          {DelayKey("k"), MaxDelay(-1)},
 		"give one of them":      {Delay(1), DeliverAt(time.Now())},
 		"give a DelayKey":       {MaxDelay(1)},
-		"cannot be delayed":     {UniqueKey("u"), Delay(1)},
+		"both a UniqueKey and":  {UniqueKey("u"), DelayKey("d")},
 	} {
 		second := Each(func(place int) []PublishOption { return options[:place*len(options)] })
 		_, err := notesOutbox.PublishAll(t.Context(), listeningTx(&heard), []*wrapperspb.StringValue{{}, {}}, second)

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
-use qwerq::{Client, ErrorCode, MessageId, MessageInfo, MessageState, StoredMessage};
+use qwerq::{Client, ErrorCode, Explain, MessageId, MessageInfo, MessageState, StoredMessage};
 use qwerq_json::{self as json, Findings, Letter, TrackedMessage};
 use qwerq_proto::tracked::outcome;
 use qwerq_proto::wire;
@@ -16,7 +16,7 @@ use crate::broker::{BrokerArgs, RevealArg};
 use crate::commands::dlq::choice::{ChoiceArgs, DeadLetters};
 use crate::commands::dlq::dead_letter::{self, DeadLetter};
 use crate::failure::Failure;
-use crate::input::message_option::parse_delay_key;
+use crate::input::message_option::{parse_delay_key, parse_unique_key};
 use crate::input::queue_arg::QueueAndGroupArgs;
 use crate::input::time;
 use crate::output::Output;
@@ -36,6 +36,9 @@ pub(super) struct ShowArgs {
     /// The delayed message with this delay key
     #[arg(long, value_name = "KEY", group = "message", value_parser = parse_delay_key)]
     delay_key: Option<String>,
+    /// The message that holds this unique key
+    #[arg(long, value_name = "KEY", group = "message", value_parser = parse_unique_key)]
+    unique_key: Option<String>,
     /// Print one JSON object: the message as `peek` prints it, `groups`, `dead_letters` and
     /// `records`
     #[arg(long)]
@@ -60,8 +63,12 @@ struct Shown {
     records: Vec<(wire::Tracked, TrackedMessage)>,
 }
 
-pub(super) async fn run(args: ShowArgs) -> Result<(), Failure> {
+pub(super) async fn run(mut args: ShowArgs) -> Result<(), Failure> {
     let client = args.broker.connect_with(args.reveal).await?;
+    if let Some(key) = &args.unique_key {
+        name_holder(&client, &mut args.name, key).await?;
+    }
+
     let mut output = Output::stdout();
     let Shown { line, delay, groups, mut stacks, dead_letters, records } = match &args.delay_key {
         Some(key) => {
@@ -132,6 +139,22 @@ pub(super) async fn run(args: ShowArgs) -> Result<(), Failure> {
         }
     }
     output.flush()
+}
+
+/// Makes `name` refer to the message that holds a unique key.
+async fn name_holder(client: &Client, name: &mut NameArgs, key: &str) -> Result<(), Failure> {
+    let queue = &name.target.queue;
+    let request =
+        Explain { queue: queue.clone(), unique_key: key.to_owned(), ..Explain::default() };
+    let explanations = explained(client.explain(request).await, client, &name.target).await?;
+    let first = explanations.into_iter().next().unwrap_or_default();
+
+    name.id = first.details.get("id").and_then(|id| id.parse().ok());
+    name.seq = first.details.get("seq").and_then(|seq| seq.parse().ok());
+    match name.id {
+        Some(_) => Ok(()),
+        None => Err(not_found(queue, &format!("message with the unique key `{key}`"), &first.text)),
+    }
 }
 
 async fn find(client: &Client, name: &NameArgs) -> Result<Shown, Failure> {

@@ -116,6 +116,8 @@ pub(super) struct Entry {
     #[serde(skip_serializing_if = "Option::is_none")]
     delay_key: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    unique_key: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     due_at: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     expires_at: Option<String>,
@@ -168,6 +170,7 @@ impl Entry {
             lane: message.lane,
             priority: Some(message.priority).filter(|priority| *priority != PRIORITY_DEFAULT),
             delay_key: message.delay_key,
+            unique_key: message.unique_key,
             due_at: None,
             expires_at: None,
             latest_due_at: None,
@@ -236,6 +239,9 @@ impl Entry {
         }
         if let Some(key) = self.delay_key {
             options = options.delay_key(key);
+        }
+        if let Some(key) = self.unique_key {
+            options = options.unique_key(key);
         }
 
         if let Some(parts) = self.parts.map(DumpedParts::read).transpose()?.or(ended) {

@@ -159,6 +159,9 @@ struct Counts {
     loaded: u64,
     /// Messages that an earlier load has stored.
     duplicates: u64,
+    /// Messages that were skipped because another message holds their unique key, if any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_held: Option<u64>,
     /// Messages that were skipped because they have expired.
     expired: u64,
     /// Delayed messages of the queue that loaded ones have replaced.
@@ -173,7 +176,13 @@ struct Counts {
 }
 
 impl Counts {
-    fn add(&mut self, published: &Published) {
+    fn add(&mut self, message: &Message, published: &Published) {
+        let is_unique = message.options.get_unique_key().is_some();
+        if is_unique && published.duplicate && published.id != id_of(message) {
+            *self.key_held.get_or_insert(0) += 1;
+            return;
+        }
+
         self.replaced += u64::from(published.replaced);
         self.late += u64::from(published.late);
         self.has_filled_gap |= published.duplicate && self.loaded > 0;
@@ -187,6 +196,7 @@ impl Counts {
     fn words(&self, queue: &str) -> String {
         let others = [
             (self.duplicates, "stored by an earlier load"),
+            (self.key_held.unwrap_or(0), "left out because another message holds the unique key"),
             (self.expired, "expired and left out"),
             (self.replaced, "in place of a delayed message with the same delay key"),
             (self.dead_lettered, "to the dead letter queue"),
@@ -350,8 +360,8 @@ impl Load {
             let last = rest[length - 1].0;
             match self.publish(part, is_keyed).await {
                 Ok(results) => {
-                    for published in &results {
-                        self.counts.add(published);
+                    for ((_, message), published) in part.iter().zip(&results) {
+                        self.counts.add(message, published);
                     }
                     self.done = last;
                     rest = &rest[length..];

@@ -16,9 +16,10 @@ use crate::admit::rejection::{Obstacle, Rejection};
 use crate::dedup::KeyHash;
 use crate::dedup::retries::{ClientId, Numbers, RetryKey};
 use crate::delayed::DelayedMessage;
-use crate::dispatch::{Held, UniqueKey};
+use crate::dispatch::Held;
 use crate::ids::{MessageId, Millis, QueueId, Seq};
 use crate::messages::properties::Properties;
+use crate::messages::unique_keys::UniqueKey;
 use crate::options::{Mode, OnFull, QueueOptions};
 use crate::queue::Queue;
 use crate::queue::lane_counts::LaneCounts;
@@ -90,7 +91,7 @@ struct PendingQueue {
     /// The keys that clients generate for automatic retries.
     retries: FxHashMap<ClientId, Numbers<MessageId>>,
     delay_keys: delay_keys::PendingDelayKeys,
-    unique_keys: FxHashMap<UniqueKey, (MessageId, Properties)>,
+    unique_keys: FxHashMap<UniqueKey, (MessageId, Option<Properties>)>,
 }
 
 /// An idempotency key in the form in which it is looked up.
@@ -183,20 +184,25 @@ impl Pending {
         (messages.saturating_sub(freed_messages), bytes.saturating_sub(freed_bytes))
     }
 
-    /// Records the unique key of an admitted message.
+    /// Records the unique key of an admitted message, and its properties unless it is delayed.
     pub fn add_unique(
         &mut self,
         queue: QueueId,
         key: UniqueKey,
         id: MessageId,
-        properties: Properties,
+        properties: Option<Properties>,
     ) {
         self.queues.entry(queue).or_default().unique_keys.insert(key, (id, properties));
     }
 
-    /// Returns the pending message that has this unique key.
+    /// Returns the pending message that has this unique key, with its properties unless it is
+    /// delayed.
     #[must_use]
-    pub fn unique(&self, queue: QueueId, key: UniqueKey) -> Option<(MessageId, Properties)> {
+    pub fn unique(
+        &self,
+        queue: QueueId,
+        key: UniqueKey,
+    ) -> Option<(MessageId, Option<Properties>)> {
         self.of(queue).find_map(|pending| pending.unique_keys.get(&key).copied())
     }
 

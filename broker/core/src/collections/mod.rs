@@ -7,3 +7,4 @@ pub(crate) mod partitioned_map;
 pub(crate) mod presence;
 pub(crate) mod removed_seqs;
 pub(crate) mod seq_map;
+pub(crate) mod tag_index;

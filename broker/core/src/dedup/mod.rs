@@ -1,11 +1,10 @@
 //! The idempotency keys that a queue remembers.
 //!
 //! Memory holds a keyed 128-bit hash of each key, in blocks in order of arrival (`block.rs`), and
-//! an index into those blocks (`index.rs`). The store holds the text (`rows.rs`). Hashes never
-//! leave the process, so the secret changes at each startup. See docs/adr/storage/0080.
+//! a [`TagIndex`] into those blocks. The store holds the text (`rows.rs`). Hashes never leave
+//! the process, so the secret changes at each startup. See docs/adr/storage/0080.
 
 pub(crate) mod block;
-mod index;
 pub(crate) mod retries;
 mod rows;
 
@@ -14,10 +13,10 @@ use std::ops::Range;
 
 use siphasher::sip128::SipHasher13;
 
+use crate::collections::tag_index::{self, TagIndex};
 use crate::encoding::packed_rows::BLOCK_SLOTS;
 use crate::ids::{MessageId, Millis, Seq};
 use block::{Base, Block, Relative};
-use index::Index;
 
 /// The maximum memory of a slot, including its index entry.
 const SLOT_BYTES: u64 = 56;
@@ -51,6 +50,10 @@ pub(crate) struct Usage {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Address(u32);
 
+impl tag_index::Address for Address {
+    const NONE: Address = Address::MAX;
+}
+
 impl Address {
     const MAX: Address = Address(u32::MAX);
 
@@ -74,7 +77,7 @@ pub(crate) struct Dedup {
     pub(crate) secret: [u8; 16],
     /// The usage that the state's totals include.
     pub(crate) counted: Usage,
-    index: Index,
+    index: TagIndex<Address>,
     /// A slab. An empty block is reused after the checkpoint that deletes its rows.
     blocks: Vec<Block>,
     unused: Vec<usize>,
@@ -107,6 +110,11 @@ impl Dedup {
 
     pub(crate) fn is_empty(&self) -> bool {
         self.index.len() == 0
+    }
+
+    /// Returns the ids of the delayed messages that have a key.
+    pub(crate) fn delayed_ids(&self) -> impl Iterator<Item = MessageId> {
+        self.delayed.keys().map(|(id, _)| *id)
     }
 
     pub(crate) fn usage(&self) -> Usage {

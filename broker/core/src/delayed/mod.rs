@@ -18,6 +18,7 @@ use crate::ids::Millis;
 use crate::messages::CHUNK;
 use crate::messages::find::{self, FindHashes};
 use crate::messages::properties::{Priority, Properties};
+use crate::messages::unique_keys::{self, UniqueKeys, Uniqueness};
 
 use arrivals::Arrivals;
 use packed::Packed;
@@ -76,10 +77,11 @@ impl DelayedMessage {
     }
 
     /// Appends the encoding for the store.
-    fn encode(self, delay_key: &str, out: &mut Vec<u8>) {
+    fn encode(self, delay_key: &str, uniqueness: Option<&Uniqueness>, out: &mut Vec<u8>) {
         let DelayedMessage { size, properties } = self;
         let Properties { key, expires_at, lane, priority, find } = properties;
-        let has_extensions = find.are_some();
+        let uniqueness = uniqueness.filter(|uniqueness| uniqueness.is_durable);
+        let has_extensions = find.are_some() || uniqueness.is_some();
         put_varint(out, u64::from(size));
         out.extend_from_slice(&key.to_le_bytes());
         put_varint(out, expires_at);
@@ -93,6 +95,10 @@ impl DelayedMessage {
         }
         if has_extensions {
             find.put_extension(out);
+            if let Some(uniqueness) = uniqueness {
+                out.push(unique_keys::EXTENSION);
+                uniqueness.encode(out);
+            }
             out.push(extension::MARK);
         }
     }
@@ -128,6 +134,7 @@ pub struct Delayed {
     delay_keys: BTreeMap<Box<str>, DelayedKey>,
     /// The memory of `delay_keys`.
     delay_key_bytes: u64,
+    pub(crate) unique_keys: UniqueKeys,
     /// Used only while packed rows are loaded.
     loading: Option<Box<Loading>>,
     /// A reusable buffer for packing a message.
@@ -152,7 +159,14 @@ impl Delayed {
     }
 
     pub(crate) fn memory_bytes(&self) -> u64 {
-        self.messages.memory_bytes() + self.delay_key_bytes + self.count * ARRIVAL_BYTES
+        let key_bytes = self.delay_key_bytes + self.unique_keys.memory_bytes();
+        self.messages.memory_bytes() + key_bytes + self.count * ARRIVAL_BYTES
+    }
+
+    /// Returns the unique keys of the messages, by [`DelayedKey::number`].
+    #[must_use]
+    pub fn unique_keys(&self) -> &UniqueKeys {
+        &self.unique_keys
     }
 
     /// Returns an upper bound for the size of a message.
@@ -236,22 +250,37 @@ impl Delayed {
     }
 
     /// Adds a newly published message. `delay_key` may be empty.
-    pub(crate) fn push(&mut self, key: DelayedKey, message: DelayedMessage, delay_key: &str) {
-        self.insert(key, message, delay_key);
+    pub(crate) fn push(
+        &mut self,
+        key: DelayedKey,
+        message: DelayedMessage,
+        delay_key: &str,
+        uniqueness: Option<&Uniqueness>,
+    ) {
+        self.insert(key, message, delay_key, uniqueness);
         self.arrivals.push(key);
         if let Some(unsaved) = &mut self.unsaved {
-            unsaved.add(key, message, delay_key);
+            unsaved.add(key, message, delay_key, uniqueness);
         }
     }
 
     /// Adds a message while loading, in any order. [`Delayed::loaded`] must follow.
-    pub(crate) fn insert(&mut self, key: DelayedKey, message: DelayedMessage, delay_key: &str) {
+    pub(crate) fn insert(
+        &mut self,
+        key: DelayedKey,
+        message: DelayedMessage,
+        delay_key: &str,
+        uniqueness: Option<&Uniqueness>,
+    ) {
         self.largest = if self.count == 0 { message.size } else { self.largest.max(message.size) };
         self.bytes += u64::from(message.size);
         self.count += 1;
         self.scratch.clear();
         message.pack(delay_key, &mut self.scratch);
         self.messages.insert(key, &self.scratch);
+        if let Some(uniqueness) = uniqueness {
+            self.unique_keys.insert(key.number, *uniqueness);
+        }
 
         // Older messages with the same delay key are due already, and may load in any order.
         if !delay_key.is_empty() {
@@ -302,6 +331,7 @@ impl Delayed {
         })?;
         self.count -= 1;
         self.bytes -= u64::from(message.size);
+        self.unique_keys.remove(key.number);
 
         let empties_block = self.arrivals.remove(key.number);
         if let Some(unsaved) = &mut self.unsaved {
@@ -316,7 +346,7 @@ impl Delayed {
         let Some((message, delay_key)) = self.messages.get(key).map(DelayedMessage::unpack) else {
             return false;
         };
-        message.encode(delay_key, out);
+        message.encode(delay_key, self.unique_keys.get(key.number), out);
         true
     }
 
@@ -337,16 +367,18 @@ impl Delayed {
         }
 
         let delay_key = if from.is_empty() { "" } else { from.text()? };
+        let mut uniqueness = None;
         if !from.is_empty() {
             extension::read_all(from, |tag, from| {
                 match tag {
                     find::EXTENSION => properties.find = FindHashes::decode(from)?,
+                    unique_keys::EXTENSION => uniqueness = Some(Uniqueness::decode(from)?),
                     _ => return Ok(false),
                 }
                 Ok(true)
             })?;
         }
-        self.insert(key, DelayedMessage { size, properties }, delay_key);
+        self.insert(key, DelayedMessage { size, properties }, delay_key, uniqueness.as_ref());
         Ok(())
     }
 }
@@ -370,7 +402,7 @@ mod tests {
             let mut delayed = Delayed::default();
             let mut loaded = Delayed::default();
             let mut row = Vec::new();
-            delayed.insert(key, message, delay_key);
+            delayed.insert(key, message, delay_key, None);
             assert!(delayed.encode(key, &mut row));
             assert_eq!(row, [&first_format[..], more].concat());
             loaded.decode(key, &mut Decoder::new(&row)).unwrap();

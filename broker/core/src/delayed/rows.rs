@@ -10,6 +10,7 @@ use crate::encoding::codec::{DecodeError, Decoder, put_bytes, put_varint};
 use crate::encoding::packed_rows::{BLOCK_SLOTS, BlockChange, Segment};
 use crate::encoding::row::{self, QueueRow, RowChange};
 use crate::ids::QueueId;
+use crate::messages::unique_keys::Uniqueness;
 use crate::messages::{CHUNK, split};
 
 /// One checkpoint rewrites sparse blocks of a queue until it has copied this many messages.
@@ -26,9 +27,15 @@ pub(super) struct Unsaved {
 }
 
 impl Unsaved {
-    pub(super) fn add(&mut self, key: DelayedKey, message: DelayedMessage, delay_key: &str) {
+    pub(super) fn add(
+        &mut self,
+        key: DelayedKey,
+        message: DelayedMessage,
+        delay_key: &str,
+        uniqueness: Option<&Uniqueness>,
+    ) {
         self.scratch.clear();
-        message.encode(delay_key, &mut self.scratch);
+        message.encode(delay_key, uniqueness, &mut self.scratch);
 
         let (block, slot) = split(key.number);
         let out = self.blocks.entry(block).or_default().append(slot);
@@ -102,7 +109,8 @@ impl Delayed {
     /// Estimates the memory that a checkpoint needs to pack all rows: for the rows, and for the
     /// store's copy of them.
     pub(crate) fn packing_bytes(&self) -> u64 {
-        2 * (self.messages.memory_bytes() + self.count * ROW_OVERHEAD_BYTES)
+        let key_bytes = self.unique_keys.count() * Uniqueness::BYTES;
+        2 * (self.messages.memory_bytes() + key_bytes + self.count * ROW_OVERHEAD_BYTES)
     }
 
     /// Appends the changes since the last checkpoint as packed rows, which replace any single rows.
@@ -183,7 +191,7 @@ impl Delayed {
         let mut unsaved = Unsaved::default();
         for (key, bytes) in self.messages.since(DelayedKey::FIRST) {
             let (message, delay_key) = DelayedMessage::unpack(bytes);
-            unsaved.add(key, message, delay_key);
+            unsaved.add(key, message, delay_key, self.unique_keys.get(key.number));
         }
         unsaved
     }
@@ -204,7 +212,7 @@ impl Delayed {
             for key in keys {
                 let bytes = self.messages.get(key).expect("both indexes have the same messages");
                 let (message, delay_key) = DelayedMessage::unpack(bytes);
-                unsaved.add(key, message, delay_key);
+                unsaved.add(key, message, delay_key, self.unique_keys.get(key.number));
             }
         }
     }

@@ -16,8 +16,8 @@ impl Dispatch {
         self.leases.applied_at = now;
         self.routing.applied(state, applied);
         match applied {
-            Applied::Published { queue, expiry, .. } => {
-                self.messages_arrived(state, *queue, *expiry)
+            Applied::Published { queue, first, expiry, .. } => {
+                self.messages_arrived(state, *queue, *first, *expiry)
             }
             Applied::Settled(settle) | Applied::FilteredOut(settle) => {
                 let key = GroupKey { queue: settle.queue, group: settle.group };
@@ -44,9 +44,9 @@ impl Dispatch {
             Applied::Released(queue, group, seqs) => {
                 self.released(GroupKey { queue: *queue, group: *group }, seqs)
             }
-            Applied::Moved { origin, to, expiry, .. } => {
+            Applied::Moved { origin, to, first, expiry, .. } => {
                 self.messages_left(state, origin);
-                self.messages_arrived(state, *to, *expiry);
+                self.messages_arrived(state, *to, *first, *expiry);
             }
             Applied::Removed { queue, seqs, skipped } => {
                 self.removed(state, *queue, seqs);
@@ -108,10 +108,11 @@ impl Dispatch {
         }
     }
 
-    /// Wakes the groups and readers of a queue that has new messages, and schedules expiry and
-    /// retention.
-    fn messages_arrived(&mut self, state: &State, id: QueueId, expiry: Option<Millis>) {
+    /// Wakes the groups and readers of a queue that has new messages from position `first` on, and
+    /// schedules expiry and retention.
+    fn messages_arrived(&mut self, state: &State, id: QueueId, first: Seq, expiry: Option<Millis>) {
         let Some(queue) = state.queue(id) else { return };
+        self.add_copies(queue, first..queue.next_seq());
         self.readers.wake(id);
         for group in queue.groups().keys() {
             self.make_runnable(GroupKey { queue: id, group: *group });
@@ -273,10 +274,13 @@ impl Dispatch {
         }
 
         self.unreserve(key);
-        let floor = Context::of(state, key, 0).map_or(0, |context| context.group.ack_floor());
+        let context = Context::of(state, key, 0);
         let live = &mut self.groups[&key];
         self.steps.retire(live);
-        live.restart(floor);
+        live.restart(context.map_or(0, |context| context.group.ack_floor()));
+        if let Some(context) = context {
+            live.restore_copies(context);
+        }
         live.sought_after = (self.leases.ids.epoch, self.leases.newest());
         self.sweeps.restart(key.queue);
         self.make_runnable(key);

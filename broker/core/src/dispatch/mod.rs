@@ -68,7 +68,6 @@ pub use memory::Indexes;
 pub use proposal::{DeadLetter, Ending, Proposal, Reason};
 pub use retention::Held;
 use retention::Retention;
-pub use select::copies::UniqueKey;
 use select::group_dispatch::GroupDispatch;
 use select::groups::Groups;
 use select::history::Histories;
@@ -79,7 +78,7 @@ use steps::StepScheduler;
 use table::Leases;
 pub use table::notices::{Notice, NoticeKind};
 pub use throughput::Settlements;
-pub use unique_keys::UniqueKeys;
+pub use unique_keys::KeyHolder;
 
 /// A callback that returns whether the payload of a message is in memory. If not, the message is
 /// not leased yet, and its lane or reader waits for [`Dispatch::payloads_ready`]. Other lanes of
@@ -283,6 +282,7 @@ impl Dispatch {
         }
 
         self.leases.restore(context, &mut live);
+        live.restore_copies(context);
         if queue.options.receipt_key.is_some() {
             live.restore_keys(context);
         }

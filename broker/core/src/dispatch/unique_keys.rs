@@ -1,124 +1,104 @@
-//! [`UniqueKeys`]: for each unique key, the last message that was published with it. Only the
-//! leader's memory has them.
+//! Decides which message holds a unique key, so that a publish with that key is a duplicate.
 //!
-//! A key is only a hint. Each publish checks whether that message is still waiting, so a stale key
-//! never suppresses a publish.
+//! | `unique_until` | a stored message that has not expired holds its key |
+//! |---|---|
+//! | `started` | until any group receives or settles it |
+//! | `finished` | until all groups have settled it. While it is leased, it does not expire |
+//!
+//! Nothing releases a key. The state indexes the keys of its stored messages
+//! (`messages/unique_keys.rs`), and each lookup examines the message that it finds.
 
-use std::collections::BTreeMap;
-use std::ops::Bound::{Excluded, Unbounded};
+use std::ops::Range;
 
-use crate::dispatch::select::copies::UniqueKey;
+use crate::delayed::DelayedKey;
 use crate::dispatch::{Dispatch, GroupKey};
-use crate::ids::{MessageId, Millis, QueueId, Seq};
+use crate::ids::{MessageId, Millis, Seq};
+use crate::messages::unique_keys::UniqueKey;
+use crate::options::UniqueUntil;
 use crate::queue::Queue;
-use crate::state::State;
 
-/// The number of keys that one call of [`UniqueKeys::tidy`] examines.
-const TIDIED_AT_ONCE: usize = 64;
-
-/// The unique keys of all queues.
-#[derive(Debug, Default)]
-pub struct UniqueKeys {
-    queues: BTreeMap<QueueId, Keys>,
-    /// The queue that was cleaned up last.
-    tidied: Option<QueueId>,
+/// The message that holds a unique key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum KeyHolder {
+    /// A message with a position.
+    Queued(MessageId, Seq),
+    /// A delayed message.
+    Delayed(MessageId, DelayedKey),
 }
 
-#[derive(Debug, Default)]
-struct Keys {
-    /// A tree rather than a hash table, because it grows without stalling and can shrink.
-    messages: BTreeMap<UniqueKey, (MessageId, Seq)>,
-    /// The key that was examined last.
-    swept: UniqueKey,
-}
-
-impl Keys {
-    /// Examines the next `count` keys, and deletes those whose messages are gone.
-    fn sweep(&mut self, queue: &Queue, count: usize) {
-        for _ in 0..count {
-            let next = self
-                .messages
-                .range((Excluded(self.swept), Unbounded))
-                .next()
-                .or_else(|| self.messages.first_key_value());
-            let Some((&key, &(_, seq))) = next else { return };
-            self.swept = key;
-            if !queue.messages().has(seq) {
-                self.messages.remove(&key);
-            }
-        }
-    }
-}
-
-impl UniqueKeys {
-    /// Records that a message with a unique key was stored.
-    pub fn stored(&mut self, queue: &Queue, key: UniqueKey, id: MessageId, seq: Seq) {
-        let keys = self.queues.entry(queue.id).or_default();
-        keys.sweep(queue, 3);
-        keys.messages.insert(key, (id, seq));
-    }
-
-    /// Returns the estimated memory of a queue's keys, in bytes.
+impl KeyHolder {
+    /// Returns the message's id.
     #[must_use]
-    pub fn memory_bytes(&self, queue: QueueId) -> u64 {
-        const KEY_BYTES: u64 = 64;
-        self.queues.get(&queue).map_or(0, |keys| keys.messages.len() as u64 * KEY_BYTES)
+    pub fn id(self) -> MessageId {
+        let (KeyHolder::Queued(id, _) | KeyHolder::Delayed(id, _)) = self;
+        id
     }
 
-    /// Returns the last message with a key. It may have been delivered or deleted since.
+    /// Returns the message's position, unless it is delayed.
     #[must_use]
-    pub fn last(&self, queue: QueueId, key: UniqueKey) -> Option<(MessageId, Seq)> {
-        self.queues.get(&queue)?.messages.get(&key).copied()
-    }
-
-    /// Returns the message that makes a publish with this key a duplicate: it is stored, has not
-    /// expired, and no group has started it.
-    #[must_use]
-    pub fn waiting(
-        &self,
-        dispatch: &Dispatch,
-        queue: &Queue,
-        now: Millis,
-        key: UniqueKey,
-    ) -> Option<(MessageId, Seq)> {
-        let (id, seq) = self.last(queue.id, key)?;
-        let is_alive = queue.messages().get(seq).is_some_and(|meta| !meta.is_expired(now));
-        (is_alive && !dispatch.has_begun(queue, seq) && !dispatch.is_leaving(queue, seq))
-            .then_some((id, seq))
-    }
-
-    /// Frees some keys of one queue, if it has more keys than messages. Call it after each batch.
-    #[inline]
-    pub fn tidy(&mut self, state: &State) {
-        let after =
-            self.tidied.and_then(|last| self.queues.range((Excluded(last), Unbounded)).next());
-        let Some((&id, _)) = after.or_else(|| self.queues.first_key_value()) else { return };
-        self.tidied = Some(id);
-        match (
-            state.queue(id).filter(|queue| queue.messages().count() > 0),
-            self.queues.get_mut(&id),
-        ) {
-            (Some(queue), Some(keys)) if keys.messages.len() as u64 > queue.messages().count() => {
-                keys.sweep(queue, TIDIED_AT_ONCE)
-            }
-            (Some(_), _) => {}
-            (None, _) => {
-                self.queues.remove(&id);
-            }
+    pub fn seq(self) -> Option<Seq> {
+        match self {
+            KeyHolder::Queued(_, seq) => Some(seq),
+            KeyHolder::Delayed(..) => None,
         }
     }
 }
 
 impl Dispatch {
-    /// Records a new message with a unique key, so that no group leases it beside another copy.
-    /// `previous` is the [last](UniqueKeys::last) message of that key before it.
-    pub fn add_copy(&mut self, queue: &Queue, key: UniqueKey, previous: Option<Seq>, seq: Seq) {
-        for group in queue.groups().values().filter(|group| !group.is_settled(seq)) {
-            if let Some(live) = self.groups.get_mut(&GroupKey { queue: queue.id, group: group.id })
-            {
-                live.add_copy(key, previous.filter(|seq| !group.is_settled(*seq)), seq);
+    /// Returns the stored message that makes a publish with this key a duplicate.
+    #[must_use]
+    pub fn key_holder(&self, queue: &Queue, now: Millis, key: UniqueKey) -> Option<KeyHolder> {
+        let keys = queue.messages().unique_keys();
+        let mut seqs = keys.numbers(key);
+        let seq = match queue.options.unique_until {
+            // The older copies had started when the newest was admitted.
+            UniqueUntil::Started => seqs.next().filter(|seq| self.is_waiting(queue, now, *seq)),
+            UniqueUntil::Finished => seqs.find(|seq| self.is_unfinished(queue, now, *seq)),
+        };
+        match seq {
+            Some(seq) => Some(KeyHolder::Queued(keys.get(seq)?.id, seq)),
+            None => delayed_holder(queue, now, key),
+        }
+    }
+
+    /// Whether a message is stored and has not expired, and no group has started it.
+    #[must_use]
+    pub fn is_waiting(&self, queue: &Queue, now: Millis, seq: Seq) -> bool {
+        let is_alive = queue.messages().get(seq).is_some_and(|meta| !meta.is_expired(now));
+        is_alive && !self.has_begun(queue, seq) && !self.is_leaving(queue, seq)
+    }
+
+    /// Whether the end of a message's lease is proposed, and not durable yet.
+    #[must_use]
+    pub fn is_settling(&self, queue: &Queue, seq: Seq) -> bool {
+        let counters = self.groups.of(queue).filter_map(|live| live.leased.get(&seq));
+        counters.filter_map(|counter| self.leases.get(*counter)).any(|lease| lease.is_settling())
+    }
+
+    /// Records the new messages among `seqs` whose unique key an older message has too, so that no
+    /// group leases both at once.
+    #[inline]
+    pub(super) fn add_copies(&mut self, queue: &Queue, seqs: Range<Seq>) {
+        let keys = queue.messages().unique_keys();
+        if !keys.has_copies() {
+            return;
+        }
+        for (seq, uniqueness) in keys.within(seqs) {
+            let previous = keys.older_than(uniqueness.key, seq).next();
+            for group in queue.groups().values().filter(|group| !group.is_settled(seq)) {
+                let key = GroupKey { queue: queue.id, group: group.id };
+                if let Some(live) = self.groups.get_mut(&key) {
+                    let previous = previous.filter(|seq| !group.is_settled(*seq));
+                    live.add_copy(uniqueness.key, previous, seq);
+                }
             }
         }
+    }
+
+    /// Whether a message is stored, and a group is running it or may still receive it.
+    fn is_unfinished(&self, queue: &Queue, now: Millis, seq: Seq) -> bool {
+        let is_leased = || self.groups.of(queue).any(|live| live.leased.contains_key(&seq));
+        queue.messages().get(seq).is_some_and(|meta| !meta.is_expired(now) || is_leased())
     }
 
     /// Whether a group is settling a message, and that is not durable yet. A dead letter may wait
@@ -138,4 +118,14 @@ impl Dispatch {
             is_leased || group.is_settled(seq) || group.attempts().contains_key(&seq)
         })
     }
+}
+
+/// Returns the delayed message with a key. One that is overdue may have expired.
+fn delayed_holder(queue: &Queue, now: Millis, key: UniqueKey) -> Option<KeyHolder> {
+    let delayed = queue.delayed();
+    let number = delayed.unique_keys().numbers(key).next()?;
+    let place = delayed.key_of(number)?;
+    let expires_at = delayed.get(place)?.properties.expires_at;
+    let id = delayed.unique_keys().get(number)?.id;
+    (expires_at == 0 || expires_at > now).then_some(KeyHolder::Delayed(id, place))
 }

@@ -91,6 +91,9 @@ impl Format {
     /// Adds the origin of a queue that is a copy.
     pub(crate) const COPIES: Format = Format(14);
 
+    /// Adds stored unique keys, and the option `unique_until`.
+    pub const UNIQUE_KEYS: Format = Format(14);
+
     /// The newest format that the last release reads. A cluster writes it during a rolling upgrade.
     pub const PREVIOUS: Format = Format(13);
 

@@ -14,10 +14,10 @@
 //! | `Q` queue `0` | queue: name, options, next_seq, active schema version; from format 11 on, the dead letter handler whose reports it holds |
 //! | `Q` queue `1` version | a schema version |
 //! | `Q` queue `2` group | group: filter, floor, settled intervals, attempts; from format 9 on, the leases with receipts |
-//! | `Q` queue `3` chunk | sizes, times and properties of 1,024 sequences |
+//! | `Q` queue `3` chunk | sizes, times, properties and unique keys of 1,024 sequences |
 //! | `Q` queue `4` key | an idempotency key. It is only read: the next checkpoint packs it |
 //! | `Q` queue `30` | contract: retired versions, how many were deleted |
-//! | `Q` queue `5` due number | a delayed message: size, properties, delay key; until the queue's rows are packed |
+//! | `Q` queue `5` due number | a delayed message: size, properties, delay key, unique key; until the queue's rows are packed |
 //! | `Q` queue `6` client | publishes that a client may send again |
 //! | `Q` queue `7` group | controls of a group, or without one of the queue: pause, own options, exceptions for lanes |
 //! | `Q` queue `8` slot | what `apply` has recorded about the queue for one file |

@@ -1,4 +1,4 @@
-//! The stored form of a message: fields 6 to 15 of `qwerq.v1.Delivered`, already in wire form, so
+//! The stored form of a message: fields 6 to 15 and 19 of `qwerq.v1.Delivered`, already in wire form, so
 //! that a delivery copies it verbatim.
 //!
 //! The journal, the store and the MESSAGE frame hold the same bytes. A test in the broker compares
@@ -109,6 +109,18 @@ pub fn priority(out: &mut Vec<u8>, priority: Priority) {
     field_varint(out, 12, u64::from(priority.number()));
 }
 
+/// The field that holds the unique key.
+const UNIQUE_KEY: u64 = 19;
+
+/// Appends a unique key to a stored form, unless it is empty.
+#[inline]
+pub fn unique_key(out: &mut Vec<u8>, key: &str) {
+    if !key.is_empty() {
+        varint(out, UNIQUE_KEY << 3 | 2);
+        put_bytes(out, key.as_bytes());
+    }
+}
+
 /// The field that holds the `find_by` value in a record without a payload. `qwerq.v1.Delivered`
 /// does not use this number.
 const FIND_VALUE: u64 = 2_046;
@@ -199,6 +211,12 @@ impl<'a> Fields<'a> {
     #[must_use]
     pub fn ordering_key(self) -> &'a str {
         std::str::from_utf8(self.field(10)).unwrap_or_default()
+    }
+
+    /// Returns the unique key, or an empty string.
+    #[must_use]
+    pub fn unique_key(self) -> &'a str {
+        std::str::from_utf8(self.field(UNIQUE_KEY)).unwrap_or_default()
     }
 
     /// Returns the name of the lane.

@@ -13,6 +13,7 @@ use crate::fan_in::relation::{self, NewRelation};
 use crate::ids::{MessageId, Millis, QueueId};
 use crate::messages::find::{self, FindHashes};
 use crate::messages::properties::{Priority, Properties};
+use crate::messages::unique_keys::{self, Uniqueness};
 
 const ITEM_HAS_KEY: u8 = 1;
 const ITEM_HAS_DEDUP: u8 = 2;
@@ -43,6 +44,8 @@ pub struct Item {
     /// Its relation to other messages. Only a publish sets it; the state carries it along when the
     /// message moves.
     pub relation: Option<Box<NewRelation>>,
+    /// Its unique key. A move names it again, so a dead letter has none.
+    pub uniqueness: Option<Box<Uniqueness>>,
 }
 
 /// The idempotency key of an item, and the id of its message.
@@ -166,10 +169,28 @@ impl ItemWriter {
         relation: Option<Box<NewRelation>>,
         store: impl FnOnce(&mut Vec<u8>),
     ) {
+        self.item_with(out, head, delay_key, relation, None, store);
+    }
+
+    /// Like [`ItemWriter::item_of_publish`], for a message that may also have a unique key.
+    ///
+    /// # Panics
+    /// See [`ItemWriter::item`].
+    #[inline(always)]
+    pub fn item_with(
+        &mut self,
+        out: &mut Vec<u8>,
+        head: ItemHead<impl AsRef<str> + Into<String>>,
+        delay_key: &str,
+        relation: Option<Box<NewRelation>>,
+        uniqueness: Option<Box<Uniqueness>>,
+        store: impl FnOnce(&mut Vec<u8>),
+    ) {
         let delay_key: Option<Box<str>> = (!delay_key.is_empty()).then(|| delay_key.into());
         let ItemHead { size, properties, due, dedup } = head;
         let Properties { key, expires_at, lane, priority, find } = properties;
-        let has_extensions = find.are_some() || relation.is_some();
+        let durable_key = uniqueness.as_deref().filter(|uniqueness| uniqueness.is_durable);
+        let has_extensions = find.are_some() || relation.is_some() || durable_key.is_some();
         let flag = |given: bool, flag: u8| if given { flag } else { 0 };
         out.push(
             flag(key != 0, ITEM_HAS_KEY)
@@ -213,6 +234,10 @@ impl ItemWriter {
             if let Some(relation) = &relation {
                 relation.put_extension(out);
             }
+            if let Some(uniqueness) = durable_key {
+                out.push(unique_keys::EXTENSION);
+                uniqueness.encode(out);
+            }
             out.push(extension::MARK);
         }
 
@@ -235,6 +260,7 @@ impl ItemWriter {
             dedup,
             delay_key,
             relation,
+            uniqueness,
         });
     }
 
@@ -250,7 +276,8 @@ impl ItemWriter {
         self.items.is_empty()
     }
 
-    /// Returns the items, as `Entry::decode` would decode them.
+    /// Returns the items, as `Entry::decode` would decode them, except that they also have the
+    /// unique keys that are not durable.
     #[must_use]
     pub fn finish(self) -> Vec<Item> {
         self.items
@@ -278,11 +305,15 @@ pub(super) fn items(from: &mut Decoder<'_>) -> Result<Vec<Item>, DecodeError> {
         let delay_key = if has(ITEM_HAS_DELAY_KEY) { Some(from.text()?.into()) } else { None };
         let mut find = FindHashes::NONE;
         let mut relation = None;
+        let mut uniqueness = None;
         if has(ITEM_HAS_EXTENSIONS) {
             extension::read_all(from, |tag, from| {
                 match tag {
                     find::EXTENSION => find = FindHashes::decode(from)?,
                     relation::EXTENSION => relation = Some(Box::new(NewRelation::from_item(from)?)),
+                    unique_keys::EXTENSION => {
+                        uniqueness = Some(Box::new(Uniqueness::decode(from)?))
+                    }
                     _ => return Ok(false),
                 }
                 Ok(true)
@@ -300,6 +331,7 @@ pub(super) fn items(from: &mut Decoder<'_>) -> Result<Vec<Item>, DecodeError> {
             dedup,
             delay_key,
             relation,
+            uniqueness,
         });
     }
     Ok(items)

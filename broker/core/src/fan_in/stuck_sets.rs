@@ -264,6 +264,7 @@ mod tests {
             dedup: None,
             delay_key: Some("k".into()),
             relation,
+            uniqueness: None,
         };
         state.apply(Entry {
             now: 1,

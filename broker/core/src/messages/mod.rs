@@ -2,12 +2,13 @@
 //! positions. Payloads are on disk.
 //!
 //! A backlog of plain messages takes 1 to 8 bytes per message. `chunk/mod.rs` has the columns.
-//! `find.rs` and `id_cache.rs` support searches.
+//! `find.rs` and `id_cache.rs` support searches, and `unique_keys.rs` has the unique keys.
 
 mod chunk;
 pub(crate) mod find;
 pub(crate) mod id_cache;
 pub(crate) mod properties;
+pub(crate) mod unique_keys;
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -17,6 +18,7 @@ use crate::encoding::codec::{DecodeError, Decoder};
 use crate::ids::{Millis, Seq};
 use crate::messages::find::{Candidates, Probe};
 use crate::messages::properties::Properties;
+use crate::messages::unique_keys::{UniqueKeys, Uniqueness};
 
 use chunk::Chunk;
 
@@ -36,6 +38,7 @@ pub struct Messages {
     memory_bytes: usize,
     /// The size of the largest message since the queue was last empty.
     largest: u32,
+    pub(crate) unique_keys: UniqueKeys,
 }
 
 /// The metadata of one message.
@@ -77,7 +80,14 @@ impl Messages {
 
     /// Returns the memory of the index, except for the newest chunk while that fills.
     pub(crate) fn memory_bytes(&self) -> u64 {
-        self.memory_bytes as u64
+        self.memory_bytes as u64 + self.unique_keys.memory_bytes()
+    }
+
+    /// Returns the unique keys of the messages, by position.
+    #[must_use]
+    #[inline]
+    pub fn unique_keys(&self) -> &UniqueKeys {
+        &self.unique_keys
     }
 
     /// Returns an upper bound for the size of a stored message.
@@ -319,6 +329,13 @@ impl Messages {
         self.bytes += u64::from(meta.size);
     }
 
+    /// Gives a stored message its unique key.
+    pub(crate) fn set_unique_key(&mut self, seq: Seq, uniqueness: Uniqueness) {
+        if self.has(seq) {
+            self.unique_keys.insert(seq, uniqueness);
+        }
+    }
+
     /// Removes a message, and returns whether it was stored.
     pub(crate) fn remove(&mut self, seq: Seq) -> bool {
         let (number, at) = split(seq);
@@ -328,6 +345,7 @@ impl Messages {
         let Some(size) = chunk.remove(at) else { return false };
         self.bytes -= u64::from(size);
         self.count -= 1;
+        self.unique_keys.remove(seq);
         if chunk.live == 0 && (chunk.is_full() || !is_newest) {
             self.memory_bytes -= chunk.counted_bytes;
             self.chunks.remove(index);
@@ -342,6 +360,7 @@ impl Messages {
     /// Removes all messages below `to`, and calls `gone` for each removed range. Whole chunks are
     /// dropped at once.
     pub(crate) fn remove_below(&mut self, to: Seq, mut gone: impl FnMut(Range<Seq>)) {
+        self.unique_keys.remove_below(to);
         while let Some(chunk) = self.chunks.front() {
             let first = chunk.number * CHUNK;
             if first >= to {
@@ -392,7 +411,7 @@ impl Messages {
 
     /// Appends the row of a chunk, which must exist.
     pub(crate) fn encode_chunk(&self, number: u64, out: &mut Vec<u8>) {
-        self.chunk(number).expect("only live chunks are encoded").encode(out);
+        self.chunk(number).expect("only live chunks are encoded").encode(&self.unique_keys, out);
     }
 
     /// Decodes a chunk's row and appends the chunk. Rows must be loaded in ascending order.
@@ -401,7 +420,7 @@ impl Messages {
         number: u64,
         from: &mut Decoder<'_>,
     ) -> Result<(), DecodeError> {
-        let mut chunk = Chunk::decode(number, from)?;
+        let mut chunk = Chunk::decode(number, from, &mut self.unique_keys)?;
         self.count += chunk.live as u64;
         for size in chunk.stored().map(|at| chunk.size(at)) {
             self.bytes += u64::from(size);

@@ -241,6 +241,24 @@ impl Queue {
         self.dedup.key_of_delayed(id)
     }
 
+    /// Returns the ids of the delayed messages whose idempotency keys it remembers.
+    pub fn delayed_with_keys(&self) -> impl Iterator<Item = MessageId> {
+        self.dedup.delayed_ids()
+    }
+
+    /// Counts the messages below the position `to`, and the delayed ones below the number
+    /// `delayed_to`.
+    #[must_use]
+    pub fn stored_below(&self, to: Seq, delayed_to: u64) -> u64 {
+        let later = self.messages.count_in(to..self.next_seq);
+        let later_delayed: u64 = self
+            .delayed
+            .numbers()
+            .map(|run| run.end.saturating_sub(run.start.max(delayed_to)))
+            .sum();
+        self.stored_messages() - later - later_delayed
+    }
+
     /// Returns the positions of those `messages` that have left the queue, but whose idempotency
     /// keys are still remembered.
     #[must_use]

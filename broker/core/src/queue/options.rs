@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 pub use qwerq_proto::option_value::{
     Against, Compatibility, Direction, Groups, Level, Mode, OnExpiry, OnFailure, OnFull,
-    OnIncompatible, OnInvalid, OnUnmatched, Rules, SchemaMode, UnknownWord,
+    OnIncompatible, OnInvalid, OnUnmatched, Rules, SchemaMode, UniqueUntil, UnknownWord,
 };
 
 use crate::queue::rate::Rate;
@@ -62,6 +62,8 @@ pub struct QueueOptions {
     pub dedup_window_ms: u64,
     /// The maximum number of remembered idempotency keys.
     pub dedup_max_keys: u64,
+    /// How long a message holds its unique key. `Finished` needs the newest format.
+    pub unique_until: UniqueUntil,
     /// The default time to live of messages, or 0 for none.
     pub message_ttl_ms: u64,
     /// What happens to an expired message.
@@ -160,6 +162,7 @@ impl QueueOptions {
             on_full: OnFull::Reject,
             dedup_window_ms: 5 * 60_000,
             dedup_max_keys: DEDUP_MAX_KEYS,
+            unique_until: UniqueUntil::Started,
             message_ttl_ms: 0,
             on_expiry: OnExpiry::Drop,
             delay_ms: 0,

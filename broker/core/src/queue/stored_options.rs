@@ -5,7 +5,7 @@ use std::mem;
 
 use super::options::{
     Against, Direction, Groups, Level, Mode, OnExpiry, OnFailure, OnFull, OnIncompatible,
-    OnInvalid, OnUnmatched, QueueOptions, RedriveScope, Rules, SchemaMode,
+    OnInvalid, OnUnmatched, QueueOptions, RedriveScope, Rules, SchemaMode, UniqueUntil,
 };
 use super::rate::Rate;
 use crate::encoding::codec::{DecodeError, Decoder, put_varint};
@@ -73,6 +73,7 @@ fn layout(options: &mut QueueOptions, codec: &mut Codec<'_, '_>) -> Result<(), D
     codec.field(Format::RECORDS, &mut options.find_by)?;
     codec.field(Format::COPIES, &mut options.origin)?;
     codec.field(Format::COPIES, &mut options.is_copied)?;
+    codec.field(Format::UNIQUE_KEYS, &mut options.unique_until)?;
 
     options.mode = mode.mode;
     options.rules = if rules == Rules::Off && mode.warns { Rules::Warn } else { rules };
@@ -83,7 +84,8 @@ fn layout(options: &mut QueueOptions, codec: &mut Codec<'_, '_>) -> Result<(), D
 impl QueueOptions {
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         let has_copy_fields = self.is_copied || !self.origin.is_empty();
-        let format = if has_copy_fields { Format::COPIES } else { Format::PREVIOUS };
+        let needs_newest = has_copy_fields || self.unique_until != UniqueUntil::Started;
+        let format = if needs_newest { Format::NEWEST } else { Format::PREVIOUS };
         out.push(format.0);
         layout(&mut self.clone(), &mut Codec::Write(format, out)).expect("only reading fails");
     }
@@ -141,6 +143,7 @@ stored_values! {
     OnExpiry, "on_expiry" { Drop = 0, Dlq = 1 }
     OnUnmatched, "on_unmatched" { Drop = 0, Dlq = 1 }
     OnIncompatible, "on_incompatible" { Deliver = 0, Dlq = 1 }
+    UniqueUntil, "unique_until" { Started = 0, Finished = 1 }
     RedriveScope, "redrive_scope" { Stream = 0, Group = 1 }
     Level, "compatibility level" { None = 0, Wire = 1, WireJson = 2, Source = 3 }
     Direction, "compatibility direction" { Backward = 0, Forward = 1, Full = 2 }
@@ -233,7 +236,9 @@ mod tests {
             };
             let copy = QueueOptions { origin: "orders".to_owned(), ..full.clone() };
             let origin = QueueOptions { is_copied: true, ..full.clone() };
-            for options in [QueueOptions { rules, ..QueueOptions::frozen() }, full, copy, origin] {
+            let unique = QueueOptions { unique_until: UniqueUntil::Finished, ..full.clone() };
+            let plain = QueueOptions { rules, ..QueueOptions::frozen() };
+            for options in [plain, full, copy, origin, unique] {
                 let mut bytes = vec![0xff];
                 options.encode(&mut bytes);
                 let mut from = Decoder::new(&bytes[1..]);

@@ -88,6 +88,7 @@ fields! {
     on_full,
     dedup_window_ms,
     dedup_max_keys,
+    unique_until,
     message_ttl_ms,
     on_expiry,
     on_unmatched,

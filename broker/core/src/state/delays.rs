@@ -43,6 +43,7 @@ impl State {
         // Their memory is freed like that of a deleted queue.
         let mut gone = Queue::new(id, queue.name.clone(), QueueOptions::frozen(), 0);
         gone.delayed = std::mem::take(&mut queue.delayed);
+        queue.delayed.unique_keys.secret = self.secret;
         gone.stored_lanes = std::mem::take(&mut queue.stored_lanes);
         gone.next_delayed = count;
         self.deleted_queues.push(gone);
@@ -73,7 +74,8 @@ impl Queue {
     pub(super) fn delay(&mut self, item: &Item, dirty: &mut Dirty) {
         let key = DelayedKey { due: item.due, number: self.next_delayed };
         let message = DelayedMessage { size: item.size, properties: item.properties };
-        self.delayed.push(key, message, item.delay_key.as_deref().unwrap_or_default());
+        let delay_key = item.delay_key.as_deref().unwrap_or_default();
+        self.delayed.push(key, message, delay_key, item.uniqueness.as_deref());
         self.stored_lanes.add(item.properties.lane);
         self.next_delayed += 1;
 

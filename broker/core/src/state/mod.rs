@@ -47,7 +47,7 @@ use crate::history::seen_clients::{ClientKey, SeenClients};
 use crate::history::wall_clock::WallClock;
 use crate::ids::{GroupId, Millis, QueueId, Seq};
 use crate::messages::{CHUNK, MessageMeta};
-use crate::options::{Mode, QueueOptions};
+use crate::options::{Mode, QueueOptions, UniqueUntil};
 use crate::queue::Queue;
 use crate::queue::declaration::Declaration;
 use crate::queue::handled::Handled;
@@ -270,9 +270,13 @@ impl State {
         self.files.get(hash)
     }
 
-    /// Returns the entry that creates a queue.
+    /// Returns the entry that creates a queue. Until a cluster's gate it leaves out `unique_until`,
+    /// which a node's default options may set, because older nodes could not read the entry.
     #[must_use]
-    pub fn create_queue(&self, name: &str, options: QueueOptions) -> Body {
+    pub fn create_queue(&self, name: &str, mut options: QueueOptions) -> Body {
+        if self.format < Format::UNIQUE_KEYS {
+            options.unique_until = UniqueUntil::Started;
+        }
         Body::QueueCreated { queue: QueueId(self.next_queue), name: name.to_owned(), options }
     }
 
@@ -607,9 +611,11 @@ impl State {
         Applied::Queue(id)
     }
 
-    /// Adds a queue to the table, and sets the secret with which it hashes idempotency keys.
+    /// Adds a queue to the table, and sets the secret with which it indexes keys.
     pub(crate) fn insert_queue(&mut self, mut queue: Queue) {
         queue.dedup.secret = self.secret;
+        queue.messages.unique_keys.secret = self.secret;
+        queue.delayed.unique_keys.secret = self.secret;
         self.queues.insert(queue.id, queue);
     }
 
@@ -966,6 +972,9 @@ impl Queue {
         let seq = self.next_seq;
         self.messages
             .push(seq, MessageMeta { size: item.size, properties: item.properties, at: now });
+        if let Some(uniqueness) = &item.uniqueness {
+            self.messages.unique_keys.insert(seq, **uniqueness);
+        }
         self.stored_lanes.add(item.properties.lane);
         self.next_seq += 1;
         seq

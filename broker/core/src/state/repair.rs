@@ -10,6 +10,7 @@ use super::State;
 use crate::delayed::{DelayedKey, DelayedMessage};
 use crate::ids::{Millis, QueueId, Seq};
 use crate::messages::MessageMeta;
+use crate::messages::unique_keys::Uniqueness;
 use crate::options::{Mode, QueueOptions};
 use crate::queue::Queue;
 
@@ -86,6 +87,14 @@ impl State {
             queue.messages.push(seq, meta);
             self.dirty.added(id, seq..seq + 1);
         }
+        queue.messages.unique_keys = known.unique_keys;
+    }
+
+    /// Gives a message that [`State::adopt_messages`] has added its unique key.
+    pub fn adopt_unique_key(&mut self, id: QueueId, seq: Seq, uniqueness: Uniqueness) {
+        if let Some(queue) = self.queues.get_mut(&id) {
+            queue.messages.set_unique_key(seq, uniqueness);
+        }
     }
 
     /// Adds stored delayed messages that no row refers to, each with its number and delay key.
@@ -118,7 +127,7 @@ impl State {
             let set_bytes = queue.relations.set(key).map_or(0, |set| set.tally().bytes());
             let size = meta.size.saturating_add(set_bytes);
             let message = DelayedMessage { size, properties: meta.properties };
-            queue.delayed.insert(key, message, delay_key);
+            queue.delayed.insert(key, message, delay_key, None);
             self.dirty.delayed.insert((id, key));
         }
         due_at_once
@@ -255,6 +264,7 @@ mod tests {
             dedup: None,
             delay_key: None,
             relation: None,
+            uniqueness: None,
         };
         state.apply(Entry {
             now: 5,

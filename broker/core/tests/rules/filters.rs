@@ -207,6 +207,7 @@ fn filter_pauses_at_a_million_gaps_until_consumers_close_some() {
         dedup: None,
         delay_key: None,
         relation: None,
+        uniqueness: None,
     };
     (0..2_010).for_each(|_| {
         halved.commit(Body::Publish(Publish { queue, items: vec![item.clone(); 1_000] }))

@@ -4,11 +4,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use qwerq_core::dispatch::{Bounds, GroupKey, SharedLimit, Subscribe, UniqueKeys};
+use qwerq_core::dispatch::{Bounds, GroupKey, SharedLimit, Subscribe};
 use qwerq_core::entry::{AttemptEnded, Cause, ItemHead, ItemWriter, PUBLISH_KIND, Settle};
 use qwerq_core::{
     Body, Delivery, Dispatch, Entry, LeaseId, MessageId, Millis, Properties, Proposal, Queue,
-    QueueId, QueueOptions, Seq, SessionId, State, SubscriptionKey,
+    QueueId, QueueOptions, Seq, SessionId, State, SubscriptionKey, UniqueKey, Uniqueness,
 };
 
 pub(crate) const HOUR_MS: Millis = 3_600_000;
@@ -100,7 +100,6 @@ pub(crate) struct Fleet {
     committing: BTreeMap<Millis, Vec<Proposal>>,
     state: State,
     groups: Vec<GroupKey>,
-    unique_keys: UniqueKeys,
     /// The duration and the unique key of each unfinished job.
     jobs: BTreeMap<(QueueId, Seq), (Millis, Option<u64>)>,
     workers: BTreeMap<SessionId, Worker>,
@@ -144,7 +143,6 @@ impl Fleet {
             committing: BTreeMap::new(),
             state,
             groups,
-            unique_keys: UniqueKeys::default(),
             jobs: BTreeMap::new(),
             workers: BTreeMap::new(),
             sessions: 0,
@@ -216,19 +214,24 @@ impl Fleet {
     /// Publishes a job with a unique key to the first queue, unless it is a duplicate.
     pub(crate) fn publish_unique(&mut self, key: u64, duration_ms: Millis) {
         let queue = self.queue(0);
-        if let Some((_, seq)) = self.unique_keys.waiting(&self.dispatch, queue, self.now, [key, 0])
-        {
+        let hash = UniqueKey::of(&key.to_string()).expect("it is not empty");
+        if let Some(holder) = self.dispatch.key_holder(queue, self.now, hash) {
+            let seq = holder.seq().expect("no job is delayed");
             assert!(!self.is_running((queue.id, seq)), "a running job has swallowed a publish");
             return;
         }
         let seq = queue.next_seq();
-        self.publish(0, &[duration_ms]);
-
-        let queue = self.state.queue(QueueId(0)).expect("looked up above");
-        let previous = self.unique_keys.last(queue.id, [key, 0]).map(|(_, seq)| seq);
-        self.dispatch.add_copy(queue, [key, 0], previous, seq);
-        self.unique_keys.stored(queue, [key, 0], MessageId([0; 16]), seq);
-        self.jobs.insert((queue.id, seq), (duration_ms, Some(key)));
+        let uniqueness = Uniqueness { key: hash, id: MessageId([0; 16]), is_durable: true };
+        let mut payload = Vec::new();
+        let mut writer = ItemWriter::begin_publish(&mut payload, self.now, queue.id, 1);
+        let head: ItemHead =
+            ItemHead { size: 1, properties: Properties::PLAIN, due: 0, dedup: None };
+        writer
+            .item_with(&mut payload, head, "", None, Some(Box::new(uniqueness)), |out| out.push(0));
+        let entry = Entry::decode(PUBLISH_KIND, &payload).expect("it was just encoded");
+        let applied = self.state.apply(entry);
+        self.dispatch.applied(&self.state, self.now, &applied);
+        self.jobs.insert((QueueId(0), seq), (duration_ms, Some(key)));
     }
 
     pub(crate) fn purge(&mut self, queue: u32) {

@@ -36,6 +36,7 @@ fn item(due: Millis, key: Option<(String, MessageId)>) -> Item {
         dedup: key.map(|key| ItemKey::Own(Box::new(key))),
         delay_key: None,
         relation: None,
+        uniqueness: None,
     }
 }
 

@@ -53,6 +53,7 @@ impl Core {
             dedup: None,
             delay_key: None,
             relation: None,
+            uniqueness: None,
         };
         self.commit(Body::Publish(Publish { queue, items: (0..count).map(item).collect() }));
     }

@@ -43,6 +43,7 @@ impl Stream {
             dedup: None,
             delay_key: None,
             relation: None,
+            uniqueness: None,
         };
         let first = self.queue().next_seq();
         self.apply(Body::Publish(Publish { queue: STREAM, items: vec![item; count] }));

@@ -17,8 +17,8 @@ pub(super) fn routes() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new().routes(routes!(explain))
 }
 
-/// The subject to explain: a message, by id or position, or an ordering key. Without one, the
-/// response explains what each group is waiting for.
+/// The subject to explain: a message, by id or position, an ordering key or a unique key. Without
+/// one, the response explains what each group is waiting for.
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default, deny_unknown_fields)]
@@ -31,6 +31,8 @@ pub(crate) struct ExplainQuery {
     seq: Option<u64>,
     /// The next message with this ordering key.
     key: Option<String>,
+    /// The message that holds this unique key.
+    unique_key: Option<String>,
 }
 
 /// Explanations, one for each group, or one for the queue.
@@ -56,6 +58,7 @@ pub(crate) async fn explain(
         id: query.id.as_deref().map(parse_id).transpose()?.unwrap_or_default(),
         seq: query.seq,
         ordering_key: query.key.unwrap_or_default(),
+        unique_key: query.unique_key.unwrap_or_default(),
     };
     let explained = session.ask(op::Explain, &request).await?;
     Ok(Json(Explanations {

@@ -105,20 +105,32 @@ pub(crate) async fn list_finished(
     Ok(Json(page))
 }
 
+/// The end of a purge of records.
+#[derive(Debug, Default, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct RecordsEnd {
+    /// Keep the records from this number on: the queue's `records.next_record`.
+    end_record: Option<u64>,
+}
+
 /// Erase the records of all finished messages
 ///
 /// Their results are erased too. Other messages are unaffected, and the queue continues to keep new
 /// records. To erase only some records, send `finished` to `/messages/purge`.
 #[utoipa::path(
-    post, path = "/api/v1/queues/{queue}/finished/purge", tag = "messages", params(("queue" = String, Path, description = "Name of the queue")),
+    post, path = "/api/v1/queues/{queue}/finished/purge", tag = "messages",
+    params(("queue" = String, Path, description = "Name of the queue"), RecordsEnd),
     request_body = Nothing,
     responses((status = 200, description = "The number purged", body = Purged))
 )]
 pub(crate) async fn purge_finished(
     Session(mut session): Session,
     Path(name): Path<String>,
+    Query(RecordsEnd { end_record }): Query<RecordsEnd>,
     NoBody: NoBody,
 ) -> Result<Json<Purged>, Problem> {
-    let purged = session.ask(op::RecordsPurge, &wire::QueueName { name }).await?;
+    let purge = wire::QueuePurge { name, end_seq: end_record, end_delayed: None };
+    let purged = session.ask(op::RecordsPurge, &purge).await?;
     Ok(Json(Purged { purged: purged.messages, kept: None, searched: None }))
 }

@@ -190,7 +190,8 @@ pub(crate) async fn delete(
     // The broker keeps a contract with masks for as long as its dead letters need it.
     let blocker = gone.as_ref().err().and_then(|error| error.details.get("dead_letter_queue"));
     if query.with_dead_letters && blocker == Some(&dead_letters.name) {
-        session.ask(op::QueuePurge, &dead_letters).await?;
+        let name = dead_letters.name.clone();
+        session.ask(op::QueuePurge, &wire::QueuePurge { name, ..Default::default() }).await?;
         gone = session.ask(op::QueueDelete, &queue).await;
     }
     if query.with_dead_letters && gone.as_ref().err().is_none_or(is_missing) {
@@ -204,21 +205,35 @@ pub(crate) async fn delete(
     Ok(StatusCode::NO_CONTENT)
 }
 
+/// The end of a purge. Take both values from one response with the queue, to keep the messages that
+/// have arrived or become due since then.
+#[derive(Debug, Default, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct PurgeEnd {
+    /// Keep the messages from this position on: the queue's `next_seq`.
+    end_seq: Option<u64>,
+    /// Keep the delayed messages from this number on: the queue's `next_delayed`.
+    end_delayed: Option<u64>,
+}
+
 /// Remove all messages of a queue
 ///
 /// This includes delayed and leased messages. Groups, options and the contract are kept.
 #[utoipa::path(
-    post, path = "/api/v1/queues/{queue}/purge", tag = "queues", params(("queue" = String, Path, description = "Name of the queue")),
+    post, path = "/api/v1/queues/{queue}/purge", tag = "queues",
+    params(("queue" = String, Path, description = "Name of the queue"), PurgeEnd),
     request_body = Nothing,
     responses((status = 200, description = "The number purged", body = Purged))
 )]
 pub(crate) async fn purge(
     Session(mut session): Session,
     Path(name): Path<String>,
-    Query(_refused_unless_empty): Query<Nothing>,
+    Query(PurgeEnd { end_seq, end_delayed }): Query<PurgeEnd>,
     NoBody: NoBody,
 ) -> Result<Json<Purged>, Problem> {
-    let purged = session.ask(op::QueuePurge, &wire::QueueName { name }).await?;
+    let purge = wire::QueuePurge { name, end_seq, end_delayed };
+    let purged = session.ask(op::QueuePurge, &purge).await?;
     Ok(Json(Purged { purged: purged.messages, kept: None, searched: None }))
 }
 

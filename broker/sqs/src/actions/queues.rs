@@ -108,7 +108,8 @@ pub(super) async fn purge(call: &mut Call<'_>, request: OfQueue) -> Result<(), E
     let end = wire::StartAt { at: Some(wire::start_at::At::End(true)) };
     let purged = match call.name(request.queue_url.as_deref())? {
         QueueName { queue, group: None } => {
-            call.session.ask(op::QueuePurge, &wire::QueueName { name: queue }).await.map(drop)
+            let purge = wire::QueuePurge { name: queue, ..wire::QueuePurge::default() };
+            call.session.ask(op::QueuePurge, &purge).await.map(drop)
         }
         QueueName { queue, group: Some(group) } => call
             .session

@@ -215,15 +215,15 @@ impl AuditLog<'_> {
                 }
                 Some(new_record(Action::QueueDelete.name(), &queue.name, "", values))
             }
-            Body::Purged { queue, .. } if queue.is_records() => {
+            Body::Purged { queue, to, .. } if queue.is_records() => {
                 let owner = state.queue(queue.owner())?;
-                let records = state.queue(*queue).map_or(0, Queue::stored_messages);
+                let records = state.queue(*queue).map_or(0, |stream| stream.stored_below(*to, 0));
                 let values = vec![value("records", records, 0)];
                 Some(new_record(Action::RecordsPurge.name(), &owner.name, "", values))
             }
-            Body::Purged { queue, .. } => {
+            Body::Purged { queue, to, delayed_to } => {
                 let queue = state.queue(*queue)?;
-                let values = vec![value("messages", queue.stored_messages(), 0)];
+                let values = vec![value("messages", queue.stored_below(*to, *delayed_to), 0)];
                 Some(new_record(Action::QueuePurge.name(), &queue.name, "", values))
             }
             Body::GroupCreated { queue, name, floor, .. } => {

@@ -15,7 +15,6 @@ use crate::files::{DiskFiles, Files};
 use crate::journal::{Appended, Batch, Journal, JournalError, PipelinedSync};
 use crate::limits::{BATCH_BYTES_SOFT_MAX, BATCH_SLACK_BYTES};
 use crate::replay::MovedMessage;
-use crate::shard::publish::relations::UniqueItem;
 use crate::shard::records::{PendingEnding, RecordDrafts};
 
 /// An entry of the batch, and where its payload begins and ends in the buffer.
@@ -25,8 +24,6 @@ pub(in crate::shard) struct BatchEntry {
     pub(in crate::shard) body: Body,
     pub(super) payload_at: usize,
     payload_end: usize,
-    /// The unique keys of the entry's messages, which only the leader tracks.
-    pub(super) unique_keys: Vec<UniqueItem>,
 }
 
 impl BatchEntry {
@@ -202,13 +199,7 @@ impl Log {
     fn end_entry(&mut self, now: Millis, body: Body, payload_at: usize) {
         let payload_end = self.batch.buffer().len();
         self.batch.end_entry();
-        self.entries.push(BatchEntry {
-            now,
-            body,
-            payload_at,
-            payload_end,
-            unique_keys: Vec::new(),
-        });
+        self.entries.push(BatchEntry { now, body, payload_at, payload_end });
     }
 
     /// Begins a Publish entry; [`Log::end_publish`] ends it.
@@ -243,13 +234,6 @@ impl Log {
         self.end_entry(now, Body::Publish(Publish { queue, items: writer.finish() }), payload_at);
     }
 
-    /// Attaches unique keys to the entry that has just ended.
-    pub(in crate::shard) fn note_unique_keys(&mut self, keys: Vec<UniqueItem>) {
-        if let Some(logged) = self.entries.last_mut().filter(|_| !keys.is_empty()) {
-            logged.unique_keys = keys;
-        }
-    }
-
     /// Adds a Moved entry. `messages` has one element for each message that `origin` names.
     pub(in crate::shard) fn push_moved(
         &mut self,
@@ -260,8 +244,9 @@ impl Log {
         self.batch.begin_entry(MOVED_KIND);
         let payload_at = self.batch.buffer().len();
         let mut writer = ItemWriter::begin_moved(self.batch.buffer(), now, &origin);
-        for MovedMessage { head, stored } in messages {
-            writer.item(self.batch.buffer(), head, |out| out.extend_from_slice(&stored));
+        for MovedMessage { head, stored, uniqueness } in messages {
+            let store = |out: &mut Vec<u8>| out.extend_from_slice(&stored);
+            writer.item_with(self.batch.buffer(), head, "", None, uniqueness.map(Box::new), store);
         }
         self.end_entry(now, Body::Moved(Moved { origin, items: writer.finish() }), payload_at);
     }
@@ -277,7 +262,7 @@ impl Log {
         self.batch.begin_entry(EntryKind::Finished.byte());
         let payload_at = self.batch.buffer().len();
         let mut writer = ItemWriter::begin_finished(self.batch.buffer(), now, &endings);
-        for MovedMessage { head, stored } in dead_letters {
+        for MovedMessage { head, stored, .. } in dead_letters {
             writer.item(self.batch.buffer(), head, |out| out.extend_from_slice(&stored));
         }
         for (head, stored) in records.items() {
@@ -319,7 +304,6 @@ impl Log {
         let payload_at = self.batch.buffer().len();
         self.batch.buffer().extend_from_slice(&payload);
         self.end_entry(logged.now, logged.body, payload_at);
-        self.note_unique_keys(logged.unique_keys);
     }
 
     /// Adds a proposal from dispatch to the batch.

@@ -15,7 +15,6 @@ use qwerq_core::stored::Fields;
 use qwerq_core::{Applied, Body, MessageId, Millis, Proposal, Seq, Space};
 
 use super::context::RequestContext;
-use super::publish::relations::UniqueItem;
 use super::records::SettleDetails;
 use super::{Fault, Shard};
 use crate::replay::apply::apply_entry;
@@ -192,12 +191,11 @@ impl Shard {
             let locations = &mut self.payloads.locations;
             let applied = apply_entry(&mut self.state, locations, logged.now, logged.body, locate);
 
-            let first_seq = self.track_messages(&applied, &logged.unique_keys);
+            let first_seq = self.track_messages(&applied);
             self.leader.first_seqs.push(first_seq);
             self.update_leader(now, &applied);
         }
 
-        self.leader.unique.keys.tidy(&self.state);
         self.leader.set_retries.tidy(now);
         if let Some(buffer) = self.payloads.keep(appended) {
             self.log.reuse(buffer);
@@ -221,22 +219,19 @@ impl Shard {
         }
     }
 
-    /// Updates the unique keys, metrics and dump cursors for the messages that an entry has
-    /// published, cancelled or moved. Returns the first sequence number of a publish, or else 0.
+    /// Updates the metrics and dump cursors for the messages that an entry has published, cancelled
+    /// or moved. Returns the first sequence number of a publish, or else 0.
     #[inline]
-    fn track_messages(&mut self, applied: &Applied, unique_keys: &[UniqueItem]) -> Seq {
-        let dispatch = &mut self.leader.dispatch;
+    fn track_messages(&mut self, applied: &Applied) -> Seq {
         match applied {
-            Applied::Published { queue, first, replaced, .. } => {
-                self.leader.unique.stored(&self.state, dispatch, *queue, *first, unique_keys);
+            Applied::Published { first, replaced, .. } => {
                 if !replaced.is_empty() {
                     self.deps.metrics.replaced.add(replaced.len() as u64);
                 }
                 return *first;
             }
             Applied::Cancelled { .. } => self.deps.metrics.cancelled.add(1),
-            Applied::Moved { origin, to, first, moved, .. } => {
-                self.leader.unique.stored(&self.state, dispatch, *to, *first, unique_keys);
+            Applied::Moved { origin, first, moved, .. } => {
                 self.count_moved(origin, moved.len() as u64);
                 self.leader.cursors.dumps.moved(origin, *first, moved);
             }

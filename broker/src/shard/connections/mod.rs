@@ -109,11 +109,13 @@ impl Shard {
             ItemReply::Duplicate { id, seq } => (id, seq, DUPLICATE),
             ItemReply::DuplicateOfPending { id, original } => {
                 let PendingOriginal { queue, key, unique } = *original;
-                let seq = unique
-                    .and_then(|unique| self.leader.unique.keys.last(queue, unique))
-                    .filter(|(original, _)| *original == id)
-                    .map(|(_, seq)| seq)
-                    .or_else(|| self.state.queue(queue)?.remembered(&key));
+                let seq = self.state.queue(queue).and_then(|queue| {
+                    let keys = queue.messages().unique_keys();
+                    let newest = unique.and_then(|unique| keys.numbers(unique).next());
+                    newest
+                        .filter(|seq| keys.get(*seq).is_some_and(|original| original.id == id))
+                        .or_else(|| queue.remembered(&key))
+                });
                 (id, seq, DUPLICATE)
             }
             ItemReply::Refused(error) => {

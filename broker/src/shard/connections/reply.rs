@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use bytes::{Bytes, BytesMut};
 use prost::Message;
-use qwerq_core::dispatch::UniqueKey;
+use qwerq_core::UniqueKey;
 use qwerq_core::stored::{field_bytes, field_length, field_varint, varint_len};
 use qwerq_core::{MessageId, Seq};
 use qwerq_proto::{

@@ -173,7 +173,11 @@ impl Shard {
         .unwrap_or(u32::MAX);
         let properties = target
             .map_or(properties.of_dead_letter(), |target| arriving_in(target, properties, now));
-        MovedMessage { head: ItemHead { size, properties, due: 0, dedup: None }, stored }
+        MovedMessage {
+            head: ItemHead { size, properties, due: 0, dedup: None },
+            stored,
+            uniqueness: None,
+        }
     }
 }
 

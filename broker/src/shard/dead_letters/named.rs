@@ -127,6 +127,7 @@ pub(super) fn prepare(
         payload: &message.payload,
     };
     content.encode(&mut anew);
+    stored::unique_key(&mut anew, &message.unique_key);
     *stored = anew;
     PriorFailures {
         attempts: attempts.unwrap_or(0),

@@ -145,7 +145,7 @@ impl Shard {
                 // Without a key or a lane, a report that keeps failing blocks no other.
                 let head = ItemHead { size, properties: Properties::PLAIN, due: 0, dedup: None };
                 seqs.push(seq);
-                reports.push(MovedMessage { head, stored });
+                reports.push(MovedMessage { head, stored, uniqueness: None });
             }
             if read_bytes >= MOVED_BYTES {
                 break;

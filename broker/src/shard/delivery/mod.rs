@@ -557,6 +557,7 @@ mod tests {
             last_attempt: false,
             lease_ms: 0,
             follows: None,
+            unique_key: String::new(),
             ..expected.clone()
         };
         assert_eq!(

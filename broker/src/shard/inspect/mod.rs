@@ -25,9 +25,9 @@ pub(super) mod schedules;
 mod seek_warnings;
 pub(super) mod stats;
 pub(super) mod stored_impact;
+mod unique_keys;
 pub(super) mod version_counts;
 
-use qwerq_core::dispatch::UniqueKeys;
 use qwerq_core::schedule::Agenda;
 use qwerq_core::{Dispatch, IdCache, QueueId, Space, State, StuckSets};
 use qwerq_proto::wire;
@@ -60,7 +60,6 @@ pub(super) struct View<'a> {
     pub(super) sessions: &'a Sessions,
     pub(super) activities: &'a Activities,
     pub(super) dispatch: &'a Dispatch,
-    pub(super) unique_keys: &'a UniqueKeys,
     pub(super) agenda: &'a Agenda,
     pub(super) encodings: &'a Encodings,
     pub(super) stuck_sets: &'a StuckSets,

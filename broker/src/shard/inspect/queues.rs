@@ -139,6 +139,7 @@ impl View<'_> {
             in_flight: stats.in_flight,
             next_seq: queue.next_seq(),
             first_seq: queue.first_seq(),
+            next_delayed: queue.next_delayed(),
             groups: groups.collect(),
             contract: queue
                 .schemas()

@@ -85,6 +85,7 @@ impl View<'_> {
                 .get(stream.first_seq())
                 .map(|oldest| self.clock.wall_at(oldest.at)),
             missed: self.activities.get(queue.id).records_missed,
+            next_record: stream.next_seq(),
         })
     }
 }

@@ -309,7 +309,6 @@ impl View<'_> {
             + reports.sum::<u64>()
             + self.state.records(queue).map_or(0, Queue::memory_bytes)
             + self.dispatch.memory_bytes(queue)
-            + self.unique_keys.memory_bytes(queue.id)
     }
 }
 

@@ -4,7 +4,9 @@
 //! admitted but not applied yet, so that later items are checked against them too.
 
 use qwerq_core::entry::ItemHead;
-use qwerq_core::{Admission, DelayedMessage, MessageId, Millis, Pending, Queue, QueueId};
+use qwerq_core::{
+    Admission, DelayedMessage, MessageId, Millis, Pending, Queue, QueueId, UniqueKey,
+};
 use qwerq_proto::ErrorCode;
 use qwerq_proto::wire;
 
@@ -78,7 +80,7 @@ impl Shard {
                 // A part may name the id of an earlier item.
                 let id = MessageId(item.id.as_ref().try_into().unwrap_or_default());
                 let related = self.related_item(&pending, target, item, now, id);
-                add_to_pending(
+                let (head, _) = add_to_pending(
                     &mut pending,
                     target,
                     &self.clock,
@@ -87,6 +89,7 @@ impl Shard {
                     id,
                     related.as_deref(),
                 );
+                take_unique_key(&mut pending, queue, item, id, &head);
             }
             refused += usize::from(admission.is_err());
             errors.push(admission.err());
@@ -136,9 +139,23 @@ pub(super) fn add_to_pending<'a>(
     }
 
     if let Some(related) = related {
-        related.note(pending, queue.id, item, id, properties);
+        related.note(pending, queue.id, item);
     }
     let key = item.options().idempotency_key.as_str();
     let dedup = (!key.is_empty()).then_some((key, id));
     (ItemHead { size, properties, due, dedup }, replaced.is_some())
+}
+
+/// Lets an admitted item hold its unique key while it is pending. Returns the key, if it has one.
+#[inline(always)]
+pub(super) fn take_unique_key(
+    pending: &mut Pending,
+    queue: QueueId,
+    item: Item<'_>,
+    id: MessageId,
+    head: &ItemHead<&str>,
+) -> Option<UniqueKey> {
+    let key = UniqueKey::of(&item.unique_key)?;
+    pending.add_unique(queue, key, id, (head.due == 0).then_some(head.properties));
+    Some(key)
 }

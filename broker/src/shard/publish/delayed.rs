@@ -5,7 +5,7 @@ use qwerq_core::entry::{ItemHead, MESSAGES_PER_ENTRY_MAX, Origin};
 use qwerq_core::stored::Fields;
 use qwerq_core::{DelayedKey, DelayedMessage, MessageId, Millis, QueueId, Set, Space};
 
-use super::relations::append_tally;
+use super::relations::{UNIQUENESS_BYTES, append_tally};
 use crate::limits::{ATTACHMENT_BYTES_MAX, MESSAGE_BYTES_MAX, MOVED_BYTES};
 use crate::replay::MovedMessage;
 use crate::shard::{Fault, Shard};
@@ -91,9 +91,11 @@ impl Shard {
 
             let dedup = self.key_of(queue, &stored);
             bytes += stored.len() + dedup.as_ref().map_or(0, |(key, _)| key.len());
+            let uniqueness = owner.delayed().unique_keys().get(key.number).copied();
+            bytes += uniqueness.map_or(0, |_| UNIQUENESS_BYTES);
             let head =
                 ItemHead { size: message.size, properties: message.properties, due: 0, dedup };
-            moved.push(MovedMessage { head, stored });
+            moved.push(MovedMessage { head, stored, uniqueness });
             keys.push(*key);
         }
 

@@ -2,16 +2,16 @@
 //! into the batch's buffer.
 
 use qwerq_core::entry::{ItemHead, ItemWriter, MESSAGES_PER_ENTRY_MAX};
-use qwerq_core::{Admission, MessageId, Millis, stored};
+use qwerq_core::{Admission, MessageId, Millis, UniqueKey, Uniqueness, stored};
 
-use super::admission::add_to_pending;
+use super::admission::{add_to_pending, take_unique_key};
 use super::invalid::InvalidItem;
-use super::relations::{RelatedItem, UniqueItem};
-use super::{PublishPlan, batch_bytes, content, message_id};
+use super::relations::RelatedItem;
+use super::{PublishPlan, batch_bytes, content, extra_bytes, message_id};
 use crate::session::Item;
 use crate::shard::command::PublishCommand;
 use crate::shard::connections::reply::{ItemReply, PendingOriginal};
-use crate::shard::{Fault, Shard};
+use crate::shard::{Fault, Shard, format};
 
 /// The outcome of writing the items of a publish.
 pub(super) struct Written {
@@ -31,7 +31,6 @@ struct OpenEntry {
     now: Millis,
     /// `now` on the wall clock.
     published_at: Millis,
-    unique_keys: Vec<UniqueItem>,
 }
 
 /// A message that admission has accepted and counted.
@@ -42,6 +41,7 @@ struct Admitted<'a> {
     version: u32,
     head: ItemHead<&'a str>,
     related: Option<Box<RelatedItem>>,
+    uniqueness: Option<Box<Uniqueness>>,
     /// Whether it replaces a delayed message.
     replaced: bool,
 }
@@ -86,7 +86,6 @@ impl Shard {
             }
             self.write_valid_items(plan, &mut entry, command, end, &mut replies);
             self.log.end_publish(now, queue, entry.writer, entry.payload_at);
-            self.log.note_unique_keys(entry.unique_keys);
             if let Some(position) = raise {
                 self.raise_original(now, queue, items.get(position), &mut replies[position])?;
             }
@@ -101,7 +100,7 @@ impl Shard {
         let index = self.leader.first_seqs.len() + self.log.len();
         let (writer, payload_at) = self.log.begin_publish(now, plan.queue, items);
         let published_at = self.clock.wall_at(now);
-        OpenEntry { writer, payload_at, index, now, published_at, unique_keys: Vec::new() }
+        OpenEntry { writer, payload_at, index, now, published_at }
     }
 
     /// Admits the items before position `end` that have no reply yet, and writes those that are
@@ -130,9 +129,12 @@ impl Shard {
                     let clock = &self.clock;
                     let (head, replaced) =
                         add_to_pending(pending, queue, clock, now, item, id, related.as_deref());
+                    let uniqueness = take_unique_key(pending, queue.id, item, id, &head)
+                        .map(|key| Box::new(format::uniqueness(&self.state, key, id)));
 
                     let version = command.version_of(position);
-                    let message = Admitted { item, id, version, head, related, replaced };
+                    let message =
+                        Admitted { item, id, version, head, related, uniqueness, replaced };
                     entry.write(plan, self.log.buffer(), message, replies);
                 }
                 Ok(Admission::Duplicate { id, seq }) => {
@@ -142,7 +144,7 @@ impl Shard {
                     let original = PendingOriginal {
                         queue: queue.id,
                         key: item.idempotency_key.clone(),
-                        unique: self.leader.unique.key_of(item),
+                        unique: UniqueKey::of(&item.unique_key),
                     };
                     replies.push(ItemReply::DuplicateOfPending { id, original: original.into() });
                 }
@@ -162,7 +164,7 @@ impl OpenEntry {
         message: Admitted<'_>,
         replies: &mut Vec<ItemReply>,
     ) {
-        let Admitted { item, id, version, mut head, related, replaced } = message;
+        let Admitted { item, id, version, mut head, related, uniqueness, replaced } = message;
         let at = self.writer.positioned();
         let mut appendix = None;
         let mut relation = None;
@@ -172,20 +174,20 @@ impl OpenEntry {
             appendix = Some(headers);
             head.size += added_bytes;
             late = related.is_late;
-            self.unique_keys.extend(related.unique_key.map(|key| UniqueItem { key, id, at }));
             relation = (!related.relation.is_none()).then(|| Box::new(related.relation));
         }
 
         if let Some(field) = &plan.find_field {
             head.properties.find = field.hashes(id, version, item.payload, &item.ordering_key);
         }
-        head.size += u32::try_from(item.attachment.len()).expect("an attachment is bounded");
+        head.size += u32::try_from(extra_bytes(item)).expect("attachments and keys are bounded");
 
         let is_delayed = head.due != 0;
         let published_at = self.published_at;
-        self.writer.item_of_publish(out, head, &item.delay_key, relation, |out| {
+        self.writer.item_with(out, head, &item.delay_key, relation, uniqueness, |out| {
             stored::attachment(out, &item.attachment);
             content(item, id, published_at, version).encode(out);
+            stored::unique_key(out, &item.unique_key);
             if let Some(headers) = &appendix {
                 out.extend_from_slice(headers);
             }

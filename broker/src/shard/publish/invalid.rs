@@ -9,7 +9,7 @@ use qwerq_proto::ErrorCode;
 use qwerq_proto::wire;
 
 use super::lane::check_lane;
-use super::{PublishPlan, content, message_id, properties};
+use super::{PublishPlan, content, extra_bytes, message_id, properties};
 use crate::dead_letter::Cause;
 use crate::limits::MOVED_BYTES;
 use crate::replay::MovedMessage;
@@ -130,7 +130,8 @@ fn invalid_message(
         first_at: now,
         now,
     };
-    let size = message_size(item) + (item.attachment.len() + cause.append(&mut stored)) as u64;
+    stored::unique_key(&mut stored, &item.unique_key);
+    let size = message_size(item) + (extra_bytes(item) + cause.append(&mut stored)) as u64;
     let size = u32::try_from(size).expect("a frame is smaller");
     MovedMessage {
         head: ItemHead {
@@ -140,5 +141,6 @@ fn invalid_message(
             dedup: None,
         },
         stored,
+        uniqueness: None,
     }
 }

@@ -144,8 +144,11 @@ impl Shard {
 
         let has_relations =
             command.publish.items.with_options().any(|(_, item)| relations::are_used(item));
-        let raises =
-            if has_relations { self.find_raises(queue, &command.publish)? } else { Vec::new() };
+        let mut raises = Vec::new();
+        if has_relations {
+            self.commit_settling_holders(queue, &command.publish)?;
+            raises = self.find_raises(queue, &command.publish)?;
+        }
 
         let bytes = batch_bytes(command.publish.items.iter());
         self.reserve_memory(queue, command, bytes)?;
@@ -373,6 +376,13 @@ fn batch_bytes<'a>(items: impl Iterator<Item = Item<'a>>) -> usize {
             + relations::batch_bytes(item)
     };
     items.map(of).sum()
+}
+
+/// Returns the bytes that count toward the size of a stored message, but not toward
+/// `max_message_bytes`.
+#[inline]
+fn extra_bytes(item: Item<'_>) -> usize {
+    item.attachment.len() + item.unique_key.len()
 }
 
 /// Returns the attributes of an item that the core's admission needs.

@@ -4,13 +4,10 @@
 //! This module validates them, and resolves their effect on an admitted item. The rules are in the
 //! core: `admit/relations.rs`, `state/parts.rs` and `dispatch/unique_keys.rs`.
 
-use std::hash::{BuildHasher, RandomState};
-
-use qwerq_core::dispatch::{Dispatch, UniqueKey, UniqueKeys};
 use qwerq_core::options::Mode;
 use qwerq_core::{
-    Admission, Holder, MessageId, Millis, NewRelation, PartTally, Pending, Properties, Queue,
-    QueueId, Seq, Set, State, stored,
+    Admission, Holder, MessageId, Millis, NewRelation, PartTally, Pending, Queue, QueueId, Set,
+    UniqueKey, stored,
 };
 use qwerq_proto::parts::{
     ACKNOWLEDGED_HEADER, COUNT_HEADER, FAILED_HEADER, MISSING_HEADER, PARTS_MAX,
@@ -31,6 +28,9 @@ pub(in crate::shard) const PARTS_HEADERS: [&str; crate::limits::PARTS_HEADERS] =
 /// The maximum encoded size of these headers, or of the numeric fields of a relation.
 const RELATION_BYTES: usize = 192;
 
+/// The maximum encoded size of a unique key, without its text.
+pub(super) const UNIQUENESS_BYTES: usize = 40;
+
 /// Converts a set to its wire form.
 pub(in crate::shard) fn wire_parts(set: &Set) -> wire::Parts {
     wire::Parts {
@@ -41,54 +41,11 @@ pub(in crate::shard) fn wire_parts(set: &Set) -> wire::Parts {
     }
 }
 
-/// The unique keys of a leader, and the secret of their hashes.
-#[derive(Default)]
-pub(in crate::shard) struct Unique {
-    pub(in crate::shard) keys: UniqueKeys,
-    secret: RandomState,
-}
-
-impl Unique {
-    /// The hash of an item's unique key, if it has one.
-    pub(super) fn key_of(&self, item: Item<'_>) -> Option<UniqueKey> {
-        (!item.unique_key.is_empty())
-            .then(|| [0_u8, 1].map(|half| self.secret.hash_one((half, &item.unique_key))))
-    }
-
-    /// Records the keys of an applied entry, whose first message has the position `first`.
-    pub(in crate::shard) fn stored(
-        &mut self,
-        state: &State,
-        dispatch: &mut Dispatch,
-        queue: QueueId,
-        first: Seq,
-        items: &[UniqueItem],
-    ) {
-        for item in items {
-            let queue = state.queue(queue).expect("it has just got messages");
-            let seq = first + u64::from(item.at);
-            let previous = self.keys.last(queue.id, item.key).map(|(_, seq)| seq);
-            dispatch.add_copy(queue, item.key, previous, seq);
-            self.keys.stored(queue, item.key, item.id, seq);
-        }
-    }
-}
-
-/// A message of an entry that has a unique key.
-#[derive(Debug)]
-pub(in crate::shard) struct UniqueItem {
-    pub(in crate::shard) key: UniqueKey,
-    pub(in crate::shard) id: MessageId,
-    /// Its position relative to the entry's first message.
-    pub(in crate::shard) at: u32,
-}
-
 /// The effect that these options, and the message that it replaces, have on an admitted item.
 pub(super) struct RelatedItem {
     /// When it falls due. That may be now or earlier.
     pub(super) due: Millis,
     pub(super) relation: NewRelation,
-    pub(super) unique_key: Option<UniqueKey>,
     /// Whether it is a part that no message waits for.
     pub(super) is_late: bool,
     /// The outcome of its parts, if it waits for any and is due at once.
@@ -98,23 +55,13 @@ pub(super) struct RelatedItem {
 impl RelatedItem {
     /// Makes the item visible to the admission of later publishes. Call it after the item has taken
     /// over its delay key.
-    pub(super) fn note(
-        &self,
-        pending: &mut Pending,
-        queue: QueueId,
-        item: Item<'_>,
-        id: MessageId,
-        properties: Properties,
-    ) {
+    pub(super) fn note(&self, pending: &mut Pending, queue: QueueId, item: Item<'_>) {
         if self.relation.latest != 0 || self.relation.set.is_some() {
             pending.set_holder_relation(
                 queue,
                 &item.delay_key,
                 Holder { latest: self.relation.latest, set: self.relation.set.clone() },
             );
-        }
-        if let Some(key) = self.unique_key {
-            pending.add_unique(queue, key, id, properties);
         }
         if let Some(part) = &self.relation.part {
             pending.add_part(queue, part);
@@ -132,10 +79,13 @@ impl RelatedItem {
 /// Whether an item has one of these options.
 #[inline]
 pub(super) fn are_used(item: Item<'_>) -> bool {
-    item.max_delay_ms.is_some()
-        || !item.unique_key.is_empty()
-        || item.parts.is_some()
-        || item.part.is_some()
+    !item.unique_key.is_empty() || has_relation(item)
+}
+
+/// Whether an item has one of these options that the state stores as a relation.
+#[inline]
+fn has_relation(item: Item<'_>) -> bool {
+    item.max_delay_ms.is_some() || item.parts.is_some() || item.part.is_some()
 }
 
 /// Returns an upper bound for the encoded size of these options in a batch.
@@ -143,6 +93,7 @@ pub(super) fn are_used(item: Item<'_>) -> bool {
 pub(super) fn batch_bytes(item: Item<'_>) -> usize {
     item.parts.as_ref().map_or(0, |parts| RELATION_BYTES + parts.group.len() + parts.ended.len())
         + item.part.as_ref().map_or(0, |part| RELATION_BYTES + part.delay_key.len())
+        + if item.unique_key.is_empty() { 0 } else { UNIQUENESS_BYTES + item.unique_key.len() }
 }
 
 /// Appends the headers with the outcome of the parts to a stored message. Returns the bytes that
@@ -164,7 +115,7 @@ pub(super) fn append_tally(stored: &mut Vec<u8>, tally: PartTally) -> u32 {
 
 impl Shard {
     /// Decides on an item that has one of these options. `plain` is the decision without them.
-    #[cold]
+    #[inline(never)]
     pub(super) fn admit_related(
         &self,
         pending: &Pending,
@@ -195,20 +146,13 @@ impl Shard {
         }
 
         // A duplicate takes no space, so it is detected regardless of the queue's limits.
-        if let Some(key) = self.leader.unique.key_of(item) {
-            if self.wanted_due(queue, item, now) > now {
-                return Err(invalid(
-                    "a message with a unique key cannot be delayed; use a delay key, or the delay \
-                     0 if the queue delays its messages",
-                ));
+        if let Some(key) = UniqueKey::of(&item.unique_key) {
+            if let Some((id, _)) = pending.unique(queue.id, key) {
+                return Ok(Admission::DuplicateOfPending { id });
             }
-            return match (
-                pending.unique(queue.id, key),
-                self.leader.unique.keys.waiting(&self.leader.dispatch, queue, now, key),
-            ) {
-                (Some((id, _)), _) => Ok(Admission::DuplicateOfPending { id }),
-                (None, Some((id, seq))) => Ok(Admission::Duplicate { id, seq: Some(seq) }),
-                (None, None) => plain,
+            return match self.leader.dispatch.key_holder(queue, now, key) {
+                Some(holder) => Ok(Admission::Duplicate { id: holder.id(), seq: holder.seq() }),
+                None => plain,
             };
         }
 
@@ -218,7 +162,7 @@ impl Shard {
         }
     }
 
-    /// Resolves the options of an admitted item. Returns `None` if it has none of them, and no
+    /// Resolves the options of an admitted item. Returns `None` if it has neither a relation nor a
     /// delay key.
     #[inline]
     pub(super) fn related_item(
@@ -229,7 +173,7 @@ impl Shard {
         now: Millis,
         id: MessageId,
     ) -> Option<Box<RelatedItem>> {
-        (are_used(item) || !item.delay_key.is_empty())
+        (has_relation(item) || !item.delay_key.is_empty())
             .then(|| self.build_related_item(pending, queue, item, now, id))
     }
 
@@ -256,13 +200,7 @@ impl Shard {
             true => (NewRelation { latest, set, part }, None),
             false => (NewRelation { latest: 0, set: None, part }, set.map(|set| set.tally())),
         };
-        Box::new(RelatedItem {
-            due,
-            relation,
-            unique_key: self.leader.unique.key_of(item),
-            is_late,
-            tally,
-        })
+        Box::new(RelatedItem { due, relation, is_late, tally })
     }
 
     /// When an item is due by its own delay, or by that of its queue.

@@ -154,7 +154,7 @@ impl Shard {
         self.log.push_moved(
             now,
             Origin::Scheduled(Box::new(run)),
-            vec![MovedMessage { head, stored }],
+            vec![MovedMessage { head, stored, uniqueness: None }],
         );
         Ok(())
     }

@@ -1,21 +1,22 @@
 //! A duplicate by unique key passes its later expiry and its higher priority on to the message that
-//! waits.
+//! holds the key.
 //!
 //! The message keeps its id and payload. A later expiry is changed in place. A higher priority
-//! moves the message to a new position, because groups have already sorted it by its old one.
+//! moves the message to a new position, because groups have already sorted it by its old one. So a
+//! message that has started keeps its priority, and a delayed message keeps both.
 //!
 //! Messages get their positions in the order of the request. So a stored message moves while the
 //! items are written, between the new ones. All other upgrades follow the last item.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use qwerq_core::dispatch::UniqueKey;
 use qwerq_core::entry::{ItemHead, Origin};
+use qwerq_core::options::UniqueUntil;
 use qwerq_core::{
-    Body, MessageId, MessageMeta, Millis, Priority, Properties, QueueId, Seq, stored,
+    Body, MessageId, MessageMeta, Millis, Priority, Properties, QueueId, Seq, UniqueKey, stored,
 };
 
-use super::relations::UniqueItem;
+use super::relations::UNIQUENESS_BYTES;
 use super::{batch_bytes, due_and_expiry};
 use crate::limits::BATCH_ITEM_BYTES;
 use crate::replay::MovedMessage;
@@ -23,7 +24,7 @@ use crate::session::item::priority_of;
 use crate::session::publish::Publish;
 use crate::session::{Item, Items};
 use crate::shard::connections::reply::{ItemReply, PendingOriginal};
-use crate::shard::{Fault, Shard};
+use crate::shard::{Fault, Shard, format};
 
 /// A message that expires within this time is upgraded before the shard continues, so that it
 /// cannot expire while the batch is written.
@@ -64,11 +65,42 @@ struct Upgrade {
     item: usize,
 }
 
+/// The message that holds a unique key, as far as an upgrade needs it.
+#[derive(Clone, Copy)]
+struct Original {
+    id: MessageId,
+    properties: Properties,
+    /// Whether no group has started it, so that it may move.
+    is_waiting: bool,
+}
+
 impl Shard {
+    /// Commits the batch if it ends the lease of a message that holds a key of the publish.
+    ///
+    /// A publish that follows an ack is then no duplicate, even if the ack was not confirmed. To
+    /// free the key before the commit would leave two unfinished messages after a crash.
+    pub(super) fn commit_settling_holders(
+        &mut self,
+        queue: QueueId,
+        publish: &Publish,
+    ) -> Result<(), Fault> {
+        let queue = self.state.queue(queue).expect("just found or created");
+        let dispatch = &self.leader.dispatch;
+        if queue.options.unique_until == UniqueUntil::Started || dispatch.in_flight() == 0 {
+            return Ok(());
+        }
+
+        let keys = queue.messages().unique_keys();
+        let is_settling = publish.items.with_options().any(|(_, item)| {
+            let seq = UniqueKey::of(&item.unique_key).and_then(|key| keys.numbers(key).next());
+            seq.is_some_and(|seq| dispatch.is_settling(queue, seq))
+        });
+        if is_settling { self.commit() } else { Ok(()) }
+    }
+
     /// Returns the indexes of the items that raise the priority of a message from an earlier
     /// request, one for each message. If there are any, the batch is applied first, because moving
     /// a message needs its current state.
-    #[cold]
     pub(super) fn find_raises(
         &mut self,
         queue: QueueId,
@@ -77,9 +109,10 @@ impl Shard {
         let mut keys = BTreeSet::new();
         let mut raises = Vec::new();
         for (index, item) in publish.items.with_options() {
-            let Some(key) = self.leader.unique.key_of(item) else { continue };
-            let Some((_, before)) = self.pending_or_stored_original(queue, key) else { continue };
-            if priority_of(item.priority) > before.priority && keys.insert(key) {
+            let Some(key) = UniqueKey::of(&item.unique_key) else { continue };
+            let Some(original) = self.pending_or_stored_original(queue, key) else { continue };
+            let is_higher = priority_of(item.priority) > original.properties.priority;
+            if is_higher && original.is_waiting && keys.insert(key) {
                 raises.push(index);
             }
         }
@@ -95,7 +128,7 @@ impl Shard {
             for key in keys {
                 let Some((_, seq, _)) = self.original(queue, key) else { continue };
                 let stored_bytes = self.payloads.with(queue, seq, <[u8]>::len)?;
-                bytes += stored_bytes.unwrap_or(0) + 2 * BATCH_ITEM_BYTES;
+                bytes += stored_bytes.unwrap_or(0) + 2 * BATCH_ITEM_BYTES + UNIQUENESS_BYTES;
             }
             if !self.log.has_room(bytes) {
                 raises.clear();
@@ -115,11 +148,11 @@ impl Shard {
         reply: &mut ItemReply,
     ) -> Result<(), Fault> {
         let ItemReply::Duplicate { id, .. } = *reply else { return Ok(()) };
-        let Some(key) = self.leader.unique.key_of(item) else { return Ok(()) };
-        let original = self.original(queue, key).filter(|(first, ..)| *first == id);
-        let Some((_, _, facts)) = original else { return Ok(()) };
+        let Some(key) = UniqueKey::of(&item.unique_key) else { return Ok(()) };
+        let original = self.original(queue, key).filter(|(original, ..)| original.id == id);
+        let Some((original, ..)) = original else { return Ok(()) };
 
-        let wanted = self.upgraded_by(queue, item, facts.properties, now);
+        let wanted = self.upgraded_by(queue, item, original.properties, now);
         *reply = reply_after_upgrade(queue, key, id);
         self.upgrade(now, queue, key, wanted)
     }
@@ -143,13 +176,17 @@ impl Shard {
                 continue;
             };
 
-            let Some(key) = self.leader.unique.key_of(item) else { continue };
+            let Some(key) = UniqueKey::of(&item.unique_key) else { continue };
             let original = self.pending_or_stored_original(queue, key);
-            let Some((_, before)) = original.filter(|(first, _)| *first == id) else { continue };
+            let Some(original) = original.filter(|original| original.id == id) else { continue };
+            let before = original.properties;
 
             let earlier =
                 upgrades.get(&key).copied().unwrap_or(Upgrade { wanted: before, item: index });
-            let after = self.upgraded_by(queue, item, earlier.wanted, now);
+            let mut after = self.upgraded_by(queue, item, earlier.wanted, now);
+            if !original.is_waiting {
+                after.priority = before.priority;
+            }
             if is_significant(before, after, now) {
                 let is_raised = after.priority != earlier.wanted.priority;
                 let item = if is_raised { index } else { earlier.item };
@@ -187,8 +224,10 @@ impl Shard {
         key: UniqueKey,
         wanted: Properties,
     ) -> Result<(), Fault> {
-        let Some((id, seq, facts)) = self.original(queue, key) else { return Ok(()) };
-        let properties = upgraded(facts.properties, wanted.expires_at, wanted.priority);
+        let Some((original, seq, facts)) = self.original(queue, key) else { return Ok(()) };
+        let priority =
+            if original.is_waiting { wanted.priority } else { facts.properties.priority };
+        let properties = upgraded(facts.properties, wanted.expires_at, priority);
         if !is_significant(facts.properties, properties, now) {
             return Ok(());
         }
@@ -205,11 +244,11 @@ impl Shard {
         };
         stored::priority(&mut stored, properties.priority);
 
-        self.make_room(stored.len() + BATCH_ITEM_BYTES)?;
+        self.make_room(stored.len() + BATCH_ITEM_BYTES + UNIQUENESS_BYTES)?;
         let head = ItemHead { size: facts.size, properties, due: 0, dedup: None };
         let origin = Origin::Redriven { from: queue, seqs: vec![seq], to: queue, only: None };
-        self.log.push_moved(now, origin, vec![MovedMessage { head, stored }]);
-        self.log.note_unique_keys(vec![UniqueItem { key, id, at: 0 }]);
+        let uniqueness = Some(format::uniqueness(&self.state, key, original.id));
+        self.log.push_moved(now, origin, vec![MovedMessage { head, stored, uniqueness }]);
         Ok(())
     }
 
@@ -226,21 +265,27 @@ impl Shard {
         upgraded(before, expires_at, priority_of(item.priority))
     }
 
-    /// Returns the message that holds a unique key, even if its batch has not been applied.
-    fn pending_or_stored_original(
-        &self,
-        queue: QueueId,
-        key: UniqueKey,
-    ) -> Option<(MessageId, Properties)> {
-        let stored = || self.original(queue, key).map(|(id, _, facts)| (id, facts.properties));
-        self.leader.pending.unique(queue, key).or_else(stored)
+    /// Returns the message that holds a unique key, even if its batch has not been applied. Returns
+    /// `None` if it is delayed.
+    fn pending_or_stored_original(&self, queue: QueueId, key: UniqueKey) -> Option<Original> {
+        match self.leader.pending.unique(queue, key) {
+            Some((id, properties)) => {
+                Some(Original { id, properties: properties?, is_waiting: true })
+            }
+            None => self.original(queue, key).map(|(original, ..)| original),
+        }
     }
 
-    /// Returns the stored message that holds a unique key. Admission found it unexpired, so the
-    /// time that has passed since then is ignored.
-    fn original(&self, queue: QueueId, key: UniqueKey) -> Option<(MessageId, Seq, MessageMeta)> {
+    /// Returns the stored message that holds a unique key, unless it is delayed, or has outlived
+    /// its expiry while it was running. Admission found a waiting message unexpired, so the time
+    /// that has passed since then is ignored.
+    fn original(&self, queue: QueueId, key: UniqueKey) -> Option<(Original, Seq, MessageMeta)> {
         let queue = self.state.queue(queue)?;
-        let (id, seq) = self.leader.unique.keys.waiting(&self.leader.dispatch, queue, 0, key)?;
-        Some((id, seq, queue.messages().get(seq)?))
+        let holder = self.leader.dispatch.key_holder(queue, 0, key)?;
+        let seq = holder.seq()?;
+        let facts = queue.messages().get(seq)?;
+        let is_waiting = self.leader.dispatch.is_waiting(queue, 0, seq);
+        let original = Original { id: holder.id(), properties: facts.properties, is_waiting };
+        (is_waiting || !facts.is_expired(self.clock.now())).then_some((original, seq, facts))
     }
 }

@@ -174,6 +174,7 @@ impl Screen {
     fn mask_keys(&self, masked: &Masked, message: &mut wire::Delivered) {
         mask_if(masked.covers(&message.ordering_key), &mut message.ordering_key);
         mask_if(masked.covers(&message.delay_key), &mut message.delay_key);
+        mask_if(masked.covers(&message.unique_key), &mut message.unique_key);
         mask_if(self.has_secret_lanes || masked.covers(&message.lane), &mut message.lane);
     }
 

@@ -538,7 +538,10 @@ mod tests {
         find(&mut stepped.shard);
         stepped.send(Command::operation(
             CLIENT,
-            Operation::QueuePurge(wire::QueueName { name: "orders".to_owned() }),
+            Operation::QueuePurge(wire::QueuePurge {
+                name: "orders".to_owned(),
+                ..wire::QueuePurge::default()
+            }),
         ));
         stepped.turn();
         stepped.checkpoint();

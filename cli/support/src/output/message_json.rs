@@ -197,7 +197,8 @@ impl MessageLines {
 
 /// Converts a peeked message to its wire form, from which the JSON objects are built.
 pub fn on_wire(message: &Peeked) -> wire::Delivered {
-    delivered!(message)
+    let unique_key = message.unique_key.clone().unwrap_or_default();
+    wire::Delivered { unique_key, ..delivered!(message) }
 }
 
 /// Returns the JSON object for a delayed message of `queue`. `descriptor` is its type, if it has a

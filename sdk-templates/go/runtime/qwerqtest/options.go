@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-// Config applies the max_deliveries, on_failure and delay of the qwerq.toml at path, and returns the
+// Config applies the max_deliveries, on_failure, delay and unique_until of the qwerq.toml at path, and returns the
 // broker. To read the file, it runs qwer-q from the PATH, or the program in QWERQ_BINARY. It fails
 // the test if that fails.
 func (b *Broker) Config(path string) *Broker {

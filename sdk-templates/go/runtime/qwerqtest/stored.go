@@ -184,12 +184,27 @@ func (b *Broker) remove(queue, delayKey, id string) bool {
 // for the same parts. The caller must hold the lock.
 func (b *Broker) original(p *Published) *stored {
 	if p.UniqueKey != "" {
-		return b.newest(p.Queue, func(s *stored) bool { return s.UniqueKey == p.UniqueKey && s.state == waiting && s.attempt == 1 })
+		holdsKey := (*stored).isUnstarted
+		if b.options.get(p.Queue, "", "unique_until") == "finished" {
+			holdsKey = (*stored).isUnfinished
+		}
+		return b.newest(p.Queue, func(s *stored) bool { return s.UniqueKey == p.UniqueKey && holdsKey(s) })
 	}
 	if s := b.holderOf(p.Queue, p.DelayKey, ""); s != nil && s.Parts != nil && p.Parts != nil && *s.Parts == *p.Parts && s.PartsGroup == p.PartsGroup {
 		return s
 	}
 	return nil
+}
+
+// isUnstarted reports whether the message is delayed, or waits for its first attempt.
+func (s *stored) isUnstarted() bool {
+	return s.state == delayed || s.state == waiting && s.attempt == 1
+}
+
+// isUnfinished reports whether any group has yet to settle the message.
+func (s *stored) isUnfinished() bool {
+	hasEnded := s.state == finished || s.state == deadLetter || s.state == removed
+	return !hasEnded || slices.ContainsFunc(s.copies, (*stored).isUnfinished)
 }
 
 // savepoint returns a function that restores the messages and keys as they are now, so that a refused
@@ -221,7 +236,7 @@ func (b *Broker) store(queue string, item fields) []byte {
 	if !item.has(5) && !item.has(6) {
 		isLater = b.options.number(queue, "", "delay_ms") > 0
 	}
-	if wrong := contradiction(s, item, isLater); wrong != "" {
+	if wrong := contradiction(s, item); wrong != "" {
 		return bytes(nil, 5, refusal(codeInvalidArgument, "invalid-argument", wrong))
 	}
 
@@ -261,12 +276,12 @@ func (b *Broker) store(queue string, item fields) []byte {
 }
 
 // contradiction describes the options that no broker accepts together, or returns "".
-func contradiction(s *stored, item fields, isDelayed bool) string {
+func contradiction(s *stored, item fields) string {
 	switch {
 	case item.has(13) && (s.DelayKey == "" || s.Parts != nil):
 		return "MaxDelay needs a delay key, and cannot be combined with parts"
-	case s.UniqueKey != "" && (isDelayed || s.DelayKey != "" || s.PartIndex != nil):
-		return "a unique key cannot be combined with a delay, a delay key or parts"
+	case s.UniqueKey != "" && (s.DelayKey != "" || s.PartIndex != nil):
+		return "a unique key cannot be combined with a delay key or parts"
 	case s.Parts != nil && (s.DelayKey == "" || s.Delay == 0 && !item.has(6) || *s.Parts > partsMax):
 		return "a message waits for at most 100,000 parts, and needs a delay key and a deadline"
 	}

@@ -117,6 +117,7 @@ class Admin:
         keep_finished_bytes: int | None = None,
         find_by: str | None = None,
         on_incompatible: str | None = None,
+        unique_until: str | None = None,
     ) -> QueueInfo:
         """Creates a queue, or succeeds if it already exists with the same options.
 
@@ -145,6 +146,7 @@ class Admin:
             keep_finished_bytes=keep_finished_bytes,
             find_by=find_by,
             on_incompatible=on_incompatible,
+            unique_until=unique_until,
         )
         message = QueueCreate(name, options)
         info = await self.ask(

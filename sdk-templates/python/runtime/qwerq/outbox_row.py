@@ -72,10 +72,8 @@ def _options(options: Mapping[str, Any]) -> dict[str, object]:
         raise invalid(
             "max_delay only applies to messages that can be replaced; give a delay_key too"
         )
-    if "unique_key" in stored and any(
-        stored.get(name) for name in ("delay_ms", "deliver_at_ms", "delay_key")
-    ):
-        raise invalid("a message with a unique_key cannot be delayed; use a delay_key instead")
+    if "unique_key" in stored and stored.get("delay_key"):
+        raise invalid("the message has a unique_key and a delay_key; give one of them")
     return stored
 
 

@@ -71,10 +71,10 @@ class PublishOptions(TypedDict, total=False):
     Requires a `delay_key`.
     """
     unique_key: str | None
-    """Skips the publish as a duplicate if a message with this key is still waiting.
+    """Skips the publish as a duplicate while another message holds this key.
 
-    The key is free again once any group starts on that message. At most 1,024 bytes. Cannot be
-    combined with a delay.
+    That message holds it until it has started or finished, as the queue's `unique_until` says. At
+    most 1,024 bytes. Cannot be combined with a delay key.
     """
     parts: Parts | None
     """Makes this a fan-in message; normally set by `Queue.publish_parts`.

@@ -151,7 +151,8 @@ class StandIn:
         payload. Other calls fail with `no-responders`, except during `serving`. `hooks` are
         installed on the client.
 
-        `config` is the path of a qwerq.toml whose `max_deliveries`, `on_failure` and `delay` apply.
+        `config` is the path of a qwerq.toml whose `max_deliveries`, `on_failure`, `delay` and
+        `unique_until` apply.
         To read it, this runs `qwer-q` from the PATH, or the program in `QWERQ_BINARY`, and raises
         `RuntimeError` if that fails.
 

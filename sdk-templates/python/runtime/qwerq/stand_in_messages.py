@@ -183,8 +183,8 @@ class Messages:
             is_delayed = int(self.options.get(queue, "delay_ms") or 0) > 0
         if sent.max_delay is not None and (not sent.delay_key or sent.parts is not None):
             raise invalid("max_delay needs a delay key, and cannot be combined with parts")
-        if sent.unique_key and (is_delayed or sent.delay_key or sent.part is not None):
-            raise invalid("a unique key cannot be combined with a delay, a delay key or parts")
+        if sent.unique_key and (sent.delay_key or sent.part is not None):
+            raise invalid("a unique key cannot be combined with a delay key or parts")
         if sent.parts is not None and (
             not sent.delay_key or (item.delay_ms is None and item.deliver_at_ms is None)
         ):
@@ -400,15 +400,20 @@ class Messages:
         """The message of which this one is a duplicate."""
         if sent.unique_key:
             kept = self._by_unique_key.get((sent.queue, sent.unique_key))
-            return (
-                kept if kept is not None and kept.state == "waiting" and kept.attempt == 1 else None
-            )
+            return kept if kept is not None and self._holds_unique_key(kept) else None
         holder = self._holder(sent.queue, sent.delay_key)
         return (
             holder
             if holder is not None and sent.parts is not None and holder.sent.parts == sent.parts
             else None
         )
+
+    def _holds_unique_key(self, kept: Kept) -> bool:
+        if kept.state == "delayed":
+            return True
+        if self.options.get(kept.sent.queue, "unique_until") == "finished":
+            return any(one.is_unsettled for one in _with_copies([kept]))
+        return kept.state == "waiting" and kept.attempt == 1
 
     def _waiting_for(self, queue: str, part: Part) -> Kept | None:
         """Returns a part's fan-in message, or None if it has stopped waiting."""

@@ -75,7 +75,7 @@ def test_a_row_has_the_queue_the_contract_the_id_the_payload_and_the_options() -
         ({"delay": 1, "deliver_at": datetime.now().astimezone()}, "give one of them"),
         ({"deliver_at": datetime.now()}, "no time zone"),
         ({"max_delay": 1}, "delay_key"),
-        ({"unique_key": "u", "delay": 1}, "cannot be delayed"),
+        ({"unique_key": "u", "delay_key": "d"}, "unique_key and a delay_key"),
     ],
 )
 def test_what_a_broker_or_postgresql_would_refuse_is_refused_before_the_insert(

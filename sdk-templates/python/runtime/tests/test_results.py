@@ -204,7 +204,7 @@ def test_the_stand_in_has_unique_keys_and_parts(run: Run) -> None:
             stand_in.progress(stand_in.published.pop(), 1)
             assert not (await queue.publish(b"u", unique_key="k")).duplicate
             wrong: list[qwerq.PublishOptions] = [
-                {"unique_key": "k", "delay": 1},
+                {"unique_key": "k", "delay_key": "d"},
                 {"max_delay": 1},
                 {"parts": qwerq.Parts(1 << 32)},
             ]

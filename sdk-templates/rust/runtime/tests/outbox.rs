@@ -47,7 +47,7 @@ fn a_row_that_the_broker_or_postgresql_would_refuse_fails_before_the_insert() {
         ((0..65).fold(options(), |options, at| options.header(at.to_string(), "")), "65 headers"),
         (options().delay(second).deliver_at(SystemTime::now()), "give one of them"),
         (options().max_delay(second), "give a delay_key"),
-        (options().unique_key("u").delay(second), "cannot be delayed"),
+        (options().unique_key("u").delay_key("d"), "unique_key and a delay_key"),
     ];
     for (options, expected) in cases {
         let refused = OUTBOX.row_with(&String::new(), options).expect_err(expected).to_string();

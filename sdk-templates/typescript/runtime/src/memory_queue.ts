@@ -173,7 +173,7 @@ export class MemoryQueue {
 
   /** Stores a message behind the others, unless it is a duplicate. A delayed one waits for `makeDue`, or for its parts. */
   add(content: Content, { idempotencyKey: key, uniqueKey, isDelayed, parts, ended }: Adding): Added {
-    const known = this.#keys.get(key) ?? this.#unbegun(uniqueKey) ?? this.#sameSet(content.delayKey, parts);
+    const known = this.#keys.get(key) ?? this.#uniqueHolder(uniqueKey) ?? this.#sameSet(content.delayKey, parts);
     if (known !== undefined) {
       return { ...known, duplicate: true };
     }
@@ -193,9 +193,23 @@ export class MemoryQueue {
     return { ...added, replaced };
   }
 
-  #unbegun(uniqueKey: string): Added | undefined {
+  /** Returns the message that makes a publish with this unique key a duplicate. */
+  #uniqueHolder(uniqueKey: string): Added | undefined {
     const known = this.#unique.get(uniqueKey);
-    return [...this.#jobs.values()].some((jobs) => jobs[Number(known?.seq)]?.isBegun) ? undefined : known;
+    if (known === undefined || [...this.#delayed.values()].some(({ content }) => content.id === known.id)) {
+      return known;
+    }
+
+    // A delayed message has got its position since, unless it was cancelled.
+    const seq = known.seq ?? this.#messages.find(({ id }) => id === known.id)?.seq;
+    if (seq === undefined) {
+      return undefined;
+    }
+
+    const jobs = [...this.#jobs.values()].map((ofGroup) => ofGroup[Number(seq)]);
+    const isFinished = jobs.length > 0 && jobs.every((job) => job?.end !== undefined);
+    const isFree = this.#options.get(this.name, "unique_until") === "finished" ? isFinished : jobs.some((job) => job?.isBegun);
+    return isFree ? undefined : { id: known.id, seq };
   }
 
   #sameSet(delayKey: string, parts: Parts | undefined): Added | undefined {

@@ -50,8 +50,8 @@ function checkItem(queue: MemoryQueue, item: PublishItem): boolean {
   if (item.maxDelayMs !== undefined && (delayKey === "" || parts !== undefined)) {
     throw invalid("a longest delay needs a delay key, and cannot go with parts");
   }
-  if (uniqueKey !== "" && (isDelayed || delayKey !== "" || part !== undefined)) {
-    throw invalid("a unique key cannot go with a delay, a delay key or parts");
+  if (uniqueKey !== "" && (delayKey !== "" || part !== undefined)) {
+    throw invalid("a unique key cannot go with a delay key or parts");
   }
   if (parts !== undefined && (delayKey === "" || (item.delayMs ?? item.deliverAtMs) === undefined || parts.count > PARTS_MAX)) {
     throw invalid(`a message waits for at most ${PARTS_MAX} parts, and needs a delay key and a deadline`);

@@ -61,8 +61,8 @@ function optionsOf(given: OutboxOptions): object {
   if (options.max_delay_ms !== undefined && options.delay_key === undefined) {
     throw invalid("maxDelayMs limits how long replacements put a message off; give a delayKey too");
   }
-  if (options.unique_key !== undefined && (options.delay_ms || options.deliver_at_ms || options.delay_key)) {
-    throw invalid("a message with a uniqueKey cannot be delayed; use a delayKey instead");
+  if (options.unique_key !== undefined && options.delay_key) {
+    throw invalid("the message has a uniqueKey and a delayKey; give one of them");
   }
   return options;
 }

@@ -36,7 +36,7 @@ export interface PublishOptions {
   delayKey?: string;
   /** With a `delayKey`: the message is due after so long at the latest, however often it is replaced. The first publish fixes that time. */
   maxDelayMs?: number;
-  /** The publish is a duplicate while a message with this key waits and no group has begun it. At most 1,024 bytes. It cannot have a delay. */
+  /** The publish is a duplicate until the message with this key has started or finished, as the queue's `unique_until` says. At most 1,024 bytes. */
   uniqueKey?: string;
   /** The message waits for parts. It needs a `delayKey`, and a delay as its deadline. `publishParts` sets this. */
   parts?: Parts;

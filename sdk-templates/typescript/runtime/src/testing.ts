@@ -80,7 +80,7 @@ export interface TestBrokerOptions {
   /** The number of attempts in queues that declare none. Defaults to 30. */
   maxDeliveries?: number;
   /**
-   * The path of a qwerq.toml whose `max_deliveries`, `on_failure` and `delay` apply. The file is read with `qwer-q`
+   * The path of a qwerq.toml whose `max_deliveries`, `on_failure`, `delay` and `unique_until` apply. The file is read with `qwer-q`
    * from the PATH, or with the program in `QWERQ_BINARY`. If that fails, so does `connect`.
    */
   config?: string;

@@ -43,7 +43,7 @@ test("what_a_broker_or_postgresql_would_refuse_is_refused_before_the_insert", as
     [{ deliverAt: new Date(Number.NaN) }, /deliverAt is NaN/],
     [{ delayMs: 1, deliverAt: new Date() }, /give one of them/],
     [{ maxDelayMs: 1 }, /give a delayKey/],
-    [{ uniqueKey: "u", delayMs: 1 }, /cannot be delayed/],
+    [{ uniqueKey: "u", delayKey: "d" }, /uniqueKey and a delayKey/],
   ];
   const { heard, execute } = listener();
   for (const [options, expected] of cases) {

@@ -150,7 +150,7 @@ test("the_broker_for_tests_has_unique_keys_and_parts", async () => {
   assert.deepEqual([await isDuplicate(), await isDuplicate()], [false, true]);
   (await client.fetch("u"))[0]?.nack();
   assert.equal(await isDuplicate(), false);
-  for (const wrong of [{ uniqueKey: "k", delayMs: 1 }, { maxDelayMs: 1 }, { parts: { count: 1 } }, { parts: { count: 0.5 } }, { uniqueKey: "k".repeat(1025) }]) {
+  for (const wrong of [{ uniqueKey: "k", delayKey: "d" }, { maxDelayMs: 1 }, { parts: { count: 1 } }, { parts: { count: 0.5 } }, { uniqueKey: "k".repeat(1025) }]) {
     await assert.rejects(client.publish("u", BYTE, wrong), { code: "invalid-argument" });
   }
 

@@ -6,12 +6,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::dispatch::context::Context;
 use crate::dispatch::select::group_dispatch::GroupDispatch;
 use crate::ids::Seq;
-
-/// A hash of a unique key. The caller keys it with a secret, so that no publisher can make two keys
-/// collide.
-pub type UniqueKey = [u64; 2];
+use crate::messages::unique_keys::UniqueKey;
 
 /// The unsettled messages of a group that share a unique key with another message.
 #[derive(Debug, Default)]
@@ -73,6 +71,17 @@ impl GroupDispatch {
             set.count += u64::from(self.copies.keys.insert(seq, key).is_none());
             if self.leased.contains_key(&seq) {
                 set.leased = Some(seq);
+            }
+        }
+    }
+
+    /// Finds the copies among a group's stored messages. Its leases must be restored first.
+    pub(crate) fn restore_copies(&mut self, Context { queue, group, .. }: Context<'_>) {
+        let keys = queue.messages().unique_keys();
+        for key in keys.shared_keys() {
+            let mut previous = None;
+            for seq in keys.numbers(key).filter(|seq| !group.is_settled(*seq)) {
+                self.add_copy(key, previous.replace(seq), seq);
             }
         }
     }

@@ -10,19 +10,24 @@
 //! | extensions, in format 9 | a 0 and a list of `extension.rs`, if a stored message has one |
 //! | lanes and priorities, in format 4 | runs that cover the stored messages: how many messages, the lane in 8 bytes, the priority |
 //!
+//! The extension with the unique keys, in format 14, has their number, and for each its position,
+//! its hash and its message's id.
+//!
 //! The last part is there only while a stored message has a lane or a priority. Without it the row
 //! has the first format.
 
 use super::Chunk;
 use crate::encoding::codec::{DecodeError, Decoder, put_varint};
 use crate::encoding::extension;
+use crate::ids::Seq;
 use crate::messages::CHUNK;
 use crate::messages::find::{self, FindHashes};
 use crate::messages::properties::{Priority, Properties};
+use crate::messages::unique_keys::{self, UniqueKeys, Uniqueness};
 
 impl Chunk {
-    /// Appends the chunk's row.
-    pub(in crate::messages) fn encode(&self, out: &mut Vec<u8>) {
+    /// Appends the chunk's row, with its share of the queue's unique keys.
+    pub(in crate::messages) fn encode(&self, unique_keys: &UniqueKeys, out: &mut Vec<u8>) {
         put_varint(out, self.length as u64);
         put_varint(out, self.base_time);
         for at in 0..self.length {
@@ -48,23 +53,18 @@ impl Chunk {
         for expiry in self.by_position(&self.expiries, expiries) {
             put_varint(out, expiry);
         }
-        if self.has_find_hashes() {
-            out.extend_from_slice(&[extension::MARK, find::EXTENSION]);
-            for at in self.stored() {
-                out.extend_from_slice(&self.properties(self.slot(at)).find.number().to_le_bytes());
-            }
-            out.push(extension::MARK);
-        }
+        self.encode_extensions(unique_keys, out);
 
         if self.last_with_lane_or_priority().is_some() {
             self.encode_lanes_and_priorities(out);
         }
     }
 
-    /// Decodes the row of the chunk with this number.
+    /// Decodes the row of the chunk with this number, and adds its keys to `unique_keys`.
     pub(in crate::messages) fn decode(
         number: u64,
         from: &mut Decoder<'_>,
+        unique_keys: &mut UniqueKeys,
     ) -> Result<Chunk, DecodeError> {
         let length = from.count("chunk length")?;
         if length as u64 > CHUNK {
@@ -97,10 +97,12 @@ impl Chunk {
             chunk.note_expiry(expiry);
         }
 
+        let mut keys = Vec::new();
         if from.clone().byte() == Ok(extension::MARK) {
             from.byte()?;
             extension::read_all(from, |tag, from| match tag {
                 find::EXTENSION => chunk.decode_find_hashes(from).map(|()| true),
+                unique_keys::EXTENSION => chunk.decode_unique_keys(from, &mut keys).map(|()| true),
                 _ => Ok(false),
             })?;
         }
@@ -109,6 +111,11 @@ impl Chunk {
             chunk.decode_lanes_and_priorities(from)?;
         }
         chunk.narrow_if_full();
+
+        // A repair continues after a damaged row, which must leave no key behind.
+        for (seq, uniqueness) in keys {
+            unique_keys.insert(seq, uniqueness);
+        }
         Ok(chunk)
     }
 
@@ -119,6 +126,50 @@ impl Chunk {
             .filter(|slot| self.properties(*slot).has_lane_or_priority())
             .map(|slot| self.position(slot))
             .find(|at| self.present.has(*at))
+    }
+
+    /// Appends the list of extensions, unless no stored message has one.
+    fn encode_extensions(&self, unique_keys: &UniqueKeys, out: &mut Vec<u8>) {
+        let first = self.number * CHUNK;
+        let keys = || unique_keys.within(first..first + CHUNK).filter(|(_, key)| key.is_durable);
+        let key_count = keys().count();
+        let has_find_hashes = self.has_find_hashes();
+        if key_count == 0 && !has_find_hashes {
+            return;
+        }
+
+        out.push(extension::MARK);
+        if has_find_hashes {
+            out.push(find::EXTENSION);
+            for at in self.stored() {
+                out.extend_from_slice(&self.properties(self.slot(at)).find.number().to_le_bytes());
+            }
+        }
+        if key_count > 0 {
+            out.push(unique_keys::EXTENSION);
+            put_varint(out, key_count as u64);
+            for (seq, uniqueness) in keys() {
+                put_varint(out, seq - first);
+                uniqueness.encode(out);
+            }
+        }
+        out.push(extension::MARK);
+    }
+
+    /// Reads the unique keys into `keys`, each with the sequence number of its message.
+    fn decode_unique_keys(
+        &self,
+        from: &mut Decoder<'_>,
+        keys: &mut Vec<(Seq, Uniqueness)>,
+    ) -> Result<(), DecodeError> {
+        for _ in 0..from.count("unique keys")? {
+            let at = from.varint()?;
+            if !usize::try_from(at).is_ok_and(|at| at < self.length && self.present.has(at)) {
+                return Err(DecodeError::Invalid { field: "position of a unique key", value: at });
+            }
+            keys.push((self.number * CHUNK + at, Uniqueness::decode(from)?));
+        }
+        Ok(())
     }
 
     /// Whether a stored message has hashes for `find`.

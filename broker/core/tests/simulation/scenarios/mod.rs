@@ -14,3 +14,4 @@ mod runs;
 mod schedules;
 mod streams;
 mod together;
+mod unique_keys;

@@ -13,12 +13,14 @@ use qwerq_contracts::Unknown;
 use qwerq_core::dispatch::Reason;
 use qwerq_core::entry::{ItemHead, MESSAGES_PER_ENTRY_MAX, Origin};
 use qwerq_core::stored::{self, Content, key_hash, split_attachment};
-use qwerq_core::{Body, GroupId, MessageId, NewMessage, Properties, Queue, QueueId, Seq, Space};
+use qwerq_core::{
+    Body, GroupId, MessageId, NewMessage, Properties, Queue, QueueId, Seq, Space, UniqueKey,
+};
 use qwerq_proto::error_kind::{ErrorKind, Tally};
 use qwerq_proto::{ErrorCode, name, secret, wire};
 
 use super::redrive_cursors::Continuation;
-use super::stream_copies;
+use super::{stream_copies, unique_keys};
 use crate::dead_letter::{
     CONTRACT_QUEUE, ERROR, FAILED_AT, GROUP, PAYLOAD_IS_INTACT, REASON, SOURCE_QUEUE, SOURCE_SEQ,
 };
@@ -239,11 +241,12 @@ impl Admin<'_> {
         }
     }
 
-    /// Forgets the idempotency keys of the dead letters in `dlq`. Skips those older than the
-    /// deduplication window, and reads a bounded number.
+    /// Forgets the idempotency keys of the dead letters in `dlq` below `end`. Skips those older than
+    /// the deduplication window, and reads a bounded number.
     pub(in crate::shard::admin) fn forget_keys_of_dead_letters(
         &mut self,
         dlq: QueueId,
+        end: Seq,
     ) -> Result<(), Fault> {
         let dead_letters = self.view.state.queue(dlq).expect("just looked up");
         let Some(source) =
@@ -260,7 +263,7 @@ impl Admin<'_> {
         let mut next = dead_letters.messages().first_since(since);
         let mut messages = BTreeSet::new();
         for _ in 0..KEYS_FORGOTTEN_MAX {
-            let Some(seq) = next else { break };
+            let Some(seq) = next.filter(|seq| *seq < end) else { break };
             next = self.view.state.queue(dlq).expect("just looked up").messages().next_at(seq + 1);
             let source = |stored: &[u8]| {
                 source_of(
@@ -291,6 +294,7 @@ impl Admin<'_> {
             .and_then(|queue| queue.messages().get(seq))
             .expect("the caller has just read it");
         let known = message.payload.len()
+            + message.unique_key.len()
             + message
                 .headers
                 .iter()
@@ -374,22 +378,26 @@ impl Admin<'_> {
             payload: &dead_letter.payload,
         };
         content.encode(&mut stored);
+        let unique_key = unique_keys::key_in(queue, dead_letter);
+        stored::unique_key(&mut stored, unique_key);
 
         let find = hashes_in(self.view.deps, queue, &stored);
         let properties =
             Properties { lane: key_hash(&lane), priority, expires_at: 0, find, ..properties };
         self.planner().check_reaches_a_group(queue, only, &stored)?;
+        let key = UniqueKey::of(unique_key);
+        key.map_or(Ok(()), |key| self.check_key_is_free(queue, key))?;
         self.admit(to, &message, id)?;
+        let uniqueness = key.map(|key| self.take_key(queue, only, key, id, properties));
         if let Some(warning) = warning {
             self.note_broken_rule(to, &warning, &dead_letter.payload);
         }
 
         let added: usize = added.iter().map(|(name, value)| name.len() + value.len()).sum();
-        let size = u32::try_from(size + attachment.len() + added).expect("a message fits a frame");
-        Ok((
-            only,
-            MovedMessage { head: ItemHead { size, properties, due: 0, dedup: None }, stored },
-        ))
+        let size = size + attachment.len() + unique_key.len() + added;
+        let size = u32::try_from(size).expect("a message fits a frame");
+        let head = ItemHead { size, properties, due: 0, dedup: None };
+        Ok((only, MovedMessage { head, stored, uniqueness }))
     }
 
     /// Records that a redriven payload violates a rule which its target queue only warns about.

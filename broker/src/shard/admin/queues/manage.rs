@@ -1,7 +1,8 @@
-//! Creates, updates, purges and deletes queues.
+//! Creates, updates and deletes queues.
 
+use qwerq_core::options::UniqueUntil;
 use qwerq_core::wire_options::{has_lane_options, merged};
-use qwerq_core::{Body, Queue, QueueId, QueueOptions};
+use qwerq_core::{Body, Format, Queue, QueueId, QueueOptions};
 use qwerq_proto::{ErrorCode, wire};
 
 use super::backoff::with_both_ends;
@@ -73,41 +74,6 @@ impl Committer<'_> {
         self.end_subscriptions();
         Ok(wire::Done::default())
     }
-
-    pub(in crate::shard) fn queue_purge(
-        &mut self,
-        requester: Requester,
-        name: &str,
-    ) -> Handled<wire::Purged> {
-        // Commit first, so that the purge includes all earlier publishes.
-        self.commit()?;
-        let queue = queue_of(self.state(), name)?;
-        let id = queue.id;
-        let messages = queue.stored_messages();
-        let body =
-            Body::Purged { queue: id, to: queue.next_seq(), delayed_to: queue.next_delayed() };
-        self.admin().forget_keys_of_dead_letters(id)?;
-        self.commit_alone(body)?;
-        self.planner().note_removal(requester, name, "a queue was purged");
-        Ok(wire::Purged { messages, next_seq: None, searched: None })
-    }
-
-    pub(in crate::shard) fn records_purge(
-        &mut self,
-        requester: Requester,
-        name: &str,
-    ) -> Handled<wire::Purged> {
-        // Commit first, so that the purge includes the records of all earlier acks.
-        self.commit()?;
-        let Some(stream) = self.state().records(queue_of(self.state(), name)?) else {
-            return Ok(wire::Purged::default());
-        };
-        let messages = stream.messages().count();
-        let body = Body::Purged { queue: stream.id, to: stream.next_seq(), delayed_to: 0 };
-        self.commit_change(body)?;
-        self.planner().note_removal(requester, name, "the records of a queue were purged");
-        Ok(wire::Purged { messages, ..wire::Purged::default() })
-    }
 }
 
 impl Planner<'_> {
@@ -120,6 +86,7 @@ impl Planner<'_> {
         match self.view.state.queue_named(&create.name) {
             None => {
                 let options = changed(&self.view.deps.config.queue_defaults, &given, true)?;
+                self.check_unique_until(&options)?;
                 self.check_dead_letter_queue(&create.name, &options.dead_letter_queue)?;
                 Ok(Some(self.view.state.create_queue(&create.name, options)))
             }
@@ -186,10 +153,24 @@ impl Planner<'_> {
             return Err(ErrorCode::InvalidArgument.with(text));
         }
 
+        self.check_unique_until(&options)?;
         self.check_field_options(queue, &options)?;
         self.check_rules(queue, options.rules)?;
         self.check_dead_letter_queue(&queue.name, &options.dead_letter_queue)?;
         Ok(options)
+    }
+
+    /// Refuses `unique_until = "finished"` until a cluster's gate, because its keys are not stored
+    /// before then.
+    fn check_unique_until(&self, options: &QueueOptions) -> Result<(), wire::Error> {
+        if options.unique_until == UniqueUntil::Started
+            || self.view.state.format() >= Format::UNIQUE_KEYS
+        {
+            return Ok(());
+        }
+        let text = "the cluster cannot keep unique keys until their messages have finished yet; \
+            upgrade all its nodes";
+        Err(ErrorCode::Unsupported.with(text).detail("field", "unique_until"))
     }
 
     /// Shares a queue's validation settings with the connections.
@@ -201,7 +182,7 @@ impl Planner<'_> {
     }
 
     /// Logs who permanently removed data.
-    fn note_removal(&self, requester: Requester, queue: &str, what: &str) {
+    pub(super) fn note_removal(&self, requester: Requester, queue: &str, what: &str) {
         let by =
             self.view.sessions.get(requester.session).map(|session| session.caller.to_string());
         tracing::info!(queue, by, "{what}");

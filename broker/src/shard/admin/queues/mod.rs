@@ -11,3 +11,4 @@ pub(in crate::shard) mod manage;
 mod mode;
 pub(super) mod own_options;
 mod owner;
+mod purge;

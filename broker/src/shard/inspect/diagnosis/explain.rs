@@ -8,11 +8,11 @@
 use std::collections::BTreeMap;
 
 use prost::Message;
-use qwerq_core::dispatch::{GroupKey, Head, Obstacle};
+use qwerq_core::dispatch::{GroupKey, Head, KeyHolder, Obstacle};
 use qwerq_core::stored::{Fields, key_hash};
 use qwerq_core::{Candidates, DelayedKey, MessageId, Probe, Queue, QueueId, Seq, Space};
 use qwerq_proto::mask::MASK;
-use qwerq_proto::{ErrorCode, MESSAGE_ID_BYTES, Opcode, wire};
+use qwerq_proto::{ErrorCode, MESSAGE_ID_BYTES, Opcode, UNIQUE_KEY_BYTES_MAX, wire};
 
 use super::explanation::{DeadLetter, Explainer, finished, with_progress};
 use crate::dead_letter::{GROUP, REASON, SOURCE_QUEUE, SOURCE_SEQ};
@@ -102,20 +102,23 @@ impl View<'_> {
 
         let subjects = usize::from(!request.id.is_empty())
             + usize::from(request.seq.is_some())
-            + usize::from(!request.ordering_key.is_empty());
+            + usize::from(!request.ordering_key.is_empty())
+            + usize::from(!request.unique_key.is_empty());
         if subjects > 1 {
             return Err(ErrorCode::InvalidArgument.with(
-                "ask about a message by its id or its position, or about an ordering key, \
-                    not about several",
+                "ask about a message by its id or its position, about an ordering key or \
+                    about a unique key, not about several",
             ));
         }
 
-        if request.ordering_key.len() > KEY_BYTES_MAX {
-            let text = format!(
-                "an ordering key has at most {KEY_BYTES_MAX} bytes, this one {}",
-                request.ordering_key.len()
-            );
-            return Err(ErrorCode::InvalidArgument.with(text));
+        for (noun, key, max) in [
+            ("an ordering key", &request.ordering_key, KEY_BYTES_MAX),
+            ("a unique key", &request.unique_key, UNIQUE_KEY_BYTES_MAX),
+        ] {
+            if key.len() > max {
+                let text = format!("{noun} has at most {max} bytes, this one {}", key.len());
+                return Err(ErrorCode::InvalidArgument.with(text));
+            }
         }
 
         if !request.id.is_empty() && request.id.len() != MESSAGE_ID_BYTES {
@@ -311,13 +314,61 @@ impl Reader<'_> {
             }
         }
 
-        let mut heads = self.view.heads(id, &search);
-        self.hide_secret_key(id, &search, &mut heads)?;
+        let explanations = if search.request.unique_key.is_empty() {
+            self.explain_found(id, &search)?
+        } else {
+            self.explain_unique_key(id, &mut search)?
+        };
+        Ok(Step::Done(reply::frame(
+            search.requester,
+            Opcode::Explained,
+            &wire::Explained { explanations },
+        )))
+    }
+
+    /// Explains the message that holds the requested unique key, and names it.
+    fn explain_unique_key(
+        &mut self,
+        id: QueueId,
+        search: &mut ExplainJob,
+    ) -> Result<Vec<wire::Explanation>, Fault> {
+        let Some(found) = self.key_holder(id, &search.screen, &search.request.unique_key)? else {
+            let mut text =
+                format!("no message of queue `{}` holds that unique key", search.request.queue);
+            if search.screen.is_masking() {
+                text += ", unless the key comes from a masked field, which needs --reveal";
+            }
+            let cause = Obstacle::NotFound.name().to_owned();
+            return Ok(vec![wire::Explanation { cause, text, ..wire::Explanation::default() }]);
+        };
+        match found.holder {
+            KeyHolder::Queued(_, seq) => search.seq = Some(seq),
+            KeyHolder::Delayed(_, place) => search.delayed = Some(place),
+        }
+
+        let holder = found.holder.id();
+        let mut explanations = self.explain_found(id, search)?;
+        for explanation in &mut explanations {
+            explanation.text = format!("{holder} holds the unique key: {}", explanation.text);
+            explanation.details.insert("id".to_owned(), holder.to_string());
+        }
+        Ok(explanations)
+    }
+
+    /// Builds the explanations of a search that has ended.
+    fn explain_found(
+        &mut self,
+        id: QueueId,
+        search: &ExplainJob,
+    ) -> Result<Vec<wire::Explanation>, Fault> {
+        let mut heads = self.view.heads(id, search);
+        self.hide_secret_key(id, search, &mut heads)?;
         let lanes = self.lanes_of(id, &search.screen, &heads)?;
-        let mut explanations = self.view.explanations(id, &search, &heads, &lanes);
+        let mut explanations = self.view.explanations(id, search, &heads, &lanes);
         let is_about_groups = search.seq.is_none()
             && search.request.id.is_empty()
-            && search.request.ordering_key.is_empty();
+            && search.request.ordering_key.is_empty()
+            && search.request.unique_key.is_empty();
         self.add_next_steps(id, &mut explanations, (&heads, &lanes), is_about_groups)?;
         if let (Some(waiting), [explanation]) = (search.delayed, &mut explanations[..]) {
             let delay_key = self.delay_key(id, &search.screen, waiting)?;
@@ -327,12 +378,7 @@ impl Reader<'_> {
                 explanation,
             );
         }
-
-        Ok(Step::Done(reply::frame(
-            search.requester,
-            Opcode::Explained,
-            &wire::Explained { explanations },
-        )))
+        Ok(explanations)
     }
 
     fn look_at_delayed(

@@ -8,6 +8,7 @@ pub(in crate::shard) mod scan;
 mod status;
 
 use prost::Message;
+use qwerq_core::dispatch::KeyHolder;
 use qwerq_core::options::Mode;
 use qwerq_core::{MessageId, Queue};
 use qwerq_proto::{ErrorCode, FIND_VALUE_BYTES_MAX, Opcode, wire};
@@ -15,6 +16,7 @@ use qwerq_proto::{ErrorCode, FIND_VALUE_BYTES_MAX, Opcode, wire};
 use super::{Reader, View};
 use crate::limits::LISTED_MAX;
 use crate::session::Requester;
+use crate::shard::Fault;
 use crate::shard::connections::reply::{self, Handled};
 use crate::shard::find_field::FindField;
 use crate::shard::jobs::budget::Meter;
@@ -22,7 +24,7 @@ use crate::shard::lookup::queue_of;
 use crate::shard::screen::Screen;
 use crate::timestamp;
 use entries::{Groups, merged, place_in_time};
-use scan::FindJob;
+use scan::{FindJob, Hit, Place, Source};
 
 /// The default number of entries in a reply.
 const FOUND_DEFAULT: usize = 100;
@@ -161,10 +163,12 @@ impl Reader<'_> {
     pub(in crate::shard) fn reply_to_find(
         &mut self,
         job: &FindJob,
+        value: &str,
         max: usize,
         meter: &mut Meter,
     ) -> Handled<wire::Found> {
         let mut hits = job.hits.clone();
+        hits.extend(self.hit_by_unique_key(job, value)?);
         hits.sort_by_key(|hit| std::cmp::Reverse(hit.published_at));
         let mut entries = Vec::new();
         let mut more = job.has_more;
@@ -207,6 +211,18 @@ impl Reader<'_> {
         let records = self.view.records_info(queue);
         let find_by = queue.options.find_by.clone();
         Ok(wire::Found { messages, more: more || surplus > 0, records, find_by, notes })
+    }
+
+    /// Returns the message that holds `value` as its unique key, unless the scan has found it.
+    fn hit_by_unique_key(&mut self, job: &FindJob, value: &str) -> Result<Option<Hit>, Fault> {
+        let Some(found) = self.key_holder(job.queue, &job.screen, value)? else { return Ok(None) };
+        let place = match found.holder {
+            KeyHolder::Queued(_, seq) => Place::Stored(Source::Queue, job.queue, seq),
+            KeyHolder::Delayed(_, key) => Place::Delayed(key),
+        };
+        let published_at = found.published_at;
+        let hit = Hit { place, published_at, matched: "unique-key", bytes: found.bytes };
+        Ok(job.hits.iter().all(|other| other.place != place).then_some(hit))
     }
 }
 

@@ -62,7 +62,7 @@ const SOURCES: [Source; 4] =
     [Source::Queue, Source::NamedDeadLetters, Source::OwnDeadLetters, Source::Records];
 
 /// The location of a message.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Place {
     Delayed(DelayedKey),
     Stored(Source, QueueId, Seq),
@@ -323,8 +323,8 @@ impl Reader<'_> {
     fn conclude(&mut self, job: &FindJob, meter: &mut Meter) -> Result<Step<FindJob>, Fault> {
         let to = job.requester;
         let answered = match &job.purpose {
-            Purpose::Find { max, .. } => self
-                .reply_to_find(job, *max, meter)
+            Purpose::Find { value, max, .. } => self
+                .reply_to_find(job, value, *max, meter)
                 .map(|found| self.view.reply_if_fits(to, Opcode::Found, &found)),
             Purpose::Status { request, .. } => self
                 .status_of(job, request, meter)

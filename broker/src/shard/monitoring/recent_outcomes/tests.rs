@@ -429,7 +429,12 @@ async fn a_pause_hides_the_problem_and_a_purge_ends_it() {
     scene.operate(Operation::Control(wire::Control { change: Some(resume), ..control() })).await;
     assert!(scene.problem().is_some());
 
-    scene.operate(Operation::QueuePurge(wire::QueueName { name: "jobs".to_owned() })).await;
+    scene
+        .operate(Operation::QueuePurge(wire::QueuePurge {
+            name: "jobs".to_owned(),
+            ..wire::QueuePurge::default()
+        }))
+        .await;
     assert_eq!(scene.problem(), None);
     scene.publish(20, 0).await;
     scene.run(5, |_| throws("another bug")).await;

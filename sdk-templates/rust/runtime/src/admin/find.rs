@@ -31,6 +31,7 @@ impl Client {
     /// # Errors
     /// See [`Client::find`].
     pub async fn purge_records(&self, queue: &str) -> Result<u64, Error> {
-        Ok(self.ask(op::RecordsPurge, &wire::QueueName { name: queue.to_owned() }).await?.messages)
+        let request = wire::QueuePurge { name: queue.to_owned(), ..wire::QueuePurge::default() };
+        Ok(self.ask(op::RecordsPurge, &request).await?.messages)
     }
 }

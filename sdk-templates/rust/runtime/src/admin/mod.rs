@@ -236,7 +236,7 @@ impl Client {
     /// # Errors
     /// Fails with `queue-not-found`; see [`Error`].
     pub async fn purge_queue(&self, queue: &str) -> Result<u64, Error> {
-        let request = wire::QueueName { name: queue.to_owned() };
+        let request = wire::QueuePurge { name: queue.to_owned(), ..wire::QueuePurge::default() };
         let response = self.ask(op::QueuePurge, &request).await?;
         Ok(response.messages)
     }

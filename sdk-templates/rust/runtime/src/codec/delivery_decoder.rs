@@ -43,6 +43,7 @@ pub(crate) struct Arrival {
     pub(crate) lane: Option<String>,
     pub(crate) priority: Option<u8>,
     pub(crate) delay_key: Option<String>,
+    pub(crate) unique_key: Option<Box<str>>,
     pub(crate) payload: Bytes,
     pub(crate) warning: String,
     pub(crate) follows: Option<u64>,
@@ -142,6 +143,7 @@ impl Arrival {
                 (16, Value::Varint(flag)) => arrival.last_attempt = flag != 0,
                 (17, Value::Bytes(warning)) => arrival.warning = text(warning)?,
                 (18, Value::Varint(seq)) => arrival.follows = Some(seq),
+                (19, Value::Bytes(key)) => arrival.unique_key = Some(text(key)?.into()),
                 _ => {}
             }
         }
@@ -171,6 +173,7 @@ mod tests {
             lane: Some(message.lane).filter(|lane| !lane.is_empty()),
             priority: message.priority.and_then(|priority| u8::try_from(priority).ok()),
             delay_key: Some(message.delay_key).filter(|key| !key.is_empty()),
+            unique_key: (!message.unique_key.is_empty()).then(|| message.unique_key.into()),
             payload: message.payload,
             warning: message.warning,
             follows: message.follows,
@@ -209,6 +212,7 @@ mod tests {
                 payload: payload.into(),
                 last_attempt: small[0] % 2 == 0,
                 warning: "w".repeat(small[1] as usize % 3),
+                unique_key: "u".repeat(small[0] as usize % 3),
                 follows: numbers[0].checked_sub(numbers[1]),
             },
         )

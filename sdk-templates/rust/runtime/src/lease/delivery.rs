@@ -285,6 +285,8 @@ pub struct Peeked {
     pub priority: u8,
     /// The delay key that the message was published with.
     pub delay_key: Option<String>,
+    /// The unique key that the message was published with.
+    pub unique_key: Option<String>,
 }
 
 impl Peeked {
@@ -300,6 +302,7 @@ impl Peeked {
             lane: arrival.lane,
             priority: arrival.priority.unwrap_or(PRIORITY_DEFAULT),
             delay_key: arrival.delay_key,
+            unique_key: arrival.unique_key.map(String::from),
         }
     }
 }

@@ -202,8 +202,8 @@ impl PublishOptions {
     }
 
     /// Sets a key that makes this publish a [duplicate](Published::duplicate) while another message
-    /// with the key is waiting and no group has started it. At most 1,024 bytes. Cannot be combined
-    /// with a delay or with parts.
+    /// holds the key: until that message has started or finished, as the queue's `unique_until`
+    /// says. At most 1,024 bytes. Cannot be combined with a delay key or with parts.
     #[must_use]
     pub fn unique_key(mut self, key: impl Into<String>) -> PublishOptions {
         self.flow_mut().unique_key = Some(key.into());

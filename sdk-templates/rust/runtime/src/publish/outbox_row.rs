@@ -69,9 +69,6 @@ fn stored_options(options: &PublishOptions) -> Result<String, Error> {
     flow.check()?;
     let is_set = |key: Option<&str>| key.is_some_and(|key| !key.is_empty());
     let has_delay_key = is_set(flow.delay_key.as_deref());
-    let is_delayed = options.delay.is_some_and(|delay| !delay.is_zero())
-        || options.deliver_at.is_some()
-        || has_delay_key;
     if options.delay.is_some() && options.deliver_at.is_some() {
         return Err(invalid("the message has a delay and a deliver_at; give one of them"));
     }
@@ -79,10 +76,8 @@ fn stored_options(options: &PublishOptions) -> Result<String, Error> {
         return Err(invalid("max_delay requires a delay_key; give a delay_key too"));
     }
 
-    if is_set(flow.unique_key.as_deref()) && is_delayed {
-        return Err(invalid(
-            "a message with a unique_key cannot be delayed; use a delay_key instead",
-        ));
+    if is_set(flow.unique_key.as_deref()) && has_delay_key {
+        return Err(invalid("the message has a unique_key and a delay_key; give one of them"));
     }
 
     let mut members = Vec::new();

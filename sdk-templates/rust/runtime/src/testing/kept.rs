@@ -109,6 +109,12 @@ impl Stored {
         matches!(self.jobs[0].stage, Stage::Delayed)
     }
 
+    fn holds_unique_key(&self, is_until_finished: bool) -> bool {
+        let is_unstarted = matches!(self.jobs[0], Job { stage: Stage::Waiting, attempt: 1, .. });
+        let is_unfinished = self.jobs.iter().any(Job::is_unsettled);
+        self.is_delayed() || if is_until_finished { is_unfinished } else { is_unstarted }
+    }
+
     fn set_stage(&mut self, stage: &Stage) {
         for job in &mut self.jobs {
             job.stage = stage.clone();
@@ -204,12 +210,13 @@ impl Kept {
     fn original(&self, outgoing: &Outgoing) -> Option<usize> {
         let flow = outgoing.message.options.flow()?;
         if let Some(key) = &flow.unique_key {
+            let is_until_finished = self.options.is_unique_until_finished(&outgoing.queue);
             return self.messages.iter().position(|stored| {
                 let has_key =
                     stored.outgoing.message.options.get_unique_key() == Some(key.as_str());
                 has_key
                     && stored.outgoing.queue == outgoing.queue
-                    && matches!(stored.jobs[0], Job { stage: Stage::Waiting, attempt: 1, .. })
+                    && stored.holds_unique_key(is_until_finished)
             });
         }
         let parts = flow.parts.as_ref()?;
@@ -276,7 +283,7 @@ impl Kept {
                     || at.is_some_and(|at| at > SystemTime::now())
             }
         };
-        if let Some(text) = contradiction(&outgoing, is_later) {
+        if let Some(text) = contradiction(&outgoing) {
             let error = Some(ErrorCode::InvalidArgument.with(text));
             return wire::PublishResult { error, ..wire::PublishResult::default() };
         }
@@ -653,7 +660,7 @@ pub(super) fn report_queue(queue: &str, group: &str) -> String {
 }
 
 /// Describes the options that no broker accepts together, if the message has them.
-fn contradiction(outgoing: &Outgoing, is_delayed: bool) -> Option<&'static str> {
+fn contradiction(outgoing: &Outgoing) -> Option<&'static str> {
     let options = &outgoing.message.options;
     let has_delay_key = options.get_delay_key().is_some();
     let has_deadline =
@@ -661,10 +668,9 @@ fn contradiction(outgoing: &Outgoing, is_delayed: bool) -> Option<&'static str> 
     let parts = options.get_parts();
     if options.get_max_delay().is_some() && (!has_delay_key || parts.is_some()) {
         Some("max_delay needs a delay key, and cannot be combined with parts")
-    } else if options.get_unique_key().is_some()
-        && (is_delayed || has_delay_key || options.get_part().is_some())
+    } else if options.get_unique_key().is_some() && (has_delay_key || options.get_part().is_some())
     {
-        Some("a unique key cannot be combined with a delay, a delay key or parts")
+        Some("a unique key cannot be combined with a delay key or parts")
     } else if parts.is_some_and(|parts| !has_delay_key || !has_deadline || parts.count > PARTS_MAX)
     {
         Some("a message waits for at most 100,000 parts, and needs a delay key and a deadline")

@@ -49,6 +49,11 @@ impl DeclaredOptions {
         self.get(queue, "on_failure") == Some("drop")
     }
 
+    /// Returns whether the queue's messages hold their unique keys until they have finished.
+    pub(super) fn is_unique_until_finished(&self, queue: &str) -> bool {
+        self.get(queue, "unique_until") == Some("finished")
+    }
+
     /// Returns whether the queue delays messages that have no delay of their own.
     pub(super) fn delays(&self, queue: &str) -> bool {
         self.get(queue, "delay_ms").is_some_and(|ms| ms != "0")

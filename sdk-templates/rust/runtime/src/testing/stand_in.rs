@@ -139,7 +139,7 @@ impl StandIn {
         self
     }
 
-    /// Applies the `max_deliveries`, `on_failure` and `delay` of this qwerq.toml.
+    /// Applies the `max_deliveries`, `on_failure`, `delay` and `unique_until` of this qwerq.toml.
     /// [`StandIn::connect`] runs [`qwer-q`](StandIn::binary) to read the file.
     pub fn config(mut self, path: impl Into<PathBuf>) -> StandIn {
         self.config = Some(path.into());

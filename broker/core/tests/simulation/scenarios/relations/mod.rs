@@ -2,14 +2,15 @@
 //! purges, in overlapping batches with checkpoints and crashes.
 //!
 //! This file plays the shard, `parts.rs` publishes and repeats parts, and `model.rs` has the rules.
-//! The queue `reports` has the messages with delay keys, and `work` has all others.
+//! The queue `reports` has the messages with delay keys, and `work` has all others. Unique keys are
+//! those of a cluster before its gate, which a crash loses.
 
 mod model;
 mod parts;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use qwerq_core::dispatch::{Bounds, GroupKey, Subscribe, UniqueKeys};
+use qwerq_core::dispatch::{Bounds, GroupKey, KeyHolder, Subscribe};
 use qwerq_core::entry::{
     AttemptEnded, Cancelled, Endings, EntryKind, ItemHead, ItemWriter, MOVED_KIND, Origin,
     PUBLISH_KIND, Settle,
@@ -21,6 +22,7 @@ use qwerq_core::{
     SubscriptionKey,
 };
 
+use super::unique_keys::{add_volatile_key, key_of};
 use crate::harness::{Batched, Log, Record, Scenario, encode, seeds};
 use crate::random::Random;
 use model::{Model, OF_ANOTHER_GROUP, Waiting};
@@ -53,7 +55,6 @@ struct World {
     now: Millis,
     state: State,
     dispatch: Dispatch,
-    unique_keys: UniqueKeys,
     /// The model including all pending entries.
     model: Model,
     durable: Model,
@@ -120,7 +121,6 @@ impl World {
             now: 1_000_000,
             state: State::default(),
             dispatch: Dispatch::new(&State::default(), 1),
-            unique_keys: UniqueKeys::default(),
             model: Model::default(),
             durable: Model::default(),
             untouched: BTreeMap::new(),
@@ -256,11 +256,9 @@ impl World {
     fn publish_unique(&mut self) {
         self.names += 1;
         let key = self.dice.below(2);
-        let stored = self
-            .unique_keys
-            .waiting(&self.dispatch, self.queue(WORK), self.now, [key, 0])
-            .map(|(id, _)| id);
-        let first = self.log.pending.unique(WORK, [key, 0]).map(|(id, _)| id).or(stored);
+        let hash = key_of(key);
+        let stored = self.dispatch.key_holder(self.queue(WORK), self.now, hash).map(KeyHolder::id);
+        let first = self.log.pending.unique(WORK, hash).map(|(id, _)| id).or(stored);
         let expected = self.untouched.get(&key).copied().map(id_of);
         assert_eq!(
             first, expected,
@@ -271,13 +269,11 @@ impl World {
         self.note("a duplicate of a stored message", stored.is_some());
         self.note("a duplicate of a pending message", stored.is_none() && first.is_some());
         if first.is_none() {
-            let is_stored = self
-                .unique_keys
-                .last(WORK, [key, 0])
-                .is_some_and(|(_, seq)| self.queue(WORK).messages().has(seq));
+            let is_stored =
+                self.queue(WORK).messages().unique_keys().numbers(hash).next().is_some();
             self.note("a begun message lets another one in", is_stored);
             self.untouched.insert(key, self.names);
-            self.log.pending.add_unique(WORK, [key, 0], id_of(self.names), Properties::PLAIN);
+            self.log.pending.add_unique(WORK, hash, id_of(self.names), None);
             self.publish(WORK, 0, "", NewRelation { latest: 0, set: None, part: None });
             self.log.batch.last_mut().expect("just written").unique = Some((key, self.names));
         }
@@ -536,24 +532,18 @@ impl Scenario for World {
         (&mut self.state, &mut self.log)
     }
 
-    fn apply(&mut self, entry: Entry, written: Written) {
+    fn apply(&mut self, mut entry: Entry, written: Written) {
+        if let Some((key, name)) = written.unique {
+            add_volatile_key(&mut entry, key, id_of(name));
+        }
         let applied = self.state.apply(entry);
         self.dispatch.applied(&self.state, self.now, &applied);
         if let Applied::Moved { origin: Origin::PartsFailed { .. }, to, .. } = &applied {
             assert_eq!(&*self.queue(*to).name, "reports.dlq");
         }
 
-        if let (Applied::Published { first, .. }, Some((key, name))) = (applied, written.unique) {
-            let work = self.state.queue(WORK).expect("it was created");
-            self.unique_keys.stored(work, [key, 0], id_of(name), first);
-        }
-
         self.durable = written.after;
         self.check();
-    }
-
-    fn after_batch(&mut self) {
-        self.unique_keys.tidy(&self.state);
     }
 
     /// Some entries have become durable, but no client received their replies.
@@ -571,7 +561,6 @@ impl Scenario for World {
     fn restart(&mut self) {
         self.dispatch = Dispatch::new(&self.state, 1);
         self.model = self.durable.clone();
-        self.unique_keys = UniqueKeys::default();
         self.untouched.clear();
         self.held.clear();
     }

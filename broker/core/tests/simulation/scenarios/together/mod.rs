@@ -12,8 +12,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use qwerq_core::controls::{Control, LaneException, Pause};
 use qwerq_core::dispatch::{
-    Bounds, DeadLetter, GroupKey, Intervention, Receipt, Redemption, Standing, Subscribe,
-    UniqueKeys,
+    Bounds, DeadLetter, GroupKey, Intervention, KeyHolder, Receipt, Redemption, Standing, Subscribe,
 };
 use qwerq_core::entry::{Cancelled, ItemHead, ItemWriter, Origin, PUBLISH_KIND};
 use qwerq_core::options::{OnExpiry, OnFailure, OnFull, OnUnmatched};
@@ -24,6 +23,7 @@ use qwerq_core::{
     SubscriptionKey,
 };
 
+use super::unique_keys::key_of;
 use crate::harness::{Log, Scenario, seeds};
 use crate::random::Random;
 use acks::Acks;
@@ -44,7 +44,6 @@ struct World {
     now: Millis,
     state: State,
     dispatch: Dispatch,
-    unique_keys: UniqueKeys,
     ledger: Ledger,
     acks: Acks,
     log: Log<Written>,
@@ -102,7 +101,6 @@ impl World {
             now: 1_000_000,
             state: State::default(),
             dispatch: Dispatch::new(&State::default(), 1),
-            unique_keys: UniqueKeys::default(),
             ledger: Ledger::default(),
             acks: Acks::default(),
             log: Log::default(),
@@ -196,7 +194,7 @@ impl World {
                 return;
             }
             self.untouched.insert(key, new.name);
-            self.log.pending.add_unique(WORK, [key, 0], id_of(new.name), Properties::PLAIN);
+            self.log.pending.add_unique(WORK, key_of(key), id_of(new.name), None);
             new.unique_key = Some(key);
         } else {
             let waits_under = if delay_key == "a" { "b" } else { self.any(&["a", "a", "b"]) };
@@ -294,11 +292,9 @@ impl World {
 
     fn is_duplicate(&mut self, key: u64) -> bool {
         let work = self.queue(WORK);
-        let pending = self.log.pending.unique(WORK, [key, 0]).map(|(id, _)| id);
-        let first = pending.or(self
-            .unique_keys
-            .waiting(&self.dispatch, work, self.now, [key, 0])
-            .map(|(id, _)| id));
+        let pending = self.log.pending.unique(WORK, key_of(key)).map(|(id, _)| id);
+        let first =
+            pending.or(self.dispatch.key_holder(work, self.now, key_of(key)).map(KeyHolder::id));
         let is_alive =
             |seq| work.messages().get(seq).is_some_and(|facts| !facts.is_expired(self.now));
         let waits = |name: &Name| {

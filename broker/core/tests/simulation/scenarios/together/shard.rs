@@ -3,7 +3,7 @@
 //!
 //! It makes none of the clients' choices. Read on in `ledger.rs`, which sees each applied entry.
 
-use qwerq_core::dispatch::{DeadLetter, Ending, GroupKey, Reason, UniqueKeys, Verdict};
+use qwerq_core::dispatch::{DeadLetter, Ending, GroupKey, Reason, Verdict};
 use qwerq_core::entry::{
     AttemptEnded, Cancelled, Endings, EntryKind, ItemHead, ItemWriter, MOVED_KIND, Origin, Settle,
 };
@@ -15,6 +15,7 @@ use qwerq_core::{
 use super::ledger::{Meaning, Name, Published, takes};
 use super::{WORK, World, id_of};
 use crate::harness::{Batched, Log, Record, Scenario, encode};
+use crate::scenarios::unique_keys::add_volatile_key;
 
 /// An entry that is not durable yet.
 pub(super) struct Written {
@@ -297,24 +298,16 @@ impl Scenario for World {
         (&mut self.state, &mut self.log)
     }
 
-    fn apply(&mut self, entry: Entry, Written { meaning, .. }: Written) {
+    fn apply(&mut self, mut entry: Entry, Written { meaning, .. }: Written) {
+        if let Meaning::Published(Published { name, unique_key: Some(key), .. }) = &meaning {
+            add_volatile_key(&mut entry, *key, id_of(*name));
+        }
         self.ledger.before(&self.state, &meaning);
         let applied = self.state.apply(entry);
         self.dispatch.applied(&self.state, self.now, &applied);
 
-        if let Applied::Published { first, .. } = &applied
-            && let Meaning::Published(Published { name, unique_key: Some(key), .. }) = &meaning
-        {
-            let work = self.state.queue(WORK).expect("it was created first");
-            self.unique_keys.stored(work, [*key, 0], id_of(*name), *first);
-        }
-
         self.ledger.after(&self.state, &meaning, &applied);
         self.acks.applied(&meaning, &applied);
-    }
-
-    fn after_batch(&mut self) {
-        self.unique_keys.tidy(&self.state);
     }
 
     /// Some of the departed batches have become durable.
@@ -336,7 +329,6 @@ impl Scenario for World {
 
     fn restart(&mut self) {
         self.postponed.clear();
-        self.unique_keys = UniqueKeys::default();
         self.untouched.clear();
         self.commit_alone(Body::Epoch { epoch: self.state.epoch() + 1 });
         self.dispatch = Dispatch::beginning_at(&self.state, 1, self.now);

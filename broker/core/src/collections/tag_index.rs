@@ -1,9 +1,15 @@
 //! A compact hash index from 32 bits of a key's hash, its tag, to the key's address.
 //!
-//! It uses linear probing and grows by half, so an entry takes 10 to 15 bytes. A large index is
-//! partitioned, so that growing never rehashes all entries at once.
+//! It uses linear probing and grows by half, so an entry with a 32-bit address takes 10 to 15 bytes.
+//! A large index is partitioned, so that growing never rehashes all entries at once.
 
-use super::Address;
+use std::fmt::Debug;
+
+/// The location of a key, in a form that the index's owner chooses.
+pub(crate) trait Address: Copy + Eq + Debug {
+    /// A value that is the location of no key.
+    const NONE: Self;
+}
 
 /// An index is a single table up to this many entries.
 const SINGLE_TABLE_MAX: usize = 16_384;
@@ -12,41 +18,49 @@ const SINGLE_TABLE_MAX: usize = 16_384;
 const PARTITIONS: usize = 256;
 
 /// A multimap from tags to addresses.
-#[derive(Debug, Clone, Default)]
-pub(super) struct Index {
-    tables: Vec<Table>,
+#[derive(Debug, Clone)]
+pub(crate) struct TagIndex<A> {
+    tables: Vec<Table<A>>,
     len: usize,
 }
 
-#[derive(Debug, Clone, Default)]
-struct Table {
+#[derive(Debug, Clone)]
+struct Table<A> {
     /// At least one bucket is vacant, which ends every probe.
-    buckets: Box<[Bucket]>,
+    buckets: Box<[Bucket<A>]>,
     len: usize,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Bucket {
+struct Bucket<A> {
     tag: u32,
-    address: Address,
+    address: A,
 }
 
-const VACANT: Bucket = Bucket { tag: u32::MAX, address: Address::MAX };
+impl<A: Address> Bucket<A> {
+    const VACANT: Bucket<A> = Bucket { tag: u32::MAX, address: A::NONE };
+}
 
-impl Index {
-    pub(super) fn len(&self) -> usize {
+impl<A> Default for TagIndex<A> {
+    fn default() -> TagIndex<A> {
+        TagIndex { tables: Vec::new(), len: 0 }
+    }
+}
+
+impl<A: Address> TagIndex<A> {
+    pub(crate) fn len(&self) -> usize {
         self.len
     }
 
     /// Returns the first address with this tag that `is_match` accepts.
     #[inline]
-    pub(super) fn find(&self, tag: u32, is_match: impl Fn(Address) -> bool) -> Option<Address> {
+    pub(crate) fn find(&self, tag: u32, is_match: impl Fn(A) -> bool) -> Option<A> {
         let table = self.tables.get(self.partition(tag))?;
         let at = table.probe(tag, |bucket| bucket.tag == tag && is_match(bucket.address));
-        (table.buckets[at] != VACANT).then(|| table.buckets[at].address)
+        (table.buckets[at] != Bucket::VACANT).then(|| table.buckets[at].address)
     }
 
-    pub(super) fn insert(&mut self, tag: u32, address: Address) {
+    pub(crate) fn insert(&mut self, tag: u32, address: A) {
         if self.tables.is_empty() {
             self.tables = vec![Table::with_room_for(0)];
         } else if self.tables.len() == 1 && self.len == SINGLE_TABLE_MAX {
@@ -59,7 +73,7 @@ impl Index {
     }
 
     /// Removes an entry, which must exist.
-    pub(super) fn remove(&mut self, tag: u32, address: Address) {
+    pub(crate) fn remove(&mut self, tag: u32, address: A) {
         let partition = self.partition(tag);
         self.tables[partition].remove(Bucket { tag, address });
         self.len -= 1;
@@ -83,13 +97,13 @@ impl Index {
     }
 }
 
-impl Table {
-    fn with_room_for(entries: usize) -> Table {
-        Table { buckets: vec![VACANT; entries * 15 / 8 + 4].into(), len: 0 }
+impl<A: Address> Table<A> {
+    fn with_room_for(entries: usize) -> Table<A> {
+        Table { buckets: vec![Bucket::VACANT; entries * 15 / 8 + 4].into(), len: 0 }
     }
 
-    fn occupied(&self) -> impl Iterator<Item = Bucket> {
-        self.buckets.iter().copied().filter(|bucket| *bucket != VACANT)
+    fn occupied(&self) -> impl Iterator<Item = Bucket<A>> {
+        self.buckets.iter().copied().filter(|bucket| *bucket != Bucket::VACANT)
     }
 
     /// Returns the bucket at which the probe for a tag starts.
@@ -103,15 +117,15 @@ impl Table {
 
     /// Returns the first bucket from the tag's home on that is vacant or matches.
     #[inline]
-    fn probe(&self, tag: u32, is_match: impl Fn(Bucket) -> bool) -> usize {
+    fn probe(&self, tag: u32, is_match: impl Fn(Bucket<A>) -> bool) -> usize {
         let mut at = self.home(tag);
-        while self.buckets[at] != VACANT && !is_match(self.buckets[at]) {
+        while self.buckets[at] != Bucket::VACANT && !is_match(self.buckets[at]) {
             at = self.next(at);
         }
         at
     }
 
-    fn insert(&mut self, bucket: Bucket) {
+    fn insert(&mut self, bucket: Bucket<A>) {
         if (self.len + 1) * 5 > self.buckets.len() * 4 {
             self.resize();
         }
@@ -120,13 +134,13 @@ impl Table {
         self.len += 1;
     }
 
-    fn remove(&mut self, bucket: Bucket) {
+    fn remove(&mut self, bucket: Bucket<A>) {
         let mut hole = self.probe(bucket.tag, |other| other == bucket);
         assert_eq!(self.buckets[hole], bucket, "every remembered key is indexed");
 
         // Backward shift deletion: an entry fills the hole if its probe passes through it.
         let mut at = self.next(hole);
-        while self.buckets[at] != VACANT {
+        while self.buckets[at] != Bucket::VACANT {
             let home = self.home(self.buckets[at].tag);
             if at.wrapping_sub(home) >= at.wrapping_sub(hole) {
                 self.buckets[hole] = self.buckets[at];
@@ -134,7 +148,7 @@ impl Table {
             }
             at = self.next(at);
         }
-        self.buckets[hole] = VACANT;
+        self.buckets[hole] = Bucket::VACANT;
 
         self.len -= 1;
         if (self.len + 4) * 4 < self.buckets.len() {
@@ -155,6 +169,10 @@ mod tests {
 
     use super::*;
 
+    impl Address for u32 {
+        const NONE: u32 = u32::MAX;
+    }
+
     proptest! {
         #[test]
         fn agrees_with_a_list_when_tags_collide_and_probes_wrap_around(
@@ -163,9 +181,9 @@ mod tests {
                 0..100,
             ),
         ) {
-            let mut index = Index::default();
+            let mut index = TagIndex::default();
             let mut list = Vec::new();
-            for (address, (tag, removal)) in (0..).map(Address).zip(steps) {
+            for (address, (tag, removal)) in (0_u32..).zip(steps) {
                 index.insert(tag, address);
                 list.push((tag, address));
                 if let Some(at) = removal {
