@@ -61,6 +61,7 @@ const OPTIONS: &[Case] = &[
     case("on-full", "drop-oldest", "reject", "on_full"),
     case("dedup-window", "10m", "1h", "dedup_window"),
     case("dedup-max-keys", "9", "10", "dedup_max_keys"),
+    case("unique-until", "finished", "started", "unique_until"),
     case("message-ttl", "2h", "3h", "message_ttl"),
     case("on-expiry", "dlq", "drop", "on_expiry"),
     case("delay", "10s", "20s", "delay"),

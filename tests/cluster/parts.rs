@@ -4,7 +4,7 @@ use crate::support::cli::contains_all;
 use crate::support::nodes::Nodes;
 
 #[test]
-fn a_failover_keeps_fan_in_sets_and_admits_one_more_copy_of_a_unique_key() {
+fn a_failover_keeps_fan_in_sets_and_unique_keys() {
     let mut nodes = Nodes::formed(3);
     let run = |nodes: &Nodes, line: &str| {
         nodes.succeed(nodes.leader(), &line.split(' ').collect::<Vec<_>>())
@@ -15,6 +15,11 @@ fn a_failover_keeps_fan_in_sets_and_admits_one_more_copy_of_a_unique_key() {
     run(&nodes, "publish pages b --part-of reports/may --part 1");
     run(&nodes, "consume pages -n 1 --reject broken");
     run(&nodes, "publish jobs a --unique-key 7");
+    run(&nodes, "queue create invoices --unique-until finished");
+    run(&nodes, "publish invoices a --unique-key 7");
+    run(&nodes, "group create billing -q invoices");
+    run(&nodes, "group create audit -q invoices");
+    run(&nodes, "consume invoices -g audit -n 1");
     nodes.kill(old);
     contains_all(
         &run(&nodes, "publish pages b --part-of reports/may --part 1"),
@@ -25,13 +30,14 @@ fn a_failover_keeps_fan_in_sets_and_admits_one_more_copy_of_a_unique_key() {
         &run(&nodes, "consume reports -n 1"),
         &["\"qwerq-parts-acknowledged\":\"1\"", "\"qwerq-parts-failed\":\"1\""],
     );
-    contains_all(&run(&nodes, "publish jobs b --unique-key 7"), &["published", "position 1"]);
-    contains_all(
-        &run(&nodes, "publish jobs c --unique-key 7"),
-        &["position 1", "the unique key is known"],
-    );
+    for queue in ["jobs", "invoices"] {
+        contains_all(
+            &run(&nodes, &format!("publish {queue} b --unique-key 7")),
+            &["position 0", "the unique key is known"],
+        );
+    }
     contains_all(
         &run(&nodes, "publish jobs d --unique-key 7 --priority 9"),
-        &["position 2", "the unique key is known"],
+        &["position 1", "the unique key is known"],
     );
 }

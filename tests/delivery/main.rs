@@ -65,6 +65,8 @@ mod relations;
 mod fan_in;
 // TLS on both ports, and certificates that change.
 mod tls;
+// How long a message holds its unique key, and how operators find that message.
+mod unique_jobs;
 // Consumers that crash, hang, restart or are slow.
 mod workers;
 // Messages that match no filter, and previews of filter changes.

@@ -18,7 +18,7 @@ fn keyed(delay_ms: u64) -> PublishItem {
     PublishItem { delay_key: "k".to_owned(), delay_ms: Some(delay_ms), ..PublishItem::default() }
 }
 
-fn unique(key: &str) -> PublishItem {
+pub(crate) fn unique(key: &str) -> PublishItem {
     PublishItem { unique_key: key.to_owned(), ..PublishItem::default() }
 }
 
@@ -453,7 +453,6 @@ fn invalid_combinations_of_options_are_refused_with_a_reason() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);
     run(&broker, "queue create events --mode stream");
-    run(&broker, "queue create slow --delay 1h");
     run(&broker, "queue create shared");
     run(&broker, "group create one -q shared");
     run(&broker, "group create two -q shared");
@@ -467,8 +466,6 @@ fn invalid_combinations_of_options_are_refused_with_a_reason() {
     let with_unique_key = |item| PublishItem { unique_key: "u".to_owned(), ..item };
     for (queue, item, says) in [
         ("jobs", unique(&"x".repeat(1_025)), "1025 bytes"),
-        ("jobs", PublishItem { delay_ms: Some(DAY_MS), ..unique("u") }, "cannot be delayed"),
-        ("slow", unique("u"), "the delay 0"),
         ("jobs", with_unique_key(keyed(0)), "not both"),
         ("jobs", with_unique_key(part(0, &id)), "would never end"),
         ("events", unique("u"), "is a stream"),
@@ -507,14 +504,6 @@ fn invalid_combinations_of_options_are_refused_with_a_reason() {
         assert!(error.message.contains(says), "{says}: {}", error.message);
     }
 
-    assert_eq!(
-        outcomes(&publish(
-            &mut raw,
-            "slow",
-            vec![PublishItem { delay_ms: Some(0), ..unique("u") }]
-        )),
-        ["new"]
-    );
     assert_eq!(
         outcomes(&publish(&mut raw, "events", vec![opening(1, "")])),
         ["new"],

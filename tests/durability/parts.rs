@@ -1,5 +1,4 @@
-//! Fan-in sets and maximum delays survive a kill, a checkpoint, a backup and a repair. Unique keys
-//! do not, so one more copy is accepted afterwards.
+//! Fan-in sets, maximum delays and unique keys survive a kill, a checkpoint, a backup and a repair.
 
 use crate::damage::{find_in_files, flip_bits};
 use crate::support::broker::{Broker, binary};
@@ -30,6 +29,11 @@ fn finish(broker: &Broker) {
         );
     }
 
+    for key in ["waiting", "delayed"] {
+        let again = run(broker, &format!("publish jobs again --unique-key {key}"));
+        contains_all(&again, &["the unique key is known"]);
+    }
+
     run(broker, "publish edits later --delay 9d --delay-key doc");
     let edit = &json_lines(broker, &["peek", "edits", "--delayed"])[0];
     assert_eq!(edit["due_at"], edit["latest_due_at"]);
@@ -50,6 +54,8 @@ fn a_set_survives_a_kill_a_checkpoint_a_backup_and_a_repair() {
     run(&broker, "publish reports may --delay 1d --delay-key may --parts 4 --accept-failures");
     run(&broker, "publish edits first --delay 1h --delay-key doc --max-delay 2h");
     run(&broker, "publish other a-payload-that-is-damaged-later --unique-key 7");
+    run(&broker, "publish jobs first --unique-key waiting");
+    run(&broker, "publish jobs first --unique-key delayed --delay 1d");
     for index in 0..4 {
         run(&broker, &format!("publish pages page --part-of reports/may --part {index}"));
     }
@@ -57,7 +63,6 @@ fn a_set_survives_a_kill_a_checkpoint_a_backup_and_a_repair() {
     run(&broker, "consume pages -n 1");
     broker.kill();
     broker.restart();
-    contains_all(&run(&broker, "publish other again --unique-key 7"), &["published", "position 1"]);
     contains_all(&run(&broker, "publish other again --unique-key 7"), &["the unique key is known"]);
     run(&broker, "consume pages -n 1 --reject broken");
 
@@ -73,5 +78,9 @@ fn a_set_survives_a_kill_a_checkpoint_a_backup_and_a_repair() {
         flip_bits(&file, at as u64, 0xff);
     }
     offline(&["doctor", "--repair", "--data-dir", &path("restored")]);
-    finish(&Broker::start_via(crate::run::runner(""), restored));
+    let repaired = Broker::start_via(crate::run::runner(""), restored);
+    finish(&repaired);
+
+    // The damaged message has become a dead letter, and so holds no key.
+    contains_all(&run(&repaired, "publish other again --unique-key 7"), &["published"]);
 }

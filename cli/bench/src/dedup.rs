@@ -19,11 +19,12 @@ const DAY_MS: u64 = 86_400_000;
 /// checkpoint every 10 s and a window of five minutes.
 const STORED_PER_ADDED: u64 = 30;
 
-/// The idempotency key or the delay that each message of a load has.
+/// The key or the delay that each message of a load has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Extra {
     RisingKey,
     RandomKey,
+    UniqueKey,
     SameDelay,
     RandomDelay,
 }
@@ -38,6 +39,7 @@ impl Extra {
         match self {
             Extra::RisingKey => message.idempotency_key(key(number)),
             Extra::RandomKey => message.idempotency_key(key(scattered)),
+            Extra::UniqueKey => message.unique_key(key(scattered)),
             Extra::SameDelay => message.delay(Duration::from_millis(DAY_MS)),
             Extra::RandomDelay => message.delay(Duration::from_millis(DAY_MS + scattered % DAY_MS)),
         }
@@ -61,6 +63,7 @@ impl Bench {
         }
 
         self.peak_with(Extra::RandomKey, "dedup.publish", measurements).await?;
+        self.peak_with(Extra::UniqueKey, "dedup.unique.publish", measurements).await?;
         let (plain_bytes, plain_ms) = self.restart_after(None).await?;
         let (bytes, ms) = self.restart_after(Some(Extra::RandomKey)).await?;
         measurements.add("dedup.keys", self.queued_messages() as f64, "");

@@ -80,8 +80,8 @@ pub(crate) enum Scenario {
     Stalls,
     /// How long a publish waits during a checkpoint after 50,000 queues have changed
     Checkpoint,
-    /// Throughput with random idempotency keys against without; memory and restart with a million
-    /// keys
+    /// Throughput with random idempotency keys and with unique keys against without; memory and
+    /// restart with a million idempotency keys
     Dedup,
     /// Bytes written with random idempotency keys and delays against ordered ones
     Writes,

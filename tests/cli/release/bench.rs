@@ -270,6 +270,7 @@ fn the_dedup_writes_status_and_checkpoint_scenarios_report_their_metrics() {
     for name in [
         "dedup.publish_over_plain",
         "dedup.ready_after_kill_ms",
+        "dedup.unique.publish_over_plain",
         "writes.keys.random_over_ordered",
         "writes.delays.random_over_ordered",
         "status.delayed_ms",

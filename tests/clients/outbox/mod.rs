@@ -33,7 +33,7 @@ const NOTE: &str = "it's \"%s\" $1 :rows \\ é😀\n";
 
 /// The options of the batch, as PostgreSQL prints `jsonb`.
 const BATCH: &str = r#"{"delay_ms": 3600000, "delay_key": "d", "max_delay_ms": 7200000, "idempotency_key": "once"}
-{"unique_key": "u", "idempotency_key": "once#1"}
+{"delay_ms": 1, "unique_key": "u", "idempotency_key": "once#1"}
 {"deliver_at_ms": 1000, "idempotency_key": "once#2"}"#;
 
 /// A schema that is not on the search path, and whose name needs quotes.

@@ -62,7 +62,7 @@ pub(super) async fn publish(url: &str, broker: &str) -> String {
     let empty = Outbox::default();
     let batch = [
         (&empty, PublishOptions::new().delay_key("d").delay(hour).max_delay(2 * hour)),
-        (&empty, PublishOptions::new().unique_key("u")),
+        (&empty, PublishOptions::new().unique_key("u").delay(Duration::from_millis(1))),
         (&empty, PublishOptions::new().deliver_at(UNIX_EPOCH + Duration::from_secs(1))),
     ];
     execute(

@@ -1,9 +1,10 @@
 //! `apply` and `create_named` work while a node still runs the last release. They store their
-//! records only after the upgrade.
+//! records only after the upgrade. The same holds for unique keys.
 
 use qwerq_proto::{Opcode, wire};
 
 use crate::support::broker::binary;
+use crate::support::cli::{contains_all, stderr};
 use crate::support::nodes::Nodes;
 use crate::support::project::Project;
 use crate::support::raw::Raw;
@@ -29,6 +30,12 @@ fn copy(nodes: &Nodes) -> String {
     raw.info("copy").origin
 }
 
+/// Publishes a message with a unique key, and returns whether it was a duplicate.
+fn is_duplicate(nodes: &Nodes, key: &str, delay: &str) -> bool {
+    let publish = ["publish", "unique", "job", "--unique-key", key, "--delay", delay];
+    nodes.succeed(nodes.leader(), &publish).contains("the unique key is known")
+}
+
 fn transfer(nodes: &Nodes, id: u64) {
     nodes.until("the node leads", |nodes| {
         // The leader refuses while that node lags.
@@ -38,7 +45,7 @@ fn transfer(nodes: &Nodes, id: u64) {
 }
 
 #[test]
-fn a_cluster_records_declarations_and_origins_only_after_its_upgrade() {
+fn a_cluster_records_declarations_origins_and_unique_keys_only_after_its_upgrade() {
     let Ok(older) = std::env::var("QWERQ_OLDER_BINARY") else {
         skipped("QWERQ_OLDER_BINARY is not set; run `cargo xtask test cluster --only compat`");
         return;
@@ -58,6 +65,12 @@ fn a_cluster_records_declarations_and_origins_only_after_its_upgrade() {
     apply(&nodes, "first");
     assert!(apply(&nodes, "second").contains("? schedule first"));
     assert_eq!(copy(&nodes), "");
+    for (key, delay) in [("waiting", "0s"), ("delayed", "1d")] {
+        assert_eq!([(); 2].map(|()| is_duplicate(&nodes, key, delay)), [false, true]);
+    }
+    let until_finished = ["queue", "update", "unique", "--unique-until", "finished"];
+    let refused = nodes.run(nodes.leader(), &until_finished);
+    contains_all(&stderr(&refused), &["upgrade all its nodes"]);
 
     // The older node can lead only if it has read all of that.
     nodes.start(OLDER);
@@ -70,6 +83,11 @@ fn a_cluster_records_declarations_and_origins_only_after_its_upgrade() {
     apply(&nodes, "second");
     assert!(apply(&nodes, "third").contains("- schedule second"));
     assert_eq!(copy(&nodes), "jobs");
+
+    nodes.succeed(nodes.leader(), &until_finished);
+    assert!(!is_duplicate(&nodes, "stored", "0s"));
+    transfer(&nodes, nodes.leader() % 3 + 1);
+    assert!(is_duplicate(&nodes, "stored", "0s"));
 }
 
 fn upgrade(nodes: &mut Nodes, id: u64) {

@@ -360,3 +360,11 @@ fn a_plan_omits_the_default_groups_of_job_types() {
     run_ok(&broker, &words("group create default -q photos.erase"));
     contains_all(&apply(&broker, &project, &[]), &["the broker matches"]);
 }
+
+#[test]
+fn each_job_type_has_its_own_unique_until() {
+    let own = "[[queue]]\nname = 'photos.erase'\nunique_until = 'started'\n";
+    let (broker, _project) = applied(&format!("{ROUTER}unique_until = 'finished'\n{own}"));
+    let until = |name| info(&broker, name)["options"]["unique_until"].clone();
+    assert_eq!(["photos.resize", "photos.erase"].map(until), ["finished", "started"]);
+}

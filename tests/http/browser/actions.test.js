@@ -54,19 +54,18 @@ test("a double click publishes once, and so does a repeat after a lost response"
   assert.match(problems.splice(0).join(), /ERR_FAILED/);
 });
 
-test("a purge counts when it asks, and asks again if more have arrived", async (t) => {
+test("a purge counts when it asks, and keeps the messages that arrive later", async (t) => {
   await api("PUT", "/queues/purged", {});
   const { page } = await visit(t, "/queues/purged/options");
   await fill("purged", 500);
   await press(page, "Purge");
   await page.getByRole("dialog").getByText("500 now").waitFor();
   await fill("purged", 7);
+  await api("POST", "/queues/purged/messages", { payload_text: "later", delay_ms: 3_600_000 });
+  await screenshot(page, "purge-asks");
   await confirm(page, "500 now", "purged");
-  await page.getByRole("dialog").getByText("507 now").waitFor();
-  await screenshot(page, "purge-asks-again");
-  assert.equal((await api("GET", "/queues/purged")).depth, 507);
-  await confirm(page, "507 now");
-  await notice(page, "Purged: 507.");
+  await notice(page, "Purged: 500.");
+  assert.equal((await api("GET", "/queues/purged")).depth, 8);
 
   await press(page, "Delete");
   await page.getByRole("dialog").getByText("Its dead letters stay in purged.dlq.").waitFor();

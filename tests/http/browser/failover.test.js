@@ -64,7 +64,7 @@ test("open pages say that another node leads, do nothing, and go on when it is b
 
 test("a leader that dies during an action leaves no false claim, and is shown as dead", async (t) => {
   const { page, problems } = await visit(t, "/queues/orders/options");
-  await page.route("**/purge", async (route) => {
+  await page.route("**/purge?*", async (route) => {
     await route.fetch();
     process.kill(first.pid, "SIGKILL");
     await route.abort();

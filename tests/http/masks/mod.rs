@@ -111,6 +111,8 @@ fn a_search_cannot_test_a_guess() {
         "find GUESS",
         "find GUESS -q orders",
         "explain orders --key GUESS",
+        "explain orders --unique-key GUESS",
+        "message show orders --unique-key GUESS",
         "peek orders --delay-key GUESS",
         "message show orders --delay-key GUESS",
     ] {

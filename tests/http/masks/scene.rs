@@ -137,6 +137,7 @@ impl Scene {
             let mut message = json!({"body": order(&format!("order-{number}"))});
             if number == 4 {
                 message["ordering_key"] = secret("code").into();
+                message["unique_key"] = secret("code").into();
             }
             self.admin("POST", "/queues/orders/messages", message);
         }

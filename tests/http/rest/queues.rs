@@ -42,6 +42,31 @@ fn a_queue_is_created_read_updated_purged_and_deleted() {
 }
 
 #[test]
+fn a_purge_with_an_end_keeps_later_messages_and_their_idempotency_keys() {
+    let broker = Broker::start(&[]);
+    let queue = "/api/v1/queues/jobs";
+    let publish = |name: &str| {
+        [0, 3_600_000].map(|delay_ms| {
+            let key = format!("{name}-{delay_ms}");
+            let message =
+                json!({"payload_text": name, "delay_ms": delay_ms, "idempotency_key": key});
+            post(&broker, &format!("{queue}/messages"), &message).ok()["duplicate"] == true
+        })
+    };
+    publish("counted");
+    let counted = get(&broker, queue).ok();
+    publish("later");
+
+    let end = format!("end_seq={}&end_delayed={}", counted["next_seq"], counted["next_delayed"]);
+    for purged in [2, 0] {
+        let answer = post(&broker, &format!("{queue}/purge?{end}"), &json!({})).ok();
+        assert_eq!(answer, json!({"purged": purged}));
+    }
+    assert_eq!(get(&broker, queue).ok()["depth"], 2);
+    assert_eq!([publish("later"), publish("counted")], [[true; 2], [false; 2]]);
+}
+
+#[test]
 fn a_purge_of_some_messages_never_removes_all_by_mistake() {
     let broker = Broker::start(&[]);
     let all = "/api/v1/queues/jobs/purge";

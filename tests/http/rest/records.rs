@@ -145,9 +145,14 @@ fn finished_messages_are_listed_in_pages_searched_found_and_purged() {
         &["Finished</span> <b>3</b>", "for-a", "Records since"],
     );
 
+    assert_eq!(get(&broker, QUEUE).ok()["records"]["next_record"], 3);
+    assert_eq!(
+        post(&broker, &format!("{QUEUE}/finished/purge?end_record=1"), &json!({})).ok(),
+        json!({"purged": 1})
+    );
     assert_eq!(
         post(&broker, &format!("{QUEUE}/finished/purge"), &json!({})).ok(),
-        json!({"purged": 3})
+        json!({"purged": 2})
     );
     let nothing = get(&broker, "/api/v1/find?value=b").ok();
     assert!(nothing["messages"] == json!([]) && nothing["notes"][0].is_string(), "{nothing}");

@@ -108,7 +108,7 @@ pub(crate) async fn list_finished(
 /// The end of a purge of records.
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-#[serde(default, deny_unknown_fields)]
+#[serde(default)]
 pub(crate) struct RecordsEnd {
     /// Keep the records from this number on: the queue's `records.next_record`.
     end_record: Option<u64>,

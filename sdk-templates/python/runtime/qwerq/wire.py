@@ -403,6 +403,7 @@ class QueueOptions:
     burst: int | None = None
     lane_burst: int | None = None
     on_incompatible: str | None = field(default=None, metadata={"number": 38})
+    unique_until: str | None = None
 
 
 @dataclass

@@ -42,7 +42,8 @@ fn a_row_supports_every_publish_option() {
             ('a', 'unique', '{"unique_key": "u"}'), ('a', 'repeat', '{"unique_key": "u"}'), ('a', '', 'null'),
             ('a', 'replaced', '{"delay_key": "d", "delay_ms": 3600000, "max_delay_ms": 7200000}'),
             ('a', 'debounced', '{"delay_key": "d", "delay_ms": 86400000, "ttl_ms": 60000}'),
-            ('a', 'text', '{"deliver_at": "2100-01-01T00:00:00Z"}'), ('a', 'number', '{"deliver_at_ms": 4102444900000}')"#,
+            ('a', 'text', '{"deliver_at": "2100-01-01T00:00:00Z"}'), ('a', 'number', '{"deliver_at_ms": 4102444900000}'),
+            ('a', 'unique later', '{"unique_key": "v", "deliver_at_ms": 4102445000000}'), ('a', 'repeat', '{"unique_key": "v"}')"#,
     );
     fixture.until_outbox_has(&fixture.relay(), 0);
     assert_eq!(fixture.refused(), "");
@@ -60,7 +61,7 @@ fn a_row_supports_every_publish_option() {
     let delayed = fixture.runtime.block_on(delayed).expect("the queue exists").messages;
     assert_eq!(
         delayed.iter().map(|stored| &stored.message.payload).collect::<Vec<_>>(),
-        ["debounced", "text", "number"]
+        ["debounced", "text", "number", "unique later"]
     );
 
     let seconds = |from: SystemTime, to: Option<SystemTime>| {

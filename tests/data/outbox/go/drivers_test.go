@@ -154,7 +154,7 @@ func TestPgx(t *testing.T) {
 	use(t, "pgx", transact, qwerq.Tx(pool.Exec), qwerq.Tx(must(pool.Acquire(ctx)).Exec), qwerq.Tx(must(pgx.Connect(ctx, url)).Exec))
 
 	own := [][]qwerq.PublishOption{
-		{qwerq.DelayKey("d"), qwerq.Delay(time.Hour), qwerq.MaxDelay(2 * time.Hour)}, {qwerq.UniqueKey("u")}, {qwerq.DeliverAt(time.Unix(1, 0))},
+		{qwerq.DelayKey("d"), qwerq.Delay(time.Hour), qwerq.MaxDelay(2 * time.Hour)}, {qwerq.UniqueKey("u"), qwerq.Delay(time.Millisecond)}, {qwerq.DeliverAt(time.Unix(1, 0))},
 	}
 	each := qwerq.Each(func(place int) []qwerq.PublishOption { return own[place] })
 	must(0, transact(func(tx qwerq.Transaction) error {

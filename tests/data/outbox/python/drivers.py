@@ -226,7 +226,7 @@ def blocking() -> None:
     session.add(Saved())
     batch: list[tuple[Outbox, qwerq.PublishOptions]] = [
         (Outbox(), {"delay_key": "d", "delay": 3600, "max_delay": 7200}),
-        (Outbox(), {"unique_key": "u"}),
+        (Outbox(), {"unique_key": "u", "delay": 0.001}),
         (Outbox(), {"deliver_at": datetime.fromtimestamp(1, timezone.utc)}),
     ]
     sync.outbox.outbox.publish_all(session, batch, idempotency_key="once")

@@ -135,7 +135,7 @@ await byHand(async (transaction) => {
     transaction,
     [
       [{}, { delayKey: "d", delayMs: 3_600_000, maxDelayMs: 7_200_000 }],
-      [{}, { uniqueKey: "u" }],
+      [{}, { uniqueKey: "u", delayMs: 1 }],
       [{}, { deliverAt: new Date(1_000) }],
     ],
     { idempotencyKey: "once" },

@@ -9,7 +9,7 @@ use qwerq_core::entry::{
 };
 use qwerq_core::record::Outcome;
 use qwerq_core::{
-    Applied, Body, Dispatch, Entry, GroupId, Millis, Properties, Proposal, QueueId, Seq, State,
+    Body, Dispatch, Entry, GroupId, Millis, Properties, Proposal, QueueId, Seq, State,
 };
 
 use super::ledger::{Meaning, Name, Published, takes};
