@@ -84,12 +84,13 @@ impl Dispatch {
             return;
         }
         for (seq, uniqueness) in keys.within(seqs) {
-            let previous = keys.older_than(uniqueness.key, seq).next();
-            for group in queue.groups().values().filter(|group| !group.is_settled(seq)) {
+            // If the key had several messages before, they are all recorded already.
+            let Some(previous) = keys.older_than(uniqueness.key, seq).next() else { continue };
+            for group in queue.groups().values() {
                 let key = GroupKey { queue: queue.id, group: group.id };
-                if let Some(live) = self.groups.get_mut(&key) {
-                    let previous = previous.filter(|seq| !group.is_settled(*seq));
-                    live.add_copy(uniqueness.key, previous, seq);
+                let Some(live) = self.groups.get_mut(&key) else { continue };
+                for copy in [previous, seq].into_iter().filter(|copy| !group.is_settled(*copy)) {
+                    live.add_copy(uniqueness.key, copy);
                 }
             }
         }

@@ -297,7 +297,7 @@ mod tests {
             let mut delayed = Delayed::default();
             let mut loaded = Delayed::default();
             let mut row = Vec::new();
-            delayed.insert(key, message, delay_key);
+            delayed.insert(key, message, delay_key, None);
             assert!(delayed.encode(key, &mut row));
             loaded.decode(key, &mut Decoder::new(&row)).unwrap();
             assert_eq!(loaded.get(key), Some(message));

@@ -518,6 +518,7 @@ mod tests {
         let mut stored = Vec::new();
         let mut frame = Vec::new();
         content.encode(&mut stored);
+        qwerq_core::stored::unique_key(&mut stored, "u");
         begin_frame(&mut frame, key);
         put_delivered(&mut frame, DELIVER_MESSAGES, &delivery, &stored);
         put_reading(
@@ -548,6 +549,7 @@ mod tests {
             last_attempt: true,
             warning: String::new(),
             follows: Some(200),
+            unique_key: "u".to_owned(),
         };
         let read = wire::Delivered {
             lease_id: Bytes::new(),
@@ -557,7 +559,6 @@ mod tests {
             last_attempt: false,
             lease_ms: 0,
             follows: None,
-            unique_key: String::new(),
             ..expected.clone()
         };
         assert_eq!(

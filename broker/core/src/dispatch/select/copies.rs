@@ -60,18 +60,12 @@ impl Copies {
 }
 
 impl GroupDispatch {
-    /// Records a new message with a unique key. `previous` is the key's last message, if the group
-    /// has not settled it.
-    pub(crate) fn add_copy(&mut self, key: UniqueKey, previous: Option<Seq>, seq: Seq) {
-        if previous.is_none() && !self.copies.sets.contains_key(&key) {
-            return;
-        }
+    /// Records an unsettled message whose unique key another stored message has too.
+    pub(crate) fn add_copy(&mut self, key: UniqueKey, seq: Seq) {
         let set = self.copies.sets.entry(key).or_default();
-        for seq in previous.into_iter().chain([seq]) {
-            set.count += u64::from(self.copies.keys.insert(seq, key).is_none());
-            if self.leased.contains_key(&seq) {
-                set.leased = Some(seq);
-            }
+        set.count += u64::from(self.copies.keys.insert(seq, key).is_none());
+        if self.leased.contains_key(&seq) {
+            set.leased = Some(seq);
         }
     }
 
@@ -79,9 +73,8 @@ impl GroupDispatch {
     pub(crate) fn restore_copies(&mut self, Context { queue, group, .. }: Context<'_>) {
         let keys = queue.messages().unique_keys();
         for key in keys.shared_keys() {
-            let mut previous = None;
             for seq in keys.numbers(key).filter(|seq| !group.is_settled(*seq)) {
-                self.add_copy(key, previous.replace(seq), seq);
+                self.add_copy(key, seq);
             }
         }
     }

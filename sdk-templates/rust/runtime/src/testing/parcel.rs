@@ -210,6 +210,7 @@ impl Parcel {
             lane: self.flow.lane,
             priority: self.flow.priority,
             delay_key: self.flow.delay_key,
+            unique_key: None,
             payload: self.payload,
             follows: self.follows,
             report_begun: false,
