@@ -202,6 +202,7 @@ type wireDelivered struct {
 	LastAttempt   bool          `wire:"16,last_attempt"`
 	Warning       string        `wire:"17,warning"`
 	Follows       *uint64       `wire:"18,follows"`
+	UniqueKey     string        `wire:"19,unique_key"`
 }
 
 type wireCredit struct {
@@ -512,6 +513,7 @@ type wireQueueOptions struct {
 	Burst               *uint32 `wire:"35,burst"`
 	LaneBurst           *uint32 `wire:"36,lane_burst"`
 	OnIncompatible      *string `wire:"38,on_incompatible"`
+	UniqueUntil         *string `wire:"39,unique_until"`
 }
 
 type wireQueueCreate struct {
@@ -579,6 +581,7 @@ type wireQueueInfo struct {
 	Records          *wireRecordsInfo   `wire:"17,records"`
 	Owner            string             `wire:"18,owner"`
 	Origin           string             `wire:"19,origin"`
+	NextDelayed      uint64             `wire:"20,next_delayed"`
 }
 
 type wireGroupInfo struct {
@@ -590,6 +593,12 @@ type wireGroupInfo struct {
 	Consumers   uint32 `wire:"6,consumers"`
 	BlockedKeys uint64 `wire:"7,blocked_keys"`
 	Owner       string `wire:"8,owner"`
+}
+
+type wireQueuePurge struct {
+	Name       string  `wire:"1,name"`
+	EndSeq     *uint64 `wire:"2,end_seq"`
+	EndDelayed *uint64 `wire:"3,end_delayed"`
 }
 
 type wirePurged struct {
@@ -943,6 +952,7 @@ type wireExplain struct {
 	ID          []byte  `wire:"3,id"`
 	Seq         *uint64 `wire:"4,seq"`
 	OrderingKey string  `wire:"5,ordering_key"`
+	UniqueKey   string  `wire:"6,unique_key"`
 }
 
 type wireExplained struct {
@@ -1039,10 +1049,11 @@ type wireMessagesRetried struct {
 }
 
 type wireRecordsInfo struct {
-	Count    uint64  `wire:"1,count"`
-	Bytes    uint64  `wire:"2,bytes"`
-	OldestMS *uint64 `wire:"3,oldest_ms"`
-	Missed   uint64  `wire:"4,missed"`
+	Count      uint64  `wire:"1,count"`
+	Bytes      uint64  `wire:"2,bytes"`
+	OldestMS   *uint64 `wire:"3,oldest_ms"`
+	Missed     uint64  `wire:"4,missed"`
+	NextRecord uint64  `wire:"5,next_record"`
 }
 
 type wireTracked struct {

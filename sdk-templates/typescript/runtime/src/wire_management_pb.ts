@@ -19,7 +19,7 @@ export const file_qwerq_v1_wire: GenFile = /*@__PURE__*/
   wireFile(`Header nameI valueI
 PublishItem payloadL headersK*.Header orderingKeyI ttlMsD7? laneI9 priorityM?
 Done droppedD? removedD? repeatedD?
-QueueOptions modeI? visibilityTimeoutMsD? maxDeliveriesM? onFailureI? retryBackoffFirstMsD? retryBackoffMaxMsD? schemaModeI? onInvalidI? compatibilityI? maxMessagesD? maxBytesD? maxAgeMsD? onFullI? dedupWindowMsD? dedupMaxKeysD? messageTtlMsD? onExpiryI? delayMsD? maxMessageBytesD? groupExpiryMsD? maxUnsettledD? laneByI? laneMaxMessagesD? maxInFlightD? rateI? laneMaxInFlightD? laneRateI? rulesI? groupsI? deadLetterQueueI? onUnmatchedI? keepFinishedMsD? keepFinishedBytesD? findByI? burstM? laneBurstM? onIncompatibleI38?
+QueueOptions modeI? visibilityTimeoutMsD? maxDeliveriesM? onFailureI? retryBackoffFirstMsD? retryBackoffMaxMsD? schemaModeI? onInvalidI? compatibilityI? maxMessagesD? maxBytesD? maxAgeMsD? onFullI? dedupWindowMsD? dedupMaxKeysD? messageTtlMsD? onExpiryI? delayMsD? maxMessageBytesD? groupExpiryMsD? maxUnsettledD? laneByI? laneMaxMessagesD? maxInFlightD? rateI? laneMaxInFlightD? laneRateI? rulesI? groupsI? deadLetterQueueI? onUnmatchedI? keepFinishedMsD? keepFinishedBytesD? findByI? burstM? laneBurstM? onIncompatibleI38? uniqueUntilI?
 QueueCopy nameI originI
 QueueName nameI
 QueueInfo optionsK2.QueueOptions depthD readyD5 delayedD backingOffD inFlightD
@@ -315,6 +315,11 @@ export type QueueOptions = Message<"qwerq.v1.QueueOptions"> & {
    * @generated from field: optional string on_incompatible = 38;
    */
   onIncompatible?: string | undefined;
+
+  /**
+   * @generated from field: optional string unique_until = 39;
+   */
+  uniqueUntil?: string | undefined;
 };
 
 /**

@@ -63,9 +63,7 @@ def refused(*words: str) -> Iterator[None]:
 
 
 def breaks_rules() -> AbstractContextManager[None]:
-    return refused(
-        "[('total_cents', 'int64.gt'), ('lines[1].article', 'string.article')]"
-    )
+    return refused("[('total_cents', 'int64.gt'), ('lines[1].article', 'string.article')]")
 
 
 def options(driver: str) -> qwerq.PublishOptions:
@@ -122,9 +120,7 @@ async def use_async(
         )
     with suppress(RollBack):
         async with transact() as transaction:
-            await queues.outbox.orders.publish(
-                transaction, Order(id="rolled back", total_cents=1)
-            )
+            await queues.outbox.orders.publish(transaction, Order(id="rolled back", total_cents=1))
             raise RollBack
     for other in commit_alone:
         with refused("would commit the message by itself"):
@@ -138,9 +134,7 @@ def inside(transaction: AbstractContextManager[Any], given: object) -> Iterator[
 
 
 @asynccontextmanager
-async def inside_async(
-    transaction: AbstractAsyncContextManager[Any], given: object
-) -> Any:
+async def inside_async(transaction: AbstractAsyncContextManager[Any], given: object) -> Any:
     async with transaction:
         yield given
 
@@ -176,9 +170,7 @@ def blocking() -> None:
         wrapper = SimpleNamespace(cursor=alone.cursor)
         use("wrapper", lambda: inside(alone.transaction(), wrapper), wrapper)
         with refused("inserted 1 of 2 rows"):
-            sync.outbox.outbox.publish_all(
-                lambda *_: alone.execute("select"), [Outbox(), Outbox()]
-            )
+            sync.outbox.outbox.publish_all(lambda *_: alone.execute("select"), [Outbox(), Outbox()])
 
         def function(statement: str, parameter: str) -> int:
             return alone.execute(statement.replace("$1", "%s"), [parameter]).rowcount
@@ -263,19 +255,13 @@ async def with_asyncio() -> None:
         )
 
     engine = create_async_engine(url_for("asyncpg"))
-    async with engine.execution_options(
-        isolation_level="AUTOCOMMIT"
-    ).connect() as autocommit:
+    async with engine.execution_options(isolation_level="AUTOCOMMIT").connect() as autocommit:
         await use_async("sqlalchemy-async-connection", engine.begin, engine, autocommit)
     await use_async("sqlalchemy-async-session", async_sessionmaker(engine).begin)
-    await use_async(
-        "sqlalchemy-async-binds", async_sessionmaker(binds={Base: engine}).begin
-    )
+    await use_async("sqlalchemy-async-binds", async_sessionmaker(binds={Base: engine}).begin)
     async with async_sessionmaker(engine)() as session:
         session.add(Saved())
-        await queues.outbox.orders.publish(
-            session, Order(id="rolled back", total_cents=1)
-        )
+        await queues.outbox.orders.publish(session, Order(id="rolled back", total_cents=1))
         assert not session.new, "the session is flushed first"
     await engine.dispose()
 
