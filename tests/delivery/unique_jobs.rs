@@ -9,9 +9,12 @@ use qwerq_proto::wire::{self, PublishItem};
 
 use crate::relations::{outcomes, publish, run, unique};
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, fails, json_lines, stderr, stdout, with_stdin, words};
+use crate::support::cli::{
+    contains_all, fails, json_lines, run_ok, stderr, stdout, with_stdin, words,
+};
 use crate::support::patience::until;
 use crate::support::raw::Raw;
+use crate::support::regions;
 
 const DAY_MS: u64 = 24 * 3_600_000;
 
@@ -50,7 +53,8 @@ fn fetch(raw: &mut Raw, group: &str) -> wire::Delivered {
         wait_ms: 20_000,
         ..wire::Fetch::default()
     };
-    let mut fetched: wire::Fetched = raw.ask(Opcode::Fetch, &fetch, Opcode::Fetched);
+    raw.send(Opcode::Fetch, Some(1), &fetch);
+    let mut fetched: wire::Fetched = raw.expect(Opcode::Fetched);
     assert_eq!(fetched.messages.len(), 1, "a worker gets one copy");
     fetched.messages.remove(0)
 }
@@ -101,7 +105,7 @@ fn every_way_to_end_a_job_frees_its_key() {
     run(&broker, "group create billing -q jobs");
     for command in [
         "message drop jobs -g billing --seq 0 --yes",
-        "message reject jobs -g billing --seq 1 --yes",
+        "message reject jobs -g billing --seq 1",
         "queue purge jobs --yes",
         "queue purge jobs --lane acme --yes",
     ] {
@@ -132,9 +136,49 @@ fn a_job_that_outlives_its_ttl_while_it_runs_keeps_its_key() {
     stored(&mut raw, PublishItem { ttl_ms: Some(2_000), ..unique("clock") });
     until("the later job has expired", || raw.info("jobs").depth == 1);
 
-    assert_held(&mut raw, unique("7"), &id);
-    raw.ack(&running);
+    // It takes over the duplicate's expiry, so a failure does not lose that request.
+    assert_held(&mut raw, PublishItem { ttl_ms: Some(2_000), ..unique("7") }, &id);
+    raw.settle(Opcode::Nack, &running, wire::Settle::default());
+    assert_eq!(raw.info("jobs").backing_off, 1);
+    until("the job has expired", || raw.info("jobs").depth == 0);
     stored(&mut raw, unique("7"));
+}
+
+#[test]
+fn a_filter_that_lags_holds_no_key_of_a_job_that_it_will_skip() {
+    let (broker, _) = start("");
+    let mut raw = regions::register(broker.address, "jobs");
+    run(&broker, "group create billing -q jobs");
+    for _ in 0..20 {
+        publish(&mut raw, "jobs", vec![PublishItem::default(); 1_000]);
+    }
+    let job = || PublishItem { priority: Some(9), ..unique("7") };
+    stored(&mut raw, job());
+    let fetch = wire::Fetch {
+        queue: "jobs".to_owned(),
+        group: "billing".to_owned(),
+        max: 1,
+        ..wire::Fetch::default()
+    };
+    let mut fetched = wire::Fetched::default();
+    until("the job is leased", || {
+        raw.send(Opcode::Fetch, Some(1), &fetch);
+        fetched = raw.expect(Opcode::Fetched);
+        !fetched.messages.is_empty()
+    });
+
+    run_ok(&broker, &["group", "create", "eu", "-q", "jobs", "--where", regions::EU]);
+    raw.ack(&fetched.messages[0]);
+    stored(&mut raw, job());
+}
+
+#[test]
+fn a_key_above_the_limit_is_refused_even_if_the_payload_would_be_dead_lettered() {
+    let (broker, _) = start("--on-invalid dlq");
+    let mut raw = regions::register(broker.address, "jobs");
+    let invalid = |bytes| PublishItem { payload: "\u{1}".into(), ..unique(&"k".repeat(bytes)) };
+    let results = publish(&mut raw, "jobs", vec![invalid(1_024), invalid(1_025)]);
+    assert_eq!([results[0].dead_lettered, results[1].dead_lettered], [true, false]);
 }
 
 #[test]
@@ -204,9 +248,11 @@ fn copies_from_before_the_option_was_set_hold_their_key_until_the_last_has_finis
 fn a_dump_keeps_the_keys_and_loses_no_copy() {
     let (broker, mut raw) = start("");
     run(&broker, "queue update jobs --unique-until started");
-    stored(&mut raw, unique("7"));
+    // IDs need not be unique.
+    let copy = || PublishItem { id: Bytes::from_static(&[7; 16]), ..unique("7") };
+    stored(&mut raw, copy());
     settle_next(&mut raw, "", Opcode::Nack);
-    let ids = [unique("7"), delayed("8", DAY_MS)].map(|item| stored(&mut raw, item));
+    let ids = [copy(), delayed("8", DAY_MS)].map(|item| stored(&mut raw, item));
     run(&broker, "publish jobs old --unique-key 9");
     let dump = run(&broker, "queue dump jobs");
 
@@ -216,6 +262,10 @@ fn a_dump_keeps_the_keys_and_loses_no_copy() {
     contains_all(&stdout(&load), &["loaded 3 messages", "1 left out because another message"]);
     assert_held(&mut raw, unique("7"), &ids[0]);
     assert_held(&mut raw, unique("8"), &ids[1]);
+
+    run(&other, "queue create events --mode stream");
+    let load = with_stdin(&other, &words("queue load events"), &dump);
+    contains_all(&stdout(&load), &["loaded 4 messages"]);
 }
 
 #[test]
@@ -232,7 +282,7 @@ fn show_explain_find_and_the_dashboard_name_the_holder_of_a_key() {
         let explained = run(&broker, &format!("explain jobs --unique-key {key}"));
         contains_all(&explained, &[&format!("{id} holds the unique key")]);
         contains_all(&run(&broker, &format!("find {key} --json")), &[id, "unique-key"]);
-        contains_all(&broker.get(&format!("/search?q={key}")).1, &[id, "Unique key"]);
+        contains_all(&broker.get(&format!("/search?q={key}")).1, &[id, "holds this unique key"]);
         let (_, json) = broker.get(&format!("/api/v1/queues/jobs/explain?unique_key={key}"));
         contains_all(&json, &[id]);
     }

@@ -94,7 +94,10 @@ fn a_unique_key_takes_at_most_100_bytes_and_none_once_its_message_is_gone() {
 
         state.apply(Entry { now: 1, body: Body::Floor { queue: QUEUE, to: 2 * backlog } });
         drop(state.take_changes());
-        assert!(HELD.get().wrapping_sub(before) / COUNT <= 3, "only empty buffers are left");
+        assert!(
+            HELD.get().wrapping_sub(before) / COUNT <= 2 + step,
+            "only the empty list of chunks is left"
+        );
     }
 }
 

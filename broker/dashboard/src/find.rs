@@ -141,7 +141,11 @@ pub(super) async fn find(
             && tracked.record.is_none()
             && tracked.dead_letter_queue.is_empty();
         let explains = waits && tracked.state != state::DELAYED && explained.insert(queue.clone());
+        let holds_key = tracked.matched == "unique-key";
         let mut hit = hit(&mut visit, queue, tracked).await;
+        if holds_key {
+            hit.explanations.push(format!("Message {} holds this unique key.", hit.message.id));
+        }
         if explains {
             explain_key(&mut visit, &mut hit, value).await;
         }

@@ -217,12 +217,8 @@ impl Examination {
                     facts_of(bytes)
                 };
                 found.entry(numbering(key)).or_default().push((key.number, facts));
-                if let (queue, Space::Live) = numbering(key)
-                    && !queue.is_records()
-                {
-                    unique_keys
-                        .extend(uniqueness_of(bytes).map(|found| (queue, key.number, found)));
-                }
+                let uniqueness = uniqueness_of(bytes).filter(|_| !QueueId(key.queue).is_records());
+                unique_keys.extend(uniqueness.map(|found| (numbering(key), key.number, found)));
 
                 if let (queue, Space::Delayed) = numbering(key) {
                     // Every final step has a delay key. Its relation may be in a lost or later row.
@@ -271,9 +267,9 @@ impl Examination {
                 }
             }
         }
-        for (queue, seq, uniqueness) in unique_keys {
+        for (at, number, uniqueness) in unique_keys {
             let is_durable = self.state.format() >= Format::UNIQUE_KEYS;
-            self.state.adopt_unique_key(queue, seq, Uniqueness { is_durable, ..uniqueness });
+            self.state.adopt_unique_key(at, number, Uniqueness { is_durable, ..uniqueness });
         }
         self.state.repair();
         Ok(has_found)

@@ -3,7 +3,10 @@
 use bytes::Bytes;
 use qwerq_core::Priority;
 use qwerq_proto::wire::{self, PublishItem};
-use qwerq_proto::{DELAY_KEY_BYTES_MAX, ErrorCode, LANE_BYTES_MAX, MESSAGE_ID_BYTES, PRIORITY_MAX};
+use qwerq_proto::{
+    DELAY_KEY_BYTES_MAX, ErrorCode, LANE_BYTES_MAX, MESSAGE_ID_BYTES, PRIORITY_MAX,
+    UNIQUE_KEY_BYTES_MAX,
+};
 
 use super::{Item, check_headers};
 use crate::limits::{ATTACHMENT_BYTES_MAX, KEY_BYTES_MAX};
@@ -18,6 +21,7 @@ pub(crate) fn check_item(item: &PublishItem) -> Result<(), wire::Error> {
     check_length("idempotency_key", &item.idempotency_key, KEY_BYTES_MAX)?;
     check_length("lane", &item.lane, LANE_BYTES_MAX)?;
     check_length("delay_key", &item.delay_key, DELAY_KEY_BYTES_MAX)?;
+    check_length("unique_key", &item.unique_key, UNIQUE_KEY_BYTES_MAX)?;
 
     if item.attachment.len() > ATTACHMENT_BYTES_MAX {
         let text = format!(

@@ -14,7 +14,7 @@ pub(super) struct RelationArgs {
     /// Maximum total delay, however often the message is replaced
     #[arg(long, value_name = "DURATION", requires = "delay_key", value_parser = duration::parse)]
     max_delay: Option<Duration>,
-    /// Skip the publish if a message with this key is still waiting and no group has started on it
+    /// Skip the publish while another message holds this key; see the queue's --unique-until
     #[arg(long, value_name = "KEY", value_parser = parse_unique_key)]
     pub(super) unique_key: Option<String>,
     /// Fan-in: deliver once this many parts are acknowledged. --delay sets the deadline

@@ -102,6 +102,8 @@ pub(super) async fn run(args: LoadArgs) -> Result<(), Failure> {
         |error| error.code() != Some(ErrorCode::QueueNotFound),
         |info| info.delayed > 0,
     );
+    let options = info.as_ref().ok().and_then(|info| info.options.as_ref());
+    let is_stream = options.is_some_and(|options| options.mode() == "stream");
     let keys_max = info.ok().and_then(|info| info.options?.dedup_max_keys).unwrap_or(AUTO_COUNT);
     let mut load = Load {
         publisher: client.publisher(queue),
@@ -111,6 +113,7 @@ pub(super) async fn run(args: LoadArgs) -> Result<(), Failure> {
         // Leave half of the queue's idempotency keys for other publishers.
         keyed_through: args.skip.saturating_add(keys_max / 2),
         may_have_delayed,
+        is_stream,
         takes_attachments: None,
         counts: Counts::default(),
         broker_headers: BTreeSet::new(),
@@ -223,6 +226,8 @@ struct Load {
     /// Whether the queue has delayed messages from this load or from before it, as far as the token
     /// can tell.
     may_have_delayed: bool,
+    /// Whether the target is a stream, which has no unique keys.
+    is_stream: bool,
     /// Whether the broker accepts attachments from this token, or `None` until a message has one.
     takes_attachments: Option<bool>,
     counts: Counts,
@@ -281,6 +286,9 @@ impl Load {
                         && options.get_delay_key().is_some()
                     {
                         *options = std::mem::take(options).delay_key("");
+                    }
+                    if self.is_stream && options.get_unique_key().is_some() {
+                        *options = std::mem::take(options).unique_key("");
                     }
 
                     if let Some(attachment) = dumped.attachment.take()

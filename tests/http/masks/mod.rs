@@ -250,6 +250,22 @@ fn the_dashboard_reveals_and_edits_in_a_browser() {
 }
 
 #[test]
+fn a_redrive_with_another_secret_does_not_uncover_the_unique_key() {
+    let scene = Scene::empty();
+    scene.register("orders", MARKED);
+    let message = json!({"body": login(), "unique_key": secret("code")});
+    let publish = || scene.admin("POST", "/queues/orders/messages", message.clone()).json();
+    let id = publish()["id"].clone();
+    scene.run_ok(ADMIN, "consume orders -n 1 --reject declined");
+
+    let edit = json!({"ids": [id], "body": {"id": "ada", "code": secret("other")}});
+    scene.admin("POST", "/queues/orders/dlq/redrive", edit);
+    let peeked = scene.run_ok(&scene.viewer, "peek orders");
+    assert!(peeked.contains("ada") && !peeked.contains(&secret("code")), "{peeked}");
+    assert_eq!(publish()["duplicate"], true);
+}
+
+#[test]
 fn deleting_a_contract_or_a_queue_uncovers_nothing() {
     let scene = one_order(MARKED, login(), true);
     for noun in ["contract", "queue"] {

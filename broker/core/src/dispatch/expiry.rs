@@ -125,8 +125,12 @@ impl Dispatch {
         let count = self.sweeps.returned.len().min(PER_TICK_MAX);
         for (key, seq) in self.sweeps.returned.drain(..count).collect::<Vec<_>>() {
             let Some(queue) = state.queue(key.queue) else { continue };
-            if queue.messages().get(seq).is_some_and(|meta| meta.is_expired(now)) {
+            let Some(meta) = queue.messages().get(seq) else { continue };
+            if meta.is_expired(now) {
                 self.expire_in_group(queue, key, seq, now, proposals);
+            } else if meta.properties.expires_at != 0 {
+                // A duplicate may have postponed an expiry that the sweep passed during the lease.
+                self.sweeps.schedule(key.queue, meta.properties.expires_at);
             }
         }
 

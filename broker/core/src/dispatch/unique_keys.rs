@@ -75,6 +75,15 @@ impl Dispatch {
         counters.filter_map(|counter| self.leases.get(*counter)).any(|lease| lease.is_settling())
     }
 
+    /// Whether a group has a filter that has not accepted a message, and has no lease for it.
+    #[must_use]
+    pub fn may_filter_out(&self, key: GroupKey, seq: Seq) -> bool {
+        self.groups.get(&key).is_some_and(|live| {
+            let is_undecided = live.filter.as_ref().is_some_and(|filter| !filter.has_passed(seq));
+            is_undecided && !live.leased.contains_key(&seq)
+        })
+    }
+
     /// Records the new messages among `seqs` whose unique key an older message has too, so that no
     /// group leases both at once.
     #[inline]

@@ -18,7 +18,7 @@ use crate::encoding::codec::{DecodeError, Decoder};
 use crate::ids::{Millis, Seq};
 use crate::messages::find::{Candidates, Probe};
 use crate::messages::properties::Properties;
-use crate::messages::unique_keys::{UniqueKeys, Uniqueness};
+use crate::messages::unique_keys::UniqueKeys;
 
 use chunk::Chunk;
 
@@ -327,13 +327,6 @@ impl Messages {
         self.largest = if self.count == 0 { meta.size } else { self.largest.max(meta.size) };
         self.count += 1;
         self.bytes += u64::from(meta.size);
-    }
-
-    /// Gives a stored message its unique key.
-    pub(crate) fn set_unique_key(&mut self, seq: Seq, uniqueness: Uniqueness) {
-        if self.has(seq) {
-            self.unique_keys.insert(seq, uniqueness);
-        }
     }
 
     /// Removes a message, and returns whether it was stored.

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::State;
+use super::{Space, State};
 use crate::delayed::{DelayedKey, DelayedMessage};
 use crate::ids::{Millis, QueueId, Seq};
 use crate::messages::MessageMeta;
@@ -90,10 +90,21 @@ impl State {
         queue.messages.unique_keys = known.unique_keys;
     }
 
-    /// Gives a message that [`State::adopt_messages`] has added its unique key.
-    pub fn adopt_unique_key(&mut self, id: QueueId, seq: Seq, uniqueness: Uniqueness) {
-        if let Some(queue) = self.queues.get_mut(&id) {
-            queue.messages.set_unique_key(seq, uniqueness);
+    /// Gives a message its unique key, after [`State::adopt_messages`] or [`State::adopt_delayed`]
+    /// was called with it.
+    pub fn adopt_unique_key(
+        &mut self,
+        (id, space): (QueueId, Space),
+        number: u64,
+        uniqueness: Uniqueness,
+    ) {
+        let Some(queue) = self.queues.get_mut(&id) else { return };
+        match space {
+            Space::Live if queue.messages.has(number) => {
+                queue.messages.unique_keys.insert(number, uniqueness)
+            }
+            Space::Live => {}
+            Space::Delayed => queue.delayed.unique_keys.insert(number, uniqueness),
         }
     }
 

@@ -23,7 +23,8 @@ impl State {
         Applied::Nothing
     }
 
-    /// Postpones the expiry of one message. The leader has checked that it had not expired.
+    /// Postpones the expiry of one message. The leader has checked that it had not expired, or is
+    /// leased.
     pub(super) fn expiry_postponed(
         &mut self,
         id: QueueId,

@@ -58,8 +58,8 @@ pub(crate) struct NewMessage {
     /// With a `delay_key`: the maximum delay, in milliseconds. Messages that replace this one
     /// inherit the resulting deadline.
     max_delay_ms: Option<u64>,
-    /// The message is a duplicate while another one with this key is waiting and no group has
-    /// started it. At most 1,024 bytes.
+    /// The message is a duplicate while another one holds this key: until that one has started or
+    /// finished, as the queue's `unique_until` says. At most 1,024 bytes.
     unique_key: Option<String>,
     /// Makes this a fan-in message that waits for parts. It needs a `delay_key`, and its delay is
     /// the deadline.

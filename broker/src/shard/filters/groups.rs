@@ -68,6 +68,21 @@ impl GroupFilters {
         matcher.is_none_or(|matcher| !matcher.rejects(payload))
     }
 
+    /// Like [`GroupFilters::takes`], for a stored message of any version.
+    pub(in crate::shard) fn takes_stored(
+        &mut self,
+        deps: &ShardDeps,
+        state: &State,
+        queue: &Queue,
+        group: &Group,
+        stored: &[u8],
+    ) -> bool {
+        let matcher = self
+            .current(deps, state, queue, group)
+            .and_then(|compiled| compiled.matcher.as_ref().ok());
+        matcher.is_none_or(|matcher| matcher.lets_pass(stored))
+    }
+
     /// Returns a group's filter, compiled against the active version. Returns `None` if the
     /// registry does not have that version until later in this turn.
     fn current(

@@ -8,7 +8,7 @@ use qwerq_core::{DelayedKey, DelayedMessage, MessageId, Millis, QueueId, Set, Sp
 use super::relations::{UNIQUENESS_BYTES, append_tally};
 use crate::limits::{ATTACHMENT_BYTES_MAX, MESSAGE_BYTES_MAX, MOVED_BYTES};
 use crate::replay::MovedMessage;
-use crate::shard::{Fault, Shard};
+use crate::shard::{Fault, Shard, format};
 use crate::store::Write;
 
 impl Shard {
@@ -91,7 +91,11 @@ impl Shard {
 
             let dedup = self.key_of(queue, &stored);
             bytes += stored.len() + dedup.as_ref().map_or(0, |(key, _)| key.len());
-            let uniqueness = owner.delayed().unique_keys().get(key.number).copied();
+            let uniqueness = owner
+                .delayed()
+                .unique_keys()
+                .get(key.number)
+                .map(|held| format::uniqueness(&self.state, held.key, held.id));
             bytes += uniqueness.map_or(0, |_| UNIQUENESS_BYTES);
             let head =
                 ItemHead { size: message.size, properties: message.properties, due: 0, dedup };

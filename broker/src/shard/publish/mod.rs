@@ -7,6 +7,7 @@ mod admission;
 mod cancel;
 mod delayed;
 mod entries;
+mod finished_holders;
 mod invalid;
 mod keys;
 pub(super) mod lane;
@@ -146,7 +147,7 @@ impl Shard {
             command.publish.items.with_options().any(|(_, item)| relations::are_used(item));
         let mut raises = Vec::new();
         if has_relations {
-            self.commit_settling_holders(queue, &command.publish)?;
+            self.commit_finished_holders(queue, &command.publish)?;
             raises = self.find_raises(queue, &command.publish)?;
         }
 

@@ -13,7 +13,7 @@ use qwerq_proto::parts::{
     ACKNOWLEDGED_HEADER, COUNT_HEADER, FAILED_HEADER, MISSING_HEADER, PARTS_MAX,
 };
 use qwerq_proto::wire;
-use qwerq_proto::{DELAY_KEY_BYTES_MAX, ErrorCode, UNIQUE_KEY_BYTES_MAX, excerpt, name};
+use qwerq_proto::{DELAY_KEY_BYTES_MAX, ErrorCode, excerpt, name};
 
 use super::parts::duplicate_id;
 use crate::session::Item;
@@ -214,13 +214,6 @@ impl Shard {
 fn check(item: Item<'_>) -> Result<(), wire::Error> {
     let has_delay_key = !item.delay_key.is_empty();
     let is_unique = !item.unique_key.is_empty();
-    if item.unique_key.len() > UNIQUE_KEY_BYTES_MAX {
-        return Err(invalid(format!(
-            "unique_key has {} bytes, at most {UNIQUE_KEY_BYTES_MAX} are allowed",
-            item.unique_key.len()
-        )));
-    }
-
     let pairs = [
         (
             is_unique && has_delay_key,

@@ -11,7 +11,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use qwerq_core::entry::{ItemHead, Origin};
-use qwerq_core::options::UniqueUntil;
 use qwerq_core::{
     Body, MessageId, MessageMeta, Millis, Priority, Properties, QueueId, Seq, UniqueKey, stored,
 };
@@ -75,29 +74,6 @@ struct Original {
 }
 
 impl Shard {
-    /// Commits the batch if it ends the lease of a message that holds a key of the publish.
-    ///
-    /// A publish that follows an ack is then no duplicate, even if the ack was not confirmed. To
-    /// free the key before the commit would leave two unfinished messages after a crash.
-    pub(super) fn commit_settling_holders(
-        &mut self,
-        queue: QueueId,
-        publish: &Publish,
-    ) -> Result<(), Fault> {
-        let queue = self.state.queue(queue).expect("just found or created");
-        let dispatch = &self.leader.dispatch;
-        if queue.options.unique_until == UniqueUntil::Started || dispatch.in_flight() == 0 {
-            return Ok(());
-        }
-
-        let keys = queue.messages().unique_keys();
-        let is_settling = publish.items.with_options().any(|(_, item)| {
-            let seq = UniqueKey::of(&item.unique_key).and_then(|key| keys.numbers(key).next());
-            seq.is_some_and(|seq| dispatch.is_settling(queue, seq))
-        });
-        if is_settling { self.commit() } else { Ok(()) }
-    }
-
     /// Returns the indexes of the items that raise the priority of a message from an earlier
     /// request, one for each message. If there are any, the batch is applied first, because moving
     /// a message needs its current state.
@@ -276,9 +252,8 @@ impl Shard {
         }
     }
 
-    /// Returns the stored message that holds a unique key, unless it is delayed, or has outlived
-    /// its expiry while it was running. Admission found a waiting message unexpired, so the time
-    /// that has passed since then is ignored.
+    /// Returns the stored message that holds a unique key, unless it is delayed. Admission found it
+    /// unexpired or running, so its expiry is ignored.
     fn original(&self, queue: QueueId, key: UniqueKey) -> Option<(Original, Seq, MessageMeta)> {
         let queue = self.state.queue(queue)?;
         let holder = self.leader.dispatch.key_holder(queue, 0, key)?;
@@ -286,6 +261,6 @@ impl Shard {
         let facts = queue.messages().get(seq)?;
         let is_waiting = self.leader.dispatch.is_waiting(queue, 0, seq);
         let original = Original { id: holder.id(), properties: facts.properties, is_waiting };
-        (is_waiting || !facts.is_expired(self.clock.now())).then_some((original, seq, facts))
+        Some((original, seq, facts))
     }
 }

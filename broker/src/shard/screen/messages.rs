@@ -73,6 +73,20 @@ impl Screen {
         Keys { ordering_key, lane, delay_key }
     }
 
+    /// Returns whether the unique key of a message may come from one of its masked values, even if
+    /// the request reveals those.
+    pub(in crate::shard) fn has_secret_unique_key(
+        &self,
+        holder: &str,
+        message: &wire::Delivered,
+    ) -> bool {
+        let Some(protection) = self.protection(holder, message) else { return false };
+        let masked = self.with_masks(&protection, |masks| {
+            masks.mask(Side::Message, &message.payload, GROWTH_BYTES_MAX)
+        });
+        masked.covers(&message.unique_key)
+    }
+
     /// Returns whether the request may not know that a stored message has this key. Finding the
     /// message by it would confirm a guess.
     pub(in crate::shard) fn hides_key(&self, holder: &str, stored: &[u8], key: &str) -> bool {

@@ -157,8 +157,14 @@ impl Admin<'_> {
         let for_all_groups = source != Some(&self.planner().found(to).name)
             || self.planner().found(to).groups().is_empty();
         let contract = contract_queue(self.planner().found(from), message).map(str::to_owned);
-        let transfer =
-            Transfer { message, from, to, contract: contract.as_deref(), for_all_groups };
+        let transfer = Transfer {
+            message,
+            from,
+            to,
+            contract: contract.as_deref(),
+            for_all_groups,
+            omits_key_text: false,
+        };
         Ok(self.admit_unchanged(seq, transfer)?.map(|(only, mut message)| {
             message.head.properties = arriving_in(
                 self.planner().found(to),

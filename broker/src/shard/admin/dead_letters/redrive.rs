@@ -68,6 +68,8 @@ pub(super) struct Transfer<'a> {
     pub(super) contract: Option<&'a str>,
     /// If `false`, only the group that dead-lettered the message receives it.
     pub(super) for_all_groups: bool,
+    /// Whether only the hash of its unique key is stored, because no mask would cover the text.
+    pub(super) omits_key_text: bool,
 }
 
 /// Whether a scan that begins in a named dead letter queue continues in `QUEUE.dlq`.
@@ -334,7 +336,8 @@ impl Admin<'_> {
         properties: Properties,
         now_ms: u64,
     ) -> Result<Admitted, wire::Error> {
-        let Transfer { message: dead_letter, from, to, contract, for_all_groups } = transfer;
+        let Transfer { message: dead_letter, from, to, contract, for_all_groups, omits_key_text } =
+            transfer;
         let queue = self.view.state.queue(to).expect("just looked up");
         let only =
             if for_all_groups { None } else { self.planner().failed_group(queue, dead_letter)? };
@@ -379,14 +382,15 @@ impl Admin<'_> {
         };
         content.encode(&mut stored);
         let unique_key = unique_keys::key_in(queue, dead_letter);
-        stored::unique_key(&mut stored, unique_key);
+        let key_text = if omits_key_text { "" } else { unique_key };
+        stored::unique_key(&mut stored, key_text);
 
         let find = hashes_in(self.view.deps, queue, &stored);
         let properties =
             Properties { lane: key_hash(&lane), priority, expires_at: 0, find, ..properties };
         self.planner().check_reaches_a_group(queue, only, &stored)?;
         let key = UniqueKey::of(unique_key);
-        key.map_or(Ok(()), |key| self.check_key_is_free(queue, key))?;
+        key.map_or(Ok(()), |key| self.check_key_is_free(queue, key, id))?;
         self.admit(to, &message, id)?;
         let uniqueness = key.map(|key| self.take_key(queue, only, key, id, properties));
         if let Some(warning) = warning {
@@ -394,7 +398,7 @@ impl Admin<'_> {
         }
 
         let added: usize = added.iter().map(|(name, value)| name.len() + value.len()).sum();
-        let size = size + attachment.len() + unique_key.len() + added;
+        let size = size + attachment.len() + key_text.len() + added;
         let size = u32::try_from(size).expect("a message fits a frame");
         let head = ItemHead { size, properties, due: 0, dedup: None };
         Ok((only, MovedMessage { head, stored, uniqueness }))
@@ -609,7 +613,7 @@ impl Committer<'_> {
         }
 
         let end = chosen.end;
-        let mut outcome = self.redrive_all(redrive, to, chosen)?;
+        let mut outcome = self.redrive_all(&screen, redrive, to, chosen)?;
         if let Some(refusal) = outcome.refusal.as_mut().filter(|_| redrive.payload.is_none()) {
             screen.violation(refusal);
         }
@@ -619,6 +623,7 @@ impl Committer<'_> {
 
     fn redrive_all(
         &mut self,
+        screen: &Screen,
         redrive: &wire::Redrive,
         to: QueueId,
         mut chosen: Chosen,
@@ -654,11 +659,20 @@ impl Committer<'_> {
                 None => {
                     let masked = self.planner().masking_queue(from, &dead_letter);
                     let contract = header(&dead_letter, CONTRACT_QUEUE).or(masked.as_deref());
-                    let transfer =
-                        Transfer { message: &dead_letter, from, to, contract, for_all_groups };
+                    let transfer = Transfer {
+                        message: &dead_letter,
+                        from,
+                        to,
+                        contract,
+                        for_all_groups,
+                        omits_key_text: false,
+                    };
                     self.admin().admit_unchanged(seq, transfer)?
                 }
                 Some(payload) => {
+                    let holder = &self.view().affected_queue(from).name;
+                    let omits_key_text = screen.has_secret_unique_key(holder, &dead_letter);
+
                     // No version of the contract has accepted the new payload, and the attachment
                     // may describe the old one.
                     dead_letter.payload = payload.clone();
@@ -669,6 +683,7 @@ impl Committer<'_> {
                         to,
                         contract: None,
                         for_all_groups,
+                        omits_key_text,
                     };
                     // Rounded up, as for a publish.
                     let now_ms = self.clock().wall() + 1;

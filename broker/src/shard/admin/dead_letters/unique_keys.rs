@@ -15,21 +15,30 @@ pub(super) fn key_in<'a>(queue: &Queue, dead_letter: &'a wire::Delivered) -> &'a
 
 impl Admin<'_> {
     /// Refuses a key that a stored message holds, or an earlier dead letter of the same request.
+    /// `id` is that of the dead letter.
     pub(super) fn check_key_is_free(
         &self,
         queue: &Queue,
         key: UniqueKey,
+        id: MessageId,
     ) -> Result<(), wire::Error> {
         let pending = self.pending.unique(queue.id, key).map(|(id, _)| id);
         let stored = self.view.dispatch.key_holder(queue, self.view.clock.now(), key);
         let Some(holder) = pending.or(stored.map(|holder| holder.id())) else { return Ok(()) };
 
         // The key's text may come from a masked field.
-        let text = format!(
-            "message {holder} of `{}` holds the unique key of this dead letter; redrive it again \
-             when that message has {}, or purge it",
-            queue.name, queue.options.unique_until
-        );
+        let (name, until) = (&queue.name, queue.options.unique_until);
+        let text = if holder == id {
+            format!(
+                "message {holder} still holds its unique key in another group of `{name}`; redrive \
+                 it again when it has {until} there"
+            )
+        } else {
+            format!(
+                "message {holder} of `{name}` holds the unique key of message {id}; redrive that \
+                 again when the holder has {until}, or purge it"
+            )
+        };
         Err(ErrorCode::WrongMessageState
             .with(text)
             .detail("queue", &queue.name)

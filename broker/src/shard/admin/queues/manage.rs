@@ -86,7 +86,7 @@ impl Planner<'_> {
         match self.view.state.queue_named(&create.name) {
             None => {
                 let options = changed(&self.view.deps.config.queue_defaults, &given, true)?;
-                self.check_unique_until(&options)?;
+                self.check_unique_until(&given)?;
                 self.check_dead_letter_queue(&create.name, &options.dead_letter_queue)?;
                 Ok(Some(self.view.state.create_queue(&create.name, options)))
             }
@@ -153,7 +153,7 @@ impl Planner<'_> {
             return Err(ErrorCode::InvalidArgument.with(text));
         }
 
-        self.check_unique_until(&options)?;
+        self.check_unique_until(given)?;
         self.check_field_options(queue, &options)?;
         self.check_rules(queue, options.rules)?;
         self.check_dead_letter_queue(&queue.name, &options.dead_letter_queue)?;
@@ -162,8 +162,8 @@ impl Planner<'_> {
 
     /// Refuses `unique_until = "finished"` until a cluster's gate, because its keys are not stored
     /// before then.
-    fn check_unique_until(&self, options: &QueueOptions) -> Result<(), wire::Error> {
-        if options.unique_until == UniqueUntil::Started
+    fn check_unique_until(&self, given: &wire::QueueOptions) -> Result<(), wire::Error> {
+        if given.unique_until() != UniqueUntil::Finished.word()
             || self.view.state.format() >= Format::UNIQUE_KEYS
         {
             return Ok(());

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use qwerq_core::entry::Origin;
-use qwerq_core::{DelayedKey, Group, Queue, QueueId, Seq, SessionId, Space, UniqueKey, UniqueKeys};
+use qwerq_core::{DelayedKey, Group, Queue, QueueId, Seq, SessionId, Space};
 use qwerq_proto::mask::Reveal;
 use qwerq_proto::{ErrorCode, wire};
 
@@ -110,20 +110,22 @@ impl Dumps {
 }
 
 impl Dump {
-    /// Whether a message is dumped with its unique key. Only the newest message of a key is, and no
+    /// Whether a message is dumped with its unique key. Only the last message of a key is, and no
     /// dead letter, because a load would discard the others as duplicates.
-    fn keeps_unique_key(&self, queue: &Queue, message: &wire::Delivered) -> bool {
-        let Some(key) = UniqueKey::of(&message.unique_key) else { return false };
-        let newest = |keys: &UniqueKeys, end: u64| {
-            let number = keys.numbers(key).find(|number| *number < end)?;
-            Some(keys.get(number)?.id)
-        };
-        let keys = queue.messages().unique_keys();
+    fn keeps_unique_key(&self, queue: &Queue, (space, number): (Space, u64)) -> bool {
+        let (queued, delayed) = (queue.messages().unique_keys(), queue.delayed().unique_keys());
+        let keys = if space == Space::Live { queued } else { delayed };
+        let Some(key) = keys.get(number).map(|uniqueness| uniqueness.key) else { return false };
+        let last_delayed = delayed.numbers(key).find(|number| *number < self.end_delayed);
+        if space == Space::Delayed {
+            return last_delayed == Some(number);
+        }
+
         // A delayed message that has fallen due during the dump is beyond its end.
-        let id = newest(queue.delayed().unique_keys(), self.end_delayed)
-            .or_else(|| newest(keys, self.end_seq))
-            .or_else(|| newest(keys, Seq::MAX));
-        id.is_some_and(|id| message.id == id.0[..])
+        let is_dumped =
+            |seq: Seq| seq < self.end_seq || self.positions.values().any(|it| *it == seq);
+        last_delayed.is_none()
+            && !queued.numbers(key).take_while(|seq| *seq > number).any(is_dumped)
     }
 
     fn page(&self, queue: &Queue, group: Option<&Group>, after: Option<Cursor>) -> Page {
@@ -138,6 +140,7 @@ impl Dump {
                 stored: (Space::Live, seq),
                 size: facts.size,
                 expires_at: facts.properties.expires_at,
+                omits_unique_key: false,
             })
         };
         let from = match after {
@@ -183,12 +186,12 @@ impl Reader<'_> {
         // A dump is made to be loaded, so it never has masks.
         let screen = self.view.screen_with(requester, &queue.name, Reveal::Always)?;
         let dump = dumps.open(requester.session, queue, after)?;
-        let mut page = self.read_page(dump.page(queue, group, after))?;
-        for message in page.messages.iter_mut().filter_map(|stored| stored.message.as_mut()) {
-            if !dump.keeps_unique_key(queue, message) {
-                message.unique_key.clear();
-            }
+        let mut page = dump.page(queue, group, after);
+        for (_, listed) in &mut page.messages {
+            listed.omits_unique_key = !dump.keeps_unique_key(queue, listed.stored);
         }
+
+        let mut page = self.read_page(page)?;
         if page.messages.iter_mut().any(|stored| super::mask(&screen, &queue.name, stored)) {
             let text = format!(
                 "`{}` holds messages with masked fields, so a dump needs the permission `manage` \

@@ -70,6 +70,7 @@ struct Listed {
     stored: (Space, u64),
     size: u32,
     expires_at: Millis,
+    omits_unique_key: bool,
 }
 
 impl Listed {
@@ -78,6 +79,7 @@ impl Listed {
             stored: (Space::Delayed, key.number),
             size: message.size,
             expires_at: message.properties.expires_at,
+            omits_unique_key: false,
         }
     }
 }
@@ -138,7 +140,8 @@ impl Reader<'_> {
     /// Reads the messages of a page. A damaged message is left out; it becomes a dead letter.
     fn read_page(&mut self, page: Page) -> Handled<wire::StoredPage> {
         let mut messages = Vec::with_capacity(page.messages.len());
-        for (cursor, Listed { stored: (space, number), expires_at, .. }) in page.messages {
+        for (cursor, listed) in page.messages {
+            let Listed { stored: (space, number), expires_at, omits_unique_key, .. } = listed;
             let decode = |stored: &[u8]| {
                 let (attachment, rest) = split_attachment(stored);
                 (
@@ -146,11 +149,15 @@ impl Reader<'_> {
                     Bytes::copy_from_slice(attachment),
                 )
             };
-            let Some((message, attachment)) =
+            let Some((mut message, attachment)) =
                 self.payloads.with_in((page.queue, space), number, decode)?
             else {
                 continue;
             };
+
+            if omits_unique_key {
+                message.unique_key.clear();
+            }
 
             let (seq, due_at_ms) = match cursor {
                 Cursor::Live(seq) => (seq, None),
