@@ -117,7 +117,8 @@ fn every_way_to_end_a_job_frees_its_key() {
     let id = stored(&mut raw, delayed("7", DAY_MS));
     assert_held(&mut raw, unique("7"), &id);
     let cancel = wire::CancelDelayed { queue: "jobs".to_owned(), id, ..Default::default() };
-    raw.ask::<wire::DelayedCancelled>(Opcode::CancelDelayed, &cancel, Opcode::DelayedCancelled);
+    raw.send(Opcode::CancelDelayed, Some(1), &cancel);
+    raw.expect::<wire::DelayedCancelled>(Opcode::DelayedCancelled);
     stored(&mut raw, delayed("7", DAY_MS));
     run(&broker, "queue purge jobs --yes");
 
