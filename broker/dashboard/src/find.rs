@@ -46,7 +46,7 @@ const HITS_MAX: usize = 100;
 #[serde(default)]
 pub(super) struct Params {
     /// Part of a queue's name, a message id, the whole value of a queue's `find_by` field, or a
-    /// whole ordering key.
+    /// whole ordering key or unique key.
     q: String,
     /// The queue at which the search continues.
     queue: String,
@@ -141,7 +141,11 @@ pub(super) async fn find(
             && tracked.record.is_none()
             && tracked.dead_letter_queue.is_empty();
         let explains = waits && tracked.state != state::DELAYED && explained.insert(queue.clone());
+        let holds_key = tracked.matched == "unique-key";
         let mut hit = hit(&mut visit, queue, tracked).await;
+        if holds_key {
+            hit.explanations.push(format!("Message {} holds this unique key.", hit.message.id));
+        }
         if explains {
             explain_key(&mut visit, &mut hit, value).await;
         }

@@ -92,6 +92,8 @@ pub(super) async fn run(args: LoadArgs) -> Result<(), Failure> {
         |error| error.code() != Some(ErrorCode::QueueNotFound),
         |info| info.delayed > 0,
     );
+    let options = info.as_ref().ok().and_then(|info| info.options.as_ref());
+    let is_stream = options.is_some_and(|options| options.mode() == "stream");
     let keys_max = info.ok().and_then(|info| info.options?.dedup_max_keys).unwrap_or(AUTO_COUNT);
     let mut load = Load {
         publisher: client.publisher(queue),
@@ -101,6 +103,7 @@ pub(super) async fn run(args: LoadArgs) -> Result<(), Failure> {
         // Leave half of the queue's idempotency keys for other publishers.
         keyed_through: args.skip.saturating_add(keys_max / 2),
         may_have_delayed,
+        is_stream,
         takes_attachments: None,
         counts: Counts::default(),
         broker_headers: BTreeSet::new(),
@@ -149,6 +152,9 @@ struct Counts {
     loaded: u64,
     /// Messages that an earlier load has stored.
     duplicates: u64,
+    /// Messages that were skipped because another message holds their unique key, if any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_held: Option<u64>,
     /// Messages that were skipped because they have expired.
     expired: u64,
     /// Delayed messages of the queue that loaded ones have replaced.
@@ -163,7 +169,13 @@ struct Counts {
 }
 
 impl Counts {
-    fn add(&mut self, published: &Published) {
+    fn add(&mut self, message: &Message, published: &Published) {
+        let is_unique = message.options.get_unique_key().is_some();
+        if is_unique && published.duplicate && published.id != id_of(message) {
+            *self.key_held.get_or_insert(0) += 1;
+            return;
+        }
+
         self.replaced += u64::from(published.replaced);
         self.late += u64::from(published.late);
         self.has_filled_gap |= published.duplicate && self.loaded > 0;
@@ -177,6 +189,7 @@ impl Counts {
     fn words(&self, queue: &str) -> String {
         let others = [
             (self.duplicates, "stored by an earlier load"),
+            (self.key_held.unwrap_or(0), "left out because another message holds the unique key"),
             (self.expired, "expired and left out"),
             (self.replaced, "in place of a delayed message with the same delay key"),
             (self.dead_lettered, "to the dead letter queue"),
@@ -203,6 +216,8 @@ struct Load {
     /// Whether the queue has delayed messages from this load or from before it, as far as the token
     /// can tell.
     may_have_delayed: bool,
+    /// Whether the target is a stream, which has no unique keys.
+    is_stream: bool,
     /// Whether the broker accepts attachments from this token, or `None` until a message has one.
     takes_attachments: Option<bool>,
     counts: Counts,
@@ -247,6 +262,9 @@ impl Load {
                             && options.get_delay_key().is_some()
                         {
                             *options = std::mem::take(options).delay_key("");
+                        }
+                        if self.is_stream && options.get_unique_key().is_some() {
+                            *options = std::mem::take(options).unique_key("");
                         }
 
                         if let Some(attachment) = dumped.attachment.take()
@@ -333,8 +351,8 @@ impl Load {
             let last = rest[length - 1].0;
             match self.publish(part, is_keyed).await {
                 Ok(results) => {
-                    for published in &results {
-                        self.counts.add(published);
+                    for ((_, message), published) in part.iter().zip(&results) {
+                        self.counts.add(message, published);
                     }
                     self.done = last;
                     rest = &rest[length..];

@@ -6,10 +6,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::State;
+use super::{Space, State};
 use crate::delayed::{DelayedKey, DelayedMessage};
 use crate::ids::{Millis, QueueId, Seq};
 use crate::messages::MessageMeta;
+use crate::messages::unique_keys::Uniqueness;
 use crate::options::{Mode, QueueOptions};
 use crate::queue::Queue;
 
@@ -86,6 +87,25 @@ impl State {
             queue.messages.push(seq, meta);
             self.dirty.added(id, seq..seq + 1);
         }
+        queue.messages.unique_keys = known.unique_keys;
+    }
+
+    /// Gives a message its unique key, after [`State::adopt_messages`] or [`State::adopt_delayed`]
+    /// was called with it.
+    pub fn adopt_unique_key(
+        &mut self,
+        (id, space): (QueueId, Space),
+        number: u64,
+        uniqueness: Uniqueness,
+    ) {
+        let Some(queue) = self.queues.get_mut(&id) else { return };
+        match space {
+            Space::Live if queue.messages.has(number) => {
+                queue.messages.unique_keys.insert(number, uniqueness)
+            }
+            Space::Live => {}
+            Space::Delayed => queue.delayed.unique_keys.insert(number, uniqueness),
+        }
     }
 
     /// Adds stored delayed messages that no row refers to, each with its number and delay key.
@@ -118,7 +138,7 @@ impl State {
             let set_bytes = queue.relations.set(key).map_or(0, |set| set.tally().bytes());
             let size = meta.size.saturating_add(set_bytes);
             let message = DelayedMessage { size, properties: meta.properties };
-            queue.delayed.insert(key, message, delay_key);
+            queue.delayed.insert(key, message, delay_key, None);
             self.dirty.delayed.insert((id, key));
         }
         due_at_once
@@ -255,6 +275,7 @@ mod tests {
             dedup: None,
             delay_key: None,
             relation: None,
+            uniqueness: None,
         };
         state.apply(Entry {
             now: 5,

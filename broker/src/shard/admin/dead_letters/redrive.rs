@@ -13,12 +13,14 @@ use qwerq_contracts::Unknown;
 use qwerq_core::dispatch::Reason;
 use qwerq_core::entry::{ItemHead, MESSAGES_PER_ENTRY_MAX, Origin};
 use qwerq_core::stored::{self, Content, key_hash, split_attachment};
-use qwerq_core::{Body, GroupId, MessageId, NewMessage, Properties, Queue, QueueId, Seq, Space};
+use qwerq_core::{
+    Body, GroupId, MessageId, NewMessage, Properties, Queue, QueueId, Seq, Space, UniqueKey,
+};
 use qwerq_proto::error_kind::{ErrorKind, Tally};
 use qwerq_proto::{ErrorCode, name, secret, wire};
 
 use super::redrive_cursors::Continuation;
-use super::stream_copies;
+use super::{stream_copies, unique_keys};
 use crate::dead_letter::{
     CONTRACT_QUEUE, ERROR, FAILED_AT, GROUP, PAYLOAD_IS_INTACT, REASON, SOURCE_QUEUE, SOURCE_SEQ,
 };
@@ -66,6 +68,8 @@ pub(super) struct Transfer<'a> {
     pub(super) contract: Option<&'a str>,
     /// If `false`, only the group that dead-lettered the message receives it.
     pub(super) for_all_groups: bool,
+    /// Whether only the hash of its unique key is stored, because no mask would cover the text.
+    pub(super) omits_key_text: bool,
 }
 
 /// Whether a scan that begins in a named dead letter queue continues in `QUEUE.dlq`.
@@ -239,11 +243,12 @@ impl Admin<'_> {
         }
     }
 
-    /// Forgets the idempotency keys of the dead letters in `dlq`. Skips those older than the
-    /// deduplication window, and reads a bounded number.
+    /// Forgets the idempotency keys of the dead letters in `dlq` below `end`. Skips those older than
+    /// the deduplication window, and reads a bounded number.
     pub(in crate::shard::admin) fn forget_keys_of_dead_letters(
         &mut self,
         dlq: QueueId,
+        end: Seq,
     ) -> Result<(), Fault> {
         let dead_letters = self.view.state.queue(dlq).expect("just looked up");
         let Some(source) =
@@ -260,7 +265,7 @@ impl Admin<'_> {
         let mut next = dead_letters.messages().first_since(since);
         let mut messages = BTreeSet::new();
         for _ in 0..KEYS_FORGOTTEN_MAX {
-            let Some(seq) = next else { break };
+            let Some(seq) = next.filter(|seq| *seq < end) else { break };
             next = self.view.state.queue(dlq).expect("just looked up").messages().next_at(seq + 1);
             let source = |stored: &[u8]| {
                 source_of(
@@ -291,6 +296,7 @@ impl Admin<'_> {
             .and_then(|queue| queue.messages().get(seq))
             .expect("the caller has just read it");
         let known = message.payload.len()
+            + message.unique_key.len()
             + message
                 .headers
                 .iter()
@@ -330,7 +336,8 @@ impl Admin<'_> {
         properties: Properties,
         now_ms: u64,
     ) -> Result<Admitted, wire::Error> {
-        let Transfer { message: dead_letter, from, to, contract, for_all_groups } = transfer;
+        let Transfer { message: dead_letter, from, to, contract, for_all_groups, omits_key_text } =
+            transfer;
         let queue = self.view.state.queue(to).expect("just looked up");
         let only =
             if for_all_groups { None } else { self.planner().failed_group(queue, dead_letter)? };
@@ -374,22 +381,27 @@ impl Admin<'_> {
             payload: &dead_letter.payload,
         };
         content.encode(&mut stored);
+        let unique_key = unique_keys::key_in(queue, dead_letter);
+        let key_text = if omits_key_text { "" } else { unique_key };
+        stored::unique_key(&mut stored, key_text);
 
         let find = hashes_in(self.view.deps, queue, &stored);
         let properties =
             Properties { lane: key_hash(&lane), priority, expires_at: 0, find, ..properties };
         self.planner().check_reaches_a_group(queue, only, &stored)?;
+        let key = UniqueKey::of(unique_key);
+        key.map_or(Ok(()), |key| self.check_key_is_free(queue, key, id))?;
         self.admit(to, &message, id)?;
+        let uniqueness = key.map(|key| self.take_key(queue, only, key, id, properties));
         if let Some(warning) = warning {
             self.note_broken_rule(to, &warning, &dead_letter.payload);
         }
 
         let added: usize = added.iter().map(|(name, value)| name.len() + value.len()).sum();
-        let size = u32::try_from(size + attachment.len() + added).expect("a message fits a frame");
-        Ok((
-            only,
-            MovedMessage { head: ItemHead { size, properties, due: 0, dedup: None }, stored },
-        ))
+        let size = size + attachment.len() + key_text.len() + added;
+        let size = u32::try_from(size).expect("a message fits a frame");
+        let head = ItemHead { size, properties, due: 0, dedup: None };
+        Ok((only, MovedMessage { head, stored, uniqueness }))
     }
 
     /// Records that a redriven payload violates a rule which its target queue only warns about.
@@ -601,7 +613,7 @@ impl Committer<'_> {
         }
 
         let end = chosen.end;
-        let mut outcome = self.redrive_all(redrive, to, chosen)?;
+        let mut outcome = self.redrive_all(&screen, redrive, to, chosen)?;
         if let Some(refusal) = outcome.refusal.as_mut().filter(|_| redrive.payload.is_none()) {
             screen.violation(refusal);
         }
@@ -611,6 +623,7 @@ impl Committer<'_> {
 
     fn redrive_all(
         &mut self,
+        screen: &Screen,
         redrive: &wire::Redrive,
         to: QueueId,
         mut chosen: Chosen,
@@ -646,11 +659,20 @@ impl Committer<'_> {
                 None => {
                     let masked = self.planner().masking_queue(from, &dead_letter);
                     let contract = header(&dead_letter, CONTRACT_QUEUE).or(masked.as_deref());
-                    let transfer =
-                        Transfer { message: &dead_letter, from, to, contract, for_all_groups };
+                    let transfer = Transfer {
+                        message: &dead_letter,
+                        from,
+                        to,
+                        contract,
+                        for_all_groups,
+                        omits_key_text: false,
+                    };
                     self.admin().admit_unchanged(seq, transfer)?
                 }
                 Some(payload) => {
+                    let holder = &self.view().affected_queue(from).name;
+                    let omits_key_text = screen.has_secret_unique_key(holder, &dead_letter);
+
                     // No version of the contract has accepted the new payload, and the attachment
                     // may describe the old one.
                     dead_letter.payload = payload.clone();
@@ -661,6 +683,7 @@ impl Committer<'_> {
                         to,
                         contract: None,
                         for_all_groups,
+                        omits_key_text,
                     };
                     // Rounded up, as for a publish.
                     let now_ms = self.clock().wall() + 1;

@@ -110,6 +110,24 @@ impl Dumps {
 }
 
 impl Dump {
+    /// Whether a message is dumped with its unique key. Only the last message of a key is, and no
+    /// dead letter, because a load would discard the others as duplicates.
+    fn keeps_unique_key(&self, queue: &Queue, (space, number): (Space, u64)) -> bool {
+        let (queued, delayed) = (queue.messages().unique_keys(), queue.delayed().unique_keys());
+        let keys = if space == Space::Live { queued } else { delayed };
+        let Some(key) = keys.get(number).map(|uniqueness| uniqueness.key) else { return false };
+        let last_delayed = delayed.numbers(key).find(|number| *number < self.end_delayed);
+        if space == Space::Delayed {
+            return last_delayed == Some(number);
+        }
+
+        // A delayed message that has fallen due during the dump is beyond its end.
+        let is_dumped =
+            |seq: Seq| seq < self.end_seq || self.positions.values().any(|it| *it == seq);
+        last_delayed.is_none()
+            && !queued.numbers(key).take_while(|seq| *seq > number).any(is_dumped)
+    }
+
     fn page(&self, queue: &Queue, group: Option<&Group>, after: Option<Cursor>) -> Page {
         let messages = queue.messages();
         let at = move |seq| {
@@ -122,6 +140,7 @@ impl Dump {
                 stored: (Space::Live, seq),
                 size: facts.size,
                 expires_at: facts.properties.expires_at,
+                omits_unique_key: false,
             })
         };
         let from = match after {
@@ -166,7 +185,12 @@ impl Reader<'_> {
         let after = Cursor::parse(&request.after)?;
         // A dump is made to be loaded, so it never has masks.
         let screen = self.view.screen_with(requester, &queue.name, Reveal::Always)?;
-        let page = dumps.open(requester.session, queue, after)?.page(queue, group, after);
+        let dump = dumps.open(requester.session, queue, after)?;
+        let mut page = dump.page(queue, group, after);
+        for (_, listed) in &mut page.messages {
+            listed.omits_unique_key = !dump.keeps_unique_key(queue, listed.stored);
+        }
+
         let mut page = self.read_page(page)?;
         if page.messages.iter_mut().any(|stored| super::mask(&screen, &queue.name, stored)) {
             let text = format!(
