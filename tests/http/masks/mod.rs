@@ -266,6 +266,25 @@ fn a_redrive_with_another_secret_does_not_uncover_the_unique_key() {
 }
 
 #[test]
+fn a_redrive_with_another_secret_is_refused_if_it_would_uncover_the_ordering_key_or_lane() {
+    for key in ["ordering_key", "lane"] {
+        let scene = Scene::empty();
+        scene.register("orders", MARKED);
+        let message = json!({"body": login(), key: secret("code")});
+        let id = scene.admin("POST", "/queues/orders/messages", message).json()["id"].clone();
+        scene.run_ok(ADMIN, "consume orders -n 1 --reject declined");
+
+        let path = "/queues/orders/dlq/redrive";
+        let edit = json!({"ids": [id], "body": {"id": "ada", "code": secret("other")}});
+        contains_all(scene.ask(ADMIN, "POST", path, edit).text(), &["no longer be masked"]);
+        let edit = json!({"ids": [id], "body": {"id": "grace", "code": secret("code")}});
+        scene.admin("POST", path, edit);
+        let peeked = scene.run_ok(&scene.viewer, "peek orders");
+        assert!(peeked.contains("grace") && !peeked.contains(&secret("code")), "{peeked}");
+    }
+}
+
+#[test]
 fn deleting_a_contract_or_a_queue_uncovers_nothing() {
     let scene = one_order(MARKED, login(), true);
     for noun in ["contract", "queue"] {

@@ -87,6 +87,23 @@ impl Screen {
         masked.covers(&message.unique_key)
     }
 
+    /// Returns whether a key that a redrive keeps is masked with the message's payload, but would
+    /// not be with `edited`. A payload that cannot be decoded has no known secrets.
+    pub(super) fn uncovers_key(
+        &self,
+        protection: &Protection,
+        message: &wire::Delivered,
+        edited: &[u8],
+    ) -> bool {
+        let [old, new] = [&message.payload[..], edited].map(|payload| {
+            self.with_masks(protection, |it| it.mask(Side::Message, payload, GROWTH_BYTES_MAX))
+        });
+        let is_uncovered = |key: &str| old.covers(key) && !new.covers(key);
+        old.payload.as_deref() != Some(MASK.as_bytes())
+            && (is_uncovered(&message.ordering_key)
+                || (!self.has_secret_lanes && is_uncovered(&message.lane)))
+    }
+
     /// Returns whether the request may not know that a stored message has this key. Finding the
     /// message by it would confirm a guess.
     pub(in crate::shard) fn hides_key(&self, holder: &str, stored: &[u8], key: &str) -> bool {

@@ -237,7 +237,8 @@ impl Screen {
     /// Lets a request replace the payload of a dead letter in `holder`, on its way to `target`.
     ///
     /// # Errors
-    /// `invalid-argument` if the new payload was evidently made from the masked one.
+    /// `invalid-argument` if the new payload was evidently made from the masked one, or would
+    /// uncover a key.
     pub(super) fn permit_edit(
         &self,
         holder: &str,
@@ -248,15 +249,19 @@ impl Screen {
         for contract in self.registry.with_masks(target).iter().chain(&self.contract) {
             contract.check_has_no_mask(edited, &[])?;
         }
-        let Some(protection) = self.protection(holder, dead_letter).filter(|it| !it.is_lifted)
-        else {
-            return Ok(());
-        };
+        let Some(protection) = self.protection(holder, dead_letter) else { return Ok(()) };
 
         // A typed client decodes a masked number as 0, and sends it back without any mask.
-        if self.with_masks(&protection, |masks| masks.loses_secret(&dead_letter.payload, edited)) {
+        let loses_secret = |masks: &mut Masks| masks.loses_secret(&dead_letter.payload, edited);
+        if !protection.is_lifted && self.with_masks(&protection, loses_secret) {
             let text = "the new payload lacks a masked field of the dead letter; send its value \
                 too, or remove it on purpose with reveal=true";
+            return Err(ErrorCode::InvalidArgument.with(text).detail("queue", &self.queue));
+        }
+        if self.uncovers_key(&protection, dead_letter, edited) {
+            let text = "the ordering key or lane of the dead letter has a masked value that the \
+                new payload lacks, so it would no longer be masked; publish the corrected message \
+                with its new key, and purge the dead letter";
             return Err(ErrorCode::InvalidArgument.with(text).detail("queue", &self.queue));
         }
         Ok(())
