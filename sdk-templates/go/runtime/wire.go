@@ -62,6 +62,7 @@ type wirePublishItem struct {
 	Parts          *wireParts    `wire:"15,parts"`
 	Part           *wirePart     `wire:"16,part"`
 	Contract       []byte        `wire:"17,contract"`
+	WasStored      bool          `wire:"18,was_stored"`
 }
 
 type wireParts struct {

@@ -168,6 +168,7 @@ class PublishItem:
     parts: Parts | None = None
     part: Part | None = None
     contract: bytes = b""
+    was_stored: bool = False
 
 
 @dataclass
