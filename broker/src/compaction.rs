@@ -8,20 +8,20 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use qwerq_storage::journal::{self, Journal, JournalError, Record, ReplayError};
+use qwerq_storage::store::{
+    FILE, NoJournal, Replacement, Store, StoreError, StoreOptions, is_missing_or_empty,
+};
 use serde::Serialize;
 
 use crate::clock::logical_now;
 use crate::cluster::{self, AppliedState};
 use crate::files::DiskFiles;
-use crate::journal::{self, Journal, JournalError, Record, ReplayError};
 use crate::replay::checkpoint::{JournalPayloads, checkpoint_of};
 use crate::replay::locations::Locations;
 use crate::replay::{CLUSTER_KINDS, check_store_exists, load, replay};
-use crate::store::{
-    FILE, NoJournal, Replacement, Store, StoreError, StoreOptions, is_missing_or_empty,
-};
 
-pub use crate::store::CompactionProgress;
+pub use qwerq_storage::store::CompactionProgress;
 
 /// The reason why a data directory could not be compacted.
 #[derive(Debug, thiserror::Error)]

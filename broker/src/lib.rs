@@ -1,4 +1,4 @@
-//! The QWER-Q broker around the pure core: sockets, journal, store, registry, cluster.
+//! The QWER-Q broker around the pure core and its storage: sockets, shard, registry, cluster.
 //!
 //! docs/contributing/architecture.md has the map; a message's life begins in `net/`. Other crates
 //! add protocols through [`front_end`].
@@ -6,27 +6,19 @@
 // The order of a hash map must not reach an entry or a client.
 #![cfg_attr(not(test), deny(clippy::iter_over_hash_type))]
 
-// The cluster simulation uses the simulated disk of the journal tests, which imports this crate by
-// its external name.
-#[cfg(test)]
-extern crate self as qwerq_broker;
-
 mod accept;
 pub mod backup;
 mod calendar;
 pub mod calls;
-mod checksum;
 mod clock;
 mod cluster;
 pub mod compaction;
 pub mod config;
 mod dead_letter;
-mod disk_health;
 pub mod doctor;
-pub mod files;
+mod files;
 pub mod front_end;
 mod headroom;
-pub mod journal;
 mod limits;
 pub mod metrics;
 mod net;
@@ -40,7 +32,6 @@ pub mod schedule;
 mod serve;
 pub mod session;
 pub mod shard;
-pub mod store;
 mod system;
 mod tls;
 pub mod token;

@@ -13,6 +13,10 @@ pub(crate) use qwerq_proto::PUBLISH_ITEMS_MAX;
 use qwerq_proto::name::NAME_BYTES_MAX;
 use qwerq_proto::{FRAME_OVERHEAD_BYTES, MAX_FRAME_BYTES};
 
+pub(crate) use qwerq_storage::sizes::{
+    GENERATION_BYTES, GENERATION_BYTES_MAX, SEGMENT_BYTES, SNAPSHOT_CHUNK_BYTES,
+};
+
 const FRAME_BYTES_MAX: usize = MAX_FRAME_BYTES as usize;
 
 #[expect(clippy::cast_possible_truncation, reason = "it is a few KiB")]
@@ -167,9 +171,6 @@ const _: () = assert!(
 
 // Batches and the journal.
 
-/// Size of a journal's segment. The largest batch fits, and an empty data directory stays small.
-pub(crate) const SEGMENT_BYTES: u32 = 20 << 20;
-
 /// The space that a batch leaves for the segment, batch and record headers.
 pub(crate) const BATCH_SLACK_BYTES: usize = 64 << 10;
 
@@ -183,10 +184,6 @@ pub(crate) const BATCH_ITEM_BYTES: usize = 128;
 /// or become dead letters.
 pub(crate) const MOVED_BYTES: usize = 2 << 20;
 
-/// The journal bytes between two checkpoints, unless they hold fewer than [`GENERATION_MESSAGES`]
-/// messages.
-pub(crate) const GENERATION_BYTES: usize = 64 << 20;
-
 /// The message count below which a generation may grow beyond [`GENERATION_BYTES`]. Each message
 /// adds a location in memory, and adds to the startup time.
 pub(crate) const GENERATION_MESSAGES: u64 = 64 << 10;
@@ -194,10 +191,6 @@ pub(crate) const GENERATION_MESSAGES: u64 = 64 << 10;
 /// Rows of delayed messages that fill a generation. A checkpoint has all of its rows in memory, and
 /// each takes about 200 bytes.
 pub(crate) const GENERATION_DELAYED: usize = 128 << 10;
-
-/// Journal bytes between two checkpoints at most. Large messages that are consumed before the next
-/// one are written once.
-pub(crate) const GENERATION_BYTES_MAX: usize = 256 << 20;
 
 /// The bytes that low-volume publishers may still add while other publishers wait for a checkpoint.
 pub(crate) const LITTLE_BYTES_MAX: usize = 16 << 20;
@@ -356,9 +349,6 @@ pub(crate) const LOG_CACHE_BYTES_MAX: usize = 24 << 20;
 
 /// Bytes that may be committed and wait for the shard.
 pub(crate) const COMMITTED_BYTES_MAX: usize = 64 << 20;
-
-/// The approximate size of a snapshot chunk, which ends after the item that fills it.
-pub(crate) const SNAPSHOT_CHUNK_BYTES: usize = 1 << 20;
 
 /// How long the sending or the receiving node may take for one snapshot chunk.
 pub(crate) const SNAPSHOT_CHUNK_TIMEOUT: Duration = Duration::from_secs(30);

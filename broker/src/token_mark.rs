@@ -8,8 +8,7 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
 use qwerq_core::State;
-
-use crate::system::private;
+use qwerq_storage::system::private;
 
 const NAME: &str = "has-tokens";
 

@@ -21,11 +21,11 @@ const LAYERS: [&[&str]; 12] = [
     &["replay"],
     &["backup", "config", "problems"],
     &["cluster"],
-    &["calls", "store"],
-    &["policies", "traces", "journal", "schedule", "tls", "written_version"],
+    &["calls"],
+    &["policies", "traces", "schedule", "tls", "written_version"],
     &["metrics", "session", "files", "accept", "calendar", "clock", "dead_letter"],
-    &["disk_health", "headroom", "quantity", "runtime", "timestamp", "token", "token_mark"],
-    &["checksum", "limits", "system"],
+    &["headroom", "quantity", "runtime", "timestamp", "token", "token_mark"],
+    &["limits", "system"],
 ];
 
 const BROKER: Layers = Layers { crate_name: "qwerq_broker", modules: &LAYERS };
@@ -40,6 +40,24 @@ fn imports_run_one_way() {
     let src = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     // The simulation of a cluster runs the shard, which is above it, in unit tests alone.
     BROKER.assert_imports_run_down(&src, &["cluster/simulation/"]);
+}
+
+/// The layers of the storage crate.
+const STORAGE: Layers = Layers {
+    crate_name: "qwerq_storage",
+    modules: &[
+        &["store"],
+        &["journal"],
+        &["files"],
+        &["disk_health"],
+        &["checksum", "counter", "sizes", "system"],
+    ],
+};
+
+#[test]
+fn the_imports_of_storage_run_one_way() {
+    STORAGE.assert_imports_run_down(&repository().join("broker/storage/src"), &[]);
+    STORAGE.assert_documented();
 }
 
 /// The layers of the core's `dispatch`. All of them may use what its `mod.rs` defines.
@@ -133,8 +151,8 @@ fn the_front_ends_name_only_the_modules_for_front_ends() {
 }
 
 #[test]
-fn the_front_ends_log_as_a_part_of_the_broker() {
-    for (path, text) in front_end_sources() {
+fn storage_and_the_front_ends_log_as_a_part_of_the_broker() {
+    for (path, text) in front_end_sources().into_iter().chain(sources(&["storage/src"])) {
         for call in text.split("tracing::").skip(1) {
             let arguments =
                 call.split_once('(').map_or("", |(_, arguments)| arguments.trim_start());
@@ -215,48 +233,48 @@ fn the_docs_have_the_order() {
 fn every_form_of_an_import_that_runs_upwards_is_found() {
     let root = Root::read(
         BROKER,
-        "pub mod store; mod serve; pub use config::{Config, Durability as When}; pub use \
+        "pub mod calls; mod serve; pub use config::{Config, Durability as When}; pub use \
          serve::serve;",
     );
     for (file, text, found) in [
         (
-            "store/mod.rs",
-            "use crate::journal::Applied;\nuse crate::{files, metrics::{Gauge, Metrics}};",
+            "calls/mod.rs",
+            "use crate::traces::Span;\nuse crate::{files, metrics::{Gauge, Metrics}};",
             "",
         ),
-        ("store/mod.rs", "use crate::shard::Fault;", "store/mod.rs: store imports shard"),
+        ("calls/mod.rs", "use crate::shard::Fault;", "calls/mod.rs: calls imports shard"),
         (
-            "store/mod.rs",
+            "calls/mod.rs",
             "use crate::{\n    files,\n    shard::{Fault, Shard as S},\n};",
-            "store/mod.rs: store imports shard",
+            "calls/mod.rs: calls imports shard",
         ),
-        ("store/mod.rs", "pub(crate) use crate::shard::*;", "store/mod.rs: store imports shard"),
-        ("store/mod.rs", "use crate::calls::Calls;", "store/mod.rs: store imports calls"),
+        ("calls/mod.rs", "pub(crate) use crate::shard::*;", "calls/mod.rs: calls imports shard"),
+        ("calls/mod.rs", "use crate::cluster::Node;", "calls/mod.rs: calls imports cluster"),
         (
-            "store/mod.rs",
+            "calls/mod.rs",
             "\nfn f() { crate::front_end::serve::<u8>(); }",
-            "store/mod.rs: store imports front_end",
+            "calls/mod.rs: calls imports front_end",
         ),
         (
-            "store/mod.rs",
+            "calls/mod.rs",
             "fn f() -> Vec<qwerq_broker::net::Shared> {}",
-            "store/mod.rs: store imports net",
+            "calls/mod.rs: calls imports net",
         ),
-        ("store/row.rs", "use super::super::shard::Fault;", "store/row.rs: store imports shard"),
-        ("store/row.rs", "use super::shard::Fault; use self::net::X; fn f() { shard::f(); }", ""),
+        ("calls/row.rs", "use super::super::shard::Fault;", "calls/row.rs: calls imports shard"),
+        ("calls/row.rs", "use super::shard::Fault; use self::net::X; fn f() { shard::f(); }", ""),
         (
-            "store/row.rs",
+            "calls/row.rs",
             "mod a { mod b { use super::super::super::super::net; } } use super::net;",
-            "store/row.rs: store imports net",
+            "calls/row.rs: calls imports net",
         ),
         (
             "token.rs",
             "mod tests { use super::*; } fn f() { super::net::serve() }",
             "token.rs: token imports net",
         ),
-        ("store/mod.rs", "use crate::Config;", "store/mod.rs: store imports config"),
-        ("store/mod.rs", "fn f(when: crate::When) {}", "store/mod.rs: store imports config"),
-        ("store/mod.rs", "use crate::*;", "store/mod.rs: store imports `*`, which is in no layer"),
+        ("calls/mod.rs", "use crate::Config;", "calls/mod.rs: calls imports config"),
+        ("calls/mod.rs", "fn f(when: crate::When) {}", "calls/mod.rs: calls imports config"),
+        ("calls/mod.rs", "use crate::*;", "calls/mod.rs: calls imports `*`, which is in no layer"),
         ("other.rs", "use crate::files;", "other.rs: other, which is in no layer, imports files"),
         (
             "net/mod.rs",
@@ -279,8 +297,13 @@ fn every_form_of_an_import_that_runs_upwards_is_found() {
 }
 
 fn front_end_sources() -> Vec<(PathBuf, String)> {
+    sources(&["dashboard/src", "http/src", "sqs/src", "web/src"])
+}
+
+/// Returns the path and the text of each source in these folders of `broker/`.
+fn sources(folders: &[&str]) -> Vec<(PathBuf, String)> {
     let mut files = Vec::new();
-    for folder in ["dashboard/src", "http/src", "sqs/src", "web/src"] {
+    for folder in folders {
         rust_files(&Path::new(env!("CARGO_MANIFEST_DIR")).join(folder), &mut files);
     }
     assert!(files.len() > 50, "only {} sources", files.len());

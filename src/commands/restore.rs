@@ -8,7 +8,7 @@ use clap::{Args, ValueEnum};
 use qwerq_broker::backup::{Backup, ReadError};
 use qwerq_broker::doctor;
 use qwerq_broker::restore::{self, Contents, DueSchedule, Restore, RestoreError, Schedules};
-use qwerq_broker::store::StoreError;
+use qwerq_storage::store::StoreError;
 use qwerq_text::quantity::bytes;
 use qwerq_text::quantity::counted;
 use qwerq_text::timestamp::format_ms;

@@ -4,10 +4,10 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use qwerq_broker::store::{
+use qwerq_proto::{Opcode, wire};
+use qwerq_storage::store::{
     Checkpoint, Location, MessageKey, MessageRange, Payloads, Store, StoreOptions,
 };
-use qwerq_proto::{Opcode, wire};
 use serde_json::Value;
 
 use crate::damage::{doctor, findings};
@@ -108,7 +108,7 @@ fn bloat(data: &Path) {
     let applied = store.applied().expect("it is sound");
     let zeros = vec![0; 1 << 20];
     let location = Location::within(
-        qwerq_broker::journal::Position { segment: 0, offset: 0 },
+        qwerq_storage::journal::Position { segment: 0, offset: 0 },
         &zeros,
         &(0..1 << 20),
     );

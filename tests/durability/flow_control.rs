@@ -3,10 +3,10 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use qwerq_broker::store::{Checkpoint, RowChange, Store, StoreOptions};
 use qwerq_core::Format;
 use qwerq_core::stored::key_hash;
 use qwerq_proto::{Opcode, wire};
+use qwerq_storage::store::{Checkpoint, RowChange, Store, StoreOptions};
 
 use crate::compaction::compact;
 use crate::damage::{doctor, find_in_files, flip_bits};

@@ -4,8 +4,8 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use qwerq_broker::store::{Store, StoreOptions};
 use qwerq_proto::{Opcode, wire};
+use qwerq_storage::store::{Store, StoreOptions};
 
 use crate::compaction::compact;
 use crate::damage::{doctor, find_in_files, flip_bits};

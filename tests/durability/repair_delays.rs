@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use qwerq_broker::store::{Store, StoreOptions};
+use qwerq_storage::store::{Store, StoreOptions};
 use tempfile::TempDir;
 
 use crate::damage::{doctor, flip_bits};

@@ -6,9 +6,9 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::Path;
 
-use qwerq_broker::files::DiskFiles;
-use qwerq_broker::journal::{self, Batch, Journal};
-use qwerq_broker::store::{Checkpoint, Location, Payloads, RowChange, Store, StoreOptions};
+use qwerq_storage::files::DiskFiles;
+use qwerq_storage::journal::{self, Batch, Journal};
+use qwerq_storage::store::{Checkpoint, Location, Payloads, RowChange, Store, StoreOptions};
 use serde_json::Value;
 
 use crate::damage::{doctor, find_in_files, findings};

@@ -112,20 +112,8 @@ pub(crate) const AREAS: &[Area] = &[
     },
     Area {
         name: "durability",
-        broker_modules: &[
-            "backup",
-            "checksum",
-            "compaction",
-            "disk_health",
-            "doctor",
-            "files",
-            "journal",
-            "replay",
-            "restore",
-            "store",
-            "system",
-        ],
-        broker_tests: &["journal", "store_kill"],
+        crates: &["qwerq-storage"],
+        broker_modules: &["backup", "compaction", "doctor", "files", "replay", "restore", "system"],
         ..NOTHING
     },
     Area {

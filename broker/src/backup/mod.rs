@@ -24,10 +24,10 @@ mod read;
 
 use std::time::Duration;
 
+use qwerq_storage::store::{Chunk, Piece, Snapshot, StoreError};
 use serde::{Deserialize, Serialize};
 
 use crate::cluster;
-use crate::store::{Chunk, Piece, Snapshot, StoreError};
 
 pub use read::{Backup, ReadError};
 

@@ -3,11 +3,11 @@
 
 use std::io::{self, Read};
 
+use qwerq_storage::store::{Chunk, Piece};
 use serde::Deserialize;
 
 use super::{CHUNK, END, End, FORMAT, MAGIC, MANIFEST, Manifest};
 use crate::limits::NODE_FRAME_BYTES_MAX;
-use crate::store::{Chunk, Piece};
 
 /// The magic bytes of compression and encryption formats, and the commands that unpack them.
 const WRAPPERS: [(&[u8], &str); 4] = [

@@ -11,6 +11,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use qwerq_core::Format;
+use qwerq_storage::journal::Position;
+use qwerq_storage::store::{RowChange, Shortage, Write};
 use tokio::sync::oneshot;
 
 use super::raft::applied_state::AppliedState;
@@ -26,11 +28,9 @@ use super::raft::transfer::LastNotice;
 use super::raft::types::{Raft, Turn};
 use super::time::ClusterTime;
 use crate::files::{DiskFiles, Files};
-use crate::journal::Position;
 use crate::limits::QUORUM_TIMEOUT;
 use crate::runtime::{now, sleep};
 use crate::session::{Fence, Outbox};
-use crate::store::{RowChange, Shortage, Write};
 
 /// The state of a node that its threads share.
 #[derive(Debug, Default)]

@@ -12,6 +12,8 @@ use std::time::Instant;
 use openraft::ServerState;
 use qwerq_core::Format;
 use qwerq_proto::secret::Secret;
+use qwerq_storage::journal::{Applied, Journal};
+use qwerq_storage::store::{Store, StoreOptions};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::await_leader::expects_leader;
@@ -41,8 +43,6 @@ use super::raft::watch::Watch;
 use super::state::State;
 use super::status::{Change, Cluster, ClusterError, ClusterStatus, Details, Member, Role};
 use crate::files::{DiskFiles, Reserve};
-use crate::journal::{Applied, Journal};
-use crate::store::{Store, StoreOptions};
 use crate::tls::Tls;
 
 /// The number of journal segments kept for lagging nodes, although a checkpoint covers them.

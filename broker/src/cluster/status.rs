@@ -9,12 +9,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use qwerq_proto::{ErrorCode, wire};
+use qwerq_storage::disk_health::DiskReport;
 use tokio::sync::{Mutex, mpsc, oneshot};
 
 use super::link::Announced;
 use super::network::Hops;
 use super::state::State;
-use crate::disk_health::DiskReport;
 use crate::limits::NODE_ALIVE;
 
 /// The HELLO feature of clients that only ask about the cluster, which any node may answer.

@@ -6,8 +6,7 @@
 //! proposal in a later term of the same node, and then it is not valid.
 
 use bytes::{Buf, Bytes};
-
-use crate::journal::Batch;
+use qwerq_storage::journal::Batch;
 
 /// Records of a broker that runs alone carry no Raft term.
 const ALONE: u64 = 0;

@@ -9,14 +9,14 @@ use std::io;
 use qwerq_core::dispatch::Reason;
 use qwerq_core::entry::ItemHead;
 use qwerq_core::{DelayedKey, QueueId, Space};
+use qwerq_storage::journal::Position;
+use qwerq_storage::store::Piece;
 
 use super::examination::Examination;
 use super::report::Finding;
 use super::stored::{Index, numbering};
 use crate::dead_letter::{Cause, PAYLOAD_IS_INTACT};
-use crate::journal::Position;
 use crate::replay::MovedMessage;
-use crate::store::Piece;
 
 /// What a repair does with delayed messages whose due times are lost.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

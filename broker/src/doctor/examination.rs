@@ -8,6 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use qwerq_core::{Body, Millis, QueueId, Space, State};
+use qwerq_storage::journal::Salvage;
+use qwerq_storage::store::{Applied, Commit, FILE, Location, StoreSalvage};
 
 use super::delays::DelayLosses;
 use super::replay::Progress;
@@ -15,11 +17,9 @@ use super::report::{Finding, Report};
 use super::{DoctorError, on};
 use crate::cluster::AppliedState;
 use crate::files::DiskFiles;
-use crate::journal::Salvage;
 use crate::replay::apply::apply_entry;
 use crate::replay::damage::Damage;
 use crate::replay::locations::Locations;
-use crate::store::{Applied, Commit, FILE, Location, StoreSalvage};
 
 /// A data directory as it was found.
 pub(super) struct Examination {

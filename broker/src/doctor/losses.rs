@@ -8,14 +8,14 @@ use prost::Message as _;
 use qwerq_contracts::Contract;
 use qwerq_core::{Body, Queue, QueueId, SchemaRecord, Space};
 use qwerq_proto::{excerpt, wire};
+use qwerq_storage::journal::Position;
+use qwerq_storage::store::About;
 
 use super::DoctorError;
 use super::examination::Examination;
 use super::report::Finding;
 use super::stored::{ID_BYTES, Index, Stored, numbering};
-use crate::journal::Position;
 use crate::replay::damage::Damage;
-use crate::store::About;
 use crate::token_mark::{LOCK_TOKEN, REGAIN_ACCESS_HINT, TokenMark};
 
 /// The loss that is reported for a damaged message.

@@ -15,9 +15,10 @@ mod stored;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use qwerq_storage::journal::JournalError;
+use qwerq_storage::store::{Replacement, StoreError, lock};
+
 use crate::cluster::{AppliedState, DataDirError, KnownMembers};
-use crate::journal::JournalError;
-use crate::store::{Replacement, StoreError, lock};
 
 pub use delays::LostDelays;
 pub use report::{Finding, Published, Report};

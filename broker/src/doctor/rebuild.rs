@@ -7,6 +7,10 @@ use std::path::{Path, PathBuf};
 
 use qwerq_core::entry::{Cancelled, ItemWriter, Moved, Origin};
 use qwerq_core::{Body, Space};
+use qwerq_storage::journal::{Position, Salvage};
+use qwerq_storage::store::{
+    Applied, Builder, Location, Payloads, Piece, Purpose, Replacement, Store,
+};
 
 use super::examination::Examination;
 use super::report::Report;
@@ -14,12 +18,10 @@ use super::stored::{Index, numbering};
 use super::{DoctorError, on};
 use crate::cluster;
 use crate::files::DiskFiles;
-use crate::journal::{Position, Salvage};
 use crate::replay::MovedMessage;
 use crate::replay::apply::apply_entry;
 use crate::replay::checkpoint::checkpoint_of;
 use crate::replay::damage::{DamageEntry, Lost, replacing_entries};
-use crate::store::{Applied, Builder, Location, Payloads, Piece, Purpose, Replacement, Store};
 
 /// The number of the virtual segment that holds the new dead letters.
 const DEAD_LETTERS: u32 = u32::MAX;

@@ -8,6 +8,10 @@ use std::path::Path;
 
 use qwerq_core::entry::{Cancelled, Finished, Moved, Origin, Publish};
 use qwerq_core::{Body, DecodeError, Entry, Millis, State};
+use qwerq_storage::journal::{
+    Applied, Flaw, JournalError, Options, Position, Salvage, Salvaged, has_segments, refusal,
+};
+use qwerq_storage::store::Location;
 
 use super::examination::{Examination, Known};
 use super::report::Finding;
@@ -15,12 +19,8 @@ use super::{DoctorError, on};
 use crate::cluster::Leadership;
 use crate::cluster::turn::Turn;
 use crate::files::DiskFiles;
-use crate::journal::{
-    Applied, Flaw, JournalError, Options, Position, Salvage, Salvaged, has_segments, refusal,
-};
 use crate::replay::CLUSTER_KINDS;
 use crate::replay::apply::apply_entry;
-use crate::store::Location;
 
 /// The state of the replay.
 #[derive(Default)]

@@ -17,6 +17,7 @@ use qwerq_core::{
     QueueId, Space, State, UniqueKey, Uniqueness,
 };
 use qwerq_proto::wire;
+use qwerq_storage::store::{About, MessageKey, Piece, StoreFlaw};
 
 use super::delays::DelayLoss;
 use super::examination::Examination;
@@ -24,7 +25,6 @@ use super::report::Finding;
 use super::{DoctorError, on};
 use crate::cluster::{self, AppliedState, KnownMembers};
 use crate::dead_letter::REASON;
-use crate::store::{About, MessageKey, Piece, StoreFlaw};
 
 /// The length of the prefix of a stored message that contains its id.
 pub(super) const ID_BYTES: usize = 64;

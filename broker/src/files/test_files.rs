@@ -7,18 +7,18 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use super::disk;
+use qwerq_storage::disk_health::DiskHealth;
+use qwerq_storage::files as disk;
+
 use super::sim::{SimFile, SimFiles};
 use super::{File, Files};
-use crate::disk_health::DiskHealth;
 
 /// The paths that are mapped to a simulated disk.
 static SIMULATED: Mutex<BTreeMap<PathBuf, SimFiles>> = Mutex::new(BTreeMap::new());
 
 /// A directory.
 #[derive(Clone)]
-#[expect(private_interfaces, reason = "only unit tests see it")]
-pub enum DiskFiles {
+pub(crate) enum DiskFiles {
     /// On a real disk.
     Real(disk::DiskFiles),
     /// On a simulated one.
@@ -26,8 +26,7 @@ pub enum DiskFiles {
 }
 
 /// A file.
-#[expect(private_interfaces, reason = "as above")]
-pub enum DiskFile {
+pub(crate) enum DiskFile {
     /// On a real disk.
     Real(disk::DiskFile),
     /// On a simulated one.
@@ -36,7 +35,7 @@ pub enum DiskFile {
 
 impl DiskFiles {
     /// Opens a real directory, unless `path` is mapped to a simulated disk.
-    pub fn open(path: &Path) -> io::Result<DiskFiles> {
+    pub(crate) fn open(path: &Path) -> io::Result<DiskFiles> {
         let simulated = SIMULATED.lock().unwrap_or_else(PoisonError::into_inner).get(path).cloned();
         simulated.map_or_else(
             || disk::DiskFiles::open(path).map(DiskFiles::Real),
@@ -45,7 +44,7 @@ impl DiskFiles {
     }
 
     /// Opens a real directory without locking it.
-    pub fn unlocked(path: &Path) -> io::Result<DiskFiles> {
+    pub(crate) fn unlocked(path: &Path) -> io::Result<DiskFiles> {
         disk::DiskFiles::unlocked(path).map(DiskFiles::Real)
     }
 
@@ -55,7 +54,7 @@ impl DiskFiles {
     }
 
     /// Attaches a reserve to a real directory.
-    pub fn with_reserve(self, reserve: std::sync::Arc<super::Reserve>) -> DiskFiles {
+    pub(crate) fn with_reserve(self, reserve: std::sync::Arc<super::Reserve>) -> DiskFiles {
         match self {
             DiskFiles::Real(files) => DiskFiles::Real(files.with_reserve(reserve)),
             simulated @ DiskFiles::Simulated(_) => simulated,
@@ -71,7 +70,7 @@ impl DiskFiles {
     }
 
     /// Delays the syncs of a real directory. A simulated disk has its own timing.
-    pub fn slowed(self, sync_delay: Duration) -> DiskFiles {
+    pub(crate) fn slowed(self, sync_delay: Duration) -> DiskFiles {
         match self {
             DiskFiles::Real(files) => DiskFiles::Real(files.slowed(sync_delay)),
             simulated @ DiskFiles::Simulated(_) => simulated,

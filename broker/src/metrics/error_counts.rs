@@ -5,7 +5,7 @@ use std::sync::{Mutex, PoisonError};
 
 use qwerq_proto::{ErrorCode, Excerpt, excerpt, wire};
 
-use super::instrument::Counter;
+use super::Counter;
 
 /// The maximum number of queues with their own count. Further queues share one.
 pub(super) const QUEUES_MAX: usize = 1_000;

@@ -1,25 +1,8 @@
-//! Counters, gauges and histograms of relaxed atomics, and a thread-local tally that is flushed
+//! Gauges and histograms of relaxed atomics, and a thread-local tally that is flushed
 //! into a histogram.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-
-/// A monotonically increasing counter.
-#[derive(Debug, Default)]
-pub struct Counter(AtomicU64);
-
-impl Counter {
-    /// Adds `n`.
-    pub fn add(&self, n: u64) {
-        self.0.fetch_add(n, Ordering::Relaxed);
-    }
-
-    /// The count so far.
-    #[must_use]
-    pub fn get(&self) -> u64 {
-        self.0.load(Ordering::Relaxed)
-    }
-}
 
 /// A number that rises and falls.
 #[derive(Debug, Default)]

@@ -21,8 +21,8 @@ use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use qwerq_proto::{ErrorCode, wire};
+use qwerq_storage::disk_health::DiskHealth;
 
-use crate::disk_health::DiskHealth;
 use crate::headroom::Headroom;
 use crate::system::past;
 
@@ -30,10 +30,11 @@ pub use call_outcome::CallOutcome;
 pub use denied::{Denials, Denied, is_denial};
 pub use error_counts::DELETED_QUEUES;
 use error_counts::{ErrorCounts, Violations};
-pub use instrument::{Counter, Gauge, Histogram, Tally};
+pub use instrument::{Gauge, Histogram, Tally};
 pub(crate) use misreads::RecentMisreads;
 pub(crate) use queue_calls::{CallFaults, EndedCall, RECENT_MINUTES};
 pub use queue_calls::{CallTotals, QueueCalls};
+pub use qwerq_storage::Counter;
 use refusals::Refusals;
 pub(crate) use refusals::field_of;
 pub use refusals::{Outcome, Refusal, Sender, Sent};

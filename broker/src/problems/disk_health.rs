@@ -3,10 +3,10 @@
 use std::path::Path;
 
 use qwerq_proto::wire;
+use qwerq_storage::disk_health::DiskReport;
 
 use super::{Report, remedy};
 use crate::cluster::ClusterStatus;
-use crate::disk_health::DiskReport;
 
 /// Returns one problem for each unhealthy disk. `own` is the disk of `data_dir`.
 pub(crate) fn of_disks(

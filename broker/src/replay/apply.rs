@@ -4,10 +4,10 @@
 
 use qwerq_core::entry::{Item, Origin};
 use qwerq_core::{Applied, Body, Space, State};
+use qwerq_storage::store::Location;
 
 use super::deleted_queues;
 use super::locations::Locations;
-use crate::store::Location;
 
 /// Applies one entry to the state, and updates the journal locations of the payloads that it adds
 /// or removes. `locate` maps a range of the entry to its location.

@@ -1,11 +1,11 @@
 //! Builds a checkpoint from the changes since the previous one.
 
 use qwerq_core::{QueueId, State};
+use qwerq_storage::journal::{self, Applied};
+use qwerq_storage::store::{self, Checkpoint, RemovedRange};
 
 use super::locations::{Locations, store_space};
 use crate::files::{DiskFiles, Files};
-use crate::journal::{self, Applied};
-use crate::store::{self, Checkpoint, RemovedRange};
 
 /// Collects the changes since the last checkpoint, up to the record `applied`. The checkpoint
 /// copies all messages into the store, and pins no segment.

@@ -4,9 +4,8 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use qwerq_core::{QueueId, Seq, Space};
+use qwerq_storage::store::{Location, MessageKey, MessageRange};
 use rustc_hash::FxHashMap;
-
-use crate::store::{Location, MessageKey, MessageRange};
 
 /// The journal locations of the messages that are not in the store yet.
 #[derive(Default)]

@@ -13,10 +13,10 @@ use std::path::Path;
 
 use qwerq_core::entry::ItemHead;
 use qwerq_core::{Entry, State};
+use qwerq_storage::journal::{self, Record, ReplayError};
+use qwerq_storage::store::{self, Location, Store, StoreError};
 
 use crate::cluster;
-use crate::journal::{self, Record, ReplayError};
-use crate::store::{self, Location, Store, StoreError};
 use apply::apply_entry;
 use locations::Locations;
 

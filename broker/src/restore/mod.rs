@@ -10,19 +10,19 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use qwerq_core::{DecodeError, Queue, State};
+use qwerq_storage::journal::has_segments;
+use qwerq_storage::store::{
+    self, Applied, Builder, Checkpoint, Footprint, MessageKey, NoJournal, Piece, Purpose,
+    Replacement, StoreError,
+};
 use serde::Serialize;
 
 use crate::backup::{Backup, Manifest, ReadError};
 use crate::clock::logical_now;
 use crate::cluster;
-use crate::journal::has_segments;
 use crate::limits::SEGMENT_BYTES;
 use crate::metrics::now_ms;
 use crate::quantity::bytes;
-use crate::store::{
-    self, Applied, Builder, Checkpoint, Footprint, MessageKey, NoJournal, Piece, Purpose,
-    Replacement, StoreError,
-};
 
 pub use amendments::{DueSchedule, Schedules};
 
@@ -313,7 +313,7 @@ fn damaged(queue: &Queue, sound: &Sound) -> Vec<DamagedMessages> {
 mod tests {
     use super::*;
     use crate::backup;
-    use crate::store::{Store, StoreOptions};
+    use qwerq_storage::store::{Store, StoreOptions};
 
     /// Rows of the optional kinds: one of the shard, and one of a queue.
     const OPTIONAL: [&[u8]; 2] = [b"a later history", b"Q\0\0\0\0\x80more"];

@@ -5,9 +5,10 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use crate::journal::JournalError;
+use qwerq_storage::journal::JournalError;
+use qwerq_storage::store::StoreError;
+
 use crate::shard::StartError;
-use crate::store::StoreError;
 
 /// A permission error, and its remedy.
 #[derive(Debug, thiserror::Error)]

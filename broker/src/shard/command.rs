@@ -8,14 +8,14 @@ use std::time::Instant;
 use qwerq_core::SessionId;
 use qwerq_core::options::Rules;
 use qwerq_proto::{ErrorCode, Excerpt, Opcode, wire};
+use qwerq_storage::journal::{JournalError, Spare, Synced};
+use qwerq_storage::store::{Checkpoint, Checkpointed, StoreError};
 use tokio::sync::oneshot;
 
 use crate::files::{DiskFiles, Files};
-use crate::journal::{JournalError, Spare, Synced};
 use crate::session::local::LocalRequest;
 use crate::session::publish::Publish;
 use crate::session::{Caller, Item, Operation, Outbox, PublishPermit, Requester};
-use crate::store::{Checkpoint, Checkpointed, StoreError};
 use crate::traces::Context;
 use qwerq_contracts::compatibility::{Candidate, Reader, Verdict};
 use qwerq_contracts::registry::ContractVersion;
@@ -342,6 +342,7 @@ pub enum Command {
     /// A read that belongs to no session.
     Query(Query),
     /// A spare segment was written.
+    #[cfg_attr(test, expect(private_interfaces, reason = "unit tests have files of their own"))]
     Spare(Result<Spare<<DiskFiles as Files>::File>, JournalError>),
     /// Everything appended so far has been synced, so the checkpoint, if any, can be written.
     Synced(Result<Synced, JournalError>, Option<Box<Checkpoint>>),

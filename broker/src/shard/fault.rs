@@ -1,8 +1,8 @@
 //! Fatal shard errors. The current batch is not acknowledged; the process logs the error and exits
 //! with a non-zero status.
 
-use crate::journal::JournalError;
-use crate::store::StoreError;
+use qwerq_storage::journal::JournalError;
+use qwerq_storage::store::StoreError;
 
 /// A failure that the broker cannot recover from.
 #[derive(Debug, thiserror::Error)]

@@ -3,9 +3,9 @@
 //! writes only what the last release reads, so that a node can still be rolled back.
 
 use qwerq_core::{Body, Format, MessageId, Millis, State, UniqueKey, Uniqueness};
+use qwerq_storage::store::{Store, StoreError};
 
 use super::Shard;
-use crate::store::{Store, StoreError};
 
 /// How often a leader checks whether it may pass the gate, in milliseconds.
 const CHECK_INTERVAL_MS: Millis = 200;

@@ -54,11 +54,11 @@ use std::time::Duration;
 
 use qwerq_core::{MessageIds, State};
 use qwerq_proto::wire;
+use qwerq_storage::store::Store;
 
 use crate::clock::Clock;
 use crate::limits::BATCH_BYTES_SOFT_MAX;
 use crate::runtime;
-use crate::store::Store;
 use crate::token_mark::TokenMark;
 use commit::log::Log;
 use commit::pipeline::Pipeline;

@@ -8,6 +8,7 @@
 use std::time::Duration;
 
 use qwerq_core::{Body, Millis};
+use qwerq_storage::store::Write;
 
 use super::audit::denials::until_denials_due;
 use super::context::RequestContext;
@@ -18,7 +19,6 @@ use super::{Fault, Shard};
 use crate::clock::wall_clock;
 use crate::cluster::LEASE_POLL_INTERVAL;
 use crate::limits::LEADER_HEARTBEAT;
-use crate::store::Write;
 use crate::system::past;
 
 /// When a timer is due.

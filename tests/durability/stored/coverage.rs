@@ -5,11 +5,11 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use qwerq_broker::files::DiskFiles;
-use qwerq_broker::journal::{self, Journal, Record};
-use qwerq_broker::store::{Store, StoreOptions};
 use qwerq_core::entry::EntryKind;
 use qwerq_core::{Body, DecodeError, Entry, QueueOptions, State};
+use qwerq_storage::files::DiskFiles;
+use qwerq_storage::journal::{self, Journal, Record};
+use qwerq_storage::store::{Store, StoreOptions};
 
 use super::fixture::Fixture;
 use crate::support::tool;

@@ -9,12 +9,13 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use qwerq_storage::store::{Store, StoreError, StoreOptions, begin_journal};
+use qwerq_storage::system::private;
+
 use crate::cluster::membership::known_members;
 use crate::cluster::raft::applied_state::AppliedState;
 use crate::cluster::raft::hard_state::{self, HardState, HardStateError};
 use crate::files::DiskFiles;
-use crate::store::{Store, StoreError, StoreOptions, begin_journal};
-use crate::system::private;
 
 const INCOMING: &str = "incoming";
 const COMPLETE: &str = "complete";

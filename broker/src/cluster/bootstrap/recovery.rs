@@ -8,6 +8,8 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use openraft::{EntryPayload, LeaderId};
+use qwerq_storage::journal::{self, Applied, Batch, Journal, JournalError};
+use qwerq_storage::store::{Replacement, Store, StoreError, StoreOptions};
 
 use super::data_dir::{self, DataDirError};
 use crate::cluster::membership::known_members::KnownMembers;
@@ -16,8 +18,6 @@ use crate::cluster::raft::hard_state::{HardState, HardStateError};
 use crate::cluster::raft::record::{self, journal_index};
 use crate::cluster::raft::types::{Address, Entry, LogId, Membership, Vote};
 use crate::files::DiskFiles;
-use crate::journal::{self, Applied, Batch, Journal, JournalError};
-use crate::store::{Replacement, Store, StoreError, StoreOptions};
 
 /// Why a recovery fails.
 #[derive(Debug, thiserror::Error)]

@@ -10,10 +10,10 @@ use std::fs;
 use std::io::{self, Write as _};
 use std::path::Path;
 
+use qwerq_storage::system::private;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::raft::hard_state::HardState;
-use crate::system::private;
 
 /// The file's name, in the data directory.
 pub(crate) const NAME: &str = "members.json";

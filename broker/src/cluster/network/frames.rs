@@ -9,6 +9,8 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
 use openraft::raft::AppendEntriesResponse;
+use qwerq_storage::disk_health::DiskReport;
+use qwerq_storage::store::Shortage;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -18,9 +20,7 @@ use super::handshake::Refused;
 use super::transport::Stream;
 use crate::cluster::raft::types::{Address, Vote};
 use crate::cluster::time::ClockReport;
-use crate::disk_health::DiskReport;
 use crate::limits::NODE_FRAME_BYTES_MAX;
-use crate::store::Shortage;
 
 /// The version of the protocol between nodes.
 pub(super) const VERSION: u16 = 1;

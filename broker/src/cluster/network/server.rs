@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use openraft::raft::AppendEntriesResponse;
+use qwerq_storage::store::{Applied, Shortage, StoreError, Write};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -38,7 +39,6 @@ use crate::cluster::state::State;
 use crate::files::{Files, Reserve};
 use crate::limits::{NODE_FRAME_BYTES_MAX, SEGMENT_BYTES, SNAPSHOT_CHUNK_TIMEOUT};
 use crate::quantity;
-use crate::store::{Applied, Shortage, StoreError, Write};
 
 pub(crate) struct Server<F: Files> {
     pub(crate) identity: Arc<Identity>,

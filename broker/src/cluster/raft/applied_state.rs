@@ -3,12 +3,12 @@
 
 use bytes::Bytes;
 use openraft::EntryPayload;
+use qwerq_storage::journal::{Applied, Record};
+use qwerq_storage::store::{RowChange, Snapshot, Store, StoreError};
 use serde::{Deserialize, Serialize};
 
 use super::record::{self, InvalidEntry};
 use super::types::{LogId, StoredMembership};
-use crate::journal::{Applied, Record};
-use crate::store::{RowChange, Snapshot, Store, StoreError};
 
 /// The key of the row that only the store of a node has. The core's rows begin with other letters.
 const NODE_ROW: &[u8] = b"C";

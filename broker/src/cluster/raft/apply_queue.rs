@@ -6,10 +6,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use qwerq_storage::journal::Position;
 use tokio::sync::Notify;
 
 use super::types::{LogId, StoredMembership};
-use crate::journal::Position;
 use crate::limits::COMMITTED_BYTES_MAX;
 use crate::runtime::{Signal, now};
 

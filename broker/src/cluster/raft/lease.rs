@@ -12,14 +12,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use qwerq_storage::disk_health::DiskReport;
+use qwerq_storage::store::{Shortage, Write};
 use serde::{Deserialize, Serialize};
 
 use super::election_timeout::ElectionTimeout;
 use super::moment::Moment;
 use super::types::Membership;
-use crate::disk_health::DiskReport;
 use crate::limits::{LEADER_LEASE, NODE_ALIVE};
-use crate::store::{Shortage, Write};
 
 /// How long a disk must not have been low before its node may take over from a leader with a low
 /// disk.

@@ -21,6 +21,7 @@ use std::thread::JoinHandle;
 use bytes::Bytes;
 use openraft::storage::{LogFlushed, RaftLogStorage};
 use openraft::{EntryPayload, LogState, OptionalSend, RaftLogReader, StorageIOError};
+use qwerq_storage::journal::{Applied, Batch, Journal, JournalError, Reader, Spare};
 use tokio::sync::{Notify, oneshot, watch};
 
 use super::hard_state::{HardState, HardStateError};
@@ -29,7 +30,6 @@ use super::record::{self, InvalidEntry, journal_index};
 use super::segment_reuse::{Covered, HeldJournal, Reuse};
 use super::types::{Entry, LogId, Raft, StorageError, Vote};
 use crate::files::Files;
-use crate::journal::{Applied, Batch, Journal, JournalError, Reader, Spare};
 use crate::limits::{LOG_CACHE_BYTES_MAX, REPLICATED_BYTES};
 use crate::runtime::blocking;
 

@@ -12,9 +12,9 @@
 
 use bytes::Bytes;
 use openraft::{CommittedLeaderId, EntryPayload};
+use qwerq_storage::journal::{Batch, Record};
 
 use super::types::{Entry, LogId, Turn};
-use crate::journal::{Batch, Record};
 
 const BLANK: u8 = 64;
 const MEMBERSHIP: u8 = 65;

@@ -9,9 +9,10 @@ use std::collections::BTreeSet;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use qwerq_storage::journal::{Position, Reader};
+use qwerq_storage::store::{Location, Payloads};
+
 use crate::files::File;
-use crate::journal::{Position, Reader};
-use crate::store::{Location, Payloads};
 
 /// The part of the journal that a durable checkpoint covers. All later checkpoints cover it too.
 #[derive(Debug, Default)]

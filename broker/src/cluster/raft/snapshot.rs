@@ -6,10 +6,10 @@
 
 use std::path::Path;
 
+use qwerq_storage::store::{Applied, BrokenChunk, Builder, Chunk, Piece, StoreError};
 use tokio::sync::mpsc;
 
 use super::types::SnapshotData;
-use crate::store::{Applied, BrokenChunk, Builder, Chunk, Piece, StoreError};
 
 /// Chunks that are read ahead.
 const READ_AHEAD_CHUNKS: usize = 2;

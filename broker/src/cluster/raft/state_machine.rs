@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use openraft::storage::RaftStateMachine;
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder, SnapshotMeta, StorageIOError};
+use qwerq_storage::store::{NoJournal, Payloads, Store, StoreError};
 
 use super::applied_state::AppliedState;
 use super::apply_queue::{ApplyQueue, Committed, Content};
 use super::log::{Log, LogError, Synced, next};
 use super::types::{Entry, LogId, Raft, SnapshotData, StorageError, StoredMembership};
 use crate::files::Files;
-use crate::store::{NoJournal, Payloads, Store, StoreError};
 
 type Snapshot = openraft::Snapshot<Raft>;
 

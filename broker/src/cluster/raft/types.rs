@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::{Config, SnapshotPolicy};
+use qwerq_storage::journal::Position;
+use qwerq_storage::store::Snapshot;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::journal::Position;
 use crate::limits::{LEADER_HEARTBEAT, VOTE_TIMEOUT};
-use crate::store::Snapshot;
 
 /// The runtime for Raft's tasks and timers: tokio, or the simulation in unit tests.
 #[cfg(not(test))]

@@ -19,6 +19,7 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, Snapshot};
+use qwerq_storage::store::Applied;
 use tokio::sync::oneshot;
 
 use super::connection::ClientPort;
@@ -39,7 +40,6 @@ use crate::cluster::raft::types::{Address, LogId, Raft, Vote};
 use crate::cluster::time::{ClockReport, ClusterTime};
 use crate::files::DiskFiles;
 use crate::limits::LEADER_HEARTBEAT;
-use crate::store::Applied;
 
 /// The handles of a running node.
 #[derive(Clone)]

@@ -8,6 +8,9 @@ use std::sync::mpsc::channel;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use qwerq_storage::journal::{self, Journal, JournalError};
+use qwerq_storage::store::{Applied, Capacity, Store, StoreOptions};
+
 use super::connection::ClientPort;
 use super::network::{Dialler, End, Net};
 use super::runtime::{dice, on_node, ring, sleep, spawn_on, up_to, wall_offset};
@@ -29,9 +32,7 @@ use crate::cluster::time::{ClusterTime, WallOffset};
 use crate::files::rng::Rng;
 use crate::files::sim::SimFiles;
 use crate::files::{DiskFiles, Files};
-use crate::journal::{self, Journal, JournalError};
 use crate::shard::{Command, Member};
-use crate::store::{Applied, Capacity, Store, StoreOptions};
 
 /// The entry before a cluster's first.
 const FOUNDING: Applied = Applied { term: 0, index: 1, crc: 0 };

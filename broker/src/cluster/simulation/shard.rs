@@ -15,6 +15,7 @@ use qwerq_contracts::registry::Registry;
 use qwerq_core::options::{OnFailure, SchemaMode};
 use qwerq_core::{QueueOptions, State};
 use qwerq_proto::{Frame, Opcode, wire};
+use qwerq_storage::store::{self, Checkpoint, Checkpointed, NoJournal, Store, StoreError};
 
 use super::connection::{ClientPort, delivered};
 use super::ledger::{Ledger, Number};
@@ -31,7 +32,6 @@ use crate::metrics::Metrics;
 use crate::policies::Policies;
 use crate::replay::checkpoint::JournalPayloads;
 use crate::shard::{Command, Fault, Member, ShardDeps};
-use crate::store::{self, Checkpoint, Checkpointed, NoJournal, Store, StoreError};
 use crate::token::Tokens;
 
 /// The state of a shard that the world can observe.

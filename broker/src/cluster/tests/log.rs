@@ -5,13 +5,13 @@ use std::path::Path;
 
 use openraft::storage::{RaftLogStorage, RaftLogStorageExt};
 use openraft::{EntryPayload, LogState, RaftLogReader};
+use qwerq_storage::store::{Location, Payloads};
 
 use super::{home, keep_purged_record, open_log, run};
 use crate::cluster::raft::log::Log;
 use crate::cluster::raft::record;
 use crate::cluster::raft::types::{Entry, LogId, Turn, Vote};
 use crate::files::DiskFiles;
-use crate::store::{Location, Payloads};
 
 type TestLog = Log<DiskFiles>;
 
@@ -44,7 +44,7 @@ async fn held(log: &mut TestLog) -> Vec<(u64, u64)> {
 
 /// Purges the log, and saves the record that a checkpoint would store.
 async fn purge(path: &Path, log: &mut TestLog, term: u64, index: u64) {
-    let kept = log.journal_applied(index + 1).unwrap_or(crate::store::Applied {
+    let kept = log.journal_applied(index + 1).unwrap_or(qwerq_storage::store::Applied {
         term,
         index: index + 1,
         crc: 0,

@@ -8,6 +8,8 @@ mod suite;
 
 use std::path::Path;
 
+use qwerq_storage::journal::{self, Journal};
+use qwerq_storage::store::Applied;
 use tempfile::TempDir;
 
 use super::raft::hard_state::HardState;
@@ -15,8 +17,6 @@ use super::raft::log::Log;
 use super::raft::record;
 use super::raft::types::LogId;
 use crate::files::DiskFiles;
-use crate::journal::{self, Journal};
-use crate::store::Applied;
 
 /// Creates a temporary directory in `target/`: it is on a real disk, and git ignores the leftovers
 /// of a killed test.

@@ -3,6 +3,9 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use qwerq_storage::journal::{self, Journal};
+use qwerq_storage::store::{Applied, Checkpoint, NoJournal, Store, StoreOptions};
+
 use super::home;
 use crate::cluster::bootstrap::recovery::{Recovery, RecoveryError};
 use crate::cluster::raft::applied_state::AppliedState;
@@ -10,8 +13,6 @@ use crate::cluster::raft::hard_state::HardState;
 use crate::cluster::raft::record::log_id;
 use crate::cluster::raft::types::{Address, Membership, StoredMembership};
 use crate::files::DiskFiles;
-use crate::journal::{self, Journal};
-use crate::store::{Applied, Checkpoint, NoJournal, Store, StoreOptions};
 
 /// Writes the files of node 2 of the cluster `lost`, which had three members.
 fn survivor(path: &Path) {

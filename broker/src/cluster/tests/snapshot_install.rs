@@ -3,6 +3,12 @@
 use std::fs;
 use std::path::Path;
 
+use qwerq_storage::journal::{self, Batch, Journal};
+use qwerq_storage::store::{
+    Applied, Checkpoint, Location, MessageKey, MessageRange, Payloads, RowChange, Store,
+    StoreOptions,
+};
+
 use super::{home, run};
 use crate::cluster::bootstrap::data_dir::{begin_incoming, complete_incoming, settle};
 use crate::cluster::raft::applied_state::AppliedState;
@@ -11,11 +17,6 @@ use crate::cluster::raft::record::log_id;
 use crate::cluster::raft::snapshot::{self, Incoming};
 use crate::cluster::raft::types::SnapshotData;
 use crate::files::DiskFiles;
-use crate::journal::{self, Batch, Journal};
-use crate::store::{
-    Applied, Checkpoint, Location, MessageKey, MessageRange, Payloads, RowChange, Store,
-    StoreOptions,
-};
 
 const NEW: Applied = Applied { term: 3, index: 40, crc: 0 };
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use openraft::storage::RaftStateMachine;
 use openraft::testing::{StoreBuilder, Suite};
 use openraft::{OptionalSend, SnapshotMeta};
+use qwerq_storage::store::{Applied, Checkpoint, NoJournal, Store, StoreOptions};
 use tempfile::TempDir;
 
 use super::{home, open_log};
@@ -20,7 +21,6 @@ use crate::cluster::raft::types::{
     Address, Entry, LogId, Raft, SnapshotData, StorageError, StoredMembership,
 };
 use crate::files::DiskFiles;
-use crate::store::{Applied, Checkpoint, NoJournal, Store, StoreOptions};
 
 struct Adapters;
 

@@ -9,6 +9,7 @@ use qwerq_core::dispatch::{GroupKey, Inapplicable, Intervention};
 use qwerq_core::schedule::{Key, Run};
 use qwerq_core::{Body, DelayedKey, DelayedMessage, Proposal, QueueId, Seq, SessionId, State};
 use qwerq_proto::{COMMAND_LINE, ErrorCode, wire};
+use qwerq_storage::store::Write;
 
 use super::{Admin, Planner};
 use crate::clock::Clock;
@@ -19,7 +20,6 @@ use crate::shard::inspect::{Reader, View};
 use crate::shard::records::SettleDetails;
 use crate::shard::schedules::encodings::Writer;
 use crate::shard::{Command, Fault, Shard, ShardDeps};
-use crate::store::Write;
 
 /// Commits on behalf of one request, and lends out views between commits.
 pub(in crate::shard) struct Committer<'a> {

@@ -8,11 +8,11 @@ use qwerq_core::entry::{
     MESSAGES_PER_ENTRY_MAX, MOVED_KIND, Moved, Origin, PUBLISH_KIND, Publish, Settle,
 };
 use qwerq_core::{Body, Entry, Millis, Proposal, QueueId, Seq};
+use qwerq_storage::journal::{Appended, Batch, Journal, JournalError, PipelinedSync};
 use rustc_hash::FxHashMap;
 
 use crate::cluster::turn::{self, Draft};
 use crate::files::{DiskFiles, Files};
-use crate::journal::{Appended, Batch, Journal, JournalError, PipelinedSync};
 use crate::limits::{BATCH_BYTES_SOFT_MAX, BATCH_SLACK_BYTES};
 use crate::replay::MovedMessage;
 use crate::shard::records::{PendingEnding, RecordDrafts};

@@ -13,13 +13,13 @@ use qwerq_core::dispatch::{Ending, Reason};
 use qwerq_core::entry::{Origin, Publish};
 use qwerq_core::stored::Fields;
 use qwerq_core::{Applied, Body, MessageId, Millis, Proposal, Seq, Space};
+use qwerq_storage::store::Location;
 
 use super::context::RequestContext;
 use super::records::SettleDetails;
 use super::{Fault, Shard};
 use crate::replay::apply::apply_entry;
 use crate::runtime;
-use crate::store::Location;
 use log::Committed;
 
 impl Shard {

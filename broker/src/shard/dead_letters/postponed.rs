@@ -9,10 +9,10 @@ use qwerq_core::dispatch::{DeadLetter, Reason};
 use qwerq_core::entry::MESSAGES_PER_ENTRY_MAX;
 use qwerq_core::{Millis, Proposal};
 use qwerq_proto::{ErrorCode, wire};
+use qwerq_storage::store::Write;
 
 use crate::limits::MOVED_BYTES;
 use crate::shard::Shard;
-use crate::store::Write;
 
 /// The approximate size of a dead letter's headers, excluding its error.
 const HEADER_BYTES: usize = 512;

@@ -7,12 +7,12 @@
 use qwerq_core::entry::{ItemHead, MESSAGES_PER_ENTRY_MAX, Origin};
 use qwerq_core::stored::Fields;
 use qwerq_core::{Body, Group, Handler, Properties, Queue, QueueId};
+use qwerq_storage::store::Write;
 
 use crate::dead_letter::{GROUP, SOURCE_QUEUE};
 use crate::limits::MOVED_BYTES;
 use crate::replay::MovedMessage;
 use crate::shard::{Fault, Shard};
-use crate::store::Write;
 
 /// Old dead letters are not copied while a handler has this many reports, or bytes of them. So a
 /// new handler does not double the size of a large dead letter queue.

@@ -20,11 +20,11 @@ use std::path::{Path, PathBuf};
 use bytes::{Buf, BufMut};
 use crc32c::{Crc32cReader, Crc32cWriter};
 use qwerq_core::QueueId;
+use qwerq_storage::system::private;
 
 use super::marks::{Kind, MARKS_MAX, Mark, TEXT_BYTES_MAX};
 use super::series::{HOUR, Ring, Scale, Series, Step, WEEK};
 use super::{History, QUEUES_MAX};
-use crate::system::private;
 
 pub(super) const NAME: &str = "history";
 

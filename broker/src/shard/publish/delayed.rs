@@ -4,12 +4,12 @@
 use qwerq_core::entry::{ItemHead, MESSAGES_PER_ENTRY_MAX, Origin};
 use qwerq_core::stored::Fields;
 use qwerq_core::{DelayedKey, DelayedMessage, MessageId, Millis, QueueId, Set, Space};
+use qwerq_storage::store::Write;
 
 use super::relations::{UNIQUENESS_BYTES, append_tally};
 use crate::limits::{ATTACHMENT_BYTES_MAX, MESSAGE_BYTES_MAX, MOVED_BYTES};
 use crate::replay::MovedMessage;
 use crate::shard::{Fault, Shard, format};
-use crate::store::Write;
 
 impl Shard {
     /// Whether due messages may move now. They wait for the commit of the previous ones, and for a

@@ -8,12 +8,12 @@
 use std::time::{Duration, Instant};
 
 use qwerq_core::Body;
+use qwerq_storage::store::{Capacity, Write};
 
 use crate::limits::SEGMENT_BYTES;
 use crate::runtime;
 use crate::shard::storage::checkpoint::GENERATION_AGE;
 use crate::shard::{Fault, Shard};
-use crate::store::{Capacity, Write};
 
 /// The newest records are never evicted. They would free little space, and clients may be waiting
 /// for their results.

@@ -13,12 +13,12 @@ use qwerq_core::dispatch::{DeadLetter, Ending, GroupKey};
 use qwerq_core::entry::{Endings, ItemHead, MESSAGES_PER_ENTRY_MAX};
 use qwerq_core::record::{Failure, Outcome, Record};
 use qwerq_core::{GroupId, Millis, Properties, Proposal, Queue, QueueId, Seq};
+use qwerq_storage::store::Write;
 
 use super::find_field::complete_record;
 use super::{Fault, Shard};
 use crate::dead_letter::truncated;
 use crate::limits::{BATCH_ITEM_BYTES, MOVED_BYTES};
-use crate::store::Write;
 
 /// The error text in the record of an expired message.
 const EXPIRED: &str = "its time to live has passed";

@@ -17,6 +17,8 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use qwerq_core::{Body, Dispatch, Entry, Format, SessionId};
+use qwerq_storage::journal::{Appended, Position};
+use qwerq_storage::store::Location;
 
 use super::Shard;
 use super::command::Command;
@@ -28,11 +30,9 @@ use super::timers::Stage;
 use crate::clock::Clock;
 use crate::cluster::turn::Turn;
 use crate::cluster::{CommittedEntry, Interruption, Leadership, LeadershipChange, Link};
-use crate::journal::{Appended, Position};
 use crate::limits::LEADER_HEARTBEAT;
 use crate::replay::apply::apply_entry;
 use crate::runtime;
-use crate::store::Location;
 use bootstrap::not_leader;
 use observers::{Observers, redirect};
 

@@ -6,11 +6,12 @@ use std::sync::mpsc::Receiver;
 use std::time::Duration;
 
 use qwerq_core::State;
+use qwerq_storage::journal::Reader;
+use qwerq_storage::store::{Checkpoint, Checkpointed, Checkpointer, Store, StoreError};
 
 use super::InCluster;
 use crate::cluster::Link;
 use crate::files::DiskFile;
-use crate::journal::Reader;
 use crate::limits::GENERATION_BYTES;
 use crate::replay::checkpoint::JournalPayloads;
 use crate::replay::load;
@@ -20,7 +21,6 @@ use crate::shard::start::Data;
 use crate::shard::storage::checkpoint::Checkpoints;
 use crate::shard::storage::payloads::Payloads;
 use crate::shard::{Command, Ended, Fault, Shard, ShardDeps};
-use crate::store::{Checkpoint, Checkpointed, Checkpointer, Store, StoreError};
 
 /// The inputs for a simulated member's shard.
 pub(crate) struct Member {

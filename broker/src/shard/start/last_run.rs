@@ -3,9 +3,9 @@
 
 use bytes::Bytes;
 use qwerq_core::{Body, Entry};
+use qwerq_storage::journal::{LastShutdown, TornTail};
 
 use crate::cluster::turn::Turn;
-use crate::journal::{LastShutdown, TornTail};
 use crate::replay::CLUSTER_KINDS;
 
 /// Logs how the previous run left the journal.

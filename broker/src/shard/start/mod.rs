@@ -10,6 +10,8 @@ use std::sync::{Arc, OnceLock};
 
 use qwerq_contracts::registry::Registry;
 use qwerq_core::{Body, Dispatch, Entry, Format, MessageIds, State};
+use qwerq_storage::journal::{self, Journal, JournalError};
+use qwerq_storage::store::{self, Applied, Checkpointer, Store, StoreError, StoreOptions};
 
 use super::command::Command;
 use super::commit::log::Log;
@@ -33,7 +35,6 @@ use crate::clock::Clock;
 use crate::cluster::{self, AppliedState, Cluster, HardState, Link, MemberError, Node, Opened};
 use crate::config::{Config, Durability};
 use crate::files::{DiskFiles, Reserve};
-use crate::journal::{self, Journal, JournalError};
 use crate::limits::GENERATION_BYTES;
 use crate::metrics::Metrics;
 use crate::policies::Policies;
@@ -41,7 +42,6 @@ use crate::replay::checkpoint::{JournalPayloads, checkpoint_of};
 use crate::replay::locations::Locations;
 use crate::replay::{check_store_exists, load, replay};
 use crate::runtime;
-use crate::store::{self, Applied, Checkpointer, Store, StoreError, StoreOptions};
 use crate::system::{memory, remote_file_system};
 use crate::token::Tokens;
 use crate::token_mark::TokenMark;

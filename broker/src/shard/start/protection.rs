@@ -10,9 +10,9 @@ use std::path::PathBuf;
 use prost::Message as _;
 use qwerq_core::{Audited, Format, State};
 use qwerq_proto::wire;
+use qwerq_storage::system::private;
 
 use crate::config::{Config, OPEN_CLUSTER_PORT};
-use crate::system::private;
 use crate::token::Principal;
 use crate::token_mark::TokenMark;
 

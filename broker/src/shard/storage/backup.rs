@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use qwerq_core::SessionId;
 use qwerq_proto::{ErrorCode, Opcode, wire};
+use qwerq_storage::store::{Snapshot, StoreError};
 use tokio::sync::oneshot;
 
 use crate::backup::{self, Manifest, STALL_TIMEOUT};
@@ -21,7 +22,6 @@ use crate::session::Requester;
 use crate::shard::connections::reply;
 use crate::shard::task_thread::TaskThread;
 use crate::shard::{Command, Fault, Shard};
-use crate::store::{Snapshot, StoreError};
 
 /// The maximum size of a part. A chunk of small messages fits.
 const PART_BYTES: usize = SNAPSHOT_CHUNK_BYTES + (128 << 10);
@@ -426,7 +426,7 @@ mod tests {
 
         let mut sound = 0;
         let read = Backup::open(&file[..]).unwrap().read(|piece| {
-            sound += u32::from(matches!(piece, crate::store::Piece::Message(_, stored) if stored.ends_with(&[1; 100])));
+            sound += u32::from(matches!(piece, qwerq_storage::store::Piece::Message(_, stored) if stored.ends_with(&[1; 100])));
             Ok::<_, backup::ReadError>(())
         });
         assert_eq!((read.unwrap(), sound), (file.len() as u64, 60));
@@ -438,7 +438,7 @@ mod tests {
         let stalls: Problem =
             |shard| shard.leader.backups.running.as_mut().unwrap().sent_at -= STALL_TIMEOUT;
         let fills: Problem = |shard| {
-            shard.space.shortage = crate::store::Shortage(1);
+            shard.space.shortage = qwerq_storage::store::Shortage(1);
             shard.space.checked_at = runtime::now() + Duration::from_secs(3_600);
         };
         let data = tempfile::tempdir().unwrap();

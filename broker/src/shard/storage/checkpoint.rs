@@ -9,9 +9,10 @@
 use std::time::{Duration, Instant};
 
 use qwerq_core::QueueId;
+use qwerq_storage::journal::{Journal, Synced, Syncer};
+use qwerq_storage::store::{Capacity, Checkpoint, Checkpointed, Checkpointer, Shortage, Write};
 
 use crate::config::Durability;
-use crate::journal::{Journal, Synced, Syncer};
 use crate::limits::{
     GENERATION_BYTES, GENERATION_BYTES_MAX, GENERATION_DELAYED, GENERATION_MESSAGES,
     LITTLE_BYTES_MAX,
@@ -23,7 +24,6 @@ use crate::session::PublishPermit;
 use crate::shard::command::Command;
 use crate::shard::waiting::Reason;
 use crate::shard::{Fault, Shard};
-use crate::store::{Capacity, Checkpoint, Checkpointed, Checkpointer, Shortage, Write};
 
 /// The age at which a generation ends although it is not full.
 pub(in crate::shard) const GENERATION_AGE: Duration = Duration::from_secs(10);

@@ -7,13 +7,13 @@
 use std::time::{Duration, Instant};
 
 use qwerq_proto::{ErrorCode, wire};
+use qwerq_storage::store::{Capacity, Shortage, Write};
 
 use crate::runtime;
 use crate::session::Operation;
 use crate::session::local::LocalRequest;
 use crate::shard::connections::reply::{self, Reply};
 use crate::shard::{Command, Shard};
-use crate::store::{Capacity, Shortage, Write};
 
 /// How often the free space is measured.
 pub(super) const INTERVAL: Duration = Duration::from_secs(1);

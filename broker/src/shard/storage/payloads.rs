@@ -6,18 +6,18 @@
 use std::sync::mpsc::Sender;
 
 use qwerq_core::{Millis, Queue, QueueId, Seq, Space};
+use qwerq_storage::journal::{Appended, Applied, JournalError, Position, Reader};
+use qwerq_storage::store::{MessageKey, MessageReader, StoreError, StoreReader};
 
 use super::prefetch::{Prefetch, Prefetched};
 use super::tail::Tail;
 use crate::files::{DiskFiles, Files};
-use crate::journal::{Appended, Applied, JournalError, Position, Reader};
 use crate::replay::checkpoint::JournalPayloads;
 use crate::replay::damage::Damage;
 use crate::replay::locations::{Locations, store_space};
 use crate::shard::command::Command;
 use crate::shard::dead_letters::damage::Damages;
 use crate::shard::fault::Fault;
-use crate::store::{MessageKey, MessageReader, StoreError, StoreReader};
 
 /// Finds the stored form of messages.
 pub(in crate::shard) struct Payloads {

@@ -3,9 +3,8 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-
-use crate::journal::{Appended, Position};
-use crate::store::Location;
+use qwerq_storage::journal::{Appended, Position};
+use qwerq_storage::store::Location;
 
 /// How many bytes of the last batches are kept.
 const BYTES_MAX: usize = 8 << 20;

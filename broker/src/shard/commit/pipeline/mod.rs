@@ -17,11 +17,11 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use qwerq_core::SessionId;
 use qwerq_proto::Opcode;
+use qwerq_storage::journal::{Appended, JournalError, PipelinedSyncDone};
+use qwerq_storage::system::set_time_slice;
 
 use crate::config::{Commits, Durability};
-use crate::journal::{Appended, JournalError, PipelinedSyncDone};
 use crate::runtime;
-use crate::system::set_time_slice;
 use crate::traces::Span;
 
 use super::log::{BatchEntry, Committed, PendingSync};

@@ -14,9 +14,8 @@ use std::ops::Range;
 use std::sync::mpsc::Sender;
 
 use qwerq_core::{Millis, QueueId, Seq};
+use qwerq_storage::store::StoreReader;
 use rustc_hash::{FxHashMap, FxHashSet};
-
-use crate::store::StoreReader;
 
 use crate::shard::command::Command;
 use worker::Worker;

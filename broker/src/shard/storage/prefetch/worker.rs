@@ -9,10 +9,10 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use qwerq_core::QueueId;
+use qwerq_storage::store::{MessageKey, StoreReader};
 
 use super::{Part, Prefetched, Request};
 use crate::shard::command::Command;
-use crate::store::{MessageKey, StoreReader};
 
 /// How long the thread reads for one queue before it answers.
 const TURN_TIME: Duration = Duration::from_millis(10);
