@@ -66,7 +66,7 @@ fn publish(state: &mut State, item: Item) {
 }
 
 fn unique(number: u64) -> Item {
-    let key = UniqueKey::of(&format!("{number:036}")).unwrap();
+    let key = UniqueKey::of(&format!("{number:036}")).expect("the key is not empty");
     Item { uniqueness: Some(Box::new(Uniqueness { key, id: ID, is_durable: true })), ..plain() }
 }
 
