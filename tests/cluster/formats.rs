@@ -7,7 +7,7 @@ use std::net::{SocketAddr, TcpListener};
 use serde_json::json;
 
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, stderr};
+use crate::support::cli::{contains_all, run_ok, stderr, words};
 use crate::support::groups;
 use crate::support::lanes;
 use crate::support::nodes::Nodes;
@@ -62,6 +62,28 @@ fn lanes_and_priorities_survive_a_snapshot() {
             && nodes.leader() == 2
     });
     lanes::check(nodes.client(2));
+}
+
+#[test]
+fn unique_keys_survive_a_snapshot() {
+    let publishes = ["publish jobs a --unique-key 7", "publish jobs a --unique-key 8 --delay 1h"];
+    let mut nodes = Nodes::new(2, 2);
+    let mut alone = Broker::start_via(Vec::new(), nodes.data(1));
+    run_ok(&alone, &words("queue create jobs --unique-until finished"));
+    for publish in publishes {
+        run_ok(&alone, &words(publish));
+    }
+    alone.kill();
+
+    nodes.form();
+    nodes.until("node 2 leads with the snapshot", |nodes| {
+        nodes.log(2).contains("has replaced this node's files")
+            && nodes.run(nodes.leader(), &["cluster", "transfer", "2"]).status.success()
+            && nodes.leader() == 2
+    });
+    for publish in publishes {
+        contains_all(&nodes.succeed(2, &words(publish)), &["the unique key is known"]);
+    }
 }
 
 #[test]
