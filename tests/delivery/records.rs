@@ -284,11 +284,15 @@ fn records_are_removed_by_size_purge_age_option_change_and_queue_deletion() {
         (purge(&mut raw, "q"), purge(&mut raw, "other"), raw.info("other").depth),
         (3, 0, 1)
     );
-    assert_eq!(raw.info("q").records, Some(wire::RecordsInfo::default()));
+    assert_eq!(
+        raw.info("q").records,
+        Some(wire::RecordsInfo { next_record: 5, ..wire::RecordsInfo::default() })
+    );
     contains_all(&run(&broker, "audit"), &["records.purge"]);
 
     // Records are removed even without a further ack.
-    for (keep_finished_ms, left) in [(1, Some(wire::RecordsInfo::default())), (0, None)] {
+    let empty = wire::RecordsInfo { next_record: 6, ..wire::RecordsInfo::default() };
+    for (keep_finished_ms, left) in [(1, Some(empty)), (0, None)] {
         finish(&mut raw, "q", b"x", Opcode::Ack);
         update(
             &mut raw,
