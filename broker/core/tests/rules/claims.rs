@@ -275,7 +275,8 @@ fn check_steps(steps: &[(u8, usize, usize)]) {
     for worker in workers {
         leader.disconnect(worker);
     }
-    leader.pass(10_000);
+    // After four crashes in a row, a message waits for its backoff of up to an hour.
+    leader.pass(2 * 3_600_000);
     let mut jobs = leader.start_worker(None);
     let mut finished = BTreeSet::new();
     while let Some(job) = jobs.pop() {
