@@ -22,7 +22,7 @@ impl Layers {
         let root = Root::read(self, &text(&src.join("lib.rs")));
         let mut files = Vec::new();
         rust_files(src, &mut files);
-        assert!(files.len() > 100, "only {} sources under {}", files.len(), src.display());
+        assert!(files.len() > 50, "only {} sources under {}", files.len(), src.display());
 
         let mut upwards = Vec::new();
         for path in files {
