@@ -13,7 +13,8 @@ pub(crate) fn text(bytes: &[u8]) -> Result<&str, Problem> {
     let at = match std::str::from_utf8(bytes) {
         Ok(text) => match bytes.iter().take(2).position(|byte| *byte == 0) {
             None => return Ok(text.trim_matches([' ', '\t', '\r', '\n'])),
-            // ASCII in a wider encoding is valid UTF-8, but the parser's error would be a riddle.
+            // UTF-16 of ASCII text is valid UTF-8 with NUL bytes. The JSON parser would refuse it
+            // without naming the encoding.
             Some(at) => at,
         },
         Err(error) => error.valid_up_to(),

@@ -177,7 +177,7 @@ impl UniqueKeys {
         let slots = self.blocks.entry(block).or_default();
         let Err(at) = search(slots, offset) else { return };
         if slots.len() == slots.capacity() {
-            // A doubled buffer could stay half empty.
+            // Grow by half instead of doubling, so that unused slots add little memory to each key.
             let unused = usize::try_from(CHUNK).expect("a block is small") - slots.len();
             slots.reserve_exact((slots.len() / 2 + 1).min(unused));
         }

@@ -42,9 +42,9 @@ pub(super) struct Listing {
 }
 
 impl Listing {
-    /// Returns the next rows of `queue`, or `None` if there are none. It scans again when the
-    /// listing has expired, or the next row is not listed. `listings` is the number of queues that
-    /// have a listing.
+    /// Returns the next rows of `queue`, or `None` if there are none. It lists the queue's ids
+    /// again if the list has expired or lacks the next row. `listings` is the number of queues with
+    /// a backlog, which share [`IDS_MAX`].
     pub(super) async fn next_head(
         &mut self,
         database: &Database,

@@ -45,8 +45,8 @@ pub struct ReadAheadPermit {
     _bytes: Option<OwnedSemaphorePermit>,
 }
 
-/// Splits the input according to `form`, on a background thread, until the input ends or the
-/// receiver is dropped.
+/// Reads `input` on a background thread, and sends each line or other unit that `form` selects. The
+/// thread ends with the input, or when the receiver is dropped.
 pub fn texts(
     input: impl Read + Send + 'static,
     form: Form,

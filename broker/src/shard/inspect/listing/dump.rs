@@ -110,8 +110,9 @@ impl Dumps {
 }
 
 impl Dump {
-    /// Whether a message is dumped with its unique key. Only the last message of a key is, and no
-    /// dead letter, because a load would discard the others as duplicates.
+    /// Whether a message is dumped with its unique key. If several messages share a key, only the
+    /// last one keeps it, because a load would discard the others as duplicates. Dead letters never
+    /// keep theirs.
     fn keeps_unique_key(&self, queue: &Queue, (space, number): (Space, u64)) -> bool {
         let (queued, delayed) = (queue.messages().unique_keys(), queue.delayed().unique_keys());
         let keys = if space == Space::Live { queued } else { delayed };
