@@ -1,5 +1,5 @@
-//! Large messages that outlive a checkpoint stay in the journal. They survive a kill there, and the
-//! doctor finds them.
+//! Messages that are large or were published in bulk stay in the journal after a checkpoint. They
+//! survive a kill there, and the doctor finds them.
 
 use std::fs;
 
@@ -68,4 +68,30 @@ fn large_messages_survive_a_kill_in_the_journal_and_damage_loses_only_one() {
     let letters = || Raw::hello(broker.address).dead_letters("files");
     until("the damaged message is a dead letter", || letters().len() == 1);
     assert_eq!(header(&letters()[0], "qwerq-reason"), Some("damaged"));
+}
+
+#[test]
+fn small_messages_that_are_published_in_bulk_are_written_once_and_survive_a_kill() {
+    const COUNT: u64 = 60_000;
+    let payload = |number: u64| format!("{number:07} ").repeat(64).into_bytes();
+    let mut broker = Broker::start(&[]);
+    let mut raw = Raw::hello(broker.address);
+    let payloads: Vec<_> = (0..COUNT).map(payload).collect();
+    for batch in payloads.chunks(4_000) {
+        let batch: Vec<_> = batch.iter().map(Vec::as_slice).collect();
+        assert!(raw.publish_payloads("files", &batch).iter().all(|result| result.error.is_none()));
+    }
+
+    until("a checkpoint has ended", || broker.metric("qwerq_checkpoint_seconds_count") > 0.0);
+    let store = fs::metadata(broker.data().join("store/data.mdb")).expect("a store").len();
+    assert!(store < COUNT * 512 / 2, "the store has {store} bytes, so the messages were copied");
+
+    broker.kill();
+    let report = doctor(broker.data(), &[], 0);
+    assert_eq!((findings(&report), &report["messages"]), (&[][..], &Value::from(COUNT)));
+    broker.restart();
+    let stored = Raw::hello(broker.address).stored("files");
+    assert!(
+        stored.iter().map(|message| &message.payload[..]).eq(payloads.iter().map(Vec::as_slice))
+    );
 }

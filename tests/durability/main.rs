@@ -31,7 +31,7 @@ mod dead_letter_queues;
 mod groups;
 // kill -9 at random moments under load.
 mod kill;
-// Large messages, which stay in the journal.
+// Messages that stay in the journal: large ones, and those published in bulk.
 mod large;
 // Many idempotency keys and delays in packed rows.
 mod packed_rows;

@@ -26,7 +26,7 @@ pub(crate) fn checkpoint_of(
         removed: changes.removed.into_iter().map(run).collect(),
         dropped_queues: changes.dropped.into_iter().map(|queue| queue.0).collect(),
         applied,
-        open_segment: None,
+        ..Checkpoint::default()
     }
 }
 

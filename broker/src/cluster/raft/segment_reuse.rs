@@ -1,5 +1,5 @@
 //! Decides which journal segments a node may reuse: those that Raft has purged and a checkpoint
-//! covers, unless large messages stay in them.
+//! covers, unless messages stay in them.
 //!
 //! A snapshot may read such messages after a later checkpoint has removed them. So it pins the
 //! checkpoint that was the last one when it began, and the oldest pinned checkpoint decides.

@@ -6,11 +6,14 @@
 //! acks do not. Connections that publish little are blocked much later than those that filled the
 //! generation.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use qwerq_core::QueueId;
 use qwerq_storage::journal::{Journal, Synced, Syncer};
-use qwerq_storage::store::{Capacity, Checkpoint, Checkpointed, Checkpointer, Shortage, Write};
+use qwerq_storage::store::{
+    Capacity, Checkpoint, Checkpointed, Checkpointer, MessageKey, MessageRange, Shortage, Write,
+};
 
 use crate::config::Durability;
 use crate::limits::{
@@ -37,12 +40,19 @@ const LOCATION_BYTES: u64 = 48;
 /// The number of queues whose rows one turn encodes for a checkpoint.
 const STAGED_PER_TURN: usize = 1_000;
 
+/// The mean size of a batch from which small messages may stay in the journal. The journal must then
+/// allocate new segments instead of reusing its old ones. That slows down each sync, which limits the
+/// rate of smaller batches.
+const BULK_BATCH_BYTES: usize = 256 << 10;
+
 pub(in crate::shard) struct Checkpoints {
     checkpointer: Checkpointer,
     /// [`GENERATION_AGE`], or less in tests.
     age: Duration,
     /// The journal bytes of the current generation.
     bytes: usize,
+    /// The batches of the current generation.
+    batches: usize,
     /// The messages published in the current generation.
     messages: u64,
     /// The rows of delayed messages that changed in the current generation.
@@ -83,6 +93,7 @@ impl Checkpoints {
             checkpointer,
             age: GENERATION_AGE,
             bytes,
+            batches: 0,
             messages: 0,
             delayed: 0,
             memory: 0,
@@ -111,11 +122,13 @@ impl Checkpoints {
         self.messages += messages;
     }
 
+    /// Counts a batch of `bytes` that was appended to the journal.
     pub(in crate::shard) fn grew(&mut self, bytes: usize) {
         if self.bytes == 0 {
             self.since = runtime::now();
         }
         self.bytes += bytes;
+        self.batches += 1;
     }
 
     /// How long until the next checkpoint should begin, if nothing more is written.
@@ -340,7 +353,9 @@ impl Shard {
         let in_cluster = self.in_cluster.as_ref().map(|in_cluster| in_cluster.link.open_segment());
         checkpoint.open_segment =
             in_cluster.or_else(|| self.log.journal().map(|journal| journal.segment()));
+        checkpoint.bulk_queues = self.bulk_queues(&checkpoint.messages);
         self.checkpoints.writing = std::mem::take(&mut self.checkpoints.bytes);
+        self.checkpoints.batches = 0;
         self.checkpoints.messages = 0;
         self.checkpoints.delayed = 0;
         self.checkpoints.memory = 0;
@@ -352,6 +367,25 @@ impl Shard {
         // The store must never be ahead of what is synced in the journal.
         self.sync_deferred()?;
         self.sync_then(Some(Box::new(checkpoint)))
+    }
+
+    /// Returns the queues whose small messages may stay in the journal. Messages with a lane or a
+    /// priority may not, because they are delivered out of order.
+    fn bulk_queues(&self, ranges: &[MessageRange]) -> BTreeSet<u32> {
+        if self.checkpoints.bytes < self.checkpoints.batches * BULK_BATCH_BYTES {
+            return BTreeSet::new();
+        }
+        let is_in_order = |first: &MessageKey| {
+            let queue = self.state.queue(QueueId(first.queue));
+            first.space == MessageKey::LIVE
+                && queue.is_some_and(|queue| queue.messages().plain_from() <= first.number)
+        };
+        ranges
+            .iter()
+            .map(|range| range.first)
+            .filter(is_in_order)
+            .map(|first| first.queue)
+            .collect()
     }
 
     fn sync_deferred(&mut self) -> Result<(), Fault> {
@@ -427,6 +461,7 @@ mod tests {
 
     use super::*;
     use crate::session::Operation;
+    use crate::shard::command::PublishCommand;
     use crate::shard::tests::{CLIENT, Stepped};
 
     fn message() -> wire::PublishItem {
@@ -546,6 +581,54 @@ mod tests {
         stepped.turn();
         stepped.checkpoint();
         assert!(stepped.shard.store.pinned_segments().expect("a store").is_empty());
+    }
+
+    /// Returns 900 bytes that repeat a message's number.
+    fn small_payload(number: u64) -> Vec<u8> {
+        format!("{number:08} ").repeat(100).into_bytes()
+    }
+
+    /// Publishes 12,000 small messages, `at_once` in each batch, and takes a checkpoint.
+    fn store_small_messages(stepped: &mut Stepped, at_once: u64, lane: &str) {
+        for batch in 0..12_000 / at_once {
+            let item = |number| wire::PublishItem {
+                payload: small_payload(number).into(),
+                lane: lane.to_owned(),
+                ..wire::PublishItem::default()
+            };
+            let items = (batch * at_once..(batch + 1) * at_once).map(item).collect();
+            let publish = wire::Publish { queue: "orders".to_owned(), items, ..Default::default() };
+            stepped.send(Command::Publish(PublishCommand::new(
+                CLIENT,
+                publish,
+                None,
+                runtime::now(),
+            )));
+            while stepped.turn() {}
+            stepped.shard.commit().expect("no fault");
+        }
+        stepped.checkpoint();
+    }
+
+    #[tokio::test]
+    async fn small_messages_stay_in_the_journal_if_they_come_in_large_batches_and_leave_in_order() {
+        for (at_once, lane, pinned) in [(2_000, "", 1), (200, "", 0), (2_000, "tenant", 0)] {
+            let data = tempfile::tempdir().expect("a folder");
+            let mut stepped = Stepped::start(data.path());
+            stepped.shard.checkpoints.hurry(Duration::from_hours(1));
+            store_small_messages(&mut stepped, at_once, lane);
+            let segments = stepped.shard.store.pinned_segments().expect("a store");
+            assert_eq!(segments.len(), pinned, "{at_once} at once in the lane {lane:?}");
+            drop(stepped);
+
+            let mut shard = Stepped::start(data.path()).shard;
+            let id = shard.state.queue_named("orders").expect("it was made").id;
+            let read = |stored: &[u8]| wire::Delivered::decode(stored).expect("a message").payload;
+            for number in (0..12_000).chain((0..12_000).rev().step_by(101)) {
+                let found = shard.payloads.with(id, number, read).expect("no fault");
+                assert!(found.expect("no damage") == small_payload(number), "message {number}");
+            }
+        }
     }
 
     #[tokio::test]

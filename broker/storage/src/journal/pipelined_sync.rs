@@ -87,7 +87,7 @@ mod tests {
                 positions.push(appended.position(offset));
             }
 
-            // A checkpoint keeps segments that hold large messages. Such a segment must stay
+            // A checkpoint keeps segments that hold pinned messages. Such a segment must stay
             // readable although its file was deleted.
             journal.recycle_through(journal.last().index, &BTreeSet::from([positions[0].segment]));
             assert_eq!(journal.reader().read(positions[0], PAYLOAD.len()).unwrap(), PAYLOAD);

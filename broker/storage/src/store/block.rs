@@ -8,7 +8,7 @@
 //! payloads, and a number without a message is an empty entry, called a gap. Each checksum also
 //! covers the key, so that a misplaced value is detected.
 //!
-//! Large messages may stay in the journal (`pinned/mod.rs`). Their block holds their locations
+//! Messages may stay in the journal (`pinned/mod.rs`). Their block holds their locations
 //! instead, and has a flag in `count`.
 
 use std::borrow::Cow;

@@ -55,9 +55,12 @@ pub struct Checkpoint {
     pub dropped_queues: Vec<u32>,
     /// The last journal entry that this checkpoint includes.
     pub applied: Applied,
-    /// The segment that the journal is writing to. Large messages may stay in it and in earlier
-    /// ones. With `None`, all messages are copied.
+    /// The segment that the journal is writing to. Messages may stay in it and in earlier ones.
+    /// With `None`, all messages are copied.
     pub open_segment: Option<u32>,
+    /// The queues whose small messages may stay in the journal too, because they were written in
+    /// large batches and will be read in order.
+    pub bulk_queues: BTreeSet<u32>,
 }
 
 /// The result of a checkpoint.
@@ -190,21 +193,21 @@ impl<'a> BlockWriter<'a> {
         let mut reader = SpanReader::new(payloads);
         for run in runs {
             let mut key = run.first;
-            let copied = self.pins.others(&run.locations);
+            let copied = self.pins.others(run);
             for (at, location) in run.locations.iter().enumerate() {
-                if self.pins.has(*location) {
-                    if !self.block.fits_location(key) {
-                        txn = self.close_block(txn, payloads)?;
-                    }
-                    self.block.push_location(key, *location);
-                    self.pins.count(key, *location);
-                    self.done.messages += 1;
-                } else if location.len > 0 {
+                if copied[at].len > 0 {
                     let payload = reader.read(&copied[at..])?;
                     if !self.block.fits(key, payload.len()) {
                         txn = self.close_block(txn, payloads)?;
                     }
                     self.block.push_unchecked(key, payload, location.crc);
+                    self.done.messages += 1;
+                } else if location.len > 0 {
+                    if !self.block.fits_location(key) {
+                        txn = self.close_block(txn, payloads)?;
+                    }
+                    self.block.push_location(key, *location);
+                    self.pins.count(key, *location);
                     self.done.messages += 1;
                 }
                 key.number += 1;

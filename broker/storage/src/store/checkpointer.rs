@@ -16,7 +16,7 @@ use crate::sizes::GENERATION_BYTES;
 use crate::system::set_time_slice;
 
 use super::free_pages::FreePages;
-use super::pinned::LARGE_BYTES;
+use super::pinned::candidates;
 use super::{Checkpoint, Checkpointed, Location, Payloads, Store, StoreError};
 
 /// Called on the checkpoint thread when a checkpoint has ended.
@@ -207,11 +207,15 @@ fn next_job(inbox: &Receiver<Job>, store: &Store, free_pages: &mut FreePages) ->
 /// Creates the throttle for a checkpoint. It must finish before the next generation is full,
 /// because publishes then have to wait.
 fn begin(background: &Arc<Background>, checkpoint: &Checkpoint) -> Pace {
-    let locations = checkpoint.messages.iter().flat_map(|run| &run.locations);
-    // Large messages may stay in the journal.
-    let copied = locations
-        .filter(|location| location.len < LARGE_BYTES || checkpoint.open_segment.is_none());
-    let bytes = copied.map(|location| u64::from(location.len)).sum();
+    let mut bytes = 0;
+    for range in &checkpoint.messages {
+        let candidates = candidates(range, &checkpoint.bulk_queues);
+        for (location, candidate) in range.locations.iter().zip(candidates) {
+            // A candidate will probably stay in the journal.
+            let stays = candidate.len > 0 && checkpoint.open_segment.is_some();
+            bytes += if stays { Location::BYTES as u64 } else { location.len.into() };
+        }
+    }
     background.begin(BackgroundWork::Checkpoint, bytes, GENERATION_BYTES as u64 / 2)
 }
 

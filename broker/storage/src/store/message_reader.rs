@@ -77,7 +77,9 @@ impl MessageReader {
             let Some(place) = Location::from_bytes(&entry).filter(|_| block.has_locations()) else {
                 return Ok(Some(each(&entry)));
             };
-            let ahead = if span.holds(place) { 0 } else { ahead };
+            if let Some(payload) = span.get(place).filter(|payload| place.is_of(payload)) {
+                return Ok(Some(each(payload)));
+            }
             let upcoming: Vec<_> = [place]
                 .into_iter()
                 .chain(block.locations_from(key.number + 1).take(ahead))

@@ -46,10 +46,16 @@ pub(super) struct Span {
 
 impl Span {
     /// Returns whether the span contains all of `wanted`.
-    pub(super) fn holds(&self, wanted: Location) -> bool {
+    fn holds(&self, wanted: Location) -> bool {
         wanted.segment == self.location.segment
             && wanted.offset >= self.location.offset
             && wanted.end() <= self.location.end()
+    }
+
+    /// Returns the bytes at `wanted`, or `None` unless the span contains all of them.
+    pub(super) fn get(&self, wanted: Location) -> Option<&[u8]> {
+        let start = wanted.offset.checked_sub(self.location.offset)? as usize;
+        self.holds(wanted).then(|| &self.bytes[start..start + wanted.len as usize])
     }
 }
 
@@ -84,10 +90,7 @@ impl<'a> SpanReader<'a> {
             self.span.location = span;
         }
 
-        let start =
-            usize::try_from(wanted.offset - self.span.location.offset).expect("usize holds a u32");
-        let len = usize::try_from(wanted.len).expect("usize holds a u32");
-        Ok(&self.span.bytes[start..start + len])
+        Ok(self.span.get(wanted).expect("a span begins with the first location"))
     }
 
     /// Like [`SpanReader::read`], but verifies the checksum and corrects one flipped bit.

@@ -1,9 +1,12 @@
-//! Large messages that stay in the journal: the store has their locations, and the journal pins
-//! their segments.
+//! Messages that stay in the journal: the store has their locations, and the journal pins their
+//! segments.
 //!
-//! They stay when they fill most of a segment, so each is written only once. When a segment becomes
-//! sparse, its remaining messages are copied into the store, and the journal may reuse it. The
-//! table `kept` counts the live bytes of each segment. The blocks have the locations.
+//! `candidates.rs` selects large messages and long runs of small ones. They stay when they fill most
+//! of a segment, so each is written only once. When a segment becomes sparse, its remaining messages
+//! are copied into the store, and the journal may reuse it. The table `kept` counts the live bytes
+//! of each segment. The blocks have the locations.
+
+mod candidates;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,10 +19,8 @@ use super::checkpoint::put_block;
 use super::environment::{Environment, put_sealed, unseal};
 use super::payloads::SpanReader;
 use super::removal::is_removed;
-use super::{Checkpoint, Location, MessageKey, Payloads, StoreError};
-
-/// The minimum size of a pinned message, in bytes. Its location takes 24 bytes in the store.
-pub(super) const LARGE_BYTES: u32 = 1 << 10;
+use super::{Checkpoint, Location, MessageKey, MessageRange, Payloads, StoreError};
+pub(super) use candidates::candidates;
 
 /// A segment is unpinned when less than `1 / SPARSE` of its bytes are still in use.
 const SPARSE: u64 = 4;
@@ -92,27 +93,28 @@ impl PinnedRange {
 #[derive(Default)]
 pub(super) struct PinPlan {
     segments: BTreeSet<u32>,
-    /// Small messages stay, too.
-    has_small: bool,
+    bulk_queues: BTreeSet<u32>,
+    /// Whether all messages of the segments stay, and not only the [`candidates`].
+    has_all: bool,
     shares: BTreeMap<PinKey, PinnedRange>,
 }
 
 impl PinPlan {
     /// Chooses the segments to pin: those that are already pinned, and those that consist at least
-    /// half of large messages.
+    /// half of [`candidates`].
     pub(super) fn choose(
         checkpoint: &Checkpoint,
         kept: &BTreeMap<u32, u64>,
         segment_bytes: u32,
     ) -> PinPlan {
         let Some(open) = checkpoint.open_segment else { return PinPlan::default() };
-        // Bytes of large messages, and where they begin and end.
+        // Bytes of candidates, and where they begin and end.
         let mut found: BTreeMap<u32, (u64, u64, u64)> = BTreeMap::new();
         for location in checkpoint
             .messages
             .iter()
-            .flat_map(|run| &run.locations)
-            .filter(|location| location.len >= LARGE_BYTES)
+            .flat_map(|range| candidates(range, &checkpoint.bulk_queues))
+            .filter(|location| location.len > 0)
         {
             let (bytes, start, end) = found.entry(location.segment).or_insert((0, u64::MAX, 0));
             *bytes += u64::from(location.len);
@@ -127,7 +129,11 @@ impl PinPlan {
             let whole = if segment < open { whole } else { (end - start).max(whole / 2) };
             (kept.contains_key(&segment) || bytes * 2 >= whole).then_some(segment)
         };
-        PinPlan { segments: found.into_iter().filter_map(stays).collect(), ..PinPlan::default() }
+        PinPlan {
+            segments: found.into_iter().filter_map(stays).collect(),
+            bulk_queues: checkpoint.bulk_queues.clone(),
+            ..PinPlan::default()
+        }
     }
 
     /// Pins all messages, for a disk without space for their copies. Later checkpoints can then
@@ -140,26 +146,25 @@ impl PinPlan {
             .filter(|_| checkpoint.open_segment.is_some());
         PinPlan {
             segments: locations.map(|location| location.segment).collect(),
-            has_small: true,
+            has_all: true,
             ..PinPlan::default()
         }
     }
 
-    /// Returns whether the message at `location` stays in the journal.
-    pub(super) fn has(&self, location: Location) -> bool {
-        location.len >= (if self.has_small { 1 } else { LARGE_BYTES })
-            && self.segments.contains(&location.segment)
-    }
-
     /// Returns the locations to copy, with gaps in place of the pinned ones.
-    pub(super) fn others<'a>(&self, locations: &'a [Location]) -> Cow<'a, [Location]> {
+    pub(super) fn others<'a>(&self, range: &'a MessageRange) -> Cow<'a, [Location]> {
         if self.segments.is_empty() {
-            return locations.into();
+            return (&range.locations).into();
         }
-        locations
-            .iter()
-            .map(|location| if self.has(*location) { Location::GAP } else { *location })
-            .collect()
+        let copied = |(location, candidate): (&Location, Location)| {
+            let may_stay = self.has_all || candidate.len > 0;
+            if may_stay && self.segments.contains(&location.segment) {
+                Location::GAP
+            } else {
+                *location
+            }
+        };
+        range.locations.iter().zip(candidates(range, &self.bulk_queues)).map(copied).collect()
     }
 
     /// Counts a pinned message.
