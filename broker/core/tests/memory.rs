@@ -148,7 +148,7 @@ fn an_idempotency_key_takes_at_most_60_bytes_and_none_once_it_has_expired() {
     let mut state = with_queue();
     let before = HELD.get();
     for number in 0..COUNT {
-        let key = ItemKey::Own(Box::new((format!("{number:036}"), ID)));
+        let key = ItemKey::Own(format!("{number:036}").as_str().into(), ID);
         publish(&mut state, Item { dedup: Some(key), ..plain() });
     }
 
@@ -196,7 +196,10 @@ fn the_estimate_of_a_queue_is_near_its_allocations_and_falls_with_a_purge() {
         delayed,
         |number| Item { due: 3_600_000, ..unique(number) },
         |number| Item { delay_key: Some(format!("{number:0100}").into()), ..delayed(number) },
-        |number| Item { dedup: Some(ItemKey::Own(Box::new((number.to_string(), ID)))), ..plain() },
+        |number| Item {
+            dedup: Some(ItemKey::Own(number.to_string().as_str().into(), ID)),
+            ..plain()
+        },
     ];
 
     for (kind, item) in kinds.into_iter().enumerate() {

@@ -1,10 +1,8 @@
 //! Decodes a PUBLISH as prost does, only faster: it allocates each list once, and leaves the
 //! payloads in the frame.
 //!
-//! It decodes two fields itself. prost decodes the others, and reports the error for a malformed
+//! It decodes three fields itself. prost decodes the others, and reports the error for a malformed
 //! request.
-
-use std::ops::Range;
 
 use bytes::Bytes;
 use prost::encoding::{DecodeContext, decode_key, skip_field};
@@ -13,12 +11,16 @@ use qwerq_proto::wire::{self, PublishItem};
 
 use super::items::{BareItems, Items};
 use super::lists::delimited;
+use crate::limits::KEY_BYTES_MAX;
 
 /// The tag of `Publish.items`.
 const ITEM: u8 = 2 << 3 | 2;
 
 /// The tag of `PublishItem.payload`.
 const PAYLOAD: u8 = 1 << 3 | 2;
+
+/// The tag of `PublishItem.idempotency_key`.
+const IDEMPOTENCY_KEY: u8 = 4 << 3 | 2;
 
 /// A decoded PUBLISH. [`wire::Publish`] describes its fields.
 #[derive(Debug)]
@@ -43,22 +45,22 @@ impl From<wire::Publish> for Publish {
     }
 }
 
-/// Decodes a PUBLISH that has `items` items. Returns its leading items that have only a payload,
-/// and the rest of the request.
+/// Decodes a PUBLISH that has `items` items. Returns its leading items that have only a payload
+/// and an idempotency key, and the rest of the request.
 pub(crate) fn decode(
     request: Bytes,
     items: usize,
 ) -> Result<(BareItems, wire::Publish), DecodeError> {
     match decode_usual(&request, items) {
-        Some((payloads, rest)) => Ok((BareItems { frame: request, payloads }, rest)),
+        Some(decoded) => Ok(decoded),
         None => Ok((BareItems::default(), wire::Publish::decode(request)?)),
     }
 }
 
 /// The fast path. Returns `None` if the request is malformed or unusually encoded.
-fn decode_usual(request: &Bytes, count: usize) -> Option<(Vec<Range<usize>>, wire::Publish)> {
+fn decode_usual(request: &Bytes, count: usize) -> Option<(BareItems, wire::Publish)> {
     let mut publish = wire::Publish::default();
-    let mut bare = Vec::new();
+    let mut bare = BareItems::of(request.clone());
     let mut items = Vec::new();
     let mut rest = &request[..];
     while !rest.is_empty() {
@@ -76,12 +78,11 @@ fn decode_usual(request: &Bytes, count: usize) -> Option<(Vec<Range<usize>>, wir
             [PAYLOAD, after @ ..] => delimited(after)?,
             _ => (&[][..], fields),
         };
-        if items.is_empty() && options.is_empty() {
-            if bare.is_empty() {
-                bare.reserve_exact(count);
-            }
-            let end = request.len() - rest.len();
-            bare.push(end - payload.len()..end);
+        if items.is_empty()
+            && let Some(key) = only_key(options)
+        {
+            let end = request.len() - rest.len() - options.len();
+            bare.push(end - payload.len()..end, key, count);
         } else {
             if items.is_empty() {
                 items.reserve_exact(count.saturating_sub(bare.len()));
@@ -93,6 +94,19 @@ fn decode_usual(request: &Bytes, count: usize) -> Option<(Vec<Range<usize>>, wir
         }
     }
     publish.items.is_empty().then_some((bare, wire::Publish { items, ..publish }))
+}
+
+/// Returns an item's idempotency key, which may be empty, if it is valid and the only option.
+#[inline]
+fn only_key(options: &[u8]) -> Option<&str> {
+    match options {
+        [] => Some(""),
+        [IDEMPOTENCY_KEY, after @ ..] => match delimited(after)? {
+            (key, []) if key.len() <= KEY_BYTES_MAX => str::from_utf8(key).ok(),
+            _ => None,
+        },
+        _ => None,
+    }
 }
 
 #[cfg(test)]
@@ -109,6 +123,7 @@ mod tests {
         let Publish { queue, items, atomic, contract } = Publish::new(bare, rest);
         let owned = |item: Item<'_>| PublishItem {
             payload: item.payload.to_vec().into(),
+            idempotency_key: item.idempotency_key.to_owned(),
             ..item.options().clone()
         };
         let items = items.iter().map(owned).collect();
@@ -128,6 +143,12 @@ mod tests {
         let items = vec![
             PublishItem { payload: vec![7; 130].into(), ..PublishItem::default() },
             PublishItem::default(),
+            PublishItem {
+                payload: "y".into(),
+                idempotency_key: "é-1".to_owned(),
+                ..PublishItem::default()
+            },
+            PublishItem { idempotency_key: "2".to_owned(), ..PublishItem::default() },
             full,
             PublishItem { payload: "last".into(), ..PublishItem::default() },
         ];

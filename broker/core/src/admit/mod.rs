@@ -233,6 +233,11 @@ impl Pending {
 }
 
 impl Queue {
+    /// Makes the next lookups of these idempotency keys faster.
+    pub fn prefetch_keys<'a>(&self, keys: impl Iterator<Item = &'a str>) {
+        self.dedup.prefetch(keys);
+    }
+
     /// Checks a message against the queue's size limit, idempotency keys and capacity.
     ///
     /// # Errors

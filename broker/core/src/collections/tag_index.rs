@@ -17,6 +17,9 @@ const SINGLE_TABLE_MAX: usize = 16_384;
 /// The number of tables in a larger index. The low bits of a tag select the table.
 const PARTITIONS: usize = 256;
 
+/// The size of a CPU cache line. Many probes continue into a second line.
+const LINE_BYTES: usize = 64;
+
 /// A multimap from tags to addresses.
 #[derive(Debug, Clone)]
 pub(crate) struct TagIndex<A> {
@@ -58,6 +61,25 @@ impl<A: Address> TagIndex<A> {
         let table = self.tables.get(self.partition(tag))?;
         let at = table.probe(tag, |bucket| bucket.tag == tag && is_match(bucket.address));
         (table.buckets[at] != Bucket::VACANT).then(|| table.buckets[at].address)
+    }
+
+    /// Loads the buckets for these tags into the CPU cache. The loads do not depend on each other,
+    /// so the CPU waits for the memory once, instead of once in each later lookup.
+    pub(crate) fn prefetch(&self, tags: impl Iterator<Item = u32>) {
+        if self.tables.len() < PARTITIONS {
+            // A single table stays in the cache anyway.
+            return;
+        }
+        let homes: Vec<&[Bucket<A>]> = tags
+            .map(|tag| {
+                let table = &self.tables[self.partition(tag)];
+                &table.buckets[table.home(tag)..]
+            })
+            .collect();
+        for offset in [0, LINE_BYTES / size_of::<Bucket<A>>()] {
+            let buckets = homes.iter().filter_map(|buckets| buckets.get(offset));
+            std::hint::black_box(buckets.fold(0, |all, bucket| all ^ bucket.tag));
+        }
     }
 
     pub(crate) fn insert(&mut self, tag: u32, address: A) {

@@ -108,6 +108,11 @@ impl Dedup {
         self.at(self.find(hash)?).filter(|remembered| remembered.until > now)
     }
 
+    /// Loads the index entries of these keys into the CPU cache.
+    pub(crate) fn prefetch<'a>(&self, keys: impl Iterator<Item = &'a str>) {
+        self.index.prefetch(keys.map(|key| tag(self.hash(key))));
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.index.len() == 0
     }

@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use super::encoding::put_head;
 use super::finished::Endings;
+use super::key_text::KeyText;
 use super::moved::Origin;
 use crate::dedup::retries::RetryKey;
 use crate::encoding::codec::{DecodeError, Decoder, put_bytes, put_varint};
@@ -52,26 +53,25 @@ pub struct Item {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ItemKey {
     /// A key that a user chose.
-    Own(Box<(String, MessageId)>),
-    /// A key that the client generated. Nearly every message of a publish may have one, so it is
-    /// stored inline.
+    Own(KeyText, MessageId),
+    /// A key that the client generated.
     Retry(RetryKey, MessageId),
 }
 
 impl ItemKey {
     /// Classifies an idempotency key as a retry key or a user's own.
-    fn new(text: impl AsRef<str> + Into<String>, id: MessageId) -> ItemKey {
-        RetryKey::parse(text.as_ref()).map_or_else(
-            || ItemKey::Own(Box::new((text.into(), id))),
-            |key| ItemKey::Retry(key, id),
-        )
+    fn new(text: &str, id: MessageId) -> ItemKey {
+        match RetryKey::parse(text) {
+            Some(key) => ItemKey::Retry(key, id),
+            None => ItemKey::Own(text.into(), id),
+        }
     }
 
     /// Returns the key and the id, if a user chose the key.
     #[must_use]
-    pub fn own(&self) -> Option<&(String, MessageId)> {
+    pub fn own(&self) -> Option<(&str, MessageId)> {
         match self {
-            ItemKey::Own(own) => Some(own),
+            ItemKey::Own(text, id) => Some((text.as_str(), *id)),
             ItemKey::Retry(..) => None,
         }
     }
@@ -155,8 +155,8 @@ impl ItemWriter {
         self.item_of_publish(out, head, delay_key, None, store);
     }
 
-    /// Like [`ItemWriter::item_with_delay_key`], for a message that may also have a relation. The
-    /// idempotency key may be borrowed, because the state keeps no text of a retry key.
+    /// Like [`ItemWriter::item_with_delay_key`], for a message that may also have a relation, and
+    /// whose idempotency key may be borrowed.
     ///
     /// # Panics
     /// See [`ItemWriter::item`].
@@ -164,7 +164,7 @@ impl ItemWriter {
     pub fn item_of_publish(
         &mut self,
         out: &mut Vec<u8>,
-        head: ItemHead<impl AsRef<str> + Into<String>>,
+        head: ItemHead<impl AsRef<str>>,
         delay_key: &str,
         relation: Option<Box<NewRelation>>,
         store: impl FnOnce(&mut Vec<u8>),
@@ -180,7 +180,7 @@ impl ItemWriter {
     pub fn item_with(
         &mut self,
         out: &mut Vec<u8>,
-        head: ItemHead<impl AsRef<str> + Into<String>>,
+        head: ItemHead<impl AsRef<str>>,
         delay_key: &str,
         relation: Option<Box<NewRelation>>,
         uniqueness: Option<Box<Uniqueness>>,
@@ -251,7 +251,7 @@ impl ItemWriter {
         out[length_at..from].copy_from_slice(&length.to_le_bytes());
         let offset = u32::try_from(from - self.start).expect("an entry is far below 4 GiB");
         self.positioned += u32::from(due == 0);
-        let dedup = dedup.map(|(text, id)| ItemKey::new(text, id));
+        let dedup = dedup.map(|(text, id)| ItemKey::new(text.as_ref(), id));
         self.items.push(Item {
             size,
             properties,

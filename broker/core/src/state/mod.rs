@@ -415,6 +415,9 @@ impl State {
         let mut expiry = None;
         let mut replaced = Vec::new();
         let mut client = None;
+
+        let own_keys = publish.items.iter().filter_map(|item| item.dedup.as_ref()?.own());
+        queue.prefetch_keys(own_keys.map(|(key, _)| key));
         for item in &publish.items {
             if let Some(delay_key) = &item.delay_key {
                 replaced.extend(queue.replace(delay_key, now, &mut self.dirty));
@@ -440,9 +443,9 @@ impl State {
                 if client.replace(key.client) != Some(key.client) {
                     self.dirty.retries.insert((id, key.client));
                 }
-            } else if let Some(ItemKey::Own(dedup)) = &item.dedup {
+            } else if let Some(ItemKey::Own(key, message)) = &item.dedup {
                 let until = now.saturating_add(queue.options.dedup_window_ms);
-                queue.dedup.record(&dedup.0, Remembered { id: dedup.1, seq, until }, first);
+                queue.dedup.record(key.as_str(), Remembered { id: *message, seq, until }, first);
             }
         }
 

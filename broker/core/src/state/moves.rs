@@ -37,7 +37,7 @@ impl State {
             let seq = queue.push(now, &items[*at]);
             expiry = earlier(expiry, items[*at].properties.expires_at);
             if let Some((key, id)) = items[*at].dedup.as_ref().and_then(ItemKey::own) {
-                queue.dedup.fell_due(key, *id, seq);
+                queue.dedup.fell_due(key, id, seq);
             }
         }
 

@@ -33,7 +33,7 @@ fn item(due: Millis, key: Option<(String, MessageId)>) -> Item {
         properties: Properties::PLAIN,
         due,
         stored: 0..1,
-        dedup: key.map(|key| ItemKey::Own(Box::new(key))),
+        dedup: key.map(|(key, id)| ItemKey::Own(key.as_str().into(), id)),
         delay_key: None,
         relation: None,
         uniqueness: None,

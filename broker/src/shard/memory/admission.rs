@@ -192,7 +192,7 @@ fn is_plain(item: Item<'_>) -> bool {
 
 /// Whether a message needs more memory even if it replaces another under its delay key.
 pub(in crate::shard) fn adds_to_replaced(item: Item<'_>) -> bool {
-    let key = &item.idempotency_key;
+    let key = item.idempotency_key;
     let has_own_key = !key.is_empty() && RetryKey::parse(key).is_none();
     has_own_key || item.parts.is_some() || item.part.is_some()
 }

@@ -141,7 +141,7 @@ pub(super) fn add_to_pending<'a>(
     if let Some(related) = related {
         related.note(pending, queue.id, item);
     }
-    let key = item.options().idempotency_key.as_str();
+    let key = item.idempotency_key;
     let dedup = (!key.is_empty()).then_some((key, id));
     (ItemHead { size, properties, due, dedup }, replaced.is_some())
 }

@@ -56,6 +56,9 @@ impl Shard {
         let PublishPlan { queue, .. } = *plan;
         let mut violations = std::mem::take(&mut command.violations).into_iter().peekable();
         let items = &command.publish.items;
+        let target = self.state.queue(queue).expect("just found or created");
+        target.prefetch_keys(items.idempotency_keys());
+
         let mut replies = Vec::with_capacity(items.len());
         let mut invalid = Vec::new();
         let mut raises = plan.raises.iter().copied().peekable();
@@ -143,7 +146,7 @@ impl Shard {
                 Ok(Admission::DuplicateOfPending { id }) => {
                     let original = PendingOriginal {
                         queue: queue.id,
-                        key: item.idempotency_key.clone(),
+                        key: item.idempotency_key.to_owned(),
                         unique: UniqueKey::of(&item.unique_key),
                     };
                     replies.push(ItemReply::DuplicateOfPending { id, original: original.into() });

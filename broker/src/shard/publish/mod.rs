@@ -390,8 +390,7 @@ fn extra_bytes(item: Item<'_>) -> usize {
 /// Returns the attributes of an item that the core's admission needs.
 #[inline]
 fn new_message(item: Item<'_>, size: u64) -> NewMessage<'_> {
-    let options = item.options();
-    NewMessage { size, lane: &options.lane, idempotency_key: &options.idempotency_key }
+    NewMessage { size, lane: &item.options().lane, idempotency_key: item.idempotency_key }
 }
 
 /// Returns the id that the client chose, or generates one.

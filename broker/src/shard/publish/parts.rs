@@ -85,7 +85,7 @@ impl Shard {
             };
         };
 
-        if by_key.is_some() && (!set.has_roster || RetryKey::parse(&item.idempotency_key).is_some())
+        if by_key.is_some() && (!set.has_roster || RetryKey::parse(item.idempotency_key).is_some())
         {
             return plain;
         }

@@ -198,7 +198,7 @@ impl Shard {
 
 /// Whether the user chose the item's idempotency key. Clients generate one for other items.
 fn has_own_key(item: Item<'_>) -> bool {
-    !item.idempotency_key.is_empty() && RetryKey::parse(&item.idempotency_key).is_none()
+    !item.idempotency_key.is_empty() && RetryKey::parse(item.idempotency_key).is_none()
 }
 
 /// Builds the error for a part of a retry that has a conflict.

@@ -148,9 +148,9 @@ impl Model {
                 None
             };
             if let Some((key, id)) = item.dedup.as_ref().and_then(qwerq_core::entry::ItemKey::own) {
-                queue.keys.retain(|known| known.key != *key);
+                queue.keys.retain(|known| known.key != key);
                 let until = self.clock + queue.options.dedup_window_ms;
-                queue.keys.push(Remembered { key: key.clone(), id: *id, seq, until });
+                queue.keys.push(Remembered { key: key.to_owned(), id, seq, until });
             }
         }
 
