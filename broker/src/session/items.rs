@@ -106,7 +106,7 @@ impl Items {
     ///
     /// # Panics
     /// Panics if there is no such message.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn get(&self, position: usize) -> Item<'_> {
         match self.bare.items.get(position) {
             Some(BareItem { payload, key }) => Item {
