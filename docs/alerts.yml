@@ -63,16 +63,6 @@ groups:
         annotations:
           summary: "Most messages of a group fail"
           description: "Group {{ $labels.group }} of {{ $labels.queue }} on {{ $labels.instance }} fails most of its messages. `qwer-q status` shows the error."
-      - alert: QwerqFailedExpired
-        expr: >-
-          qwerq_group_failed_expired > 0
-          unless ignoring (queue, group) (qwerq_cluster_is_leader == 0)
-        for: 0m
-        labels:
-          severity: warning
-        annotations:
-          summary: "Messages fail until they expire"
-          description: "Group {{ $labels.group }} of {{ $labels.queue }} on {{ $labels.instance }} has failed messages until their time to live ended. `qwer-q status` shows the error."
       - alert: QwerqLongBackoff
         expr: >-
           qwerq_group_long_backoff > 0

@@ -317,7 +317,8 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         flag: Some("on-expiry"),
         kind: ValueKind::Word("drop|dlq"),
         default: "drop",
-        sentence: "What happens to an expired message.",
+        sentence: "What happens to an expired message. With --on-failure dlq, one that has failed \
+            becomes a dead letter in any case.",
         field: Field::Text(|options| &mut options.on_expiry),
         scope: Scope::Queue,
     },

@@ -255,21 +255,6 @@ tests:
               description: "Group billing of orders on b fails most of its messages. `qwer-q status` shows the error."
       - { eval_time: 3m, alertname: QwerqAllFailing }
 
-  - name: messages fail until they expire
-    interval: 1m
-    input_series:
-      - { series: 'qwerq_group_failed_expired{instance="b", queue="orders", group="billing"}', values: "0 1 0" }
-    alert_rule_test:
-      - { eval_time: 0m, alertname: QwerqFailedExpired }
-      - eval_time: 1m
-        alertname: QwerqFailedExpired
-        exp_alerts:
-          - exp_labels: { severity: warning, instance: b, queue: orders, group: billing }
-            exp_annotations:
-              summary: "Messages fail until they expire"
-              description: "Group billing of orders on b has failed messages until their time to live ended. `qwer-q status` shows the error."
-      - { eval_time: 2m, alertname: QwerqFailedExpired }
-
   - name: failed messages wait in backoff
     interval: 1m
     input_series:

@@ -173,6 +173,41 @@ fn an_expired_message_is_dropped_and_counted_without_a_consumer() {
 }
 
 #[test]
+fn a_message_that_expires_after_a_failed_attempt_follows_on_failure() {
+    let broker = Broker::start(&[]);
+    for (on_failure, is_kept) in [("dlq", true), ("drop", false), ("retry-forever", false)] {
+        let mut raw = Raw::hello(broker.address);
+        let options = wire::QueueOptions {
+            on_failure: Some(on_failure.to_owned()),
+            message_ttl_ms: Some(3_000),
+            ..wire::QueueOptions::default()
+        };
+        raw.create(on_failure, options);
+        assert!(broker.run(&["group", "create", "idle", "-q", on_failure]).status.success());
+        raw.consume(on_failure, "mailer", 1);
+        publish(&mut Raw::hello(broker.address), on_failure, vec![item("m")]);
+        let message = raw.take_one();
+        let nack = wire::Settle {
+            reason: "wrong password".to_owned(),
+            delay_ms: Some(3_600_000),
+            ..wire::Settle::default()
+        };
+        raw.settle(Opcode::Nack, &message, nack);
+        until("the message has expired", || raw.info(on_failure).depth == 0);
+
+        // The group that never tried the message gets no dead letter.
+        assert_eq!(raw.info(on_failure).dead_letters, u64::from(is_kept), "{on_failure}");
+    }
+
+    let letter = Raw::hello(broker.address).dead_letters("dlq").remove(0);
+    let error = "its time to live has passed; the last error: wrong password";
+    assert_eq!(
+        ["qwerq-reason", "qwerq-group", "qwerq-error"].map(|name| header(&letter, name)),
+        ["expired", "mailer", error].map(Some)
+    );
+}
+
+#[test]
 fn on_expiry_dlq_turns_an_expired_message_into_a_dead_letter() {
     let broker = Broker::start(&[]);
     let mut raw = Raw::hello(broker.address);

@@ -221,9 +221,7 @@ pub struct QueueStats {
     pub symptoms: Vec<(GroupId, Symptom)>,
     /// Its groups that fail most of their messages, and have many such messages.
     pub failing_groups: Vec<FailingGroup>,
-    /// Its other groups that fail most of their messages, some of them until they expire.
-    pub expiring_groups: Vec<FailingGroup>,
-    /// Its remaining groups with many failed messages in a long backoff.
+    /// Its other groups with many failed messages in a long backoff.
     pub long_backoffs: Vec<LongBackoff>,
     /// Its dead letter handlers that fail or are behind.
     pub handler_backlogs: Vec<HandlerBacklog>,
@@ -472,8 +470,6 @@ pub struct GroupGap {
 pub enum Failures {
     /// See [`QueueStats::failing_groups`].
     Outage,
-    /// See [`QueueStats::expiring_groups`].
-    Expiring,
     /// See [`QueueStats::long_backoffs`].
     LongBackoff,
 }

@@ -100,7 +100,6 @@ pub(crate) fn check_queue(
         .flatten()
         .chain(of_groups)
         .chain(queue.failing_groups.iter().copied().map(Problem::AllFailing))
-        .chain(queue.expiring_groups.iter().copied().map(Problem::FailedExpired))
         .chain(queue.long_backoffs.iter().copied().map(Problem::LongBackoff))
         .chain(losses.map(|gap| Problem::Skipped(gap.id, gap.skipped)))
         .chain(misreads.map(|(at, misread)| Problem::Misread(at, misread.deliveries)))

@@ -20,8 +20,6 @@ const BAD_LEVEL: u8 = 10;
 pub enum Problem {
     /// One of its groups fails many messages, and most of its recent ones.
     AllFailing(FailingGroup),
-    /// One of its groups fails most of its few messages, and some have expired as a result.
-    FailedExpired(FailingGroup),
     /// Many failed messages of one of its groups have a long wait for their next attempt.
     LongBackoff(LongBackoff),
     /// Its retention has deleted this many messages that a group had not handled.
@@ -73,7 +71,6 @@ impl Problem {
     pub fn kind(self) -> &'static str {
         match self {
             Problem::AllFailing(_) => "all-failing",
-            Problem::FailedExpired(_) => "failed-expired",
             Problem::LongBackoff(_) => "long-backoff",
             Problem::Skipped(..) => "skipped",
             Problem::Misread(..) => "misread",
@@ -113,9 +110,6 @@ impl Problem {
     pub fn text(self) -> String {
         match self {
             Problem::AllFailing(failing) => format!("most failing for {}", age(failing.age_ms)),
-            Problem::FailedExpired(failing) => {
-                format!("{} failed and expired", count(failing.expired))
-            }
             Problem::LongBackoff(backoff) => format!("{} in backoff", count(backoff.waiting)),
             Problem::Skipped(_, messages) => format!("{} missed", count(messages)),
             Problem::Misread(_, payloads) => format!("{} misread", count(payloads)),
@@ -184,9 +178,7 @@ impl Problem {
             Problem::ClockSetBack(ms) if ms >= LONG_WAIT_MS => (BAD_LEVEL, ms),
             // The first of the warnings, because it may be the cause of the others.
             Problem::Paused(_) => (8, 0),
-            Problem::FailedExpired(FailingGroup { expired: messages, .. })
-            | Problem::Skipped(_, messages)
-            | Problem::Misread(_, messages) => (7, messages),
+            Problem::Skipped(_, messages) | Problem::Misread(_, messages) => (7, messages),
             Problem::LongBackoff(backoff) => (6, backoff.waiting),
             Problem::Handler(backlog) => (6, backlog.waiting),
             Problem::StuckSets(sets) => (6, sets),

@@ -13,10 +13,12 @@ import (
 )
 
 // DeadLetterHandler returns a handler for a [Worker] that is called at least once for each dead
-// letter of the queue and group, which stays in place. An expired message becomes a dead letter only
-// if the queue's on_expiry is "dlq". After any error, even from [Reject], the function is retried
-// with backoff until it returns nil. Without a [Timeout], a call that exceeds the timeout of the
-// queue's handler is logged, but not cancelled.
+// letter of the queue and group, which stays in place. A message that expires without a failed
+// attempt becomes a dead letter only if the queue's on_expiry is "dlq".
+//
+// After any error, even from [Reject], the function is retried with backoff until it returns nil.
+// Without a [Timeout], a call that exceeds the timeout of the queue's handler is logged, but not
+// cancelled.
 //
 // [Group] defaults to the group in which the worker handles the queue. Calls do not count toward
 // [Worker.Concurrency], and hooks do not wrap them.

@@ -1,5 +1,8 @@
 //! Expiry by time to live. A sweep finds expired messages that are not leased. A leased one is
 //! checked when its lease ends.
+//!
+//! A time to live can end long before the retries do. So a message that has failed becomes a dead
+//! letter if `on_failure` says so, and not only if `on_expiry` does.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -7,8 +10,9 @@ use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::dispatch::proposal::{DeadLetter, Ending, Proposal, Reason};
 use crate::dispatch::{Dispatch, GroupKey};
+use crate::group::Group;
 use crate::ids::{Millis, QueueId, Seq};
-use crate::options::OnExpiry;
+use crate::options::{OnExpiry, OnFailure};
 use crate::queue::Queue;
 use crate::state::State;
 
@@ -36,7 +40,7 @@ pub(crate) struct Sweeps {
     returned: VecDeque<(GroupKey, Seq)>,
     /// Messages of queues without groups whose removal is proposed but not durable yet.
     leaving: FxHashSet<(QueueId, Seq)>,
-    /// While dead letters are postponed, the queues whose sweeps are suspended because they would
+    /// While dead letters are postponed, the queues whose sweeps have left out messages that would
     /// produce more.
     held: Option<BTreeSet<QueueId>>,
 }
@@ -61,13 +65,13 @@ impl Sweeps {
     }
 
     /// Resumes the suspended sweeps.
-    pub(crate) fn resume(&mut self, now: Millis) {
+    pub(crate) fn resume(&mut self) {
         for queue in self.held.take().into_iter().flatten() {
-            self.schedule(queue, now);
+            self.restart(queue);
         }
     }
 
-    /// Sweeps a queue again from the start, because its groups have changed.
+    /// Sweeps a queue again from the start, because earlier sweeps may have missed messages.
     pub(crate) fn restart(&mut self, queue: QueueId) {
         if self.swept.contains_key(&queue) {
             self.parts.remove(&queue);
@@ -176,6 +180,14 @@ impl Dispatch {
                 .map_or(0, |meta| meta.size as usize);
             *budget =
                 budget.saturating_sub(queue.groups().len().max(1) * (1 + read / RECORDED_BYTES));
+            if let Some(held) = &mut self.sweeps.held
+                && queue.groups().values().any(|group| keeps_as_failed(queue, group, seq))
+            {
+                // The other messages must still expire, because that frees the disk.
+                held.insert(queue.id);
+                continue;
+            }
+
             if queue.groups().is_empty() && self.sweeps.leaving.insert((queue.id, seq)) {
                 proposals.push(expiry_of(queue, None, seq, now));
             }
@@ -231,11 +243,22 @@ impl Dispatch {
     }
 }
 
-/// Returns the proposal that `on_expiry` requires for an expired message.
+/// Whether an expired message becomes a group's dead letter because an attempt has failed. A queue
+/// that has issued receipts keeps the rule of SQS, whose retention period deletes every message.
+fn keeps_as_failed(queue: &Queue, group: &Group, seq: Seq) -> bool {
+    queue.on_failure() == OnFailure::Dlq
+        && queue.options.receipt_key.is_none()
+        && group.attempts().get(&seq).is_some_and(|attempt| attempt.ended > 0)
+}
+
+/// Returns the proposal that ends an expired message.
 fn expiry_of(queue: &Queue, group: Option<GroupKey>, seq: Seq, now: Millis) -> Proposal {
-    let attempt = group.and_then(|key| queue.groups().get(&key.group)?.attempts().get(&seq));
-    match (queue.options.on_expiry, group) {
-        (OnExpiry::Dlq, _) if !queue.is_dlq() => Proposal::DeadLetter(Box::new(DeadLetter {
+    let progress = group.and_then(|key| queue.groups().get(&key.group));
+    let attempt = progress.and_then(|group| group.attempts().get(&seq));
+    let is_kept = (queue.options.on_expiry == OnExpiry::Dlq && !queue.is_dlq())
+        || progress.is_some_and(|group| keeps_as_failed(queue, group, seq));
+    match group {
+        _ if is_kept => Proposal::DeadLetter(Box::new(DeadLetter {
             queue: queue.id,
             group: group.map(|key| key.group),
             seq,
@@ -245,7 +268,7 @@ fn expiry_of(queue: &Queue, group: Option<GroupKey>, seq: Seq, now: Millis) -> P
             attempts: attempt.map_or(0, |attempt| attempt.ended),
             first_at: attempt.map_or(now, |attempt| attempt.first_at),
         })),
-        (_, Some(key)) => Proposal::Settle { group: key, seq, ending: Ending::Expired },
-        (_, None) => Proposal::Remove { queue: queue.id, seqs: vec![seq], ending: Ending::Expired },
+        Some(key) => Proposal::Settle { group: key, seq, ending: Ending::Expired },
+        None => Proposal::Remove { queue: queue.id, seqs: vec![seq], ending: Ending::Expired },
     }
 }

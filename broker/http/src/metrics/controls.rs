@@ -37,12 +37,6 @@ const FAMILIES: [(&str, &str, OfGroup, Sum); 11] = [
         Some(|queue| queue.failing_groups.len() as u64),
     ),
     (
-        "qwerq_group_failed_expired",
-        "1: most of the group's few recent messages are failing, and some have expired.",
-        |group| Some(u8::from(group.failures == Some(Failures::Expiring)).to_string()),
-        Some(|queue| queue.expiring_groups.len() as u64),
-    ),
-    (
         "qwerq_group_long_backoff",
         "1: at least 10 failed messages of the group have more than a minute to wait.",
         |group| Some(u8::from(group.failures == Some(Failures::LongBackoff)).to_string()),

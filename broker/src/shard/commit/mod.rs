@@ -82,7 +82,10 @@ impl Shard {
             _ => {}
         }
         match proposal {
-            Proposal::DeadLetter(dead_letter) => self.propose_dead_letter(now, *dead_letter),
+            Proposal::DeadLetter(mut dead_letter) => {
+                self.leader.failed_attempts.explain_expiry(&mut dead_letter);
+                self.propose_dead_letter(now, *dead_letter);
+            }
             other => self.propose_to_log(now, other, details),
         }
     }

@@ -100,7 +100,7 @@ impl Shard {
             }
             if self.leader.postponed.line.is_empty() {
                 self.leader.postponed.line = VecDeque::new();
-                self.leader.dispatch.resume_expiry(now);
+                self.leader.dispatch.resume_expiry();
             }
         }
     }

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use qwerq_core::dispatch::{Ending, GroupKey};
+use qwerq_core::dispatch::{DeadLetter, Ending, GroupKey, Reason};
 use qwerq_core::entry::{Cause, Ended, Origin, Rerouted};
 use qwerq_core::{Applied, Attempt, Group, GroupId, Millis, Proposal, QueueId, Seq, State};
 use qwerq_proto::{Excerpt, wire};
@@ -136,6 +136,18 @@ impl FailedAttempts {
     pub(in crate::shard) fn stack_of(&self, key: GroupKey, seq: Seq) -> Option<&str> {
         let queue = self.queues.get(&key.queue)?;
         queue.traces.get(queue.messages.get(&(seq, key.group))?.trace?)
+    }
+
+    /// Appends the error of the last failed attempt to that of an expired message's dead letter.
+    pub(in crate::shard) fn explain_expiry(&self, dead_letter: &mut DeadLetter) {
+        let Some(group) = dead_letter.group.filter(|_| dead_letter.reason == Reason::Expired)
+        else {
+            return;
+        };
+        let last = self.last_of(GroupKey { queue: dead_letter.queue, group }, dead_letter.seq);
+        if let Some(last) = last.filter(|last| !last.error.is_empty()) {
+            dead_letter.error = format!("{}; the last error: {}", dead_letter.error, last.error);
+        }
     }
 
     /// Returns whether that attempt was an unexpected failure, or `None` if it is not kept.

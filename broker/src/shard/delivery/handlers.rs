@@ -77,7 +77,7 @@ impl Shard {
 fn expiry_warning(queue: &Queue) -> Option<&'static str> {
     let expires = queue.options.message_ttl_ms != 0 || queue.messages().next_expiry(0).is_some();
     (expires && queue.options.on_expiry == OnExpiry::Drop).then_some(
-        "expired jobs do not reach the dead letter handler, because the queue's on_expiry is \
-         drop; set it to dlq",
+        "jobs that expire without a failed attempt do not reach the dead letter handler, because \
+         the queue's on_expiry is drop; set it to dlq",
     )
 }

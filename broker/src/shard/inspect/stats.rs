@@ -198,11 +198,6 @@ impl View<'_> {
                 stats.failing_groups.push(FailingGroup { is_outage: true, ..failing });
                 Some(Failures::Outage)
             }
-            // A single message may simply be bad.
-            Some(failing) if failing.expired > 1 => {
-                stats.expiring_groups.push(failing);
-                Some(Failures::Expiring)
-            }
             _ => {
                 let waits = self.long_waits(queue, group, now);
                 if waits == 0 || (waits < FAILING_MIN && of_router().long_waits < FAILING_MIN) {

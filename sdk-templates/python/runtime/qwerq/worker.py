@@ -405,9 +405,11 @@ class Worker:
         """Returns a decorator that registers a function to handle a queue's final failures.
 
         It is called at least once for each dead letter of the queue and group, which stays in
-        place. An expired job becomes a dead letter only with `on_expiry = "dlq"`. If the function
-        raises anything, even `Reject`, it is retried with backoff until it returns. A dead letter
-        that cannot be decoded is logged and skipped.
+        place. A job that expires without a failed attempt becomes a dead letter only with
+        `on_expiry = "dlq"`.
+
+        If the function raises anything, even `Reject`, it is retried with backoff until it returns.
+        A dead letter that cannot be decoded is logged and skipped.
 
         Without `timeout`, a call that exceeds the job's timeout is logged, but not cancelled.
 

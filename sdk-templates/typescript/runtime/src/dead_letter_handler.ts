@@ -10,10 +10,11 @@ import type { HandlerContext } from "./worker.js";
 /** The option that registers a handler for the final failures of jobs with the body `Body`. */
 export interface OnDeadLetter<Body> {
   /**
-   * Runs at least once for each dead letter of the queue and group, which stays in place. An expired
-   * job becomes a dead letter only with `on_expiry = "dlq"`. If the function exceeds `timeoutMs` or
-   * throws anything, even a `RejectError`, it is retried with backoff until it returns. Calls run
-   * one at a time, outside of any shared limit.
+   * Runs at least once for each dead letter of the queue and group, which stays in place. A job that
+   * expires without a failed attempt becomes a dead letter only with `on_expiry = "dlq"`.
+   *
+   * If the function exceeds `timeoutMs` or throws anything, even a `RejectError`, it is retried
+   * with backoff until it returns. Calls run one at a time, outside of any shared limit.
    */
   onDeadLetter?: (letter: DeadLetter<Body>, context: HandlerContext) => Returned;
 }

@@ -6,7 +6,6 @@
 
 use crate::dispatch::proposal::DeadLetter;
 use crate::dispatch::{Dispatch, GroupKey};
-use crate::ids::Millis;
 
 impl Dispatch {
     /// Records that a proposed dead letter will be written later. With `ends_lease`, its consumer
@@ -41,7 +40,7 @@ impl Dispatch {
 
     /// Resumes the expiry sweeps that produce dead letters. Call it when no dead letter is
     /// postponed any more.
-    pub fn resume_expiry(&mut self, now: Millis) {
-        self.sweeps.resume(now);
+    pub fn resume_expiry(&mut self) {
+        self.sweeps.resume();
     }
 }

@@ -151,7 +151,7 @@ impl Scene {
 
     /// Asserts that the failed messages are no problem of any kind.
     fn assert_healthy(&mut self, case: &str) {
-        for kind in ["all-failing", "failed-expired", "long-backoff"] {
+        for kind in ["all-failing", "long-backoff"] {
             assert_eq!(self.of_kind(kind), None, "{case}");
         }
     }
@@ -341,13 +341,17 @@ async fn a_long_backoff_is_a_warning_after_the_fix_until_it_is_nearly_over() {
 
 #[tokio::test]
 async fn messages_that_fail_until_they_expire_are_a_problem_if_they_are_the_majority() {
-    let short = || wire::QueueOptions { message_ttl_ms: Some(12_000), ..Default::default() };
+    let short = || wire::QueueOptions {
+        message_ttl_ms: Some(12_000),
+        on_failure: Some("drop".to_owned()),
+        ..Default::default()
+    };
     let mut scene = Scene::new(short(), subscription()).await;
-    scene.publish(2, 0).await;
+    scene.publish(20, 0).await;
     scene.run(20, |_| throws("535")).await;
-    let text = scene.of_kind("failed-expired").unwrap();
-    assert!(text.contains("2 have just expired") && text.contains("\"535\""), "{text}");
-    scene.traffic(3, 1, |_| acks()).await;
+    let text = scene.of_kind("all-failing").unwrap();
+    assert!(text.contains("20 have just expired") && text.contains("\"535\""), "{text}");
+    scene.traffic(30, 1, |_| acks()).await;
     scene.assert_healthy("after the fix");
 
     let mut rare = Scene::new(short(), subscription()).await;

@@ -239,7 +239,7 @@ impl World {
                 self.write_dead_letter(&dead_letter);
             }
             if self.postponed.is_empty() {
-                self.dispatch.resume_expiry(self.now);
+                self.dispatch.resume_expiry();
             }
         }
     }

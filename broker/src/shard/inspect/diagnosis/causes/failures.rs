@@ -1,5 +1,5 @@
-//! Describes the problems with a group's failed messages as a whole: most of them fail, they
-//! expire, or they wait in a long backoff. `monitoring/recent_outcomes/` detects the first two.
+//! Describes the problems with a group's failed messages as a whole: most of them fail, or they
+//! wait in a long backoff. `monitoring/recent_outcomes/` detects the first.
 
 use std::collections::HashMap;
 
@@ -25,7 +25,7 @@ const EXAMINED_MAX: usize = 1_000;
 const COMPARED_MAX: usize = 64;
 
 impl<'a> View<'a> {
-    /// Describes `all-failing` or `failed-expired`. Returns `None` if it has ended meanwhile.
+    /// Describes `all-failing`. Returns `None` if it has ended meanwhile.
     pub(super) fn most_fail(
         &self,
         report: &mut Report,

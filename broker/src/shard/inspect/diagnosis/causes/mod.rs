@@ -60,7 +60,7 @@ impl Reader<'_> {
             | Problem::InvalidMessages(_) => self.view.publishers(&mut report, queue, problem),
             Problem::Unmatched(_) => self.view.unmatched(&mut report, queue),
             Problem::Unevaluated(_) => self.view.unevaluated(&mut report, queue),
-            Problem::AllFailing(failing) | Problem::FailedExpired(failing) => {
+            Problem::AllFailing(failing) => {
                 let described = self.view.most_fail(&mut report, queue, failing);
                 return Ok(described.map(|()| report.finish()));
             }

@@ -3,7 +3,7 @@
 
 use qwerq_core::dispatch::{DeadLetter, Ending, GroupKey, Reason};
 use qwerq_core::entry::Cause;
-use qwerq_core::options::OnExpiry;
+use qwerq_core::options::{OnExpiry, OnFailure};
 use qwerq_core::{Millis, Proposal, QueueId, Seq};
 
 use super::group::Idle;
@@ -46,7 +46,7 @@ impl Model {
     }
 
     /// Ends expired, unleased messages for each group that has not settled them. Without a group,
-    /// they are removed.
+    /// they are removed. One that has failed is a dead letter if `on_failure` says so.
     fn expire_messages(&mut self, now: Millis) -> Vec<Expected> {
         let mut expected = Vec::new();
         for (id, group, seq, at) in self.expiring() {
@@ -56,7 +56,10 @@ impl Model {
             let queue = self.queues.get_mut(&id).unwrap();
             let attempt =
                 group.and_then(|key| queue.groups[&key.group].attempts.get(&seq).copied());
-            expected.push(Expected::exactly(match (queue.on_expiry(), group) {
+            let has_failed = attempt.is_some_and(|attempt| attempt.ended > 0);
+            let is_kept = has_failed && queue.on_failure() == OnFailure::Dlq;
+            let on_expiry = if is_kept { OnExpiry::Dlq } else { queue.on_expiry() };
+            expected.push(Expected::exactly(match (on_expiry, group) {
                 (OnExpiry::Dlq, _) => Proposal::DeadLetter(Box::new(DeadLetter {
                     queue: id,
                     group: group.map(|key| key.group),
