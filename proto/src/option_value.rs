@@ -128,9 +128,11 @@ words! {
 
 words! {
     /// What happens to a publish into a full queue.
-    OnFull, "on_full", "reject, drop-oldest" {
-        /// It is refused, unless a stream can delete events that all groups have settled.
+    OnFull, "on_full", "reject, drop-settled, drop-oldest" {
+        /// It is refused.
         Reject = "reject";
+        /// It is refused, unless a stream can delete events that all groups have settled.
+        DropSettled = "drop-settled";
         /// The oldest message that is not leased is deleted.
         DropOldest = "drop-oldest";
     }

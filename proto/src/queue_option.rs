@@ -262,10 +262,10 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         number: 13,
         name: "on_full",
         flag: Some("on-full"),
-        kind: ValueKind::Word("reject|drop-oldest"),
-        default: "reject",
-        sentence: "What happens to a publish at --max-messages or --max-bytes. With reject, a \
-            stream first deletes the messages that all groups have settled.",
+        kind: ValueKind::Word("reject|drop-settled|drop-oldest"),
+        default: "reject, drop-settled for a stream",
+        sentence: "What happens to a publish at --max-messages or --max-bytes. drop-settled \
+            deletes a stream's messages that all groups have settled, and otherwise rejects.",
         field: Field::Text(|options| &mut options.on_full),
         scope: Scope::Queue,
     },

@@ -16,6 +16,7 @@ pub fn notes(changes: &QueueOptions, queue: &QueueInfo) -> Vec<String> {
         exceeds(queue.depth, options.max_messages()) || exceeds(queue.bytes, options.max_bytes());
     let has_new_limit =
         changes.max_messages.is_some() || changes.max_bytes.is_some() || changes.on_full.is_some();
+    let drops_settled = options.on_full() == "drop-settled" && options.mode() == "stream";
     let has_new_backoff =
         changes.retry_backoff_first_ms.is_some() || changes.retry_backoff_max_ms.is_some();
     let is_rate = |rate: &str| !matches!(rate, "" | "none");
@@ -55,7 +56,7 @@ pub fn notes(changes: &QueueOptions, queue: &QueueInfo) -> Vec<String> {
             "that is above the limit, so the broker removes the oldest now",
         ),
         (
-            has_new_limit && is_over && options.on_full() == "reject" && options.mode() == "stream",
+            has_new_limit && is_over && drops_settled,
             queue.depth,
             "stored",
             "that is above the limit, so the broker removes the oldest that all groups have settled",

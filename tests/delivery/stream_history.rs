@@ -10,6 +10,7 @@ use crate::support::child::Finish;
 use crate::support::cli::{contains_all, json_lines, run_ok, stderr, stdout, words};
 use crate::support::http::ask;
 use crate::support::patience::until;
+use crate::support::project::{Project, apply};
 use crate::support::raw::{Raw, header};
 use crate::support::regions::{EU, drain, fetch, publish, register};
 
@@ -372,4 +373,47 @@ fn readers_and_seeks_learn_of_the_events_deleted_behind_an_unsettled_one() {
     contains_all(&seek("offset=3 --dry-run"), &["starts at offset 7", "the 4 messages before it"]);
     contains_all(&seek("beginning"), &["warning", "misses 6 messages"]);
     assert_eq!(drain(&mut raw, "orders", "mail"), [0, 7, 8, 9]);
+}
+
+#[test]
+fn a_full_stream_deletes_settled_events_unless_it_is_set_to_reject() {
+    let file = "[[queue]]\nname = 'applied'\nmode = 'stream'\n\
+        [[queue]]\nname = 'applied-audit'\non_full = 'reject'\nmode = 'stream'\n";
+    let mut broker = Broker::start(&[]);
+    run(&broker, &words("queue create created --mode stream"));
+    run(&broker, &words("queue create created-audit --mode stream --on-full reject"));
+    apply(&broker, &Project::new(file), &[]);
+    broker.kill();
+    broker.restart();
+
+    let mut raw = Raw::hello(broker.address);
+    for queue in ["created", "applied", "created-audit", "applied-audit"] {
+        run(&broker, &words(&format!("queue update {queue} --max-messages 1")));
+        raw.publish_payloads(queue, &[b"first"]);
+        let error = raw.publish_payloads(queue, &[b"second"]).remove(0).error;
+        let kept = if queue.ends_with("audit") {
+            contains_all(&error.expect("it is full").message, &["keeps consumed messages"]);
+            "first"
+        } else {
+            assert_eq!(error, None, "{queue}");
+            "second"
+        };
+        until("one event is left", || raw.info(queue).depth == 1);
+        assert_eq!(raw.stored(queue)[0].payload, kept, "{queue}");
+    }
+}
+
+#[test]
+fn a_broker_that_creates_streams_by_default_gives_them_the_default_of_streams() {
+    for (flags, on_full) in
+        [("--mode stream", "drop-settled"), ("--mode stream --on-full reject", "reject")]
+    {
+        let broker = Broker::start(&words(flags));
+        run(&broker, &words("publish implicit a"));
+        run(&broker, &words("queue create explicit"));
+        for queue in ["implicit", "explicit"] {
+            let options = Raw::hello(broker.address).info(queue).options.expect("it has options");
+            assert_eq!(options.on_full(), on_full, "{flags}: {queue}");
+        }
+    }
 }

@@ -388,7 +388,6 @@ fn queue_full_explains_when_consuming_would_not_free_space() {
     let mut raw = Raw::hello(broker.address);
     let stream = wire::QueueOptions {
         mode: Some("stream".to_owned()),
-        on_full: Some("reject".to_owned()),
         max_messages: Some(1),
         ..wire::QueueOptions::default()
     };

@@ -77,4 +77,33 @@ mod compat {
         let log = fs::read_to_string(log).expect("the broker has logged");
         assert_eq!(log.matches("needs a backup").count(), 1, "{log}");
     }
+
+    #[test]
+    fn a_stream_that_the_last_release_set_to_reject_keeps_its_history() {
+        let Ok(older) = std::env::var("QWERQ_OLDER_BINARY") else {
+            skipped(
+                "QWERQ_OLDER_BINARY is not set; run `cargo xtask test durability --only compat`",
+            );
+            return;
+        };
+        let home = tempfile::tempdir().expect("a temporary directory");
+        let data = home.path().join("data");
+        let mut broker = Broker::start_via(other_binary(&older, ""), data.clone());
+        let options = qwerq_proto::wire::QueueOptions {
+            mode: Some("stream".to_owned()),
+            on_full: Some("reject".to_owned()),
+            max_messages: Some(1),
+            ..Default::default()
+        };
+        let mut raw = Raw::hello(broker.address);
+        raw.create("audit", options);
+        raw.publish_payloads("audit", &[b"first"]);
+        broker.kill();
+
+        let broker = Broker::start_via(other_binary(binary(), ""), data);
+        let mut raw = Raw::hello(broker.address);
+        let error = raw.publish_payloads("audit", &[b"second"]).remove(0).error;
+        assert_eq!(error.expect("the stream is full").name, "queue-full");
+        assert_eq!(raw.stored("audit")[0].payload, "first");
+    }
 }

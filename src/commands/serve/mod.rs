@@ -27,7 +27,7 @@ use qwerq_broker::front_end::{FrontEnd, HTTP};
 use qwerq_broker::memory::{Retention, set_retention, trim};
 use qwerq_broker::{ClusterConfig, Config, Durability, ServeOptions, Setup, TlsConfig};
 use qwerq_core::QueueOptions;
-use qwerq_core::options::SchemaMode;
+use qwerq_core::options::{Mode, OnFull, SchemaMode};
 use qwerq_proto::queue_option::ValueKind;
 use tokio::signal::unix::SignalKind;
 
@@ -226,7 +226,11 @@ fn config(settings: Settings, log_lines_dropped: Arc<AtomicU64>) -> Result<Confi
         qwerq_core::wire_options::merged(&base, &settings.queue_defaults, false)
             .map_err(|error| Failure::usage(error.message))
     };
-    let defaults = with_settings(QueueOptions::for_new_queues());
+    let mut of_new_queues = QueueOptions::for_new_queues();
+    if settings.queue_defaults.mode() == Mode::Stream.word() {
+        of_new_queues.on_full = OnFull::DropSettled;
+    }
+    let defaults = with_settings(of_new_queues);
     let sqs_defaults = with_settings(QueueOptions::frozen());
     let fields = defaults
         .as_ref()

@@ -72,6 +72,11 @@ fn a_cluster_records_declarations_origins_and_unique_keys_only_after_its_upgrade
     let refused = nodes.run(nodes.leader(), &until_finished);
     contains_all(&stderr(&refused), &["upgrade all its nodes"]);
 
+    nodes.succeed(nodes.leader(), &["queue", "create", "events", "--mode", "stream"]);
+    let drop_settled = ["queue", "update", "events", "--on-full", "drop-settled"];
+    let refused = nodes.run(nodes.leader(), &drop_settled);
+    contains_all(&stderr(&refused), &["upgrade all its nodes"]);
+
     let refused = nodes.run_anywhere(&["token", "create", "ci", "--check", "*"]);
     contains_all(&stderr(&refused), &["cannot store the permission `check` yet"]);
 
@@ -87,6 +92,7 @@ fn a_cluster_records_declarations_origins_and_unique_keys_only_after_its_upgrade
     assert!(apply(&nodes, "third").contains("- schedule second"));
     assert_eq!(copy(&nodes), "jobs");
 
+    nodes.succeed(nodes.leader(), &drop_settled);
     nodes.succeed(nodes.leader(), &until_finished);
     assert!(!is_duplicate(&nodes, "stored", "0s"));
     transfer(&nodes, nodes.leader() % 3 + 1);

@@ -334,7 +334,7 @@ impl Queue {
         replaced: Option<DelayedMessage>,
     ) -> Result<(), Rejection> {
         let options = &self.options;
-        if options.on_full == OnFull::Reject && !pending.leaves_ample_room(self, message.size) {
+        if options.on_full != OnFull::DropOldest && !pending.leaves_ample_room(self, message.size) {
             let (messages, bytes) = pending.stored_after(self);
             if options.max_messages != 0 && replaced.is_none() && messages >= options.max_messages {
                 return Err(self.full("max_messages", options.max_messages, self.obstacle()));
@@ -388,6 +388,7 @@ impl Queue {
         // If no group has a backlog, the pending events are the oldest ones of all groups.
         let first_group = self.groups.values().next().map(|group| group.name.as_str());
         match self.slowest_group() {
+            _ if is_stream && !self.options.evicts_settled() => Obstacle::Stream,
             Some(group) => Obstacle::Group(group.to_owned()),
             None if is_stream && self.delayed.count() > 0 => Obstacle::Delayed,
             None if is_stream => {

@@ -93,6 +93,11 @@ pub enum Obstacle {
     /// The queue has no group, so nothing is ever settled.
     #[error("it has no consumers")]
     NoGroup,
+    /// A stream with `on_full = reject` keeps the messages that were read.
+    #[error(
+        "a stream keeps consumed messages until max_age or on_full = drop-settled removes them"
+    )]
+    Stream,
     /// No group of a stream has a backlog, but its delayed messages cannot be deleted.
     #[error("its messages are delayed")]
     Delayed,

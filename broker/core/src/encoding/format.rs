@@ -94,6 +94,9 @@ impl Format {
     /// Adds stored unique keys, and the option `unique_until`.
     pub const UNIQUE_KEYS: Format = Format(14);
 
+    /// Adds `on_full = "drop-settled"`.
+    pub const DROP_SETTLED: Format = Format(14);
+
     /// The newest format that the last release reads. A cluster writes it during a rolling upgrade.
     pub const PREVIOUS: Format = Format(13);
 

@@ -1,5 +1,6 @@
-//! The stored events of a stream that all of its groups have settled. With `on_full = reject`, the
-//! size limits delete only these, and only the others can fill the stream.
+//! The stored events of a stream that all of its groups have settled. With
+//! `on_full = drop-settled`, the size limits delete only these, and only the others can fill the
+//! stream.
 //!
 //! The set is derived from the groups and is not stored. It follows each change, so that neither a
 //! publish nor a retention check has to pass the unsettled events.
@@ -95,7 +96,7 @@ impl QueueOptions {
     #[must_use]
     #[inline]
     pub fn evicts_settled(&self) -> bool {
-        self.mode == Mode::Stream && self.on_full == OnFull::Reject
+        self.mode == Mode::Stream && self.on_full == OnFull::DropSettled
     }
 }
 

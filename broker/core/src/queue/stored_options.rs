@@ -84,7 +84,9 @@ fn layout(options: &mut QueueOptions, codec: &mut Codec<'_, '_>) -> Result<(), D
 impl QueueOptions {
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         let has_copy_fields = self.is_copied || !self.origin.is_empty();
-        let needs_newest = has_copy_fields || self.unique_until != UniqueUntil::Started;
+        let needs_newest = has_copy_fields
+            || self.unique_until != UniqueUntil::Started
+            || self.on_full == OnFull::DropSettled;
         let format = if needs_newest { Format::NEWEST } else { Format::PREVIOUS };
         out.push(format.0);
         layout(&mut self.clone(), &mut Codec::Write(format, out)).expect("only reading fails");
@@ -139,7 +141,7 @@ stored_values! {
     OnInvalid, "on_invalid" { Reject = 0, Dlq = 1 }
     Rules, "mode of the value rules" { Off = 0, Warn = 1, Enforce = 2 }
     Groups, "way to create groups" { Auto = 0, Declared = 1 }
-    OnFull, "on_full" { Reject = 0, DropOldest = 1 }
+    OnFull, "on_full" { Reject = 0, DropOldest = 1, DropSettled = 2 }
     OnExpiry, "on_expiry" { Drop = 0, Dlq = 1 }
     OnUnmatched, "on_unmatched" { Drop = 0, Dlq = 1 }
     OnIncompatible, "on_incompatible" { Deliver = 0, Dlq = 1 }
@@ -237,8 +239,9 @@ mod tests {
             let copy = QueueOptions { origin: "orders".to_owned(), ..full.clone() };
             let origin = QueueOptions { is_copied: true, ..full.clone() };
             let unique = QueueOptions { unique_until: UniqueUntil::Finished, ..full.clone() };
+            let settled = QueueOptions { on_full: OnFull::DropSettled, ..full.clone() };
             let plain = QueueOptions { rules, ..QueueOptions::frozen() };
-            for options in [plain, full, copy, origin, unique] {
+            for options in [plain, full, copy, origin, unique, settled] {
                 let mut bytes = vec![0xff];
                 options.encode(&mut bytes);
                 let mut from = Decoder::new(&bytes[1..]);

@@ -9,7 +9,7 @@ use qwerq_proto::{
     queue_option, rate, wire,
 };
 
-use crate::options::{Mode, SchemaMode, UnknownWord};
+use crate::options::{Mode, OnFull, SchemaMode, UnknownWord};
 use crate::{QueueOptions, Rate};
 
 /// The largest `max_message_bytes` of a queue: the payload and headers that fit into one frame.
@@ -107,8 +107,8 @@ fields! {
 }
 
 /// Returns `base`, overridden by the options in `given`. By default, a new stream has no message
-/// limit. It does not inherit the lane options and
-/// `keep_finished` from `base`.
+/// limit, and drops its settled messages where a queue would reject a publish. It does not inherit
+/// the lane options and `keep_finished` from `base`.
 ///
 /// # Errors
 /// `invalid-argument`, naming the option and its valid values.
@@ -127,6 +127,9 @@ pub fn merged(
         options.lane_rate = None;
         options.lane_burst = given.lane_burst();
         options.max_messages = given.max_messages.unwrap_or(0);
+        if given.on_full.is_none() && (base.mode, base.on_full) == (Mode::Queue, OnFull::Reject) {
+            options.on_full = OnFull::DropSettled;
+        }
     }
 
     if let Some(text) = &given.schema_mode {

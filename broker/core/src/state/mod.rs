@@ -47,7 +47,7 @@ use crate::history::seen_clients::{ClientKey, SeenClients};
 use crate::history::wall_clock::WallClock;
 use crate::ids::{GroupId, Millis, QueueId, Seq};
 use crate::messages::{CHUNK, MessageMeta};
-use crate::options::{Mode, QueueOptions, UniqueUntil};
+use crate::options::{Mode, OnFull, QueueOptions, UniqueUntil};
 use crate::queue::Queue;
 use crate::queue::declaration::Declaration;
 use crate::queue::handled::Handled;
@@ -276,6 +276,9 @@ impl State {
     pub fn create_queue(&self, name: &str, mut options: QueueOptions) -> Body {
         if self.format < Format::UNIQUE_KEYS {
             options.unique_until = UniqueUntil::Started;
+        }
+        if self.format < Format::DROP_SETTLED && options.on_full == OnFull::DropSettled {
+            options.on_full = OnFull::Reject;
         }
         Body::QueueCreated { queue: QueueId(self.next_queue), name: name.to_owned(), options }
     }

@@ -76,7 +76,7 @@ impl View<'_> {
             delayed: queue.delayed().count(),
             over_limit: queue.is_dlq() && queue.is_over_limits(),
             fill: fill(queue),
-            refuses: queue.options.on_full == OnFull::Reject,
+            refuses: queue.options.on_full != OnFull::DropOldest,
             schema_version: queue.schemas().active().map_or(0, |record| record.version),
             contract_since_ms: queue
                 .schemas()

@@ -1,6 +1,6 @@
 //! Creates, updates and deletes queues.
 
-use qwerq_core::options::UniqueUntil;
+use qwerq_core::options::{OnFull, UniqueUntil};
 use qwerq_core::wire_options::{has_lane_options, merged};
 use qwerq_core::{Body, Format, Queue, QueueId, QueueOptions};
 use qwerq_proto::{ErrorCode, wire};
@@ -86,7 +86,7 @@ impl Planner<'_> {
         match self.view.state.queue_named(&create.name) {
             None => {
                 let options = changed(&self.view.deps.config.queue_defaults, &given, true)?;
-                self.check_unique_until(&given)?;
+                self.check_format(&given)?;
                 self.check_dead_letter_queue(&create.name, &options.dead_letter_queue)?;
                 Ok(Some(self.view.state.create_queue(&create.name, options)))
             }
@@ -153,24 +153,27 @@ impl Planner<'_> {
             return Err(ErrorCode::InvalidArgument.with(text));
         }
 
-        self.check_unique_until(given)?;
+        self.check_format(given)?;
         self.check_field_options(queue, &options)?;
         self.check_rules(queue, options.rules)?;
         self.check_dead_letter_queue(&queue.name, &options.dead_letter_queue)?;
         Ok(options)
     }
 
-    /// Refuses `unique_until = "finished"` until a cluster's gate, because its keys are not stored
-    /// before then.
-    fn check_unique_until(&self, given: &wire::QueueOptions) -> Result<(), wire::Error> {
-        if given.unique_until() != UniqueUntil::Finished.word()
-            || self.view.state.format() >= Format::UNIQUE_KEYS
+    /// Refuses the values that a cluster cannot store before its gate.
+    fn check_format(&self, given: &wire::QueueOptions) -> Result<(), wire::Error> {
+        let format = self.view.state.format();
+        let (field, what) = if format < Format::UNIQUE_KEYS
+            && given.unique_until() == UniqueUntil::Finished.word()
         {
+            ("unique_until", "keep unique keys until their messages have finished")
+        } else if format < Format::DROP_SETTLED && given.on_full() == OnFull::DropSettled.word() {
+            ("on_full", "store on_full = drop-settled")
+        } else {
             return Ok(());
-        }
-        let text = "the cluster cannot keep unique keys until their messages have finished yet; \
-            upgrade all its nodes";
-        Err(ErrorCode::Unsupported.with(text).detail("field", "unique_until"))
+        };
+        let text = format!("the cluster cannot {what} yet; upgrade all its nodes");
+        Err(ErrorCode::Unsupported.with(text).detail("field", field))
     }
 
     /// Shares a queue's validation settings with the connections.

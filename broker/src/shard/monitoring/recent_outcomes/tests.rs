@@ -375,9 +375,11 @@ async fn messages_that_fail_until_they_expire_are_a_problem_if_they_are_the_majo
 
 #[tokio::test]
 async fn a_gap_is_a_problem_for_ten_minutes_unless_drop_oldest_has_caused_it() {
-    for (on_full, max_age_ms, is_problem) in
-        [("reject", 2_000, true), ("drop-oldest", 2_000, true), ("drop-oldest", 3_600_000, false)]
-    {
+    for (on_full, max_age_ms, is_problem) in [
+        ("drop-settled", 2_000, true),
+        ("drop-oldest", 2_000, true),
+        ("drop-oldest", 3_600_000, false),
+    ] {
         let options = wire::QueueOptions {
             mode: Some("stream".to_owned()),
             on_full: Some(on_full.to_owned()),

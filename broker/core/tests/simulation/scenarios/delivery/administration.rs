@@ -15,7 +15,11 @@ impl World {
         let many = |dice: &mut Random, few: u64| {
             if dice.one_in(2) { 1_000_000 } else { dice.within(1, few) }
         };
-        let drops_oldest = mode == Mode::Stream || dice.one_in(4);
+        let on_full = match (mode, dice.below(4)) {
+            (_, 0) | (Mode::Stream, 1) => OnFull::DropOldest,
+            (_, 2) => OnFull::DropSettled,
+            _ => OnFull::Reject,
+        };
         let options = QueueOptions {
             mode,
             max_deliveries: dice.within_u32(1, 4),
@@ -35,7 +39,7 @@ impl World {
             } else {
                 0
             },
-            on_full: if drops_oldest { OnFull::DropOldest } else { OnFull::Reject },
+            on_full,
             on_expiry: if dice.one_in(2) { OnExpiry::Dlq } else { OnExpiry::Drop },
             dedup_window_ms: dice.within(1, 6_000),
             dedup_max_keys: many(dice, 5),

@@ -50,7 +50,7 @@ impl Model {
             }
         }
 
-        if options.on_full == OnFull::Reject {
+        if options.on_full != OnFull::DropOldest {
             let holder = queue
                 .groups
                 .values()
@@ -59,13 +59,14 @@ impl Model {
             let is_stream = options.mode == Mode::Stream;
             let first_group = queue.groups.values().next().map(|group| group.name.clone());
             let obstacle = match holder {
+                _ if is_stream && options.on_full == OnFull::Reject => Obstacle::Stream,
                 None if is_stream && !queue.delayed.is_empty() => Obstacle::Delayed,
                 None if is_stream => first_group.map_or(Obstacle::NoGroup, Obstacle::Group),
                 holder => holder.map_or(Obstacle::NoGroup, Obstacle::Group),
             };
             let awaited = queue.stored.iter().filter(|(seq, _)| queue.counts(**seq));
             let (mut messages, mut bytes) = queue.held(awaited.map(|(_, stored)| stored));
-            if !is_stream || !queue.groups.is_empty() {
+            if !queue.spares_unsettled() || !queue.groups.is_empty() {
                 messages += u64::try_from(pending.len()).unwrap();
                 bytes += pending.iter().map(|item| u64::from(item.size)).sum::<u64>();
             }

@@ -3,7 +3,7 @@
 //!
 //! As many of the newest messages stay as fit, whether leased or not, and the newest one always
 //! stays. An older message stays while it is leased, up to twice the limits and twice the age.
-//! With `on_full = reject`, a stream's limits remove only the events that no group waits for.
+//! With `on_full = drop-settled`, a stream's limits remove only the events that no group waits for.
 
 use std::collections::BTreeSet;
 
@@ -153,8 +153,8 @@ impl Queue {
         self.once_settled.extend(Vec::from_iter(settled));
     }
 
-    fn spares_unsettled(&self) -> bool {
-        self.options.mode == Mode::Stream && self.options.on_full == OnFull::Reject
+    pub(super) fn spares_unsettled(&self) -> bool {
+        self.options.mode == Mode::Stream && self.options.on_full == OnFull::DropSettled
     }
 
     fn is_needed_by_no_group(&self, seq: Seq) -> bool {
