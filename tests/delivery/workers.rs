@@ -122,6 +122,36 @@ fn a_message_that_keeps_crashing_its_consumer_backs_off_and_returns_alone() {
 }
 
 #[test]
+fn after_a_crash_loop_one_success_lets_a_worker_run_all_jobs_at_once_again() {
+    let broker = Broker::start(&["--retry-backoff", "none"]);
+    let mut admin = Raw::hello(broker.address);
+    publish_numbers(&mut admin, "orders", 10);
+    let start_worker = || {
+        let mut worker = Raw::hello(broker.address);
+        worker.consume_as(&wire::Consume {
+            subscription: 1,
+            queue: "orders".to_owned(),
+            prefetch: 20,
+            concurrency: 20,
+            ..wire::Consume::default()
+        });
+        worker
+    };
+    for _ in 0..4 {
+        start_worker().take(10);
+        until("the crash is written", || admin.info("orders").in_flight == 0);
+    }
+
+    let mut worker = start_worker();
+    let suspect = worker.take_one();
+    publish_numbers(&mut admin, "orders", 5);
+    assert_eq!((suspect.attempt, admin.info("orders").in_flight), (5, 1));
+
+    worker.ack(&suspect);
+    until("the old and the new jobs run together", || admin.info("orders").in_flight == 14);
+}
+
+#[test]
 fn rolling_restarts_with_full_prefetch_cost_no_attempts() {
     let broker = Broker::start(&[]);
     let mut admin = Raw::hello(broker.address);

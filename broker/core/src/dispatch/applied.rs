@@ -21,6 +21,7 @@ impl Dispatch {
             }
             Applied::Settled(settle) | Applied::FilteredOut(settle) => {
                 let key = GroupKey { queue: settle.queue, group: settle.group };
+                self.clear_suspects(key, &settle.seqs);
                 self.settled(state, key, settle.seqs.iter().copied());
                 self.retention.messages_ended(state, settle.queue);
             }
@@ -188,6 +189,19 @@ impl Dispatch {
         match state.queue(id.records()) {
             Some(stream) => self.retention.queue_changed(stream),
             None => self.retention.forget(id.records()),
+        }
+    }
+
+    /// Lets the acknowledged suspects among settled messages clear the others.
+    #[inline]
+    fn clear_suspects(&mut self, key: GroupKey, seqs: &[Seq]) {
+        let Some(live) = self.groups.get_mut(&key).filter(|live| !live.histories.is_empty()) else {
+            return;
+        };
+        for &seq in seqs {
+            if live.leased.get(&seq).is_some_and(|counter| self.leases[*counter].is_acked()) {
+                live.clear_suspects_like(seq);
+            }
         }
     }
 

@@ -16,8 +16,8 @@
 //! | the fourth timeout or crash in a row, or a later one | used | backoff | none | an idle one, alone |
 //!
 //! [`Place`] and [`Recipient`] define the terms of the last two columns, and `deliver/isolation.rs`
-//! delivers a message alone. If the last attempt is used, the queue's `on_failure` applies instead
-//! of another delivery.
+//! delivers a message alone, unless it is cleared (`select/suspects.rs`). If the last attempt is
+//! used, the queue's `on_failure` applies instead of another delivery.
 //!
 //! A worker stops gracefully in four steps. It unsubscribes, releases its prefetched messages,
 //! nacks the jobs that outlast its grace period with a delay of 0, and closes its connection.

@@ -61,6 +61,25 @@ fn jobs_that_crashed_together_are_told_apart() {
 }
 
 #[test]
+fn the_ack_of_a_suspect_clears_those_that_crashed_as_often_until_the_next_crash() {
+    let setup = after("a b c", "; lease 30s x3 concurrent; drop", 4);
+    let cleared = "lease 30s x3 concurrent; ack a";
+    check_after(relentless(), &setup, cleared, "a #5; b #5; c #5");
+
+    let setup = format!("{setup}; {cleared}; drop");
+    check_after(relentless(), &setup, "lease 30s x3 concurrent; depth", "b #6; depth 2");
+}
+
+#[test]
+fn the_ack_of_a_suspect_does_not_clear_one_that_crashed_more_often() {
+    let setup = after("a b", "; lease 30s x2 concurrent; drop", 4);
+    let steps = "lease 30s x2 concurrent; drop; lease 30s x2 concurrent; ack b; publish c; ack a";
+    check_after(relentless(), &setup, steps, "a #5; b #5; a #6; c #1");
+    let steps = "lease 30s x2 concurrent; drop; lease 30s x2 concurrent; ack b; publish c";
+    check_after(relentless(), &setup, steps, "a #5; b #5; a #6");
+}
+
+#[test]
 fn only_crashes_in_a_row_count() {
     let nacked = after("a", "; lease 30s; nack a 0s; close", 9);
     check_after(patient(), &nacked, "lease 30s; drop; lease 30s; publish b", "a #10; a #11; b #1");

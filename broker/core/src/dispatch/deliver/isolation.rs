@@ -1,6 +1,7 @@
 //! Isolation of poison messages. A message whose delivery ended by a timeout or a disconnect may
 //! crash its consumers. So its last attempt is delivered alone, and costs no other message an
-//! attempt. So is each attempt after four lost ones in a row (`verdict.rs`).
+//! attempt. So is each attempt after four lost ones in a row (`verdict.rs`), until the message is
+//! cleared.
 //!
 //! An idle consumer receives the suspect at once. Otherwise the least loaded consumer is reserved,
 //! and receives no new messages. It gets the suspect when it is idle, or after one visibility
@@ -8,7 +9,7 @@
 //! isolates one suspect at a time. `select/suspects.rs` decides which messages are suspects.
 //!
 //! A message may be isolated many times, and its backoff may be short. Two rules keep it from
-//! starving the others. Suspects take turns, and one that has crashed alone first lets the other
+//! starving the others. Suspects take turns, and one that has crashed again first lets the other
 //! messages go ahead, for up to one visibility timeout.
 //!
 //! A part of a crashed batch (`select/failed_batches.rs`) is isolated like one suspect: once its
@@ -97,7 +98,7 @@ impl Dispatch {
     /// when a consumer has credit, because the one that it has crashed may be slow to return.
     fn yields(&mut self, context: Context<'_>, key: GroupKey, seq: Seq) -> bool {
         let live = &mut self.groups[&key];
-        let may_yield = live.has_crashed_alone(seq) && live.suspects[&seq].reserved_since.is_none();
+        let may_yield = live.has_crashed_again(seq) && live.suspects[&seq].reserved_since.is_none();
         let Some(consumer) = live.least_loaded().filter(|_| may_yield) else { return false };
 
         let suspect = live.suspects.get_mut(&seq).expect("the caller has picked it");

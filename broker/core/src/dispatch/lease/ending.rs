@@ -138,6 +138,7 @@ impl Dispatch {
             let live = &mut self.groups[&key];
             if let Some(Stage::Ending(place)) = stage {
                 live.set_place(seq, place);
+                live.renew_suspicion(seq);
             }
             live.histories.update(seq, |history| history.bounces = 0);
             live.returns.forget_releases(seq);

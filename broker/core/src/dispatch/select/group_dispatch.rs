@@ -73,6 +73,8 @@ pub(crate) struct GroupDispatch {
     pub(crate) suspects: BTreeMap<Seq, Suspect>,
     /// The search for the next suspect starts here, and wraps around.
     pub(crate) suspects_from: Seq,
+    /// Messages that have lost at most this many attempts in a row are cleared; see `suspects.rs`.
+    pub(crate) cleared_attempts: u8,
     pub(crate) isolation: Option<Isolation>,
     /// Leased messages and their lease's counter.
     pub(crate) leased: SeqMap<u64>,
@@ -163,8 +165,7 @@ impl GroupDispatch {
         ended
     }
 
-    /// Sorts the group again after new options, which may change the limits of lanes and the set of
-    /// suspects.
+    /// Sorts the group again after a change to the limits of lanes or to the set of suspects.
     pub(crate) fn review(&mut self) {
         self.ready.extend(std::mem::take(&mut self.suspects).into_keys());
         self.returned = self.ready.iter().copied().collect();

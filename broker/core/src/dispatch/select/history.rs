@@ -74,6 +74,12 @@ impl Histories {
         Histories { records: records.collect(), avoided: BTreeMap::new() }
     }
 
+    /// Whether no message has a history.
+    #[inline]
+    pub(crate) fn is_empty(&self) -> bool {
+        self.records.is_empty()
+    }
+
     /// Returns the history of a message.
     #[inline]
     pub(crate) fn get(&self, seq: Seq) -> History {

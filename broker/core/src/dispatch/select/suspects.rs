@@ -1,4 +1,9 @@
 //! Suspects: messages that may crash their consumers. `deliver/isolation.rs` delivers them alone.
+//!
+//! An outage that crashes the consumers makes suspects of many sound messages, and delivering each
+//! alone would stall the recovered group. So the ack of a suspect *clears* all that have lost no more
+//! attempts than it has. That ends when a cleared message, or another suspect, loses an attempt. A
+//! poison message soon has lost more attempts than any other, and then nothing clears it.
 
 use crate::dispatch::context::Context;
 use crate::dispatch::select::group_dispatch::GroupDispatch;
@@ -57,14 +62,33 @@ impl GroupDispatch {
         self.keeps_crashing(seq) || is_last_of_suspect(context.queue, context.group, seq)
     }
 
-    /// Whether a message has lost so many attempts in a row that each further one is isolated.
+    /// Whether a message has lost so many attempts in a row that each further one is isolated, and is
+    /// not cleared.
     pub(crate) fn keeps_crashing(&self, seq: Seq) -> bool {
-        u32::from(self.histories.get(seq).lost_attempts) > LOST_ATTEMPTS_MAX
+        let lost = self.histories.get(seq).lost_attempts;
+        u32::from(lost) > LOST_ATTEMPTS_MAX && lost > self.cleared_attempts
     }
 
-    /// Whether a message that [keeps crashing](Self::keeps_crashing) has also lost an isolated
-    /// attempt.
-    pub(crate) fn has_crashed_alone(&self, seq: Seq) -> bool {
+    /// Clears the suspects that have lost no more attempts than an acknowledged message.
+    pub(crate) fn clear_suspects_like(&mut self, acked: Seq) {
+        if self.keeps_crashing(acked) {
+            self.cleared_attempts = self.histories.get(acked).lost_attempts;
+            self.review();
+        }
+    }
+
+    /// Makes the cleared messages suspects again, if the attempt that `seq` has just ended is one
+    /// crash too many.
+    pub(crate) fn renew_suspicion(&mut self, seq: Seq) {
+        let lost = self.histories.get(seq).lost_attempts;
+        if self.cleared_attempts > 0 && u32::from(lost) > LOST_ATTEMPTS_MAX {
+            self.cleared_attempts = 0;
+            self.review();
+        }
+    }
+
+    /// Whether a message has lost another attempt after it [kept crashing](Self::keeps_crashing).
+    pub(crate) fn has_crashed_again(&self, seq: Seq) -> bool {
         u32::from(self.histories.get(seq).lost_attempts) > LOST_ATTEMPTS_MAX + 1
     }
 

@@ -133,7 +133,7 @@ impl Model {
         if !suspect && !group.keeps_place(seq) {
             group.last.insert(lane, class);
         }
-        if group.lost_attempts(seq) >= 4 {
+        if group.keeps_crashing(seq) {
             group.suspects_from = seq + 1;
         }
         group.interrupted.remove(&seq);

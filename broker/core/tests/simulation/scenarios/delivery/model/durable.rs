@@ -170,15 +170,18 @@ impl Model {
         let Some(group) = queue.groups.get_mut(&settle.group) else { return Applied::Nothing };
         let key = GroupKey { queue: settle.queue, group: settle.group };
         for seq in &settle.seqs {
+            let is_acked = self
+                .leases
+                .iter()
+                .any(|lease| lease.group == key && lease.seq == *seq && lease.acked);
+            if is_acked && group.keeps_crashing(*seq) {
+                group.cleared = group.lost_attempts(*seq);
+            }
             if let Some(stored) = queue.stored.get(seq).filter(|_| group.settle(*seq)) {
                 if !stored.is_expired(self.clock) {
                     group.clear_missed_before(*seq);
                 }
-                if self
-                    .leases
-                    .iter()
-                    .any(|lease| lease.group == key && lease.seq == *seq && lease.acked)
-                {
+                if is_acked {
                     group.acked.insert(stored.copy);
                     self.ledger.acked(stored.message);
                 } else {
@@ -205,6 +208,9 @@ impl Model {
             group.reported_gaps.remove(&lease.seq);
             if attempt.ended.iter().any(|it| it.seq == lease.seq && it.cause != Cause::Nack) {
                 *group.lost.entry(lease.seq).or_default() += 1;
+                if group.lost_attempts(lease.seq) >= 4 {
+                    group.cleared = 0;
+                }
             } else {
                 group.lost.remove(&lease.seq);
             }

@@ -31,6 +31,8 @@ pub(crate) struct Group {
     pub(crate) cut_off: BTreeMap<Seq, u64>,
     /// How many attempts in a row each message has lost to a timeout or a crash.
     pub(crate) lost: BTreeMap<Seq, u32>,
+    /// The most attempts that an acknowledged suspect had lost, since a suspect last lost one.
+    pub(crate) cleared: u32,
     /// The suspects from this position on go before the older ones.
     pub(crate) suspects_from: Seq,
     /// The oldest message that subscriptions have released, and how often, until it is handled.
@@ -88,6 +90,7 @@ impl Group {
         self.delivered.clear();
         let suspects = self.attempts.iter().filter(|(_, attempt)| attempt.suspect);
         self.lost = suspects.map(|(seq, attempt)| (*seq, attempt.ended)).collect();
+        self.cleared = 0;
         self.suspects_from = 0;
         let due = self.attempts.iter().filter(|(_, it)| it.ended > 0 && it.not_before <= now);
         self.interrupted = due.map(|(seq, _)| seq).chain(self.lost.keys()).copied().collect();
@@ -107,6 +110,11 @@ impl Group {
     /// Returns how many attempts in a row a message has lost.
     pub(crate) fn lost_attempts(&self, seq: Seq) -> u32 {
         self.lost.get(&seq).copied().unwrap_or(0)
+    }
+
+    /// Whether a message has lost four attempts in a row, and no ack has cleared it.
+    pub(crate) fn keeps_crashing(&self, seq: Seq) -> bool {
+        self.lost_attempts(seq) > self.cleared.max(3)
     }
 
     pub(crate) fn settle(&mut self, seq: Seq) -> bool {

@@ -1,6 +1,6 @@
 //! The rules of suspects. If a message's lease has expired or its consumer has disconnected, its
 //! last attempt is delivered alone, one per group at a time. So is each attempt after four such ends
-//! in a row.
+//! in a row, unless a message with as many has been acknowledged since the last fourth or later one.
 
 use qwerq_core::dispatch::GroupKey;
 use qwerq_core::options::OnFailure;
@@ -15,7 +15,7 @@ pub(super) fn is_suspect(queue: &Queue, group: &Group, seq: Seq) -> bool {
         && group.attempts.get(&seq).is_some_and(|attempt| {
             attempt.suspect && attempt.ended + 1 >= queue.max_deliveries(group)
         });
-    is_last || group.lost_attempts(seq) >= 4
+    is_last || group.keeps_crashing(seq)
 }
 
 impl Model {
