@@ -6,9 +6,9 @@ use qwerq_proto::{Opcode, wire};
 use serde_json::{Value, json};
 
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, fails, json_lines, run_ok};
+use crate::support::cli::{contains_all, fails, json_lines, run_ok, stderr};
 use crate::support::patience::{until, until_count};
-use crate::support::raw::Raw;
+use crate::support::raw::{Raw, header};
 use crate::support::regions::{
     CONTRACT, DIVIDING, EU, drain, fetch, numbers, order, publish, publish_items, register,
     registration,
@@ -91,18 +91,34 @@ fn unmatched_messages_are_settled_and_counted_without_a_consumer() {
 }
 
 #[test]
-fn a_message_that_the_filter_cannot_evaluate_is_delivered() {
-    let broker = Broker::start(&[]);
-    Raw::hello(broker.address).publish_payloads("orders", &[br#"{"from": "before the contract"}"#]);
-    let mut raw = register(broker.address, "orders");
-    create(&broker, "odd", DIVIDING);
-    publish(&mut raw, "orders", 1..8);
-    let fetched = fetch(&mut raw, "orders", "odd");
-    assert_eq!(fetched.iter().map(|message| message.seq).collect::<Vec<_>>(), [0, 3, 4, 5]);
-    assert_eq!(
-        (&group(&broker, "odd")["unevaluated"], broker.metric("qwerq_messages_unevaluated_total")),
-        (&json!(2), 2.0)
-    );
+fn a_message_that_the_filter_cannot_evaluate_is_a_dead_letter_of_that_group_alone() {
+    for mode in ["queue", "stream"] {
+        let broker = Broker::start(&["--mode", mode, "--on-unmatched", "drop"]);
+        let untyped = br#"{"from": "before the contract"}"#;
+        Raw::hello(broker.address).publish_payloads("orders", &[untyped]);
+        let mut raw = register(broker.address, "orders");
+        run_ok(&broker, &["group", "create", "odd", "-q", "orders", "--from", "beginning"]);
+        run_ok(&broker, &["group", "update", "odd", "-q", "orders", "--where", DIVIDING]);
+        until("the backlog is evaluated", || raw.info("orders").dead_letters == 1);
+        create(&broker, "eu", EU);
+        publish(&mut raw, "orders", 1..8);
+        until("order 3 is a dead letter", || raw.info("orders").dead_letters == 2);
+        assert_eq!(drain(&mut raw, "orders", "odd"), [4, 5], "{mode}");
+        assert_eq!(drain(&mut raw, "orders", "eu"), [2, 4, 6], "{mode}");
+        for letter in raw.dead_letters("orders") {
+            let headers = ["qwerq-reason", "qwerq-group"].map(|name| header(&letter, name));
+            assert_eq!(headers, [Some("unevaluated"), Some("odd")], "{mode}");
+        }
+        assert_eq!(group(&broker, "odd")["unevaluated"], 2);
+        assert!(broker.metric("qwerq_messages_unevaluated_total") >= 2.0);
+
+        // A redrive needs a filter that takes the message.
+        let redrive = ["dlq", "redrive", "orders", "--where", "number == 3u"];
+        contains_all(&stderr(&broker.run(&redrive)), &["stays a dead letter"]);
+        run_ok(&broker, &["group", "update", "odd", "-q", "orders", "--where", "number == 3u"]);
+        run_ok(&broker, &redrive);
+        assert_eq!(drain(&mut raw, "orders", "odd"), [3], "{mode}");
+    }
 }
 
 #[test]
@@ -345,11 +361,12 @@ fn a_dlq_filter_uses_the_source_contract_and_passes_everything_without_it() {
     let _: wire::Done =
         raw.ask(Opcode::QueueDelete, &wire::QueueName { name: "orders".to_owned() }, Opcode::Done);
     run_ok(&broker, &["group", "seek", "eu", "-q", "orders.dlq", "--from", "beginning"]);
-    assert_eq!(drain(&mut raw, "orders.dlq", "eu"), [0, 1, 2, 3]);
+    assert!(drain(&mut raw, "orders.dlq", "eu").is_empty());
+    assert_eq!(drain(&mut raw, "orders.dlq", "all"), [0, 1, 2, 3]);
 
     contains_all(
         &run_ok(&broker, &["group", "info", "eu", "-q", "orders.dlq"]),
-        &["the filter does not compile, so the group gets all"],
+        &["the filter does not compile, so the group gets no"],
     );
 }
 

@@ -330,10 +330,10 @@ fn an_unguarded_map_key_in_a_filter_gets_a_warning_and_shows_in_status() {
     ]);
     contains_all(&stderr(&created), &[r#""tenant" in labels"#]);
     run_ok(&broker, &["publish", "orders", "{}"]);
-    run_ok(&broker, &["consume", "orders", "-g", "acme", "-n", "1"]);
+    until("it is a dead letter", || Raw::hello(broker.address).info("orders").dead_letters == 1);
     contains_all(
         &stdout(&broker.run(&["status"])),
-        &["(group acme) gets messages that its filter cannot evaluate: 1 message"],
+        &["(group acme) does not get messages that its filter cannot evaluate: 1 message"],
     );
 }
 

@@ -133,7 +133,7 @@ fn group(group: wire::GroupInfo, controls: &wire::Controls) -> GroupView {
     GroupView {
         owner: group.owner,
         filter_counts: format!(
-            "{} filtered out, {} not evaluated and delivered",
+            "{} filtered out, {} not evaluated",
             count(own.filtered),
             count(own.unevaluated)
         ),

@@ -63,7 +63,7 @@ pub(super) struct Params {
     /// The cursor from the previous page, for lists that are not ordered by position.
     pub(super) after: String,
     /// Dead letters: `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`, `unmatched`,
-    /// `incompatible` or `parts-failed`.
+    /// `unevaluated`, `incompatible` or `parts-failed`.
     pub(super) reason: String,
     /// Dead letters: the group in which they failed.
     pub(super) group: String,

@@ -11,7 +11,7 @@ use crate::{Message, NestedError, ProblemBody, non_empty};
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Letter {
     /// `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`, `unmatched`,
-    /// `incompatible` or `parts-failed`.
+    /// `unevaluated`, `incompatible` or `parts-failed`.
     pub reason: Option<String>,
     /// The error text. For a contract violation, it includes the field path, offset and version.
     pub error: Option<String>,

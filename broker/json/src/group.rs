@@ -44,10 +44,10 @@ pub struct Group {
     pub filter: Option<String>,
     /// Messages that did not match its filter, and were settled.
     pub filtered: u64,
-    /// Messages on which the filter could not be evaluated since the broker started. They are
-    /// delivered to the group.
+    /// Messages on which the filter could not be evaluated since the broker started. They become
+    /// dead letters of the group.
     pub unevaluated: u64,
-    /// The filter's compile error, if any. The group then receives all messages.
+    /// The filter's compile error, if any. The group then receives no messages.
     pub where_error: Option<String>,
     /// Warnings about the effect of a new filter or of a seek. Present only after such a change.
     #[serde(skip_serializing_if = "Vec::is_empty")]

@@ -365,7 +365,7 @@ pub struct Activity {
     pub unmatched_kept: u64,
     /// Matched the filter of no group, and were dropped.
     pub unmatched_dropped: Occurrences,
-    /// Went to a group because its filter could not evaluate them.
+    /// Were kept from a group because its filter could not evaluate them.
     pub unevaluated: Occurrences,
 }
 

@@ -42,7 +42,7 @@ pub enum Problem {
     InvalidMessages(u64),
     /// It has dropped this many messages that match no group.
     Unmatched(u64),
-    /// Its groups received this many messages that their filters could not evaluate.
+    /// The filters of its groups could not evaluate this many messages.
     Unevaluated(u64),
     /// Something is wrong with one of its groups.
     Group(GroupId, Symptom),

@@ -19,7 +19,7 @@ type DeadLetter struct {
 	// Position is the message's sequence number in the dead letter queue.
 	Position uint64
 	// Reason is "max-deliveries", "rejected", "invalid", "expired", "damaged", "unmatched",
-	// "incompatible" or "parts-failed".
+	// "unevaluated", "incompatible" or "parts-failed".
 	Reason string
 	// Error is the consumer's error message, or a description of the contract violation.
 	Error string

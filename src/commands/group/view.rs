@@ -98,11 +98,11 @@ pub(super) fn print(group: &Group, output: &mut Output) -> Result<(), Failure> {
         output.line(format!("where        {filter}"))?;
         output.line(format!("filtered     {filtered} (did not match, and were settled)"))?;
         output.line(format!(
-            "unevaluated  {unevaluated} (could not be evaluated; the group gets them)"
+            "unevaluated  {unevaluated} (could not be evaluated; the group does not get them)"
         ))?;
         if !filter_error.is_empty() {
             output.line(format!(
-                "warning      the filter does not compile, so the group gets all \
+                "warning      the filter does not compile, so the group gets no \
                 messages: {filter_error}"
             ))?;
         }

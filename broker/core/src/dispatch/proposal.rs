@@ -94,17 +94,20 @@ pub enum Reason {
     PartsFailed,
     /// Its consumer's contract version would misread it.
     Incompatible,
+    /// The filter of its group cannot evaluate it.
+    Unevaluated,
 }
 
 impl Reason {
     /// All reasons, in the order in which users see them.
-    pub const ALL: [Reason; 8] = [
+    pub const ALL: [Reason; 9] = [
         Reason::MaxDeliveries,
         Reason::Rejected,
         Reason::Invalid,
         Reason::Expired,
         Reason::Damaged,
         Reason::Unmatched,
+        Reason::Unevaluated,
         Reason::PartsFailed,
         Reason::Incompatible,
     ];
@@ -119,6 +122,7 @@ impl Reason {
             Reason::Expired => "expired",
             Reason::Damaged => "damaged",
             Reason::Unmatched => "unmatched",
+            Reason::Unevaluated => "unevaluated",
             Reason::PartsFailed => "parts-failed",
             Reason::Incompatible => "incompatible",
         }

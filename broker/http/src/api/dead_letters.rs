@@ -53,7 +53,7 @@ pub(crate) struct LettersQuery {
     /// Only the message with this id.
     id: Option<String>,
     /// Only for this reason: `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`,
-    /// `unmatched`, `incompatible` or `parts-failed`.
+    /// `unmatched`, `unevaluated`, `incompatible` or `parts-failed`.
     reason: Option<String>,
     /// Only those with this kind of error, as returned by `by-error`. `<*>` matches any number or
     /// id.
@@ -84,7 +84,7 @@ pub(crate) struct LetterChoice {
     /// Only the messages with these ids.
     ids: Option<Vec<String>>,
     /// Only for this reason: `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`,
-    /// `unmatched`, `incompatible` or `parts-failed`.
+    /// `unmatched`, `unevaluated`, `incompatible` or `parts-failed`.
     #[schema(example = "max-deliveries")]
     reason: Option<String>,
     /// Only those with this kind of error, as returned by `by-error`. `<*>` matches any number or
@@ -191,7 +191,7 @@ pub(crate) struct KindsQuery {
     /// Only dead letters of this group.
     group: Option<String>,
     /// Only for this reason: `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`,
-    /// `unmatched`, `incompatible` or `parts-failed`.
+    /// `unmatched`, `unevaluated`, `incompatible` or `parts-failed`.
     reason: Option<String>,
     /// Only those with this kind of error, as returned by `by-error`. `<*>` matches any number or
     /// id.
@@ -264,7 +264,7 @@ pub(crate) struct RedriveRequest {
     /// Only the messages with these ids.
     ids: Option<Vec<String>>,
     /// Only for this reason: `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`,
-    /// `unmatched`, `incompatible` or `parts-failed`.
+    /// `unmatched`, `unevaluated`, `incompatible` or `parts-failed`.
     #[schema(example = "max-deliveries")]
     reason: Option<String>,
     /// Only those with this kind of error, as returned by `by-error`. `<*>` matches any number or

@@ -19,7 +19,7 @@ use crate::shard::{Fault, Shard, ShardDeps};
 struct Compiled {
     /// `None` if the queue has no contract.
     fingerprint: Option<Fingerprint>,
-    /// An error if the filter does not compile, in which case the group receives all messages.
+    /// An error if the filter does not compile, in which case it can evaluate no message.
     matcher: Result<Matcher, wire::Error>,
     unevaluated: u64,
     cost: Cost,
@@ -53,7 +53,7 @@ impl GroupFilters {
     }
 
     /// Whether a group with a filter would receive a payload that the active version accepts.
-    /// Returns `true` if the filter cannot be evaluated.
+    /// Returns `true` if that is not known yet.
     pub(in crate::shard) fn takes(
         &mut self,
         deps: &ShardDeps,
@@ -62,10 +62,9 @@ impl GroupFilters {
         group: &Group,
         payload: &[u8],
     ) -> bool {
-        let matcher = self
-            .current(deps, state, queue, group)
-            .and_then(|compiled| compiled.matcher.as_ref().ok());
-        matcher.is_none_or(|matcher| !matcher.rejects(payload))
+        self.current(deps, state, queue, group).is_none_or(|compiled| {
+            compiled.matcher.as_ref().is_ok_and(|matcher| matcher.accepts(payload))
+        })
     }
 
     /// Like [`GroupFilters::takes`], for a stored message of any version.
@@ -77,10 +76,9 @@ impl GroupFilters {
         group: &Group,
         stored: &[u8],
     ) -> bool {
-        let matcher = self
-            .current(deps, state, queue, group)
-            .and_then(|compiled| compiled.matcher.as_ref().ok());
-        matcher.is_none_or(|matcher| matcher.lets_pass(stored))
+        self.current(deps, state, queue, group).is_none_or(|compiled| {
+            compiled.matcher.as_ref().is_ok_and(|matcher| matcher.lets_pass(stored))
+        })
     }
 
     /// Returns a group's filter, compiled against the active version. Returns `None` if the
@@ -111,7 +109,7 @@ impl GroupFilters {
                     queue = &*queue.name,
                     group = group.name,
                     error = error.message,
-                    "the filter of a group does not compile, so the group gets all messages; \
+                    "the filter of a group does not compile, so the group gets no messages; \
                      correct it with `qwer-q group update --where`"
                 );
             }
@@ -158,7 +156,7 @@ impl Shard {
                 let Ok(matcher) = &compiled.matcher else {
                     meter.count(0);
                     unevaluated += 1;
-                    return Verdict::Deliver;
+                    return Verdict::Unevaluated;
                 };
 
                 if !payloads.is_ready(key.queue, seq) {
@@ -177,7 +175,11 @@ impl Shard {
                     Ok(Some((bytes, Some(matches)))) => {
                         meter.count(bytes);
                         unevaluated += u64::from(matches.is_err());
-                        if matches == Ok(false) { Verdict::Settle } else { Verdict::Deliver }
+                        match matches {
+                            Ok(true) => Verdict::Deliver,
+                            Ok(false) => Verdict::Settle,
+                            Err(_) => Verdict::Unevaluated,
+                        }
                     }
                     // It is damaged, and becomes a dead letter with the next commit.
                     Ok(None) => Verdict::Deliver,

@@ -70,9 +70,9 @@ impl Matcher {
         &self.others.holder
     }
 
-    /// Whether a group's filter definitely does not match a payload that its version accepts.
-    pub(super) fn rejects(&self, payload: &[u8]) -> bool {
-        matches!(self.filter.matches(payload, 0), Ok(false))
+    /// Whether a group's filter matches a payload that its version accepts.
+    pub(super) fn accepts(&self, payload: &[u8]) -> bool {
+        matches!(self.filter.matches(payload, 0), Ok(true))
     }
 
     pub(in crate::shard) fn uses_now(&self) -> bool {
@@ -84,11 +84,11 @@ impl Matcher {
         self.filter.warnings()
     }
 
-    /// Whether a group with this filter receives a stored message. It also receives messages that
-    /// cannot be evaluated.
+    /// Whether a group with this filter receives a stored message. It receives none that cannot be
+    /// evaluated.
     pub(in crate::shard) fn lets_pass(&self, stored: &[u8]) -> bool {
         // A group's filter may not use `now`.
-        self.matches(stored, 0) != Ok(false)
+        self.matches(stored, 0) == Ok(true)
     }
 
     /// Returns whether a stored message matches, or why it cannot be evaluated.

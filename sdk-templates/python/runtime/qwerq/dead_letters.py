@@ -62,7 +62,7 @@ class DeadLetter(StoredMessage[T], Generic[T]):
         """Why the message was dead-lettered.
 
         One of `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`, `unmatched`,
-        `incompatible` or `parts-failed`.
+        `unevaluated`, `incompatible` or `parts-failed`.
         """
         return self.headers.get("qwerq-reason", "")
 

@@ -8,7 +8,7 @@ import { parseId } from "./message_id.js";
 import type { DeadLettersSchema } from "./wire_pb.js";
 
 /** Why a message is a dead letter. A broker that is newer than this client may send other words. */
-export type DeadLetterReason = "max-deliveries" | "rejected" | "invalid" | "expired" | "damaged" | "unmatched" | "parts-failed" | "incompatible" | (string & {});
+export type DeadLetterReason = "max-deliveries" | "rejected" | "invalid" | "expired" | "damaged" | "unmatched" | "unevaluated" | "parts-failed" | "incompatible" | (string & {});
 
 /** Which of a queue's dead letters. What is absent does not narrow the choice. */
 export interface DeadLetterFilter {

@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use crate::dispatch::context::Context;
-use crate::dispatch::proposal::Proposal;
+use crate::dispatch::proposal::{DeadLetter, Proposal, Reason};
 use crate::dispatch::select::filtering::Filtering;
 use crate::dispatch::{Dispatch, GroupKey};
 use crate::entry::MESSAGES_PER_ENTRY_MAX;
@@ -26,10 +26,13 @@ const ROUND: usize = 32_768;
 /// The shard's result for one message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
-    /// It matches, or cannot be evaluated.
+    /// It matches.
     Deliver,
     /// It does not match.
     Settle,
+    /// It cannot be evaluated, and becomes a dead letter of the group. A `.dlq` has no dead
+    /// letters, so there it does not match.
+    Unevaluated,
     /// Its payload is not ready. The filter waits for [`Dispatch::payloads_ready`].
     NotReady,
     /// The shard's budget is used up. The filter continues after those of the other groups.
@@ -127,10 +130,10 @@ impl Dispatch {
                     self.sweeps.returned(key, seq)
                 }
                 Verdict::Deliver => {}
-                Verdict::Settle if live.leased.contains_key(&seq) => {
-                    filter.leased.insert(seq);
+                verdict @ (Verdict::Settle | Verdict::Unevaluated) => {
+                    let is_dead_letter = verdict == Verdict::Unevaluated && !queue.is_dlq();
+                    filter.reject(seq, live.leased.contains_key(&seq), is_dead_letter);
                 }
-                Verdict::Settle => filter.settle(seq),
                 Verdict::NotReady => break false,
                 Verdict::Later => break true,
             }
@@ -190,6 +193,7 @@ impl Dispatch {
 
         let filter = live.filter.get_or_insert_default();
         filter.leased.clear();
+        filter.unevaluated.retain(|seq| filter.leaving.contains_key(seq));
         // If a crash undid one of those settlements, the new filter might deliver that message
         // after a later one of its key.
         let last_begun = group
@@ -231,10 +235,8 @@ impl Dispatch {
         proposals: &mut Vec<Proposal>,
     ) {
         while let Some(key) = self.filters.proposing.pop_first() {
-            let Some(filter) = self.groups.get_mut(&key).and_then(|live| live.filter.as_mut())
-            else {
-                continue;
-            };
+            let Some(live) = self.groups.get_mut(&key) else { continue };
+            let Some(filter) = &mut live.filter else { continue };
             let mut seqs = std::mem::take(&mut filter.unproposed);
             seqs.retain(|seq| {
                 filter
@@ -243,6 +245,13 @@ impl Dispatch {
                     .is_some_and(|is_proposed| !std::mem::replace(is_proposed, true))
             });
             seqs.sort_unstable();
+            for seq in seqs.extract_if(.., |seq| filter.unevaluated.contains(seq)) {
+                // It may have expired or failed for the last time before the filter was set.
+                if !live.leaving.contains(&seq) {
+                    proposals.push(unevaluated_dead_letter(key, seq, now));
+                }
+            }
+
             if let Some(context) = Context::of(state, key, now) {
                 for seqs in seqs.chunks(MESSAGES_PER_ENTRY_MAX) {
                     self.propose_for_rejected(state, context, seqs, proposals);
@@ -297,4 +306,19 @@ impl Dispatch {
         live.delivered_below.set(live.delivered_below.get().min(first));
         self.rewind_filter(context, first);
     }
+}
+
+/// Proposes the dead letter of a message that a group's filter cannot evaluate. The evaluation's own
+/// error is left out, because it could quote a secret.
+fn unevaluated_dead_letter(key: GroupKey, seq: Seq, now: Millis) -> Proposal {
+    Proposal::DeadLetter(Box::new(DeadLetter {
+        queue: key.queue,
+        group: Some(key.group),
+        seq,
+        reason: Reason::Unevaluated,
+        error: "the filter of its group cannot evaluate it".to_owned(),
+        stack: String::new(),
+        attempts: 0,
+        first_at: now,
+    }))
 }

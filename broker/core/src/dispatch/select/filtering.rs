@@ -30,6 +30,8 @@ pub(crate) struct Filtering {
     pub(crate) unproposed: Vec<Seq>,
     /// Messages that do not match, but were leased before. Their consumers may finish them.
     pub(crate) leased: BTreeSet<Seq>,
+    /// The subset of `leaving` and `leased` that could not be evaluated, and become dead letters.
+    pub(crate) unevaluated: BTreeSet<Seq>,
     /// Another group may hand over older messages. The group waits for them, so that ordering keys
     /// keep their order.
     pub(crate) awaits_handover: bool,
@@ -52,9 +54,10 @@ impl Filtering {
         self.leaving.contains_key(&seq)
     }
 
-    /// Whether the settlement of a message is proposed, and not durable yet.
+    /// Whether the settlement of a message is proposed, and not durable yet. A dead letter does not
+    /// count, because it keeps the message for this group.
     pub(crate) fn has_proposed(&self, seq: Seq) -> bool {
-        self.leaving.get(&seq) == Some(&true)
+        self.leaving.get(&seq) == Some(&true) && !self.unevaluated.contains(&seq)
     }
 
     /// Whether it has evaluated the messages below `end` as far as it can, and has proposed their
@@ -82,8 +85,20 @@ impl Filtering {
         .then_some(limit)
     }
 
+    /// Takes a message from the group, as soon as it is not leased.
+    pub(crate) fn reject(&mut self, seq: Seq, is_leased: bool, is_dead_letter: bool) {
+        if is_dead_letter && !self.leaving.contains_key(&seq) {
+            self.unevaluated.insert(seq);
+        }
+        if is_leased {
+            self.leased.insert(seq);
+        } else {
+            self.settle(seq);
+        }
+    }
+
     /// Queues the settlement of a non-matching message for the next tick.
-    pub(crate) fn settle(&mut self, seq: Seq) {
+    fn settle(&mut self, seq: Seq) {
         if let Entry::Vacant(vacant) = self.leaving.entry(seq) {
             vacant.insert(false);
             self.unproposed.push(seq);
@@ -102,11 +117,13 @@ impl Filtering {
     pub(crate) fn forget(&mut self, seq: Seq) {
         self.leaving.remove(&seq);
         self.leased.remove(&seq);
+        self.unevaluated.remove(&seq);
     }
 
     /// Drops the state of the messages below `to`, which are settled.
     pub(crate) fn forget_below(&mut self, to: Seq) {
         self.leaving = self.leaving.split_off(&to);
         self.leased = self.leased.split_off(&to);
+        self.unevaluated = self.unevaluated.split_off(&to);
     }
 }

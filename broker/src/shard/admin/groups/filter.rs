@@ -1,6 +1,6 @@
 //! Keeps the filters of a queue's groups consistent with its contract: whichever of the two
 //! changes, each filter must compile against the active version. `force` overrides only a change of
-//! some values, because a group whose filter does not compile receives all messages.
+//! some values, because a group whose filter does not compile receives no messages.
 //!
 //! `filters/groups.rs` evaluates the filters on stored messages.
 
@@ -80,8 +80,7 @@ impl Planner<'_> {
         let takes = |group: &Group| {
             let Some(filter) = group.filter() else { return true };
             Matcher::new(&self.view.deps.registry, &queue.name, &filter.expression)
-                .ok()
-                .is_none_or(|matcher| matcher.lets_pass(stored))
+                .is_ok_and(|matcher| matcher.lets_pass(stored))
         };
         let name = &queue.name;
         let mut groups = queue.groups().values();

@@ -32,7 +32,7 @@ pub struct DeadLetterFilter {
     /// Selects messages with this id.
     pub id: Option<MessageId>,
     /// The dead letter reason: `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`,
-    /// `unmatched`, `incompatible` or `parts-failed`.
+    /// `unmatched`, `unevaluated`, `incompatible` or `parts-failed`.
     pub reason: Option<String>,
     /// Selects messages dead-lettered at or after this time.
     pub since: Option<SystemTime>,

@@ -20,7 +20,7 @@ pub(crate) const QUEUE_SUFFIX: &str = ".dlq";
 #[non_exhaustive]
 pub struct DeadLetterInfo {
     /// The dead letter reason: `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`,
-    /// `unmatched`, `incompatible` or `parts-failed`.
+    /// `unmatched`, `unevaluated`, `incompatible` or `parts-failed`.
     pub reason: String,
     /// The error reported by the consumer, or the schema violation if the reason is `invalid`.
     pub error: String,

@@ -83,6 +83,7 @@ impl World {
                 Reason::Invalid
                 | Reason::Damaged
                 | Reason::Unmatched
+                | Reason::Unevaluated
                 | Reason::PartsFailed
                 | Reason::Incompatible => {
                     panic!("dispatch knows neither contracts nor disks")

@@ -43,14 +43,14 @@ impl View<'_> {
                 .highlight(counted(all.count, "message", "messages"));
             report
                 .end_title(". ")
-                .text("The messages were delivered, and those filters have since been removed.")
+                .text("The messages were not delivered, and those filters have since been changed.")
                 .remedy(remedy::filters(&queue.name));
             return;
         };
 
         report
             .in_group(&group.name, true)
-            .text(" gets messages that its filter cannot evaluate")
+            .text(" does not get messages that its filter cannot evaluate")
             .end_title(": ");
         report.highlight(counted(count, "message", "messages")).text(" so far.");
         let matcher = error
@@ -64,6 +64,9 @@ impl View<'_> {
             .or(matcher.as_ref().and_then(|matcher| matcher.warnings().first()))
         {
             report.text(" Possible cause: ").error(why).text(".");
+        }
+        if !queue.is_dlq() {
+            report.text(" Correct the filter, and then redrive or purge their dead letters.");
         }
         report.remedy(remedy::filters(&queue.name));
     }
