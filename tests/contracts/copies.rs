@@ -209,3 +209,12 @@ fn an_rpc_that_only_replicas_serve_is_healthy_until_somebody_calls_it() {
         broker.run(&words("status --check")).status.code() == Some(4)
     });
 }
+
+#[test]
+fn a_call_to_a_queue_that_never_existed_is_a_problem() {
+    let broker = Broker::start(&[]);
+    assert!(!broker.run(&words("call nowhere {}")).status.success());
+    let status = broker.run(&words("status --check"));
+    assert_eq!(status.status.code(), Some(4), "{status:?}");
+    contains_all(&stdout(&status), &["nowhere does not exist"]);
+}

@@ -6,6 +6,7 @@
 //! `instrument.rs`.
 
 mod call_outcome;
+mod deleted_copies;
 mod denied;
 mod error_counts;
 mod instrument;
@@ -27,6 +28,7 @@ use crate::headroom::Headroom;
 use crate::system::past;
 
 pub use call_outcome::CallOutcome;
+use deleted_copies::DeletedCopies;
 pub use denied::{Denials, Denied, is_denial};
 pub use error_counts::DELETED_QUEUES;
 use error_counts::{ErrorCounts, Violations};
@@ -117,6 +119,7 @@ pub struct Metrics {
     errors: ErrorCounts,
     violations: Violations,
     refusals: Refusals,
+    pub(crate) deleted_copies: DeletedCopies,
     /// Refusals that have yet to be written to the audit trail.
     pub denials: Denials,
     open: [Gauge; Transport::ALL.len()],
@@ -202,6 +205,7 @@ impl Default for Metrics {
             calls: Default::default(),
             queue_calls: QueueCalls::default(),
             refusals: Refusals::default(),
+            deleted_copies: DeletedCopies::default(),
             violations: Violations::default(),
             errors: ErrorCounts::default(),
             open: Default::default(),

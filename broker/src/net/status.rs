@@ -168,9 +168,13 @@ impl Shared {
         let mut of_broker = problems::of_disks(&disk, &self.config.data_dir, cluster.as_ref());
         of_broker.extend(problems::of_broker(stats, cluster.as_ref(), &self.metrics));
         if cluster.is_none_or(|cluster| cluster.role == Role::Leader) {
-            of_broker.extend(self.surroundings().missing_queue_problems(&stats.queues, |queue| {
-                caller.principal.may(Right::Monitor, queue)
-            }));
+            let is_seen = |queue: &str| caller.principal.may(Right::Monitor, queue);
+            let surroundings = self.surroundings();
+            of_broker.extend(surroundings.missing_queue_problems(
+                &stats.queues,
+                &self.metrics,
+                is_seen,
+            ));
         }
         of_broker
             .extend(self.skipped_at_start(|queue| caller.principal.may(Right::Monitor, queue)));

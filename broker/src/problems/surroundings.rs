@@ -82,6 +82,7 @@ impl Surroundings {
     pub(crate) fn missing_queue_problems(
         &self,
         queues: &[QueueStats],
+        metrics: &Metrics,
         is_seen: impl Fn(&str) -> bool,
     ) -> Vec<wire::Trouble> {
         let is_missing = |name: &str| {
@@ -89,9 +90,8 @@ impl Surroundings {
         };
         let mut found = Vec::new();
         for (name, refusals) in self.refusals.iter().filter(|(name, _)| is_missing(name)) {
-            // A replica deletes its copy at shutdown, so any missing queue may have been one.
-            let queue =
-                QueueStats { name: name.as_str().into(), is_copy: true, ..QueueStats::default() };
+            let is_copy = metrics.deleted_copies.contains(name);
+            let queue = QueueStats { name: name.as_str().into(), is_copy, ..QueueStats::default() };
             for problem in self.publisher_problems(&queue) {
                 let mut report = Report::of_missing_queue(problem.kind(), problem.severity(), name);
                 describe_publishers(&mut report, problem, (&queue, refusals), None, self.now);

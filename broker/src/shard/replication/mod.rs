@@ -297,6 +297,8 @@ impl Shard {
                 && let Some(queue) = self.state.queue(*queue)
             {
                 self.deps.metrics.forget_queue(&queue.name);
+                let is_copy = !queue.options.origin.is_empty();
+                self.deps.metrics.deleted_copies.note(&queue.name, is_copy);
                 self.activities.forget(queue.id);
             }
 

@@ -63,11 +63,13 @@ impl Committer<'_> {
         // Commit first, so that the check sees all earlier dead letters.
         self.commit()?;
         self.admin().check_no_dead_letter_is_masked(name)?;
-        let queue = queue_of(self.state(), name)?.id;
+        let Queue { id: queue, ref options, .. } = *queue_of(self.state(), name)?;
+        let is_copy = !options.origin.is_empty();
         self.commit_alone(Body::QueueDeleted { queue })?;
         self.planner().note_removal(requester, name, "a queue was deleted");
         self.forget_activity(queue);
         self.deps().metrics.forget_queue(name);
+        self.deps().metrics.deleted_copies.note(name, is_copy);
         self.deps().calls.forget_misreads(name);
         self.deps().registry.remove(name);
         self.deps().policies.set(name, None);
