@@ -108,12 +108,21 @@ fn a_fetch_passes_over_a_new_member() {
 }
 
 #[test]
-fn a_stream_delivers_a_new_member_without_a_warning() {
+fn a_stream_delivers_a_new_member_and_warns_a_consumer_of_a_group_once() {
     let bank = bank("--mode stream");
-    bank.run(&format!("publish pay {WALLET}"));
+    for event in [CARD, WALLET, WALLET] {
+        bank.run(&format!("publish pay {event}"));
+    }
     bank.run("group create pay -g old --from beginning");
-    let event = bank.consumer(1, |consume| consume.group = "old".into()).take_one();
-    assert_eq!((event.attempt, &*event.warning), (1, ""));
+    let mut consumer = bank.consumer(1, |consume| {
+        consume.group = "old".into();
+        consume.prefetch = 3;
+    });
+    let events = consumer.take(3);
+    assert!(events.iter().all(|event| event.attempt == 1));
+    assert_eq!((&*events[0].warning, &*events[2].warning), ("", ""));
+    contains_all(&events[1].warning, &["`Payment.wallet`", "regenerate"]);
+    assert!(!bank.run("status --json").contains("misread"));
 }
 
 #[test]

@@ -115,6 +115,20 @@ impl Misread {
         )
     }
 
+    /// Returns the warning for a consumer of a stream that lacks a oneof member.
+    #[must_use]
+    pub fn member_warning(&self, stream: &str) -> String {
+        let Misread { written, read, difference, .. } = self;
+        let own = Misread::version_text("contract version", *read);
+        let theirs = Misread::version_text("version", *written);
+        let text = format!(
+            "this consumer of `{stream}` has {own}, and reads the oneof member `{}` of {theirs} as \
+             unset. To handle such events, regenerate and deploy it",
+            difference.path
+        );
+        Excerpt::<MISREAD_WARNING_BYTES_MAX>::from(text).into()
+    }
+
     /// Returns the warning for the reader's log.
     #[must_use]
     pub fn warning(&self, queue: &str) -> String {

@@ -2,8 +2,9 @@
 //!
 //! A message that the consumer would misread is dead-lettered, or delivered with a warning if the
 //! queue has `on_incompatible = "deliver"`. One with a oneof member that the consumer lacks is
-//! retried, except in a stream. The check runs while the message is copied into its frame, so it
-//! needs no further read. docs/adr/contracts/0090 explains the design.
+//! retried. A stream delivers it, and warns a group's consumer once. The check runs while the message
+//! is copied into its frame, so it needs no further read.
+//! docs/adr/contracts/0090 explains the design.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -129,6 +130,9 @@ struct Found {
 enum Action {
     /// It is delivered with a warning.
     Warn,
+    /// Like `Warn`, but `status` does not report it, because readers of events ignore types on
+    /// purpose.
+    Mention,
     DeadLetter,
     /// Its attempt fails, so that another consumer can get it.
     Retry,
@@ -166,8 +170,9 @@ impl TypedConsumer {
             versions_to_compare(state, registry, client, numbering_queue(state, queue), message)?;
 
         let reading = registry.reading(&reader.contract, &writer.contract, self.fields.as_ref());
-        let may_lack_member =
-            reading.lacks_members() && public_queue(state, queue).options.mode != Mode::Stream;
+        let is_stream = public_queue(state, queue).options.mode == Mode::Stream;
+        let awaits_mention = outgoing.lease.is_some() && !self.warned.0.contains(&writer.version);
+        let may_lack_member = reading.lacks_members() && (!is_stream || awaits_mention);
         if let Some(version) = own_version
             && !reading.may_misread()
             && !may_lack_member
@@ -194,7 +199,8 @@ impl TypedConsumer {
         let member = if may_lack_member { reading.unknown_member(payload) } else { None };
         let (action, difference) = match member {
             _ if is_dead_letter => (Action::DeadLetter, misread?),
-            Some(member) if can_withhold => (Action::Retry, member),
+            Some(member) if is_stream && misread.is_none() => (Action::Mention, member),
+            Some(member) if can_withhold && !is_stream => (Action::Retry, member),
             _ => (Action::Warn, misread.or(member)?),
         };
         let misread = Misread {
@@ -307,12 +313,16 @@ impl Misreads {
             self.retried.insert((message.to, message.seq), self.found.len());
         }
 
-        let bytes = if found.action != Action::Warn {
+        let bytes = if !matches!(found.action, Action::Warn | Action::Mention) {
             None
         } else if consumer.warned.admits(found.misread.written, stored.len()) {
             let queue = around.state.queue(message.queue).expect("a message comes from a queue");
             let name = &public_queue(around.state, queue).name;
-            let warning = found.misread.warning(name);
+            let warning = if found.action == Action::Mention {
+                found.misread.member_warning(name)
+            } else {
+                found.misread.warning(name)
+            };
             let field = wire::Delivered { warning, ..wire::Delivered::default() };
             Some(Cow::Owned([stored, &field.encode_to_vec()].concat()))
         } else {
@@ -359,6 +369,7 @@ impl Shard {
                     _ = self.apply_settlement(&settlement, lease);
                     withheld += 1;
                 }
+                (Action::Mention, _) => {}
                 _ => self.note_misread(now, message, misread),
             }
         }
