@@ -290,8 +290,10 @@ pub struct Error {
     /// Machine-readable details, such as `path`, `offset`, `type`, `version`, `limit` and `queue`. The
     /// page of each error lists them.
     #[prost(map = "string, string", tag = "4")]
-    pub details:
-        ::std::collections::HashMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
+    pub details: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
     /// How long to wait before retrying, or 0 if unspecified.
     #[prost(uint64, tag = "5")]
     pub retry_after_ms: u64,
@@ -1375,7 +1377,8 @@ pub struct QueueCopy {
     pub origin: ::prost::alloc::string::String,
 }
 /// QUEUE_UPDATE: changes options of a queue. Stored messages keep their time to live, their delay and the time of their next attempt.
-#[derive(Eq, Hash, Clone, PartialEq, ::prost::Message)]
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct QueueUpdate {
     /// The name of the queue.
     #[prost(string, tag = "1")]
@@ -1654,7 +1657,8 @@ pub struct GroupRequest {
 /// CONTROL: pauses or resumes a queue, a group or a lane, or changes the option overrides of a group
 /// or a lane. Set one of `pause`, `resume` and `update`. A request that would change nothing is no
 /// error.
-#[derive(Eq, Hash, Clone, PartialEq, ::prost::Message)]
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Control {
     /// The queue or stream.
     #[prost(string, tag = "1")]
@@ -2470,8 +2474,10 @@ pub struct Explanation {
     pub text: ::prost::alloc::string::String,
     /// Machine-readable details, such as `seq`, `attempt` and `remaining_ms`.
     #[prost(map = "string, string", tag = "4")]
-    pub details:
-        ::std::collections::HashMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
+    pub details: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
     /// The suggested remedy. Absent if no action is needed.
     #[prost(message, optional, tag = "5")]
     pub next: ::core::option::Option<Remedy>,
@@ -2609,8 +2615,10 @@ pub struct MessageInfo {
     pub next_seq: ::core::option::Option<u64>,
     /// The stack trace of the last failed attempt, by group, for up to 100 groups.
     #[prost(map = "string, string", tag = "4")]
-    pub stacks:
-        ::std::collections::HashMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
+    pub stacks: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
 }
 /// RETRYING_BY_ERROR and MESSAGES_RETRY: selects the messages that have failed and will be retried.
 /// Both must carry a request id.
@@ -3048,8 +3056,10 @@ pub struct Trouble {
     pub remedies: ::prost::alloc::vec::Vec<Remedy>,
     /// Machine-readable details, such as `client`, `field`, `key`, `seq` and `error`.
     #[prost(map = "string, string", tag = "8")]
-    pub details:
-        ::std::collections::HashMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
+    pub details: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
     /// For a merged problem: up to 100 of the affected queues, worst first. `queue` is the first one.
     #[prost(string, repeated, tag = "9")]
     pub queues: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
@@ -3080,8 +3090,10 @@ pub struct Remedy {
     pub command: ::prost::alloc::string::String,
     /// The values in the command, such as `queue`, `group` and `seq`.
     #[prost(map = "string, string", tag = "4")]
-    pub arguments:
-        ::std::collections::HashMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
+    pub arguments: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
 }
 /// REFUSALS: the reply to REFUSALS_GET. Each node keeps a bounded number of them, in memory.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -572,15 +572,21 @@ fn a_dead_letter_queue_over_its_limit_still_accepts_and_sets_a_metric() {
     for (at, delivered) in raw.take(3).into_iter().enumerate() {
         raw.settle(Opcode::Reject, &delivered, reject("no"));
         if at == 0 {
-            let options =
-                Some(wire::QueueOptions { max_messages: Some(1), ..wire::QueueOptions::default() });
-            let update = wire::QueueUpdate {
-                name: "orders.dlq".to_owned(),
-                options,
-                ..wire::QueueUpdate::default()
-            };
-            let _: wire::QueueInfo =
-                raw.ask(Opcode::QueueUpdate, &update, Opcode::QueueInfoResponse);
+            // Only a queue that drops its oldest messages takes a new limit, which then stays.
+            for on_full in ["drop-oldest", "reject"] {
+                let options = wire::QueueOptions {
+                    max_messages: Some(1),
+                    on_full: Some(on_full.to_owned()),
+                    ..wire::QueueOptions::default()
+                };
+                let update = wire::QueueUpdate {
+                    name: "orders.dlq".to_owned(),
+                    options: Some(options),
+                    ..wire::QueueUpdate::default()
+                };
+                let _: wire::QueueInfo =
+                    raw.ask(Opcode::QueueUpdate, &update, Opcode::QueueInfoResponse);
+            }
             assert_eq!(over(&broker), 0.0);
         }
     }

@@ -196,7 +196,7 @@ fn a_message_that_expires_after_a_failed_attempt_follows_on_failure() {
         until("the message has expired", || raw.info(on_failure).depth == 0);
 
         // The group that never tried the message gets no dead letter.
-        assert_eq!(raw.info(on_failure).dead_letters, u64::from(is_kept), "{on_failure}");
+        assert_eq!(raw.dead_letters(on_failure).len(), usize::from(is_kept), "{on_failure}");
     }
 
     let letter = Raw::hello(broker.address).dead_letters("dlq").remove(0);

@@ -99,10 +99,11 @@ fn a_message_that_the_filter_cannot_evaluate_is_a_dead_letter_of_that_group_alon
         let mut raw = register(broker.address, "orders");
         run_ok(&broker, &["group", "create", "odd", "-q", "orders", "--from", "beginning"]);
         run_ok(&broker, &["group", "update", "odd", "-q", "orders", "--where", DIVIDING]);
-        until("the backlog is evaluated", || raw.info("orders").dead_letters == 1);
-        create(&broker, "eu", EU);
+        until("the backlog is evaluated", || raw.dead_letters("orders").len() == 1);
+        let later = ["group", "create", "eu", "-q", "orders", "--where", EU, "--from", "offset=1"];
+        run_ok(&broker, &later);
         publish(&mut raw, "orders", 1..8);
-        until("order 3 is a dead letter", || raw.info("orders").dead_letters == 2);
+        until("order 3 is a dead letter", || raw.dead_letters("orders").len() == 2);
         assert_eq!(drain(&mut raw, "orders", "odd"), [4, 5], "{mode}");
         assert_eq!(drain(&mut raw, "orders", "eu"), [2, 4, 6], "{mode}");
         for letter in raw.dead_letters("orders") {
@@ -116,7 +117,7 @@ fn a_message_that_the_filter_cannot_evaluate_is_a_dead_letter_of_that_group_alon
         let redrive = ["dlq", "redrive", "orders", "--where", "number == 3u"];
         contains_all(&stderr(&broker.run(&redrive)), &["stays a dead letter"]);
         run_ok(&broker, &["group", "update", "odd", "-q", "orders", "--where", "number == 3u"]);
-        run_ok(&broker, &redrive);
+        assert!(broker.run(&redrive).status.success());
         assert_eq!(drain(&mut raw, "orders", "odd"), [3], "{mode}");
     }
 }

@@ -10,7 +10,7 @@ use crate::support::child::Finish;
 use crate::support::cli::{contains_all, json_lines, run_ok, stderr, stdout, words};
 use crate::support::http::ask;
 use crate::support::patience::until;
-use crate::support::project::{Project, apply};
+use crate::support::project::Project;
 use crate::support::raw::{Raw, header};
 use crate::support::regions::{EU, drain, fetch, publish, register};
 
@@ -382,7 +382,9 @@ fn a_full_stream_deletes_settled_events_unless_it_is_set_to_reject() {
     let mut broker = Broker::start(&[]);
     run(&broker, &words("queue create created --mode stream"));
     run(&broker, &words("queue create created-audit --mode stream --on-full reject"));
-    apply(&broker, &Project::new(file), &[]);
+    let project = Project::new(file);
+    let config = project.path("qwerq.toml");
+    run(&broker, &["apply", "--config", config.to_str().expect("a plain name")]);
     broker.kill();
     broker.restart();
 

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use crate::support::broker::Broker;
 use crate::support::cli::{contains_all, json_lines, run_ok, stderr, stdout};
 use crate::support::http::ask;
-use crate::support::patience::until_count;
+use crate::support::patience::{until, until_count};
 use crate::support::project::Project;
 use crate::support::raw::Raw;
 use crate::support::regions::{EU, drain, publish, register, registration, reject_all};
@@ -330,7 +330,7 @@ fn an_unguarded_map_key_in_a_filter_gets_a_warning_and_shows_in_status() {
     ]);
     contains_all(&stderr(&created), &[r#""tenant" in labels"#]);
     run_ok(&broker, &["publish", "orders", "{}"]);
-    until("it is a dead letter", || Raw::hello(broker.address).info("orders").dead_letters == 1);
+    until("it is a dead letter", || Raw::hello(broker.address).dead_letters("orders").len() == 1);
     contains_all(
         &stdout(&broker.run(&["status"])),
         &["(group acme) does not get messages that its filter cannot evaluate: 1 message"],

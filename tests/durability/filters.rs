@@ -93,7 +93,7 @@ fn a_repair_never_leaves_a_group_without_its_filter() {
 }
 
 #[test]
-fn a_filter_without_its_contract_delivers_everything_and_warns() {
+fn a_filter_without_its_contract_holds_its_messages_and_warns() {
     let mut broker = populated_broker();
     contains_all(
         &repaired_after_damage(&mut broker, b"total_cents"),
@@ -101,8 +101,8 @@ fn a_filter_without_its_contract_delivers_everything_and_warns() {
     );
     let mut raw = Raw::hello(broker.address);
     publish(&mut raw, "orders", 4..6);
-    assert_eq!(drain(&mut raw, "orders", "eu"), [0, 2, 4, 5]);
+    assert!(drain(&mut raw, "orders", "eu").is_empty());
     contains_all(&run_ok(&broker, &["group", "list", "orders"]), &["(broken)"]);
     publish(&mut raw, "orders", 6..8);
-    assert_eq!(drain(&mut register(broker.address, "orders"), "orders", "eu"), [6]);
+    assert_eq!(drain(&mut register(broker.address, "orders"), "orders", "eu"), [0, 2, 4, 6]);
 }

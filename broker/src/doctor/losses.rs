@@ -222,8 +222,8 @@ impl Examination {
                 let (what, lost) = match filter {
                     Some(_) if !has_contract && self.report.findings.iter().any(|finding| finding.lost.is_some()) => (
                         format!("the filter of group `{name}` has no contract"),
-                        "the effect of the filter; the group's messages become dead letters until \
-                         you register the contract".to_owned(),
+                        "the effect of the filter; the group gets no messages until you register \
+                         the contract".to_owned(),
                     ),
                     _ if !has_contract || !self.progress.only_adds => continue,
                     filter => (

@@ -97,8 +97,8 @@ impl<'s> Missing<'s> {
             [read.to_string(), guard, condition.beside("&&").to_string()]
                 .map(|text| printable(&text, QUOTED_MAX));
         format!(
-            "`{read}` cannot be evaluated without that {what}, so a message that lacks it becomes a \
-             group's dead letter; write `{guard} && {condition}`"
+            "`{read}` cannot be evaluated without that {what}, so a message that lacks it becomes \
+             a group's dead letter; write `{guard} && {condition}`"
         )
     }
 

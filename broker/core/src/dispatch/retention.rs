@@ -5,7 +5,7 @@
 //! older message that is leased is kept until its lease ends, unless the queue exceeds twice its
 //! limits or the message is older than twice `max_age`.
 //!
-//! With `on_full = drop-settled`, the limits of a stream remove only events that no group waits for.
+//! With `on_full = drop-settled`, a stream's limits remove only events that no group waits for.
 
 use std::collections::{BTreeSet, VecDeque};
 

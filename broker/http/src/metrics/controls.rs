@@ -17,7 +17,7 @@ type OfGroup = fn(&GroupStats) -> Option<String>;
 /// not aggregated.
 type Sum = Option<fn(&QueueStats) -> u64>;
 
-const FAMILIES: [(&str, &str, OfGroup, Sum); 11] = [
+const FAMILIES: [(&str, &str, OfGroup, Sum); 10] = [
     (
         "qwerq_group_paused",
         "1: an operator has paused the group or its queue.",

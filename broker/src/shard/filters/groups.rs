@@ -19,7 +19,7 @@ use crate::shard::{Fault, Shard, ShardDeps};
 struct Compiled {
     /// `None` if the queue has no contract.
     fingerprint: Option<Fingerprint>,
-    /// An error if the filter does not compile, in which case it can evaluate no message.
+    /// An error if the filter does not compile, in which case the group's messages wait.
     matcher: Result<Matcher, wire::Error>,
     unevaluated: u64,
     cost: Cost,
@@ -53,7 +53,7 @@ impl GroupFilters {
     }
 
     /// Whether a group with a filter would receive a payload that the active version accepts.
-    /// Returns `true` if that is not known yet.
+    /// Returns `true` if the filter does not compile yet.
     pub(in crate::shard) fn takes(
         &mut self,
         deps: &ShardDeps,
@@ -62,9 +62,10 @@ impl GroupFilters {
         group: &Group,
         payload: &[u8],
     ) -> bool {
-        self.current(deps, state, queue, group).is_none_or(|compiled| {
-            compiled.matcher.as_ref().is_ok_and(|matcher| matcher.accepts(payload))
-        })
+        let matcher = self
+            .current(deps, state, queue, group)
+            .and_then(|compiled| compiled.matcher.as_ref().ok());
+        matcher.is_none_or(|matcher| matcher.accepts(payload))
     }
 
     /// Like [`GroupFilters::takes`], for a stored message of any version.
@@ -76,9 +77,10 @@ impl GroupFilters {
         group: &Group,
         stored: &[u8],
     ) -> bool {
-        self.current(deps, state, queue, group).is_none_or(|compiled| {
-            compiled.matcher.as_ref().is_ok_and(|matcher| matcher.lets_pass(stored))
-        })
+        let matcher = self
+            .current(deps, state, queue, group)
+            .and_then(|compiled| compiled.matcher.as_ref().ok());
+        matcher.is_none_or(|matcher| matcher.lets_pass(stored))
     }
 
     /// Returns a group's filter, compiled against the active version. Returns `None` if the
@@ -155,8 +157,9 @@ impl Shard {
                 }
                 let Ok(matcher) = &compiled.matcher else {
                     meter.count(0);
-                    unevaluated += 1;
-                    return Verdict::Unevaluated;
+                    // It is asked about the same message again and again.
+                    unevaluated += u64::from(compiled.unevaluated == 0);
+                    return Verdict::Broken;
                 };
 
                 if !payloads.is_ready(key.queue, seq) {

@@ -70,9 +70,12 @@ impl Matcher {
         &self.others.holder
     }
 
-    /// Whether a group's filter matches a payload that its version accepts.
+    /// Whether a group's filter matches a payload, or the payload does not decode. Such a dead
+    /// letter belongs to no group in particular, so the handlers of all groups learn of it.
     pub(super) fn accepts(&self, payload: &[u8]) -> bool {
-        matches!(self.filter.matches(payload, 0), Ok(true))
+        self.filter.matches(payload, 0).unwrap_or_else(|_| {
+            self.version.contract.validate_stored(payload, Unknown::Accept).is_err()
+        })
     }
 
     pub(in crate::shard) fn uses_now(&self) -> bool {

@@ -33,6 +33,9 @@ pub enum Verdict {
     /// It cannot be evaluated, and becomes a dead letter of the group. A `.dlq` has no dead
     /// letters, so there it does not match.
     Unevaluated,
+    /// The filter does not compile, because its contract is gone. The group's messages wait, since
+    /// dead letters of a lost contract could not be redriven.
+    Broken,
     /// Its payload is not ready. The filter waits for [`Dispatch::payloads_ready`].
     NotReady,
     /// The shard's budget is used up. The filter continues after those of the other groups.
@@ -114,6 +117,7 @@ impl Dispatch {
             return;
         };
 
+        filter.is_broken = false;
         let before = filter.next;
         let mut left = (ROUND / queue.groups().len()).clamp(1, MESSAGES_PER_ENTRY_MAX);
         let goes_on = loop {
@@ -133,6 +137,10 @@ impl Dispatch {
                 verdict @ (Verdict::Settle | Verdict::Unevaluated) => {
                     let is_dead_letter = verdict == Verdict::Unevaluated && !queue.is_dlq();
                     filter.reject(seq, live.leased.contains_key(&seq), is_dead_letter);
+                }
+                Verdict::Broken => {
+                    filter.is_broken = true;
+                    break false;
                 }
                 Verdict::NotReady => break false,
                 Verdict::Later => break true,
@@ -164,7 +172,9 @@ impl Dispatch {
         else {
             return false;
         };
-        let Some(filter) = live.filter.as_ref().filter(|_| live.opens_at(context) <= now) else {
+        let Some(filter) =
+            live.filter.as_ref().filter(|it| !it.is_broken && live.opens_at(context) <= now)
+        else {
             return false;
         };
         filter.holds_group(context)
@@ -192,6 +202,7 @@ impl Dispatch {
         };
 
         let filter = live.filter.get_or_insert_default();
+        filter.is_broken = false;
         filter.leased.clear();
         filter.unevaluated.retain(|seq| filter.leaving.contains_key(seq));
         // If a crash undid one of those settlements, the new filter might deliver that message
@@ -308,8 +319,8 @@ impl Dispatch {
     }
 }
 
-/// Proposes the dead letter of a message that a group's filter cannot evaluate. The evaluation's own
-/// error is left out, because it could quote a secret.
+/// Proposes the dead letter of a message that a group's filter cannot evaluate. The evaluation's
+/// own error is left out, because it could quote a secret.
 fn unevaluated_dead_letter(key: GroupKey, seq: Seq, now: Millis) -> Proposal {
     Proposal::DeadLetter(Box::new(DeadLetter {
         queue: key.queue,

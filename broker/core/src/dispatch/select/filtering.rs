@@ -32,6 +32,8 @@ pub(crate) struct Filtering {
     pub(crate) leased: BTreeSet<Seq>,
     /// The subset of `leaving` and `leased` that could not be evaluated, and become dead letters.
     pub(crate) unevaluated: BTreeSet<Seq>,
+    /// It did not compile when it last ran, so a fetch must not wait for it.
+    pub(crate) is_broken: bool,
     /// Another group may hand over older messages. The group waits for them, so that ordering keys
     /// keep their order.
     pub(crate) awaits_handover: bool,

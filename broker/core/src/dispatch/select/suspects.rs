@@ -1,9 +1,9 @@
 //! Suspects: messages that may crash their consumers. `deliver/isolation.rs` delivers them alone.
 //!
 //! An outage that crashes the consumers makes suspects of many sound messages, and delivering each
-//! alone would stall the recovered group. So the ack of a suspect *clears* all that have lost no more
-//! attempts than it has. That ends when a cleared message, or another suspect, loses an attempt. A
-//! poison message soon has lost more attempts than any other, and then nothing clears it.
+//! alone would stall the recovered group. So the ack of a suspect *clears* all that have lost no
+//! more attempts than it has. That ends when a cleared message, or another suspect, loses an
+//! attempt. A poison message soon has lost more attempts than any other, so nothing clears it.
 
 use crate::dispatch::context::Context;
 use crate::dispatch::select::group_dispatch::GroupDispatch;
@@ -62,8 +62,8 @@ impl GroupDispatch {
         self.keeps_crashing(seq) || is_last_of_suspect(context.queue, context.group, seq)
     }
 
-    /// Whether a message has lost so many attempts in a row that each further one is isolated, and is
-    /// not cleared.
+    /// Whether a message has lost so many attempts in a row that each further one is isolated, and
+    /// is not cleared.
     pub(crate) fn keeps_crashing(&self, seq: Seq) -> bool {
         let lost = self.histories.get(seq).lost_attempts;
         u32::from(lost) > LOST_ATTEMPTS_MAX && lost > self.cleared_attempts

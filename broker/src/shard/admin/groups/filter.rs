@@ -80,7 +80,8 @@ impl Planner<'_> {
         let takes = |group: &Group| {
             let Some(filter) = group.filter() else { return true };
             Matcher::new(&self.view.deps.registry, &queue.name, &filter.expression)
-                .is_ok_and(|matcher| matcher.lets_pass(stored))
+                .ok()
+                .is_none_or(|matcher| matcher.lets_pass(stored))
         };
         let name = &queue.name;
         let mut groups = queue.groups().values();

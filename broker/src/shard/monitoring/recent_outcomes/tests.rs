@@ -348,7 +348,7 @@ async fn messages_that_fail_until_they_expire_are_a_problem_if_they_are_the_majo
     };
     let mut scene = Scene::new(short(), subscription()).await;
     scene.publish(20, 0).await;
-    scene.run(20, |_| throws("535")).await;
+    scene.run(35, |_| throws("535")).await;
     let text = scene.of_kind("all-failing").unwrap();
     assert!(text.contains("20 have just expired") && text.contains("\"535\""), "{text}");
     scene.traffic(30, 1, |_| acks()).await;

@@ -65,7 +65,7 @@ impl View<'_> {
         {
             report.text(" Possible cause: ").error(why).text(".");
         }
-        if !queue.is_dlq() {
+        if error.is_none() && !queue.is_dlq() {
             report.text(" Correct the filter, and then redrive or purge their dead letters.");
         }
         report.remedy(remedy::filters(&queue.name));

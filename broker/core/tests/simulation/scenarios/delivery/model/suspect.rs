@@ -1,6 +1,6 @@
 //! The rules of suspects. If a message's lease has expired or its consumer has disconnected, its
 //! last attempt is delivered alone, one per group at a time. So is each attempt after four such ends
-//! in a row, unless a message with as many has been acknowledged since the last fourth or later one.
+//! in a row, unless a message with as many was acknowledged after the last fourth or later end.
 
 use qwerq_core::dispatch::GroupKey;
 use qwerq_core::options::OnFailure;
