@@ -1908,11 +1908,11 @@ pub struct GroupControls {
     /// The number of messages filtered out since the group last had no filter.
     #[prost(uint64, tag = "5")]
     pub filtered: u64,
-    /// The number of filter evaluation errors since this broker became leader. The group receives
-    /// those messages.
+    /// The number of filter evaluation errors since this broker became leader. The group does not
+    /// receive those messages.
     #[prost(uint64, tag = "6")]
     pub unevaluated: u64,
-    /// Why the filter does not compile. The group then gets all messages. Empty if it compiles.
+    /// Why the filter does not compile. The group then gets no messages. Empty if it compiles.
     #[prost(string, tag = "7")]
     pub filter_error: ::prost::alloc::string::String,
 }
@@ -2127,7 +2127,7 @@ pub struct DeadLetters {
     #[prost(bytes = "bytes", tag = "3")]
     pub id: ::prost::bytes::Bytes,
     /// The dead letter reason: `max-deliveries`, `rejected`, `invalid`, `expired`, `damaged`,
-    /// `unmatched`, `incompatible` or `parts-failed`.
+    /// `unmatched`, `unevaluated`, `incompatible` or `parts-failed`.
     #[prost(string, tag = "4")]
     pub reason: ::prost::alloc::string::String,
     /// Selects messages dead-lettered at or after this time.

@@ -17,7 +17,7 @@ type OfGroup = fn(&GroupStats) -> Option<String>;
 /// not aggregated.
 type Sum = Option<fn(&QueueStats) -> u64>;
 
-const FAMILIES: [(&str, &str, OfGroup, Sum); 11] = [
+const FAMILIES: [(&str, &str, OfGroup, Sum); 10] = [
     (
         "qwerq_group_paused",
         "1: an operator has paused the group or its queue.",
@@ -35,12 +35,6 @@ const FAMILIES: [(&str, &str, OfGroup, Sum); 11] = [
         "1: at least 10, and most, of the group's recent messages are failing or were dropped.",
         |group| Some(u8::from(group.failures == Some(Failures::Outage)).to_string()),
         Some(|queue| queue.failing_groups.len() as u64),
-    ),
-    (
-        "qwerq_group_failed_expired",
-        "1: most of the group's few recent messages are failing, and some have expired.",
-        |group| Some(u8::from(group.failures == Some(Failures::Expiring)).to_string()),
-        Some(|queue| queue.expiring_groups.len() as u64),
     ),
     (
         "qwerq_group_long_backoff",

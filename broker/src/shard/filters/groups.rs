@@ -19,7 +19,7 @@ use crate::shard::{Fault, Shard, ShardDeps};
 struct Compiled {
     /// `None` if the queue has no contract.
     fingerprint: Option<Fingerprint>,
-    /// An error if the filter does not compile, in which case the group receives all messages.
+    /// An error if the filter does not compile, in which case the group's messages wait.
     matcher: Result<Matcher, wire::Error>,
     unevaluated: u64,
     cost: Cost,
@@ -53,7 +53,7 @@ impl GroupFilters {
     }
 
     /// Whether a group with a filter would receive a payload that the active version accepts.
-    /// Returns `true` if the filter cannot be evaluated.
+    /// Returns `true` if the filter does not compile yet.
     pub(in crate::shard) fn takes(
         &mut self,
         deps: &ShardDeps,
@@ -65,7 +65,7 @@ impl GroupFilters {
         let matcher = self
             .current(deps, state, queue, group)
             .and_then(|compiled| compiled.matcher.as_ref().ok());
-        matcher.is_none_or(|matcher| !matcher.rejects(payload))
+        matcher.is_none_or(|matcher| matcher.accepts(payload))
     }
 
     /// Like [`GroupFilters::takes`], for a stored message of any version.
@@ -111,7 +111,7 @@ impl GroupFilters {
                     queue = &*queue.name,
                     group = group.name,
                     error = error.message,
-                    "the filter of a group does not compile, so the group gets all messages; \
+                    "the filter of a group does not compile, so the group gets no messages; \
                      correct it with `qwer-q group update --where`"
                 );
             }
@@ -157,8 +157,9 @@ impl Shard {
                 }
                 let Ok(matcher) = &compiled.matcher else {
                     meter.count(0);
-                    unevaluated += 1;
-                    return Verdict::Deliver;
+                    // It is asked about the same message again and again.
+                    unevaluated += u64::from(compiled.unevaluated == 0);
+                    return Verdict::Broken;
                 };
 
                 if !payloads.is_ready(key.queue, seq) {
@@ -177,7 +178,11 @@ impl Shard {
                     Ok(Some((bytes, Some(matches)))) => {
                         meter.count(bytes);
                         unevaluated += u64::from(matches.is_err());
-                        if matches == Ok(false) { Verdict::Settle } else { Verdict::Deliver }
+                        match matches {
+                            Ok(true) => Verdict::Deliver,
+                            Ok(false) => Verdict::Settle,
+                            Err(_) => Verdict::Unevaluated,
+                        }
                     }
                     // It is damaged, and becomes a dead letter with the next commit.
                     Ok(None) => Verdict::Deliver,

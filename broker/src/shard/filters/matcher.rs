@@ -70,9 +70,12 @@ impl Matcher {
         &self.others.holder
     }
 
-    /// Whether a group's filter definitely does not match a payload that its version accepts.
-    pub(super) fn rejects(&self, payload: &[u8]) -> bool {
-        matches!(self.filter.matches(payload, 0), Ok(false))
+    /// Whether a group's filter matches a payload, or the payload does not decode. Such a dead
+    /// letter belongs to no group in particular, so the handlers of all groups learn of it.
+    pub(super) fn accepts(&self, payload: &[u8]) -> bool {
+        self.filter.matches(payload, 0).unwrap_or_else(|_| {
+            self.version.contract.validate_stored(payload, Unknown::Accept).is_err()
+        })
     }
 
     pub(in crate::shard) fn uses_now(&self) -> bool {
@@ -84,11 +87,11 @@ impl Matcher {
         self.filter.warnings()
     }
 
-    /// Whether a group with this filter receives a stored message. It also receives messages that
-    /// cannot be evaluated.
+    /// Whether a group with this filter receives a stored message. It receives none that cannot be
+    /// evaluated.
     pub(in crate::shard) fn lets_pass(&self, stored: &[u8]) -> bool {
         // A group's filter may not use `now`.
-        self.matches(stored, 0) != Ok(false)
+        self.matches(stored, 0) == Ok(true)
     }
 
     /// Returns whether a stored message matches, or why it cannot be evaluated.

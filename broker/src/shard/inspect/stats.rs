@@ -76,7 +76,7 @@ impl View<'_> {
             delayed: queue.delayed().count(),
             over_limit: queue.is_dlq() && queue.is_over_limits(),
             fill: fill(queue),
-            refuses: queue.options.on_full == OnFull::Reject,
+            refuses: queue.options.on_full != OnFull::DropOldest,
             schema_version: queue.schemas().active().map_or(0, |record| record.version),
             contract_since_ms: queue
                 .schemas()
@@ -197,11 +197,6 @@ impl View<'_> {
             Some(failing) if failing.is_outage || of_router().is_outage => {
                 stats.failing_groups.push(FailingGroup { is_outage: true, ..failing });
                 Some(Failures::Outage)
-            }
-            // A single message may simply be bad.
-            Some(failing) if failing.expired > 1 => {
-                stats.expiring_groups.push(failing);
-                Some(Failures::Expiring)
             }
             _ => {
                 let waits = self.long_waits(queue, group, now);

@@ -1,6 +1,6 @@
 //! Keeps the filters of a queue's groups consistent with its contract: whichever of the two
 //! changes, each filter must compile against the active version. `force` overrides only a change of
-//! some values, because a group whose filter does not compile receives all messages.
+//! some values, because a group whose filter does not compile receives no messages.
 //!
 //! `filters/groups.rs` evaluates the filters on stored messages.
 

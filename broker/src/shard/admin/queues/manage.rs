@@ -1,6 +1,6 @@
 //! Creates, updates and deletes queues.
 
-use qwerq_core::options::UniqueUntil;
+use qwerq_core::options::{OnFull, UniqueUntil};
 use qwerq_core::wire_options::{has_lane_options, merged};
 use qwerq_core::{Body, Format, Queue, QueueId, QueueOptions};
 use qwerq_proto::{ErrorCode, wire};
@@ -63,11 +63,13 @@ impl Committer<'_> {
         // Commit first, so that the check sees all earlier dead letters.
         self.commit()?;
         self.admin().check_no_dead_letter_is_masked(name)?;
-        let queue = queue_of(self.state(), name)?.id;
+        let Queue { id: queue, ref options, .. } = *queue_of(self.state(), name)?;
+        let is_copy = !options.origin.is_empty();
         self.commit_alone(Body::QueueDeleted { queue })?;
         self.planner().note_removal(requester, name, "a queue was deleted");
         self.forget_activity(queue);
         self.deps().metrics.forget_queue(name);
+        self.deps().metrics.deleted_copies.note(name, is_copy);
         self.deps().calls.forget_misreads(name);
         self.deps().registry.remove(name);
         self.deps().policies.set(name, None);
@@ -86,7 +88,7 @@ impl Planner<'_> {
         match self.view.state.queue_named(&create.name) {
             None => {
                 let options = changed(&self.view.deps.config.queue_defaults, &given, true)?;
-                self.check_unique_until(&given)?;
+                self.check_format(&given)?;
                 self.check_dead_letter_queue(&create.name, &options.dead_letter_queue)?;
                 Ok(Some(self.view.state.create_queue(&create.name, options)))
             }
@@ -137,6 +139,10 @@ impl Planner<'_> {
             ));
         }
 
+        if queue.is_dlq() {
+            check_dlq_limits(queue, &options)?;
+        }
+
         if let Some(source) = queue.source_name().filter(|_| has_lane_options(&options)) {
             let text = format!(
                 "a dead letter queue ignores lanes; set the lane options on `{source}`, where \
@@ -153,24 +159,27 @@ impl Planner<'_> {
             return Err(ErrorCode::InvalidArgument.with(text));
         }
 
-        self.check_unique_until(given)?;
+        self.check_format(given)?;
         self.check_field_options(queue, &options)?;
         self.check_rules(queue, options.rules)?;
         self.check_dead_letter_queue(&queue.name, &options.dead_letter_queue)?;
         Ok(options)
     }
 
-    /// Refuses `unique_until = "finished"` until a cluster's gate, because its keys are not stored
-    /// before then.
-    fn check_unique_until(&self, given: &wire::QueueOptions) -> Result<(), wire::Error> {
-        if given.unique_until() != UniqueUntil::Finished.word()
-            || self.view.state.format() >= Format::UNIQUE_KEYS
+    /// Refuses the values that a cluster cannot store before its gate.
+    fn check_format(&self, given: &wire::QueueOptions) -> Result<(), wire::Error> {
+        let format = self.view.state.format();
+        let (field, what) = if format < Format::UNIQUE_KEYS
+            && given.unique_until() == UniqueUntil::Finished.word()
         {
+            ("unique_until", "keep unique keys until their messages have finished")
+        } else if format < Format::DROP_SETTLED && given.on_full() == OnFull::DropSettled.word() {
+            ("on_full", "store on_full = drop-settled")
+        } else {
             return Ok(());
-        }
-        let text = "the cluster cannot keep unique keys until their messages have finished yet; \
-            upgrade all its nodes";
-        Err(ErrorCode::Unsupported.with(text).detail("field", "unique_until"))
+        };
+        let text = format!("the cluster cannot {what} yet; upgrade all its nodes");
+        Err(ErrorCode::Unsupported.with(text).detail("field", field))
     }
 
     /// Shares a queue's validation settings with the connections.
@@ -187,6 +196,25 @@ impl Planner<'_> {
             self.view.sessions.get(requester.session).map(|session| session.caller.to_string());
         tracing::info!(queue, by, "{what}");
     }
+}
+
+/// Refuses a new size limit that a dead letter queue would ignore. It never refuses a dead letter,
+/// so a limit works only by deleting the oldest ones.
+fn check_dlq_limits(dlq: &Queue, options: &QueueOptions) -> Result<(), wire::Error> {
+    let limits = [
+        ("max_messages", dlq.options.max_messages, options.max_messages),
+        ("max_bytes", dlq.options.max_bytes, options.max_bytes),
+    ];
+    let new_limit = limits.into_iter().find(|(_, before, after)| after != before && *after != 0);
+    let Some((option, ..)) = new_limit.filter(|_| options.on_full != OnFull::DropOldest) else {
+        return Ok(());
+    };
+    let text = format!(
+        "a dead letter queue refuses no dead letter, so it would ignore {option}; redrive or purge \
+         `{}`, or also set on_full to drop-oldest, which deletes its oldest dead letters",
+        dlq.name
+    );
+    Err(ErrorCode::InvalidArgument.with(text).detail("field", option))
 }
 
 /// Returns `base` with the options of a request, which may set only one end of the backoff.
