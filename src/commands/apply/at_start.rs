@@ -87,6 +87,7 @@ impl StartFile {
             is_dry: false,
             is_check: false,
             prunes: false,
+            is_development: false,
         };
         let mut report = Report::to_log(&self.path);
         let mut queues = self.queues.clone();
@@ -94,7 +95,7 @@ impl StartFile {
         let mut races = 0;
         loop {
             let found = &super::read_broker(&client, &self.queues).await?;
-            let history = &History::read(&self.queues, found, run.forced, true);
+            let history = &History::read(&self.queues, found, &self.path, true);
             let removes_from =
                 |queue: &str| !history.is_rollback && skipped.iter().all(|it| it.queue != queue);
             for queue in &mut queues {

@@ -35,14 +35,15 @@ pub(super) fn skip_conflicts(
     history: &History<'_>,
     skipped: &mut Vec<Skipped>,
 ) {
-    let harm_of = |queue: &str| {
-        review.refused.iter().chain(&review.accepted).find(|harm| harm.queue == queue)
-    };
+    let harms = || review.refused.iter().chain(&review.accepted);
+    let harm_of = |queue: &str| harms().find(|harm| harm.queue == queue);
     let (own, former) = review.plans.split_at(queues.len());
     let mut kept_schedules = Vec::new();
     for plan in former {
         if let Some(harm) = harm_of(&plan.queue) {
-            kept_schedules.extend(harm.schedules.iter().map(|name| (&plan.queue, name)));
+            let schedules =
+                harms().filter(|it| it.queue == plan.queue).flat_map(|it| &it.schedules);
+            kept_schedules.extend(schedules.map(|name| (&plan.queue, name)));
             let subject = REMOVAL.to_owned();
             skipped.push(Skipped { queue: plan.queue.clone(), subject, reason: harm.summary() });
         }
@@ -73,14 +74,12 @@ fn second_schedule(
     kept: &[(&String, &String)],
     history: &History<'_>,
 ) -> Option<(Conflict, String)> {
-    let changes = plan.changes.iter();
-    let mut new = changes.filter(|it| it.kind == Kind::Schedule && it.action == Action::Create);
-    new.find_map(|change| {
+    plan.schedules(Action::Create).find_map(|change| {
         let (former, name) = kept.iter().find(|(_, name)| **name == change.name)?;
         // Once its queue exists, the file no longer resembles the former one.
         let places = vec![change.place.clone()];
         let conflict = if history.has_similar() { Conflict::Whole } else { Conflict::At(places) };
-        Some((conflict, format!("schedule {name} still runs on {former}")))
+        Some((conflict, format!("schedule {name} still exists on {former}")))
     })
 }
 
@@ -120,7 +119,8 @@ fn first_conflict(
         Origin::Setting(loss) => {
             loss.options().iter().filter_map(|name| queue.place_of(name)).cloned().collect()
         }
-        Origin::Queue | Origin::Schedule => Vec::new(),
+        Origin::Queue | Origin::OtherFile | Origin::SimilarFile => Vec::new(),
+        Origin::Pause => plan.schedules(Action::Create).map(|it| it.place.clone()).collect(),
         // A new group may be the old one under another name.
         Origin::Group => {
             let new = (plan.changes.iter())

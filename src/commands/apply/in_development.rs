@@ -34,6 +34,7 @@ pub(crate) fn run(config: &Path, broker: &BrokerArgs) -> Result<(), Failure> {
             is_dry: false,
             is_check: false,
             prunes: true,
+            is_development: true,
         };
         super::apply(&client, &run, &queues, &RequiredFields::new(), &mut report).await
     })

@@ -132,6 +132,7 @@ pub(crate) fn run(args: &ApplyArgs) -> Result<(), Failure> {
             is_dry: args.dry_run || args.check,
             is_check: args.check,
             prunes: args.prune,
+            is_development: false,
         };
         apply(&client, &run, &queues, &required, &mut report).await
     })
@@ -176,7 +177,7 @@ async fn apply(
 ) -> Result<(), Failure> {
     let found = &read_broker(client, queues).await?;
     run.forced.check(queues, found)?;
-    let history = &History::read(queues, found, run.forced, false);
+    let history = &History::read(queues, found, Path::new(&report.config), false);
     let mut queues = queues.to_vec();
     for queue in &mut queues {
         queue.recorded = history.recorded(&queue.name);

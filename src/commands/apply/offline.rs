@@ -105,6 +105,7 @@ fn dry_run(base: &[Queue]) -> Run<'_> {
         is_dry: true,
         is_check: false,
         prunes: false,
+        is_development: false,
     }
 }
 

@@ -12,14 +12,15 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
-use super::wanted::{Extent, GivenOption, Queue};
+use super::wanted::{Extent, GivenOption, Queue, ScheduleKey};
 use crate::broker::setup::Setup;
 
 /// The number of hex digits of a digest.
 const DIGEST_DIGITS: usize = 16;
 
 /// One thing that a table declares. Options and filters include a digest of their value, so that
-/// one that somebody has since changed by hand is no longer the file's.
+/// one that somebody has since changed by hand is no longer the file's. A schedule's keys include
+/// it so that `serve --apply` notices what `apply` has changed.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Setting {
@@ -27,7 +28,7 @@ pub(super) enum Setting {
     SqsAttribute(String),
     SqsTag(String),
     Schedule(String),
-    ScheduleKey { schedule: String, key: String },
+    ScheduleKey { schedule: String, key: String, value: String },
     Group(String),
     Filter { group: String, value: String },
     GroupOption { group: String, name: String, value: String },
@@ -51,8 +52,22 @@ impl Setting {
         Setting::Filter { group: group.to_owned(), value: digest([expression]) }
     }
 
-    pub(super) fn of_schedule(schedule: &str, key: &str) -> Setting {
-        Setting::ScheduleKey { schedule: schedule.to_owned(), key: key.to_owned() }
+    fn of_schedule(schedule: &str, key: &ScheduleKey) -> Setting {
+        let value = digest([json!(key).to_string()]);
+        Setting::ScheduleKey { schedule: schedule.to_owned(), key: key.name().to_owned(), value }
+    }
+
+    /// Returns it without the digest of its value.
+    pub(super) fn without_value(&self) -> Setting {
+        let mut setting = self.clone();
+        if let Setting::Option { value, .. }
+        | Setting::ScheduleKey { value, .. }
+        | Setting::Filter { value, .. }
+        | Setting::GroupOption { value, .. } = &mut setting
+        {
+            value.clear();
+        }
+        setting
     }
 
     fn is_of_group(&self) -> bool {
@@ -70,6 +85,13 @@ pub(super) fn schedules(settings: &Settings) -> impl Iterator<Item = &String> {
     settings
         .iter()
         .filter_map(|it| if let Setting::Schedule(name) = it { Some(name) } else { None })
+}
+
+/// Whether the settings have this key of a schedule, with any value.
+pub(super) fn has_schedule_key(settings: &Settings, schedule: &str, key: &str) -> bool {
+    let (schedule, key) = (schedule.to_owned(), key.to_owned());
+    let first = Setting::ScheduleKey { schedule, key, value: String::new() };
+    settings.range(&first..).next().is_some_and(|it| it.without_value() == first)
 }
 
 /// Returns the names of the queue's options among the settings.
@@ -106,8 +128,8 @@ impl Table {
         }
         for schedule in &queue.schedules {
             settings.insert(Setting::Schedule(schedule.name.clone()));
-            let keys = schedule.keys.iter().map(|key| key.value.name());
-            settings.extend(keys.map(|key| Setting::of_schedule(&schedule.name, key)));
+            let keys = schedule.keys.iter();
+            settings.extend(keys.map(|key| Setting::of_schedule(&schedule.name, &key.value)));
         }
         for group in &queue.groups {
             settings.insert(Setting::Group(group.name.clone()));
@@ -142,6 +164,8 @@ pub(super) struct Record {
     pub(super) owner: String,
     /// The id that all records of one file share.
     pub(super) file: String,
+    /// The name of the file at its last run, without the folder, which differs between checkouts.
+    pub(super) file_name: String,
     /// The number of the file's last run that changed this table, or 0 if none did.
     pub(super) run: u64,
     /// The digest of the whole file before that run. Empty if it is unknown.

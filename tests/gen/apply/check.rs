@@ -272,6 +272,10 @@ fn a_first_contract_must_decode_the_backlog() {
     exits_with(0, &broker, &orders("", ""), &CHECK);
     run_ok(&broker, &["publish", "orders", r#"{"id":"a"}"#]);
     contains_all(&exits_with(1, &broker, &orders("", ""), &CHECK), &["messages: 1 waiting"]);
+
+    // These two bytes are field 13 with the value 105, so they would be read as an empty order.
+    run_ok(&broker, &words("publish orders hi"));
+    contains_all(&exits_with(1, &broker, &orders("", ""), &["apply"]), &["messages: 2 waiting"]);
 }
 
 /// A Rust project whose job has one more field.

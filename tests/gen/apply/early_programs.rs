@@ -81,6 +81,24 @@ fn a_queue_that_apply_did_not_create_still_accepts_new_groups() {
 }
 
 #[test]
+fn a_first_contract_closes_the_groups_of_a_queue_that_an_untyped_consumer_has_created() {
+    let billing = "group = [{ name = 'billing' }]\n";
+    let open = format!("groups = 'auto'\n{billing}");
+    for (early, keys, exit) in
+        [("billing", billing, 1), ("audit", billing, 0), ("billing", &open, 0)]
+    {
+        let broker = Broker::start(&[]);
+        Raw::hello(broker.address).consume("orders", early, 0);
+        apply(&broker, &shop(&(queue("orders", "shop.v1.Order") + keys)), &[]);
+        publish(&broker, "o-1");
+
+        let misspelled = broker.run(&words("consume orders --group biling --count 1"));
+        assert_eq!(misspelled.status.code(), Some(exit), "{early} {keys}: {misspelled:?}");
+        assert_eq!(groups(&broker).contains(&"biling".to_owned()), exit == 0);
+    }
+}
+
+#[test]
 fn a_typed_publish_creates_no_queue() {
     let broker = Broker::start(&[]);
     let typed_item = wire::PublishItem { contract: FINGERPRINT, ..wire::PublishItem::default() };

@@ -87,6 +87,21 @@ fn a_value_that_was_changed_by_hand_stays_until_it_is_pruned() {
 }
 
 #[test]
+fn prune_does_not_lower_a_limit_of_a_stream_that_has_events() {
+    for (limit, stays) in [("0", true), ("5GiB", true), ("5MiB", false)] {
+        let broker = Broker::start(&[]);
+        let stream = orders("mode = 'stream'\n");
+        apply(&broker, &stream, &[]);
+        publish(&broker, "orders");
+        run_ok(&broker, &["queue", "update", "orders", "--max-bytes", limit]);
+
+        let before = setup(&broker);
+        let said = apply(&broker, &stream, &["--prune"]);
+        assert_eq!(setup(&broker) == before, stays, "{said}");
+    }
+}
+
+#[test]
 fn the_first_run_on_a_broker_without_records_removes_nothing() {
     let broker = Broker::start(&[]);
     run_ok(&broker, &words("queue create payouts --max-deliveries 7"));
@@ -151,31 +166,6 @@ fn a_renamed_queue_needs_force_for_a_schedule_or_a_backlog() {
         &apply(&broker, &renamed, &[]),
         &["? queue sales is not in qwerq.toml, and stays with 1 waiting message"],
     );
-}
-
-#[test]
-fn a_similar_file_deletes_no_schedule_without_force() {
-    let broker = Broker::start(&[]);
-    let file =
-        |top: &str, name: &str| shop(&[top, &queue(name, "shop.v1.Order"), NIGHTLY].concat());
-    apply(&broker, &file("", "staging"), &[]);
-    contains_all(&exits_with(1, &broker, &file("", "live"), &["apply"]), &["its own `owner`"]);
-    apply(&broker, &file("owner = 'live'\n", "live"), &[]);
-    assert!(has_schedule(&broker, "nightly of staging"));
-}
-
-#[test]
-fn an_owner_cannot_rename_its_only_queue_together_with_its_schedule() {
-    let broker = Broker::start(&[]);
-    let file = |name: &str, schedule: &str| {
-        let schedule = NIGHTLY.replace("nightly", schedule);
-        shop(&["owner = 'shop'\n", &queue(name, "shop.v1.Order"), &schedule].concat())
-    };
-    apply(&broker, &file("orders", "nightly"), &[]);
-    let renamed = file("sales", "daily");
-    contains_all(&exits_with(1, &broker, &renamed, &["apply"]), &["schedule: nightly of orders"]);
-    apply(&broker, &renamed, &["--force", "orders"]);
-    assert!(!has_schedule(&broker, "nightly of orders"));
 }
 
 #[test]
@@ -348,6 +338,50 @@ fn serve_apply_does_not_bring_back_what_apply_has_removed() {
         broker.restart();
         assert_eq!(setup(&broker), deployed);
         contains_all(&stdout(&broker.run(&["status", "--json"])), &["schedule nightly"]);
+    }
+}
+
+#[test]
+fn serve_apply_does_not_restore_a_schedule_that_apply_has_changed() {
+    for (from, to) in [("'1d'", "'Nd'"), ("'a'", "'aN'")] {
+        let start = orders(NIGHTLY);
+        let path = start.path("qwerq.toml").display().to_string();
+        let mut broker = Broker::start(&["--apply", &path]);
+        for number in ["2", "3"] {
+            apply(&broker, &orders(&NIGHTLY.replace(from, &to.replace('N', number))), &[]);
+        }
+
+        let deployed = setup(&broker);
+        broker.kill();
+        broker.restart();
+        assert_eq!(setup(&broker), deployed);
+        contains_all(&stdout(&broker.run(&["status", "--json"])), &["schedule nightly"]);
+    }
+}
+
+#[test]
+fn a_paused_schedule_or_its_queue_is_not_renamed_without_force() {
+    for (from, to) in [("'nightly'", "'daily'"), ("'orders'", "'sales'")] {
+        let start = orders(&(NIGHTLY.to_owned() + &queue("customers", "shop.v1.Customer")));
+        let path = start.path("qwerq.toml").display().to_string();
+        let mut broker = Broker::start(&["--apply", &path]);
+        run_ok(&broker, &words("schedule pause nightly -q orders"));
+        let paused = |broker: &Broker| -> Vec<_> {
+            let listed = json_lines(broker, &words("schedule list --json"));
+            listed.iter().map(|schedule| schedule["paused"].clone()).collect()
+        };
+
+        start.edit("qwerq.toml", from, to);
+        let refusal = exits_with(1, &broker, &start, &["apply"]);
+        contains_all(&refusal, &["[pause-lost]", "schedule delete nightly -q orders"]);
+        for _ in 0..2 {
+            broker.kill();
+            broker.restart();
+            assert_eq!(paused(&broker), [true]);
+        }
+
+        apply(&broker, &start, &["--force", "orders"]);
+        assert_eq!(paused(&broker), [false]);
     }
 }
 

@@ -79,7 +79,8 @@ fn serve_apply_does_not_run_the_schedule_of_a_renamed_queue_twice() {
             broker.restart();
             assert_eq!(schedules(&broker), ["nightly of orders"]);
         }
-        apply(&broker, &start, &["--force", "orders"]);
+        run_ok(&broker, &words("schedule delete nightly -q orders"));
+        apply(&broker, &start, &[]);
         assert_eq!(schedules(&broker), ["nightly of sales"]);
     }
 }
@@ -105,17 +106,111 @@ fn a_queue_that_returns_without_its_option_loses_it() {
 }
 
 #[test]
-fn an_owner_cannot_rename_its_only_queue_together_with_an_option_or_its_type() {
-    let edits = [
-        [untyped("orders", "max_deliveries = 4"), untyped("sales", "max_deliveries = 5")],
-        [typed("orders"), queue("sales", "shop.v1.Customer")],
+fn the_second_repository_of_a_team_needs_no_force() {
+    let refunds = BILLING.replace("billing", "refunds");
+    let pairs = [
+        [typed("payouts"), queue("cleanup", "shop.v1.Customer")],
+        [typed("payouts") + BILLING, typed("cleanup") + &refunds],
+        [untyped("payouts", "max_deliveries = 4"), untyped("cleanup", "")],
     ];
-    for edit in edits {
+    for pair in pairs {
         let broker = Broker::start(&[]);
-        let [before, after] = edit.map(|table| shop(&[OWNER, &table, NIGHTLY].concat()));
-        apply(&broker, &before, &[]);
-        contains_all(&exits_with(1, &broker, &after, &["apply"]), &["[queue-removed]"]);
+        for table in pair.iter().cycle().take(4) {
+            apply(&broker, &shop(&[OWNER, table, NIGHTLY].concat()), &[]);
+        }
+        assert_eq!(schedules(&broker), ["nightly of cleanup", "nightly of payouts"]);
     }
+}
+
+#[test]
+fn force_neither_deletes_nor_doubles_the_schedule_of_a_similar_file() {
+    for top in ["", OWNER] {
+        let broker = Broker::start(&[]);
+        let file = |top: &str, name: &str| shop(&[top, &typed(name), NIGHTLY].concat());
+        apply(&broker, &file(top, "eu"), &[]);
+        for line in ["apply", "apply --force eu", "apply --force * --prune"] {
+            let refusal = exits_with(1, &broker, &file(top, "us"), &words(line));
+            contains_all(&refusal, &["its own `owner`", "schedule delete nightly -q eu"]);
+            assert!(!refusal.contains("--force"), "{refusal}");
+        }
+
+        apply(&broker, &file("owner = 'us'\n", "us"), &[]);
+        assert_eq!(schedules(&broker), ["nightly of eu", "nightly of us"]);
+    }
+}
+
+#[test]
+fn a_similar_file_that_was_forced_once_leaves_the_first_one_alone() {
+    let broker = Broker::start(&[]);
+    let file = |name: &str, keys: &str| shop(&[OWNER, &typed(name), keys].concat());
+    apply(&broker, &file("eu", ""), &[]);
+    run_ok(&broker, &["publish", "eu", r#"{"id": "a"}"#]);
+    contains_all(&exits_with(1, &broker, &file("us", ""), &["apply"]), &["1 waiting in eu"]);
+    apply(&broker, &file("us", ""), &["--force", "eu"]);
+
+    for name in ["eu", "us", "eu"] {
+        apply(&broker, &file(name, NIGHTLY), &[]);
+    }
+    assert_eq!(schedules(&broker), ["nightly of eu", "nightly of us"]);
+}
+
+#[test]
+fn a_file_of_another_name_needs_force_to_remove_a_setting() {
+    let timeout = "visibility_timeout = '1m'\n";
+    let limited_group = format!("{BILLING}rate = '5/s'\n");
+    let cases = [
+        ("rate = '5/s'\n", ""),
+        (NIGHTLY, ""),
+        (&format!("{NIGHTLY}priority = 9\n"), NIGHTLY),
+        (&limited_group, BILLING),
+    ];
+    for ((base, production), top) in cases.into_iter().zip(["", OWNER].into_iter().cycle()) {
+        let broker = Broker::start(&[]);
+        let project = shop(&[top, &typed("mail"), timeout, base].concat());
+        let longer = timeout.replace("1m", "5m");
+        project.write("prod.toml", &[top, &typed("mail"), &longer, production].concat());
+        apply(&broker, &project, &[]);
+
+        let before = setup(&broker);
+        let refusal = exits_with(1, &broker, &project, &words("apply --config prod.toml"));
+        contains_all(&refusal, &["that qwerq.toml has declared [other-file]"]);
+        assert_eq!(setup(&broker), before);
+
+        exits_with(0, &broker, &project, &words("apply --config prod.toml --force mail"));
+        let fresh = Broker::start(&[]);
+        exits_with(0, &fresh, &project, &words("apply --config prod.toml"));
+        assert_eq!(setup(&broker), setup(&fresh));
+    }
+}
+
+#[test]
+fn a_base_file_is_no_rollback_of_its_extension() {
+    let service = "[[queue]]\nservice = 'shop.v1.Desk'\n";
+    for extension in [NIGHTLY, &(typed("payouts") + NIGHTLY), service] {
+        let broker = Broker::start(&[]);
+        let project = shop(&typed("mail"));
+        let desk = "service Desk { rpc Get(Customer) returns (Customer); }";
+        project.write("order.proto", &(project.read("order.proto") + desk));
+        project.write("prod.toml", &(typed("mail") + extension));
+        apply(&broker, &project, &[]);
+        exits_with(0, &broker, &project, &words("apply --config prod.toml"));
+
+        let before = setup(&broker);
+        contains_all(&exits_with(1, &broker, &project, &["apply"]), &["not safe to deploy"]);
+        assert_eq!(setup(&broker), before);
+    }
+}
+
+#[test]
+fn a_renamed_file_needs_no_force_and_then_removes_its_settings() {
+    let broker = Broker::start(&[]);
+    let project = shop(&(typed("mail") + NIGHTLY));
+    apply(&broker, &project, &[]);
+    for keys in [NIGHTLY, ""] {
+        project.write("queues.toml", &(typed("mail") + keys));
+        exits_with(0, &broker, &project, &words("apply --config queues.toml"));
+    }
+    assert!(schedules(&broker).is_empty());
 }
 
 #[test]

@@ -50,6 +50,10 @@ impl Check<'_> {
                 harm.copies = self.copy_harms(&known.copies, &departure.subject, place).await?;
                 let active = setup.schedules.iter().filter(|(_, schedule)| !schedule.is_paused);
                 harm.schedules = active.map(|(name, _)| name.clone()).collect();
+                if departure.is_guess {
+                    harms.extend(similar_file_harm(departure, &harm.schedules, place));
+                    harm.schedules.clear();
+                }
                 harms.extend(harm.affects_anything().then_some(harm));
                 (known.unlisted_copies > 0).then(|| {
                     let copies = counted(known.unlisted_copies, "copy", "copies");
@@ -128,6 +132,28 @@ impl Check<'_> {
         harm.add_backlog(group.lag, 0);
         (harm.affects_anything() || successor.is_some()).then_some(harm)
     }
+}
+
+/// Asks what should become of the `active` schedules that a similar file has declared.
+fn similar_file_harm(departure: &Departure, active: &[String], place: &Place) -> Option<Harm> {
+    let queue = &departure.queue;
+    let declared = departure.schedules.iter().filter(|name| active.contains(name));
+    let schedules: Vec<String> = declared.cloned().collect();
+    let first = schedules.first()?;
+    let cause = Cause {
+        rule: "similar-file".to_owned(),
+        path: queue.clone(),
+        what: "the file may have renamed this queue, whose schedule would keep running".to_owned(),
+        instead: format!(
+            "if it is another file's queue, give each file its own `owner`; if you have renamed it, \
+             first run `qwer-q schedule delete {first} -q {queue}`"
+        ),
+    };
+
+    let mut harm = Harm::new(queue, place, cause);
+    harm.origin = Origin::SimilarFile;
+    harm.schedules = schedules;
+    Some(harm)
 }
 
 fn queue_harm(

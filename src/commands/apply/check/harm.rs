@@ -61,8 +61,13 @@ pub(in crate::commands::apply) enum Origin {
     Queue,
     /// The removal of a group.
     Group,
-    /// The removal of a schedule that another file may have declared.
-    Schedule,
+    /// The removal of what another file may have declared.
+    OtherFile,
+    /// A running schedule of a file that this one only resembles. `--force` does not accept it,
+    /// because it cannot tell whether to delete that schedule or to keep it.
+    SimilarFile,
+    /// The removal of a paused schedule, beside a new one that would run.
+    Pause,
 }
 
 #[derive(Debug)]

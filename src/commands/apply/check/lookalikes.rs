@@ -1,12 +1,15 @@
 //! Finds the changes that mean one thing as an edit of a recorded file, and another in a second
 //! file. The broker cannot tell which it is, so the run asks for `--force`, or warns.
 
+use qwerq_codegen::diagnostic::Place;
 use qwerq_text::quantity::counted;
 
 use super::Check;
 use super::departures::replays;
 use super::harm::{Cause, Harm, Origin};
+use crate::commands::apply::history::{Departure, Subject};
 use crate::commands::apply::plan::{Action, Kind, Plan, Undeclared};
+use crate::commands::apply::record::Setting;
 use crate::commands::apply::wanted::{Extent, Queue};
 
 impl Check<'_> {
@@ -15,12 +18,55 @@ impl Check<'_> {
         let may_be_emptied = self.history.may_be_emptied();
         let mut harms = Vec::new();
         for (queue, plan) in self.queues.iter().zip(plans) {
-            harms.extend(self.foreign_schedules(queue, plan));
+            let foreign = self.foreign_settings(queue, plan);
+            harms.extend(foreign.or_else(|| self.foreign_schedules(queue, plan)));
             let emptied = may_be_emptied.then(|| self.emptied_table(queue, plan)).flatten();
             let warnings = emptied.into_iter().chain(self.renamed_group(queue));
             plan.warnings.extend(warnings.map(|text| (queue.place.clone(), text)));
         }
         harms
+    }
+
+    /// Finds the rpcs that the run would remove, although a file of another name has declared them.
+    pub(super) fn foreign_rpcs(&self, departures: &[Departure], place: &Place) -> Vec<Harm> {
+        let rpcs = departures.iter().filter(|it| it.subject == Subject::Rpc && !it.is_guess);
+        rpcs.filter_map(|it| self.other_file_harm(&it.queue, place, "the rpc")).collect()
+    }
+
+    /// Finds the removal of a setting that a file of another name has declared.
+    fn foreign_settings(&self, queue: &Queue, plan: &Plan) -> Option<Harm> {
+        let mut harm = self.other_file_harm(&queue.name, &queue.place, "settings")?;
+        let changes =
+            |kind, name: &str| plan.changes.iter().any(|it| it.kind == kind && it.name == name);
+        let is_removed = |setting: &Setting| match setting {
+            // A queue keeps its mode and its groups.
+            Setting::Option { name, .. } => name != "mode" && changes(Kind::Queue, ""),
+            Setting::Group(_) => false,
+            Setting::SqsAttribute(_) | Setting::SqsTag(_) => changes(Kind::Queue, ""),
+            Setting::Schedule(name) | Setting::ScheduleKey { schedule: name, .. } => {
+                changes(Kind::Schedule, name)
+            }
+            Setting::Filter { group, .. } | Setting::GroupOption { group, .. } => {
+                changes(Kind::Group, group)
+            }
+        };
+        harm.schedules = plan.schedules(Action::Delete).map(|it| it.name.clone()).collect();
+        self.history.lacking(&queue.name).iter().any(is_removed).then_some(harm)
+    }
+
+    fn other_file_harm(&self, queue: &str, place: &Place, subject: &str) -> Option<Harm> {
+        let other = self.history.other_file_name(queue).filter(|_| !self.run.prunes)?;
+        let cause = Cause {
+            rule: "other-file".to_owned(),
+            path: queue.to_owned(),
+            what: format!("this removes {subject} that {other} has declared"),
+            instead: format!(
+                "declare the queue in one file; force it only if this file replaces {other}"
+            ),
+        };
+        let mut harm = Harm::new(queue, place, cause);
+        harm.origin = Origin::OtherFile;
+        Some(harm)
     }
 
     fn foreign_schedules(&self, queue: &Queue, plan: &Plan) -> Option<Harm> {
@@ -36,12 +82,8 @@ impl Check<'_> {
                     .to_owned(),
         };
         let mut harm = Harm::new(&queue.name, &queue.place, cause);
-        harm.origin = Origin::Schedule;
-        let deleted = plan
-            .changes
-            .iter()
-            .filter(|it| it.kind == Kind::Schedule && it.action == Action::Delete);
-        harm.schedules = deleted.map(|change| change.name.clone()).collect();
+        harm.origin = Origin::OtherFile;
+        harm.schedules = plan.schedules(Action::Delete).map(|it| it.name.clone()).collect();
         harm.affects_anything().then_some(harm)
     }
 

@@ -1,7 +1,7 @@
 //! The check that precedes every change: whether the file can be applied and its code deployed,
 //! without harm to the clients and messages that the broker knows. `apply --check` stops after it.
 //!
-//! It plans the run, and then looks for harms in `clients`, `stored`, `departures` and
+//! It plans the run, and then looks for harms in `clients`, `stored`, `departures`, `pauses` and
 //! `lookalikes`. Every comparison runs locally, so the verdict is the same for each token that may
 //! look.
 
@@ -9,6 +9,7 @@ mod clients;
 mod departures;
 pub(super) mod harm;
 mod lookalikes;
+mod pauses;
 mod scan;
 mod stored;
 
@@ -67,6 +68,8 @@ impl Check<'_> {
             let (place, forced) = (&first.place, self.run.forced);
             plan::departures::plan(self.history, departures, self.found, forced, place, &mut plans);
             harms.extend(self.departure_harms(departures, place, &mut plans).await?);
+            harms.extend(self.foreign_rpcs(departures, place));
+            harms.extend(self.pause_harms(departures, &plans));
         }
         Ok(self.judge(plans, harms))
     }
@@ -79,12 +82,15 @@ impl Check<'_> {
         for harm in harms {
             let plan = by_queue[harm.queue.as_str()];
             let is_approved = plan.approved_breaks.iter().any(|it| harm.follows_from(it));
-            let may_be_foreign = match harm.origin {
-                Origin::Schedule => true,
+            let stops_rollback = match harm.origin {
+                Origin::OtherFile | Origin::Pause => true,
                 Origin::Queue => !harm.schedules.is_empty() && !self.history.undoes_addition(),
                 _ => false,
             };
-            if self.history.is_undone_by(plan) && !harm.deletes_messages() && !may_be_foreign {
+            if harm.origin == Origin::SimilarFile && !self.run.is_development {
+                review.refused.push(harm);
+            } else if self.history.is_undone_by(plan) && !harm.deletes_messages() && !stops_rollback
+            {
                 review.accepted.push(harm);
             } else if is_approved || self.run.forced.includes(&harm.queue) {
                 review.forced.insert(harm.queue.clone());
@@ -153,16 +159,17 @@ impl Check<'_> {
             });
         }
 
-        if let Some(first) = review.refused.first() {
+        if !review.refused.is_empty() {
             report.plans(&review.plans)?;
             report.harms(&review.refused)?;
             let breaks = counted(review.refused.len() as u64, "break", "breaks");
             let ending = if run.is_check { String::new() } else { format!("; {consequence}") };
             let failure = Failure::failed(format!("this is not safe to deploy: {breaks}{ending}"));
-            return Err(failure.next_step(format!(
-                "follow the `instead` suggestion, or accept the breaks with `--force {}`",
-                first.queue
-            )));
+            let forceable = review.refused.iter().find(|it| it.origin != Origin::SimilarFile);
+            let force = forceable.map_or_else(String::new, |harm| {
+                format!(", or accept the breaks with `--force {}`", harm.queue)
+            });
+            return Err(failure.next_step(format!("follow the `instead` suggestion{force}")));
         }
 
         // Planning has checked the permissions for the file's own queues.

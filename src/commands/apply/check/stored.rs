@@ -182,7 +182,8 @@ impl Check<'_> {
         }
     }
 
-    /// Finds the messages of an untyped queue that its first contract cannot decode.
+    /// Finds the messages of an untyped queue that its first contract cannot decode. An unknown
+    /// field counts, because most short texts are valid protobuf with only unknown fields.
     pub(super) async fn untyped_harms(
         &self,
         queue: &str,
@@ -192,7 +193,7 @@ impl Check<'_> {
         let contract = &candidate.contract;
         let mut invalid = wire::SchemaCount::default();
         let count_invalid = |place: Place, _, payload: &[u8]| {
-            if contract.validate_stored(payload, Unknown::Accept).is_err() {
+            if contract.validate_stored(payload, Unknown::Refuse).is_err() {
                 place.count_in(&mut invalid);
             }
         };
@@ -202,7 +203,8 @@ impl Check<'_> {
             let cause = Cause {
                 rule: STORED_RULE.to_owned(),
                 path: contract.message_type().to_owned(),
-                what: "stored messages cannot be decoded as this type".to_owned(),
+                what: "stored messages are not of this type, or have fields that it lacks"
+                    .to_owned(),
                 instead: "drain them before you start typed consumers".to_owned(),
             };
             harms.with(&cause).messages.push(invalid);

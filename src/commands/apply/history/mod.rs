@@ -11,12 +11,12 @@ mod recording;
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use qwerq_proto::wire;
 
 pub(super) use self::departures::{Departure, Subject};
 use self::recognition::DeadLetterQueues;
-use super::force::Force;
 use super::plan::{Plan, is_another_owner};
 use super::record::{self, Record, Setting, Settings, Table};
 use super::wanted::Queue;
@@ -35,10 +35,11 @@ pub(super) struct History<'a> {
     owner: &'a str,
     /// The id of the file.
     file: String,
+    file_name: String,
     records: Records,
     /// The main records that the file's tables take over from another file of their declarer.
     inherited: Records,
-    /// The records of a file that this one resembles, if it continues none.
+    /// The records of the files that this one resembles, if it continues none.
     similar: Records,
     /// The records of the owner's other files, by id.
     others: BTreeMap<String, Records>,
@@ -53,7 +54,7 @@ impl<'a> History<'a> {
     pub(super) fn read(
         queues: &'a [Queue],
         found: &'a Found,
-        forced: Force<'_>,
+        path: &Path,
         is_at_start: bool,
     ) -> History<'a> {
         let owner = queues.first().and_then(|queue| queue.owner.as_deref()).unwrap_or_default();
@@ -83,14 +84,11 @@ impl<'a> History<'a> {
         let undone = || files.iter().find(|(_, records)| before(records) == digest);
         let known = closest.map(|(.., file)| file).or_else(|| undone().map(|(file, _)| file));
         let is_renamed = |it: &Records| recognition::is_renamed(it, &tables, &dead, found, owner);
-        let renamed = files.iter().find(|(_, records)| known.is_none() && is_renamed(records));
-        // Only `--force` confirms that a similar file is this one.
-        let confirmed = renamed.filter(|(_, it)| live(it).any(|(queue, _)| forced.includes(queue)));
-        let similar = renamed.filter(|_| confirmed.is_none());
-        let similar = similar.map(|(_, records)| records.clone()).unwrap_or_default();
+        let renamed = files.values().filter(|records| known.is_none() && is_renamed(records));
+        let similar = renamed.flat_map(Records::clone).collect();
 
         // Two first runs of one file must choose the same id.
-        let file = known.or(confirmed.map(|(file, _)| file)).cloned().unwrap_or_else(|| {
+        let file = known.cloned().unwrap_or_else(|| {
             let mut ids = (0..).map(|it: u32| record::digest([owner, &digest, &it.to_string()]));
             ids.find(|id| !files.contains_key(id)).expect("the number of files is finite")
         });
@@ -107,6 +105,7 @@ impl<'a> History<'a> {
             tables,
             owner,
             file,
+            file_name: path.file_name().unwrap_or_default().to_string_lossy().into_owned(),
             records,
             similar,
             others: files,
@@ -154,6 +153,21 @@ impl<'a> History<'a> {
         record.at_start.iter().flatten().filter(is_withdrawn).cloned().collect()
     }
 
+    /// Returns the name of the file that last declared the queue, if it is not this file's name.
+    /// `serve --apply` removes only what it has declared itself, so its name does not matter.
+    pub(super) fn other_file_name(&self, queue: &str) -> Option<&str> {
+        let name = &self.previous(queue)?.file_name;
+        (!self.is_at_start && *name != self.file_name).then_some(name)
+    }
+
+    /// Returns the recorded settings of a queue that the file's table lacks, without their values.
+    pub(super) fn lacking(&self, queue: &str) -> Settings {
+        let declared = self.tables.get(queue).into_iter().flat_map(|table| &table.settings);
+        let declared: Settings = declared.map(Setting::without_value).collect();
+        let recorded: Settings = self.recorded(queue).iter().map(Setting::without_value).collect();
+        &recorded - &declared
+    }
+
     /// Whether a table looks less like an edit of the recorded one, which has no owner, than like
     /// another team's: it keeps none of the settings, and brings a group, an option or an owner.
     pub(super) fn is_stranger(&self, queue: &Queue) -> bool {
@@ -177,6 +191,7 @@ impl<'a> History<'a> {
     pub(super) fn undoes_addition(&self) -> bool {
         let is_kept = |queue: &&str| self.records.get(*queue).is_some_and(|it| !it.is_removed);
         self.is_rollback
+            && live(&self.records).all(|(queue, _)| self.other_file_name(queue).is_none())
             && self.tables.keys().all(is_kept)
             && self.tables.keys().any(|queue| !self.dead.contains(queue))
     }

@@ -77,18 +77,13 @@ pub(super) fn is_renamed(
 fn is_twin(old: &Table, new: &Table, owner: &str) -> bool {
     let has_same_names = record::groups(&old.settings).eq(record::groups(&new.settings))
         && record::schedules(&old.settings).eq(record::schedules(&new.settings));
-    let has_schedules = record::schedules(&old.settings).next().is_some();
-    let has_names = has_schedules || record::groups(&old.settings).next().is_some();
-    let has_owner = !owner.is_empty();
-    if has_owner && has_schedules && has_same_names {
-        return true;
-    }
     if old.message_type.is_some() {
-        return old.message_type == new.message_type && (has_same_names || has_owner);
+        return old.message_type == new.message_type && has_same_names;
     }
+
     // The same options alone are common between teams.
-    old.digest == new.digest && (has_names || has_owner)
-        || has_owner && has_names && has_same_names && new.message_type.is_none()
+    let mut names = record::groups(&old.settings).chain(record::schedules(&old.settings));
+    old.digest == new.digest && (names.next().is_some() || !owner.is_empty())
 }
 
 /// Whether two queues are rpcs with the same method and request type. Unrelated services share the

@@ -107,6 +107,10 @@ impl History<'_> {
 
     fn next_record(&self, old: Record, mut table: Table) -> Record {
         let had_queue = old.has_queue() && !old.is_removed;
+        // The file of `serve --apply` is often a copy under another name.
+        let keeps_name = self.is_at_start && !old.file_name.is_empty();
+        let file_name = if keeps_name { old.file_name } else { self.file_name.clone() };
+
         let mut at_start = old.at_start;
         if self.is_at_start {
             // What only `apply` has declared stays on the broker, and so in the record.
@@ -117,6 +121,7 @@ impl History<'_> {
         Record {
             owner: self.owner.to_owned(),
             file: self.file.clone(),
+            file_name,
             was_whole: had_queue && !had_rpc && !table.is_whole,
             is_removed: false,
             is_rpc_removed: had_rpc && table.message_type.is_none(),

@@ -214,6 +214,11 @@ impl Plan {
         self.options.clone().unwrap_or_else(QueueOptions::for_new_queues)
     }
 
+    /// Returns the changes that create, update or delete a schedule.
+    pub(super) fn schedules(&self, action: Action) -> impl Iterator<Item = &Change> {
+        self.changes.iter().filter(move |it| it.kind == Kind::Schedule && it.action == action)
+    }
+
     /// Adds `values` to the change of the queue itself, which is created if necessary.
     fn change_queue(&mut self, place: &Place, values: Vec<Difference>) {
         match self.changes.iter_mut().find(|change| change.kind == Kind::Queue) {
@@ -237,6 +242,8 @@ pub(super) struct Run<'a> {
     pub(super) is_check: bool,
     /// Whether to also reset or remove the settings that the file has never declared.
     pub(super) prunes: bool,
+    /// Whether the run is that of `qwer-q dev`, which accepts every harm.
+    pub(super) is_development: bool,
 }
 
 /// The planning state of one queue.

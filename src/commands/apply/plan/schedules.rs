@@ -14,7 +14,7 @@ use toml::Value;
 use super::contract::Typed;
 use super::{Action, Change, Kind, Planner, differences};
 use crate::broker::setup::Schedule;
-use crate::commands::apply::record::Setting;
+use crate::commands::apply::record::{self, Setting};
 use crate::commands::apply::steps::{Phase, Step};
 use crate::commands::apply::wanted::{self, Given, ScheduleKey};
 use crate::commands::toml_keys;
@@ -216,8 +216,8 @@ impl Planner<'_> {
 
     /// Clears the keys that the run removes from a schedule.
     fn reset_keys(&self, wanted: &wanted::Schedule, set: &mut wire::ScheduleSet) {
-        let resets =
-            |key| !wanted.has_key(key) && self.removes(&Setting::of_schedule(&wanted.name, key));
+        let is_recorded = |key| record::has_schedule_key(&self.wanted.recorded, &wanted.name, key);
+        let resets = |key| !wanted.has_key(key) && (self.prunes || is_recorded(key));
         set.tz.take_if(|_| resets("tz"));
         set.missed.take_if(|_| resets("missed"));
         set.jitter_ms.take_if(|_| resets("jitter"));

@@ -18,7 +18,7 @@ use super::owners::is_another_owner;
 use super::sqs::made_by_hand;
 use super::{Kind, Planner};
 use crate::broker::setup::{Group, HOLDING_GROUP, Setup};
-use crate::commands::apply::record::{Record, Setting, Settings};
+use crate::commands::apply::record::{self, Record, Setting, Settings};
 use crate::commands::apply::wanted::{self, Extent, Given, GivenOption};
 use crate::commands::toml_keys;
 
@@ -233,7 +233,8 @@ fn options(
         let guards_messages = could_delete(option, &pruned, &found.info);
         // The check refuses the reset of the file's own option if it does delete something.
         let is_recorded = wanted.recorded.contains(&Setting::option(option, &found.options));
-        if is_recorded || prunes && !guards_messages {
+        let closes_groups = option.name == "groups" && is_first_declaration(wanted, found);
+        if is_recorded || closes_groups || prunes && !guards_messages {
             wanted.options.push((
                 option,
                 Given { value: Some(fields(option, &defaults)), place: wanted.place.clone() },
@@ -247,6 +248,16 @@ fn options(
         }
     }
     unchanged
+}
+
+/// Whether the table gives the queue its first contract, and lists all of its groups. The queue then
+/// accepts only declared groups, as it would if no client had created it before `apply`.
+fn is_first_declaration(wanted: &wanted::Queue, found: &Setup) -> bool {
+    let is_listed = |name: &String| wanted.groups.iter().any(|group| group.name == *name);
+    wanted.contract.is_some()
+        && found.info.contract.is_none()
+        && !wanted.groups.is_empty()
+        && found.groups.keys().all(is_listed)
 }
 
 /// Returns the options that a new queue of this mode would have.
@@ -265,13 +276,22 @@ fn could_delete(option: &QueueOption, pruned: &wire::QueueOptions, info: &wire::
     let drops_oldest = is_stream || pruned.on_full() == "drop-oldest";
     let has_too_many = (1..messages).contains(&pruned.max_messages());
     let is_too_large = (1..info.bytes).contains(&pruned.max_bytes());
+    // A stream keeps what its groups have settled, so it reaches any limit in the end.
+    let lowers_history = |limit: fn(&wire::QueueOptions) -> u64| {
+        let stored = info.options.as_ref().map_or(0, limit);
+        is_stream && limit(pruned) != 0 && !(1..=limit(pruned)).contains(&stored)
+    };
     match option.name {
         "keep_finished_ms" | "keep_finished_bytes" => {
             !change_effect::of_records(&fields(option, pruned), info, SystemTime::now()).is_empty()
         }
         _ if messages == 0 => false,
-        "max_messages" => drops_oldest && has_too_many,
-        "max_bytes" => drops_oldest && is_too_large,
+        "max_messages" => {
+            drops_oldest && (has_too_many || lowers_history(wire::QueueOptions::max_messages))
+        }
+        "max_bytes" => {
+            drops_oldest && (is_too_large || lowers_history(wire::QueueOptions::max_bytes))
+        }
         "on_full" => drops_oldest && (has_too_many || is_too_large),
         "max_age_ms" => is_stream && pruned.max_age_ms() > 0,
         "group_expiry_ms" => pruned.group_expiry_ms() > 0,
@@ -327,7 +347,7 @@ fn undeclared_in_schedule(
             "hex" => "body",
             key => key,
         };
-        !wanted.has_key(name) && !recorded.contains(&Setting::of_schedule(&wanted.name, name))
+        !wanted.has_key(name) && !record::has_schedule_key(recorded, &wanted.name, name)
     };
     let unnamed = toml_keys::of_new_schedule(found, None).into_iter().filter(is_made_by_hand);
     let shown = |(key, value): (String, Value)| match key.as_str() {
