@@ -72,6 +72,18 @@ fn bodies_of_every_version_keep_their_values_and_properties() {
 }
 
 #[test]
+fn a_body_with_a_field_that_the_target_reserves_is_refused() {
+    let broker = Broker::start(&[]);
+    register(&broker, "old", FIRST);
+    run(&broker, &format!("publish old {PAYMENT}"));
+    let reserved = FIRST.replace("optional int64 cents = 3;", "reserved 3; reserved 'cents';");
+    register(&broker, "new", &reserved);
+
+    let refused = expect_exit(&load(&broker, "new", dump(&broker, "old").0), 1);
+    contains_all(&refused, &["cents", "no such field", "nothing was loaded"]);
+}
+
+#[test]
 fn dead_letters_are_decoded_only_with_the_version_that_accepted_them() {
     let broker = Broker::start(&[]);
     run(&broker, "queue create failed");

@@ -45,7 +45,8 @@ impl Target {
             .await
             .map_err(|error| broker::failure(error, Some(queue)))?;
         let encoder = match &schema {
-            Some(schema) => JsonContract::of(schema),
+            // A reserved key is refused too, because its value would be lost.
+            Some(schema) => JsonContract::new(&schema.descriptor_set, &schema.version.message_type),
             None => Err(format!("queue {queue} has no contract that this token can read")),
         };
         let active = schema.and_then(|schema| {
