@@ -24,7 +24,7 @@ pub(crate) struct CompactArgs {
     /// The broker's data directory; the broker must be stopped
     #[arg(long, value_name = "DIR", default_value = "./qwerq-data", env = "QWERQ_DATA_DIR")]
     data_dir: PathBuf,
-    /// Print one JSON object: bytes_before, bytes_after, format, needs
+    /// Print one JSON object: bytes_before, bytes_after, format
     #[arg(long)]
     json: bool,
 }
@@ -50,12 +50,10 @@ pub(crate) fn run(args: &CompactArgs) -> Result<(), Failure> {
 }
 
 fn json_of(&Compacted { bytes_before, bytes_after, format }: &Compacted) -> Value {
-    let needs = Vec::from_iter(format.map(|format| json!({"format": format, "what": "all data"})));
     json!({
         "bytes_before": bytes_before,
         "bytes_after": bytes_after,
         "format": format,
-        "needs": needs,
     })
 }
 

@@ -40,7 +40,8 @@ pub struct Line {
     pub permit: ReadAheadPermit,
 }
 
-/// A line's share of the read-ahead memory budget, released on drop.
+/// A line's share of the read-ahead memory budget, released on drop. The default is no share.
+#[derive(Default)]
 pub struct ReadAheadPermit {
     _bytes: Option<OwnedSemaphorePermit>,
 }
