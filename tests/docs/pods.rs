@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::io::Write;
 use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
@@ -157,6 +158,18 @@ impl Pods {
     pub(crate) fn exec(&self, arguments: &[&str]) -> Output {
         let (ordinal, (_, address)) = self.running.first_key_value().expect("a pod runs");
         self.broker(*ordinal, address, Some(arguments)).finish()
+    }
+
+    /// `kubectl exec -i POD -- qwer-q ...` in the first pod.
+    pub(crate) fn exec_with_stdin(&self, arguments: &[&str], input: &str) -> Output {
+        let (ordinal, (_, address)) = self.running.first_key_value().expect("a pod runs");
+        let mut command = self.broker(*ordinal, address, Some(arguments));
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut child = command.spawn().expect("unshare starts");
+
+        let stdin = child.stdin.take();
+        stdin.expect("stdin is piped").write_all(input.as_bytes()).expect("the input is read");
+        child.finish()
     }
 
     /// Runs the containers of a job's pod one after the other, until one fails. Returns the output
@@ -319,6 +332,7 @@ impl Pods {
         let secret = volume.and_then(|volume| volume.get("secret"));
         let folder = self.path(&match volume {
             Some(_) if secret.is_some() => format!("mounted/{pod}"),
+            Some(volume) if volume.get("emptyDir").is_some() => format!("empty/{pod}"),
             Some(volume) => {
                 format!("claims/{}", text(&volume["persistentVolumeClaim"]["claimName"]))
             }

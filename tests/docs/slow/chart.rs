@@ -191,6 +191,18 @@ fn helm_accepts_the_chart_and_kubernetes_knows_each_field() {
 }
 
 #[test]
+fn a_pod_can_load_a_piped_dump() {
+    let Some(chart) = Chart::new() else { return };
+    let Some(mut pods) = chart.install("mq", &json!({})) else { return };
+    start_all(&mut pods);
+    publish(&pods);
+
+    let dump = succeeded(&pods.exec(&["queue", "dump", "orders"]));
+    succeeded(&pods.exec_with_stdin(&["queue", "load", "copy"], &dump));
+    contains_all(&succeeded(&pods.exec(&["peek", "copy"])), &["paid"]);
+}
+
+#[test]
 fn the_relay_moves_rows_to_the_broker_of_its_release() {
     let (Some(chart), Some(postgres)) = (Chart::new(), Postgres::start()) else { return };
     let relay = json!({

@@ -117,17 +117,21 @@ spec:
             {{- include "qwer-q.containerSecurity" . | nindent 12 }}
           volumeMounts:
             - { name: data, mountPath: /data }
+            # `queue load` copies a piped dump to a temporary file, and the root file system is read-only.
+            - { name: tmp, mountPath: /tmp }
             {{- if .Values.tlsSecret }}
             - { name: tls, mountPath: /tls, readOnly: true }
             {{- end }}
-      {{- if .Values.tlsSecret }}
       volumes:
+        - name: tmp
+          emptyDir: {}
+        {{- if .Values.tlsSecret }}
         - name: tls
           secret:
             secretName: {{ quote .Values.tlsSecret }}
             # The files belong to root and to fsGroup.
             defaultMode: 0440
-      {{- end }}
+        {{- end }}
   volumeClaimTemplates:
     - metadata:
         name: data
