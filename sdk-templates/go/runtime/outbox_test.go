@@ -46,6 +46,7 @@ func TestWhatABrokerOrPostgreSQLWouldRefuseIsRefusedBeforeTheInsert(t *testing.T
 		"takes no parts":        {Parts(2)},
 		"priority is 10":        {Priority(10)},
 		"1026 bytes":            {OrderingKey(strings.Repeat("é", 513))},
+		"key is empty":          {IdempotencyKey("")},
 		"key has the character": {IdempotencyKey("a\x00")},
 		"not UTF-8":             {AddHeader("a", "\xff")},
 		"the broker's":          {AddHeader("qwerq-x", "")},

@@ -20,6 +20,7 @@ type publishOptions struct {
 	headers        Headers
 	orderingKey    string
 	idempotencyKey string
+	hasEmptyKey    bool // IdempotencyKey was called with "".
 	delay          *time.Duration
 	deliverAt      time.Time
 	ttl            *time.Duration
@@ -38,6 +39,9 @@ type publishOptions struct {
 
 // check rejects options that are invalid on every broker or cannot be encoded losslessly.
 func (o *publishOptions) check() error {
+	if o.hasEmptyKey {
+		return Fail(ErrInvalidArgument, "the idempotency key is empty, so it would not deduplicate; set a key, or leave the option out")
+	}
 	if o.priority != nil && (*o.priority < 0 || *o.priority > priorityMax) {
 		advice := fmt.Sprintf("use a whole number from 0 to %d, where %[1]d goes first", priorityMax)
 		return Fail(ErrInvalidArgument, fmt.Sprintf("the priority is %d; %s", *o.priority, advice))
@@ -95,9 +99,9 @@ func OrderingKey(key string) PublishOption {
 // after a disconnect.
 //
 // In a batch, the first message uses key, and the others use key#1, key#2 and so on. A key that is
-// not valid UTF-8, such as a hash, is hex-encoded.
+// not valid UTF-8, such as a hash, is hex-encoded. An empty key is refused.
 func IdempotencyKey(key string) PublishOption {
-	return func(o *publishOptions) { o.idempotencyKey = key }
+	return func(o *publishOptions) { o.idempotencyKey, o.hasEmptyKey = key, key == "" }
 }
 
 // Each sets per-message options in a batch. The function receives each message's zero-based index.

@@ -230,6 +230,20 @@ func TestAfterALossOnlyWhatHasAKeyIsSentAgain(t *testing.T) {
 	}
 }
 
+func TestAnEmptyIdempotencyKeyIsRefused(t *testing.T) {
+	c, _ := newScripted(t).dial()
+	empty := IdempotencyKey("")
+	_, published := c.Publish(ctx, "orders", nil, empty)
+	_, submitted := c.Submit(ctx, "orders", nil, empty)
+	_, ofBatch := c.Publish(ctx, "orders", nil, optionsOf([]PublishOption{empty}, 1)...)
+	_, ofParts := c.PublishParts(ctx, "pages", []Outgoing{{}}, c.AfterParts("reports", nil, "may", time.Hour, empty))
+	for _, err := range []error{published, submitted, ofBatch, ofParts} {
+		if !errors.Is(err, ErrInvalidArgument) {
+			t.Error(err)
+		}
+	}
+}
+
 func TestWhatNoFrameCarriesIsRefusedHere(t *testing.T) {
 	b := newScripted(t)
 	b.ack.MaxFrameBytes = 128 << 10

@@ -221,8 +221,11 @@ func (p *player) log() string {
 
 func (s *suiteStep) options() []qwerq.PublishOption {
 	options := []qwerq.PublishOption{
-		qwerq.IdempotencyKey(s.Key), qwerq.UniqueKey(s.UniqueKey), qwerq.DelayKey(s.DelayKey),
+		qwerq.UniqueKey(s.UniqueKey), qwerq.DelayKey(s.DelayKey),
 		qwerq.OrderingKey(s.OrderingKey), qwerq.Lane(s.Lane),
+	}
+	if s.Key != "" {
+		options = append(options, qwerq.IdempotencyKey(s.Key))
 	}
 	if s.Priority != nil {
 		options = append(options, qwerq.Priority(*s.Priority))

@@ -40,6 +40,7 @@ fn a_row_that_the_broker_or_postgresql_would_refuse_fails_before_the_insert() {
         (options().priority(10), "priority is 10"),
         (options().ordering_key("é".repeat(513)), "1026 bytes"),
         (options().idempotency_key("a\0"), "U+0000"),
+        (options().idempotency_key(""), "key is empty"),
         (options().header("qwerq-x", ""), "the broker's"),
         (options().header("a", "").header("a", ""), "given twice"),
         (options().header("a", "\0"), "U+0000"),

@@ -488,3 +488,23 @@ async fn a_publish_that_was_given_up_after_it_was_written_may_be_stored_and_is_n
     peer.publish_ack(id, 0, 1).await;
     next.await.unwrap();
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_empty_idempotency_key_is_refused() {
+    let (client, mut peer, _broker) = connected().await;
+    let publisher = client.publisher("q");
+    let empty = || message("m").idempotency_key("");
+    let for_all = PublishOptions::new().idempotency_key("");
+    let batch =
+        publisher.publish_all_with([message("a"), message("b")], for_all).await.unwrap_err();
+
+    let mut errors: Vec<_> = batch.results().iter().map(|it| it.clone().unwrap_err()).collect();
+    errors.push(publisher.publish(empty()).await.unwrap_err());
+    errors.push(publisher.publish_atomic([empty()]).await.unwrap_err());
+    for error in errors {
+        assert!(error.to_string().contains("idempotency key is empty"), "{error}");
+    }
+
+    let _next = client.submit("q", message("next")).await.unwrap();
+    assert_eq!(payloads(&peer.publish().await.1), ["next"]);
+}

@@ -5,7 +5,7 @@ import type { DescMessage, MessageInitShape, MessageShape } from "@bufbuild/prot
 import type { Arrival } from "./delivery_decoder.js";
 import { DeadLetter } from "./dead_letters.js";
 import { StoredMessage, raw } from "./delivery.js";
-import type { Fields } from "./encode.js";
+import { type Fields, checkFieldNames } from "./encode.js";
 import type { Log } from "./log.js";
 import * as Opcode from "./opcode.js";
 import { type StartAt, wireStartAt } from "./subscription.js";
@@ -68,7 +68,10 @@ export class Admin {
 
   /** @internal */
   constructor(ask: Ask, log?: Log) {
-    this.#ask = ask;
+    this.#ask = async (opcode, schema, message, expect, reply, safe) => {
+      checkFieldNames(schema, message);
+      return ask(opcode, schema, message, expect, reply, safe);
+    };
     this.#log = log;
   }
 

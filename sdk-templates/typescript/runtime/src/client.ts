@@ -319,16 +319,6 @@ export class Client implements AsyncDisposable {
     return watched(() => publishSet(this, { queue, contract: NO_CONTRACT, content: parts }, follower, options));
   }
 
-  /** @internal A worker from a 0.1.7 output checks it. */
-  get knowsDeadLetterHandlers(): boolean {
-    return true;
-  }
-
-  /** @internal A queue from a 0.1.7 output checks it. */
-  get knowsRequireSuccess(): boolean {
-    return true;
-  }
-
   /** Where the newest message with that id stands. A message that has ended is known while the queue keeps its record (`keep_finished`). */
   status(queue: string, id: string, options?: StatusOptions): Promise<Status<Uint8Array>>;
   /** @internal */

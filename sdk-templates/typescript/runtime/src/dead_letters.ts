@@ -3,7 +3,7 @@
 import type { Admin } from "./admin.js";
 import type { Arrival } from "./delivery_decoder.js";
 import { type Decode, StoredMessage } from "./delivery.js";
-import { type Fields, millis } from "./encode.js";
+import { type Fields, checkOptionNames, millis } from "./encode.js";
 import { parseId } from "./message_id.js";
 import type { DeadLettersSchema } from "./wire_pb.js";
 
@@ -62,8 +62,12 @@ export class DeadLetter<T> extends StoredMessage<T> {
   }
 }
 
+const FILTER_NAMES: Record<keyof DeadLetterFilter, true> = { group: true, id: true, reason: true, since: true, until: true };
+
 /** Converts a filter to the fields of a request. */
-export function choiceOf(queue: string, { group, id, reason, since, until }: DeadLetterFilter): Fields<typeof DeadLettersSchema> {
+export function choiceOf(queue: string, filter: DeadLetterFilter): Fields<typeof DeadLettersSchema> {
+  checkOptionNames("a filter of dead letters", filter, FILTER_NAMES);
+  const { group, id, reason, since, until } = filter;
   return {
     queue,
     group,

@@ -52,6 +52,19 @@ export function checkOptionNames(what: string, options: object, known: object): 
   }
 }
 
+/** Refuses a key that is set and is no field of the request, also in its nested messages. */
+export function checkFieldNames(schema: DescMessage, fields: object): void {
+  const names = [...schema.members.map((member) => member.localName), "$typeName", "$unknown"];
+  checkOptionNames(schema.name, fields, Object.fromEntries(names.map((name) => [name, true])));
+
+  for (const field of schema.fields) {
+    const value: unknown = Reflect.get(fields, field.localName);
+    if (field.fieldKind === "message" && typeof value === "object" && value !== null) {
+      checkFieldNames(field.message, value);
+    }
+  }
+}
+
 /** Refuses a time that is negative or no number. */
 export function checkMillis(name: string, ms: number | undefined): void {
   if (ms !== undefined && !(ms >= 0)) {

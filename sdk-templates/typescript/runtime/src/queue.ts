@@ -167,11 +167,6 @@ export class Queue<D extends DescMessage, Result = unknown> {
     return this.#client.consume(this.contract.queue, all, this.#fingerprint, this.#deliveryDecoder(all.reads));
   }
 
-  /** @internal A worker from a 0.1.7 output calls it. */
-  consumeDeadLetters(options: ConsumeOptions): Subscription<MessageShape<D>> {
-    return this.consume(options);
-  }
-
   /** Pulls up to `max` messages, waiting up to `waitMs` for the first one. */
   fetch(options: FetchOptions = {}): Promise<Delivery<MessageShape<D>>[]> {
     const all = { ...this.#reads(), ...options };

@@ -3,27 +3,35 @@
 import assert from "node:assert/strict";
 
 import type { DescMessage } from "@bufbuild/protobuf";
+import { create } from "@bufbuild/protobuf";
 import { StringValueSchema } from "@bufbuild/protobuf/wkt";
 
-import { type ImplementOptions, type Queue, connectClient, makeOutbox } from "../src/index.js";
+import { type ImplementOptions, type Queue, connectClient, makeOutbox, makeQueue } from "../src/index.js";
 import * as Opcode from "../src/opcode.js";
 import { TestBroker } from "../src/testing.js";
-import { QueueCreateSchema, QueueInfoSchema } from "../src/wire_pb.js";
+import { QueueCreateSchema, QueueInfoSchema, QueueOptionsSchema } from "../src/wire_pb.js";
 import { test } from "./support/patience.js";
 import { scene } from "./support/scene.js";
 
 const PAYLOAD = Uint8Array.of(1);
 
-test("a_programs_own_keys_in_queue_options_are_ignored", async (context) => {
+test("unknown_keys_in_admin_requests_are_refused", async (context) => {
   const { client, peer } = await scene(context);
-  const settings = { maxDeliveries: 3, groups: ["billing"], deadLetterQueue: "failed" };
+  const queue = makeQueue(client, StringValueSchema, { queue: "q", version: 0, fingerprint: "" });
+  const removed: object = { redriveScope: "stream" };
+  const misspelled: object = { queue: "q", grop: "billing" };
+  await assert.rejects(client.admin.createQueue("q", removed), /no option `redriveScope`; remove it/);
+  await assert.rejects(client.admin.updateQueue("q", removed), /no option `redriveScope`/);
+  await assert.rejects(client.admin.purgeDeadLetters(misspelled), /no option `grop`/);
+  await assert.rejects(client.admin.redrive({ letters: misspelled }), /no option `grop`/);
+  await assert.rejects(queue.redrive(removed), /no option `redriveScope`/);
+
   const answer = async (): Promise<void> => {
     const { id, message } = await peer.expect(Opcode.QueueCreate, QueueCreateSchema);
     assert.equal(message.options?.maxDeliveries, 3);
     peer.send(Opcode.QueueInfoResponse, QueueInfoSchema, {}, id);
   };
-
-  await Promise.all([client.admin.createQueue("q", settings), answer()]);
+  await Promise.all([client.admin.createQueue("q", create(QueueOptionsSchema, { maxDeliveries: 3 })), answer()]);
 });
 
 test("a_number_may_be_a_key_and_an_unknown_option_may_be_undefined", async () => {

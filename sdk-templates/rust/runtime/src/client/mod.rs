@@ -17,7 +17,6 @@ use crate::codec::wire_time::YEAR;
 use crate::connection;
 use crate::error::Error;
 use crate::hooks::HookList;
-use crate::message::flow_control::FlowOptions;
 use crate::message::{Message, Published};
 use crate::pending::batch::PublishQueue;
 use crate::pending::window::Window;
@@ -301,7 +300,7 @@ impl Client {
 
     /// Validates the options and the frame size. The broker enforces the queue's own size limit.
     pub(crate) fn check(&self, message: &Message) -> Result<(), Error> {
-        message.options.flow().map_or(Ok(()), FlowOptions::check)?;
+        message.options.check()?;
         let headers: usize =
             message.options.headers.iter().map(|(name, value)| name.len() + value.len() + 8).sum();
         self.check_frame(message.payload.len() + headers)

@@ -5,10 +5,10 @@ pub(crate) mod flow_control;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use qwerq_proto::wire;
 pub use qwerq_proto::wire::Durability;
+use qwerq_proto::{ErrorCode, wire};
 
-use crate::error::Refusal;
+use crate::error::{Error, Refusal};
 use crate::id::MessageId;
 use crate::message::flow_control::FlowOptions;
 
@@ -335,7 +335,17 @@ impl PublishOptions {
         self.flow.get_or_insert_default()
     }
 
-    /// Sets the idempotency key.
+    /// Refuses options that are invalid on every broker.
+    pub(crate) fn check(&self) -> Result<(), Error> {
+        if self.idempotency_key.as_deref() == Some("") {
+            let text = "the idempotency key is empty, so it would not deduplicate; set a key, or \
+                leave the option out";
+            return Err(Error::local(ErrorCode::InvalidArgument, text));
+        }
+        self.flow().map_or(Ok(()), FlowOptions::check)
+    }
+
+    /// Sets the idempotency key. A publish with an empty key is refused.
     #[must_use]
     pub fn idempotency_key(mut self, key: impl Into<String>) -> PublishOptions {
         self.idempotency_key = Some(key.into());

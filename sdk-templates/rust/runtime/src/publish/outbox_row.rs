@@ -66,7 +66,7 @@ pub(crate) fn check_storable(options: &PublishOptions) -> Result<(), Error> {
 fn stored_options(options: &PublishOptions) -> Result<String, Error> {
     let flow = options.flow().cloned().unwrap_or_default();
     check_storable(options)?;
-    flow.check()?;
+    options.check()?;
     let is_set = |key: Option<&str>| key.is_some_and(|key| !key.is_empty());
     let has_delay_key = is_set(flow.delay_key.as_deref());
     if options.delay.is_some() && options.deliver_at.is_some() {

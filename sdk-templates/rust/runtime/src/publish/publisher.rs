@@ -353,7 +353,7 @@ impl Publisher {
         let mut wrong = None;
         let messages = messages.into_iter().map(|mut message| {
             if wrong.is_none() {
-                let error = message.options.flow().and_then(|flow| flow.check().err());
+                let error = message.options.check().err();
                 let error = error.or_else(|| self.check_rules(&message).err());
                 wrong = error.map(|error| (ends.len(), error));
             }
