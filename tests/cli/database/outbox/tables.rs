@@ -45,6 +45,17 @@ fn old_tables_are_refused_and_their_migration_keeps_all_rows() {
 }
 
 #[test]
+fn tables_of_0_1_7_need_no_migration() {
+    let Some(fixture) = Fixture::new() else { return };
+    fixture.postgres.sql("alter table qwerq_outbox add bytes integer default 0");
+    fixture.insert("a", &["1", "2"]);
+
+    let relay = fixture.relay();
+    fixture.until_outbox_has(&relay, 0);
+    assert_eq!(fixture.texts("a"), ["1", "2"]);
+}
+
+#[test]
 fn a_wrong_column_or_missing_primary_key_is_reported_at_startup() {
     let Some(fixture) = Fixture::new() else { return };
     for (change, expected) in [
