@@ -244,7 +244,7 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         flag: Some("max-bytes"),
         kind: ValueKind::Size,
         default: "1GiB",
-        sentence: "Maximum total size of the messages in the queue.",
+        sentence: "Maximum total size of the messages in the queue, or 0 for no limit.",
         field: Field::U64(|options| &mut options.max_bytes),
         scope: Scope::Queue,
     },
