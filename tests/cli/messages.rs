@@ -52,27 +52,15 @@ fn an_import_with_one_idempotency_key_stores_each_line_once() {
             import("k", "a\r\nb\r\nc\r\nd"),
             "published 4 messages, 3 of them known by the idempotency key\n"
         );
-        assert_eq!(
-            import("k", "new\na\nb\na\nc\n"),
-            "published 5 messages, 3 of them known by the idempotency key\n"
-        );
+        // The clients use the same keys for a batch.
+        let third = run_ok(&broker, &["publish", queue, "c", "--idempotency-key", "k#2"]);
+        contains_all(&third, &["was published before (position 2"]);
         for _ in 0..2 {
             assert_eq!(import("", "x\ny\n"), "published 2 messages\n");
         }
         let stored = texts(&json_lines(&broker, &["peek", queue]));
-        assert_eq!(stored, ["a", "b", "c", "d", "new", "a", "x", "y", "x", "y"]);
+        assert_eq!(stored, ["a", "b", "c", "d", "x", "y", "x", "y"]);
     }
-}
-
-#[test]
-fn a_single_line_gets_the_idempotency_key_itself() {
-    let broker = Broker::start(&[]);
-    run_ok(&broker, &["publish", "q", "first", "--idempotency-key", "k"]);
-    for flags in [&[][..], &["--atomic"]] {
-        let args = [&["publish", "q", "--idempotency-key", "k"], flags].concat();
-        contains_all(&stdout(&with_stdin(&broker, &args, "changed\n")), &["the idempotency key"]);
-    }
-    assert_eq!(texts(&json_lines(&broker, &["peek", "q"])), ["first"]);
 }
 
 #[test]

@@ -6,7 +6,6 @@
 
 mod call_queue;
 mod envelopes;
-mod keyed_lines;
 mod receipt;
 mod refusals;
 mod relations;
@@ -21,7 +20,7 @@ use qwerq::{
     Client, ConnectionState, Error, ErrorCode, Message, PublishOptions, Published, Publisher,
     Receipt, Reconnect,
 };
-use qwerq_proto::{MAX_FRAME_BYTES, PUBLISH_ITEMS_MAX, duration, size};
+use qwerq_proto::{MAX_FRAME_BYTES, PUBLISH_ITEMS_MAX, duration, numbered_key, size};
 use tokio::sync::mpsc;
 
 use crate::broker::contract::JsonContract;
@@ -37,7 +36,6 @@ use crate::input::text;
 use crate::input::time;
 use crate::output::{self, Output, progress};
 use envelopes::{Detector, Guard, Kind};
-use keyed_lines::KeyedLines;
 use receipt::{Tally, words};
 use refusals::{Ranges, Refusals};
 use relations::RelationArgs;
@@ -97,8 +95,8 @@ pub(crate) struct PublishArgs {
     #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = parse_priority)]
     priority: Option<u8>,
     /// Idempotency key. If the queue has had a message with this key within its dedup window, the
-    /// message is not stored again. If stdin has several messages, each gets a key made of KEY and its
-    /// text, so a repeated import adds only the new and changed lines
+    /// message is not stored again. Messages from stdin get KEY, KEY#1, KEY#2 and so on, so the same
+    /// input can be repeated. Other input, such as a restarted pipe, needs a new key
     #[arg(long, value_name = "KEY")]
     idempotency_key: Option<String>,
     /// Deliver after this time
@@ -133,16 +131,6 @@ pub(crate) struct PublishArgs {
 impl PublishArgs {
     fn known_by(&self) -> &'static str {
         self.relations.known_by(self.idempotency_key.is_some())
-    }
-
-    /// Returns the idempotency key, unless it is empty.
-    fn idempotency_key(&self) -> Option<&str> {
-        self.idempotency_key.as_deref().filter(|key| !key.is_empty())
-    }
-
-    fn read_stdin(&self, encoder: &Encoder) -> KeyedLines<'_> {
-        let lines = reading::texts(io::stdin(), encoder.form(), encoder.bytes_max());
-        KeyedLines::new(lines, self.idempotency_key(), self.relations.is_part())
     }
 }
 
@@ -220,7 +208,7 @@ async fn publish(args: PublishArgs) -> Result<(), Failure> {
 async fn publish_one(client: &Client, args: &PublishArgs, payload: Vec<u8>) -> Result<(), Failure> {
     let published = client
         .publisher(&args.target.queue)
-        .publish(message(args, payload, 0, args.idempotency_key().map(str::to_owned)))
+        .publish(message(args, payload, 0))
         .await
         .map_err(|error| broker::failure(error, Some(&args.target.queue)))?;
     let mut output = Output::stdout();
@@ -254,7 +242,8 @@ async fn publish_lines(client: &Client, args: &PublishArgs) -> Result<(), Failur
     if io::stdin().is_terminal() {
         output::note("note: each line is a message; Ctrl-D ends the input");
     }
-    let sending = send_lines(args.read_stdin(&encoder), attempt_sender, &encoder, &publisher, args);
+    let lines = reading::texts(io::stdin(), encoder.form(), encoder.bytes_max());
+    let sending = send_lines(lines, attempt_sender, &encoder, &publisher, args);
     let mut reporting = std::pin::pin!(report_attempts(attempts, client, args));
     // If reporting stops early, do not wait for the next line of input.
     tokio::select! {
@@ -282,7 +271,7 @@ enum Submitted {
 }
 
 async fn send_lines(
-    mut lines: KeyedLines<'_>,
+    mut lines: mpsc::Receiver<Line>,
     attempts: mpsc::Sender<Attempt>,
     encoder: &Encoder,
     publisher: &Publisher,
@@ -290,17 +279,17 @@ async fn send_lines(
 ) {
     let mut index = 0_u64;
     let mut detector = Detector::default();
-    while let Some((Line { number, text, permit }, key)) = lines.next().await {
+    while let Some(Line { number, text, permit }) = lines.recv().await {
         let (payload, kind) = encoder.line(text, &mut detector);
         let submitted = match payload {
             Ok(payload) => publisher
-                .submit(message(args, payload, index, key))
+                .submit(message(args, payload, index))
                 .await
                 .map_or_else(Submitted::Refused, Submitted::Sent),
             Err(failure) => Submitted::Invalid(failure),
         };
-        // A refused line still uses up its index, so that the part indexes stay the same once that
-        // line is corrected.
+        // A refused line still uses up its index, so that the idempotency keys and part indexes stay
+        // the same once that line is corrected.
         index += 1;
         if attempts.send(Attempt { line: number, kind, submitted, permit }).await.is_err() {
             // Reporting stopped early, so stop publishing.
@@ -477,14 +466,14 @@ impl Unknown {
 /// match the contract.
 async fn publish_all_or_none(client: &Client, args: &PublishArgs) -> Result<(), Failure> {
     let encoder = Encoder::fetch(client, &args.target.queue).await?;
-    let mut lines = args.read_stdin(&encoder);
+    let mut lines = reading::texts(io::stdin(), encoder.form(), encoder.bytes_max());
     let mut places = Vec::new();
     let mut messages = Vec::new();
     let mut refusals = Refusals::new(1);
     let mut bytes = 0;
     let mut detector = Detector::default();
     let mut guard = Guard::default();
-    while let Some((Line { number, text, .. }, key)) = lines.next().await {
+    while let Some(Line { number, text, .. }) = lines.recv().await {
         let (payload, kind) = encoder.line(text, &mut detector);
         match payload {
             Ok(payload) => {
@@ -513,7 +502,7 @@ async fn publish_all_or_none(client: &Client, args: &PublishArgs) -> Result<(), 
                 }
 
                 places.push(number);
-                messages.push(message(args, payload, messages.len() as u64, key));
+                messages.push(message(args, payload, messages.len() as u64));
             }
             Err(failure) => {
                 if let Some(report) = refusals.add(number, &failure) {
@@ -641,16 +630,13 @@ impl Encoder {
 }
 
 /// Builds the message at `index` in the input.
-fn message(
-    args: &PublishArgs,
-    payload: Vec<u8>,
-    index: u64,
-    idempotency_key: Option<String>,
-) -> Message {
+fn message(args: &PublishArgs, payload: Vec<u8>, index: u64) -> Message {
+    // The client refuses an empty key, which the command treats as no key.
+    let idempotency_key = args.idempotency_key.as_deref().filter(|key| !key.is_empty());
     let mut options = PublishOptions {
         headers: args.headers.iter().map(|(name, value)| (name, value)).collect(),
         ordering_key: args.key.clone(),
-        idempotency_key,
+        idempotency_key: idempotency_key.map(|key| numbered_key(key, index)),
         delay: args.delay,
         deliver_at: args.deliver_at,
         ttl: args.ttl,

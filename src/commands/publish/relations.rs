@@ -40,12 +40,8 @@ pub(super) struct RelationArgs {
 
 impl RelationArgs {
     /// Returns whether `--part-of` is set without `--part`.
-    pub(super) fn is_part(&self) -> bool {
-        self.part_of.is_some()
-    }
-
     pub(super) fn lacks_index(&self) -> bool {
-        self.is_part() && self.part.is_none()
+        self.part_of.is_some() && self.part.is_none()
     }
 
     /// Names the keys that can mark a publish as a duplicate.

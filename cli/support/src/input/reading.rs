@@ -40,8 +40,7 @@ pub struct Line {
     pub permit: ReadAheadPermit,
 }
 
-/// A line's share of the read-ahead memory budget, released on drop. The default is no share.
-#[derive(Default)]
+/// A line's share of the read-ahead memory budget, released on drop.
 pub struct ReadAheadPermit {
     _bytes: Option<OwnedSemaphorePermit>,
 }
