@@ -76,7 +76,7 @@ fn second_schedule(
 ) -> Option<(Conflict, String)> {
     plan.schedules(Action::Create).find_map(|change| {
         let (former, name) = kept.iter().find(|(_, name)| **name == change.name)?;
-        // Once its queue exists, the file no longer resembles the former one.
+        // Once its queue exists, the file may no longer resemble the former one.
         let places = vec![change.place.clone()];
         let conflict = if history.has_similar() { Conflict::Whole } else { Conflict::At(places) };
         Some((conflict, format!("schedule {name} still exists on {former}")))

@@ -87,6 +87,11 @@ pub(super) fn schedules(settings: &Settings) -> impl Iterator<Item = &String> {
         .filter_map(|it| if let Setting::Schedule(name) = it { Some(name) } else { None })
 }
 
+/// Returns the keys of all schedules among the settings.
+pub(super) fn schedule_keys(settings: &Settings) -> impl Iterator<Item = &Setting> {
+    settings.iter().filter(|it| matches!(it, Setting::ScheduleKey { .. }))
+}
+
 /// Whether the settings have this key of a schedule, with any value.
 pub(super) fn has_schedule_key(settings: &Settings, schedule: &str, key: &str) -> bool {
     let (schedule, key) = (schedule.to_owned(), key.to_owned());
@@ -165,6 +170,7 @@ pub(super) struct Record {
     /// The id that all records of one file share.
     pub(super) file: String,
     /// The name of the file at its last run, without the folder, which differs between checkouts.
+    /// Empty if only `serve --apply` has declared the table.
     pub(super) file_name: String,
     /// The number of the file's last run that changed this table, or 0 if none did.
     pub(super) run: u64,

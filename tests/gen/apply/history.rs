@@ -386,6 +386,26 @@ fn a_paused_schedule_or_its_queue_is_not_renamed_without_force() {
 }
 
 #[test]
+fn a_paused_schedule_stops_only_a_new_schedule_with_its_times() {
+    let schedule = |name: &str, hour: u8| {
+        let timing = format!("cron = '0  {hour} * * *'");
+        NIGHTLY.replace("nightly", name).replace("every = '1d'", &timing)
+    };
+    let broker = Broker::start(&[]);
+    let first = orders(&schedule("daily", 3));
+    apply(&broker, &first, &[]);
+    apply(&broker, &orders(&schedule("faulty", 4)), &[]);
+    run_ok(&broker, &words("schedule pause faulty -q orders"));
+
+    let renamed = orders(&(schedule("daily", 3) + &schedule("late", 4)));
+    let refusal = exits_with(1, &broker, &renamed, &["apply"]);
+    contains_all(&refusal, &["the new schedule late would run [pause-lost]"]);
+
+    apply(&broker, &first, &[]);
+    assert!(has_schedule(&broker, "daily of orders") && !has_schedule(&broker, "faulty of orders"));
+}
+
+#[test]
 fn a_renamed_stream_group_may_not_start_in_its_history() {
     let broker = Broker::start(&[]);
     let first = orders(&format!("mode = 'stream'\n{BILLING}"));

@@ -108,15 +108,17 @@ fn a_queue_that_returns_without_its_option_loses_it() {
 #[test]
 fn the_second_repository_of_a_team_needs_no_force() {
     let refunds = BILLING.replace("billing", "refunds");
+    let other_body = NIGHTLY.replace("'a'", "'b'");
+    let other_times = NIGHTLY.replace("1d", "2d");
     let pairs = [
-        [typed("payouts"), queue("cleanup", "shop.v1.Customer")],
-        [typed("payouts") + BILLING, typed("cleanup") + &refunds],
-        [untyped("payouts", "max_deliveries = 4"), untyped("cleanup", "")],
+        [typed("payouts") + NIGHTLY, queue("cleanup", "shop.v1.Customer") + NIGHTLY],
+        [typed("payouts") + BILLING + NIGHTLY, typed("cleanup") + &refunds + &other_body],
+        [untyped("payouts", "max_deliveries = 4") + NIGHTLY, untyped("cleanup", "") + &other_times],
     ];
     for pair in pairs {
         let broker = Broker::start(&[]);
         for table in pair.iter().cycle().take(4) {
-            apply(&broker, &shop(&[OWNER, table, NIGHTLY].concat()), &[]);
+            apply(&broker, &shop(&[OWNER, table].concat()), &[]);
         }
         assert_eq!(schedules(&broker), ["nightly of cleanup", "nightly of payouts"]);
     }
@@ -148,10 +150,62 @@ fn a_similar_file_that_was_forced_once_leaves_the_first_one_alone() {
     contains_all(&exits_with(1, &broker, &file("us", ""), &["apply"]), &["1 waiting in eu"]);
     apply(&broker, &file("us", ""), &["--force", "eu"]);
 
-    for name in ["eu", "us", "eu"] {
-        apply(&broker, &file(name, NIGHTLY), &[]);
+    let daily = NIGHTLY.replace("nightly", "daily");
+    for (name, schedule) in [("eu", NIGHTLY), ("us", &daily), ("eu", NIGHTLY)] {
+        apply(&broker, &file(name, schedule), &[]);
     }
-    assert_eq!(schedules(&broker), ["nightly of eu", "nightly of us"]);
+    assert_eq!(schedules(&broker), ["daily of us", "nightly of eu"]);
+}
+
+#[test]
+fn the_rollback_of_a_renamed_queue_does_not_run_its_schedule_twice() {
+    for has_second_queue in [false, true] {
+        let broker = Broker::start(&[]);
+        let file = |name: &str| {
+            let second = has_second_queue.then(|| typed(&format!("{name}-log")));
+            let first = untyped(name, "rate = '5/s'") + NIGHTLY;
+            shop(&[OWNER, &first, &second.unwrap_or_default()].concat())
+        };
+        apply(&broker, &file("pay"), &[]);
+
+        for (from, to) in [("pay", "payouts"), ("payouts", "pay")] {
+            let remedy = format!("schedule delete nightly -q {from}");
+            let refusal = exits_with(1, &broker, &file(to), &["apply"]);
+            contains_all(&refusal, &["[similar-file]", &remedy]);
+            assert_eq!(schedules(&broker), [format!("nightly of {from}")]);
+
+            run_ok(&broker, &words(&remedy));
+            apply(&broker, &file(to), &[]);
+            assert_eq!(schedules(&broker), [format!("nightly of {to}")]);
+        }
+    }
+}
+
+#[test]
+fn a_queue_that_is_renamed_and_edited_does_not_run_its_schedule_twice() {
+    let pairs = [
+        [untyped("pay", "rate = '5/s'"), untyped("payouts", "rate = '6/s'")],
+        [typed("pay"), typed("payouts") + BILLING],
+    ];
+    for pair in pairs {
+        let broker = Broker::start(&[]);
+        let [before, after] = pair.map(|table| shop(&[OWNER, &table, NIGHTLY].concat()));
+        apply(&broker, &before, &[]);
+        contains_all(&exits_with(1, &broker, &after, &["apply"]), &["[similar-file]"]);
+        assert_eq!(schedules(&broker), ["nightly of pay"]);
+    }
+}
+
+#[test]
+fn the_name_of_the_file_of_serve_apply_does_not_stop_a_removal() {
+    let project = shop(&typed("mail"));
+    project.write("mounted.toml", &(typed("mail") + NIGHTLY));
+    let path = project.path("mounted.toml").display().to_string();
+    let broker = Broker::start(&["--apply", &path]);
+    assert_eq!(schedules(&broker), ["nightly of mail"]);
+
+    apply(&broker, &project, &[]);
+    assert!(schedules(&broker).is_empty());
 }
 
 #[test]

@@ -1,9 +1,13 @@
 //! Finds the paused schedules that a rename would set running: a new schedule starts unpaused.
+//! A new schedule with other times is a replacement, and may run.
+
+use qwerq_proto::wire;
 
 use super::Check;
 use super::harm::{Cause, Harm, Origin};
 use crate::commands::apply::history::Departure;
 use crate::commands::apply::plan::{Action, Change, Plan};
+use crate::commands::apply::steps::Step;
 
 impl Check<'_> {
     /// `plans` starts with those of the file's queues.
@@ -11,26 +15,30 @@ impl Check<'_> {
         let own = &plans[..self.queues.len()];
         let mut harms = Vec::new();
         for plan in own {
-            let Some(new) = plan.schedules(Action::Create).next() else { continue };
-            let deleted = plan.schedules(Action::Delete);
-            harms.extend(deleted.filter_map(|old| self.pause_harm(&plan.queue, &old.name, new)));
+            for old in plan.schedules(Action::Delete) {
+                harms.extend(self.pause_harm(&plan.queue, &old.name, created(plan)));
+            }
         }
 
         // The schedules of a renamed queue reappear under their own names.
         for departure in departures {
             for name in &departure.schedules {
-                let mut created = own.iter().flat_map(|plan| plan.schedules(Action::Create));
-                let new = created.find(|new| new.name == *name);
-                harms.extend(new.and_then(|new| self.pause_harm(&departure.queue, name, new)));
+                let namesakes = own.iter().flat_map(created).filter(|(new, _)| new.name == *name);
+                harms.extend(self.pause_harm(&departure.queue, name, namesakes));
             }
         }
         harms
     }
 
-    fn pause_harm(&self, queue: &str, name: &str, new: &Change) -> Option<Harm> {
-        if !self.found.any(queue)?.schedules.get(name)?.is_paused {
-            return None;
-        }
+    fn pause_harm<'a>(
+        &self,
+        queue: &str,
+        name: &str,
+        mut candidates: impl Iterator<Item = (&'a Change, &'a wire::ScheduleSet)>,
+    ) -> Option<Harm> {
+        let old = &self.found.any(queue)?.schedules.get(name).filter(|it| it.is_paused)?.set;
+        let (new, _) =
+            candidates.find(|(_, set)| set.cron == old.cron && set.every_ms == old.every_ms)?;
 
         let cause = Cause {
             rule: "pause-lost".to_owned(),
@@ -48,4 +56,13 @@ impl Check<'_> {
         harm.schedules.push(name.to_owned());
         Some(harm)
     }
+}
+
+/// Returns the new schedules of a plan, each with the request that creates it.
+fn created(plan: &Plan) -> impl Iterator<Item = (&Change, &wire::ScheduleSet)> {
+    plan.steps.iter().filter_map(|(_, step)| {
+        let Step::CreateSchedule(set) = step else { return None };
+        let change = plan.schedules(Action::Create).find(|change| change.name == set.name)?;
+        Some((change, &**set))
+    })
 }

@@ -39,7 +39,7 @@ pub(super) struct History<'a> {
     records: Records,
     /// The main records that the file's tables take over from another file of their declarer.
     inherited: Records,
-    /// The records of the files that this one resembles, if it continues none.
+    /// The records of the files that this one resembles, but does not continue.
     similar: Records,
     /// The records of the owner's other files, by id.
     others: BTreeMap<String, Records>,
@@ -83,8 +83,12 @@ impl<'a> History<'a> {
             .max();
         let undone = || files.iter().find(|(_, records)| before(records) == digest);
         let known = closest.map(|(.., file)| file).or_else(|| undone().map(|(file, _)| file));
-        let is_renamed = |it: &Records| recognition::is_renamed(it, &tables, &dead, found, owner);
-        let renamed = files.values().filter(|records| known.is_none() && is_renamed(records));
+        let is_similar = |records: &Records| {
+            known.is_none() && recognition::is_renamed(records, &tables, &dead, found, owner)
+                || recognition::repeats_schedule(records, &tables, &dead, found, owner)
+        };
+        let others = files.iter().filter(|(file, _)| known != Some(*file));
+        let renamed = others.map(|(_, records)| records).filter(|records| is_similar(records));
         let similar = renamed.flat_map(Records::clone).collect();
 
         // Two first runs of one file must choose the same id.
@@ -115,7 +119,7 @@ impl<'a> History<'a> {
         }
     }
 
-    /// Whether the file continues no recorded one, but resembles one.
+    /// Whether the file resembles a recorded one that it does not continue.
     pub(super) fn has_similar(&self) -> bool {
         !self.similar.is_empty()
     }
@@ -157,7 +161,7 @@ impl<'a> History<'a> {
     /// `serve --apply` removes only what it has declared itself, so its name does not matter.
     pub(super) fn other_file_name(&self, queue: &str) -> Option<&str> {
         let name = &self.previous(queue)?.file_name;
-        (!self.is_at_start && *name != self.file_name).then_some(name)
+        (!self.is_at_start && !name.is_empty() && *name != self.file_name).then_some(name)
     }
 
     /// Returns the recorded settings of a queue that the file's table lacks, without their values.

@@ -73,8 +73,42 @@ pub(super) fn is_renamed(
     !owner.is_empty() && !old.is_empty() && old.iter().all(has_new_group)
 }
 
+/// Whether each table of a recorded file has a twin in this one, and a twin would create a schedule
+/// that the recorded queue still has. The twins may exist already, as in the rollback of a rename.
+pub(super) fn repeats_schedule(
+    records: &Records,
+    tables: &Tables<'_>,
+    dead: &DeadLetterQueues<'_>,
+    found: &Found,
+    owner: &str,
+) -> bool {
+    let is_common = |queue: &str| dead.contains(queue) && tables.contains_key(queue);
+    let has_schedule = |queue: &str, name: &str| {
+        found.any(queue).is_some_and(|setup| setup.schedules.contains_key(name))
+    };
+
+    let mut is_repeated = false;
+    for (queue, old) in live(records).filter(|(queue, it)| it.table.is_whole && !is_common(queue)) {
+        let twins: Vec<_> =
+            tables.iter().filter(|(_, new)| is_twin(&old.table, new, owner)).collect();
+        if twins.is_empty() {
+            return false;
+        }
+        is_repeated |= record::schedules(&old.table.settings)
+            .filter(|name| has_schedule(queue, name))
+            .any(|name| twins.iter().any(|(twin, _)| !has_schedule(twin, name)));
+    }
+    is_repeated
+}
+
 /// Whether two tables look like one queue under two names.
 fn is_twin(old: &Table, new: &Table, owner: &str) -> bool {
+    let has_same_schedules = record::schedule_keys(&old.settings).next().is_some()
+        && record::schedule_keys(&old.settings).eq(record::schedule_keys(&new.settings));
+    if !owner.is_empty() && has_same_schedules && old.message_type == new.message_type {
+        return true;
+    }
+
     let has_same_names = record::groups(&old.settings).eq(record::groups(&new.settings))
         && record::schedules(&old.settings).eq(record::schedules(&new.settings));
     if old.message_type.is_some() {

@@ -108,8 +108,7 @@ impl History<'_> {
     fn next_record(&self, old: Record, mut table: Table) -> Record {
         let had_queue = old.has_queue() && !old.is_removed;
         // The file of `serve --apply` is often a copy under another name.
-        let keeps_name = self.is_at_start && !old.file_name.is_empty();
-        let file_name = if keeps_name { old.file_name } else { self.file_name.clone() };
+        let file_name = if self.is_at_start { old.file_name } else { self.file_name.clone() };
 
         let mut at_start = old.at_start;
         if self.is_at_start {
