@@ -6,7 +6,6 @@ use serde_json::{Value, json};
 
 use crate::support::broker::Broker;
 use crate::support::cli::{contains_all, fails, json_lines, run_ok, stderr, stdout};
-use crate::support::patience::until;
 use crate::support::project::register;
 use crate::support::raw::{Raw, header};
 use crate::support::{groups, http, regions};
@@ -440,24 +439,4 @@ fn a_typed_dead_letter_queue_uses_its_own_version_numbers_and_gets_no_invalid_me
         (raw.stored("failed")[1].schema_version, raw.dead_letters("orders")[1].schema_version),
         (1, 2)
     );
-}
-
-#[test]
-fn a_dlq_takes_a_size_limit_only_if_it_may_drop_its_oldest_dead_letters() {
-    let broker = Broker::start(&[]);
-    let reject = |payload: &str| {
-        run(&broker, &format!("publish jobs {payload}"));
-        run(&broker, "consume jobs -n 1 --reject no");
-    };
-    reject("old");
-    for limit in ["--max-messages 1", "--max-bytes 1MiB", "--max-messages 1 --on-full reject"] {
-        let error = refused(&broker, &format!("queue update jobs.dlq {limit}"));
-        contains_all(&error, &["would ignore", "drop-oldest"]);
-    }
-
-    run(&broker, "queue update jobs.dlq --max-messages 1 --on-full drop-oldest");
-    reject("new");
-    let mut raw = Raw::hello(broker.address);
-    until("the older dead letter is deleted", || raw.info("jobs.dlq").depth == 1);
-    assert_eq!(raw.dead_letters("jobs")[0].payload, "new");
 }

@@ -133,7 +133,7 @@ fn dead_letter_queues_and_pauses_are_left_out_with_a_note() {
     for command in [
         "publish jobs a",
         "consume jobs -n 1 --reject no",
-        "queue update jobs.dlq --visibility-timeout 5s",
+        "queue update jobs.dlq --max-messages 5",
         "schedule create s -q jobs --every 1d --hex=",
         "schedule pause s -q jobs",
     ] {

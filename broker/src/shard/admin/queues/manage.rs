@@ -139,10 +139,6 @@ impl Planner<'_> {
             ));
         }
 
-        if queue.is_dlq() {
-            check_dlq_limits(queue, &options)?;
-        }
-
         if let Some(source) = queue.source_name().filter(|_| has_lane_options(&options)) {
             let text = format!(
                 "a dead letter queue ignores lanes; set the lane options on `{source}`, where \
@@ -196,25 +192,6 @@ impl Planner<'_> {
             self.view.sessions.get(requester.session).map(|session| session.caller.to_string());
         tracing::info!(queue, by, "{what}");
     }
-}
-
-/// Refuses a new size limit that a dead letter queue would ignore. It never refuses a dead letter,
-/// so a limit works only by deleting the oldest ones.
-fn check_dlq_limits(dlq: &Queue, options: &QueueOptions) -> Result<(), wire::Error> {
-    let limits = [
-        ("max_messages", dlq.options.max_messages, options.max_messages),
-        ("max_bytes", dlq.options.max_bytes, options.max_bytes),
-    ];
-    let new_limit = limits.into_iter().find(|(_, before, after)| after != before && *after != 0);
-    let Some((option, ..)) = new_limit.filter(|_| options.on_full != OnFull::DropOldest) else {
-        return Ok(());
-    };
-    let text = format!(
-        "a dead letter queue refuses no dead letter, so it would ignore {option}; redrive or purge \
-         `{}`, or also set on_full to drop-oldest, which deletes its oldest dead letters",
-        dlq.name
-    );
-    Err(ErrorCode::InvalidArgument.with(text).detail("field", option))
 }
 
 /// Returns `base` with the options of a request, which may set only one end of the backoff.
