@@ -6,7 +6,13 @@ import type { DescMessage } from "@bufbuild/protobuf";
 import { create } from "@bufbuild/protobuf";
 import { StringValueSchema } from "@bufbuild/protobuf/wkt";
 
-import { type ImplementOptions, type Queue, connectClient, makeOutbox, makeQueue } from "../src/index.js";
+import {
+  type ImplementOptions,
+  type Queue,
+  connectClient,
+  makeOutbox,
+  makeQueue,
+} from "../src/index.js";
 import * as Opcode from "../src/opcode.js";
 import { TestBroker } from "../src/testing.js";
 import { QueueCreateSchema, QueueInfoSchema, QueueOptionsSchema } from "../src/wire_pb.js";
@@ -20,7 +26,10 @@ test("unknown_keys_in_admin_requests_are_refused", async (context) => {
   const queue = makeQueue(client, StringValueSchema, { queue: "q", version: 0, fingerprint: "" });
   const removed: object = { redriveScope: "stream" };
   const misspelled: object = { queue: "q", grop: "billing" };
-  await assert.rejects(client.admin.createQueue("q", removed), /no option `redriveScope`; remove it/);
+  await assert.rejects(
+    client.admin.createQueue("q", removed),
+    /no option `redriveScope`; remove it/,
+  );
   await assert.rejects(client.admin.updateQueue("q", removed), /no option `redriveScope`/);
   await assert.rejects(client.admin.purgeDeadLetters(misspelled), /no option `grop`/);
   await assert.rejects(client.admin.redrive({ letters: misspelled }), /no option `grop`/);
@@ -31,7 +40,10 @@ test("unknown_keys_in_admin_requests_are_refused", async (context) => {
     assert.equal(message.options?.maxDeliveries, 3);
     peer.send(Opcode.QueueInfoResponse, QueueInfoSchema, {}, id);
   };
-  await Promise.all([client.admin.createQueue("q", create(QueueOptionsSchema, { maxDeliveries: 3 })), answer()]);
+  await Promise.all([
+    client.admin.createQueue("q", create(QueueOptionsSchema, { maxDeliveries: 3 })),
+    answer(),
+  ]);
 });
 
 test("a_number_may_be_a_key_and_an_unknown_option_may_be_undefined", async () => {
