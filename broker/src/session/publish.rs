@@ -96,7 +96,9 @@ fn decode_usual(request: &Bytes, count: usize) -> Option<(BareItems, wire::Publi
     publish.items.is_empty().then_some((bare, wire::Publish { items, ..publish }))
 }
 
-/// Returns an item's idempotency key, which may be empty, if it is valid and the only option.
+/// Reads the fields that follow an item's payload. Returns its idempotency key if that is the only
+/// one, and `""` if there are none. With other fields or an invalid key it returns `None`, and the
+/// item takes the general path, which also reports the error.
 #[inline]
 fn only_key(options: &[u8]) -> Option<&str> {
     match options {

@@ -63,8 +63,8 @@ impl<A: Address> TagIndex<A> {
         (table.buckets[at] != Bucket::VACANT).then(|| table.buckets[at].address)
     }
 
-    /// Loads the buckets for these tags into the CPU cache. The loads do not depend on each other,
-    /// so the CPU waits for the memory once, instead of once in each later lookup.
+    /// Makes the next lookups of these tags faster, by loading their buckets into the CPU cache.
+    /// One lookup after another would wait for a cache miss each, but here the misses overlap.
     pub(crate) fn prefetch(&self, tags: impl Iterator<Item = u32>) {
         if self.tables.len() < PARTITIONS {
             // A single table stays in the cache anyway.

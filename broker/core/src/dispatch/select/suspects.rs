@@ -1,9 +1,10 @@
 //! Suspects: messages that may crash their consumers. `deliver/isolation.rs` delivers them alone.
 //!
-//! An outage that crashes the consumers makes suspects of many sound messages, and delivering each
-//! alone would stall the recovered group. So the ack of a suspect *clears* all that have lost no
-//! more attempts than it has. That ends when a cleared message, or another suspect, loses an
-//! attempt. A poison message soon has lost more attempts than any other, so nothing clears it.
+//! If an outage crashes the consumers, many sound messages become suspects, and delivering each
+//! alone would stall the group after it recovers. So when a suspect is acknowledged, the others
+//! that have crashed no more often are *cleared*: they are delivered normally again. If one of them
+//! or another suspect then crashes, all are suspects once more. A message that really causes
+//! crashes soon has the highest count, so it stays a suspect.
 
 use crate::dispatch::context::Context;
 use crate::dispatch::select::group_dispatch::GroupDispatch;

@@ -1,10 +1,10 @@
-//! Messages that stay in the journal: the store has their locations, and the journal pins their
-//! segments.
+//! Pinning lets a checkpoint leave messages in the journal instead of copying them. The store
+//! records where each one is, and the journal does not reuse the segments that hold them.
 //!
-//! `candidates.rs` selects large messages and long runs of small ones. They stay when they fill most
-//! of a segment, so each is written only once. When a segment becomes sparse, its remaining messages
-//! are copied into the store, and the journal may reuse it. The table `kept` counts the live bytes
-//! of each segment. The blocks have the locations.
+//! `candidates.rs` selects large messages and long runs of small ones. They stay when they fill
+//! most of a segment, so each is written only once. When a segment becomes sparse, its remaining
+//! messages are copied into the store, and the journal may reuse it. The table `kept` counts the
+//! live bytes of each segment. The blocks have the locations.
 
 mod candidates;
 
