@@ -290,6 +290,25 @@ fn a_longer_retention_period_reaches_waiting_and_delayed_messages_and_dead_lette
 }
 
 #[test]
+fn only_a_queue_of_the_sqs_port_deletes_a_failed_message_when_it_expires() {
+    let (broker, sqs) = start(&[]);
+    run_ok(&broker, &["queue", "create", "native"]);
+    let dead = sqs.create("dead", json!({}));
+    let mut raw = Raw::hello(broker.address);
+
+    for (name, queue) in
+        [("native", sqs.queue("native")), ("ported", sqs.create("ported", dead.as_target(5)))]
+    {
+        run_ok(&broker, &["publish", name, "job", "--ttl", "3s"]);
+        queue.hide(&queue.one(), 0);
+        until("the message has expired", || raw.info(name).depth == 0);
+    }
+
+    assert_eq!(bodies(&sqs.queue("native.dlq").receive()), ["job"]);
+    assert_eq!(dead.counts(), [0, 0, 0]);
+}
+
+#[test]
 fn an_sqs_delete_acknowledges_a_fan_in_part() {
     let (broker, sqs) = start(&[]);
     let queue = sqs.create("pages", json!({}));

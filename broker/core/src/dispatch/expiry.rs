@@ -243,11 +243,15 @@ impl Dispatch {
     }
 }
 
-/// Whether an expired message becomes a group's dead letter because an attempt has failed. A queue
-/// that has issued receipts keeps the rule of SQS, whose retention period deletes every message.
+/// Whether an expired message becomes a group's dead letter because an attempt has failed.
+///
+/// A queue of the SQS port, which has receipts and no backoff, keeps the rule of SQS: the retention
+/// period deletes every message.
 fn keeps_as_failed(queue: &Queue, group: &Group, seq: Seq) -> bool {
+    let options = &queue.options;
+    let is_like_sqs = options.receipt_key.is_some() && options.retry_backoff_max_ms == 0;
     queue.on_failure() == OnFailure::Dlq
-        && queue.options.receipt_key.is_none()
+        && !is_like_sqs
         && group.attempts().get(&seq).is_some_and(|attempt| attempt.ended > 0)
 }
 
