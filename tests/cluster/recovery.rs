@@ -46,6 +46,18 @@ fn refused(nodes: &Nodes, id: u64, cluster: Option<&str>, said: &str) {
     );
 }
 
+/// Asserts that a consumer of the stream `events` with these flags first gets `expected`.
+fn expect_events(nodes: &Nodes, flags: [&str; 2], expected: &[&str]) {
+    let count = expected.len().to_string();
+    let command = ["consume", "events", "-n", &count, flags[0], flags[1]];
+    let lines = nodes.succeed(nodes.leader(), &command);
+    let text = |line| {
+        let event: serde_json::Value = serde_json::from_str(line).expect("JSON");
+        event["payload_text"].clone()
+    };
+    assert_eq!(lines.lines().map(text).collect::<Vec<_>>(), expected, "{flags:?}");
+}
+
 #[test]
 fn recover_makes_a_survivor_the_first_node_of_a_new_cluster() {
     let mut nodes = Nodes::formed(3);
@@ -87,6 +99,48 @@ fn recover_makes_a_survivor_the_first_node_of_a_new_cluster() {
         nodes.succeed(2, &["cluster", "add", &format!("{id}={address}")]);
     }
     nodes.until_members_are(&[1, 2, 3]);
+}
+
+#[test]
+fn a_recovered_stream_does_not_reuse_the_offset_of_a_lost_event() {
+    let mut nodes = Nodes::formed(3);
+    nodes.until_members_are(&[1, 2, 3]);
+    nodes.make_first_node_leader();
+    nodes.succeed(1, &["queue", "create", "events", "--mode", "stream"]);
+    nodes.succeed(1, &["group", "create", "billing", "-q", "events"]);
+    nodes.succeed(1, &["publish", "events", "old"]);
+    until_it_has_all(&nodes, 2);
+    let name = nodes.status(2).expect("it runs").cluster_id;
+    nodes.kill(2);
+    nodes.succeed(1, &["publish", "events", "lost"]);
+    for id in [1, 3] {
+        nodes.kill(id);
+        nodes.lose_disk(id);
+    }
+
+    let recovered = recover(&nodes, 2, Some(&name));
+    assert!(recovered.status.success(), "{recovered:?}");
+    nodes.start(2);
+    nodes.leader();
+    nodes.succeed(2, &["publish", "events", "new"]);
+
+    // A reader that has handled the lost event resumes at offset 2.
+    expect_events(&nodes, ["--from", "offset=2"], &["new"]);
+
+    // The events come from the journal after a kill, and from the store after a stop.
+    for end in [Nodes::kill, Nodes::stop] {
+        end(&mut nodes, 2);
+        nodes.start(2);
+        expect_events(&nodes, ["--from", "offset=0"], &["old", "new"]);
+    }
+
+    nodes.start(1);
+    let address = nodes.link(2, 1).address;
+    nodes.succeed(2, &["cluster", "add", &format!("1={address}")]);
+    nodes.until_members_are(&[1, 2]);
+    nodes.make_first_node_leader();
+    expect_events(&nodes, ["--from", "offset=2"], &["new"]);
+    expect_events(&nodes, ["--group", "billing"], &["old", "new"]);
 }
 
 #[test]

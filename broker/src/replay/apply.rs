@@ -56,6 +56,7 @@ pub(crate) fn apply_entry(
         Body::GroupDeleted { queue, .. }
         | Body::Sought { queue, .. }
         | Body::SettledThrough { queue, .. } => before = stored(state, *queue),
+        Body::OffsetsRaised { .. } => locations.end_runs(),
         _ => {}
     }
 

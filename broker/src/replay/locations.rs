@@ -40,13 +40,9 @@ impl Locations {
 
     /// All messages that are not in the store yet, by queue, numbering and number.
     pub(crate) fn all(&self) -> impl Iterator<Item = ((QueueId, Space), u64, Location)> {
-        let numbered = |(at, positions): (&(QueueId, Space), &Positions)| {
-            let at = *at;
-            let first = positions.first;
-            let locations = positions.locations.clone();
-            (first..).zip(locations).map(move |(number, location)| (at, number, location))
-        };
-        self.fresh.iter().flat_map(numbered).filter(|(_, _, location)| location.len > 0)
+        self.fresh.iter().flat_map(|(at, positions)| {
+            positions.numbered().map(|(number, location)| (*at, number, location))
+        })
     }
 
     /// Whether a message is not in the store yet.
@@ -76,6 +72,14 @@ impl Locations {
         }));
     }
 
+    /// Lets the next message of each queue have any higher number.
+    pub(crate) fn end_runs(&mut self) {
+        for positions in self.fresh.values_mut() {
+            let earlier = Some(Box::new(std::mem::take(positions)));
+            *positions = Positions { earlier, ..Positions::default() };
+        }
+    }
+
     /// Forgets messages of the current generation. The next checkpoint deletes those in the store.
     pub(crate) fn remove(&mut self, at: (QueueId, Space), range: Range<u64>) {
         if let Some(positions) = self.fresh.get_mut(&at) {
@@ -86,10 +90,8 @@ impl Locations {
     /// Forgets the messages of a queue for which `keep` returns false.
     pub(crate) fn retain(&mut self, at: (QueueId, Space), keep: impl Fn(u64) -> bool) {
         if let Some(positions) = self.fresh.get_mut(&at) {
-            let gone: Vec<_> = (positions.first..)
-                .take(positions.locations.len())
-                .filter(|seq| !keep(*seq))
-                .collect();
+            let seqs = positions.numbered().map(|(seq, _)| seq);
+            let gone: Vec<_> = seqs.filter(|seq| !keep(*seq)).collect();
             for seq in gone {
                 positions.remove(seq..seq + 1);
             }
@@ -107,20 +109,20 @@ impl Locations {
     /// Ends the current generation, and returns the messages that its checkpoint must write.
     pub(crate) fn freeze(&mut self) -> Vec<MessageRange> {
         debug_assert!(self.frozen.is_empty(), "one checkpoint at a time");
-        self.fresh.retain(|_, positions| !positions.locations.is_empty());
+        self.fresh.retain(|_, positions| positions.runs().next().is_some());
         self.frozen = std::mem::take(&mut self.fresh);
         self.added = Added::default();
         // Shrinking thousands of small buffers would stall the shard and free little.
         self.frozen.values_mut().for_each(|positions| positions.locations.shrink_to(64));
-        let run = |((queue, space), positions): (&(QueueId, Space), &Positions)| MessageRange {
-            first: MessageKey {
-                queue: queue.0,
-                space: store_space(*space),
-                number: positions.first,
-            },
-            locations: positions.locations.iter().copied().collect(),
-        };
-        self.frozen.iter().map(run).collect()
+
+        let mut ranges = Vec::with_capacity(self.frozen.len());
+        for ((queue, space), positions) in &self.frozen {
+            ranges.extend(positions.runs().map(|run| MessageRange {
+                first: MessageKey { queue: queue.0, space: store_space(*space), number: run.first },
+                locations: run.locations.iter().copied().collect(),
+            }));
+        }
+        ranges
     }
 
     /// Forgets the frozen generation, once its checkpoint is durable.
@@ -130,13 +132,27 @@ impl Locations {
 }
 
 /// Positions of consecutive messages of a queue; a length of 0 marks one that is gone.
-#[derive(Clone, Default)]
+#[derive(Default)]
 struct Positions {
     first: Seq,
     locations: VecDeque<Location>,
+    /// The run before a jump of the queue's numbers.
+    earlier: Option<Box<Positions>>,
 }
 
 impl Positions {
+    /// Returns this run and the earlier ones, unless they are empty.
+    fn runs(&self) -> impl Iterator<Item = &Positions> {
+        let runs = std::iter::successors(Some(self), |run| run.earlier.as_deref());
+        runs.filter(|run| !run.locations.is_empty())
+    }
+
+    /// Returns the number and the location of each message that is not gone.
+    fn numbered(&self) -> impl Iterator<Item = (Seq, Location)> {
+        let all = self.runs().flat_map(|run| (run.first..).zip(run.locations.iter().copied()));
+        all.filter(|(_, location)| location.len > 0)
+    }
+
     fn index(&self, seq: Seq) -> Option<usize> {
         usize::try_from(seq.checked_sub(self.first)?)
             .ok()
@@ -144,7 +160,10 @@ impl Positions {
     }
 
     fn get(&self, seq: Seq) -> Option<Location> {
-        self.locations.get(self.index(seq)?).copied().filter(|location| location.len > 0)
+        match self.index(seq) {
+            Some(index) => Some(self.locations[index]).filter(|location| location.len > 0),
+            None => self.earlier.as_ref()?.get(seq),
+        }
     }
 
     fn remove(&mut self, range: Range<Seq>) {
@@ -157,6 +176,9 @@ impl Positions {
         while self.locations.front().is_some_and(|location| location.len == 0) {
             self.locations.pop_front();
             self.first += 1;
+        }
+        if let Some(earlier) = &mut self.earlier {
+            earlier.remove(range);
         }
     }
 }

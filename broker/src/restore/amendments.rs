@@ -2,7 +2,6 @@
 //! record.
 
 use prost::Message;
-use qwerq_core::options::Mode;
 use qwerq_core::schedule::{CATCH_UP_MAX, Change, Key, Missed, Schedule, Times};
 use qwerq_core::{Audited, Body, Entry, Millis, RowChange, State};
 use qwerq_proto::{excerpt, wire};
@@ -86,9 +85,7 @@ pub(super) fn rows(
     wall: Millis,
 ) -> Vec<RowChange> {
     state.loaded();
-    let streams = state.queues().filter(|queue| queue.options.mode == Mode::Stream);
-    let streams: Vec<_> = streams.map(|stream| (stream.id, stream.next_seq())).collect();
-    for (id, next_seq) in streams {
+    for (id, next_seq) in state.stream_ends() {
         state
             .continue_stream_at(id, offsets::after_restore(next_seq, manifest.created_at_ms, wall));
     }

@@ -3,7 +3,7 @@
 //! `backup/` defines the file format, and `store/replacement.rs` moves the new files into place.
 
 mod amendments;
-mod offsets;
+pub(crate) mod offsets;
 
 use std::io::Read;
 use std::ops::Range;

@@ -1,4 +1,4 @@
-//! Chooses the offset at which a restored stream continues.
+//! Chooses the offset at which a stream continues after a restore, or after `cluster recover`.
 //!
 //! Nobody knows which offsets were assigned after a backup, by its broker or by earlier restores.
 //! So the offset follows the clock, at a rate that no stream sustains. It then lies beyond them all,
@@ -16,15 +16,23 @@ const EPOCH_MS: Millis = 1_767_225_600_000;
 /// that are exact in JavaScript remains for events.
 const OFFSET_MAX: Seq = (1 << 53) - (1 << 48);
 
+/// Returns an offset that no stream has reached at `wall`.
+pub(crate) fn by_clock(wall: Millis) -> Seq {
+    reserved(EPOCH_MS, wall).min(OFFSET_MAX)
+}
+
 /// Returns the next offset of a stream that is restored at `wall`, from a backup that was made at
 /// `backup_at` and has the next offset `next_seq`.
 pub(super) fn after_restore(next_seq: Seq, backup_at: Millis, wall: Millis) -> Seq {
     // This machine's clock may be behind, and that of an earlier restore may have been ahead.
     let wall = wall.max(backup_at.saturating_add(1));
-    let reserved_since = |time: Millis| wall.saturating_sub(time).saturating_mul(OFFSETS_PER_MS);
-    let by_clock = reserved_since(EPOCH_MS);
-    let by_backup = next_seq.saturating_add(reserved_since(backup_at));
-    by_clock.max(by_backup).min(OFFSET_MAX).max(next_seq)
+    let by_backup = next_seq.saturating_add(reserved(backup_at, wall)).min(OFFSET_MAX);
+    by_clock(wall).max(by_backup).max(next_seq)
+}
+
+/// Returns the number of offsets between two times.
+fn reserved(from: Millis, to: Millis) -> u64 {
+    to.saturating_sub(from).saturating_mul(OFFSETS_PER_MS)
 }
 
 #[cfg(test)]

@@ -18,6 +18,7 @@ use crate::support::tool;
 const UNRELEASED: &[Kind] = &[
     Kind::Entry(EntryKind::FormatRaised.byte()),
     Kind::Entry(EntryKind::Declared.byte()),
+    Kind::Entry(EntryKind::OffsetsRaised.byte()),
     Kind::QueueRow(8),
     Kind::QueueRow(160),
     Kind::QueueRow(161),

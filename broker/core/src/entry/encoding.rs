@@ -115,6 +115,7 @@ impl Entry {
             }
             Body::FormatRaised { format } => out.push(format.0),
             Body::RowsPacked => {}
+            Body::OffsetsRaised { next_seq } => put_varint(out, *next_seq),
             Body::HandlerAdded { queue, group, reports } => {
                 put_varint(out, u64::from(queue.0));
                 put_varint(out, u64::from(group.0));
@@ -281,6 +282,7 @@ impl Body {
                 Body::FormatRaised { format: format::format(from, "format")? }
             }
             EntryKind::RowsPacked => Body::RowsPacked,
+            EntryKind::OffsetsRaised => Body::OffsetsRaised { next_seq: from.varint()? },
             EntryKind::HandlerAdded => Body::HandlerAdded {
                 queue: queue(from)?,
                 group: group(from)?,
@@ -501,6 +503,7 @@ mod tests {
             Body::TtlExtended { queue: QueueId(1), ttl_ms: 60_000 },
             Body::FormatRaised { format: Format::NEWEST },
             Body::RowsPacked,
+            Body::OffsetsRaised { next_seq: 1 << 50 },
             Body::HandlerAdded { queue: QueueId(1), group: GroupId(2), reports: QueueId(3) },
             Body::ExpiryPostponed { queue: QueueId(1), seq: 7, expires_at: 60_000 },
             Body::Settle(Settle {

@@ -38,6 +38,7 @@ stored_kinds! {
         Controlled = 34,
         Cancelled = 35,
         Declared = 36,
+        OffsetsRaised = 37,
         Schedule = 38,
         FilterSet = 42,
         FilteredOut = 43,
@@ -62,6 +63,7 @@ impl Body {
             Body::Epoch { .. } => EntryKind::Epoch,
             Body::FormatRaised { .. } => EntryKind::FormatRaised,
             Body::RowsPacked => EntryKind::RowsPacked,
+            Body::OffsetsRaised { .. } => EntryKind::OffsetsRaised,
             Body::Publish(_) => EntryKind::Publish,
             Body::Settle(_) | Body::KeysForgotten { .. } | Body::WallClock { .. } => {
                 EntryKind::Settle

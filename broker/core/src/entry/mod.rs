@@ -81,6 +81,12 @@ pub enum Body {
     /// Makes a node of the last release store many keys or delays in one row, as this version
     /// always does.
     RowsPacked,
+    /// Moves all streams past the offsets that a lost cluster may have assigned. It needs format
+    /// 14.
+    OffsetsRaised {
+        /// The offset of each stream's next event, unless the stream has passed it.
+        next_seq: Seq,
+    },
     /// Registers the dead letter handler of a group. Deleting its queue of reports removes it.
     HandlerAdded {
         /// The source queue.

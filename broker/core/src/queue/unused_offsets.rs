@@ -1,5 +1,5 @@
-//! The offsets that restores have made a stream leave out, because the original broker may have
-//! assigned them after the backup.
+//! The offsets that a stream has left out after a restore or the recovery of a cluster, because the
+//! original broker may have assigned them to events that are lost.
 //!
 //! They are no gap: groups have settled them, and readers do not count them as skipped. Their row
 //! is optional, because only that count depends on it.

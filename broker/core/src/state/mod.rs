@@ -289,8 +289,15 @@ impl State {
         Body::GroupCreated { queue, group: GroupId(self.next_group), name: name.to_owned(), floor }
     }
 
-    /// Makes `next_seq` the offset of a stream's next event, unless the stream has passed it. No
-    /// entry does this, so it is only for a restore, which writes the store directly.
+    /// Returns the id and the next offset of each stream.
+    #[must_use]
+    pub fn stream_ends(&self) -> Vec<(QueueId, Seq)> {
+        let streams = self.queues().filter(|queue| queue.options.mode == Mode::Stream);
+        streams.map(|stream| (stream.id, stream.next_seq)).collect()
+    }
+
+    /// Makes `next_seq` the offset of a stream's next event, unless the stream has passed it. A
+    /// restore calls this without an entry, because it writes the store directly.
     pub fn continue_stream_at(&mut self, id: QueueId, next_seq: Seq) {
         let Some(stream) = self.queues.get_mut(&id) else { return };
         stream.continue_at(next_seq);
@@ -372,6 +379,12 @@ impl State {
             Body::KeysForgotten { queue, seqs } => self.keys_forgotten(queue, seqs),
             Body::FormatRaised { format } => {
                 self.format = self.format.max(format);
+                Applied::Nothing
+            }
+            Body::OffsetsRaised { next_seq } => {
+                for (id, _) in self.stream_ends() {
+                    self.continue_stream_at(id, next_seq);
+                }
                 Applied::Nothing
             }
             Body::WallClock { ahead_ms } => {

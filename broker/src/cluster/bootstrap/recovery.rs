@@ -3,11 +3,13 @@
 //!
 //! It appends a membership entry with only this node, so the node elects itself at startup and
 //! commits its whole log. The new cluster has another id, so the old nodes cannot connect to it.
+//! A second entry moves the streams ahead, so that no new event gets the offset of a lost one.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use openraft::{EntryPayload, LeaderId};
+use qwerq_core::{Body, Format};
 use qwerq_storage::journal::{self, Applied, Batch, Journal, JournalError};
 use qwerq_storage::store::{Replacement, Store, StoreError, StoreOptions};
 
@@ -16,8 +18,11 @@ use crate::cluster::membership::known_members::KnownMembers;
 use crate::cluster::raft::applied_state::AppliedState;
 use crate::cluster::raft::hard_state::{HardState, HardStateError};
 use crate::cluster::raft::record::{self, journal_index};
-use crate::cluster::raft::types::{Address, Entry, LogId, Membership, Vote};
+use crate::cluster::raft::types::{Address, Entry, LogId, Membership, Turn, Vote};
+use crate::cluster::turn::{self, Draft};
 use crate::files::DiskFiles;
+use crate::metrics::now_ms;
+use crate::restore::offsets;
 
 /// Why a recovery fails.
 #[derive(Debug, thiserror::Error)]
@@ -270,24 +275,42 @@ impl Recovery {
         Ok(())
     }
 
-    /// Appends the membership entry.
+    /// Appends the membership entry, and the turn that moves the streams ahead.
     fn stand_alone(&mut self) -> Result<(), RecoveryError> {
         let own = self.hard_state.node_id;
         let address = self.membership.get_node(&own).cloned().unwrap_or_else(Address::default);
         let membership = Membership::new(vec![[own].into()], BTreeMap::from([(own, address)]));
         let before = journal_index(self.last.index);
-        let log_id = record::log_id(self.last.leader_id.term, before + 1);
         if self.journal.last().index < before {
             self.journal.restart_after(Applied { index: before, ..Applied::default() })?;
         }
 
+        let term = self.last.leader_id.term;
+        let payloads =
+            [EntryPayload::Membership(membership), EntryPayload::Normal(raising_offsets(term))];
         let mut batch = Batch::new();
-        record::append(
-            &mut batch,
-            &Entry { log_id, payload: EntryPayload::Membership(membership) },
-        );
+        for (index, payload) in (before + 1..).zip(payloads) {
+            record::append(&mut batch, &Entry { log_id: record::log_id(term, index), payload });
+        }
         self.journal.append(batch)?;
         self.journal.close()?;
         Ok(())
     }
+}
+
+/// Returns a turn that moves all streams past the offsets that the lost cluster may have assigned.
+/// It raises the format first, which no other member can object to.
+fn raising_offsets(term: u64) -> Turn {
+    let bodies = [
+        Body::FormatRaised { format: Format::NEWEST },
+        Body::OffsetsRaised { next_seq: offsets::by_clock(now_ms()) },
+    ];
+    let mut draft = Draft::proposal(Vec::new());
+    for body in bodies {
+        draft.begin_entry(body.kind());
+        // A time of 0 leaves the logical clock as it is.
+        qwerq_core::Entry { now: 0, body }.encode(draft.buffer());
+        draft.end_entry();
+    }
+    Turn::new(turn::seal(std::mem::take(draft.buffer()), term, rand::random()))
 }

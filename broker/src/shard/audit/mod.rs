@@ -285,6 +285,7 @@ impl AuditLog<'_> {
             | Body::WallClock { .. }
             | Body::FormatRaised { .. }
             | Body::RowsPacked
+            | Body::OffsetsRaised { .. }
             | Body::ClientSeen { .. }
             | Body::ClientsWatched
             | Body::Audited { .. }

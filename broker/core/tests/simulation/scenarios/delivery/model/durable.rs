@@ -104,6 +104,7 @@ impl Model {
             | Body::Skipped { .. } => Applied::Nothing,
             Body::Controlled { queue, group, control } => self.control(*queue, *group, control),
             Body::Token { .. } => Applied::Token,
+            Body::OffsetsRaised { .. } => unreachable!("only the recovery of a cluster writes it"),
             Body::Schedule { .. } => unreachable!("schedules have a simulation of their own"),
             Body::FilterSet { .. } | Body::FilteredOut(_) | Body::Rerouted(_) => {
                 unreachable!("`rules/filters.rs` simulates filters")
