@@ -96,22 +96,18 @@ impl DumpFile {
     ) -> Result<Vec<String>, Failure> {
         write_line(&Head::new(queue)).await?;
         let mut sets = Sets::default();
-        loop {
-            let messages = sets
-                .in_order(client, queue, page.messages)
-                .await
-                .map_err(|error| cut(error, queue))?;
-            let mut entries = Vec::new();
-            for stored in messages {
-                let body =
-                    self.payloads.body(&stored.message).await.map_err(|error| cut(error, queue))?;
-                entries.push(Entry::of_stored(stored, body));
-            }
-            self.add(entries).await?;
-            let Some(next) = page.next else { break };
-            page =
-                client.dump(queue, group, Some(&next)).await.map_err(|error| cut(error, queue))?;
+        while let Some(cursor) = page.next {
+            // The broker reads the next page while this one is encoded and written.
+            let add = async {
+                // This lets the connection send the request first.
+                tokio::task::yield_now().await;
+                self.add(client, queue, &mut sets, page.messages).await
+            };
+            let (next, added) = tokio::join!(client.dump(queue, group, Some(&cursor)), add);
+            added?;
+            page = next.map_err(|error| cut(error, queue))?;
         }
+        self.add(client, queue, &mut sets, page.messages).await?;
 
         let later = format!(
             "the dump lacks {} that arrived in the queue while it ran",
@@ -120,10 +116,19 @@ impl DumpFile {
         Ok((page.later > 0).then_some(later).into_iter().collect())
     }
 
-    async fn add(&mut self, entries: Vec<Entry>) -> Result<(), Failure> {
+    /// Writes the messages of one page.
+    async fn add(
+        &mut self,
+        client: &Client,
+        queue: &str,
+        sets: &mut Sets,
+        page: Vec<StoredMessage>,
+    ) -> Result<(), Failure> {
+        let failure = |error| cut(error, queue);
         let mut text = String::new();
-        for entry in entries {
-            put_line(&mut text, &entry);
+        for stored in sets.in_order(client, queue, page).await.map_err(failure)? {
+            let body = self.payloads.body(&stored.message).await.map_err(failure)?;
+            put_line(&mut text, &Entry::of_stored(stored, body));
             self.count += 1;
         }
         self.progress.set_position(self.count);

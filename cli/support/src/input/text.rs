@@ -70,33 +70,17 @@ impl Lines {
         }
 
         let mut line = Vec::new();
-        let mut length = 0;
-        loop {
-            let available = match input.fill_buf() {
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-                available => available?,
-            };
-            let end = available.iter().position(|byte| *byte == b'\n');
-            let part = &available[..end.unwrap_or(available.len())];
-            let is_end = available.is_empty() || end.is_some();
-            let used = end.map_or(available.len(), |end| end + 1);
-            self.is_eof = available.is_empty();
-            let is_last = self.is_eof && length == 0;
-            length += part.len();
-            if length <= self.bytes_max {
-                line.extend_from_slice(part);
-            } else {
-                line = Vec::new();
-            }
-
-            input.consume(used);
-            match is_end {
-                _ if is_last => return Ok(None),
-                true if length > self.bytes_max => return Err(too_long(self.bytes_max)),
-                true => return Ok(Some(line)),
-                false => {}
-            }
+        let with_newline = (self.bytes_max as u64).saturating_add(1);
+        input.take(with_newline).read_until(b'\n', &mut line)?;
+        if line.pop_if(|last| *last == b'\n').is_some() {
+            return Ok(Some(line));
         }
+        if line.len() > self.bytes_max {
+            input.skip_until(b'\n')?;
+            return Err(too_long(self.bytes_max));
+        }
+        self.is_eof = true;
+        Ok(Some(line).filter(|line| !line.is_empty()))
     }
 }
 
