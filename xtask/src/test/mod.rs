@@ -99,7 +99,9 @@ pub(crate) fn run(args: &Args) -> Result<()> {
 
     // Long steps come first, so that no core is idle at the end.
     let mut steps = client_steps(args, &unavailable, &mut report);
-    steps.extend(last_release_steps(args, &tests, &mut report));
+    if args.has(Suite::Compat) {
+        steps.extend(last_release_steps(Suite::Compat, &tests, &mut report));
+    }
 
     if args.has(Suite::Standard) {
         let cluster = tests.iter().filter(|test| test.name() == simulate::CLUSTER_TEST);
@@ -124,7 +126,9 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     if args.has(Suite::Slow) {
         let mut serial = in_suite(&tests, Suite::Slow);
         serial.retain(|test| Mode::of(test) == Mode::Serial);
-        for step in serial.iter().flat_map(|test| steps_of(test, None)) {
+        // The comparisons with the last release would distort each other's figures.
+        let comparisons = last_release_steps(Suite::Slow, &tests, &mut report);
+        for step in serial.iter().flat_map(|test| steps_of(test, None)).chain(comparisons) {
             report.add(step.run_tests());
         }
         let steps = slow_steps(args, &tests, &mut report)?;
@@ -227,12 +231,11 @@ fn client_steps(args: &Args, unavailable: &[String], report: &mut Report) -> Vec
     steps.into_iter().map(with_built_programs).collect()
 }
 
-/// The tests of the chosen suites that run the binary of the last release.
-fn last_release_steps(args: &Args, tests: &[&Test], report: &mut Report) -> Vec<Step> {
-    let chosen = tests
-        .iter()
-        .filter(|test| Mode::of(test) == Mode::WithLastRelease && args.has(Suite::of(test)));
-    let mut steps: Vec<Step> = chosen.flat_map(|test| steps_of(test, None)).collect();
+/// The tests of a suite that run the binary of the last release.
+fn last_release_steps(suite: Suite, tests: &[&Test], report: &mut Report) -> Vec<Step> {
+    let mut chosen = in_suite(tests, suite);
+    chosen.retain(|test| Mode::of(test) == Mode::WithLastRelease);
+    let mut steps: Vec<Step> = chosen.iter().flat_map(|test| steps_of(test, None)).collect();
     if !steps.is_empty() {
         let (ran, binary) = prepare("binary of the last release", last_release::binary);
         report.add(ran);

@@ -44,7 +44,7 @@ pub(super) enum Mode {
     Parallel,
     /// It runs alone, because it could exceed its timeout beside other tests.
     Serial,
-    /// It runs beside other tests, with the binary of the last release in `QWERQ_OLDER_BINARY`.
+    /// It gets the binary of the last release in `QWERQ_OLDER_BINARY`. In `slow`, it runs alone.
     WithLastRelease,
 }
 
