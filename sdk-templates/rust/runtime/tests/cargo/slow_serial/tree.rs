@@ -37,7 +37,18 @@ fn the_macros_have_few_dependencies() {
     direct.sort();
     assert_eq!(
         direct,
-        ["heck", "proc-macro2", "prost", "quote", "qwerq-macros", "sha2", "syn", "toml"]
+        [
+            "heck",
+            "hex",
+            "proc-macro2",
+            "prost",
+            "quote",
+            "qwerq-macros",
+            "sha2",
+            "strsim",
+            "syn",
+            "toml"
+        ]
     );
 
     let all = tree(&["--package", "qwerq-macros", "--edges", "normal,build"]);
