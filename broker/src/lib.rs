@@ -32,6 +32,7 @@ pub mod schedule;
 mod serve;
 pub mod session;
 pub mod shard;
+mod stream_offsets;
 mod system;
 mod tls;
 pub mod token;

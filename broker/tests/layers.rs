@@ -25,7 +25,7 @@ const LAYERS: [&[&str]; 12] = [
     &["policies", "traces", "schedule", "tls", "written_version"],
     &["metrics", "session", "files", "accept", "calendar", "clock", "dead_letter"],
     &["headroom", "quantity", "runtime", "timestamp", "token", "token_mark"],
-    &["limits", "system"],
+    &["limits", "stream_offsets", "system"],
 ];
 
 const BROKER: Layers = Layers { crate_name: "qwerq_broker", modules: &LAYERS };

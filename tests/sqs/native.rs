@@ -299,8 +299,10 @@ fn only_a_queue_of_the_sqs_port_deletes_a_failed_message_when_it_expires() {
     for (name, queue) in
         [("native", sqs.queue("native")), ("ported", sqs.create("ported", dead.as_target(5)))]
     {
-        run_ok(&broker, &["publish", name, "job", "--ttl", "3s"]);
+        run_ok(&broker, &["publish", name, "job", "--ttl", "6s"]);
         queue.hide(&queue.one(), 0);
+    }
+    for name in ["native", "ported"] {
         until("the message has expired", || raw.info(name).depth == 0);
     }
 

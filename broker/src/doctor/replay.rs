@@ -296,7 +296,8 @@ impl Examination {
                 return self.progress.cannot_decode();
             }
         };
-        if is_sound {
+        // The entries of `cluster recover` have no time.
+        if is_sound && now > 0 {
             self.progress.reach(self.wall(now));
         }
 

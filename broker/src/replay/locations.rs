@@ -190,3 +190,26 @@ pub(crate) fn store_space(space: Space) -> u8 {
         Space::Delayed => MessageKey::DELAYED,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn messages_on_both_sides_of_a_jump_are_found_and_removed() {
+        const AT: (QueueId, Space) = (QueueId(0), Space::Live);
+        const FAR: u64 = 1 << 40;
+        let of_length = |len| Location { len, ..Location::default() };
+        let mut locations = Locations::default();
+        locations.add(AT, 0, [1, 2].map(of_length).into_iter());
+        locations.end_runs();
+        locations.add(AT, FAR, [3, 4].map(of_length).into_iter());
+        let lengths = |locations: &Locations| {
+            [0, 1, 2, FAR, FAR + 1].map(|seq| locations.get(AT, seq).map(|found| found.len))
+        };
+
+        assert_eq!(lengths(&locations), [Some(1), Some(2), None, Some(3), Some(4)]);
+        locations.remove(AT, 1..FAR + 1);
+        assert_eq!(lengths(&locations), [Some(1), None, None, None, Some(4)]);
+    }
+}

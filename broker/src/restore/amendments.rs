@@ -7,10 +7,10 @@ use qwerq_core::{Audited, Body, Entry, Millis, RowChange, State};
 use qwerq_proto::{excerpt, wire};
 use serde::Serialize;
 
-use super::offsets;
 use crate::backup::Manifest;
 use crate::calendar::times_of;
 use crate::clock::logical_now;
+use crate::stream_offsets;
 use crate::timestamp::format_ms;
 
 /// How to treat the runs of schedules that became due after the backup. The old broker may already
@@ -86,8 +86,10 @@ pub(super) fn rows(
 ) -> Vec<RowChange> {
     state.loaded();
     for (id, next_seq) in state.stream_ends() {
-        state
-            .continue_stream_at(id, offsets::after_restore(next_seq, manifest.created_at_ms, wall));
+        state.continue_stream_at(
+            id,
+            stream_offsets::after_restore(next_seq, manifest.created_at_ms, wall),
+        );
     }
 
     let change = |(key, schedule): (&Key, &Schedule)| {

@@ -3,7 +3,6 @@
 //! `backup/` defines the file format, and `store/replacement.rs` moves the new files into place.
 
 mod amendments;
-pub(crate) mod offsets;
 
 use std::io::Read;
 use std::ops::Range;

@@ -245,8 +245,8 @@ impl Dispatch {
 
 /// Whether an expired message becomes a group's dead letter because an attempt has failed.
 ///
-/// A queue of the SQS port, which has receipts and no backoff, keeps the rule of SQS: the retention
-/// period deletes every message.
+/// A queue that has receipts and no backoff, like those that the SQS port creates, keeps the rule of
+/// SQS: the retention period deletes every message.
 fn keeps_as_failed(queue: &Queue, group: &Group, seq: Seq) -> bool {
     let options = &queue.options;
     let is_like_sqs = options.receipt_key.is_some() && options.retry_backoff_max_ms == 0;

@@ -30,7 +30,7 @@
 //! | `Q` queue `15` block | tombstones for a block of 1,024 delayed messages |
 //! | `Q` queue `15` block slot | delayed messages of that block, starting with the one in this slot |
 //! | `Q` queue `16` | the positions of a stream's redriven copies |
-//! | `Q` queue `160` | the offsets that restores have left out of a stream; optional |
+//! | `Q` queue `160` | the offsets that a stream has left out after a restore or a recovery; optional |
 //! | `Q` queue `161` | the events of a stream that were settled before a replay began; optional |
 //! | `T` name | a token: its format, a hash of its secret, and what it may do |
 //! | `a` to `z`; other `Q` queue `128` to `255` | optional rows of later formats, which this version skips: see `format.rs` |

@@ -84,7 +84,7 @@ pub enum Body {
     /// Moves all streams past the offsets that a lost cluster may have assigned. It needs format
     /// 14.
     OffsetsRaised {
-        /// The offset of each stream's next event, unless the stream has passed it.
+        /// The lowest offset of each stream's next event. A stream also skips at least 2^32.
         next_seq: Seq,
     },
     /// Registers the dead letter handler of a group. Deleting its queue of reports removes it.

@@ -66,7 +66,7 @@ pub struct Queue {
     pub(crate) messages: Messages,
     /// The positions of redriven copies, while the queue [hides them](Queue::hides_copies).
     pub(crate) hidden_copies: IntervalSet,
-    /// The offsets that restores have left out of a stream.
+    /// The offsets that a stream has left out after a restore or a recovery.
     pub(crate) unused_offsets: IntervalSet,
     /// Every settlement or removal of a stream's event must update this set.
     settled_events: SettledEvents,

@@ -43,7 +43,7 @@ impl Queue {
     }
 
     /// Counts the positions in `seqs`, stored or not, that are neither hidden copies nor left out
-    /// by a restore.
+    /// by a restore or a recovery.
     #[inline]
     #[must_use]
     pub fn count_in_history(&self, seqs: Range<Seq>) -> u64 {

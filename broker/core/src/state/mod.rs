@@ -15,6 +15,7 @@ mod keys;
 mod layout;
 mod leases;
 mod moves;
+mod offsets;
 mod parts;
 mod records;
 mod removal_memory;
@@ -289,23 +290,6 @@ impl State {
         Body::GroupCreated { queue, group: GroupId(self.next_group), name: name.to_owned(), floor }
     }
 
-    /// Returns the id and the next offset of each stream.
-    #[must_use]
-    pub fn stream_ends(&self) -> Vec<(QueueId, Seq)> {
-        let streams = self.queues().filter(|queue| queue.options.mode == Mode::Stream);
-        streams.map(|stream| (stream.id, stream.next_seq)).collect()
-    }
-
-    /// Makes `next_seq` the offset of a stream's next event, unless the stream has passed it. A
-    /// restore calls this without an entry, because it writes the store directly.
-    pub fn continue_stream_at(&mut self, id: QueueId, next_seq: Seq) {
-        let Some(stream) = self.queues.get_mut(&id) else { return };
-        stream.continue_at(next_seq);
-        self.dirty.queues.insert(id);
-        self.dirty.unused_offsets.insert(id);
-        self.dirty.groups.extend(stream.groups.keys().map(|group| (id, *group)));
-    }
-
     /// Applies one durable entry, and returns its effect. The same state and entry produce the same
     /// state on every replica, because the entry carries the time.
     ///
@@ -382,9 +366,7 @@ impl State {
                 Applied::Nothing
             }
             Body::OffsetsRaised { next_seq } => {
-                for (id, _) in self.stream_ends() {
-                    self.continue_stream_at(id, next_seq);
-                }
+                self.raise_offsets(next_seq);
                 Applied::Nothing
             }
             Body::WallClock { ahead_ms } => {

@@ -22,7 +22,7 @@ use crate::cluster::raft::types::{Address, Entry, LogId, Membership, Turn, Vote}
 use crate::cluster::turn::{self, Draft};
 use crate::files::DiskFiles;
 use crate::metrics::now_ms;
-use crate::restore::offsets;
+use crate::stream_offsets;
 
 /// Why a recovery fails.
 #[derive(Debug, thiserror::Error)]
@@ -303,7 +303,7 @@ impl Recovery {
 fn raising_offsets(term: u64) -> Turn {
     let bodies = [
         Body::FormatRaised { format: Format::NEWEST },
-        Body::OffsetsRaised { next_seq: offsets::by_clock(now_ms()) },
+        Body::OffsetsRaised { next_seq: stream_offsets::by_clock(now_ms()) },
     ];
     let mut draft = Draft::proposal(Vec::new());
     for body in bodies {

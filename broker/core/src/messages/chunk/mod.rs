@@ -64,7 +64,7 @@ impl Chunk {
     }
 
     /// Whether all positions are assigned. Only the newest chunk can be incomplete, and the last
-    /// one before a restore.
+    /// one before a restore or a recovery.
     pub(super) fn is_full(&self) -> bool {
         self.length as u64 == CHUNK
     }

@@ -9,7 +9,8 @@ mod model;
 use std::collections::{BTreeMap, BTreeSet};
 
 use qwerq_core::dispatch::{
-    Bounds, Ending, GroupKey, Intervention, Receipt, Redeemed, Redemption, Standing, Subscribe,
+    Bounds, Ending, GroupKey, Intervention, Reason, Receipt, Redeemed, Redemption, Standing,
+    Subscribe,
 };
 use qwerq_core::entry::{
     AttemptEnded, ItemHead, ItemWriter, MOVED_KIND, Origin, PUBLISH_KIND, Settle,
@@ -344,7 +345,10 @@ impl World {
                     "the time of the first receipt is written"
                 );
             }
-            if let Proposal::DeadLetter(dead_letter) = &proposal {
+            // A message expires by its own time to live, whatever waits before it.
+            if let Proposal::DeadLetter(dead_letter) = &proposal
+                && dead_letter.reason != Reason::Expired
+            {
                 assert!(
                     !self.model.would_overtake(dead_letter.seq, false),
                     "the dead letters of a run keep its order"
@@ -469,7 +473,10 @@ impl World {
         if let Some(lease) = &mut message.lease {
             lease.is_ending = true;
         }
-        message.is_leaving |= matches!(proposal, Proposal::Settle { .. });
+        message.is_leaving |= match proposal {
+            Proposal::DeadLetter(dead_letter) => dead_letter.reason == Reason::Expired,
+            other => matches!(other, Proposal::Settle { .. }),
+        };
         match body {
             Some(body) => self.enter(body),
             None => {

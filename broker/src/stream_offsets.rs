@@ -23,7 +23,7 @@ pub(crate) fn by_clock(wall: Millis) -> Seq {
 
 /// Returns the next offset of a stream that is restored at `wall`, from a backup that was made at
 /// `backup_at` and has the next offset `next_seq`.
-pub(super) fn after_restore(next_seq: Seq, backup_at: Millis, wall: Millis) -> Seq {
+pub(crate) fn after_restore(next_seq: Seq, backup_at: Millis, wall: Millis) -> Seq {
     // This machine's clock may be behind, and that of an earlier restore may have been ahead.
     let wall = wall.max(backup_at.saturating_add(1));
     let by_backup = next_seq.saturating_add(reserved(backup_at, wall)).min(OFFSET_MAX);
