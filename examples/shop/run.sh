@@ -17,14 +17,15 @@ if [ ! -d $clients ]; then
     ln -sf ../../../../sdk-templates .qwerq/source
 fi
 
-if [ ! -d web/node_modules/qwerq ]; then
+version=$(qwer-q --version | cut -d ' ' -f 2)
+if ! grep -qs "\"version\": \"$version\"" web/node_modules/qwerq/package.json; then
     (cd $clients/typescript/runtime && { [ -d node_modules ] || npm ci --silent --ignore-scripts; } && node build_package.js)
     (cd web && npm ci --silent --ignore-scripts)
 fi
 (cd web && npm run --silent build)
 (cd backend && go build -o build/backend .)
 python=$PWD/mailer/.venv/bin/python
-if ! (cd mailer && "$python" -c 'import google.protobuf, httpx, pytest, qwerq' 2>/dev/null); then
+if ! (cd mailer && "$python" -c "import google.protobuf, httpx, pytest, qwerq; assert qwerq.__version__ == '$version'" 2>/dev/null); then
     python3 -m venv mailer/.venv
     (cd mailer && "$python" -m pip install --quiet --disable-pip-version-check --requirement requirements.txt)
 fi

@@ -196,7 +196,10 @@ fn a_leader_transfers_leadership_before_a_graceful_shutdown() {
         .into_iter()
         .filter(|id| nodes.log(*id).contains("the leader is transferring leadership to this node"))
         .count();
-    assert_eq!(told, 1, "{}", nodes.log(leader));
+    let log = nodes.log(leader);
+    assert_eq!(told, 1, "{log}");
+    let (_, since_handover) = log.rsplit_once("hands over its leadership").expect(&log);
+    assert!(!since_handover.contains("does not lead any more"), "{log}");
 
     nodes.start(leader);
     load.nodes(nodes.clients());

@@ -74,6 +74,7 @@ impl Locations {
 
     /// Lets the next message of each queue have any higher number.
     pub(crate) fn end_runs(&mut self) {
+        #[expect(clippy::iter_over_hash_type, reason = "each queue changes on its own")]
         for positions in self.fresh.values_mut() {
             let earlier = Some(Box::new(std::mem::take(positions)));
             *positions = Positions { earlier, ..Positions::default() };
@@ -116,6 +117,7 @@ impl Locations {
         self.frozen.values_mut().for_each(|positions| positions.locations.shrink_to(64));
 
         let mut ranges = Vec::with_capacity(self.frozen.len());
+        #[expect(clippy::iter_over_hash_type, reason = "the store is keyed by queue and number")]
         for ((queue, space), positions) in &self.frozen {
             ranges.extend(positions.runs().map(|run| MessageRange {
                 first: MessageKey { queue: queue.0, space: store_space(*space), number: run.first },

@@ -77,6 +77,14 @@ fn a_cluster_records_declarations_origins_and_unique_keys_only_after_its_upgrade
     let refused = nodes.run(nodes.leader(), &drop_settled);
     contains_all(&stderr(&refused), &["upgrade all its nodes"]);
 
+    // `apply` names that cause too, and not a loss of the stored events.
+    nodes.succeed(nodes.leader(), &["publish", "events", "first"]);
+    let project =
+        Project::new("[[queue]]\nname = 'events'\nmode = 'stream'\non_full = 'drop-settled'\n");
+    let file = project.path("qwerq.toml").display().to_string();
+    let refused = nodes.run(nodes.leader(), &["apply", "--dry-run", "--config", &file]);
+    contains_all(&stderr(&refused), &["upgrade all its nodes"]);
+
     let refused = nodes.run_anywhere(&["token", "create", "ci", "--check", "*"]);
     contains_all(&stderr(&refused), &["cannot store the permission `check` yet"]);
 

@@ -352,8 +352,16 @@ impl Shard {
         let connections = self.sessions.count();
         let sessions: Vec<_> = self.sessions.take_all().collect();
         in_cluster.link.set_closing(sessions.iter().map(|(_, session)| &session.outbox));
+        if in_cluster.link.is_handing_over() {
+            tracing::info!(connections, "this node hands over its leadership and its clients");
+        } else {
+            tracing::warn!(
+                connections,
+                "this node does not lead any more, and has closed its connections; if this \
+                 repeats, check the network and the disks with `qwer-q cluster status`"
+            );
+        }
         in_cluster.link.set_serving(None);
-        tracing::warn!(connections, "this node does not lead any more; its connections are closed");
         let error = not_leader(self.deps.cluster.as_ref());
         for (id, session) in sessions {
             // The frames of this turn may reflect a state that another leader has changed since.

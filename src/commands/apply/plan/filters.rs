@@ -2,7 +2,7 @@
 //!
 //! `groups.rs` has planned each group alone.
 
-use qwerq::{Client, Error};
+use qwerq::{Client, Error, ErrorCode};
 use qwerq_core::QueueOptions;
 use qwerq_core::options::Mode;
 use qwerq_proto::{change_effect, wire};
@@ -24,15 +24,15 @@ fn routes(step: &Step) -> bool {
 
 impl Planner<'_> {
     /// Counts the stored messages that the new limits and filters would remove, and adds notes to
-    /// the plan.
-    pub(super) async fn count_losses(&mut self, client: &Client) {
-        let Some(found) = self.found else { return };
+    /// the plan. Fails if a cluster cannot store the new limits before its upgrade is complete.
+    pub(super) async fn count_losses(&mut self, client: &Client) -> Result<(), Error> {
+        let Some(found) = self.found else { return Ok(()) };
         // A stream also stores the events that all of its groups have settled.
         let history = found.info.next_seq - found.info.first_seq;
         let stored = if self.options.mode == Mode::Stream { history } else { found.info.depth };
         let unsettled = found.info.depth + found.info.delayed;
         if stored == 0 && unsettled == 0 {
-            return;
+            return Ok(());
         }
 
         let preview = || wire::ChangePreview {
@@ -47,6 +47,7 @@ impl Planner<'_> {
             let counted = client.preview_change(request).await;
             let losses = match counted {
                 Ok(effect) => change_effect::of_limits(&effect),
+                Err(error) if error.code() == Some(ErrorCode::Unsupported) => return Err(error),
                 Err(_) => vec![format!("lower limits may remove some of {stored} stored messages")],
             };
             notes.push((Kind::Queue, losses));
@@ -91,6 +92,7 @@ impl Planner<'_> {
                 change.notes.extend(notes);
             }
         }
+        Ok(())
     }
 
     /// Finds the groups with a backlog that a shorter `group_expiry` would delete.

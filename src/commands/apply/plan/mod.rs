@@ -377,7 +377,7 @@ impl Run<'_> {
         planner.warn_of_wider_filters();
         if let Some(client) = self.broker.client() {
             planner.check_new_members(client).await;
-            planner.count_losses(client).await;
+            planner.count_losses(client).await?;
             planner.count_expiring_groups(client).await?;
         }
 
