@@ -113,7 +113,16 @@ pub(crate) const AREAS: &[Area] = &[
     Area {
         name: "durability",
         crates: &["qwerq-storage"],
-        broker_modules: &["backup", "compaction", "doctor", "files", "replay", "restore", "system"],
+        broker_modules: &[
+            "backup",
+            "compaction",
+            "doctor",
+            "files",
+            "replay",
+            "restore",
+            "stream_offsets",
+            "system",
+        ],
         ..NOTHING
     },
     Area {
