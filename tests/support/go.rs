@@ -45,7 +45,7 @@ pub fn module(import_path: &str) -> tempfile::TempDir {
         .expect("the one dependency");
     fs::write(
         folder.path().join("go.mod"),
-        format!("module {import_path}\n\ngo 1.24\n\n{requirement}\n"),
+        format!("module {import_path}\n\ngo 1.27\n\n{requirement}\n"),
     )
     .expect("written");
     fs::copy(runtime.join("go.sum"), folder.path().join("go.sum")).expect("copied");

@@ -93,7 +93,7 @@ fn harness() -> Result<PathBuf> {
         fs::create_dir_all(&folder)?;
         fs::write(
             folder.join("go.mod"),
-            format!("module harness\n\ngo 1.25.8\n\nrequire {MODULE} {VERSION}\n"),
+            format!("module harness\n\ngo 1.27.0\n\nrequire {MODULE} {VERSION}\n"),
         )?;
         let package = format!("{MODULE}/protovalidate-conformance");
         run_all(vec![

@@ -316,7 +316,7 @@ pub(crate) fn make_module(folder: &Path) {
         .expect("the one dependency");
     fs::write(
         folder.join("go.mod"),
-        format!("module example.com/shop\n\ngo 1.24\n\n{requirement}\n"),
+        format!("module example.com/shop\n\ngo 1.27\n\n{requirement}\n"),
     )
     .expect("write");
     fs::copy(runtime().join("go.sum"), folder.join("go.sum")).expect("copy");

@@ -74,7 +74,7 @@ fn the_printed_commands_deliver_an_order_in_rust() {
     deliver_in_new_folder("rust");
 }
 
-const GO_MOD: &str = "module example.com/app\n\ngo 1.24\n";
+const GO_MOD: &str = "module example.com/app\n\ngo 1.27\n";
 const CARGO_TOML: &str = "[package]\nname = \"app\"\nedition = \"2021\"\n";
 
 fn existing(manifest: &str, text: &str, source: &str) -> Project {

@@ -33,7 +33,7 @@ use crate::report::Column;
 /// Measures QWER-Q beside other brokers and buf, and renews the tables in
 /// docs/operations/performance.md and their chart.
 ///
-/// The first run installs the servers into target/peers. That needs micromamba, Go 1.26, npm and
+/// The first run installs the servers into target/peers. That needs micromamba, Go 1.27, npm and
 /// Python 3.
 #[derive(Parser)]
 #[command(bin_name = "cargo xtask peers")]

@@ -8,7 +8,6 @@ const MODULES: Language = Language { extensions: &["mod"], interpreters: &[] };
 
 /// Returns the steps that run gofmt on each file, and `go vet` on each module.
 pub(super) fn steps(files: &Files) -> Vec<Step> {
-    // Before Go 1.26, gofmt prints the differences but does not fail.
     let mut steps = vec![Step::new("go format", "gofmt", &["-d"]).args(files.to_lint(&GO))];
     for manifest in files.to_type_check(&MODULES) {
         let folder = manifest.parent().expect("a file is in a folder");

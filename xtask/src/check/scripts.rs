@@ -6,7 +6,7 @@ use crate::step::Step;
 const SHELL: Language = Language { extensions: &["bash", "sh"], interpreters: &["bash", "sh"] };
 const YAML: Language = Language { extensions: &["yaml", "yml"], interpreters: &[] };
 
-const ACTIONLINT: &str = "github.com/rhysd/actionlint/cmd/actionlint@v1.7.11";
+const ACTIONLINT: &str = "github.com/rhysd/actionlint/cmd/actionlint@v1.7.12";
 
 /// Returns the steps that run ShellCheck and actionlint. actionlint also passes the scripts inside
 /// a workflow to ShellCheck.

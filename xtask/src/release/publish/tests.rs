@@ -422,7 +422,7 @@ mod slow {
             "gitconfig",
             &format!("[url \"file://{home}/origin\"]\ninsteadOf = {repository}\n"),
         );
-        release.write("shop/go.mod", "module example.com/shop\n\ngo 1.24\n");
+        release.write("shop/go.mod", "module example.com/shop\n\ngo 1.27\n");
         let imports = format!(
             "import qwerq \"{ours}/{}\"\nimport qwerqotel \"{ours}/{}\"",
             go::RUNTIME,
