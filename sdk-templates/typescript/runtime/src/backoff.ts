@@ -95,6 +95,7 @@ export class Backoff {
 
   /** The longest that the next wait can be. */
   get longestMs(): number {
-    return Math.min(this.#firstMs * 2 ** this.#doublings, this.#maxMs);
+    // After 1,024 doublings the factor is infinite, and its product with 0 is NaN.
+    return this.#firstMs === 0 ? 0 : Math.min(this.#firstMs * 2 ** this.#doublings, this.#maxMs);
   }
 }

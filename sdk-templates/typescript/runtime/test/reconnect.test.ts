@@ -20,6 +20,12 @@ void test("only_the_default_policy_shortens_its_waits_and_only_in_an_outage", (t
   }
 });
 
+void test("a_first_wait_of_zero_stays_zero_after_many_attempts", () => {
+  const backoff = new Backoff({ firstMs: 0 });
+  const waits = Array.from({ length: 2_000 }, () => backoff.next());
+  assert.deepEqual(new Set(waits), new Set([0]));
+});
+
 void test("only_a_broker_that_is_ready_can_refuse", () => {
   const system = (code: string): Error => Object.assign(new Error(code), { code });
   const refusals = [
