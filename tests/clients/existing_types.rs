@@ -52,7 +52,7 @@ impl Fixture {
     }
 
     fn run_typescript(&self, file: &str) -> String {
-        let options = "--bundle --platform=node --format=esm --target=node20 --outfile=bundle.js";
+        let options = "--bundle --platform=node --format=esm --target=node26 --outfile=bundle.js";
         let esbuild = self.project.path("node_modules/.bin/esbuild");
         self.run(Command::new(esbuild).arg(file).args(words(options)));
         self.run(Command::new("node").arg("bundle.js"))

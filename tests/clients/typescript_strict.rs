@@ -62,6 +62,7 @@ fn the_output_compiles_without_the_strict_flag_of_tsc() {
 
     let tsc = Command::new(modules.join(".bin/tsc"))
         .args(["--noEmit", "--skipLibCheck", "--module", "nodenext", "--target", "es2022"])
+        .args(["--strict", "false", "--types", "node"])
         .args(["src/usage.test.ts", "src/queues/qwerq/testing.ts", "src/queues/qwerq/otel.ts"])
         .current_dir(folder.path())
         .output()
@@ -73,9 +74,9 @@ fn the_output_compiles_without_the_strict_flag_of_tsc() {
 fn an_editor_links_fields_to_their_declarations() {
     let Some(modules) = node_modules() else { return };
     let folder = generated_project(&modules, &Broker::start(&[]), "src/editor.ts");
-    copy("src/editor.cjs", folder.path());
+    copy("src/editor.js", folder.path());
 
-    let editor = Command::new("node").arg("src/editor.cjs").current_dir(&folder).output();
+    let editor = Command::new("node").arg("src/editor.js").current_dir(&folder).output();
     let editor = editor.expect("node runs");
     assert_eq!(stdout(&editor), "26 fields, 0 errors\n", "{}", stderr(&editor));
 }

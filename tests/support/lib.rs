@@ -52,7 +52,6 @@ pub mod signal;
 pub mod sqs;
 pub mod terminal;
 pub mod tool;
-mod v8;
 
 use std::path::Path;
 

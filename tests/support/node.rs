@@ -8,7 +8,6 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::report::skipped;
-use super::v8::SHORT_RUN;
 
 /// Returns the runtime's `node_modules`. If tsc is not installed, reports the test as skipped and
 /// returns `None`.
@@ -51,7 +50,6 @@ pub fn try_compile(modules: &Path, folder: &Path) -> Result<(), String> {
     let types = format!("{:?}", modules.join("@types"));
     fs::write(folder.join("tsconfig.json"), config.replace("TYPES", &types)).expect("writable");
     let tsc = Command::new("node")
-        .args(SHORT_RUN)
         .arg(modules.join("typescript/bin/tsc"))
         .arg("--project")
         .arg(folder)

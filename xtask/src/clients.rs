@@ -4,7 +4,7 @@ use std::path::Path;
 
 use crate::areas::{GO, Need, PYTHON, TYPESCRIPT};
 use crate::step::{Step, target_dir};
-use crate::{go, python, typescript, v8};
+use crate::{go, python, typescript};
 
 /// A client library with tests.
 pub(crate) struct Client {
@@ -97,26 +97,18 @@ fn cargo_test(selection: &Selection) -> Step {
 fn node_test(selection: &Selection) -> Step {
     // Today's tests check the declarations of the libraries, so a selection need not.
     let is_whole = selection.excluded.is_empty() && selection.files.is_none();
-    let script = format!(
-        "node {} node_modules/typescript/bin/tsc --project . --skipLibCheck {} && \
-         node --experimental-websocket --test --test-name-pattern \"$PATTERN\" $FILES",
-        v8::SHORT_RUN.join(" "),
-        !is_whole
-    );
+    let mut script = format!("tsc --project . --skipLibCheck {} && node --test", !is_whole);
 
-    // Node 20 has no flag to skip tests, and takes a name pattern only before the files, where
-    // `npm test` cannot put it.
-    let mut skipped = vec!["<root>".to_owned()];
+    // `Tally` reads the reasons for skipped tests from TAP.
+    script.push_str(" --test-reporter tap");
     for name in &selection.excluded {
-        skipped.push(name.replace(|c: char| c.is_ascii_punctuation(), "."));
+        let pattern = name.replace(|c: char| c.is_ascii_punctuation(), ".");
+        script.push_str(&format!(" --test-skip-pattern '^{pattern}'"));
     }
-    let mut compiled = Vec::new();
     for file in selection.files.unwrap_or(&["*.test.ts".to_owned()]) {
-        compiled.push(format!("build/test/{}.js", file.trim_end_matches(".ts")));
+        script.push_str(&format!(" build/test/{}.js", file.trim_end_matches(".ts")));
     }
     Step::new("typescript client", "npm", &["exec", "--call", &script])
-        .env("PATTERN", format!("^(?!{})", skipped.join("|")))
-        .env("FILES", compiled.join(" "))
 }
 
 /// `-race`, because most of these tests are about concurrency. `-v` prints the line for each test

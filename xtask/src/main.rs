@@ -41,8 +41,6 @@ mod takeover;
 mod tally;
 mod test;
 mod typescript;
-#[path = "../../tests/support/v8.rs"]
-mod v8;
 mod verdicts;
 
 use std::process::ExitCode;

@@ -175,10 +175,7 @@ pub(crate) fn compile(modules: &Path, project: &Path, settings: &str) -> Result<
     )
     .expect("writable");
     let mut tsc = Command::new("node");
-    tsc.arg("--max-old-space-size=12288")
-        .arg(modules.join("typescript/bin/tsc"))
-        .arg("--project")
-        .arg(project);
+    tsc.arg(modules.join("typescript/bin/tsc")).arg("--project").arg(project);
     let output = tsc.output().expect("node runs");
     if output.status.success() {
         Ok(())

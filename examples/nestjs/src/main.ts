@@ -2,11 +2,7 @@ import { NestFactory } from "@nestjs/core";
 
 import { AppModule } from "./app.module.js";
 
-async function bootstrap(): Promise<void> {
-  const app = await NestFactory.create(AppModule, { logger: ["fatal", "error", "warn"] });
-  app.enableShutdownHooks([], { useProcessExit: true });
-  await app.listen(process.env["PORT"] ?? 3000, "127.0.0.1");
-  console.log(`listening on ${await app.getUrl()}`);
-}
-
-void bootstrap();
+const app = await NestFactory.create(AppModule, { logger: ["fatal", "error", "warn"] });
+app.enableShutdownHooks([], { useProcessExit: true });
+await app.listen(process.env["PORT"] ?? 3000, "127.0.0.1");
+console.log(`listening on ${await app.getUrl()}`);

@@ -2,7 +2,6 @@
 
 import { execFileSync } from "node:child_process";
 import { copyFileSync, cpSync, readdirSync, rmSync, writeFileSync } from "node:fs";
-import { createRequire } from "node:module";
 import { fileURLToPath } from "node:url";
 
 import { build } from "esbuild";
@@ -10,11 +9,11 @@ import { build } from "esbuild";
 process.chdir(fileURLToPath(new URL(".", import.meta.url)));
 rmSync("dist", { recursive: true, force: true });
 
-const tsc = createRequire(import.meta.url).resolve("typescript/bin/tsc");
+const tsc = fileURLToPath(new URL("bin/tsc", import.meta.resolve("typescript/package.json")));
 execFileSync(process.execPath, [tsc, "--project", "tsconfig.package.json"], { stdio: "inherit" });
 
 const sources = readdirSync("src").map((name) => `src/${name}`);
-await build({ entryPoints: sources, outdir: "dist/cjs", format: "cjs", platform: "node", target: "node20" });
+await build({ entryPoints: sources, outdir: "dist/cjs", format: "cjs", platform: "node", target: "node26" });
 cpSync("dist/esm", "dist/cjs", { recursive: true, filter: (path) => !path.endsWith(".js") });
 writeFileSync("dist/cjs/package.json", '{ "type": "commonjs" }\n');
 // npm leaves links out.

@@ -6,7 +6,8 @@
 import { execFileSync } from "node:child_process";
 import { resolve } from "node:path";
 import { fileURLToPath } from "node:url";
-import ts from "typescript";
+import { serverFS } from "typescript-7/fs";
+import * as ts from "typescript-7/sync";
 
 /** The code of the error "Cannot find module". */
 const MISSING_MODULE = 2307;
@@ -22,7 +23,7 @@ const CAUSED_BY_MISSING_MODULE = new Set([
   18046, // `instanceof` did not narrow an unknown value
 ]);
 
-/** @type {ts.CompilerOptions} */
+/** @type {Parameters<ts.API["createProgram"]>[1]} */
 const options = {
   strict: true,
   allowJs: true,
@@ -43,14 +44,13 @@ const options = {
  * @returns {ts.Diagnostic[]}
  */
 function errorsIn(program, path) {
-  const file = program.getSourceFile(path);
-  if (file === undefined) {
+  if (program.getSourceFile(path) === undefined) {
     throw new Error(`cannot read ${path}`);
   }
 
   const errors = [
-    ...program.getSyntacticDiagnostics(file),
-    ...program.getSemanticDiagnostics(file),
+    ...program.getSyntacticDiagnostics(path),
+    ...program.getSemanticDiagnostics(path),
   ];
   if (errors.some((error) => error.code === MISSING_MODULE)) {
     return errors.filter((error) => !CAUSED_BY_MISSING_MODULE.has(error.code));
@@ -70,16 +70,25 @@ function repositoryFiles() {
   return new Set(listed.split("\0").map((path) => resolve(path)));
 }
 
-const paths = process.argv.slice(2);
-const host = ts.createCompilerHost(options);
+const paths = process.argv.slice(2).map((path) => resolve(path));
 const visible = repositoryFiles();
-/** @param {string} path */
-host.fileExists = (path) =>
-  (path.includes("node_modules/") || visible.has(resolve(path))) && ts.sys.fileExists(path);
-const program = ts.createProgram(paths, options, host);
+using api = new ts.API({
+  fs: {
+    fileExists: (path) => (path.includes("node_modules/") || visible.has(path)) && serverFS.useOS,
+    directoryExists: serverFS.useOS,
+    getAccessibleEntries: serverFS.useOS,
+    readFile: serverFS.useOS,
+    realpath: serverFS.useOS,
+    stat: serverFS.useOS,
+    writeFile: serverFS.error,
+    removeFile: serverFS.error,
+  },
+});
+const program = api.createProgram(paths, options);
 const errors = [
-  ...program.getOptionsDiagnostics(),
+  ...program.getProgramDiagnostics(),
+  ...program.getGlobalDiagnostics(),
   ...paths.flatMap((path) => errorsIn(program, path)),
 ];
-process.stdout.write(ts.formatDiagnostics(errors, host));
+process.stdout.write(ts.formatDiagnostics(errors, api));
 process.exitCode = errors.length > 0 ? 1 : 0;

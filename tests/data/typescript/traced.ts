@@ -9,7 +9,7 @@ import { AsyncLocalStorageContextManager } from "@opentelemetry/context-async-ho
 import { type ExportResult, W3CTraceContextPropagator } from "@opentelemetry/core";
 import { ProtobufTraceSerializer } from "@opentelemetry/otlp-transformer";
 import { defaultResource, resourceFromAttributes } from "@opentelemetry/resources";
-import { BasicTracerProvider, type ReadableSpan, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-base";
+import { type ReadableSpan, SimpleSpanProcessor, TracerProvider } from "@opentelemetry/sdk-trace";
 
 import { connect } from "./queues/index.js";
 import { otel } from "./queues/qwerq/otel.js";
@@ -28,7 +28,7 @@ const exporter = {
 };
 
 const resource = defaultResource().merge(resourceFromAttributes({ "service.name": process.env["OTEL_SERVICE_NAME"] ?? "" }));
-const provider = new BasicTracerProvider({ resource, spanProcessors: [new SimpleSpanProcessor(exporter)] });
+const provider = new TracerProvider({ resource, spanProcessors: [new SimpleSpanProcessor({ exporter })] });
 api.trace.setGlobalTracerProvider(provider);
 api.context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
 api.propagation.setGlobalPropagator(new W3CTraceContextPropagator());

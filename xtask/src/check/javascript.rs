@@ -31,7 +31,18 @@ pub(super) fn steps(files: &Files) -> Vec<Step> {
         step("javascript format", "prettier", "--check", "prettier.json").args(&linted),
         step("javascript lints", "eslint", "--max-warnings=0", "eslint.config.js").args(&linted),
         Step::new("javascript types", "node", &[&format!("{TOOLS}/check_types.js")]).args(typed),
+        client_with_oldest_compiler(),
     ]
+}
+
+/// Users compile the client's sources with their own TypeScript, which may be as old as 5.9.
+///
+/// The tools pin that version as `typescript`, because typescript-eslint needs the JavaScript API
+/// that TypeScript 7 has replaced. The other type checks use `typescript-7`.
+fn client_with_oldest_compiler() -> Step {
+    let tsc = format!("{TOOLS}/node_modules/typescript/bin/tsc");
+    let project = format!("{RUNTIME}/tsconfig.package.json");
+    Step::new("typescript client with tsc 5.9", "node", &[&tsc, "--noEmit", "--project", &project])
 }
 
 fn is_compiled_with_client(file: &Path) -> bool {

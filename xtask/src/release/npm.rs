@@ -63,7 +63,7 @@ pub(super) fn pack_command(folder: &Path) -> Result<PathBuf> {
         PLATFORMS.iter().map(|platform| (name(platform), Value::from(VERSION))).collect();
     let more = json!({
         "bin": { COMMAND: "run.js", "qwer-q": "run.js" },
-        "engines": { "node": ">=18" },
+        "engines": { "node": ">=26" },
         "files": ["run.js", NOTICES],
         "optionalDependencies": binaries,
     });

@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import * as api from "@opentelemetry/api";
 import { AsyncLocalStorageContextManager } from "@opentelemetry/context-async-hooks";
 import { W3CTraceContextPropagator } from "@opentelemetry/core";
-import { BasicTracerProvider, InMemorySpanExporter, type ReadableSpan, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-base";
+import { InMemorySpanExporter, type ReadableSpan, SimpleSpanProcessor, TracerProvider } from "@opentelemetry/sdk-trace";
 
 import { CallError, Hooks, connectClient } from "../src/index.js";
 import { otel } from "../src/otel.js";
@@ -15,7 +15,7 @@ import { test } from "./support/patience.js";
 
 const spans = new InMemorySpanExporter();
 api.context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
-api.trace.setGlobalTracerProvider(new BasicTracerProvider({ spanProcessors: [new SimpleSpanProcessor(spans)] }));
+api.trace.setGlobalTracerProvider(new TracerProvider({ spanProcessors: [new SimpleSpanProcessor({ exporter: spans })] }));
 
 const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);
 

@@ -130,7 +130,7 @@ export class ScriptedBroker {
         (bytes) => socket.write(bytes),
         () => socket.destroy(),
       );
-      socket.on("data", (chunk) => peer.received(chunk));
+      socket.on("data", (chunk: Buffer) => peer.received(chunk));
       socket.on("error", () => {});
       socket.on("close", () => {
         this.#sockets.delete(socket);

@@ -40,7 +40,7 @@ export class ScriptedWebSocket {
       );
       const messages: Uint8Array[] = [];
       let pending = Buffer.alloc(0);
-      socket.on("data", (chunk) => {
+      socket.on("data", (chunk: Buffer) => {
         pending = Buffer.concat([pending, chunk]);
         for (let next = take(pending); next !== undefined; next = take(pending)) {
           pending = pending.subarray(next.length);

@@ -1,4 +1,4 @@
-// editor.cjs expects a definition, references and a comment for each marked field. An editor shows
+// editor.js expects a definition, references and a comment for each marked field. An editor shows
 // no comment where a value may have one of several types, so those fields are marked with `def`.
 
 import type { HandlersOf, InputOf, OutboxTransaction, Queues, ShopCalls } from "./queues/index.js";
