@@ -27,7 +27,7 @@ pub(super) fn tool(path: PathBuf, missing: &str) -> Option<PathBuf> {
 }
 
 /// The folder of the tools from PyPI.
-pub(super) fn python() -> PathBuf {
+fn python() -> PathBuf {
     in_target("python/bin")
 }
 

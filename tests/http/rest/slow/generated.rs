@@ -11,6 +11,7 @@ use tempfile::TempDir;
 use crate::rest::documents::{root, tool};
 use crate::rest::{get, register_order};
 use crate::support::broker::Broker;
+use crate::support::report::in_target;
 
 fn tools() -> PathBuf {
     root().join("tests/http/openapi")
@@ -90,7 +91,7 @@ fn openapi_typescript_makes_a_client_that_compiles_and_publishes() {
 
 #[test]
 fn openapi_python_client_makes_a_client_that_type_checks_and_publishes() {
-    let python = crate::rest::documents::python();
+    let python = in_target("python-openapi/bin");
     let Some(generator) =
         tool(python.join("openapi-python-client"), "run `cargo xtask test http --full`")
     else {
