@@ -13,16 +13,14 @@ import type { Inferred } from "./strict_fields.js";
 export type Linked<V, M> = V extends unknown
   ? [Inferred<V>] extends [never]
     ? V
-    : V & ItemLinks<V, M>
+    : V extends readonly [infer First, infer Options]
+      ? readonly [Linked<First, M>, Options]
+      : V & Links<V, M>
   : never;
 
 /** A handler's return type `V`, which is the message `M`, nothing, or a promise of either. */
 export type LinkedReturn<V, M> =
   V extends Promise<infer Value> ? Promise<Linked<Value, M>> : Linked<V, M>;
-
-type ItemLinks<V, M> = V extends readonly [infer First, unknown]
-  ? { readonly 0: Links<First, M> }
-  : Links<V, M>;
 
 /** Mirrors the value `V` of a field of type `F`. */
 type Links<V, F> = unknown extends V

@@ -99,11 +99,10 @@ for (const { 0: match, 1: mark, 2: name, index } of marks) {
     (await request("textDocument/references", {
       textDocument: { uri: declared.uri },
       position: declared.range.start,
-      context: { includeDeclaration: false },
+      context: { includeDeclaration: true },
     }));
   /** @type {string} */
   const hover = (await request("textDocument/hover", field))?.contents.value ?? "";
-  if (process.env.DEBUG) console.log(JSON.stringify(hover));
 
   const features = {
     definition: declared,
@@ -111,7 +110,8 @@ for (const { 0: match, 1: mark, 2: name, index } of marks) {
       ({ uri, range: { start } }) =>
         uri === file.href && start.line === line && start.character === character,
     ),
-    comment: mark === "def" || hover.includes("XXX"),
+    // The server appends the comment to the type, and then the tags.
+    comment: mark === "def" || /\.\n\n@generated/.test(hover),
     deprecation: mark === "def" || name !== "coupon" || hover.includes("@deprecated"),
   };
   for (const [feature, works] of Object.entries(features)) {
