@@ -4,7 +4,7 @@
 export async function builtin<Module>(name: string): Promise<Module> {
   // Not a literal, so that bundlers for browsers leave it alone.
   const specifier = `node:${name}`;
-  // Jest refuses `import()` in CommonJS. Node has `getBuiltinModule` since 20.16.
+  // Jest refuses `import()` in CommonJS. Older releases of Deno and Bun lack `getBuiltinModule`.
   const { process } = globalThis as { process?: { getBuiltinModule?(name: string): unknown } };
   return (process?.getBuiltinModule?.(specifier) ?? (await import(/* @vite-ignore */ /* webpackIgnore: true */ specifier))) as Module;
 }

@@ -1,12 +1,11 @@
 // The publishes that one call of a handler has begun. Its messages are acknowledged only after them. If one fails and the program has not
 // awaited it, or lets it end as an unhandled rejection, the attempt fails.
 //
-// An AsyncLocalStorage says which call publishes. Before Node 24 that slows every promise of the program, so it begins with the first publish
-// during a call. Without it, a publish counts for all calls that run.
+// An AsyncLocalStorage says which call publishes. Browsers have none, so there a publish counts for all calls that run.
 
 import { Link } from "./chain.js";
 import type { SlotWaits } from "./deadlock.js";
-import { type Storage, isStorageCheap, newStorage } from "./scope.js";
+import { type Storage, newStorage } from "./scope.js";
 import { defer } from "./turns.js";
 import { observeRejection } from "./unhandled.js";
 
@@ -67,9 +66,7 @@ export class Outbox {
 
   /** Calls the handler. */
   run<T>(handler: () => T): T {
-    if (isStorageCheap) {
-      storage ??= newStorage();
-    }
+    storage ??= newStorage();
     if (storage !== undefined) {
       return storage.run(this, handler);
     }
@@ -124,7 +121,6 @@ export class Outbox {
     if (own === undefined ? untraced.isAlone : !own.#isOpen) {
       return undefined;
     }
-    storage ??= newStorage();
     const owners = own === undefined ? untraced.values() : [own];
     return <T>(promise: Promise<T>, markReported?: () => void): Promise<T> => {
       const given = new Watched<T>((resolve, reject) => void promise.then(resolve, reject));

@@ -16,9 +16,6 @@ export interface Storage<V> {
 
 const node = (globalThis as { process?: { versions?: { node?: string } } }).process?.versions?.node;
 
-/** From Node 24 on, an AsyncLocalStorage does not slow promises. */
-export const isStorageCheap: boolean = Number.parseInt(node ?? "", 10) >= 24;
-
 /** Calls a function in a new context. */
 export type Scope = <T>(act: () => T) => T;
 
@@ -41,8 +38,6 @@ export function scopes(): Scope {
   if (hooks === undefined) {
     return (act) => act();
   }
-  const { AsyncResource } = hooks;
-  const base = new AsyncResource("qwerq");
-  // Before Node 24, `enterWith` changes the resource that runs, so no handler runs in the base itself.
-  return (act) => base.runInAsyncScope(() => new AsyncResource("qwerq").runInAsyncScope(act));
+  const base = new hooks.AsyncResource("qwerq");
+  return (act) => base.runInAsyncScope(act);
 }
