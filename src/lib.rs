@@ -24,7 +24,6 @@ use broker::suggestion;
 use commands::{Arguments, command_line, project_file};
 
 /// Parses the command line, runs the command, and returns the process exit code.
-#[must_use]
 pub fn run() -> ExitCode {
     input::process_one::end_on_signals();
     let parsed = matches().and_then(|matches| {

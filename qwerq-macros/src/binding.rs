@@ -42,9 +42,9 @@ pub(crate) fn consumer_info(scope: Scope<'_>, rust: &Type) -> TokenStream {
 /// Generates a constant expression for the fields that a type reads, if it is a subset.
 pub(crate) fn reads_of(rust: &impl ToTokens) -> TokenStream {
     // The import is unused where the type is bound, so it must not have the user's span.
-    let fallback = quote!(::qwerq::__private::NotBound as _);
+    let fallback = quote! { use ::qwerq::__private::NotBound as _; };
     quote_spanned! {rust.span()=> {
-        use #fallback;
+        #fallback
         if ::qwerq::__private::Bound::<#rust>::READS.is_some() {
             ::qwerq::__private::Bound::<#rust>::READS
         } else {
@@ -101,13 +101,13 @@ pub(crate) fn returns_results(output: &Type, scope: Scope<'_>, result_type: &str
     }}
 }
 
-/// Generates an expression that converts the variable `__error` to a `Failure`. If that is not
-/// possible, the compiler points at the handler's return type `output`.
+/// Generates an expression that converts the `Caught` in the variable `__error` to a `Failure`. If
+/// that is not possible, the compiler points at the handler's return type `output`.
 pub(crate) fn into_failure(output: &Type) -> TokenStream {
-    let kind = quote_spanned!(output.span()=> (&__error).failure_kind());
+    let kind = quote_spanned!(output.span()=> (&__error.0).failure_kind());
     quote! {{
         use ::qwerq::__private::{ByCauses as _, ByDebug as _, ByIntoFailure as _, ByText as _, NotDebug as _};
-        let (__kind, __debug) = (#kind, (&__error).failure_debug());
+        let (__kind, __debug) = (#kind, (&__error.0).failure_debug());
         __kind.failure(__error).with_debug(&__debug)
     }}
 }

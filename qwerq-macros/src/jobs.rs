@@ -253,7 +253,9 @@ impl Job<'_> {
         let failure = binding::into_failure(output);
         quote! {
             .#register::<#marker>(|__handlers, __job, #ctx| ::std::boxed::Box::pin(async move {
-                #handlers::#name(__handlers, __job, #context).await #discard .map_err(|__error| #failure)
+                #handlers::#name(__handlers, __job, #context).await #discard
+                    .map_err(::qwerq::__private::Caught)
+                    .map_err(|__error| #failure)
             }))
         }
     }

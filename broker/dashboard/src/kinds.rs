@@ -89,7 +89,7 @@ impl Kinds {
                 href: address(&only),
                 body: selection(
                     &only,
-                    Some(kind.first_ms).filter(|_| wanted.from_seq > 0),
+                    (wanted.from_seq > 0).then_some(kind.first_ms),
                     Some(kind.last_ms),
                 ),
                 reason: kind.reason,

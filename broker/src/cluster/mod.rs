@@ -4,6 +4,8 @@
 //! interprets the entries, and the shard decides when to apply them. `status.rs` is the interface
 //! for other modules.
 
+#![expect(clippy::result_large_err, reason = "openraft's traits dictate its error types")]
+
 mod await_leader;
 mod bootstrap;
 mod catch_up;

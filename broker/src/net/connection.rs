@@ -201,8 +201,8 @@ async fn run_session(
     let writer = Writer { session, shared: Arc::clone(shared), outbox: Arc::clone(&outbox) };
     let mut writer = tokio::spawn(writer.run(sink, Arc::clone(&close_reason)));
     let mut buffer = BytesMut::new();
-    let refused;
-    match handshake(&mut source, &mut buffer, shared, session, peer, interface).await {
+    let greeting = handshake(&mut source, &mut buffer, shared, session, peer, interface).await;
+    let refused = match greeting {
         Ok(Handshake { request_id, principal, client, client_version, application, ack }) => {
             outbox.append(|out| encode_frame(out, Opcode::HelloAck, request_id, &ack));
             outbox.wake();
@@ -258,7 +258,7 @@ async fn run_session(
                 // The shard has forgotten this connection.
                 outbox.close();
             }
-            refused = matches!(end, Err(Disconnect::Protocol(_)));
+            matches!(end, Err(Disconnect::Protocol(_)))
         }
         Err(ending) => {
             if let Disconnect::Protocol(error) = ending {
@@ -268,9 +268,9 @@ async fn run_session(
                 let _ = close_reason.set(CloseReason::Refused(error.name));
             }
             outbox.close();
-            refused = true;
+            true
         }
-    }
+    };
 
     // The writer ends by itself when the outbox is drained or the socket gone, unless the peer does
     // not read.

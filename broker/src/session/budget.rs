@@ -212,7 +212,7 @@ impl Pool {
             (used <= 0 || used.saturating_add(signed(bytes)) <= limit)
                 .then(|| used.saturating_add(signed(bytes)))
         };
-        self.used.fetch_update(Ordering::SeqCst, Ordering::SeqCst, taken).is_ok()
+        self.used.try_update(Ordering::SeqCst, Ordering::SeqCst, taken).is_ok()
     }
 
     /// Adds to the used bytes, even beyond the limit. A negative number frees them.

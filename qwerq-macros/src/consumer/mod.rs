@@ -199,7 +199,7 @@ fn worker(
                             ::core::result::Result::Ok(__argument) => __argument,
                             ::core::result::Result::Err(__failure) => return ::qwerq::__private::Outcome::Failed(__failure),
                         };)*
-                        match #returned {
+                        match #returned.map_err(::qwerq::__private::Caught) {
                             ::core::result::Result::Ok(()) => ::qwerq::__private::Outcome::Done,
                             ::core::result::Result::Err(__error) => ::qwerq::__private::Outcome::Failed(#failure),
                         }

@@ -278,7 +278,7 @@ fn server(service: &ItemTrait, name: &str, rpcs: &[Rpc]) -> TokenStream {
             ::qwerq::Method::new::<#request, #reply, _, _>(#name, #info, move |__request: #request, __info: ::qwerq::CallInfo| {
                 let _ = &__info;
                 let __service = ::std::sync::Arc::clone(&__service);
-                async move { ::qwerq::__private::whole_reply(#call.map_err(|__error| #call_error), <#reply as ::qwerq::MessageType>::omitted_field) }
+                async move { ::qwerq::__private::whole_reply(#call.map_err(::qwerq::__private::Caught).map_err(|__error| #call_error), <#reply as ::qwerq::MessageType>::omitted_field) }
             })
         }}
     });
@@ -314,10 +314,10 @@ fn server(service: &ItemTrait, name: &str, rpcs: &[Rpc]) -> TokenStream {
     }
 }
 
-/// Generates an expression that converts the variable `__error` to a `CallError`. If that is not
-/// possible, the compiler points at the method's return type `output`.
+/// Generates an expression that converts the `Caught` in the variable `__error` to a `CallError`. If
+/// that is not possible, the compiler points at the method's return type `output`.
 fn into_call_error(output: &Type) -> TokenStream {
-    let kind = quote_spanned!(output.span()=> (&__error).call_error_kind());
+    let kind = quote_spanned!(output.span()=> (&__error.0).call_error_kind());
     quote! {{
         use ::qwerq::__private::call_errors::{ByInto as _, ByIntoCallError as _, ByText as _};
         #kind.call_error(__error)

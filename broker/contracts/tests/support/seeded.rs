@@ -150,7 +150,7 @@ fn text(rng: &mut Rng) -> String {
         let at = rng.below(text.len() + 1);
         let new =
             rng.pick(&['a', '0', '9', 'é', '.', ':', '/', '%', '-', '@', '[', ']', ' ', '\n', '_']);
-        text.splice(at..(at + rng.below(2)).min(text.len()), Some(new).filter(|_| rng.percent(70)));
+        text.splice(at..(at + rng.below(2)).min(text.len()), rng.percent(70).then_some(new));
     }
     text.into_iter().collect()
 }

@@ -289,7 +289,7 @@ impl Group {
             group.settled.insert(start..last);
         }
 
-        group.skipped = skipped.chunks_exact(2).map(|pair| (pair[0], pair[1])).collect();
+        group.skipped = skipped.as_chunks().0.iter().map(|&[key, value]| (key, value)).collect();
         for _ in 0..from.count("attempts")? {
             let seq = from.varint()?;
             let snoozed = group.attempts.contains_key(&seq);

@@ -90,7 +90,7 @@ pub(super) fn read(query: &str, body: &[u8]) -> Result<(String, Bytes), Error> {
 fn decode(text: &[u8]) -> Result<String, Error> {
     let mut decoded = Vec::with_capacity(text.len());
     for word in text.split(|byte| *byte == b'+') {
-        decoded.extend(percent_decode(word).chain([b' ']));
+        decoded.extend(percent_decode(word).chain(*b" "));
     }
     decoded.pop();
     String::from_utf8(decoded).map_err(|_| {

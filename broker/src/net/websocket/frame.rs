@@ -66,12 +66,11 @@ pub(super) fn unmask(mask: [u8; 4], at: u64, bytes: &mut [u8]) {
     let shift = usize::try_from(at % 4).expect("below 4");
     let key: [u8; 8] = std::array::from_fn(|i| mask[(shift + i) % 4]);
     let word = u64::from_ne_bytes(key);
-    let mut chunks = bytes.chunks_exact_mut(8);
-    for chunk in &mut chunks {
-        let value = u64::from_ne_bytes(chunk.try_into().expect("eight bytes")) ^ word;
-        chunk.copy_from_slice(&value.to_ne_bytes());
+    let (chunks, rest) = bytes.as_chunks_mut();
+    for chunk in chunks {
+        *chunk = (u64::from_ne_bytes(*chunk) ^ word).to_ne_bytes();
     }
-    for (byte, key) in chunks.into_remainder().iter_mut().zip(key) {
+    for (byte, key) in rest.iter_mut().zip(key) {
         *byte ^= key;
     }
 }

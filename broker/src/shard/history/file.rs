@@ -204,8 +204,8 @@ impl<R: Read> Input<R> {
         {
             return Ok(());
         }
-        for (step, mut time) in steps.into_iter().zip(times.chunks_exact(size_of::<u32>())) {
-            step.handler_ms = time.get_u32_le();
+        for (step, time) in steps.into_iter().zip(times.as_chunks().0) {
+            step.handler_ms = u32::from_le_bytes(*time);
         }
         self.checksum()
     }
@@ -222,14 +222,15 @@ impl<R: Read> Input<R> {
     fn ring(&mut self, scale: Scale) -> io::Result<Ring> {
         let first = self.u64()?;
         let count = self.count(scale.places())?;
-        let step = |mut bytes: &[u8]| {
+        let step = |bytes: &[u8; STEP_BYTES]| {
+            let mut bytes = &bytes[..];
             let [backlog, wait, published, acked, failed] =
                 std::array::from_fn(|_| bytes.get_u32_le());
             Step { backlog, wait, published, acked, failed, handler_ms: 0 }
         };
         Ok(Ring {
             first,
-            steps: self.bytes(count * STEP_BYTES)?.chunks_exact(STEP_BYTES).map(step).collect(),
+            steps: self.bytes(count * STEP_BYTES)?.as_chunks().0.iter().map(step).collect(),
         })
     }
 

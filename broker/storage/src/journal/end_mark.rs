@@ -94,8 +94,8 @@ impl<H: File> EndMark<H> {
 fn read<H: File>(file: &H, store_id: u128) -> std::io::Result<Option<(u64, End)>> {
     let mut bytes = [0; 2 * PLACE];
     let count = file.read_at(0, &mut bytes)?;
-    let places = bytes[..count].chunks_exact(PLACE);
-    Ok(places.filter_map(|place| decode(place, store_id)).max_by_key(|(turn, _)| *turn))
+    let (places, _) = bytes[..count].as_chunks::<PLACE>();
+    Ok(places.iter().filter_map(|place| decode(place, store_id)).max_by_key(|(turn, _)| *turn))
 }
 
 /// Decodes one slot, or returns `None` if it is damaged or belongs to another store.

@@ -29,11 +29,8 @@ impl Location {
     /// Encodes the location as four little-endian numbers.
     pub(super) fn to_bytes(self) -> [u8; Self::BYTES] {
         let mut bytes = [0; Self::BYTES];
-        for (place, field) in
-            bytes.chunks_exact_mut(4).zip([self.segment, self.offset, self.len, self.crc])
-        {
-            place.copy_from_slice(&field.to_le_bytes());
-        }
+        let fields = [self.segment, self.offset, self.len, self.crc];
+        bytes.copy_from_slice(fields.map(u32::to_le_bytes).as_flattened());
         bytes
     }
 

@@ -154,7 +154,6 @@ pub struct Next<'a> {
 
 impl<'a> Next<'a> {
     /// Runs the remaining hooks and the handler.
-    #[must_use]
     pub fn run(self) -> HandlerFuture<'a> {
         match self.hooks.split_first() {
             Some((first, hooks)) => first.handle(self.ctx, Next { hooks, ..self }),

@@ -236,8 +236,8 @@ pub mod __private {
     pub use crate::handler::outcome::Outcome;
     pub use crate::macro_support::enum_numbers::{debug_variants, variant_or_default};
     pub use crate::macro_support::{
-        Bound, ByCauses, ByDebug, ByIntoFailure, ByText, NotBound, NotDebug, Processed, Returned,
-        call_errors, joined, length, text,
+        Bound, ByCauses, ByDebug, ByIntoFailure, ByText, Caught, NotBound, NotDebug, Processed,
+        Returned, call_errors, joined, length, text,
     };
     pub use crate::own_types::encoded::Encoded;
     pub use crate::own_types::selection::{Converts, ConvertsWithin, FieldTypes, Select, any};

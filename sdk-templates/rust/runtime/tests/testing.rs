@@ -73,7 +73,7 @@ async fn attempts_go_on_until_the_message_is_settled_for_good() {
 
     #[qwerq::consumer("orders.created", schema = "tests/contracts")]
     async fn third_time_lucky(_order: Order, ctx: Ctx) -> Result<(), String> {
-        match LEFT.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)) {
+        match LEFT.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)) {
             Ok(_) => Err(format!("attempt {}", ctx.attempt())),
             Err(_) => Ok(()),
         }

@@ -141,7 +141,7 @@ impl Planner<'_> {
         let settings = [
             ("mode", mode.filter(|_| wanted.place_of("mode").is_none())),
             ("jobs", router.map(String::as_str).filter(|_| wanted.router.is_none())),
-            ("owner", Some(found.info.owner.as_str()).filter(|_| wanted.owner.is_none())),
+            ("owner", wanted.owner.is_none().then_some(found.info.owner.as_str())),
         ];
         for (key, value) in settings {
             let mut changed = self.plan.changes.iter().flat_map(|change| &change.values);

@@ -125,11 +125,8 @@ fn kind(page: &[u8], number: u64) -> Option<u16> {
 /// Returns the node offsets that the page lists, without checking them.
 fn places(page: &[u8]) -> Vec<usize> {
     let lower = usize::from(u16_at(page, 12)).min(page.len());
-    page.get(HEAD..lower)
-        .unwrap_or_default()
-        .chunks_exact(2)
-        .map(|place| usize::from(u16_at(place, 0)))
-        .collect()
+    let (places, _) = page.get(HEAD..lower).unwrap_or_default().as_chunks::<2>();
+    places.iter().map(|place| usize::from(u16_at(place, 0))).collect()
 }
 
 /// Parses the nodes of a page, and checks that they fill it without gaps or duplicates. Also

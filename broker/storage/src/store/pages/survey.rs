@@ -225,7 +225,7 @@ impl<'a> Survey<'a> {
             },
             _ => Vec::new(),
         };
-        let mut numbers = list.chunks_exact(8).map(|number| u64_at(number, 0));
+        let mut numbers = list.as_chunks::<8>().0.iter().map(|number| u64_at(number, 0));
         let count = numbers
             .next()
             .and_then(|count| usize::try_from(count).ok())

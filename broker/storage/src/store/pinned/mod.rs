@@ -76,9 +76,8 @@ impl PinKey {
 impl PinnedRange {
     fn to_bytes(self) -> [u8; 24] {
         let mut bytes = [0; 24];
-        for (place, field) in bytes.chunks_exact_mut(8).zip([self.first, self.last, self.bytes]) {
-            place.copy_from_slice(&field.to_le_bytes());
-        }
+        let fields = [self.first, self.last, self.bytes];
+        bytes.copy_from_slice(fields.map(u64::to_le_bytes).as_flattened());
         bytes
     }
 

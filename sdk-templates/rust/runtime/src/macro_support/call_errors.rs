@@ -4,7 +4,7 @@
 
 use std::fmt::Display;
 
-use super::boxed;
+use super::{Caught, boxed};
 use crate::error_chain::with_causes;
 use crate::rpc::error::{CallError, IntoCallError};
 
@@ -44,7 +44,7 @@ pub struct Mapped;
 
 impl Mapped {
     /// Returns the error that the application has chosen.
-    pub fn call_error(self, error: impl IntoCallError) -> CallError {
+    pub fn call_error(self, Caught(error): Caught<impl IntoCallError>) -> CallError {
         error.into_call_error()
     }
 }
@@ -55,7 +55,7 @@ pub struct Converted;
 
 impl Converted {
     /// Returns what the `?` operator would.
-    pub fn call_error(self, error: impl Into<CallError>) -> CallError {
+    pub fn call_error(self, Caught(error): Caught<impl Into<CallError>>) -> CallError {
         error.into()
     }
 }
@@ -66,7 +66,7 @@ pub struct Displayed;
 
 impl Displayed {
     /// Returns the [`CallError`] that the error wraps, or else `internal` with the error's text.
-    pub fn call_error<E: Display + 'static>(self, error: E) -> CallError {
+    pub fn call_error<E: Display + 'static>(self, Caught(error): Caught<E>) -> CallError {
         let (causes, wrapped) = CallError::displayed_by(|| match boxed(&error) {
             Some(error) => with_causes(error),
             None => format!("{error:#}"),

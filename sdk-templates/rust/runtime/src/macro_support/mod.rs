@@ -19,6 +19,11 @@ use crate::lease::ack_result::AckResult;
 use crate::payload::Encode;
 use crate::worker::body::Raw;
 
+/// The error of a handler. `Infallible` is the never type, so generated code that passed on the
+/// error itself would get the warning `unreachable_code`.
+#[derive(Debug)]
+pub struct Caught<E>(pub E);
+
 /// Selects how an error becomes a failure, by autoref specialization: through [`IntoFailure`] if
 /// implemented, then `Error`, then `Display`. Method lookup for `failure_kind` tries `&E`, `&&E`
 /// and `&mut &E` in that order.
@@ -57,7 +62,7 @@ pub struct Saying;
 
 impl Saying {
     /// Returns the failure that the error specifies.
-    pub fn failure<E: IntoFailure>(self, error: E) -> Failure {
+    pub fn failure<E: IntoFailure>(self, Caught(error): Caught<E>) -> Failure {
         error.into_failure()
     }
 }
@@ -68,7 +73,7 @@ pub struct Causes;
 
 impl Causes {
     /// Builds a failure from the error and its source chain.
-    pub fn failure<E: Error>(self, error: E) -> Failure {
+    pub fn failure<E: Error>(self, Caught(error): Caught<E>) -> Failure {
         Failure::from(error)
     }
 }
@@ -79,7 +84,7 @@ pub struct Text;
 
 impl Text {
     /// The text, with the causes where the error's alternate form has them.
-    pub fn failure<E: Display + 'static>(self, error: E) -> Failure {
+    pub fn failure<E: Display + 'static>(self, Caught(error): Caught<E>) -> Failure {
         Failure::of_error(None, || {
             // The text of a boxed error leaves its causes out, and a verdict may be among them.
             let _ = boxed(&error).map(with_causes);

@@ -5,7 +5,7 @@ use std::fmt::{Debug, Display};
 use std::ops::Deref;
 
 use crate::handler::failure::{Failure, IntoFailure};
-use crate::macro_support::Text;
+use crate::macro_support::{Caught, Text};
 
 /// A type that can be the `Error` of a router's handlers, in an output with
 /// `router_error_type = true`.
@@ -48,6 +48,6 @@ where
 {
     fn settle(self) -> Failure {
         let debug = format!("{self:?}");
-        Text.failure(self).with_debug(&debug)
+        Text.failure(Caught(self)).with_debug(&debug)
     }
 }

@@ -239,7 +239,7 @@ mod tests {
             let data = tempfile::tempdir().unwrap();
             let mut scene = Scene::start(data.path(), "");
             let options = wire::QueueOptions {
-                on_failure: Some("retry-forever".to_owned()).filter(|_| !is_finished),
+                on_failure: (!is_finished).then(|| "retry-forever".to_owned()),
                 ..wire::QueueOptions::default()
             };
             let create = wire::QueueCreate {
