@@ -5,8 +5,6 @@ the pool that all of the program shares. Where something else has one of their n
 another version of the same contract, they get a pool of their own.
 """
 
-from __future__ import annotations
-
 import importlib
 from collections.abc import Iterable, Iterator
 from typing import Any

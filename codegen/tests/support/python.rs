@@ -115,7 +115,7 @@ pub(crate) fn check_types(python: &Path, pyright: &Path, folder: &Path) -> Resul
     let mut mypy = Command::new(python.with_file_name("mypy"));
     // Its cache would be kept in the folder.
     run(mypy.args(["--strict", "--cache-dir", "/dev/null", "."]).current_dir(folder))?;
-    let config = r#"{ "typeCheckingMode": "strict", "pythonVersion": "3.10", "include": ["."], "ignore": ["**/qwerq"] }"#;
+    let config = r#"{ "typeCheckingMode": "strict", "pythonVersion": "3.15", "include": ["."], "ignore": ["**/qwerq"] }"#;
     fs::write(folder.join("pyrightconfig.json"), config).expect("writable");
     run(Command::new("node").arg(pyright).arg("--pythonpath").arg(python).current_dir(folder))
         .map(drop)

@@ -1,7 +1,7 @@
 """Reads the orders that the Rust publisher sends from its own field types."""
 
 import os
-from datetime import timezone
+from datetime import UTC
 from uuid import UUID
 
 import queues
@@ -14,7 +14,7 @@ worker = qwerq.Worker(os.environ.get("QWERQ_BROKER", "localhost:9876"))
 @worker.handler(queues.ORDERS_CREATED, group="packing")
 async def pack(message: qwerq.Message[Order]) -> None:
     order = message.body
-    placed_at = order.placed_at.ToDatetime(timezone.utc)
+    placed_at = order.placed_at.ToDatetime(UTC)
     shipping = Shipping.Name(order.shipping)
     print(
         f"packed {UUID(order.id)}: {order.total_cents} cents, {shipping}, "

@@ -123,15 +123,25 @@ fn install(
         });
     }
 
-    let oldest = pyproject["project"]["requires-python"].as_str().unwrap_or_default();
-    let oldest = oldest.replace(' ', "");
-    if [">=3.7", ">=3.8", ">=3.9"].iter().any(|version| oldest.starts_with(version)) {
+    let specifiers = pyproject["project"]["requires-python"].as_str().unwrap_or_default();
+    if oldest_minor_version(specifiers).is_some_and(|minor| minor < 15) {
         template.edits.push(Edit::new(
-            "The client needs Python 3.10. Set this in pyproject.toml:",
-            &[r#"requires-python = ">=3.10""#],
+            "The client needs Python 3.15. Set this in pyproject.toml:",
+            &[r#"requires-python = ">=3.15""#],
         ));
     }
     python
+}
+
+/// Returns the oldest minor version of Python 3 that `requires-python` allows, if it has a lower
+/// bound.
+fn oldest_minor_version(specifiers: &str) -> Option<u32> {
+    specifiers.split(',').find_map(|specifier| {
+        let version = [">=", "~=", "==", ">"]
+            .into_iter()
+            .find_map(|operator| specifier.trim().strip_prefix(operator))?;
+        version.trim().strip_prefix("3.")?.split('.').next()?.parse().ok()
+    })
 }
 
 /// Returns the argument with which pip, uv and Poetry install the client package.

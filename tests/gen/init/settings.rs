@@ -99,7 +99,8 @@ fn a_setting_that_init_cannot_choose_is_printed() {
         ("tsconfig.json", r#"{ "compilerOptions": { "target": "ES5" } }"#, r#""target": "es2022""#),
         ("tsconfig.json", r#"{ "compilerOptions": { "target": "ES2020" } }"#, "skipLibCheck"),
         ("package.json", r#"{ "dependencies": { "@bufbuild/protobuf": "^1.10" } }"#, "^2.17"),
-        ("pyproject.toml", "[project]\nrequires-python = \">= 3.9\"\n", ">=3.10"),
+        ("pyproject.toml", "[project]\nrequires-python = \">= 3.9\"\n", ">=3.15"),
+        ("pyproject.toml", "[project]\nrequires-python = \">=3.14.2, <4\"\n", ">=3.15"),
         ("requirements.txt", "django\r\n", "protobuf>="),
         ("package.json", r#"{ "devDependencies": { "prettier": "3" } }"#, "src/queues/\n"),
     ] {

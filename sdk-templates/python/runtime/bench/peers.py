@@ -8,8 +8,6 @@ Messages have 256 B, and every broker syncs before it acknowledges: `qwer-q serv
 `sync_interval: always`. Needs `kombu[redis]` and `nats-py` for the peers that are named.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import sys

@@ -5,8 +5,6 @@
 The workers share one process, so with very short jobs this measures the CPU time per job.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import os

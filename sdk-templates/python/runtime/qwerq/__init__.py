@@ -7,8 +7,6 @@ one connection and reconnects automatically. `qwer-q gen` generates typed wrappe
 provide hooks (middleware).
 """
 
-from __future__ import annotations
-
 from . import copies as copies  # first, since it may bring the others
 from .admin import Admin, QueueInfo
 from .backoff import Reconnect

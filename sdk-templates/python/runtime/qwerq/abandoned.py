@@ -1,7 +1,5 @@
 """Tracks handlers that keep running after cancellation, and logs those that are stuck."""
 
-from __future__ import annotations
-
 import asyncio
 from asyncio import Future
 from typing import Any

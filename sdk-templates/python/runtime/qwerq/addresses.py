@@ -1,7 +1,5 @@
 """Parses broker addresses and orders them for dialing: the known leader, then random seeds."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple

@@ -1,9 +1,7 @@
 """Administration of queues and consumer groups. The command line offers further operations."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any
 
 from . import opcode
 from .codec import decode, encode
@@ -26,13 +24,9 @@ from .wire import (
     QueueOptions,
 )
 from .wire import QueueInfo as WireQueueInfo
-
-if TYPE_CHECKING:
-    from .connection import Connection
+lazy from .connection import Connection
 
 __all__ = ["Admin", "QueueInfo"]
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -75,7 +69,7 @@ class Admin:
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
 
-    async def ask(
+    async def ask[T](
         self,
         code: int,
         message: Any,

@@ -1,13 +1,11 @@
 """Runs one handler attempt: decoding, hooks, the call and settlement. Also used by `testing`."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import sys
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from .batches import still_in_order
 from .delivery import Message
@@ -39,10 +37,8 @@ __all__ = [
     "unwrapped",
 ]
 
-F = TypeVar("F", bound=Callable[..., Any])
 
-
-def checked_handler(function: F) -> F:
+def checked_handler[F: Callable[..., Any]](function: F) -> F:
     """Rejects non-callables, and generator functions, whose body a call would not run."""
     if not callable(function):
         raise TypeError(f"a handler must be a function, not {type(function).__name__}")
@@ -214,14 +210,11 @@ async def _with_hooks(
 
 
 def ends_task(error: BaseException) -> bool:
-    """Whether this task itself was cancelled, rather than something it awaited.
-
-    Python 3.10 cannot distinguish the two, so there every cancellation counts.
-    """
+    """Whether this task itself was cancelled, rather than something it awaited."""
     if not isinstance(error, asyncio.CancelledError):
         return False
-    cancelling = getattr(asyncio.current_task(), "cancelling", None)
-    return cancelling is None or cancelling() > 0
+    task = asyncio.current_task()
+    return task is None or task.cancelling() > 0
 
 
 def raise_if_fatal(error: BaseException) -> None:

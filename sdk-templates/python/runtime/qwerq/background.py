@@ -1,13 +1,10 @@
 """Manages a blocking client's background thread, event loop and asyncio client."""
 
-from __future__ import annotations
-
 import asyncio
 import atexit
 import os
 import sys
 from collections.abc import Awaitable, Callable, Iterable
-from typing import TypeVar
 
 from .borrowed_socket import BorrowedSocket, SocketLender
 from .client import Client, ConnectOptions, connect
@@ -20,7 +17,6 @@ from .queue import Queue
 
 __all__ = ["Background", "Borrowed"]
 
-T = TypeVar("T")
 
 # Maps each running background thread to its process ID.
 _alive: dict[Background, int] = {}
@@ -56,7 +52,7 @@ class Background:
         """The program has messages that it has not settled."""
         return self.client is not None and self.client._connection.work.running.count > 0
 
-    def run(self, act: Callable[[Client], Awaitable[T]], timeout: Duration | None = None) -> T:
+    def run[T](self, act: Callable[[Client], Awaitable[T]], timeout: Duration | None = None) -> T:
         """Runs something on the client, and waits for its result. `timeout` limits the wait for the
         first connection.
         """
@@ -66,7 +62,7 @@ class Background:
 
         return self._result_of(lambda: connect_first() if self.client is None else act(self.client))
 
-    def publish(
+    def publish[T](
         self,
         on: Callable[[Client], Queue[T]],
         message: T,
@@ -92,7 +88,7 @@ class Background:
         session = None if self.client is None else self.client._connection.session
         return None if session is None else session.borrowed_socket
 
-    def _result_of(self, act: Callable[[], Awaitable[T]]) -> T:
+    def _result_of[T](self, act: Callable[[], Awaitable[T]]) -> T:
         if (borrowed := self._borrowed_socket) is not None:
             borrowed.revoke()
         return result_of(self.loop, act)
@@ -192,7 +188,7 @@ class Borrowed(Background):
         """Closing never waits, because the client stays open."""
         return False
 
-    def run(self, act: Callable[[Client], Awaitable[T]], timeout: Duration | None = None) -> T:
+    def run[T](self, act: Callable[[Client], Awaitable[T]], timeout: Duration | None = None) -> T:
         """See `Background`."""
         if self.client is None or self.client.state == "closed":
             raise ClosedError()

@@ -1,7 +1,5 @@
 """Reconnect backoff: exponential with full jitter, to avoid a thundering herd."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import dataclass
 from time import monotonic

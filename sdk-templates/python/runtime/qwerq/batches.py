@@ -1,16 +1,13 @@
 """Decides which messages form a batch, and when it stops waiting for more."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Sequence
 from itertools import islice
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-if TYPE_CHECKING:
-    from .delivery import Message
-    from .subscription import Subscription
+lazy from .delivery import Message
+lazy from .subscription import Subscription
 
 __all__ = ["Batching", "still_in_order"]
 

@@ -9,15 +9,12 @@ the client. Therefore a caller changes nothing that the event loop owns, a singl
 makes a system call and records its result, and the session never waits for a caller to finish.
 """
 
-from __future__ import annotations
-
 import os
 import select
 import threading
 import weakref
 from collections.abc import Iterator
 from time import monotonic
-from typing import TYPE_CHECKING, TypeVar
 
 from . import opcode
 from .durations import Duration, seconds
@@ -28,15 +25,12 @@ from .gevent_support import is_patched
 from .publish import Published, PublishOptions, decode_publish_ack, encode_item
 from .publish_batch import Batch, PublishQueue, Receipt
 from .publish_sent import SentPublish
-
-if TYPE_CHECKING:
-    from .client import Client
-    from .queue import Queue
-    from .session import Session
+lazy from .client import Client
+lazy from .queue import Queue
+lazy from .session import Session
 
 __all__ = ["BorrowedSocket", "SocketLender"]
 
-T = TypeVar("T")
 
 PAUSE_MAX = 0.05
 """Seconds without a reply after which a borrow ends. The socket is unread between publishes."""
@@ -137,7 +131,7 @@ class BorrowedSocket:
 
     # Methods that run in the caller's thread.
 
-    def publish(
+    def publish[T](
         self, queue: Queue[T], message: T, timeout: Duration | None, options: PublishOptions
     ) -> Published | None:
         """As `Queue.publish`. None: nothing was sent, and the event loop has to publish it."""
@@ -205,7 +199,7 @@ class BorrowedSocket:
             return None
         try:
             [result] = decode_publish_ack(payload)
-        except (ValueError, IndexError):
+        except ValueError, IndexError:
             return None
         if not isinstance(result, Published) or (
             result.contract_unknown and not flight.queue.is_warned
@@ -214,7 +208,7 @@ class BorrowedSocket:
         # A duplicate is rare, and the session knows when it counts as one.
         return None if result.duplicate else result
 
-    def _call(self, call: Iterator[T], results: list[T]) -> None:
+    def _call[T](self, call: Iterator[T], results: list[T]) -> None:
         """Makes the system call, unless the borrow is revoked. CPython runs no signal handler
         within `+=`.
         """

@@ -1,13 +1,11 @@
 """The asyncio client, its options, and `connect`."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Awaitable, Callable, Generator, Iterable, Sequence
 from contextlib import AbstractContextManager
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Generic, Protocol, TypedDict, TypeVar, cast, overload
+from typing import Any, Protocol, TypedDict, TypeVar, Unpack, cast, overload
 
 from . import opcode
 from .addresses import seeds_of
@@ -42,9 +40,6 @@ from .tls import Tls
 from .type_parameters import Body, Group, Records
 from .unawaited import watched
 from .version import VERSION
-
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
 
 __all__ = ["Client", "ConnectOptions", "Connecting", "connect"]
 
@@ -107,10 +102,7 @@ class _Closable(Protocol):
     async def close(self) -> None: ...
 
 
-C = TypeVar("C", bound=_Closable)
-
-
-class Connecting(Generic[C]):
+class Connecting[C: _Closable]:
     """A pending connection, returned by `connect`.
 
     Use it with `async with` to close the client automatically, or await it and call `close`
@@ -194,9 +186,11 @@ class Client:
     @overload
     def queue(self, queue: str) -> ResultQueue[bytes, bytes]: ...
     @overload
-    def queue(self, queue: ResultContract[M, R]) -> ResultQueue[M, R]: ...
+    def queue[M: MessageType, R: MessageType](
+        self, queue: ResultContract[M, R]
+    ) -> ResultQueue[M, R]: ...
     @overload
-    def queue(self, queue: Contract[M]) -> Queue[M]: ...
+    def queue[M: MessageType](self, queue: Contract[M]) -> Queue[M]: ...
     @overload
     def queue(
         self, queue: BaseResultContract[M, R, Group, Body, Records]
@@ -217,7 +211,9 @@ class Client:
     @overload
     def service(self, queue: str) -> Service[bytes, bytes]: ...
     @overload
-    def service(self, queue: CallContract[M, R]) -> Service[M, R]: ...
+    def service[M: MessageType, R: MessageType](
+        self, queue: CallContract[M, R]
+    ) -> Service[M, R]: ...
     def service(self, queue: str | CallContract[Any, Any]) -> Service[Any, Any]:
         """Returns a handle for calling or serving a request/reply queue.
 

@@ -3,18 +3,14 @@
 Unknown fields are skipped, so either side may be newer. Application payloads are not decoded here.
 """
 
-from __future__ import annotations
-
 from dataclasses import fields
-from typing import Any, NamedTuple, TypeVar, Union, get_args, get_origin, get_type_hints
+from typing import Any, NamedTuple, get_args, get_origin, get_type_hints
 
 from . import varint
 from .errors import invalid
 from .wire import Header
 
 __all__ = ["decode", "encode", "skip", "utf8"]
-
-T = TypeVar("T")
 
 
 class _Field(NamedTuple):
@@ -49,8 +45,7 @@ def _field(name: str, hint: Any) -> _Field:
     if origin in (list, dict):
         return _Field(name, get_args(hint)[-1], origin, False)
     if origin is not None:
-        # `X | None`, which typing may call a Union.
-        assert type(None) in get_args(hint) or origin is Union
+        assert type(None) in get_args(hint)
         return _Field(name, get_args(hint)[0], None, True)
     return _Field(name, hint, None, False)
 
@@ -99,7 +94,7 @@ def _write(number: int, kind: type[Any], value: Any, name: str) -> bytes:
     return b"".join((varint.write(number << 3 | 2), varint.write(len(data)), data))
 
 
-def decode(message: type[T], data: bytes) -> T:
+def decode[T](message: type[T], data: bytes) -> T:
     """Decodes a message. Raises `ValueError` or `IndexError` if the data is malformed."""
     result = message()
     plan = _plan(message)

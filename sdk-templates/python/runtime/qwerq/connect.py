@@ -1,7 +1,5 @@
 """Dials brokers, performs the HELLO handshake, and follows redirects to the leader."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from asyncio import Future
@@ -131,7 +129,7 @@ async def connect_any(
         while (address := route.next()) is not None:
             try:
                 return await connect_one(address, greeting, limit)
-            except (QwerqError, OSError, asyncio.TimeoutError) as error:
+            except (QwerqError, OSError) as error:
                 is_silent = isinstance(error, asyncio.TimeoutError) and not str(error)
                 is_slow = is_slow or is_silent
                 is_refused = is_refused or is_refusal(error)

@@ -1,7 +1,5 @@
 """Keeps the client connected: starts a session, and reconnects when it is lost."""
 
-from __future__ import annotations
-
 import asyncio
 import atexit
 import os
@@ -329,7 +327,7 @@ class Connection:
                     continue
                 try:
                     link = await connect_one(other, self._greeting)
-                except (QwerqError, OSError, asyncio.TimeoutError):
+                except QwerqError, OSError:
                     continue
                 link.transport.abort()
                 if session.successors():

@@ -4,13 +4,11 @@ A message type is any class with `SerializeToString` and `ParseFromString`, so t
 depend on a protobuf library.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from copy import copy
 from functools import partial
 from types import WrapperDescriptorType
-from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar, cast
+from typing import Any, Generic, Protocol, Self, TypeVar, cast
 
 from .descriptors import declare, describe
 from .errors import invalid
@@ -18,9 +16,6 @@ from .reads import cut, parts_of
 from .subset_mark import INCOMPLETE, MARKED_SERIALIZERS, hide_mark
 from .type_parameters import Body, Group, KeepsRecords, Records
 from .value_rules import check_message
-
-if TYPE_CHECKING:
-    from typing_extensions import Self
 
 __all__ = [
     "AnyContract",
@@ -52,7 +47,7 @@ M = TypeVar("M", bound=MessageType)
 R = TypeVar("R", bound=MessageType)
 
 
-class BaseContract(Generic[M, Group, Body, Records]):
+class BaseContract(Generic[M, Group, Body, Records]):  # noqa: UP046
     """A `Contract` with the further type parameters of a strict output; see `BaseQueue`."""
 
     def __init__(
@@ -104,11 +99,11 @@ class BaseContract(Generic[M, Group, Body, Records]):
 AnyContract = BaseContract[Any, Any, Any, Any]
 
 
-class Contract(BaseContract[M, str, M, KeepsRecords]):
+class Contract[M: MessageType](BaseContract[M, str, M, KeepsRecords]):
     """Binds a queue name to its message type `M`. `qwer-q gen` generates one per queue."""
 
 
-class CallContract(Contract[M], Generic[M, R]):
+class CallContract[M: MessageType, R: MessageType](Contract[M]):
     """The contract of a request/reply queue, with request type `M` and reply type `R`."""
 
     def __init__(
@@ -126,7 +121,8 @@ class CallContract(Contract[M], Generic[M, R]):
 
 
 class BaseResultContract(
-    BaseContract[M, Group, Body, Records], Generic[M, R, Group, Body, Records]
+    BaseContract[M, Group, Body, Records],
+    Generic[M, R, Group, Body, Records],  # noqa: UP046
 ):
     """A `ResultContract` with the further type parameters of a strict output."""
 
@@ -145,7 +141,9 @@ class BaseResultContract(
         """The result class."""
 
 
-class ResultContract(BaseResultContract[M, R, str, M, KeepsRecords], Contract[M]):
+class ResultContract[M: MessageType, R: MessageType](
+    BaseResultContract[M, R, str, M, KeepsRecords], Contract[M]
+):
     """The contract of a queue with message type `M`, whose handlers return results of type `R`."""
 
 
@@ -178,7 +176,9 @@ def encode_message(
     return payload
 
 
-def decoder(kind: type[M], reads: Sequence[str] | None = None) -> Callable[[bytes], M]:
+def decoder[M: MessageType](
+    kind: type[M], reads: Sequence[str] | None = None
+) -> Callable[[bytes], M]:
     """Turns payloads into messages, with the fields that `reads` names or with all."""
     descriptor = getattr(kind, "DESCRIPTOR", None)
     parts = None if reads is None else parts_of(descriptor, reads)

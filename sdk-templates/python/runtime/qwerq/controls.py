@@ -1,7 +1,5 @@
 """Pauses and resumes a queue, and counts its messages by state."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from . import opcode, wire

@@ -4,8 +4,6 @@ The first copy that is loaded serves all others of its version, so that a client
 for the other, and `except` finds the errors of both.
 """
 
-from __future__ import annotations
-
 import sys
 
 from .version import VERSION

@@ -1,12 +1,10 @@
 """Listing, redriving and handling dead letters. Requests follow the pagination to the end."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, Generic, TypedDict, TypeVar
+from typing import Any, TypedDict
 
 from . import opcode
 from .admin import Admin
@@ -33,8 +31,6 @@ __all__ = [
     "warning_if_overdue",
 ]
 
-T = TypeVar("T")
-
 
 class DeadLetterFilter(TypedDict, total=False):
     """Keyword filters of `Queue.dead_letters` and `Queue.redrive`. All given filters must match."""
@@ -51,7 +47,7 @@ class DeadLetterFilter(TypedDict, total=False):
     """Matches messages dead-lettered before this time."""
 
 
-class DeadLetter(StoredMessage[T], Generic[T]):
+class DeadLetter[T](StoredMessage[T]):
     """A dead-lettered message with the details of its failure.
 
     `seq` is its position in the dead letter queue.

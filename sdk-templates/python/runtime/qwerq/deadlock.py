@@ -3,8 +3,6 @@
 Another process may still run that job, so the wait is only reported, and never refused.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Generator
 from contextlib import contextmanager

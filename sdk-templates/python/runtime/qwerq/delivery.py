@@ -1,13 +1,11 @@
 """Received messages and the methods that settle them. `lease` tracks their leases."""
 
-from __future__ import annotations
-
 from asyncio import Future
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from datetime import datetime
 from threading import get_ident
 from time import monotonic
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from . import opcode, varint
 from .durations import Duration, date, delay_milliseconds, milliseconds, seconds
@@ -25,7 +23,6 @@ from .unawaited import check_calls
 
 __all__ = ["Decode", "Message", "Source", "StoredMessage", "raw"]
 
-T = TypeVar("T")
 
 Decode = Callable[[bytes], Any]
 """Decodes a payload. Any exception means that the payload is invalid."""
@@ -60,7 +57,7 @@ class Source:
         self.errors: Errors | None = None
 
 
-class StoredMessage(Generic[T]):
+class StoredMessage[T]:
     """A message read from the broker, with its payload and metadata."""
 
     seq: int = 0
@@ -151,7 +148,7 @@ class StoredMessage(Generic[T]):
         )
 
 
-class Message(StoredMessage[T]):
+class Message[T](StoredMessage[T]):
     """A delivered message, leased to this consumer until it is settled.
 
     Settle it with `ack`, `nack`, `snooze`, `reject` or `release`; a `Worker` does so automatically.

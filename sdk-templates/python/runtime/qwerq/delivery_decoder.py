@@ -1,7 +1,5 @@
 """Decodes MESSAGE and FETCHED frames. This is a hot path, so it bypasses the generic `codec`."""
 
-from __future__ import annotations
-
 from typing import Any, NamedTuple
 
 from . import varint

@@ -4,8 +4,6 @@ A broker that does not know the contract's fingerprint needs them to notice that
 misread a message, or that its own messages would be misread. It ignores them otherwise.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import lru_cache
 from typing import Any

@@ -4,8 +4,6 @@ Django reconnects on the next query. Nothing happens unless the program has load
 Under `qwerq.testing`, plain handlers can share the connections of the test's transaction.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import threading
@@ -178,8 +176,6 @@ def _connections(*, initialized_only: bool) -> list[Any]:
         return []
     connections = sys.modules[ORM].connections
     try:
-        if sys.modules["django"].VERSION < (4, 1):
-            return list(connections.all())
         return list(connections.all(initialized_only=initialized_only))
     except Exception as error:
         warn(f"cannot list Django's database connections: {error}")

@@ -4,8 +4,6 @@ A handler expects autocommit: it can continue after a failed statement, and its 
 callbacks run. A `TestCase` must never commit, so each of the handler's transactions is a savepoint.
 """
 
-from __future__ import annotations
-
 import re
 import threading
 from collections.abc import Callable

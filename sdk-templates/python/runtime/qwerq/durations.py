@@ -1,9 +1,7 @@
 """Converts between Python's time types and the protocol's whole milliseconds."""
 
-from __future__ import annotations
-
 import math
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 
 from .errors import invalid
 
@@ -60,4 +58,4 @@ def epoch_milliseconds(time: datetime) -> int:
 
 def date(ms: int) -> datetime:
     """The time, in UTC."""
-    return datetime.fromtimestamp(ms / 1000, timezone.utc)
+    return datetime.fromtimestamp(ms / 1000, UTC)

@@ -5,16 +5,12 @@ After `RefusedError`, change the request. After `UnavailableError`, `Disconnecte
 codes is documented in docs/errors/CODE.md.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from .codes import NUMBERS
 from .wire import Error as WireError
-
-if TYPE_CHECKING:
-    from .publish import Published
+lazy from .publish import Published
 
 __all__ = [
     "BatchError",

@@ -1,12 +1,8 @@
 """Runs work from other threads in a client's event loop."""
 
-from __future__ import annotations
-
 import asyncio
-import sys
-import traceback
 from collections.abc import Awaitable, Callable, Generator
-from typing import Any, TypeVar
+from typing import Any
 from weakref import WeakSet
 
 from .errors import ClosedError
@@ -23,13 +19,11 @@ __all__ = [
     "take_error",
 ]
 
-T = TypeVar("T")
-
 
 class _Done:
     """An awaitable that completes immediately."""
 
-    def __await__(self) -> Generator[None, None, None]:
+    def __await__(self) -> Generator[None]:
         yield from ()
 
 
@@ -52,7 +46,7 @@ _callers: dict[Wakeup, asyncio.AbstractEventLoop] = {}
 _ending: WeakSet[asyncio.AbstractEventLoop] = WeakSet()
 
 
-def result_of(loop: asyncio.AbstractEventLoop, act: Callable[[], Awaitable[T]]) -> T:
+def result_of[T](loop: asyncio.AbstractEventLoop, act: Callable[[], Awaitable[T]]) -> T:
     """Runs something in the event loop, which belongs to another thread, and waits for its result.
 
     It takes no lock that another call takes, so a signal handler may call it too.
@@ -138,8 +132,5 @@ def take_error(task: asyncio.Task[Any]) -> BaseException | None:
     """
     try:
         return task.exception()
-    except asyncio.CancelledError as cancelled:
-        # Python 3.10 goes on keeping the error, which is the context of this one.
-        if sys.version_info < (3, 11) and cancelled.__context__ is not None:
-            traceback.clear_frames(cancelled.__context__.__traceback__)
+    except asyncio.CancelledError:
         return None

@@ -1,7 +1,5 @@
 """Maps handler exceptions to settlements, dead letter reasons and call errors."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator, Sequence
 from typing import TypeGuard, cast
@@ -180,7 +178,7 @@ def _delay_of(verdict: Retry | Snooze) -> int | None:
     delay = verdict.after if isinstance(verdict, Retry) else verdict.delay
     try:
         return None if delay is None else delay_milliseconds(delay)
-    except (QwerqError, TypeError):  # it was changed after it was made
+    except QwerqError, TypeError:  # it was changed after it was made
         return None
 
 

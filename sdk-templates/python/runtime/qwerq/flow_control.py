@@ -1,7 +1,5 @@
 """The defaults and limits of lanes, priorities, delay keys and unique keys."""
 
-from __future__ import annotations
-
 from .codec import utf8
 from .errors import invalid
 

@@ -1,7 +1,5 @@
 """Frame encoding and decoding. Lengths are checked against the limit before buffering."""
 
-from __future__ import annotations
-
 from struct import Struct
 from typing import NamedTuple
 

@@ -4,8 +4,6 @@ One task per message would halve the throughput of fast handlers. A task is ther
 the handler changed its context, cancelled it or kept a reference to it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from asyncio import Future, Task
@@ -15,7 +13,7 @@ from contextvars import copy_context
 from functools import partial
 from math import inf
 from time import monotonic
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 from weakref import getweakrefcount
 
 from . import opcode
@@ -38,11 +36,9 @@ from .stack import stack_of_task
 from .subscription import Opened, Subscription, SubscriptionOptions
 from .threads import Threads
 from .unawaited import watched
-
-if TYPE_CHECKING:
-    from .connection import Connection
-    from .process_inline import InlineInitializer
-    from .process_pool import PooledHandler, ProcessPool
+lazy from .connection import Connection
+lazy from .process_inline import InlineInitializer
+lazy from .process_pool import PooledHandler, ProcessPool
 
 __all__ = ["HandlerOptions", "Handling"]
 
@@ -347,10 +343,8 @@ class Handling:
         await stored()
 
     def _has_trace(self, task: Any) -> bool:
-        """Whether the task was cancelled, or its context has changed. Python 3.10 has no
-        `cancelling`, and tells only of a pending cancellation.
-        """
-        if task.cancelling() if sys.version_info >= (3, 11) else task._must_cancel:
+        """Whether the task was cancelled, or its context has changed."""
+        if task.cancelling():
             return True
         try:
             return copy_context() != self._context

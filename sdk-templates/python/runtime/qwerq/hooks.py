@@ -4,12 +4,10 @@ The first hook is the outermost. With `[a, b]` the order is: before `a`, before 
 after `b`, after `a`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from .delivery import Message
 from .errors import QwerqError
@@ -17,7 +15,6 @@ from .publish import Published
 
 __all__ = ["Attempt", "Hooks", "Publishing"]
 
-T = TypeVar("T")
 
 Done = Callable[[Published | QwerqError], None]
 """A callback that receives the confirmation or the error of a publish."""
@@ -71,7 +68,7 @@ class Hooks:
         """
         await next()
 
-    async def around_call(
+    async def around_call[T](
         self, queue: str, headers: dict[str, str], next: Callable[[], Awaitable[T]]
     ) -> T:
         """Wraps an outgoing request/reply call, and returns the result of `await next()`.
@@ -80,14 +77,14 @@ class Hooks:
         """
         return await next()
 
-    async def around_serve(
+    async def around_serve[T](
         self, queue: str, headers: Mapping[str, str], next: Callable[[], Awaitable[T]]
     ) -> T:
         """Wraps a responder's handler. Return the result of `await next()`, or raise to fail."""
         return await next()
 
 
-def run_around(
+def run_around[T](
     hooks: Sequence[Hooks],
     method: str,
     queue: str,

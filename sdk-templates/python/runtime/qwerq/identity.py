@@ -1,11 +1,9 @@
 """The default client name, version and token."""
 
-from __future__ import annotations
-
 import os
 import sys
+import tomllib
 from functools import cache
-from importlib import import_module
 from pathlib import Path
 from typing import NamedTuple
 
@@ -54,15 +52,14 @@ def _application(main: Path) -> str:
 
 
 def _project(file: Path) -> Identity:
-    """Reads the name and version from the nearest pyproject.toml. Requires Python 3.11."""
+    """Reads the name and version from the nearest pyproject.toml."""
     try:
-        loads = import_module("tomllib").loads
         for folder in file.resolve().parents:
             path = folder / "pyproject.toml"
             if path.is_file():
-                project = loads(path.read_text("utf-8-sig")).get("project", {})
+                project = tomllib.loads(path.read_text("utf-8-sig")).get("project", {})
                 return Identity(str(project.get("name", "")), str(project.get("version", "")))
-    except (ImportError, OSError, ValueError, AttributeError):
+    except OSError, ValueError, AttributeError:
         pass  # the program goes by its file
     return Identity("", "")
 

@@ -4,8 +4,6 @@ Such a consumer has no leases, so the broker does not hold back the second messa
 that concurrency, so the client does not hold it back either.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -4,8 +4,6 @@ A launcher is an installed program that imports the user's code, so the call sta
 application while this library is being imported.
 """
 
-from __future__ import annotations
-
 import inspect
 import os
 from pathlib import Path

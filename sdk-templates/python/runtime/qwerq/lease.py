@@ -5,8 +5,6 @@ messages keep their leases when the connection ends, and the next connection cla
 leases end with their connection.
 """
 
-from __future__ import annotations
-
 from asyncio import Future, get_running_loop
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial

@@ -3,8 +3,6 @@
 The `qwerq` logger reports failed attempts and lost connections even without them.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Awaitable, Callable
 from time import monotonic

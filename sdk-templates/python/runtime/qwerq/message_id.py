@@ -1,7 +1,5 @@
 """Message IDs and their text form."""
 
-from __future__ import annotations
-
 import os
 from uuid import UUID
 

@@ -1,7 +1,5 @@
 """Hooks that collect Prometheus metrics, without any dependency."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterator
 from time import monotonic

@@ -1,7 +1,5 @@
 """Creates a queue at run time with the options and the contract of a declared queue."""
 
-from __future__ import annotations
-
 from . import opcode, wire
 from .admin import Admin
 

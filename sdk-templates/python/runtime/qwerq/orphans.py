@@ -4,8 +4,6 @@ The broker may deliver their messages again, or later ones with the same orderin
 wait until the orphan returns, or has ignored its cancellation for too long.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable
 from typing import Any

@@ -4,13 +4,11 @@ Only this module requires the opentelemetry-api package. It records nothing unle
 configured.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Generator, Mapping
 from contextlib import contextmanager
 from importlib import import_module
 from time import monotonic
-from typing import Any, TypeVar
+from typing import Any
 
 from .errors import APPLICATION_ERROR, DecodeError, QwerqError
 from .failure import Snooze, verdict_of, wire_error
@@ -21,7 +19,6 @@ from .version import VERSION
 
 __all__ = ["OpenTelemetry"]
 
-T = TypeVar("T")
 
 SYSTEM = "qwerq"
 
@@ -130,7 +127,7 @@ class OpenTelemetry(Hooks):
                 self._handle_seconds.record(monotonic() - began, measured)
                 self._consumed.add(len(attempt.messages), measured)
 
-    async def around_call(
+    async def around_call[T](
         self, queue: str, headers: dict[str, str], next: Callable[[], Awaitable[T]]
     ) -> T:
         """Runs the call in a client span, and injects its context into the request's headers."""
@@ -138,7 +135,7 @@ class OpenTelemetry(Hooks):
             inject(headers, None)
             return await next()
 
-    async def around_serve(
+    async def around_serve[T](
         self, queue: str, headers: Mapping[str, str], next: Callable[[], Awaitable[T]]
     ) -> T:
         """Runs the responder's handler in a server span of the caller's trace."""

@@ -5,12 +5,10 @@ A publish inserts a row in the application's transaction, without contacting a b
 adapts the database drivers.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import Any, Unpack
 
 from .contract import (
     BaseContract,
@@ -25,17 +23,13 @@ from .publisher import encode_all
 from .queue import BatchItem
 from .transaction import execute, execute_async
 
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
-
 __all__ = ["QueueOutbox", "SyncQueueOutbox"]
 
-M = TypeVar("M", bound=MessageType)
 
 _INSERT = "insert into qwerq_outbox (queue, message_id, payload, contract, options) select m ->> 'queue', coalesce(cast(m ->> 'id' as uuid), gen_random_uuid()), decode(m ->> 'payload', 'base64'), decode(m ->> 'contract', 'hex'), m -> 'options' from json_array_elements(cast(cast($1 as text) as json)) with ordinality as messages (m, n) order by n"  # noqa: E501
 
 
-class QueueOutbox(Generic[M]):
+class QueueOutbox[M: MessageType]:
     """Publishes to a queue as part of an asynchronous PostgreSQL transaction.
 
     Supports asyncpg, psycopg's `AsyncConnection`, and SQLAlchemy's `AsyncSession` and
@@ -71,7 +65,7 @@ class QueueOutbox(Generic[M]):
         return ids
 
 
-class SyncQueueOutbox(Generic[M]):
+class SyncQueueOutbox[M: MessageType]:
     """Publishes to a queue as part of a blocking PostgreSQL transaction.
 
     Supports psycopg's connections and cursors, SQLAlchemy's `Session` and `Connection`, and
@@ -121,7 +115,7 @@ def _check_count(inserted: int | None, expected: int) -> None:
         )
 
 
-def _rows(
+def _rows[M: MessageType](
     contract: BaseContract[M, Any, Any, Any],
     messages: Iterable[BatchItem[M]],
     shared: PublishOptions,

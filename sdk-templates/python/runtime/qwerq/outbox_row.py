@@ -1,7 +1,5 @@
 """Builds outbox rows. Validates early, because the broker sees them only after the commit."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """Types for fan-in: a message that is delivered once a set of parts has finished."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from uuid import UUID

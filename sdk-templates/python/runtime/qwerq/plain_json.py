@@ -1,7 +1,5 @@
 """Reads protobuf's free-form JSON types as plain Python values."""
 
-from __future__ import annotations
-
 from typing import Any
 
 __all__ = ["EXACT_MAX", "unwrap_json"]

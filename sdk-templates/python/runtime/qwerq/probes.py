@@ -1,7 +1,5 @@
 """Finds a broker that becomes ready while a round of attempts waits for a silent address."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 
@@ -40,7 +38,7 @@ async def _probe(address: str, greeting: Greeting) -> Link:
         await asyncio.sleep(PROBE_INTERVAL)
         try:
             return await connect_one(address, greeting, greeting.connect_timeout)
-        except (QwerqError, OSError, asyncio.TimeoutError) as error:
+        except (QwerqError, OSError) as error:
             if is_refusal(error):
                 await asyncio.Event().wait()
 

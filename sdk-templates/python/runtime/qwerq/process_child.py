@@ -4,8 +4,6 @@ Two threads do the blocking work, including the start of the process, so that a 
 never stalls the event loop.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import pickle
@@ -220,7 +218,7 @@ class Child:
                         call_soon(self.loop, self._received, item)
                     elif (host := self._host) is not None:
                         host.report(item)
-        except (EOFError, OSError):
+        except EOFError, OSError:
             # An exiting interpreter closes the pipe before it has finished.
             self._process.join(POLL_INTERVAL)
         finally:

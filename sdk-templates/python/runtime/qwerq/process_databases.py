@@ -3,8 +3,6 @@
 A test runner replaces the databases only in its own process, so a child would use the real ones.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 import sys

@@ -1,7 +1,5 @@
 """Performs, in the worker, the operations that a handler in a child process requests."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress

@@ -1,7 +1,5 @@
 """Runs the handlers of a process pool in a test's own process, where its mocks apply."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections.abc import Callable

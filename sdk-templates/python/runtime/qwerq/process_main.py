@@ -1,7 +1,5 @@
 """The main function of a child process in a pool. It runs one job at a time in the main thread."""
 
-from __future__ import annotations
-
 import asyncio
 import importlib.machinery
 import importlib.util
@@ -14,7 +12,8 @@ import threading
 from contextlib import suppress
 from contextvars import copy_context
 from functools import cache
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from multiprocessing.connection import Connection
 
 from .attempt import awaited, is_async, unwrapped
 from .django_connections import with_fresh_connections
@@ -27,9 +26,6 @@ from .queue import payload_of
 from .signals import exit_at_once, exit_code, stop_on_signals
 from .trace_context import continue_trace
 from .unawaited import Calls, current_calls
-
-if TYPE_CHECKING:
-    from multiprocessing.connection import Connection
 
 __all__ = ["main"]
 

@@ -5,8 +5,6 @@ file, so it is wrong for a module that was generated into a package. A protobuf 
 sent as its encoded bytes, together with the module that really defines its class.
 """
 
-from __future__ import annotations
-
 import io
 import pickle
 import sys
@@ -106,7 +104,7 @@ def _location(kind: Any) -> tuple[str, str] | None:
         try:
             if _attribute(sys.modules[module], path) is kind:
                 return module, path
-        except (AttributeError, KeyError):
+        except AttributeError, KeyError:
             continue
     return None
 

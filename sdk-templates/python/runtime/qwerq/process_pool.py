@@ -6,8 +6,6 @@
 whole pool.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections.abc import Callable, Sequence

@@ -5,8 +5,6 @@ the three with an `Outcome`. During a job it may send `Call` and `Report`. The w
 call with a `Reply`, and sends None to make the child exit.
 """
 
-from __future__ import annotations
-
 import pickle
 import traceback
 from typing import Any, NamedTuple

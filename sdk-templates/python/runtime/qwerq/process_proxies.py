@@ -4,8 +4,6 @@ They forward each operation to the worker. The child has no broker connection of
 could not send heartbeats while native code holds the GIL.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import os
@@ -15,7 +13,8 @@ from concurrent.futures import Future
 from contextlib import contextmanager, suppress
 from functools import cached_property
 from queue import SimpleQueue
-from typing import TYPE_CHECKING, Any, ClassVar, NoReturn, TypeVar, cast
+from typing import Any, ClassVar, NoReturn, cast
+lazy from multiprocessing.connection import Connection
 
 from . import opcode
 from .admin import Admin
@@ -30,12 +29,8 @@ from .progress import Progress, progress_of
 from .request import Request
 from .trace_context import current_trace
 
-if TYPE_CHECKING:
-    from multiprocessing.connection import Connection
-
 __all__ = ["MessageProxy", "Parent"]
 
-T = TypeVar("T")
 
 _REQUEST_FIELDS = ("opcode", "payload", "expect", "repeats", "may_wait")
 
@@ -130,7 +125,7 @@ class MessageProxy(Message[Any]):
 class _ContinueTrace(Hooks):
     """Passes the job's trace to responders, because the worker's hooks do not run in a child."""
 
-    async def around_call(
+    async def around_call[T](
         self, queue: str, headers: dict[str, str], next: Callable[[], Awaitable[T]]
     ) -> T:
         headers.update(current_trace())

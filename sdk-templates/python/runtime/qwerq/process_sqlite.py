@@ -4,8 +4,6 @@ That database exists only in the test's process, so the child sends its statemen
 like those of a handler without a pool, within the transaction of a `TestCase`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import threading

@@ -5,14 +5,12 @@ an attempt, and no hook sees it. While the handler has no child, its subscriptio
 the broker delivers the messages to other workers.
 """
 
-from __future__ import annotations
-
 import asyncio
 from asyncio import FIRST_COMPLETED, Future
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
 from math import inf
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from .batches import still_in_order
 from .delivery import Message
@@ -20,10 +18,8 @@ from .failure import Snooze
 from .process_pickle import CannotStartError
 from .report import warn
 from .subscription import Subscription
-
-if TYPE_CHECKING:
-    from .process_child import Child
-    from .process_pool import PooledHandler
+lazy from .process_child import Child
+lazy from .process_pool import PooledHandler
 
 __all__ = ["Starter"]
 
@@ -188,7 +184,7 @@ class Starter:
         limit = None if self._max_lease == inf else max(self._max_lease, HUNG_STARTUP)
         try:
             return await asyncio.wait_for(self._pooled.acquire(), limit)
-        except asyncio.TimeoutError:
+        except TimeoutError:
             raise ChildProcessError(f"startup took longer than {limit} s") from None
 
     def _update_pause(self) -> None:

@@ -1,7 +1,5 @@
 """Progress reports, throttled to a few per second. The last report is always sent."""
 
-from __future__ import annotations
-
 from asyncio import AbstractEventLoop, TimerHandle
 from collections.abc import Callable
 from threading import get_ident

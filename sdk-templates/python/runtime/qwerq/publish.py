@@ -3,8 +3,6 @@
 This is a hot path, so it bypasses the generic `codec`. See `publish_batch` for batching.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import datetime
 from typing import NamedTuple, TypedDict

@@ -3,8 +3,6 @@
 There is no linger timer: `session` takes a batch whenever the connection can send it.
 """
 
-from __future__ import annotations
-
 from asyncio import Event, Future, get_running_loop
 from collections import deque
 from collections.abc import Callable, Generator, Sequence

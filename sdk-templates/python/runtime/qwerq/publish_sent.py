@@ -1,10 +1,7 @@
 """Handles replies, refusals and connection loss for publishes in flight."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from time import monotonic
-from typing import TYPE_CHECKING
 
 from . import opcode
 from .errors import DisconnectedError, ProtocolError, QwerqError, UnavailableError
@@ -14,9 +11,7 @@ from .publish_batch import GONE, SENT, WAITING, Batch, PublishQueue, Receipt
 from .report import warn_of_contract
 from .request import OVERLOADED_PAUSE, OVERLOADED_RETRIES_MAX, Work, expect
 from .retry_key import RETRY_BUDGET
-
-if TYPE_CHECKING:
-    from .session import Session
+lazy from .session import Session
 
 __all__ = [
     "SentPublish",

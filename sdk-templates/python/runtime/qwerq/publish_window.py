@@ -1,7 +1,5 @@
 """Backpressure for publishers: limits the number and size of unconfirmed messages."""
 
-from __future__ import annotations
-
 from asyncio import Future, get_running_loop
 from collections import deque
 

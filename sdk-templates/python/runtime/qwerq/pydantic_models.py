@@ -4,8 +4,6 @@ Both directions go through the model's JSON. A value that would not arrive as it
 error for the sender, who can still act on it.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import math
@@ -13,22 +11,20 @@ import struct
 from collections.abc import Mapping, Sequence
 from functools import lru_cache
 from importlib import import_module
-from typing import Any, TypeVar
+from typing import Any
 
 from .plain_json import EXACT_MAX, unwrap_json
 from .pydantic_schema import Schema, is_array, is_object
 
 __all__ = ["from_pydantic", "to_pydantic"]
 
-_Message = TypeVar("_Message")
-_Model = TypeVar("_Model")
 
 _PYDANTIC_MASK = "**********"
 _VALUE = "google.protobuf.Value"
 _FREE_FORM = ("google.protobuf.ListValue", "google.protobuf.Struct", _VALUE)
 
 
-def from_pydantic(model: object, message_type: type[_Message]) -> _Message:
+def from_pydantic[Message](model: object, message_type: type[Message]) -> Message:
     """Converts a pydantic 2 model to a generated message. `to_pydantic` reverses it.
 
     Raises ValueError, with the field's path, if the model does not fit the contract or a value
@@ -52,13 +48,13 @@ def from_pydantic(model: object, message_type: type[_Message]) -> _Message:
     json_format = _json_format()
     try:
         # The constructor of a strict message would need every field.
-        message: _Message = json_format.ParseDict(document, kind.FromString(b""))
+        message: Message = json_format.ParseDict(document, kind.FromString(b""))
     except json_format.Error as error:
         raise ValueError(f"{name} does not fit {kind.DESCRIPTOR.full_name}: {error}") from None
     return message
 
 
-def to_pydantic(message: object, model_type: type[_Model]) -> _Model:
+def to_pydantic[Model](message: object, model_type: type[Model]) -> Model:
     """Converts a generated message to a pydantic 2 model, which validates it.
 
     An absent field gets the model's default, or None if it has none and allows it.
@@ -68,7 +64,7 @@ def to_pydantic(message: object, model_type: type[_Model]) -> _Model:
     kind: Any = model_type
     document = _as_input(_read_message(message), Schema.of(model_type))
     # A strict model accepts a date or a UUID as text only in JSON.
-    model: _Model = kind.model_validate_json(json.dumps(document))
+    model: Model = kind.model_validate_json(json.dumps(document))
     return model
 
 
@@ -206,7 +202,7 @@ def _check_free_form(value: Any, path: str) -> None:
 def _check_float(value: float, path: str) -> None:
     try:
         [rounded] = struct.unpack("<f", struct.pack("<f", value))
-    except (OverflowError, struct.error):
+    except OverflowError, struct.error:
         raise ValueError(f"{path}: the number is too large for a float; use a double") from None
     if rounded != value and not math.isnan(value):
         raise ValueError(f"{path}: a float would round the number; use a double")

@@ -3,8 +3,6 @@
 The core schema describes nested models, dataclasses and typed dicts in the same way.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any

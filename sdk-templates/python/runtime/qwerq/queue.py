@@ -1,10 +1,8 @@
 """Queue handles, which publish and consume typed messages or raw bytes."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any, Generic, TypeAlias, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar, Unpack, cast
 from uuid import UUID
 
 from . import opcode
@@ -61,11 +59,7 @@ from .wire import (
     PauseFor,
     Reads,
 )
-
-if TYPE_CHECKING:
-    from typing_extensions import Self, Unpack
-
-    from .client import Client
+lazy from .client import Client
 
 __all__ = [
     "BaseQueue",
@@ -78,10 +72,9 @@ __all__ = [
 ]
 
 T = TypeVar("T")
-F = TypeVar("F")
 R = TypeVar("R")
 
-BatchItem: TypeAlias = T | tuple[T, PublishOptions]
+type BatchItem[T] = T | tuple[T, PublishOptions]
 """A message, or a `(message, options)` pair whose options override those of the batch."""
 
 
@@ -97,7 +90,7 @@ def payload_of(message: Any) -> bytes:
     )
 
 
-class BaseQueue(Generic[T, Group, Body, Records]):
+class BaseQueue(Generic[T, Group, Body, Records]):  # noqa: UP046
     """A `Queue` with the further type parameters of a strict output.
 
     They are the names of its groups, the type of consumed messages, and whether it keeps records.
@@ -216,7 +209,7 @@ class BaseQueue(Generic[T, Group, Body, Records]):
             )
 
     @watched
-    async def publish_parts(
+    async def publish_parts[F](
         self,
         messages: Iterable[BatchItem[T]],
         queue: BaseQueue[F, Any, Any, Any],
@@ -721,14 +714,14 @@ class BaseQueue(Generic[T, Group, Body, Records]):
         return f"<Queue {self.name!r} of {self._message_type}>"
 
 
-class Queue(BaseQueue[T, str, T, KeepsRecords]):
+class Queue[T](BaseQueue[T, str, T, KeepsRecords]):
     """A handle for publishing and consuming messages of type `T`. See `Client.queue`."""
 
     # `Client.queue` returns this type only for a `Contract` or a name.
     contract: Contract[Any] | None  # pyright: ignore[reportIncompatibleVariableOverride]
 
 
-class BaseResultQueue(BaseQueue[T, Group, Body, Records], Generic[T, R, Group, Body, Records]):
+class BaseResultQueue(BaseQueue[T, Group, Body, Records], Generic[T, R, Group, Body, Records]):  # noqa: UP046
     """A `ResultQueue` with the further type parameters of a strict output."""
 
     if TYPE_CHECKING:
@@ -761,7 +754,7 @@ class BaseResultQueue(BaseQueue[T, Group, Body, Records], Generic[T, R, Group, B
         return self._handle(handler, group, options, None, timeout, result_writer(self.contract))
 
 
-class ResultQueue(BaseResultQueue[T, R, str, T, KeepsRecords], Queue[T]):
+class ResultQueue[T, R](BaseResultQueue[T, R, str, T, KeepsRecords], Queue[T]):
     """A queue whose handlers return results of type `R`. Without a contract they are bytes."""
 
 

@@ -1,20 +1,13 @@
 """The base class of generated asyncio clients."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from types import TracebackType
-from typing import TYPE_CHECKING, TypeVar
+from typing import Self, Unpack
 
 from .client import Client, Connecting, ConnectOptions, connect
 from .unawaited import watched
 
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
-
 __all__ = ["Queues"]
-
-Q = TypeVar("Q", bound="Queues")
 
 
 class Queues:
@@ -26,13 +19,13 @@ class Queues:
 
     @classmethod
     def connect(
-        cls: type[Q],
+        cls,
         address: str | Iterable[str] = "localhost:9876",
         **options: Unpack[ConnectOptions],
-    ) -> Connecting[Q]:
+    ) -> Connecting[Self]:
         """Connects to a broker. Use with `async with` or `await`; see `qwerq.connect`."""
 
-        async def make() -> Q:
+        async def make() -> Self:
             return cls(await connect(address, **options))
 
         return Connecting(make)
@@ -42,7 +35,7 @@ class Queues:
         """Closes the client; see `Client.close`."""
         await self.client.close()
 
-    async def __aenter__(self: Q) -> Q:
+    async def __aenter__(self) -> Self:
         return self
 
     async def __aexit__(

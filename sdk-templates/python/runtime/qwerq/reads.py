@@ -4,17 +4,15 @@ A later contract version may have changed their types, which would make the whol
 undecodable.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
-from typing import Any, TypeAlias
+from typing import Any
 
 from . import varint
 from .codec import skip
 
 __all__ = ["Parts", "cut", "end_of_field", "parts_of"]
 
-Parts: TypeAlias = "dict[int, Parts | None]"
+type Parts = dict[int, Parts | None]
 """Maps each field number to its selected subfields, or to None for the whole field."""
 
 _GROUP = 10  # FieldDescriptor.TYPE_GROUP

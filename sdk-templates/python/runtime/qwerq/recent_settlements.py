@@ -3,8 +3,6 @@
 A broker that stops may not have stored them, and would then run finished jobs again.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from time import monotonic
 from typing import NamedTuple

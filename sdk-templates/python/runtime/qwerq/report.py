@@ -3,8 +3,6 @@
 Each event loop tracks its own repeats, so no lock is needed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import re

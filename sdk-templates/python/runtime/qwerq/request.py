@@ -1,11 +1,9 @@
 """Requests and other pending work, which outlive individual connections."""
 
-from __future__ import annotations
-
 from asyncio import Future, get_running_loop
 from collections.abc import Callable
 from time import monotonic
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 from . import opcode
 from .codec import encode
@@ -23,9 +21,7 @@ from .shutdown import Running
 from .stand_in_state import UnderTest
 from .unreported import UnreportedFailures
 from .wire import Call, Consume, ConsumeAck
-
-if TYPE_CHECKING:
-    from .session import Session
+lazy from .session import Session
 
 __all__ = [
     "OVERLOADED_PAUSE",

@@ -1,14 +1,12 @@
 """Runs call handlers, with a concurrency limit and each caller's deadline."""
 
-from __future__ import annotations
-
 import asyncio
 from asyncio import Future
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from contextvars import ContextVar, copy_context
 from time import monotonic
-from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
+from typing import Any, cast
 
 from .abandoned import Abandoned
 from .attempt import awaited, ends_task, raise_if_fatal
@@ -24,14 +22,11 @@ from .subscription import PREFETCH_MAX, TURN, checked
 from .threads import Threads
 from .unawaited import watched
 from .wire import ROLE_SERVE, Call, CallResponse, Consume, ConsumeAck, Error, Header
-
-if TYPE_CHECKING:
-    from .connection import Connection
-    from .session import Session
+lazy from .connection import Connection
+lazy from .session import Session
 
 __all__ = ["HANDLED_CALL", "Request", "Responder", "give_back", "headers_of"]
 
-T = TypeVar("T")
 
 CONCURRENCY_DEFAULT = 32
 
@@ -45,7 +40,7 @@ class _UndecodableRequest(DecodeError):
     """The caller's fault, unlike a `DecodeError` that a handler raises."""
 
 
-class Request(Generic[T]):
+class Request[T]:
     """An incoming call, with the decoded request in `body`."""
 
     def __init__(

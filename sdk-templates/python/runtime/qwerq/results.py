@@ -1,7 +1,5 @@
 """Sends a handler's return value with its ack. `status` reads it back."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Any, NamedTuple
 

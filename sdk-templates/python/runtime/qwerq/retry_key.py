@@ -4,8 +4,6 @@ Unlike user idempotency keys, they cost the broker memory per client rather than
 docs/reference/protocol.md specifies their format.
 """
 
-from __future__ import annotations
-
 import secrets
 from typing import NamedTuple
 

@@ -3,8 +3,6 @@
 `router_handlers` is the worker's side.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Iterable, Mapping
 from dataclasses import dataclass
@@ -21,7 +19,6 @@ from .unawaited import watched
 __all__ = ["Router", "RouterContract", "RouterCounts", "SyncRouter"]
 
 H = TypeVar("H")
-T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -32,7 +29,7 @@ class RouterCounts(QueueCounts):
     """The counts of each job type, by queue name."""
 
 
-class RouterContract(Generic[H, Group]):
+class RouterContract(Generic[H, Group]):  # noqa: UP046
     """The job types or methods of a service, whose handlers have the base class `H`.
 
     `qwer-q gen` generates one per router and service. Pass it to `Worker.implement`.
@@ -125,7 +122,7 @@ class SyncRouter(RouterContract[H, Group]):
         return self._client.run(lambda client: Router(client, self).counts())
 
 
-async def _try_all(requests: Iterable[Awaitable[T]]) -> list[T]:
+async def _try_all[T](requests: Iterable[Awaitable[T]]) -> list[T]:
     """Runs requests concurrently, and raises the first error once all have finished."""
     tasks = [asyncio.ensure_future(request) for request in requests]
     await asyncio.gather(*tasks, return_exceptions=True)

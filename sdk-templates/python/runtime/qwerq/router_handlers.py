@@ -1,9 +1,7 @@
 """The options and checks of `Worker.implement`, which needs a handler for every rpc."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Mapping
-from typing import Any, NamedTuple, TypeAlias, TypeVar
+from typing import Any, NamedTuple
 
 from .attempt import checked_handler
 from .contract import AnyContract, CallContract
@@ -15,9 +13,8 @@ from .shared_limit import SharedLimit, limit_for
 
 __all__ = ["JobOptions", "JobResult", "Route", "methods", "routes"]
 
-R = TypeVar("R")
 
-JobResult: TypeAlias = R | Awaitable[R | None] | None
+type JobResult[R] = R | Awaitable[R | None] | None
 """The return type of a job's handler, which may be an `async def` or a plain `def`."""
 
 

@@ -1,11 +1,9 @@
 """Creates, lists and deletes a queue's schedules, from which the broker publishes messages."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import Any, Generic, Literal, TypedDict, TypeVar
+from typing import Any, Literal, TypedDict
 
 from . import opcode, wire
 from .admin import Admin
@@ -17,8 +15,6 @@ from .report import warn_once
 from .responder import headers_of
 
 __all__ = ["Schedule", "ScheduleOptions", "delete_schedule", "list_schedules", "upsert_schedule"]
-
-T = TypeVar("T")
 
 
 class ScheduleOptions(TypedDict, total=False):
@@ -47,7 +43,7 @@ class ScheduleOptions(TypedDict, total=False):
 
 
 @dataclass(frozen=True)
-class Schedule(Generic[T]):
+class Schedule[T]:
     """A schedule that publishes messages of type `T`."""
 
     name: str
@@ -99,7 +95,7 @@ class Schedule(Generic[T]):
         )
 
 
-async def upsert_schedule(
+async def upsert_schedule[T](
     admin: Admin,
     queue: str,
     name: str,
@@ -210,7 +206,7 @@ def _body(name: str, message: wire.PublishItem, source: Source) -> Any:
         raise DecodeError(what, source.message_type, error) from error
 
 
-def _schedule(info: wire.ScheduleInfo, message: wire.PublishItem, body: T) -> Schedule[T]:
+def _schedule[T](info: wire.ScheduleInfo, message: wire.PublishItem, body: T) -> Schedule[T]:
     last = None if info.last_run is None else info.last_run.scheduled_for
     return Schedule(
         name=info.name,

@@ -1,10 +1,7 @@
 """Request/reply (RPC): calling and serving a queue, with typed messages or raw bytes."""
 
-from __future__ import annotations
-
-import asyncio
 from collections.abc import Awaitable, Callable, Mapping
-from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast, overload
+from typing import TYPE_CHECKING, Any, cast, overload
 
 from .codec import decode
 from .contract import CallContract, decoder, encode_message, type_name
@@ -21,21 +18,18 @@ from .responder import HANDLED_CALL, Request, Responder, headers_of
 from .time_limit import limited
 from .unawaited import watched
 from .wire import Call, CallResponse
+lazy from .client import Client
 
 if TYPE_CHECKING:
     from google.protobuf.empty_pb2 import Empty  # type: ignore[import, unused-ignore]
 
-    from .client import Client
-
 __all__ = ["Service"]
 
-I = TypeVar("I")  # noqa: E741
-O = TypeVar("O")  # noqa: E741
 
 CALL_TIMEOUT = 30.0
 
 
-class Service(Generic[I, O]):
+class Service[I, O]:
     """A callable handle for a request/reply queue with request type `I` and reply type `O`.
 
     Example::
@@ -124,7 +118,7 @@ class Service(Generic[I, O]):
         connection = self._client._connection
         try:
             payload, _ = await limited(connection.request(asked), limit)
-        except asyncio.TimeoutError:
+        except TimeoutError:
             message = f"nobody on queue {self.name} replied within {limit:g} s"
             if connection.state == "reconnecting":
                 message += "; there is no connection to the broker"

@@ -4,14 +4,11 @@ Subscriptions and unsent work live in `request.Work`, which the next session tak
 produced in one event loop iteration are sent in one write.
 """
 
-from __future__ import annotations
-
 import asyncio
 from asyncio import Future
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from time import monotonic
-from typing import TYPE_CHECKING
 
 from . import opcode
 from .codec import decode, encode
@@ -39,10 +36,8 @@ from .wire import (
     Unsubscribe,
 )
 from .wire import Error as WireError
-
-if TYPE_CHECKING:
-    from .borrowed_socket import BorrowedSocket
-    from .connect import Link
+lazy from .borrowed_socket import BorrowedSocket
+lazy from .connect import Link
 
 __all__ = ["Agreed", "Exit", "Session"]
 

@@ -1,22 +1,15 @@
 """The outcome of a handler call, for assertions in tests."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, TypeVar
 
 from . import opcode
 from .contract import MessageType, decoder
 from .lease import LeaseAction
 from .progress import Progress
-
-if TYPE_CHECKING:
-    from .stand_in_messages import Sent
+lazy from .stand_in_messages import Sent
 
 __all__ = ["Outcome", "outcome_of"]
-
-M = TypeVar("M", bound=MessageType)
 
 
 @dataclass(frozen=True)
@@ -38,7 +31,7 @@ class Outcome:
     progress: Sequence[Progress] = field(default=(), compare=False, repr=False)
     """The handler's progress reports. They are throttled only with `StandIn.deliver`."""
 
-    def body(self, kind: type[M]) -> M:
+    def body[M: MessageType](self, kind: type[M]) -> M:
         """Decodes the result as `kind`. Raises `ValueError` if there is no result."""
         if self.result is None:
             raise ValueError(f"there is no result: {self!r}")

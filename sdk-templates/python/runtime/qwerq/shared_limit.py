@@ -5,8 +5,6 @@ smooth weighted round-robin. That needs every busy handler in line whenever a sl
 handler rejoins the line as it takes a slot, and the next slot is granted only after that.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import threading

@@ -5,8 +5,6 @@ blocked, and they leave alone what the program has given to `loop.add_signal_han
 child gets back the handlers that were there before.
 """
 
-from __future__ import annotations
-
 import inspect
 import os
 import signal

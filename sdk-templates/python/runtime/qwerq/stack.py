@@ -1,7 +1,5 @@
 """Formats stack traces of failed or hung handlers, omitting this package's frames."""
 
-from __future__ import annotations
-
 import linecache
 import os
 from asyncio import Task

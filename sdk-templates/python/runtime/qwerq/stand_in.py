@@ -1,7 +1,5 @@
 """An in-memory fake broker for tests."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from asyncio import Future

@@ -1,7 +1,5 @@
 """The state and the error of `StandIn.drain`."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Callable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager

@@ -1,7 +1,5 @@
 """The pauses, counts and schedules of the fake broker."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from . import opcode, wire

@@ -1,14 +1,12 @@
 """The fake broker's message store: deduplication, delays, fan-in, delivery order and status."""
 
-from __future__ import annotations
-
 import os
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from time import time
-from typing import Any, TypeVar
+from typing import Any
 
 from . import wire
 from .contract import MessageType, decoder
@@ -22,8 +20,6 @@ from .settlement import Outcome
 from .stand_in_options import DeclaredOptions
 
 __all__ = ["Kept", "Messages", "Sent"]
-
-M = TypeVar("M", bound=MessageType)
 
 
 @dataclass(frozen=True)
@@ -47,7 +43,7 @@ class Sent:
     part: Part | None = None
     id: MessageId = field(default_factory=MessageId.random, compare=False)
 
-    def body(self, kind: type[M]) -> M:
+    def body[M: MessageType](self, kind: type[M]) -> M:
         """Decodes the payload as `kind`."""
         return decoder(kind)(self.payload)
 
@@ -313,7 +309,7 @@ class Messages:
                     "qwerq-attempts": str(kept.attempt),
                     "qwerq-group": group,
                     "qwerq-source-queue": queue,
-                    "qwerq-failed-at": datetime.now(timezone.utc).isoformat(),
+                    "qwerq-failed-at": datetime.now(UTC).isoformat(),
                 }
                 hidden = _report_queue(queue, group)
                 sent = replace(kept.sent, queue=hidden, headers=headers, parts=None, part=None)

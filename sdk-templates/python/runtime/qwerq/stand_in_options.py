@@ -1,7 +1,5 @@
 """The queue options that the fake broker applies. `qwer-q` reads them from qwerq.toml."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 

@@ -1,7 +1,5 @@
 """An outbox transaction without a database, for the fake broker."""
 
-from __future__ import annotations
-
 import base64
 import json
 

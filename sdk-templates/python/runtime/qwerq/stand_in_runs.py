@@ -1,7 +1,5 @@
 """The key runs of a `StandIn`: consecutive messages of an ordering key in one batch."""
 
-from __future__ import annotations
-
 from .settlement import Outcome
 from .stand_in_messages import Kept
 

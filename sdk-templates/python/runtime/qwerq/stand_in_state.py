@@ -1,7 +1,5 @@
 """The state that a test broker shares with its clients, and clocks that a test cannot freeze."""
 
-from __future__ import annotations
-
 import sys
 import threading
 from asyncio import FIRST_COMPLETED, Future, wait

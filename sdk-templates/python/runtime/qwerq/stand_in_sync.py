@@ -1,14 +1,12 @@
 """The blocking form of the fake broker."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import threading
 from collections.abc import Awaitable, Callable, Generator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from types import TracebackType
-from typing import Any, ParamSpec, TypeVar
+from typing import Any
 
 from .django_connections import SharedConnections, shared_connections
 from .event_loop import result_of
@@ -23,9 +21,6 @@ from .sync import SyncClient
 from .worker import Worker
 
 __all__ = ["SyncStandIn"]
-
-T = TypeVar("T")
-P = ParamSpec("P")
 
 
 class SyncStandIn:
@@ -76,11 +71,11 @@ class SyncStandIn:
     ) -> None:
         self._cleanup.close()
 
-    def run(self, awaitable: Awaitable[T]) -> T:
+    def run[T](self, awaitable: Awaitable[T]) -> T:
         """Awaits something in the broker's event loop, such as `testing.handle(bill, order)`."""
         return result_of(self._loop, lambda: awaitable)
 
-    def _call(self, function: Callable[P, T], *arguments: P.args, **named: P.kwargs) -> T:
+    def _call[**P, T](self, function: Callable[P, T], *arguments: P.args, **named: P.kwargs) -> T:
         async def call() -> T:
             return function(*arguments, **named)
 

@@ -1,7 +1,5 @@
 """The position of a stream reader without a group, and the warnings that come with deliveries."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

@@ -5,8 +5,6 @@ which also survives copying and nesting. The affected classes hide it from `==`,
 and `ByteSize`, so that consumers which only read a subset do not notice it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import cache
 from types import MethodDescriptorType

@@ -4,8 +4,6 @@ It runs the asyncio client in a background thread and behaves the same way. As a
 single publisher writes to the socket from its own thread; see `borrowed_socket`.
 """
 
-from __future__ import annotations
-
 import os
 import weakref
 from collections.abc import (
@@ -20,7 +18,17 @@ from collections.abc import (
 )
 from functools import wraps
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, TypeVar, cast, overload
+from typing import (
+    TYPE_CHECKING,
+    Any,
+    Concatenate,
+    Generic,
+    Self,
+    TypeVar,
+    Unpack,
+    cast,
+    overload,
+)
 from uuid import UUID
 
 from .admin import Admin
@@ -52,9 +60,6 @@ from .status import Status
 from .subscription import StartAt, SubscriptionOptions
 from .type_parameters import Body, Group, KeepsRecords, Records
 
-if TYPE_CHECKING:
-    from typing_extensions import Self, Unpack
-
 __all__ = [
     "BaseSyncQueue",
     "BaseSyncResultQueue",
@@ -69,11 +74,7 @@ __all__ = [
 M = TypeVar("M", bound=MessageType)
 R = TypeVar("R", bound=MessageType)
 T = TypeVar("T")
-F = TypeVar("F")
-I = TypeVar("I")  # noqa: E741
 O = TypeVar("O")  # noqa: E741
-P = ParamSpec("P")
-Q = TypeVar("Q", bound="SyncQueues")
 
 
 class SyncClient:
@@ -136,7 +137,7 @@ class SyncClient:
                 started.drop()
         return background
 
-    def run(self, act: Callable[[Client], Awaitable[T]]) -> T:
+    def run[T](self, act: Callable[[Client], Awaitable[T]]) -> T:
         """Runs `act` with the underlying asyncio client, and blocks until it returns."""
         return self._background().run(act)
 
@@ -156,9 +157,11 @@ class SyncClient:
     @overload
     def queue(self, queue: str) -> SyncResultQueue[bytes, bytes]: ...
     @overload
-    def queue(self, queue: ResultContract[M, R]) -> SyncResultQueue[M, R]: ...
+    def queue[M: MessageType, R: MessageType](
+        self, queue: ResultContract[M, R]
+    ) -> SyncResultQueue[M, R]: ...
     @overload
-    def queue(self, queue: Contract[M]) -> SyncQueue[M]: ...
+    def queue[M: MessageType](self, queue: Contract[M]) -> SyncQueue[M]: ...
     @overload
     def queue(
         self, queue: BaseResultContract[M, R, Group, Body, Records]
@@ -179,7 +182,9 @@ class SyncClient:
     @overload
     def service(self, queue: str) -> SyncService[bytes, bytes]: ...
     @overload
-    def service(self, queue: CallContract[M, R]) -> SyncService[M, R]: ...
+    def service[M: MessageType, R: MessageType](
+        self, queue: CallContract[M, R]
+    ) -> SyncService[M, R]: ...
     def service(self, queue: str | CallContract[Any, Any]) -> SyncService[Any, Any]:
         """Returns a blocking request/reply handle; see `Client.service`."""
         return SyncService(self, queue)
@@ -229,7 +234,7 @@ def _drop(backgrounds: dict[int, Background]) -> None:
         background.drop()
 
 
-def _blocking(
+def _blocking[**P, T](
     method: Callable[Concatenate[Admin, P], Coroutine[Any, Any, T]],
 ) -> Callable[Concatenate[SyncAdmin, P], T]:
     @wraps(method)
@@ -256,7 +261,7 @@ class SyncAdmin:
     peek = _blocking(Admin.peek)
 
 
-class BaseSyncQueue(Generic[T, Group, Body, Records]):
+class BaseSyncQueue(Generic[T, Group, Body, Records]):  # noqa: UP046
     """The blocking version of `BaseQueue`."""
 
     def __init__(self, client: SyncClient, queue: str | AnyContract) -> None:
@@ -311,7 +316,7 @@ class BaseSyncQueue(Generic[T, Group, Body, Records]):
         messages = list(messages)
         return self._client.run(lambda client: self._on(client).publish_atomic(messages, **options))
 
-    def publish_parts(
+    def publish_parts[F](
         self,
         messages: Iterable[BatchItem[T]],
         queue: BaseSyncQueue[F, Any, Any, Any],
@@ -462,12 +467,13 @@ class BaseSyncQueue(Generic[T, Group, Body, Records]):
         return self._client.run(lambda client: self._on(client).delete_schedule(name))
 
 
-class SyncQueue(BaseSyncQueue[T, str, T, KeepsRecords]):
+class SyncQueue[T](BaseSyncQueue[T, str, T, KeepsRecords]):
     """The blocking version of `Queue`, with the same options and errors."""
 
 
 class BaseSyncResultQueue(
-    BaseSyncQueue[T, Group, Body, Records], Generic[T, O, Group, Body, Records]
+    BaseSyncQueue[T, Group, Body, Records],
+    Generic[T, O, Group, Body, Records],  # noqa: UP046
 ):
     """A `SyncResultQueue` with the further type parameters of a strict output."""
 
@@ -511,7 +517,7 @@ class BaseSyncResultQueue(
             pass  # that is how it ends
 
 
-class SyncResultQueue(BaseSyncResultQueue[T, O, str, T, KeepsRecords], SyncQueue[T]):
+class SyncResultQueue[T, O](BaseSyncResultQueue[T, O, str, T, KeepsRecords], SyncQueue[T]):
     """A queue whose handlers return results of type `O`. See `ResultQueue`."""
 
 
@@ -521,7 +527,7 @@ def aiter_of(iterable: Any) -> AsyncIterator[Any]:
     return result
 
 
-async def following(loop: AsyncIterator[T]) -> T | None:
+async def following[T](loop: AsyncIterator[T]) -> T | None:
     """Returns the next item, or None at the end."""
     try:
         return await loop.__anext__()
@@ -529,7 +535,7 @@ async def following(loop: AsyncIterator[T]) -> T | None:
         return None
 
 
-class SyncService(Generic[I, O]):
+class SyncService[I, O]:
     """The blocking version of `Service`, for making calls."""
 
     def __init__(self, client: SyncClient, queue: str | CallContract[Any, Any]) -> None:
@@ -577,10 +583,10 @@ class SyncQueues:
 
     @classmethod
     def connect(
-        cls: type[Q],
+        cls,
         address: str | Iterable[str] | Client = "localhost:9876",
         **options: Unpack[ConnectOptions],
-    ) -> Q:
+    ) -> Self:
         """Connects to a broker. In a non-async handler, pass `worker.client` as the address."""
         return cls(SyncClient(address, **options))
 
@@ -588,7 +594,7 @@ class SyncQueues:
         """Closes the client; see `Client.close`."""
         self.client.close()
 
-    def __enter__(self: Q) -> Q:
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(

@@ -1,7 +1,5 @@
 """Follows the publishes of a handler's tasks, so that a failure nobody reads fails the attempt."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 

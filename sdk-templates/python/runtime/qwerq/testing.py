@@ -16,14 +16,12 @@ Example::
     assert outcome.rejected and outcome.reason == "no recipient"
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from time import monotonic, time
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from . import opcode, varint
 from .attempt import attempt as run_attempt
@@ -65,10 +63,8 @@ __all__ = [
     "process",
 ]
 
-T = TypeVar("T")
 
-
-def message(
+def message[T](
     body: T,
     *,
     queue: str = "test",
@@ -109,7 +105,7 @@ def message(
     return made
 
 
-async def handle(
+async def handle[T](
     handler: Callable[[Message[T]], Any],
     body: T | Message[T] | bytes,
     *,
@@ -129,7 +125,7 @@ async def handle(
     return outcome
 
 
-async def process(
+async def process[T](
     handler: Callable[[Message[T]], Any],
     body: T | Message[T] | bytes,
     contract: BaseResultContract[Any, Any, Any, Any, Any] | None = None,
@@ -160,7 +156,7 @@ def _any_result(result: Any) -> bytes:
     )
 
 
-async def handle_batch(
+async def handle_batch[T](
     handler: Callable[[list[Message[T]]], Any],
     bodies: Sequence[Any],
     *,

@@ -2,8 +2,6 @@
 call is left to run.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

@@ -1,7 +1,5 @@
 """TLS trust configuration, and readable certificate errors."""
 
-from __future__ import annotations
-
 import os
 import ssl
 

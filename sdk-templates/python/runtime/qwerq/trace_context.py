@@ -1,7 +1,5 @@
 """Converts between an OpenTelemetry context and headers. OpenTelemetry is imported on first use."""
 
-from __future__ import annotations
-
 import sys
 from functools import cache
 from importlib import import_module

@@ -5,8 +5,6 @@ Each function runs a statement with one parameter, `$1`, which is text. It refus
 the statement by itself, and returns the row count, or `None` if the driver reports none.
 """
 
-from __future__ import annotations
-
 import importlib
 import inspect
 from typing import Any

@@ -1,10 +1,9 @@
 """The type parameters that a strict output sets on its contracts and queues.
 
-They belong to base classes such as `BaseQueue`, so that `Queue[Order]` is a complete type. Defaults
-for type parameters would need Python 3.13, and older type checkers resolve them wrongly.
+They belong to base classes such as `BaseQueue`, so that `Queue[Order]` is a complete type. They are
+declared with `TypeVar` to be invariant. In a type parameter list their variance would be inferred,
+and a contract, which has no field of these types, could then be widened to any group or body.
 """
-
-from __future__ import annotations
 
 from typing import Literal, TypeVar
 

@@ -5,8 +5,6 @@ A call counts when it has not begun and nothing refers to it any more. One that 
 program keeps may still run.
 """
 
-from __future__ import annotations
-
 import inspect
 import weakref
 from collections.abc import Callable, Coroutine
@@ -14,17 +12,13 @@ from contextlib import AbstractContextManager, nullcontext
 from contextvars import ContextVar
 from functools import wraps
 from types import CoroutineType
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import Any, cast
 
-from .coroutine_function import as_coroutine_function
 from .task_publishes import TaskPublish
-
-if TYPE_CHECKING:
-    from .publish_batch import Receipt
+lazy from .publish_batch import Receipt
 
 __all__ = ["Calls", "check_calls", "current_calls", "publishing", "watched"]
 
-F = TypeVar("F", bound=Callable[..., Coroutine[Any, Any, Any]])
 
 KEPT_MIN = 64
 """The minimum list length at which started calls are pruned."""
@@ -121,7 +115,7 @@ def publishing() -> AbstractContextManager[None]:
     return TaskPublish(calls.publishes)
 
 
-def watched(method: F) -> F:
+def watched[F: Callable[..., Coroutine[Any, Any, Any]]](method: F) -> F:
     """Decorates a public async method to detect handlers that forget to await it."""
 
     # Errors name the class that users know: `Queue`, which inherits from `BaseQueue`.
@@ -136,4 +130,4 @@ def watched(method: F) -> F:
         return coroutine
 
     # `unittest.mock` and libraries such as tenacity ask whether a function is async.
-    return cast(F, as_coroutine_function(call, method))
+    return cast(F, inspect.markcoroutinefunction(call))

@@ -1,7 +1,5 @@
 """Remembers the failures of submits, until a receipt, an attempt or `close` reports them."""
 
-from __future__ import annotations
-
 from .errors import QwerqError
 
 __all__ = ["UnreportedFailures"]

@@ -4,16 +4,12 @@ Generated code brings the library, so only programs with `with = ["validate"]` l
 checks each message, and `testing` each payload.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from .errors import RefusedError
-
-if TYPE_CHECKING:
-    from .contract import AnyContract
+lazy from .contract import AnyContract
 
 __all__ = ["check_message", "check_payload", "check_value_rules"]
 

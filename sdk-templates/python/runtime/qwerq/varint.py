@@ -1,7 +1,5 @@
 """Protobuf varints: seven bits per byte, least significant first."""
 
-from __future__ import annotations
-
 __all__ = ["read", "write"]
 
 _MASK = (1 << 64) - 1

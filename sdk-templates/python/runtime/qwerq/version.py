@@ -1,7 +1,5 @@
 """The version of this package, and whether generated code fits it."""
 
-from __future__ import annotations
-
 __all__ = ["VERSION", "require_runtime"]
 
 VERSION = "0.2.0"

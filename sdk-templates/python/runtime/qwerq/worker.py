@@ -1,7 +1,5 @@
 """The worker, which runs message and call handlers from startup to graceful shutdown."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import (
@@ -18,7 +16,7 @@ from contextvars import ContextVar
 from functools import partial
 from inspect import isawaitable
 from math import inf
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, TypeVar, overload
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, TypeVar, Unpack, overload
 
 from .attempt import checked_handler
 from .client import Client, ConnectOptions, connect
@@ -49,7 +47,6 @@ from .type_parameters import Body, Group
 
 if TYPE_CHECKING:
     from google.protobuf.empty_pb2 import Empty  # type: ignore[import, unused-ignore]
-    from typing_extensions import Unpack
 
 __all__ = ["CallHandler", "CallHandlers", "Worker", "call_handler", "client_in_test"]
 
@@ -57,8 +54,6 @@ M = TypeVar("M", bound=MessageType)
 R = TypeVar("R", bound=MessageType)
 T = TypeVar("T")
 H = TypeVar("H")
-I = TypeVar("I")  # noqa: E741
-O = TypeVar("O")  # noqa: E741
 
 WAIT = 30.0
 """How many seconds a worker waits for its broker when it starts: both may start in any order."""
@@ -78,14 +73,14 @@ CallHandlers = Sequence[CallHandler]
 """The handlers for all methods of a service; see `Worker.serve_all`."""
 
 
-def call_handler(
+def call_handler[M: MessageType, R: MessageType](
     queue: CallContract[M, R], function: Callable[[Request[M]], R | Awaitable[R]]
 ) -> CallHandler:
     """Pairs a contract with a handler of matching types. Called by generated code."""
     return CallHandler(queue, function)
 
 
-class _Answering(Protocol[I, O]):
+class _Answering[I, O](Protocol):
     """A decorator for a function that replies to `I` with `O`. The function keeps its type."""
 
     @overload
@@ -108,7 +103,7 @@ class _Answering(Protocol[I, O]):
     ) -> Callable[[Request[I]], None]: ...
 
 
-class _Processing(Protocol[I, O]):
+class _Processing[I, O](Protocol):
     """A decorator for a function that handles `I` and returns the result `O`, or None. The function
     keeps its type.
     """
@@ -209,7 +204,7 @@ class Worker:
         return {**options, "limit": self._limit if limit is None else limit}
 
     @overload
-    def handler(
+    def handler[T](
         self,
         queue: str,
         *,
@@ -315,7 +310,7 @@ class Worker:
         return register
 
     @overload
-    def batch_handler(
+    def batch_handler[T](
         self,
         queue: str,
         *,
@@ -377,7 +372,7 @@ class Worker:
         return register
 
     @overload
-    def dead_letter_handler(
+    def dead_letter_handler[T](
         self,
         queue: str,
         *,
@@ -478,7 +473,7 @@ class Worker:
         self, queue: str, *, concurrency: int | None = None
     ) -> _Answering[bytes, bytes]: ...
     @overload
-    def call_handler(
+    def call_handler[M: MessageType, R: MessageType](
         self, queue: CallContract[M, R], *, concurrency: int | None = None
     ) -> _Answering[M, R]: ...
     def call_handler(

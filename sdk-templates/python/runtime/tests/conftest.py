@@ -1,7 +1,5 @@
 """What the tests share."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 from collections.abc import Callable, Coroutine, Iterator

@@ -1,7 +1,5 @@
 """Handlers for the leak test. The children of a pool import this module."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import weakref

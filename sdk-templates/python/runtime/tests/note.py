@@ -1,7 +1,5 @@
 """A message type as generated code has it, without a protobuf library: text in UTF-8."""
 
-from __future__ import annotations
-
 import qwerq
 
 

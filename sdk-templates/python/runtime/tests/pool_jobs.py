@@ -1,7 +1,5 @@
 """Handlers for the process pool tests. Child processes import this module."""
 
-from __future__ import annotations
-
 import asyncio
 import ctypes
 import os

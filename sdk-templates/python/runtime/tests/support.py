@@ -1,7 +1,5 @@
 """Waiting for what happens, and the programs that the tests talk to."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

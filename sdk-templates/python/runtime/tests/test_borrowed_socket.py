@@ -2,8 +2,6 @@
 whatever is unusual.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

@@ -1,7 +1,5 @@
 """Every way to publish several messages names the one that cannot be encoded."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine, Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Threads, batches and shutdown across reconnects. The shared suite covers the claims."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from pathlib import Path

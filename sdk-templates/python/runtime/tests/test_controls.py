@@ -2,10 +2,7 @@
 failed.
 """
 
-from __future__ import annotations
-
 import asyncio
-import sys
 import threading
 from collections.abc import Callable, Coroutine
 from typing import Any
@@ -118,8 +115,7 @@ def test_a_snooze_is_no_failure(run: Run, caplog: pytest.LogCaptureFixture) -> N
 
 
 def group(*errors: Exception) -> Exception:
-    made: Exception = vars(sys.modules["builtins"])["ExceptionGroup"]("tasks", errors)
-    return made
+    return ExceptionGroup("tasks", errors)
 
 
 def wrapped(cause: Exception, *, is_named: bool = True) -> Exception:
@@ -142,7 +138,6 @@ WRAPPERS: list[tuple[Callable[[], Exception], str, float | None]] = [
 ]
 
 
-@pytest.mark.skipif(sys.version_info < (3, 11), reason="it has no groups of errors")
 @pytest.mark.parametrize("place", range(len(WRAPPERS)))
 def test_a_verdict_counts_in_a_group_and_as_a_cause(run: Run, place: int) -> None:
     make, settlement, delay = WRAPPERS[place]

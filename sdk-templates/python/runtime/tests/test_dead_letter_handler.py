@@ -1,7 +1,5 @@
 """Dead letter handlers on the fake broker. The cases in sdk-templates/suite cover the protocol."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine
 from typing import Any
 

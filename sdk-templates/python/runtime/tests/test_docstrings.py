@@ -1,7 +1,5 @@
 """Type-checks the examples in the package's docstrings."""
 
-from __future__ import annotations
-
 import ast
 import subprocess
 import sys

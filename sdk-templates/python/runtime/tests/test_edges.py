@@ -1,7 +1,5 @@
 """The client and the program around it: no call, message or ack is lost without a word."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 from collections.abc import Callable, Coroutine

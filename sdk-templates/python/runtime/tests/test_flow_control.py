@@ -2,8 +2,6 @@
 rules of all languages are cases of the suite.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What a program learns when its client gives up reconnecting."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
 from pathlib import Path

@@ -2,8 +2,6 @@
 starts clean.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import gc
@@ -40,7 +38,7 @@ def test_each_message_starts_clean(run: Run, trace: str) -> None:
             for other in kept:
                 other.cancel()
             await asyncio.sleep(0)
-            assert (tenant.get(), getattr(task, "cancelling", int)()) == ("nobody", 0)
+            assert (tenant.get(), task.cancelling()) == ("nobody", 0)
         elif trace == "context":
             tenant.set("ada")
         elif trace == "kept":

@@ -1,7 +1,5 @@
 """Hooks around publishes and handlers, and those that come with the package."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Coroutine

@@ -1,7 +1,5 @@
 """The application that a client reports when a launcher runs it."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys
@@ -17,8 +15,6 @@ print(program().name, program().application)
 """
 
 PROJECT = '[project]\nname = "storefront"\n'
-
-needs_tomllib = pytest.mark.skipif(sys.version_info < (3, 11), reason="reads pyproject.toml")
 
 
 def identity(root: Path, files: dict[str, str], *arguments: str, **variables: str) -> list[str]:
@@ -49,7 +45,6 @@ def test_a_launched_package_is_the_application(tmp_path: Path, launcher: list[st
     assert identity(tmp_path, files, *launcher, "shop.wsgi") == ["serve", "shop"]
 
 
-@needs_tomllib
 @pytest.mark.parametrize("folder", ["app", "venv/site-packages"])
 def test_the_project_names_a_launched_application(tmp_path: Path, folder: str) -> None:
     files = {f"{folder}/main.py": PROGRAM, "app/pyproject.toml": PROJECT}

@@ -4,8 +4,6 @@ The cycle collector is off. It rarely runs in a worker whose jobs have few but l
 reference counting alone must free them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import logging

@@ -2,8 +2,6 @@
 repository.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from contextlib import AbstractContextManager, nullcontext

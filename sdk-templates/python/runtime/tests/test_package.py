@@ -1,7 +1,5 @@
 """The package as people install it: built, put into an empty environment, and used there."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

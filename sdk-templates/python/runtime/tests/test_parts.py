@@ -1,7 +1,5 @@
 """Small parts that know no connection."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import pickle

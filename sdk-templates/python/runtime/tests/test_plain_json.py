@@ -1,7 +1,5 @@
 """Free-form JSON is read as the plain values that were written."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

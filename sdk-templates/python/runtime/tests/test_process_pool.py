@@ -1,7 +1,5 @@
 """Handlers in child processes: their outcomes, their client, and the lifetime of the children."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import subprocess
@@ -36,7 +34,7 @@ def is_running(process: str | bytes | None) -> bool:
         return (
             sys.platform != "linux" or ") Z" not in Path(f"/proc/{int(process)}/stat").read_text()
         )
-    except (ProcessLookupError, FileNotFoundError):
+    except ProcessLookupError, FileNotFoundError:
         return False
 
 

@@ -1,7 +1,5 @@
 """Children of a process pool that start slowly, or not at all. No job pays for that."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -1,7 +1,5 @@
 """Checks the client against wire.proto, docs/reference/protocol.md and the test vectors."""
 
-from __future__ import annotations
-
 import base64
 import dataclasses
 import json

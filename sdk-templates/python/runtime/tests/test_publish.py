@@ -1,7 +1,5 @@
 """Publishing over a stand-in for a broker: options, results, bad input, and back-pressure."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
 from datetime import timedelta

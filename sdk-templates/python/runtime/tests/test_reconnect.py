@@ -1,7 +1,5 @@
 """How often a client dials during an outage, and what it logs meanwhile."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import ssl

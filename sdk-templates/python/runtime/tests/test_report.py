@@ -1,7 +1,5 @@
 """What a client logs without hooks."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Callable, Coroutine

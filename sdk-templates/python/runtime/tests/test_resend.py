@@ -1,7 +1,5 @@
 """Retry keys of submitted messages. The shared suite has the rules that all clients follow."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine
 from pathlib import Path
 from typing import Any

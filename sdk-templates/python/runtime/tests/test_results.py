@@ -2,8 +2,6 @@
 stand-in. tests/clients has the real broker.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
 from math import inf, nan

@@ -1,7 +1,5 @@
 """Concurrency limits across handlers, and threads that outlast their timeout."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Callable, Coroutine

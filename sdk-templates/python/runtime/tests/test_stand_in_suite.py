@@ -1,7 +1,5 @@
 """Runs the cases of sdk-templates/suite/test-brokers against `StandIn` and the real broker."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os
@@ -147,7 +145,7 @@ class Player:
                     actual = await asyncio.wait_for(self.play(step), 60)
                 except qwerq.QwerqError as error:
                     actual = getattr(error, "code", repr(error))
-                except asyncio.TimeoutError:
+                except TimeoutError:
                     actual = f"a timeout after {self.log()}"
                 if actual != (expected or ""):
                     return f"{step} gives {actual!r}"

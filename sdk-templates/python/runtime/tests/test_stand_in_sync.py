@@ -1,7 +1,5 @@
 """The blocking fake broker, and the parts of a drain that only Python has."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -3,8 +3,6 @@
 sdk-templates/suite/README.md has the steps; a program of the repository plays the broker's.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import socket

@@ -1,7 +1,5 @@
 """The client without an event loop, against the scripted broker of the suite."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

@@ -1,7 +1,5 @@
 """A handler's attempt depends on the publishes of the tasks that it starts."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Coroutine

@@ -1,7 +1,5 @@
 """The fake broker beside a test's own tools: mocks, a frozen clock and tracebacks."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

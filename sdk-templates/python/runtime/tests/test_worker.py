@@ -1,11 +1,8 @@
 """Workers: what becomes of messages, when things begin, and how they end."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal
-import sys
 import threading
 from collections.abc import AsyncGenerator, Callable, Coroutine
 from contextlib import asynccontextmanager
@@ -505,7 +502,6 @@ def test_one_task_enters_the_lifespan_and_leaves_it(run: Run) -> None:
     run(main())
 
 
-@pytest.mark.skipif(sys.version_info < (3, 11), reason="it has no task groups")
 def test_a_task_of_the_lifespan_that_fails_ends_the_worker(run: Run) -> None:
     async def main() -> None:
         failing, begun, finish = asyncio.Event(), asyncio.Event(), asyncio.Event()
@@ -516,8 +512,7 @@ def test_a_task_of_the_lifespan_that_fails_ends_the_worker(run: Run) -> None:
 
         @asynccontextmanager
         async def lifespan(_: qwerq.Client) -> AsyncGenerator[None]:
-            group: Any = vars(asyncio)["TaskGroup"]()
-            async with group:
+            async with asyncio.TaskGroup() as group:
                 group.create_task(refresh())
                 yield
 

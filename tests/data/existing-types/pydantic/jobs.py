@@ -2,11 +2,11 @@
 
 import math
 from dataclasses import dataclass
-from datetime import date, datetime, time, timezone
+from datetime import UTC, date, datetime, time
 from decimal import Decimal
 from ipaddress import IPv4Address
 from pathlib import Path
-from typing import Annotated, Any, Generic, Literal, TypeVar
+from typing import Annotated, Any, Literal, NotRequired, TypedDict
 from uuid import UUID, uuid4
 
 from pydantic import (
@@ -23,11 +23,8 @@ from pydantic import (
     field_validator,
 )
 from pydantic.alias_generators import to_camel
-from typing_extensions import NotRequired, TypedDict
 
-T = TypeVar("T")
-
-NOON = datetime(2026, 1, 31, 12, tzinfo=timezone.utc)
+NOON = datetime(2026, 1, 31, 12, tzinfo=UTC)
 
 
 class Recipient(BaseModel):
@@ -163,14 +160,14 @@ class Reading(BaseModel):
     counters: dict[int, int]
 
 
-class Page(BaseModel, Generic[T]):
+class Page[T](BaseModel):
     items: list[T]
     cursor: str | None
 
 
 class Crawl(BaseModel):
     page: Page[Recipient]
-    parent: "Crawl | None"
+    parent: Crawl | None
 
 
 class Reindex(RootModel[list[int]]):

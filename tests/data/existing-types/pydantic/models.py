@@ -35,8 +35,8 @@ class Comment(BaseModel):
     """A comment and its replies."""
 
     text: str
-    replies: list["Comment"] = []
-    quoted: "Comment | None" = None
+    replies: list[Comment] = []
+    quoted: Comment | None = None
 
 
 class Invoice(BaseModel):

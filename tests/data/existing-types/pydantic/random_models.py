@@ -4,7 +4,7 @@ import json
 import math
 from collections.abc import Callable
 from dataclasses import dataclass
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from decimal import Decimal
 from random import Random
 from types import GenericAlias
@@ -38,7 +38,7 @@ SCALARS = [
     one_of(Literal["a", "b"], "a", "b"),
     one_of(UUID, UUID(int=0), UUID(int=42)),
     one_of(Decimal, Decimal(0), Decimal("19.90"), Decimal(10**30 + 1)),
-    one_of(datetime, datetime(2026, 1, 31), datetime(1, 1, 1, 0, 0, 0, 1, timezone.utc)),
+    one_of(datetime, datetime(2026, 1, 31), datetime(1, 1, 1, 0, 0, 0, 1, UTC)),
     one_of(int | str, 0, 7, "", "7"),
     one_of(Any, None, 0, 0.5, "", False, [], {}, {"a": [None]}),
 ]

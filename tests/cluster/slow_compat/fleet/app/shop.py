@@ -165,7 +165,7 @@ async def report_call(id: int, calling: Awaitable[object]) -> None:
     report(called=id)
     try:
         await calling
-    except (qwerq.QwerqError, asyncio.TimeoutError):
+    except TimeoutError, qwerq.QwerqError:
         report(ended=id, has_failed=True)
     else:
         report(ended=id, has_failed=False)
