@@ -3,11 +3,9 @@
 See `publish_batch` for buffering and `publish` for encoding.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import Any, cast
 from weakref import WeakValueDictionary
 
 from .codec import utf8
@@ -26,10 +24,9 @@ from .hooks import Done, Hooks, Publishing
 from .publish import Published, PublishOptions, encode_item
 from .publish_batch import SENT, WAITING, PublishQueue, Receipt
 from .report import warn
+from .time_limit import ends_within
 from .unawaited import current_calls
-
-if TYPE_CHECKING:
-    from .connection import Connection
+lazy from .connection import Connection
 
 __all__ = ["Outgoing", "Publisher", "Result", "all_of", "with_places"]
 
@@ -43,8 +40,6 @@ Outgoing = tuple[bytes, PublishOptions]
 """A payload and its publish options."""
 
 Result = Published | QwerqError
-
-M = TypeVar("M")
 
 
 class Publisher:
@@ -194,7 +189,7 @@ class Publisher:
                 self._hand_in(self._queue(queue, contract), messages, receipts)
             )
             try:
-                await asyncio.wait([task], timeout=seconds(timeout))
+                await ends_within(task, seconds(timeout))
             finally:
                 if not task.done():
                     task.cancel()
@@ -202,7 +197,7 @@ class Publisher:
             if task.done():
                 task.result()
             else:
-                await asyncio.wait([task])
+                await ends_within(task, None)
             receipts += [
                 one if isinstance(one, QwerqError) else UnconfirmedError(False)
                 for one in messages[len(receipts) :]
@@ -430,7 +425,7 @@ def all_of(results: Sequence[Result]) -> list[Published]:
     return published
 
 
-def with_places(
+def with_places[M](
     messages: Iterable[M | tuple[M, PublishOptions]], shared: PublishOptions
 ) -> Iterator[tuple[M, PublishOptions] | QwerqError]:
     """Yields each message of a batch with its own options merged over the shared ones.
@@ -474,7 +469,7 @@ def with_places(
             yield body, options
 
 
-def encode_all(
+def encode_all[M](
     messages: Iterable[M | tuple[M, PublishOptions]],
     shared: PublishOptions,
     encode: Callable[[M], bytes],

@@ -1,9 +1,9 @@
 """Counts running handlers and unsettled messages, across reconnects, for graceful shutdown."""
 
-from __future__ import annotations
-
 import asyncio
 from asyncio import Future
+
+from .time_limit import ends_within
 
 __all__ = ["Running"]
 
@@ -35,7 +35,7 @@ class Running:
             waiter: Future[None] = asyncio.get_running_loop().create_future()
             self._waiting.add(waiter)
             try:
-                await asyncio.wait([waiter], timeout=limit)
+                await ends_within(waiter, limit)
             finally:
                 self._waiting.discard(waiter)
         return self.count == 0

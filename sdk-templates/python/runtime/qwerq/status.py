@@ -1,7 +1,5 @@
 """Message status, and waiting for completion by polling, which needs no state in the broker."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import dataclass
@@ -11,12 +9,11 @@ from typing import Any, Generic, TypeVar
 from .errors import QwerqError, UnavailableError
 from .message_id import MessageId
 from .progress import Progress
+from .time_limit import ends_within
 from .wire import MessageStatusResponse
 
 __all__ = ["Status", "finished", "status_of"]
 
-R = TypeVar("R")
-R_co = TypeVar("R_co", covariant=True)
 
 PAUSE_MIN = 0.01
 PAUSE_MAX = 1.0
@@ -25,9 +22,12 @@ PAUSE_MAX = 1.0
 LAST_ANSWER = 0.25
 """Seconds allowed after the timeout for the reply to the final poll."""
 
+# The inferred variance would be invariant, because a dataclass has `__replace__`.
+R_co = TypeVar("R_co", covariant=True)
+
 
 @dataclass(frozen=True)
-class Status(Generic[R_co]):
+class Status(Generic[R_co]):  # noqa: UP046
     """The status of a message in one consumer group. Newer brokers may add states and outcomes."""
 
     state: str
@@ -65,7 +65,7 @@ class Status(Generic[R_co]):
     """
 
 
-def status_of(answer: MessageStatusResponse, decode: Callable[[bytes], R]) -> Status[R]:
+def status_of[R](answer: MessageStatusResponse, decode: Callable[[bytes], R]) -> Status[R]:
     """Converts the broker's response to a `Status`."""
     progress = None if answer.percent is None else Progress(answer.percent, answer.progress_text)
     result = None if answer.result is None else decode(answer.result)
@@ -83,7 +83,7 @@ def status_of(answer: MessageStatusResponse, decode: Callable[[bytes], R]) -> St
     )
 
 
-async def finished(
+async def finished[R](
     id: MessageId,
     timeout: float,
     ask: Callable[[], Awaitable[Status[R]]],
@@ -120,12 +120,12 @@ async def finished(
     return status.result
 
 
-async def _within(work: Coroutine[Any, Any, R], limit: float) -> R | None:
-    """Returns None on timeout. `asyncio.wait_for` can lose a cancellation before Python 3.12."""
+async def _within[R](work: Coroutine[Any, Any, R], limit: float) -> R | None:
+    """Returns None on timeout. Like `time_limit.limited`, it keeps a reply that has arrived."""
     task = asyncio.ensure_future(work)
     task.add_done_callback(lambda task: task.cancelled() or task.exception())
     try:
-        await asyncio.wait([task], timeout=None if limit == float("inf") else limit)
+        await ends_within(task, None if limit == float("inf") else limit)
         return task.result() if task.done() else None
     finally:
         task.cancel()

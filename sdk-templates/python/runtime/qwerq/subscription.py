@@ -1,7 +1,5 @@
 """Consuming a queue: options, and the subscription that yields messages across reconnects."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from asyncio import Future
@@ -13,7 +11,7 @@ from itertools import groupby
 from operator import attrgetter
 from time import monotonic
 from types import TracebackType
-from typing import TYPE_CHECKING, Generic, Literal, TypedDict, TypeVar
+from typing import Literal, TypedDict
 
 from .batches import Batching
 from .delivery import Message, Source
@@ -27,13 +25,12 @@ from .report import warn, warn_once
 from .shared_limit import Share
 from .stand_in_state import wait_in_real_time
 from .stream_position import log_deliveries, resume_position
+from .time_limit import ends_within
 from .unawaited import watched
 from .wire import ROLE_CONSUME, ROLE_DEAD_LETTERS, ROLE_TAIL, Call, Consume, ConsumeAck, Reads
 from .wire import StartAt as WireStartAt
-
-if TYPE_CHECKING:
-    from .connection import Connection
-    from .session import Session
+lazy from .connection import Connection
+lazy from .session import Session
 
 __all__ = [
     "TURN",
@@ -47,7 +44,6 @@ __all__ = [
     "wire_start_at",
 ]
 
-T = TypeVar("T")
 
 PREFETCH_DEFAULT = 32
 PREFETCH_BYTES_DEFAULT = 16 << 20
@@ -172,7 +168,7 @@ class Opened:
     """How many seconds a lease lasts."""
 
 
-class Subscription(Generic[T]):
+class Subscription[T]:
     """An asynchronous iterator of messages, returned by `Queue.consume`.
 
     It resubscribes after a reconnect, and returns the old connection's prefetched messages to the
@@ -457,7 +453,7 @@ class Subscription(Generic[T]):
             elif self._connection.work.under_test is not None:
                 await wait_in_real_time(taker, limit)
             else:
-                await asyncio.wait([taker], timeout=limit)
+                await ends_within(taker, limit)
             return taker.done()
         finally:
             self._takers.pop(taker, None)
@@ -731,7 +727,7 @@ class Subscription(Generic[T]):
         self._wake_all()
 
 
-class _Loop(Generic[T]):
+class _Loop[T]:
     """One `async for` over a subscription. Python drops it when the loop ends, however that is."""
 
     def __init__(self, subscription: Subscription[T]) -> None:
