@@ -93,6 +93,7 @@ fn a_gevent_program_exits_cleanly_while_the_thread_of_its_client_is_active() {
         let ended =
             command.current_dir(project.path()).env("QWERQ_BROKER", broker.broker()).finish();
         assert!(ended.status.success() && ended.stdout == b"published\n", "{scenario}: {ended:?}");
+        assert!(ended.stderr.is_empty(), "{scenario}: {ended:?}");
     }
 }
 

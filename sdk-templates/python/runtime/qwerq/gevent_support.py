@@ -9,8 +9,6 @@ interpreter shuts down: CPython then ends any thread that wakes up with `pthread
 unwinding the stack of a greenlet crashes the process. See `leave_hubs`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import select
@@ -20,6 +18,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 __all__ = ["Wakeup", "is_patched", "leave_hubs", "new_event_loop", "new_wakeup", "start_thread"]
@@ -102,9 +101,36 @@ class _GeventLoop(asyncio.SelectorEventLoop):
 
     async def getaddrinfo(self, *arguments: Any, **named: Any) -> Any:
         if _exiting == os.getpid():
-            # The executor's threads are greenlets, which run only while the loop waits in the hub.
+            # Other greenlets run only while the loop waits in the hub.
             return socket.getaddrinfo(*arguments, **named)
         return await super().getaddrinfo(*arguments, **named)
+
+    def run_in_executor[*Ts, T](
+        self, executor: Any, func: Callable[[*Ts], T], *args: *Ts
+    ) -> asyncio.Future[T]:
+        """Replaces the default executor, whose threads would be greenlets of the loop's thread.
+
+        asyncio takes such a greenlet for the loop itself, and does not wake the loop for its
+        result. At exit, the main thread would also fail to join it.
+        """
+        if executor is not None:
+            return super().run_in_executor(executor, func, *args)
+        future: asyncio.Future[T] = self.create_future()
+
+        def finish(resolve: Callable[[Any], None], outcome: object) -> None:
+            if not future.cancelled():
+                resolve(outcome)
+
+        def work() -> None:
+            try:
+                finish_call = partial(finish, future.set_result, func(*args))
+            except Exception as error:
+                finish_call = partial(finish, future.set_exception, error)
+            if not self.is_closed():
+                self.call_soon_threadsafe(finish_call)
+
+        _gevent().spawn(work)
+        return future
 
 
 def _poll(
