@@ -25,15 +25,20 @@ jobs:
           fetch-depth: 0 # the compatibility tests take the last release from Git
       - uses: actions/setup-node@v6
         with:
-          node-version: 20.20.2
+          node-version: 26.15.1
           package-manager-cache: false
       - uses: actions/setup-python@v6
         with:
-          python-version: 3.11.9
+          python-version: 3.15.1
       - uses: actions/setup-go@v6
         with:
-          go-version: 1.26.8
+          go-version: 1.27.5
           cache: false
+      - uses: actions/setup-java@v5
+        if: matrix.part == 'slow'
+        with:
+          distribution: temurin
+          java-version: 25
       - uses: mamba-org/setup-micromamba@v3 # installs helm for the tests
         if: matrix.part == 'slow'
         with:

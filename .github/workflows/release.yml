@@ -96,7 +96,7 @@ jobs:
           merge-multiple: true
       - uses: actions/setup-node@v6
         with:
-          node-version: 24 # trusted publishing needs npm 11.5.1
+          node-version: 26
           package-manager-cache: false
       # This builds xtask before the 30 minutes of the next step's token begin.
       - run: cargo --locked xtask release --dry-run publish --only crates,npm,pypi

@@ -43,7 +43,8 @@ pub fn in_target(path: &str) -> PathBuf {
 /// The output directory of the build that the running test belongs to, such as `target/debug`.
 pub(crate) fn profile_dir() -> PathBuf {
     let test = std::env::current_exe().expect("the test binary has a path");
-    test.ancestors().nth(2).expect("cargo puts test binaries into `deps`").to_owned()
+    let profile = test.ancestors().nth(5);
+    profile.expect("cargo puts test binaries into `build/PACKAGE/HASH/out`").to_owned()
 }
 
 /// Returns the Python interpreter that has protoc from `grpcio-tools`. If it is missing, the test

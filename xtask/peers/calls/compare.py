@@ -1,6 +1,6 @@
 """Measures calls through QWER-Q and core NATS with Go clients, and prints a Markdown table.
 
-`cargo xtask peers` runs this script. It also works alone, on Linux with Go 1.26 on the PATH:
+`cargo xtask peers` runs this script. It also works alone, on Linux with Go 1.27 on the PATH:
 
     python3 xtask/peers/calls/compare.py target/release/qwer-q
 
@@ -20,7 +20,7 @@ NATS_SERVER = "2.15.3"
 NATS_CLIENT = "1.56.0"
 GO_MOD = f"""module calls
 
-go 1.26.0
+go 1.27.0
 
 require github.com/nats-io/nats.go v{NATS_CLIENT}
 require google.golang.org/protobuf v1.36.12

@@ -21,7 +21,7 @@ from pathlib import Path
 BUF = "1.76.0"
 NPM_PACKAGES = [
     f"@bufbuild/buf@{BUF}",
-    "@bufbuild/protoc-gen-es@2.13.0",
+    "@bufbuild/protoc-gen-es@2.17.0",
     "google-proto-files@5.0.3",
 ]
 PROTOC_GEN_GO = "google.golang.org/protobuf/cmd/protoc-gen-go@v1.36.12"

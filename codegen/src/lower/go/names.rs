@@ -1,6 +1,9 @@
 //! Go identifiers that match protoc-gen-go, and string literals that match Go's `%q`.
 
 use std::fmt::Write;
+use std::sync::LazyLock;
+
+use regex_syntax::hir::{Class, ClassUnicode, Hir, HirKind};
 
 /// Converts a name, or the dotted path of a nested type, to an exported identifier.
 ///
@@ -89,8 +92,14 @@ fn push_escape(literal: &mut String, letter: char, digits: usize, value: u32) {
 
 /// Returns whether a character beyond ASCII is a letter, mark, number, punctuation or symbol.
 fn is_printable(character: char) -> bool {
-    // `escape_debug` also escapes a combining mark, but only at the start of a string.
-    format!(" {character}").escape_debug().nth(1) == Some(character)
+    static PRINTABLE: LazyLock<ClassUnicode> =
+        LazyLock::new(|| match regex_syntax::parse(r"[\pL\pM\pN\pP\pS]").map(Hir::into_kind) {
+            Ok(HirKind::Class(Class::Unicode(class))) => class,
+            _ => unreachable!("the pattern is a Unicode class"),
+        });
+    let ranges = PRINTABLE.ranges();
+    let next = ranges.partition_point(|range| range.end() < character);
+    ranges.get(next).is_some_and(|range| range.start() <= character)
 }
 
 #[cfg(test)]

@@ -38,6 +38,8 @@ export function scopes(): Scope {
   if (hooks === undefined) {
     return (act) => act();
   }
-  const base = new hooks.AsyncResource("qwerq");
-  return (act) => base.runInAsyncScope(act);
+  const { AsyncResource } = hooks;
+  const base = new AsyncResource("qwerq");
+  // With `--no-async-context-frame`, `enterWith` changes the resource that runs, so no handler runs in the base itself.
+  return (act) => base.runInAsyncScope(() => new AsyncResource("qwerq").runInAsyncScope(act));
 }

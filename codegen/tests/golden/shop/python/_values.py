@@ -9,8 +9,6 @@ protobuf changes some values silently, and most of its errors do not name the fi
 value is gone by the time a message is published, so the constructor has to check it.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Mapping
 from datetime import datetime, timedelta
