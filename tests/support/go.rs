@@ -3,6 +3,7 @@
 //! The tests are skipped if Go is missing. In CI they fail instead.
 
 use std::fs;
+use std::path::Path;
 use std::process::Command;
 
 use super::report::skipped;
@@ -37,17 +38,19 @@ pub fn is_missing() -> bool {
 /// Creates a temporary module with this import path.
 pub fn module(import_path: &str) -> tempfile::TempDir {
     let folder = tempfile::tempdir().expect("a temporary directory");
+    make_module(folder.path(), import_path);
+    folder
+}
+
+/// Makes a folder a module with this import path.
+pub fn make_module(folder: &Path, import_path: &str) {
     let runtime = crate::root().join("sdk-templates/go/runtime");
     let pinned = fs::read_to_string(runtime.join("go.mod")).expect("go.mod");
-    let requirement = pinned
+    let protobuf = pinned
         .lines()
-        .find(|line| line.starts_with("require google.golang.org/protobuf "))
-        .expect("the one dependency");
-    fs::write(
-        folder.path().join("go.mod"),
-        format!("module {import_path}\n\ngo 1.27\n\n{requirement}\n"),
-    )
-    .expect("written");
-    fs::copy(runtime.join("go.sum"), folder.path().join("go.sum")).expect("copied");
-    folder
+        .find_map(|line| Some(&line[line.find("google.golang.org/protobuf ")?..]))
+        .expect("the runtime requires protobuf");
+    let manifest = format!("module {import_path}\n\ngo 1.27\n\nrequire {protobuf}\n");
+    fs::write(folder.join("go.mod"), manifest).expect("written");
+    fs::copy(runtime.join("go.sum"), folder.join("go.sum")).expect("copied");
 }

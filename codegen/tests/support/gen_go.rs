@@ -7,7 +7,6 @@
 use std::{
     cell::OnceCell,
     collections::BTreeMap,
-    fs,
     path::{Path, PathBuf},
     process::Command,
     sync::OnceLock,
@@ -309,17 +308,7 @@ fn source(file: &OutputFile) -> Option<String> {
 
 /// Makes a folder the module of the output `queues`.
 pub(crate) fn make_module(folder: &Path) {
-    let module = fs::read_to_string(runtime().join("go.mod")).expect("go.mod");
-    let requirement = module
-        .lines()
-        .find(|line| line.starts_with("require google.golang.org/protobuf "))
-        .expect("the one dependency");
-    fs::write(
-        folder.join("go.mod"),
-        format!("module example.com/shop\n\ngo 1.27\n\n{requirement}\n"),
-    )
-    .expect("write");
-    fs::copy(runtime().join("go.sum"), folder.join("go.sum")).expect("copy");
+    go::make_module(folder, "example.com/shop");
 }
 
 /// A tool of Go in a folder: what it says, as an error when it fails.
