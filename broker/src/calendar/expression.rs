@@ -45,7 +45,7 @@ impl Expression {
         check_fields(&fields).and_then(|()| check_steps(&fields)).map_err(|why| wrong(&why))?;
         let weekdays = fields
             .get(4)
-            .map(|field| field.split(',').map(with_rising_sunday).collect::<Vec<_>>().join(","));
+            .map(|field| field.split(',').map(with_explicit_sunday).collect::<Vec<_>>().join(","));
         fields.truncate(4);
         fields.extend(weekdays.as_deref());
         let short = NAMES.split(' ').fold(fields.join(" ").to_ascii_uppercase(), |text, name| {
@@ -165,11 +165,17 @@ fn check_steps(fields: &[&str]) -> Result<(), String> {
 
 /// Normalises Sunday in a range of weekdays. Users may write 0 or 7 at either end, but `croner`
 /// needs 0 at the start and 7 at the end.
-fn with_rising_sunday(part: &str) -> String {
+///
+/// A step from one day, such as `MON/2`, runs to the end of the field, which is Sunday. `croner`
+/// would stop at Saturday.
+fn with_explicit_sunday(part: &str) -> String {
     let (range, rest) = part.split_at(part.find(['/', '#']).unwrap_or(part.len()));
     match range.split_once('-') {
         Some(("7", last @ ("0" | "1" | "2" | "3" | "4" | "5" | "6"))) => format!("0-{last}{rest}"),
         Some((first @ ("1" | "2" | "3" | "4" | "5" | "6"), "0")) => format!("{first}-7{rest}"),
+        None if rest.starts_with('/') && range.ends_with(char::is_alphanumeric) => {
+            format!("{range}-7{rest}")
+        }
         _ => part.to_owned(),
     }
 }

@@ -104,7 +104,12 @@ impl Shard {
                 self.leader.agenda.plan(&self.state, key, &calendar, wall, max, takes)
             }
             Err(why) => {
-                self.warn_of_schedule(key, &why);
+                // Another version has stored the schedule. It counts as blocked, so that `status`
+                // reports it.
+                if self.leader.agenda.waiting(key).is_none() {
+                    self.warn_of_schedule(key, &why);
+                }
+                self.leader.agenda.refuse(key, &why);
                 Vec::new()
             }
         }

@@ -19,11 +19,11 @@ pub(in crate::shard) fn overdue_schedule<'a>(
         .of(queue, "")
         .filter(|(key, schedule)| !schedule.is_paused && agenda.waiting(key).is_some());
     let due = |Schedule { definition, start, progress, .. }: &Schedule| {
-        Some(
-            definition
-                .jitter
-                .due_at(Calendar::of(definition, *start).ok()?.next(progress.through, 0)?),
-        )
+        match Calendar::of(definition, *start) {
+            Ok(calendar) => Some(definition.jitter.due_at(calendar.next(progress.through, 0)?)),
+            // Its times are unknown, so it may have been due ever since its last run.
+            Err(_) => Some(progress.through),
+        }
     };
     waiting
         .take(EXAMINED_MAX)

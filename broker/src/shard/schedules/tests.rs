@@ -265,6 +265,11 @@ fn cron_aliases_and_whitespace_parse_like_the_plain_form() {
         ("0 3 * * sat-sun", "0 3 * * 0,6"),
         ("0 3 * * 6-0", "0 3 * * 0,6"),
         ("0 3 * * 7-4/2,5", "0 3 * * 0,2,4,5"),
+        ("0 3 * * 1/1", "0 3 * * *"),
+        ("0 3 * * Monday/2", "0 3 * * 0,1,3,5"),
+        ("0 3 * * SUN/3,5/2", "0 3 * * 0,3,5,6"),
+        ("0 3 1-7 * +4/3", "0 3 * * 0#1,4#1"),
+        ("0 3 * * */2", "0 3 * * 0,2,4,6"),
         ("0 3 * Sept Tues,Thur,thurs", "0 3 * 9 2,4"),
         ("0 3 ? * 5-7", "0 3 * * 0,5,6"),
         ("0/20 * * * *", "0,20,40 * * * *"),
@@ -480,8 +485,15 @@ async fn stored_schedule_with_an_unknown_zone_loads_and_reports_the_cause() {
         info.cause == "unknown-times" && info.cause_text.contains("Mars/Olympus") && info.runs == 0,
         "{info:?}"
     );
+    let overdue_ms = |stepped: &Stepped| {
+        let queue = stepped.shard.state.queue_named("jobs").unwrap();
+        stepped.shard.view().queue_stats(queue, false).schedule_overdue_ms
+    };
+    assert!(overdue_ms(&stepped) >= 3 * DAY);
 
     let update = wire::ScheduleSet { every_ms: None, tz: Some("UTC".to_owned()), ..hourly("0") };
     let info = ask(&mut stepped, Operation::ScheduleUpdate(update)).await.unwrap();
     assert!(info.cause.is_empty() && info.next.len() == 5, "{info:?}");
+    rest(&mut stepped);
+    assert_eq!(overdue_ms(&stepped), 0);
 }
