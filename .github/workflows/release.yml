@@ -98,6 +98,10 @@ jobs:
         with:
           node-version: 26
           package-manager-cache: false
+      # Building the client's wheel imports the client.
+      - uses: actions/setup-python@v6
+        with:
+          python-version: 3.15.1
       # This builds xtask before the 30 minutes of the next step's token begin.
       - run: cargo --locked xtask release --dry-run publish --only crates,npm,pypi
       - uses: rust-lang/crates-io-auth-action@v1
