@@ -11,8 +11,8 @@ use crate::commands::r#gen::go_module::{self, GoModule};
 /// The module path of the client package, without the repository's part.
 const RUNTIME: &str = "sdk-templates/go/runtime";
 
-/// The oldest minor version of Go 1 that compiles the client.
-const GO_MINOR_MIN: u32 = 24;
+/// The oldest minor version of Go 1 that the client supports.
+const GO_MINOR_MIN: u32 = 27;
 
 pub(super) fn template(dir: &Path, package: Option<&Source>) -> Template {
     let module = GoModule::containing(dir);

@@ -107,6 +107,19 @@ fn an_existing_project_is_detected_and_keeps_its_files() {
 }
 
 #[test]
+fn only_a_go_module_that_is_older_than_the_client_is_told_to_upgrade() {
+    let client = include_str!("../../../sdk-templates/go/runtime/go.mod");
+    let required = client.lines().find_map(|line| line.strip_prefix("go ")).unwrap();
+    let step = format!("go mod edit -go={required}");
+
+    for (version, is_older) in [("1.26", true), (required, false)] {
+        let manifest = format!("module example.com/app\n\ngo {version}\n");
+        let printed = existing("go.mod", &manifest, "main.go").run_in(".", 0, &["init"]);
+        assert_eq!(printed.contains(&step), is_older, "{printed}");
+    }
+}
+
+#[test]
 fn the_printed_production_command_refuses_misspelled_queues_and_groups() {
     let project = Project::empty();
     let folder = project.folder.path().to_str().expect("a path in UTF-8");
