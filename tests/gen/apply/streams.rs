@@ -1,4 +1,5 @@
-//! Warnings about the groups of a stream: wider filters, a late `from`, and new oneof members.
+//! Warnings about the groups of a stream: wider filters, a late `from`, new oneof members, and
+//! groups that nobody reads.
 
 use super::{apply, exits_with, queue};
 use crate::support::broker::Broker;
@@ -68,6 +69,55 @@ fn from_is_reported_only_if_a_consumer_created_the_group() {
     run_ok(&broker, &words(seek)[1..]);
     publish();
     assert!(!apply(&broker, &project, &[]).contains("warning"));
+}
+
+#[test]
+fn a_stream_keeps_dropping_its_oldest_events_while_a_backlog_would_stop_its_publishers() {
+    let event = format!(r#"{{"opened": "{}"}}"#, "a".repeat(98));
+    for limit in ["max_messages = 10", "max_bytes = 1000"] {
+        let broker = Broker::start(&[]);
+        let project = accounts("");
+        let old_default = "on_full = 'drop-oldest'";
+        project.edit("qwerq.toml", "'stream'", &format!("'stream'\n{limit}\n{old_default}"));
+        apply(&broker, &project, &[]);
+        run_ok(&broker, &words("group create debug -q accounts"));
+        for _ in 0..12 {
+            run_ok(&broker, &["publish", "accounts", &event]);
+        }
+        run_ok(&broker, &words("group seek accounts -g mail --from end --yes"));
+
+        project.edit("qwerq.toml", old_default, "");
+        for command in ["apply --check", "apply", "apply --prune"] {
+            let refusal = exits_with(1, &broker, &project, &words(command));
+            contains_all(&refusal, &["[stream-fills]", "group debug has"]);
+        }
+        run_ok(&broker, &["publish", "accounts", &event]);
+
+        let by_hand = |value| run_ok(&broker, &["queue", "update", "accounts", "--on-full", value]);
+        contains_all(&by_hand("drop-settled"), &["group debug has", "publishes will now fail"]);
+        by_hand("drop-oldest");
+
+        run_ok(&broker, &words("group delete debug -q accounts --yes"));
+        apply(&broker, &project, &[]);
+        let options = Raw::hello(broker.address).info("accounts").options.unwrap();
+        assert_eq!(options.on_full(), "drop-settled");
+        run_ok(&broker, &["publish", "accounts", &event]);
+    }
+}
+
+#[test]
+fn a_group_that_leaves_the_file_is_reported_if_it_could_fill_the_stream() {
+    for (on_full, could_fill) in [("drop-settled", true), ("drop-oldest", false)] {
+        let broker = Broker::start(&[]);
+        let search = "[[queue.group]]\nname = 'search'";
+        let project = accounts(search);
+        project.edit("qwerq.toml", "'stream'", &format!("'stream'\non_full = '{on_full}'"));
+        apply(&broker, &project, &[]);
+
+        project.edit("qwerq.toml", search, "");
+        let said = apply(&broker, &project, &[]);
+        assert_eq!(said.contains("group delete search -q accounts"), could_fill, "{said}");
+    }
 }
 
 #[test]

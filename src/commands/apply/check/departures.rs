@@ -39,7 +39,10 @@ impl Check<'_> {
 
             let warning = if let Subject::Group(group) = &departure.subject {
                 harms.extend(self.group_harm(setup, group, known.clients, place));
-                (!departure.is_guess && setup.options.mode() != "stream").then(|| {
+                // With `drop-settled`, a stream keeps its groups' messages as a queue does.
+                let is_harmless =
+                    setup.options.mode() == "stream" && setup.options.on_full() != "drop-settled";
+                (!departure.is_guess && !is_harmless).then(|| {
                     format!(
                         "group {group} has left the file, but collects the messages of {queue} \
                          until you run `qwer-q group delete {group} -q {queue}`"
@@ -145,8 +148,9 @@ fn similar_file_harm(departure: &Departure, active: &[String], place: &Place) ->
         path: queue.clone(),
         what: "the file may have renamed this queue, whose schedule would keep running".to_owned(),
         instead: format!(
-            "if it is another file's queue, give each file its own `owner`; if you have renamed it, \
-             first run `qwer-q schedule delete {first} -q {queue}`"
+            "if it is another file's queue, give each file its own `owner`, and pass `--take-over \
+             QUEUE` if one changes; if you have renamed it, first run `qwer-q schedule delete \
+             {first} -q {queue}`"
         ),
     };
 

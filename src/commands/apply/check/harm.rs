@@ -156,13 +156,18 @@ impl Harm {
         }
     }
 
-    /// A setting that deletes stored data. `what` counts that data.
+    /// A setting that deletes stored data, or refuses new data. `what` counts the stored data.
     pub(super) fn of_loss(queue: &wanted::Queue, loss: Loss, what: &str) -> Harm {
         let (rule, instead) = match loss {
             Loss::Limits => ("limit-deletes", "check the value, or lower it when less is stored"),
             Loss::Records => ("records-erased", "check the value, or purge the records first"),
             Loss::Filters => ("filter-skips", "check the filter, or let the group catch up first"),
             Loss::Groups => ("group-expires", "check the value, or start the group's consumers"),
+            Loss::Publishes => (
+                "stream-fills",
+                "let the group catch up, delete it if nobody reads it, or keep \
+                 `on_full = \"drop-oldest\"`",
+            ),
         };
         let cause = Cause {
             rule: rule.to_owned(),
@@ -176,7 +181,7 @@ impl Harm {
     }
 
     pub(super) fn deletes_messages(&self) -> bool {
-        matches!(self.origin, Origin::Setting(loss) if loss != Loss::Records)
+        matches!(self.origin, Origin::Setting(Loss::Limits | Loss::Filters | Loss::Groups))
     }
 
     /// Whether it is a consequence of this break of the compatibility rule.

@@ -133,7 +133,7 @@ fn differences(before: &[(String, Value)], after: &[(String, Value)]) -> Vec<Dif
     all.filter(|difference| difference.before != difference.after).collect()
 }
 
-/// The kind of setting that removes stored data.
+/// The kind of setting that removes stored data, or refuses new data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Loss {
     Limits,
@@ -141,6 +141,8 @@ pub(super) enum Loss {
     Filters,
     /// `group_expiry` deletes a group with its backlog.
     Groups,
+    /// `on_full` no longer drops the backlog that fills a stream.
+    Publishes,
 }
 
 impl Loss {
@@ -151,6 +153,7 @@ impl Loss {
             Loss::Records => &["keep_finished_ms", "keep_finished_bytes"],
             Loss::Filters => &[],
             Loss::Groups => &["group_expiry_ms"],
+            Loss::Publishes => &["on_full"],
         }
     }
 }
