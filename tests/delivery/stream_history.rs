@@ -308,6 +308,24 @@ fn a_full_stream_refuses_until_its_slowest_group_has_settled_events() {
 }
 
 #[test]
+fn a_full_queue_names_the_group_that_fills_it_and_not_one_that_retries_an_older_message() {
+    for mode in ["queue", "stream"] {
+        let broker = Broker::start(&[]);
+        run(&broker, &words(&format!("queue create log --mode {mode} --max-messages 10")));
+        run(&broker, &words("group create live -q log"));
+        run(&broker, &words("group create retired -q log"));
+        let mut raw = Raw::hello(broker.address);
+        assert_eq!(refusals(&mut raw, 10), []);
+        run(&broker, &words("consume log -g retired -n 1"));
+        run(&broker, &words("consume log -g live -n 1 --nack --delay 1h"));
+        run(&broker, &words("consume log -g live -n 9"));
+
+        let refusal = refusals(&mut raw, 1).remove(0);
+        assert_eq!(refusal.details["group"], "retired", "{mode}: {refusal:?}");
+    }
+}
+
+#[test]
 fn a_replay_of_a_stream_at_its_limit_stops_no_publisher_and_loses_no_event() {
     let seek = ["group create new -q log --from end", "group seek log -g new --from beginning"];
     for commands in [&["group create new -q log"][..], &seek] {

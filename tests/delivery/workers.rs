@@ -402,7 +402,7 @@ fn queue_full_names_the_blocking_group_and_its_idle_time() {
     let error = results[0].error.as_ref().expect("the queue is full");
     assert!(
         error.message.contains(
-            "max_messages is 1; group `gone` holds the oldest message, and has had no consumer for"
+            "max_messages is 1; group `gone` has the largest backlog, and has had no consumer for"
         ),
         "{error:?}"
     );
@@ -429,7 +429,7 @@ fn queue_full_explains_when_consuming_would_not_free_space() {
     );
     raw.publish_payloads("log", &[b"first"]);
     for (queue, payload, said) in [
-        ("log", &b"second"[..], "max_messages is 1; group `audit` holds the oldest message"),
+        ("log", &b"second"[..], "max_messages is 1; group `audit` has the largest backlog"),
         ("small", &[b'x'; 2_000], "max_bytes is 1000; this message alone has 2000 bytes"),
     ] {
         let results = raw.publish_payloads(queue, &[payload]);

@@ -318,6 +318,7 @@ mod slow {
         until("the worker has been gone for 30 s", || {
             run_ok(&broker, &["status"]).contains(merged)
         });
+        contains_all(&run_ok(&broker, &["status"]), &["qwer-q group delete workers -q "]);
         assert_eq!(broker.get("/").1.matches("data-severity").count(), 1);
     }
 }

@@ -122,15 +122,27 @@ impl<'a> Alert<'a> {
                 Problem::NeverConsumed(_)
                 | Problem::Group(_, Symptom { kind: SymptomKind::NoConsumer { .. }, .. }),
                 _,
-            ) => match worst.details.get("client") {
-                Some(client) => report
-                    .text(format!("{waiting}. The last consumer was "))
-                    .client(client)
-                    .text("; start it again."),
-                None => report.text(format!("{waiting}. Start a worker.")),
-            },
-            _ => report.text("for example, ").cite(worst),
-        };
+            ) => {
+                match worst.details.get("client") {
+                    Some(client) => report
+                        .text(format!("{waiting}. The last consumer was "))
+                        .client(client)
+                        .text("; start it again."),
+                    None => report.text(format!("{waiting}. Start a worker.")),
+                };
+                // The queues may have other groups, whose consumers are running.
+                if !worst.group.is_empty() {
+                    report.text(" If it is gone for good, delete its groups, such as ");
+                    report.name(&worst.group).text(".");
+                    report.remedy(remedy::peek(&worst.queue));
+                    report.remedy(remedy::delete_group(&worst.queue, &worst.group));
+                    return;
+                }
+            }
+            _ => {
+                report.text("for example, ").cite(worst);
+            }
+        }
         if let Some(first) = worst.remedies.first() {
             report.remedy(first.clone());
         }

@@ -87,8 +87,8 @@ fn lane_in_words(lane: &str) -> String {
 /// The reason why a full queue cannot accept a message.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Obstacle {
-    /// A group has not settled the oldest message that counts toward the limit.
-    #[error("group `{0}` holds the oldest message")]
+    /// This group has the most unsettled messages.
+    #[error("group `{0}` has the largest backlog")]
     Group(String),
     /// The queue has no group, so nothing is ever settled.
     #[error("it has no consumers")]
