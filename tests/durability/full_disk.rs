@@ -9,10 +9,12 @@ use qwerq_proto::{Opcode, wire};
 
 use crate::run::Run;
 use crate::support::broker::Broker;
+use crate::support::cli::run_ok;
 use crate::support::disk::SmallDisk;
 use crate::support::patience::until;
 use crate::support::raw::Raw;
 use crate::support::records::{endings, message, record_options, records};
+use crate::support::regions;
 
 const MIB: u64 = 1 << 20;
 
@@ -140,6 +142,34 @@ fn a_reject_on_a_full_disk_is_unconfirmed_and_does_not_block_its_consumer() {
     disk.empty();
     let mut operator = Raw::hello(broker.address);
     until("the dead letter is written", || operator.dead_letters("orders").len() == 1);
+}
+
+#[test]
+fn a_group_that_waits_for_a_dead_letter_on_a_full_disk_still_answers_requests() {
+    let Some(disk) = SmallDisk::mount() else { return };
+    let broker = disk.broker();
+    let mut raw = regions::register(broker.address, "orders");
+    succeeds(&broker, "group create odd -q orders");
+    regions::publish(&mut raw, "orders", 3..5);
+    for message in fetch(&mut raw, "orders", "odd") {
+        raw.settle(
+            Opcode::Nack,
+            &message,
+            wire::Settle { delay_ms: Some(0), ..Default::default() },
+        );
+    }
+    fill(&disk, 30 * MIB);
+    until("the broker sees the full disk", || broker.metric("qwerq_storage_full") > 0.0);
+
+    // The filter cannot evaluate order 3.
+    run_ok(&broker, &["group", "update", "odd", "-q", "orders", "--where", regions::DIVIDING]);
+    until("its dead letter waits", || status(&broker).contains("is waiting for disk space"));
+    assert_eq!(fetch(&mut raw, "orders", "odd"), []);
+    raw.consume("orders", "odd", 1);
+
+    disk.empty();
+    assert_eq!(regions::numbers(&raw.take(1)), [4]);
+    assert_eq!(Raw::hello(broker.address).dead_letters("orders").len(), 1);
 }
 
 #[test]

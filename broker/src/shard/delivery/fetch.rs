@@ -372,7 +372,7 @@ impl Shard {
 
         let (fetched, messages) = self.pull_ready(now, key, &fetch)?;
         let has_withheld = self.handle_misreads(now) > 0;
-        if messages == 0 && self.leader.dispatch.is_filtering(&self.state, now, key, end) {
+        if messages == 0 && self.is_filtering(now, key, end) {
             self.close_pull(key);
             if fetch.can_wait() {
                 self.leader.fetches.postponed.push(fetch);

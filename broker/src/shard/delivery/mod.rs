@@ -39,6 +39,7 @@ use qwerq_core::stored::{
 };
 use qwerq_core::{Delivery, Millis, QueueId, Seq, SubscriptionKey};
 use qwerq_proto::{LEASE_ID_BYTES, MAX_FRAME_BYTES, Opcode, encode_payload_frame, wire};
+use qwerq_storage::store::Write;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::connections::reply;
@@ -244,8 +245,15 @@ impl Shard {
     /// Whether a consumer's group needs further steps to know if there is a message for it below
     /// `end`.
     fn is_preparing(&mut self, now: Millis, key: SubscriptionKey, end: Seq) -> bool {
-        self.leader.dispatch.is_sorting(&self.state, now, key)
-            || self.leader.dispatch.is_filtering(&self.state, now, key, end)
+        self.leader.dispatch.is_sorting(&self.state, now, key) || self.is_filtering(now, key, end)
+    }
+
+    /// Whether a request should wait for its group's filter. It does not wait for disk space,
+    /// because that may take hours.
+    fn is_filtering(&self, now: Millis, key: SubscriptionKey, end: Seq) -> bool {
+        let dispatch = &self.leader.dispatch;
+        dispatch.is_filtering(&self.state, now, key, end)
+            && (!dispatch.awaits_dead_letter(key) || self.has_room_for(Write::DeadLetter))
     }
 
     /// Reads and encodes deliveries whose messages are far apart in the store, as with many lanes.

@@ -182,6 +182,15 @@ impl Dispatch {
                 && filter.limit_reached(context).is_none())
     }
 
+    /// Whether the group of a consumer or pull delivers nothing until a message that its filter
+    /// cannot evaluate has become a dead letter.
+    #[must_use]
+    pub fn awaits_dead_letter(&self, key: SubscriptionKey) -> bool {
+        let live = self.subscriptions.get(&key).and_then(|open| self.groups.get(&open.group));
+        let Some(filter) = live.and_then(|live| live.filter.as_ref()) else { return false };
+        filter.unevaluated.range(..filter.begun_below).any(|seq| filter.has_rejected(*seq))
+    }
+
     /// Restarts a group's filter after a change that requires all messages to be evaluated again.
     pub(crate) fn filter_changed(&mut self, state: &State, now: Millis, key: GroupKey) {
         if let Some(context) = Context::of(state, key, now) {
