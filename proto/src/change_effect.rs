@@ -23,6 +23,8 @@ pub fn add_step(
     sum.unmatched += step.unmatched;
     sum.removed += step.removed;
     sum.notes.extend(step.notes);
+    sum.fill_percent = step.fill_percent;
+    sum.slowest_group = step.slowest_group;
     request.after = step.next;
     !request.after.is_empty()
 }
@@ -63,25 +65,15 @@ pub fn of_limits(effect: &wire::ChangeEffect) -> Vec<String> {
         .collect()
 }
 
-/// Describes the group that fills a stream with `on_full = "drop-settled"`, so that publishes would
-/// fail now or soon. `options` are those after the change.
+/// Describes the backlog that would make a stream refuse publishes, now or soon.
 #[must_use]
-pub fn of_backlog(options: &wire::QueueOptions, queue: &wire::QueueInfo) -> Option<String> {
-    if options.mode() != "stream" || options.on_full() != "drop-settled" {
-        return None;
-    }
-    let group = queue.groups.iter().max_by_key(|group| group.lag)?;
-    // The size of a backlog is not known, so assume messages of the average size.
-    let bytes = queue.bytes.checked_div(queue.depth)? * group.lag;
-
-    let is_near = |held: u64, max: u64| max > 0 && held >= max - max / 5;
-    let is_full = is_near(group.lag, options.max_messages()) || is_near(bytes, options.max_bytes());
-    is_full.then(|| {
-        format!(
-            "group {} has {}, at least 80% of the limit at which publishes will now fail",
-            group.name,
-            messages(group.lag, "waiting ")
-        )
+pub fn of_backlog(effect: &wire::ChangeEffect) -> Option<String> {
+    let percent = Some(effect.fill_percent).filter(|percent| *percent > 0)?;
+    let fill =
+        format!("waiting messages take {percent}% of the limit at which publishes will fail");
+    Some(match effect.slowest_group.as_str() {
+        "" => fill,
+        group => format!("{fill}, and the slowest group is {group}"),
     })
 }
 

@@ -4,11 +4,10 @@
 //! It needs only the request and the reply of QUEUE_UPDATE, so it works with brokers of every
 //! version. The options are in [`queue_option`](crate::queue_option).
 
-use crate::change_effect;
 use crate::wire::{Controls, QueueInfo, QueueOptions};
 
-/// Returns a note for each of `changes` that does not apply to stored messages, deletes some, or
-/// lets them fill a stream. `queue` is the reply to the update.
+/// Returns a note for each of `changes` that does not apply to stored messages or that deletes
+/// some. `queue` is the reply to the update.
 #[must_use]
 pub fn notes(changes: &QueueOptions, queue: &QueueInfo) -> Vec<String> {
     let options = queue.options.clone().unwrap_or_default();
@@ -93,7 +92,6 @@ pub fn notes(changes: &QueueOptions, queue: &QueueInfo) -> Vec<String> {
             "the new limit does not revoke leases and applies from the next delivery",
         ),
     ];
-    let backlog = change_effect::of_backlog(&options, queue).filter(|_| changes.on_full.is_some());
     let told = rows.into_iter().filter(|(applies, count, ..)| *applies && *count > 0);
     told.map(|(_, count, state, what)| {
         format!(
@@ -101,7 +99,6 @@ pub fn notes(changes: &QueueOptions, queue: &QueueInfo) -> Vec<String> {
             if count == 1 { "message is" } else { "messages are" }
         )
     })
-    .chain(backlog)
     .collect()
 }
 

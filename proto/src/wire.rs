@@ -1787,6 +1787,13 @@ pub struct ChangeEffect {
     /// The `after` value for the next request, or empty if this is the last reply.
     #[prost(bytes = "bytes", tag = "5")]
     pub next: ::prost::bytes::Bytes,
+    /// If the change stops a stream from dropping unsettled events, and those already take 80% of a
+    /// limit at which publishes would fail: their share of it. Otherwise 0.
+    #[prost(uint64, tag = "6")]
+    pub fill_percent: u64,
+    /// With `fill_percent`: the group with the largest backlog. Empty if no group has one.
+    #[prost(string, tag = "7")]
+    pub slowest_group: ::prost::alloc::string::String,
 }
 /// The messages that a change takes from a group.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -78,5 +78,6 @@ pub(super) async fn dry_run(
     let counts = Some(sentences(&effect))
         .filter(|counts| !counts.is_empty())
         .unwrap_or_else(|| vec!["no group loses a message".to_owned()]);
-    counts.iter().chain(&erased).chain(&effect.notes).try_for_each(say)
+    let backlog = change_effect::of_backlog(&effect);
+    counts.iter().chain(&backlog).chain(&erased).chain(&effect.notes).try_for_each(say)
 }

@@ -6,7 +6,7 @@ use std::time::SystemTime;
 use axum::Json;
 use qwerq_cli_support::group_expiry;
 use qwerq_http::dashboard::Problem;
-use qwerq_json::QueueOptions;
+use qwerq_json::{ProblemBody, QueueOptions};
 use qwerq_proto::{ErrorCode, change_effect, op, wire};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -30,7 +30,12 @@ pub(super) struct Change {
 /// Count what a change of options would delete
 #[utoipa::path(
     get, path = "/option-losses", tag = "dashboard", params(Change),
-    responses((status = 200, description = "`losses` describes them. `total` grows with them, and is 0 if there are none.", body = Object))
+    responses(
+        (status = 200, description = "`losses` describes them. `total` grows with them, and is 0 if there are none.", body = Object),
+        (status = 400, description = "The options are not valid", body = ProblemBody, content_type = "application/problem+json"),
+        (status = 404, description = "There is no such queue", body = ProblemBody, content_type = "application/problem+json"),
+        (status = 409, description = "The queue cannot take these options", body = ProblemBody, content_type = "application/problem+json"),
+    )
 )]
 pub(super) async fn option_losses(
     mut visit: Visit,
@@ -45,6 +50,10 @@ pub(super) async fn option_losses(
     let effect = removals(&mut visit, &name.name, &changes).await?;
     let mut total = effect.removed;
     let mut losses = change_effect::of_limits(&effect);
+    if let Some(backlog) = change_effect::of_backlog(&effect) {
+        total += 1;
+        losses.push(backlog);
+    }
 
     if change_effect::may_erase_records(&changes) {
         let queue = visit.try_ask(op::QueueInfo, &name).await?;

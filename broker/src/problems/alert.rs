@@ -132,7 +132,7 @@ impl<'a> Alert<'a> {
                 };
                 // The queues may have other groups, whose consumers are running.
                 if !worst.group.is_empty() {
-                    report.text(" If it is gone for good, delete its groups, such as ");
+                    report.text(" Or delete the groups that nobody needs, such as ");
                     report.name(&worst.group).text(".");
                     report.remedy(remedy::peek(&worst.queue));
                     report.remedy(remedy::delete_group(&worst.queue, &worst.group));

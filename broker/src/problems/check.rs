@@ -14,7 +14,7 @@ use crate::metrics::QueueStats;
 pub(crate) const LATELY_MS: u64 = 10_000;
 
 /// A queue is nearly full from this percentage of a limit on.
-const NEAR_FULL_PERCENT: u64 = 80;
+pub(crate) const NEAR_FULL_PERCENT: u64 = 80;
 
 /// The result of checking one queue.
 #[derive(Debug, Clone, Default)]

@@ -24,7 +24,7 @@ mod surroundings;
 pub(crate) use alert::{Alert, CommonCause, Finding};
 pub(crate) use broker::{chain_notes, cluster_text, of_broker};
 pub use check::{Checked, check};
-pub(crate) use check::{LATELY_MS, check_queue};
+pub(crate) use check::{LATELY_MS, NEAR_FULL_PERCENT, check_queue};
 pub(crate) use disk_health::of_disks;
 pub(crate) use failing_calls::failing_calls;
 pub(crate) use notes::{describe_gap, describe_misread, notes};

@@ -682,11 +682,13 @@ type wireChangePreview struct {
 }
 
 type wireChangeEffect struct {
-	Losses    []*wireGroupLoss `wire:"1,losses"`
-	Unmatched uint64           `wire:"2,unmatched"`
-	Removed   uint64           `wire:"3,removed"`
-	Notes     []string         `wire:"4,notes"`
-	Next      []byte           `wire:"5,next"`
+	Losses       []*wireGroupLoss `wire:"1,losses"`
+	Unmatched    uint64           `wire:"2,unmatched"`
+	Removed      uint64           `wire:"3,removed"`
+	Notes        []string         `wire:"4,notes"`
+	Next         []byte           `wire:"5,next"`
+	FillPercent  uint64           `wire:"6,fill_percent"`
+	SlowestGroup string           `wire:"7,slowest_group"`
 }
 
 type wireGroupLoss struct {

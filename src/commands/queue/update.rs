@@ -60,8 +60,15 @@ pub(super) async fn run(args: UpdateArgs) -> Result<(), Failure> {
         let queue = client.queue_info(&args.queue).await?;
         lost.extend(preview::expiring_groups(&client, &queue, changes.group_expiry_ms()).await?);
     }
+    let mut harms = Vec::new();
     if !lost.is_empty() {
-        args.confirmation.ask(&format!("remove {} of queue {}", lost.join(" and "), args.queue))?;
+        harms.push(format!("remove {} of queue {}", lost.join(" and "), args.queue));
+    }
+    if let Some(backlog) = change_effect::of_backlog(&effect) {
+        harms.push(format!("fill stream {} ({backlog})", args.queue));
+    }
+    if !harms.is_empty() {
+        args.confirmation.ask(&harms.join(", and "))?;
     }
 
     let counts = change_effect::of_limits(&effect);

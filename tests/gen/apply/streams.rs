@@ -89,19 +89,66 @@ fn a_stream_keeps_dropping_its_oldest_events_while_a_backlog_would_stop_its_publ
         project.edit("qwerq.toml", old_default, "");
         for command in ["apply --check", "apply", "apply --prune"] {
             let refusal = exits_with(1, &broker, &project, &words(command));
-            contains_all(&refusal, &["[stream-fills]", "group debug has"]);
+            contains_all(&refusal, &["[stream-fills]", "the slowest group is debug"]);
         }
         run_ok(&broker, &["publish", "accounts", &event]);
 
-        let by_hand = |value| run_ok(&broker, &["queue", "update", "accounts", "--on-full", value]);
-        contains_all(&by_hand("drop-settled"), &["group debug has", "publishes will now fail"]);
-        by_hand("drop-oldest");
+        let by_hand = "queue update accounts --on-full drop-settled";
+        let preview = run_ok(&broker, &words(&format!("{by_hand} --dry-run")));
+        contains_all(&preview, &["100% of the limit", "debug"]);
+        contains_all(&exits_with(2, &broker, &project, &words(by_hand)), &["debug", "--yes"]);
 
         run_ok(&broker, &words("group delete debug -q accounts --yes"));
         apply(&broker, &project, &[]);
         let options = Raw::hello(broker.address).info("accounts").options.unwrap();
         assert_eq!(options.on_full(), "drop-settled");
         run_ok(&broker, &["publish", "accounts", &event]);
+    }
+}
+
+#[test]
+fn the_switch_to_drop_settled_counts_exactly_the_events_that_would_fill_the_stream() {
+    let large = format!(r#"{{"opened": "{}"}}"#, "a".repeat(900));
+    let catch_up = "group seek accounts -g mail --from end --yes";
+    let publish = |broker: &Broker, body: &str, flags: &[&str]| {
+        run_ok(broker, &[&["publish", "accounts", body], flags].concat());
+    };
+    let small_after_large = |broker: &Broker| {
+        publish(broker, &large, &[]);
+        run_ok(broker, &words(catch_up));
+        (0..9).for_each(|_| publish(broker, "{}", &[]));
+    };
+    let large_after_small = |broker: &Broker| {
+        (0..9).for_each(|_| publish(broker, "{}", &[]));
+        run_ok(broker, &words(catch_up));
+        publish(broker, &large, &[]);
+    };
+    let replayed = |broker: &Broker| {
+        publish(broker, &large, &[]);
+        run_ok(broker, &words(catch_up));
+        run_ok(broker, &words("group seek accounts -g mail --from beginning --yes"));
+    };
+    let delayed = |broker: &Broker| publish(broker, &large, &["--delay", "1h"]);
+
+    let cases: [(&dyn Fn(&Broker), i32); 4] =
+        [(&small_after_large, 0), (&large_after_small, 1), (&replayed, 0), (&delayed, 1)];
+    for (fill, exit) in cases {
+        let broker = Broker::start(&[]);
+        let project = accounts("");
+        project.edit(
+            "qwerq.toml",
+            "'stream'",
+            "'stream'\nmax_bytes = 1000\non_full = 'drop-settled'",
+        );
+        apply(&broker, &project, &[]);
+        project.edit("qwerq.toml", "drop-settled", "drop-oldest");
+        apply(&broker, &project, &[]);
+        fill(&broker);
+
+        // Even a rollback must not stop the publishers.
+        project.edit("qwerq.toml", "drop-oldest", "drop-settled");
+        let said = exits_with(exit, &broker, &project, &["apply"]);
+        assert_eq!(said.contains("[stream-fills]"), exit == 1, "{said}");
     }
 }
 

@@ -105,13 +105,17 @@ impl Queue {
     #[must_use]
     #[inline]
     pub fn counted(&self) -> Held {
-        let stored = Held::by(self);
-        if !self.options.evicts_settled() {
-            return stored;
-        }
+        if self.options.evicts_settled() { self.never_settled() } else { Held::by(self) }
+    }
+
+    /// Returns the usage that counts toward a stream's size limits with `on_full = drop-settled`.
+    #[must_use]
+    #[inline]
+    pub fn never_settled(&self) -> Held {
         if self.groups.is_empty() {
             return Held { messages: self.delayed.count(), bytes: self.delayed.bytes() };
         }
+        let stored = Held::by(self);
         let SettledEvents { now, once } = &self.settled_events;
         let settled = once.as_ref().unwrap_or(now);
         Held {

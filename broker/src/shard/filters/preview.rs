@@ -12,12 +12,13 @@ use std::sync::Arc;
 
 use qwerq_contracts::registry::Registry;
 use qwerq_core::dispatch::{GroupKey, Held};
-use qwerq_core::options::Mode;
+use qwerq_core::options::{Mode, OnFull};
 use qwerq_core::stored::Fields;
-use qwerq_core::{DelayedKey, Dispatch, Group, Queue, Seq, Space, State};
+use qwerq_core::{DelayedKey, Dispatch, Group, Queue, QueueOptions, Seq, Space, State};
 use qwerq_proto::{ErrorCode, wire};
 
 use super::matcher::Matcher;
+use crate::problems::NEAR_FULL_PERCENT;
 use crate::shard::Shard;
 use crate::shard::connections::reply::Handled;
 use crate::shard::lookup::{queue_of, start_of};
@@ -165,6 +166,19 @@ impl<'a> Groups<'a> {
     }
 }
 
+/// Returns how full a stream would be, in percent, if `options` stop it from dropping its oldest
+/// events and leave it nearly full. Its limit was no problem until then, so `status` has not warned.
+fn fill_after_switch(queue: &Queue, options: &QueueOptions) -> Option<u64> {
+    if queue.options.on_full != OnFull::DropOldest || !options.evicts_settled() {
+        return None;
+    }
+    let percent = |held: u64, max: u64| held.saturating_mul(100).checked_div(max).unwrap_or(0);
+    let held = queue.never_settled();
+    let fill =
+        percent(held.messages, options.max_messages).max(percent(held.bytes, options.max_bytes));
+    (fill >= NEAR_FULL_PERCENT).then_some(fill)
+}
+
 impl Shard {
     /// Handles CHANGE_PREVIEW.
     pub(in crate::shard) fn preview_change(
@@ -208,6 +222,11 @@ impl Shard {
             notes: if request.after.is_empty() { notes } else { Vec::new() },
             ..Default::default()
         };
+        if let Some(fill) = options.as_ref().and_then(|options| fill_after_switch(queue, options)) {
+            effect.fill_percent = fill;
+            effect.slowest_group = queue.slowest_group().unwrap_or_default().to_owned();
+        }
+
         let mut losses = BTreeMap::<&str, wire::GroupLoss>::new();
         let now = self.clock.now();
         let mut meter = self.leader.jobs.budget.meter();

@@ -165,7 +165,7 @@ impl Harm {
             Loss::Groups => ("group-expires", "check the value, or start the group's consumers"),
             Loss::Publishes => (
                 "stream-fills",
-                "let the group catch up, delete it if nobody reads it, or keep \
+                "let the groups catch up, delete those that nobody reads, or keep \
                  `on_full = \"drop-oldest\"`",
             ),
         };

@@ -21,7 +21,7 @@ use qwerq_text::quantity::counted;
 
 use self::harm::{Harm, Harms, Origin};
 use super::history::{Departure, History};
-use super::plan::{self, Plan, Run};
+use super::plan::{self, Loss, Plan, Run};
 use super::report::Report;
 use super::{conversion, steps, wanted};
 use crate::broker::{self, setup::Found};
@@ -83,7 +83,7 @@ impl Check<'_> {
             let plan = by_queue[harm.queue.as_str()];
             let is_approved = plan.approved_breaks.iter().any(|it| harm.follows_from(it));
             let stops_rollback = match harm.origin {
-                Origin::OtherFile | Origin::Pause => true,
+                Origin::OtherFile | Origin::Pause | Origin::Setting(Loss::Publishes) => true,
                 Origin::Queue => !harm.schedules.is_empty() && !self.history.undoes_addition(),
                 _ => false,
             };

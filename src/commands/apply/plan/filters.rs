@@ -40,17 +40,22 @@ impl Planner<'_> {
             ..wire::ChangePreview::default()
         };
         let mut notes = Vec::new();
-        if stored > 0
-            && let Some(options) = lower_limits(&self.options_before, &self.options)
-        {
+        if let Some(options) = lower_limits(&self.options_before, &self.options) {
             let request = wire::ChangePreview { options: Some(options), ..preview() };
             let counted = client.preview_change(request).await;
             let losses = match counted {
-                Ok(effect) => change_effect::of_limits(&effect),
+                Ok(effect) => {
+                    notes.push((
+                        Loss::Publishes,
+                        Vec::from_iter(change_effect::of_backlog(&effect)),
+                    ));
+                    change_effect::of_limits(&effect)
+                }
                 Err(error) if error.code() == Some(ErrorCode::Unsupported) => return Err(error),
+                Err(_) if stored == 0 => Vec::new(),
                 Err(_) => vec![format!("lower limits may remove some of {stored} stored messages")],
             };
-            notes.push((Kind::Queue, losses));
+            notes.push((Loss::Limits, losses));
         }
 
         let steps = self.plan.steps.iter().filter(|step| is_late(step));
@@ -77,11 +82,11 @@ impl Planner<'_> {
                     "the new filters may take any of the {unsettled} stored messages from their groups"
                 )],
             };
-            notes.push((Kind::Group, losses));
+            notes.push((Loss::Filters, losses));
         }
 
-        for (kind, notes) in notes {
-            let loss = if kind == Kind::Queue { Loss::Limits } else { Loss::Filters };
+        for (loss, notes) in notes {
+            let kind = if loss == Loss::Filters { Kind::Group } else { Kind::Queue };
             self.plan.losses.extend(notes.iter().map(|note| (loss, note.clone())));
             let is_meant = |change: &&mut super::Change| {
                 change.kind == kind

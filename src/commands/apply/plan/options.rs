@@ -4,7 +4,7 @@
 use std::time::SystemTime;
 
 use qwerq_core::QueueOptions;
-use qwerq_core::options::{Groups, Mode, OnFull, Rules, SchemaMode};
+use qwerq_core::options::{Groups, Mode, Rules, SchemaMode};
 use qwerq_core::wire_options::{merged, options_on_wire};
 use qwerq_proto::queue_option::{QUEUE_OPTIONS, given};
 use qwerq_proto::{change_effect, queue_update, wire};
@@ -158,10 +158,6 @@ impl Planner<'_> {
         let erased = change_effect::of_records(&changes, &found.info, SystemTime::now());
         change.notes.extend(erased.iter().cloned());
         self.plan.losses.extend(erased.into_iter().map(|note| (Loss::Records, note)));
-        if self.options_before.on_full == OnFull::DropOldest {
-            let backlog = change_effect::of_backlog(&on_wire(&self.options), &found.info);
-            self.plan.losses.extend(backlog.map(|note| (Loss::Publishes, note)));
-        }
         self.plan.changes.push(change);
 
         // Schedules must satisfy the value rules before the queue enforces them.
