@@ -6,7 +6,7 @@ use qwerq_cli_support::input::message_option::parse_priority;
 use qwerq_cli_support::input::queue_option::flags;
 use qwerq_cli_support::input::setting::Setting;
 use qwerq_http::dashboard::Problem;
-use qwerq_json::QueueOptions;
+use qwerq_json::{ProblemBody, QueueOptions};
 use qwerq_proto::controls::INHERIT;
 use qwerq_proto::{ErrorCode, duration, excerpt, rate, wire};
 use serde::Deserialize;
@@ -34,7 +34,10 @@ pub(super) struct Field {
 /// Parse a field of a dashboard form
 #[utoipa::path(
     get, path = "/form-value", tag = "dashboard", params(Field),
-    responses((status = 200, description = "The members that the field adds to a request body", body = Object))
+    responses(
+        (status = 200, description = "The members that the field adds to a request body", body = Object),
+        (status = 400, description = "The text is not valid for this field", body = ProblemBody, content_type = "application/problem+json"),
+    )
 )]
 pub(super) async fn form_value(
     LenientQuery(field): LenientQuery<Field>,
