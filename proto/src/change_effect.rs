@@ -70,7 +70,7 @@ pub fn of_limits(effect: &wire::ChangeEffect) -> Vec<String> {
 pub fn of_backlog(effect: &wire::ChangeEffect) -> Option<String> {
     let percent = Some(effect.fill_percent).filter(|percent| *percent > 0)?;
     let fill =
-        format!("waiting messages take {percent}% of the limit at which publishes will fail");
+        format!("unsettled messages will take {percent}% of the limit at which publishes fail");
     Some(match effect.slowest_group.as_str() {
         "" => fill,
         group => format!("{fill}, and the slowest group is {group}"),

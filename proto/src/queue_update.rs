@@ -59,7 +59,8 @@ pub fn notes(changes: &QueueOptions, queue: &QueueInfo) -> Vec<String> {
             has_new_limit && is_over && drops_settled,
             queue.depth,
             "stored",
-            "that is above the limit, so the broker removes the oldest that all groups have settled",
+            "that is above the limit, so the broker removes the oldest that all groups have \
+             settled, and refuses publishes while the others exceed it",
         ),
         (
             changes.max_age_ms() > 0 && options.mode() == "stream",

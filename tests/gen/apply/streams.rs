@@ -128,11 +128,17 @@ fn the_switch_to_drop_settled_counts_exactly_the_events_that_would_fill_the_stre
         run_ok(broker, &words(catch_up));
         run_ok(broker, &words("group seek accounts -g mail --from beginning --yes"));
     };
-    let delayed = |broker: &Broker| publish(broker, &large, &["--delay", "1h"]);
+    let delayed = |broker: &Broker| {
+        publish(broker, "{}", &[]);
+        publish(broker, &large, &["--delay", "1h"]);
+    };
 
-    let cases: [(&dyn Fn(&Broker), i32); 4] =
-        [(&small_after_large, 0), (&large_after_small, 1), (&replayed, 0), (&delayed, 1)];
-    for (fill, exit) in cases {
+    for (fill, exit, is_named) in [
+        (&small_after_large as &dyn Fn(&Broker), 0, false),
+        (&large_after_small, 1, true),
+        (&replayed, 0, false),
+        (&delayed, 1, false),
+    ] {
         let broker = Broker::start(&[]);
         let project = accounts("");
         project.edit(
@@ -149,6 +155,7 @@ fn the_switch_to_drop_settled_counts_exactly_the_events_that_would_fill_the_stre
         project.edit("qwerq.toml", "drop-oldest", "drop-settled");
         let said = exits_with(exit, &broker, &project, &["apply"]);
         assert_eq!(said.contains("[stream-fills]"), exit == 1, "{said}");
+        assert_eq!(said.contains("the slowest group is mail"), is_named, "{said}");
     }
 }
 

@@ -224,7 +224,10 @@ impl Shard {
         };
         if let Some(fill) = options.as_ref().and_then(|options| fill_after_switch(queue, options)) {
             effect.fill_percent = fill;
-            effect.slowest_group = queue.slowest_group().unwrap_or_default().to_owned();
+            // No group is to blame for delayed events.
+            if queue.never_settled().messages > 2 * queue.delayed().count() {
+                effect.slowest_group = queue.slowest_group().unwrap_or_default().to_owned();
+            }
         }
 
         let mut losses = BTreeMap::<&str, wire::GroupLoss>::new();

@@ -165,7 +165,7 @@ impl Harm {
             Loss::Groups => ("group-expires", "check the value, or start the group's consumers"),
             Loss::Publishes => (
                 "stream-fills",
-                "let the groups catch up, delete those that nobody reads, or keep \
+                "let the groups catch up, delete those that nobody reads, raise the limit, or keep \
                  `on_full = \"drop-oldest\"`",
             ),
         };
