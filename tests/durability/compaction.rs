@@ -4,7 +4,6 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use qwerq_proto::{Opcode, wire};
 use qwerq_storage::store::{
     Checkpoint, Location, MessageKey, MessageRange, Payloads, Store, StoreOptions,
 };
@@ -159,12 +158,13 @@ fn startup_compacts_a_mostly_empty_store_if_there_is_space_for_a_copy() {
     assert_eq!(Raw::hello(broker.address).stored("orders")[0].payload, &b"stays"[..]);
 }
 
-/// Publishes until the disk is full. Returns the number of accepted messages.
-fn fill(raw: &mut Raw, bytes: usize) -> u64 {
+/// Publishes messages of `bytes`, `at_once` in each request, until the disk is full. Returns the
+/// number of accepted messages.
+fn fill(raw: &mut Raw, bytes: usize, at_once: usize) -> u64 {
     let payload = vec![b'.'; bytes];
     let mut taken = 0;
     loop {
-        let results = raw.publish_payloads("orders", &vec![&payload[..]; (1 << 20) / bytes]);
+        let results = raw.publish_payloads("orders", &vec![&payload[..]; at_once]);
         taken += results.iter().filter(|result| result.error.is_none()).count() as u64;
         if let Some(error) = results.iter().find_map(|result| result.error.as_ref()) {
             assert_eq!(error.name, "storage-full", "{error:?}");
@@ -181,7 +181,8 @@ mod release {
         let Some(disk) = SmallDisk::mount() else { return };
         let broker = disk.broker();
         let mut raw = Raw::hello(broker.address);
-        let small = fill(&mut raw, 900);
+        // In larger requests, they would stay in the journal.
+        let small = fill(&mut raw, 900, 100);
         until("a checkpoint has taken the backlog over", || {
             broker.metric("qwerq_store_bytes") > (small * 900) as f64
         });
@@ -194,18 +195,18 @@ mod release {
         until("the disk has most of the room back", || on_disk() < full / 2);
         until("the broker takes messages again", || broker.metric("qwerq_storage_full") < 0.5);
 
-        // Large messages stay in the journal, which cannot use pages of the store.
-        let mut raw = Raw::hello(broker.address);
-        let large = fill(&mut raw, 64 << 10);
-        let info: wire::QueueInfo = raw.ask(
-            Opcode::QueueInfo,
-            &wire::QueueName { name: "orders".to_owned() },
-            Opcode::QueueInfoResponse,
-        );
-        assert!(
-            large > 100 && info.depth == large,
-            "{large} were taken, and {} are there",
-            info.depth
-        );
+        // Large messages and those in bulk stay in the journal, which cannot use pages of the store.
+        for (bytes, at_once) in [(64 << 10, 16), (900, 1_200)] {
+            let mut raw = Raw::hello(broker.address);
+            let taken = fill(&mut raw, bytes, at_once);
+            assert!(taken > 7 * at_once as u64, "only {taken} messages of {bytes} B were taken");
+            assert_eq!(raw.info("orders").depth, taken);
+
+            run_ok(&broker, &["queue", "purge", "orders", "--yes"]);
+            until("the broker takes messages again", || {
+                raw.publish_payloads("probe", &[b"x"])[0].error.is_none()
+                    && broker.metric("qwerq_storage_full") < 0.5
+            });
+        }
     }
 }
