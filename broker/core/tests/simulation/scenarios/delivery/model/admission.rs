@@ -1,6 +1,8 @@
 //! The admission rules: limits and idempotency keys, including pending messages. A duplicate is
 //! reported before a full queue.
 
+use std::cmp::Reverse;
+
 use qwerq_core::options::{Mode, OnFull};
 use qwerq_core::{Admission, MessageId, Millis, NewMessage, Obstacle, QueueId, Rejection};
 
@@ -51,11 +53,12 @@ impl Model {
         }
 
         if options.on_full != OnFull::DropOldest {
-            let holder = queue
-                .groups
-                .values()
-                .filter_map(|group| Some((queue.unsettled(group).next()?.0, &group.name)));
-            let holder = holder.min_by_key(|(oldest, _)| *oldest).map(|(_, name)| name.clone());
+            // The largest backlog counts, and among equal ones the oldest message.
+            let behind = queue.groups.values().filter_map(|group| {
+                let oldest = queue.unsettled(group).next()?.0;
+                Some(((Reverse(queue.unsettled(group).count()), oldest), &group.name))
+            });
+            let holder = behind.min_by_key(|(rank, _)| *rank).map(|(_, name)| name.clone());
             let is_stream = options.mode == Mode::Stream;
             let first_group = queue.groups.values().next().map(|group| group.name.clone());
             let obstacle = match holder {
