@@ -129,7 +129,7 @@ fn the_switch_to_drop_settled_counts_exactly_the_events_that_would_fill_the_stre
         run_ok(broker, &words("group seek accounts -g mail --from beginning --yes"));
     };
     let delayed = |broker: &Broker| {
-        publish(broker, "{}", &[]);
+        (0..9).for_each(|_| publish(broker, "{}", &[]));
         publish(broker, &large, &["--delay", "1h"]);
     };
 
@@ -157,6 +157,27 @@ fn the_switch_to_drop_settled_counts_exactly_the_events_that_would_fill_the_stre
         assert_eq!(said.contains("[stream-fills]"), exit == 1, "{said}");
         assert_eq!(said.contains("the slowest group is mail"), is_named, "{said}");
     }
+}
+
+#[test]
+fn the_suggested_flags_accept_the_breaks_of_all_streams() {
+    let broker = Broker::start(&[]);
+    let streams = |on_full: &str| {
+        let table = |name| {
+            let keys = format!("mode = 'stream'\nmax_messages = 1\non_full = '{on_full}'");
+            format!("[[queue]]\nname = '{name}'\n{keys}\ngroup = [{{ name = 'mail' }}]\n")
+        };
+        Project::new(&(table("a") + &table("b")))
+    };
+    apply(&broker, &streams("drop-oldest"), &[]);
+    for name in ["a", "b"] {
+        run_ok(&broker, &["publish", name, "{}"]);
+    }
+
+    let flags = "--force a --force b";
+    let project = streams("drop-settled");
+    contains_all(&exits_with(1, &broker, &project, &["apply"]), &[&format!("`{flags}`")]);
+    apply(&broker, &project, &words(flags));
 }
 
 #[test]

@@ -166,17 +166,27 @@ impl<'a> Groups<'a> {
     }
 }
 
-/// Returns how full a stream would be, in percent, if `options` stop it from dropping its oldest
-/// events and leave it nearly full. Its limit was no problem until then, so `status` has not warned.
-fn fill_after_switch(queue: &Queue, options: &QueueOptions) -> Option<u64> {
+/// Adds how full a stream would be, if `options` stop it from dropping its oldest events and leave
+/// it nearly full. Its limit was no problem until then, so `status` has not warned.
+fn add_fill_after_switch(effect: &mut wire::ChangeEffect, queue: &Queue, options: &QueueOptions) {
     if queue.options.on_full != OnFull::DropOldest || !options.evicts_settled() {
-        return None;
+        return;
     }
     let percent = |held: u64, max: u64| held.saturating_mul(100).checked_div(max).unwrap_or(0);
+    let fill_of = |messages: u64, bytes: u64| {
+        percent(messages, options.max_messages).max(percent(bytes, options.max_bytes))
+    };
+
     let held = queue.never_settled();
-    let fill =
-        percent(held.messages, options.max_messages).max(percent(held.bytes, options.max_bytes));
-    (fill >= NEAR_FULL_PERCENT).then_some(fill)
+    let fill = fill_of(held.messages, held.bytes);
+    if fill < NEAR_FULL_PERCENT {
+        return;
+    }
+    effect.fill_percent = fill;
+    // No group is to blame for delayed events.
+    if fill_of(queue.delayed().count(), queue.delayed().bytes()) < fill / 2 {
+        effect.slowest_group = queue.slowest_group().unwrap_or_default().to_owned();
+    }
 }
 
 impl Shard {
@@ -222,12 +232,8 @@ impl Shard {
             notes: if request.after.is_empty() { notes } else { Vec::new() },
             ..Default::default()
         };
-        if let Some(fill) = options.as_ref().and_then(|options| fill_after_switch(queue, options)) {
-            effect.fill_percent = fill;
-            // No group is to blame for delayed events.
-            if queue.never_settled().messages > 2 * queue.delayed().count() {
-                effect.slowest_group = queue.slowest_group().unwrap_or_default().to_owned();
-            }
+        if let Some(options) = &options {
+            add_fill_after_switch(&mut effect, queue, options);
         }
 
         let mut losses = BTreeMap::<&str, wire::GroupLoss>::new();

@@ -165,10 +165,13 @@ impl Check<'_> {
             let breaks = counted(review.refused.len() as u64, "break", "breaks");
             let ending = if run.is_check { String::new() } else { format!("; {consequence}") };
             let failure = Failure::failed(format!("this is not safe to deploy: {breaks}{ending}"));
-            let forceable = review.refused.iter().find(|it| it.origin != Origin::SimilarFile);
-            let force = forceable.map_or_else(String::new, |harm| {
-                format!(", or accept the breaks with `--force {}`", harm.queue)
-            });
+            let forceable = review.refused.iter().filter(|it| it.origin != Origin::SimilarFile);
+            let flags: BTreeSet<_> = forceable.map(|it| format!("--force {}", it.queue)).collect();
+            let force = if flags.is_empty() {
+                String::new()
+            } else {
+                format!(", or accept the breaks with `{}`", Vec::from_iter(flags).join(" "))
+            };
             return Err(failure.next_step(format!("follow the `instead` suggestion{force}")));
         }
 
