@@ -1791,7 +1791,7 @@ pub struct ChangeEffect {
     /// limit at which publishes would fail: their share of it. Otherwise 0.
     #[prost(uint64, tag = "6")]
     pub fill_percent: u64,
-    /// With `fill_percent`: the group with the largest backlog, unless most events are delayed.
+    /// With `fill_percent`: the group with the largest backlog, unless delayed events take half.
     #[prost(string, tag = "7")]
     pub slowest_group: ::prost::alloc::string::String,
 }

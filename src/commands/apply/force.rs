@@ -1,7 +1,10 @@
 //! The flag `--force`, which accepts the harm that a change does to some queues.
 
+use std::collections::BTreeSet;
+
 use qwerq_codegen::config::matches;
 use qwerq_proto::excerpt;
+use qwerq_text::shell_word;
 
 use super::wanted;
 use crate::broker::setup::Found;
@@ -15,6 +18,13 @@ pub(super) struct Force<'a>(pub(super) &'a [String]);
 impl Force<'_> {
     pub(super) fn includes(self, queue: &str) -> bool {
         self.0.iter().any(|pattern| matches(pattern, queue))
+    }
+
+    /// Returns the flags that force `queues` as well as the patterns that were given.
+    pub(super) fn flags_with(self, queues: BTreeSet<&String>) -> String {
+        let patterns = self.0.iter().chain(queues);
+        let flags: Vec<_> = patterns.map(|it| format!("--force {}", shell_word(it))).collect();
+        flags.join(" ")
     }
 
     /// Refuses a pattern that matches no queue of the file or the broker.

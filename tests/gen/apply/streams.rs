@@ -176,7 +176,9 @@ fn the_suggested_flags_accept_the_breaks_of_all_streams() {
 
     let flags = "--force a --force b";
     let project = streams("drop-settled");
-    contains_all(&exits_with(1, &broker, &project, &["apply"]), &[&format!("`{flags}`")]);
+    for command in ["apply", "apply --force a"] {
+        contains_all(&exits_with(1, &broker, &project, &words(command)), &[&format!("`{flags}`")]);
+    }
     apply(&broker, &project, &words(flags));
 }
 

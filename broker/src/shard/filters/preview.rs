@@ -173,18 +173,21 @@ fn add_fill_after_switch(effect: &mut wire::ChangeEffect, queue: &Queue, options
         return;
     }
     let percent = |held: u64, max: u64| held.saturating_mul(100).checked_div(max).unwrap_or(0);
-    let fill_of = |messages: u64, bytes: u64| {
-        percent(messages, options.max_messages).max(percent(bytes, options.max_bytes))
-    };
-
     let held = queue.never_settled();
-    let fill = fill_of(held.messages, held.bytes);
+    let by_count = percent(held.messages, options.max_messages);
+    let by_size = percent(held.bytes, options.max_bytes);
+    let (fill, all, delayed) = if by_size > by_count {
+        (by_size, held.bytes, queue.delayed().bytes())
+    } else {
+        (by_count, held.messages, queue.delayed().count())
+    };
     if fill < NEAR_FULL_PERCENT {
         return;
     }
+
     effect.fill_percent = fill;
     // No group is to blame for delayed events.
-    if fill_of(queue.delayed().count(), queue.delayed().bytes()) < fill / 2 {
+    if all > 2 * delayed {
         effect.slowest_group = queue.slowest_group().unwrap_or_default().to_owned();
     }
 }

@@ -166,11 +166,11 @@ impl Check<'_> {
             let ending = if run.is_check { String::new() } else { format!("; {consequence}") };
             let failure = Failure::failed(format!("this is not safe to deploy: {breaks}{ending}"));
             let forceable = review.refused.iter().filter(|it| it.origin != Origin::SimilarFile);
-            let flags: BTreeSet<_> = forceable.map(|it| format!("--force {}", it.queue)).collect();
-            let force = if flags.is_empty() {
+            let queues: BTreeSet<_> = forceable.map(|harm| &harm.queue).collect();
+            let force = if queues.is_empty() {
                 String::new()
             } else {
-                format!(", or accept the breaks with `{}`", Vec::from_iter(flags).join(" "))
+                format!(", or accept the breaks with `{}`", run.forced.flags_with(queues))
             };
             return Err(failure.next_step(format!("follow the `instead` suggestion{force}")));
         }
