@@ -1,33 +1,8 @@
-//! Sums the replies to CHANGE_PREVIEW and describes the totals for users.
+//! Describes the reply to CHANGE_PREVIEW for users.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use crate::{duration, size, wire};
-
-/// Adds one reply to `sum` and advances `request` to the next step. Returns whether more steps
-/// remain.
-pub fn add_step(
-    sum: &mut wire::ChangeEffect,
-    step: wire::ChangeEffect,
-    request: &mut wire::ChangePreview,
-) -> bool {
-    for loss in step.losses {
-        match sum.losses.binary_search_by(|known| known.group.cmp(&loss.group)) {
-            Ok(at) => {
-                sum.losses[at].filtered += loss.filtered;
-                sum.losses[at].removed += loss.removed;
-            }
-            Err(at) => sum.losses.insert(at, loss),
-        }
-    }
-    sum.unmatched += step.unmatched;
-    sum.removed += step.removed;
-    sum.notes.extend(step.notes);
-    sum.fill_percent = step.fill_percent;
-    sum.slowest_group = step.slowest_group;
-    request.after = step.next;
-    !request.after.is_empty()
-}
 
 fn messages(count: u64, kind: &str) -> String {
     format!("{count} {kind}message{}", if count == 1 { "" } else { "s" })

@@ -143,6 +143,10 @@ codes! {
         its messages.";
     MessageFailed = 1038, "message-failed", "The awaited message became a dead letter, was \
         dropped, or has expired.";
+    HarmfulChange = 1039, "harmful-change", "The change would delete or strand stored data, and \
+        the request does not accept that.";
+    DefinitionChanged = 1040, "definition-changed", "Another client has changed the queue since \
+        the request was prepared.";
     SchemaViolation = 1101, "schema-violation", "The payload breaks the queue's contract.";
     ContractRequired = 1102, "contract-required", "Strict mode: the queue has no contract.",
         clears: true;

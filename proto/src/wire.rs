@@ -902,15 +902,15 @@ pub struct SchemaRegister {
     /// The original .proto source files, for display. Optional.
     #[prost(message, repeated, tag = "5")]
     pub sources: ::prost::alloc::vec::Vec<SourceFile>,
-    /// Register the version even if it breaks the compatibility rule.
+    /// Register the version even if it breaks the compatibility rule or does harm.
     #[prost(bool, tag = "6")]
     pub force: bool,
     /// Check the version and change nothing.
     #[prost(bool, tag = "7")]
     pub dry_run: bool,
-    /// Empty: refuse what the queue's rule refuses. `everybody`: also refuse a change that breaks a
-    /// known reader of the queue or of its copies, whatever the rule allows. `known-clients`: refuse
-    /// only a change that breaks a client that the broker knows. `readers` means `everybody`.
+    /// Empty: refuse what the queue's rule refuses. `everybody`: also refuse a change that harms the
+    /// known clients, stored messages or schedules of the queue or of its copies, whatever the rule
+    /// allows. `known-clients`: refuse only such a change.
     #[prost(string, tag = "8")]
     pub compatibility_for: ::prost::alloc::string::String,
     /// Sets the queue's option `rules` in the same step. If empty, it stays as it is.
@@ -991,6 +991,9 @@ pub struct SchemaResponse {
     /// SCHEMA_GET: the queue's effective `schema_mode`. If it is set, `compatibility` is set too.
     #[prost(string, tag = "14")]
     pub schema_mode: ::prost::alloc::string::String,
+    /// With `compatibility_for`: the harms of a change that was forced or only checked.
+    #[prost(message, repeated, tag = "15")]
+    pub harms: ::prost::alloc::vec::Vec<Harm>,
 }
 /// A breaking change or warning found by comparing two contract versions.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1396,6 +1399,9 @@ pub struct QueueUpdate {
     /// Allows `options` to change the mode, if the queue has never held a message.
     #[prost(bool, tag = "5")]
     pub changes_mode: bool,
+    /// Fail with `harmful-change` if the change would do harm. Otherwise it is only validated.
+    #[prost(bool, tag = "6")]
+    pub refuses_harm: bool,
 }
 /// QUEUE_INFO, QUEUE_DELETE, CONTROLS_GET, REFUSALS_GET, SCHEMA_DELETE, SCHEMA_CLIENTS and SCHEMA_COUNTS: names a queue.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1672,9 +1678,13 @@ pub struct Control {
     /// Creates `group` in the same step, with this start. If the group exists, the reply is `group-exists`.
     #[prost(message, optional, tag = "7")]
     pub create_at: ::core::option::Option<StartAt>,
-    /// Other groups of the queue to update atomically with this one.
+    /// Other groups of the queue to update atomically with this one. Like `create_at`, this needs the
+    /// `update` of a group.
     #[prost(message, repeated, tag = "8")]
     pub others: ::prost::alloc::vec::Vec<GroupUpdate>,
+    /// See the field of the same name in `QueueUpdate`.
+    #[prost(bool, tag = "11")]
+    pub refuses_harm: bool,
     #[prost(oneof = "control::Change", tags = "4, 5, 6, 9, 10")]
     pub change: ::core::option::Option<control::Change>,
 }
@@ -1751,8 +1761,8 @@ pub struct GroupUpdate {
     #[prost(message, optional, tag = "3")]
     pub create_at: ::core::option::Option<StartAt>,
 }
-/// CHANGE_PREVIEW: counts the messages that new filters or lower limits would take from groups. It
-/// changes nothing, and reads the queue in steps.
+/// CHANGE_PREVIEW: judges a change of options or filters, and counts the messages that groups would
+/// lose. It changes nothing.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ChangePreview {
     /// The queue or stream.
@@ -1764,11 +1774,8 @@ pub struct ChangePreview {
     /// The options of the queue that change.
     #[prost(message, optional, tag = "3")]
     pub options: ::core::option::Option<QueueOptions>,
-    /// The `next` of the step before.
-    #[prost(bytes = "bytes", tag = "4")]
-    pub after: ::prost::bytes::Bytes,
 }
-/// CHANGE_EFFECT: the reply to CHANGE_PREVIEW. Its counts are those of one step, so the client adds them up.
+/// CHANGE_EFFECT: the reply to CHANGE_PREVIEW.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ChangeEffect {
     /// The unsettled messages that each affected group would lose.
@@ -1781,12 +1788,9 @@ pub struct ChangeEffect {
     /// The number of messages that the new limits would remove.
     #[prost(uint64, tag = "3")]
     pub removed: u64,
-    /// Human-readable notes. Only the first step has them.
+    /// Human-readable notes.
     #[prost(string, repeated, tag = "4")]
     pub notes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The `after` value for the next request, or empty if this is the last reply.
-    #[prost(bytes = "bytes", tag = "5")]
-    pub next: ::prost::bytes::Bytes,
     /// If the change stops a stream from dropping unsettled events, and those already take 80% of a
     /// limit at which publishes would fail: their share of it. Otherwise 0.
     #[prost(uint64, tag = "6")]
@@ -1794,6 +1798,9 @@ pub struct ChangeEffect {
     /// With `fill_percent`: the group with the largest backlog, unless delayed events take half.
     #[prost(string, tag = "7")]
     pub slowest_group: ::prost::alloc::string::String,
+    /// The harms for which the change would be refused.
+    #[prost(message, repeated, tag = "8")]
+    pub harms: ::prost::alloc::vec::Vec<Harm>,
 }
 /// The messages that a change takes from a group.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1807,6 +1814,241 @@ pub struct GroupLoss {
     /// The number of messages that the new limits delete.
     #[prost(uint64, tag = "3")]
     pub removed: u64,
+}
+/// Something that a change would break, delete or strand.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Harm {
+    /// The stable id of its kind, such as `limit-deletes`.
+    #[prost(string, tag = "1")]
+    pub rule: ::prost::alloc::string::String,
+    /// The full name of a field or type, or else the name of the queue.
+    #[prost(string, tag = "2")]
+    pub path: ::prost::alloc::string::String,
+    /// What happens, in one sentence.
+    #[prost(string, tag = "3")]
+    pub what: ::prost::alloc::string::String,
+    /// How to avoid it.
+    #[prost(string, tag = "4")]
+    pub instead: ::prost::alloc::string::String,
+    /// `file:line:column` of the field or type in the new contract. Empty if there is none.
+    #[prost(string, tag = "5")]
+    pub source: ::prost::alloc::string::String,
+    /// The clients that it breaks, of the queue and of its copies.
+    #[prost(message, repeated, tag = "6")]
+    pub clients: ::prost::alloc::vec::Vec<ClientUse>,
+    /// The number of further clients, which do not fit into the reply.
+    #[prost(uint64, tag = "7")]
+    pub further_clients: u64,
+    /// The stored messages that it affects.
+    #[prost(message, repeated, tag = "8")]
+    pub messages: ::prost::alloc::vec::Vec<HarmedMessages>,
+    /// The names of the schedules that it affects.
+    #[prost(string, repeated, tag = "9")]
+    pub schedules: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// The messages of one contract version that a harm affects.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HarmedMessages {
+    /// The queue or copy that has them.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// Their numbers. All are 0 if they were not counted.
+    #[prost(message, optional, tag = "2")]
+    pub count: ::core::option::Option<SchemaCount>,
+}
+/// DEFINE: creates or changes queues with their contracts, groups and schedules, all in one batch.
+/// The queues of one request are validated together, so they may name each other as dead letter queues.
+/// It needs `check` for each queue, and the usual permission for each part that changes. Until all
+/// nodes of a cluster are upgraded, the reply is `unsupported`, except to a dry run.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Define {
+    /// The changes, one for each queue.
+    #[prost(message, repeated, tag = "1")]
+    pub queues: ::prost::alloc::vec::Vec<QueueEdit>,
+    /// The files of their contracts. Several queues can share an entry.
+    #[prost(message, repeated, tag = "2")]
+    pub files: ::prost::alloc::vec::Vec<ContractFiles>,
+    /// Return the verdicts, and change nothing.
+    #[prost(bool, tag = "3")]
+    pub dry_run: bool,
+    /// With `dry_run`: the change is meant to follow. A missing permission is then a mistake, and a
+    /// cluster that is not upgraded yet replies with `unsupported`.
+    #[prost(bool, tag = "4")]
+    pub is_rehearsal: bool,
+}
+/// The changes of one queue. Whatever it does not name stays as it is.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueEdit {
+    /// The name of the queue.
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    /// Creates the queue. If it exists, or is missing without this, the reply is `definition-changed`.
+    #[prost(bool, tag = "2")]
+    pub creates: bool,
+    /// The options to set. The mode can change until the queue has held a message.
+    #[prost(message, optional, tag = "3")]
+    pub options: ::core::option::Option<QueueOptions>,
+    /// See the field of the same name in `QueueUpdate`.
+    #[prost(message, repeated, tag = "4")]
+    pub labels: ::prost::alloc::vec::Vec<Header>,
+    /// See the field of the same name in `QueueUpdate`.
+    #[prost(string, repeated, tag = "5")]
+    pub removed_labels: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Changes the owner, or confirms it if `from` and `to` are equal.
+    #[prost(message, optional, tag = "6")]
+    pub owner: ::core::option::Option<OwnerChange>,
+    /// The contract to register or activate.
+    #[prost(message, optional, tag = "7")]
+    pub contract: ::core::option::Option<ContractEdit>,
+    /// The groups to create or change.
+    #[prost(message, repeated, tag = "8")]
+    pub groups: ::prost::alloc::vec::Vec<GroupEdit>,
+    /// The schedules to create or change.
+    #[prost(message, repeated, tag = "9")]
+    pub schedules: ::prost::alloc::vec::Vec<ScheduleEdit>,
+    /// The names of the schedules to delete.
+    #[prost(string, repeated, tag = "10")]
+    pub removed_schedules: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The `digest` from a dry run of this edit. If the parts that the edit names have changed since,
+    /// the reply is `definition-changed`. Empty skips this check.
+    #[prost(bytes = "bytes", tag = "11")]
+    pub digest: ::prost::bytes::Bytes,
+    /// Accept the harms, the breaks of the compatibility rule, and the mistakes that can be forced.
+    #[prost(bool, tag = "12")]
+    pub force: bool,
+}
+/// The .proto files of one or more contracts.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ContractFiles {
+    /// See the field of the same name in `SchemaRegister`.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub descriptor_set: ::prost::bytes::Bytes,
+    /// See the field of the same name in `SchemaRegister`.
+    #[prost(message, repeated, tag = "2")]
+    pub sources: ::prost::alloc::vec::Vec<SourceFile>,
+}
+/// The contract of a `QueueEdit`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ContractEdit {
+    /// The index of its entry in `Define.files`.
+    #[prost(uint32, tag = "1")]
+    pub files: u32,
+    /// See the field of the same name in `SchemaRegister`.
+    #[prost(string, tag = "2")]
+    pub message_type: ::prost::alloc::string::String,
+    /// See the field of the same name in `SchemaRegister`.
+    #[prost(string, tag = "3")]
+    pub reply_type: ::prost::alloc::string::String,
+    /// See the field of the same name in `SchemaRegister`.
+    #[prost(string, tag = "4")]
+    pub result_type: ::prost::alloc::string::String,
+    /// The fields without which the project's code cannot read a message. Each has the field's full
+    /// name, and a text of the form `PROBLEM; REMEDY`.
+    #[prost(message, repeated, tag = "5")]
+    pub required_fields: ::prost::alloc::vec::Vec<Header>,
+}
+/// The changes of one group in a `QueueEdit`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GroupEdit {
+    /// The name of the group.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// Its option overrides and its filter.
+    #[prost(message, optional, tag = "2")]
+    pub update: ::core::option::Option<OptionChanges>,
+    /// Creates the group, with this start.
+    #[prost(message, optional, tag = "3")]
+    pub create_at: ::core::option::Option<StartAt>,
+    /// See the field of the same name in `QueueEdit`.
+    #[prost(message, optional, tag = "4")]
+    pub owner: ::core::option::Option<OwnerChange>,
+    /// Pauses the group until somebody resumes it.
+    #[prost(bool, tag = "5")]
+    pub pauses: bool,
+}
+/// A new or changed schedule in a `QueueEdit`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ScheduleEdit {
+    /// Its name and the fields to set, as in SCHEDULE_UPDATE. A payload belongs to the contract that the
+    /// queue has after the edit.
+    #[prost(message, optional, tag = "1")]
+    pub set: ::core::option::Option<ScheduleSet>,
+    /// Creates the schedule.
+    #[prost(bool, tag = "2")]
+    pub creates: bool,
+    /// Removes its `ttl_ms`.
+    #[prost(bool, tag = "3")]
+    pub removes_ttl: bool,
+}
+/// DEFINED: the reply to DEFINE.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Defined {
+    /// One for each queue, in the order of the request.
+    #[prost(message, repeated, tag = "1")]
+    pub verdicts: ::prost::alloc::vec::Vec<QueueVerdict>,
+    /// Nothing has changed, because a verdict has a mistake, or a harm or break that is not forced.
+    #[prost(bool, tag = "2")]
+    pub refused: bool,
+}
+/// The broker's verdict on a `QueueEdit`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueVerdict {
+    /// What is invalid about the resulting definition.
+    #[prost(message, repeated, tag = "1")]
+    pub mistakes: ::prost::alloc::vec::Vec<Mistake>,
+    /// What the change would break, delete or strand. A forced change is not searched for harms.
+    #[prost(message, repeated, tag = "2")]
+    pub harms: ::prost::alloc::vec::Vec<Harm>,
+    /// The breaks of the queue's compatibility rule, and the warnings about the new contract.
+    #[prost(message, repeated, tag = "3")]
+    pub findings: ::prost::alloc::vec::Vec<SchemaFinding>,
+    /// Human-readable notes about single parts, such as a filter that reads a map key without a guard.
+    #[prost(message, repeated, tag = "4")]
+    pub notes: ::prost::alloc::vec::Vec<Note>,
+    /// What limits the verdict, such as copies that the token may not look at.
+    #[prost(string, repeated, tag = "5")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// See the field of the same name in `QueueEdit`.
+    #[prost(bytes = "bytes", tag = "6")]
+    pub digest: ::prost::bytes::Bytes,
+}
+/// A reason why a definition is invalid, or why the token may not make it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Mistake {
+    /// The part that it concerns.
+    #[prost(enumeration = "DefinitionPart", tag = "1")]
+    pub part: i32,
+    /// The name of the group or schedule. Empty for the queue itself.
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// The name of the option or field, if it concerns only one.
+    #[prost(string, tag = "3")]
+    pub key: ::prost::alloc::string::String,
+    /// The code of the error with which a single request would fail.
+    #[prost(uint32, tag = "4")]
+    pub code: u32,
+    /// What is wrong.
+    #[prost(string, tag = "5")]
+    pub what: ::prost::alloc::string::String,
+    /// How to correct it in qwerq.toml.
+    #[prost(string, tag = "6")]
+    pub help: ::prost::alloc::string::String,
+    /// `force` accepts it.
+    #[prost(bool, tag = "7")]
+    pub can_be_forced: bool,
+}
+/// A remark about a valid part of a definition.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Note {
+    /// The part that it concerns.
+    #[prost(enumeration = "DefinitionPart", tag = "1")]
+    pub part: i32,
+    /// The name of the group. Empty for the queue itself.
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// The remark.
+    #[prost(string, tag = "3")]
+    pub text: ::prost::alloc::string::String,
 }
 /// How long a pause lasts.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3608,6 +3850,51 @@ impl Role {
             "ROLE_SERVE" => Some(Self::Serve),
             "ROLE_TAIL" => Some(Self::Tail),
             "ROLE_DEAD_LETTERS" => Some(Self::DeadLetters),
+            _ => None,
+        }
+    }
+}
+/// A part of a queue's definition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum DefinitionPart {
+    /// The queue as a whole, or one of its options.
+    Queue = 0,
+    /// Its contract.
+    Contract = 1,
+    /// The owner of the queue or of a group.
+    Owner = 2,
+    /// A group, or one of its options.
+    Group = 3,
+    /// The filter of a group.
+    Filter = 4,
+    /// A schedule, or one of its fields.
+    Schedule = 5,
+}
+impl DefinitionPart {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Queue => "DEFINITION_PART_QUEUE",
+            Self::Contract => "DEFINITION_PART_CONTRACT",
+            Self::Owner => "DEFINITION_PART_OWNER",
+            Self::Group => "DEFINITION_PART_GROUP",
+            Self::Filter => "DEFINITION_PART_FILTER",
+            Self::Schedule => "DEFINITION_PART_SCHEDULE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "DEFINITION_PART_QUEUE" => Some(Self::Queue),
+            "DEFINITION_PART_CONTRACT" => Some(Self::Contract),
+            "DEFINITION_PART_OWNER" => Some(Self::Owner),
+            "DEFINITION_PART_GROUP" => Some(Self::Group),
+            "DEFINITION_PART_FILTER" => Some(Self::Filter),
+            "DEFINITION_PART_SCHEDULE" => Some(Self::Schedule),
             _ => None,
         }
     }

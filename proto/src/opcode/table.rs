@@ -50,6 +50,7 @@ macro_rules! opcode_table {
                     { repeat: always, needs: Right(Contract), queue: queue, audit: "contract.activate" };
                 QueueCopy = 0x77, "QUEUE_COPY", client, QueueCopy -> Done
                     { repeat: always, needs: Right(Manage), queue: name, also: copying, audit: "queue.copy" };
+                Define = 0x55, "DEFINE", client, Define -> Defined { needs: Seen(Check) };
                 ClusterStatus = 0x78, "CLUSTER_STATUS", client, ClusterStatus -> ClusterStatusResponse { repeat: always, needs: Nothing };
                 ClusterChange = 0x7a, "CLUSTER_CHANGE", client, ClusterChange -> Done
                     { repeat: always, id: always, needs: Right(Admin), also: kind_of_change };
@@ -182,6 +183,7 @@ macro_rules! opcode_table {
                 QueueListResponse = 0x33, "QUEUE_LIST_RESPONSE", broker, QueueListResponse;
                 HelloAck = 0x41, "HELLO_ACK", broker, HelloAck;
                 ChangeEffect = 0x54, "CHANGE_EFFECT", broker, ChangeEffect;
+                Defined = 0x56, "DEFINED", broker, Defined;
                 Recall = 0x57, "RECALL", broker, Recall;
                 Fetched = 0x5c, "FETCHED", broker, Fetched;
                 SubscriptionEnded = 0x5e, "SUBSCRIPTION_ENDED", broker, SubscriptionEnded;

@@ -37,6 +37,8 @@ NUMBERS = {
     "group-not-declared": 1036,
     "records-off": 1037,
     "message-failed": 1038,
+    "harmful-change": 1039,
+    "definition-changed": 1040,
     "schema-violation": 1101,
     "contract-required": 1102,
     "schema-not-found": 1103,

@@ -33,6 +33,8 @@ export type BrokerErrorCode =
   | "group-not-declared"
   | "records-off"
   | "message-failed"
+  | "harmful-change"
+  | "definition-changed"
   | "schema-violation"
   | "contract-required"
   | "schema-not-found"
@@ -96,6 +98,8 @@ export const NUMBERS: Readonly<Record<string, number>> = {
   "group-not-declared": 1036,
   "records-off": 1037,
   "message-failed": 1038,
+  "harmful-change": 1039,
+  "definition-changed": 1040,
   "schema-violation": 1101,
   "contract-required": 1102,
   "schema-not-found": 1103,
