@@ -10,6 +10,7 @@ mod accept;
 pub mod backup;
 mod calendar;
 pub mod calls;
+pub mod change;
 mod clock;
 mod cluster;
 pub mod compaction;
@@ -43,9 +44,9 @@ mod written_version;
 pub use cluster::{ClusterConfig, ElectionTimeout, NodeName, Recovery, RecoveryError, Survivor};
 pub use config::{Config, Durability};
 pub use limits::{
-    BUDGET_BYTES, GROUP_FILTERS_BYTES_MAX, LIST_ENTRIES_MAX, MEMORY_LIMIT_MIN, SCHEDULES_BYTES_MAX,
-    SCHEDULES_MAX,
+    BUDGET_BYTES, LIST_ENTRIES_MAX, MEMORY_LIMIT_MIN, SCHEDULES_BYTES_MAX, SCHEDULES_MAX,
 };
+pub use qwerq_definition::GROUP_FILTERS_BYTES_MAX;
 pub use qwerq_text::{quantity, timestamp};
 pub use serve::{
     Addresses, ServeError, ServeOptions, Setup, embedded, serve, serve_after, serve_with,

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use qwerq_core::dispatch::DELIVERY_OVERHEAD_BYTES;
 use qwerq_core::entry::MESSAGES_PER_ENTRY_MAX;
+use qwerq_definition::GROUP_FILTERS_BYTES_MAX;
 pub(crate) use qwerq_proto::PUBLISH_ITEMS_MAX;
 use qwerq_proto::name::NAME_BYTES_MAX;
 use qwerq_proto::{FRAME_OVERHEAD_BYTES, MAX_FRAME_BYTES};
@@ -126,9 +127,6 @@ const GROUP_CONTROLS_BYTES: usize = 200;
 
 /// The maximum number of groups in a reply with a queue's controls.
 pub(crate) const GROUP_CONTROLS_LISTED_MAX: usize = 10_000;
-
-/// The maximum total size of the filters of a queue's groups, which are part of its controls.
-pub const GROUP_FILTERS_BYTES_MAX: usize = 1 << 20;
 
 /// The size of a group filter's counters and its compile error.
 const GROUP_FILTER_FACTS_BYTES: usize = 300;

@@ -19,7 +19,7 @@ const LAYERS: [&[&str]; 12] = [
     &["net"],
     &["compaction", "doctor", "restore", "shard"],
     &["replay"],
-    &["backup", "config", "problems"],
+    &["backup", "change", "config", "problems"],
     &["cluster"],
     &["calls"],
     &["policies", "traces", "schedule", "tls", "written_version"],

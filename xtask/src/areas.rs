@@ -127,7 +127,7 @@ pub(crate) const AREAS: &[Area] = &[
     },
     Area {
         name: "contracts",
-        crates: &["qwerq-contracts"],
+        crates: &["qwerq-contracts", "qwerq-definition"],
         needs: &[COMPARISONS, PROTOVALIDATE, CORPUS],
         ..NOTHING
     },

@@ -6,13 +6,12 @@
 
 use std::sync::Arc;
 
-use qwerq_contracts::Contract;
 use qwerq_proto::wire::{self, control::Change};
 use tokio::sync::oneshot;
 
 use super::Shared;
 use crate::session::Operation;
-use crate::shard::{Command, FilterErrors, version_for};
+use crate::shard::{Command, version_for};
 
 /// Returns the non-empty filter expressions of an operation.
 pub(super) fn expressions_of(operation: &Operation) -> Vec<&str> {
@@ -63,32 +62,4 @@ pub(super) async fn send_and_wait(shared: &Shared, command: Command) {
     shared.send(Command::Mark(session, mark));
     // The shard drops the sender when it reaches the mark, and when it stops.
     let _ = passed.await;
-}
-
-/// Compiles the filters of a queue's groups against a contract that is about to become active, and
-/// returns their errors.
-pub(super) async fn errors_under(
-    shared: &Shared,
-    queue: &str,
-    contract: &Contract,
-) -> Arc<FilterErrors> {
-    let name = queue.to_owned();
-    let expressions =
-        shared.query(move |shard| Ok(shard.filters_of(&name))).await.unwrap_or_default();
-    if expressions.is_empty() {
-        return Arc::default();
-    }
-
-    let contract = contract.clone();
-    let active = version_for(&shared.registry, queue);
-    let compile = move || -> FilterErrors {
-        let active = active.as_ref().map(|version| &version.contract);
-        expressions
-            .into_iter()
-            .map(|expression| {
-                (Arc::clone(&expression), contract.filter_error_after(active, &expression))
-            })
-            .collect()
-    };
-    Arc::new(tokio::task::spawn_blocking(compile).await.unwrap_or_default())
 }

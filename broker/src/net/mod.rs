@@ -5,6 +5,7 @@
 //! commands, in order. Replies come back through the connection's outbox. See `connection.rs`, then
 //! `requests.rs`.
 
+mod changes;
 pub(crate) mod cluster;
 pub(crate) mod connection;
 mod connections;

@@ -4,12 +4,10 @@
 //! `session/request.rs` defines the request types and the permission that each one needs.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use prost::{DecodeError, Message};
 use qwerq_core::SessionId;
-use qwerq_core::options::UnknownWord;
 use qwerq_proto::{
     ErrorCode, Excerpt, Frame, Opcode, PROGRESS_TEXT_BYTES_MAX, encode_frame, excerpt, op, secret,
     wire,
@@ -27,20 +25,15 @@ use crate::session::{
     Caller, Claim, Encoded, Item, Items, MemoryPermit, Operation, Outbox, PublishPermit, Request,
     Requester, Window, action_of, lists, publish, reserved_fields,
 };
-use crate::shard::{
-    ActivateCommand, Check, Command, CopyCommand, FieldLanes, FilterErrors, Protected,
-    PublishCommand, RegisterCommand, Traced, compare, for_each_item,
-};
+use crate::shard::{ChangeRequest, Command, FieldLanes, PublishCommand, Traced, for_each_item};
+use crate::token::Right;
 use crate::traces::{Context, TRACEPARENT};
-use qwerq_contracts::compatibility::Candidate;
 use qwerq_contracts::registry::QueueContract;
-use qwerq_contracts::{Answer, Contract, SchemaError, StoredFiles};
+use qwerq_definition::rule::Protected;
+use qwerq_proto::mask::Reveal;
 
 use super::rules::{self, TimeSlice};
-use super::{Shared, cluster, descriptors, filters};
-
-/// Longest path of a source file of a contract, in bytes. The broker stores it.
-const PATH_BYTES_MAX: usize = 4_096;
+use super::{Shared, changes, cluster, descriptors, filters};
 
 /// The state of one session that its requests need.
 #[derive(Debug)]
@@ -275,16 +268,21 @@ async fn route(
         Request::Operation(request) => operate(incoming, request).await?,
         Request::SchemaRegister(request) => {
             let (requester, register) = incoming.read(request)?;
-            register_schema(shared, requester, register).await?;
+            Box::pin(changes::register(shared, requester, register))
+                .await
+                .map_err(Refused::Request)?;
         }
         Request::SchemaActivate(request) => {
             let (requester, select) = incoming.read(request)?;
-            activate_schema(shared, requester, select).await?;
+            let protected =
+                Protected::of_request(&select.compatibility_for).map_err(Refused::Request)?;
+            change(incoming, requester, ChangeRequest::Activate(select, protected)).await?;
         }
         Request::QueueCopy(request) => {
             let (requester, copy) = incoming.read(request)?;
-            copy_queue(shared, requester, copy).await?;
+            change(incoming, requester, ChangeRequest::Copy(copy)).await?;
         }
+        Request::Define(request) => define(incoming, request).await?,
         Request::ClusterStatus(request) => cluster::status(shared, incoming.read(request)?.0),
         Request::ClusterChange(request) => {
             let (requester, change) = incoming.read(request)?;
@@ -399,13 +397,54 @@ async fn operate(incoming: Incoming<'_>, request: Encoded<Box<Operation>>) -> Re
     if operation.has_large_reply() {
         return wait_for_large_reply(shared, requester, operation).await;
     }
-    let command = Command::Operation(requester, operation);
+    let command = match *operation {
+        Operation::QueueUpdate(update) => {
+            return change(incoming, requester, ChangeRequest::Update(update)).await;
+        }
+        Operation::ChangePreview(preview) => {
+            return change(incoming, requester, ChangeRequest::Preview(preview)).await;
+        }
+        Operation::Control(control) if control.refuses_harm => {
+            return change(incoming, requester, ChangeRequest::Control(control)).await;
+        }
+        _ => Command::Operation(requester, operation),
+    };
     if has_filter {
         filters::send_and_wait(shared, command).await;
     } else {
         shared.send(command);
     }
     Ok(())
+}
+
+/// Handles DEFINE, if the token may check each of its queues or manage one of its groups. The shard
+/// demands the permissions for the difference.
+async fn define(incoming: Incoming<'_>, request: Encoded<wire::Define>) -> Result<(), Refused> {
+    let (requester, define) = incoming.read(request)?;
+    let principal = &incoming.client.caller.principal;
+    for edit in
+        define.queues.iter().filter(|edit| principal.demand_manager(&edit.queue, None).is_err())
+    {
+        principal
+            .demand(Right::Check, &edit.queue)
+            .map_err(|error| incoming.denied(None, error))?;
+    }
+    Box::pin(changes::define(incoming.shared, requester, define)).await.map_err(Refused::Request)
+}
+
+/// Runs a request that changes a definition.
+async fn change(
+    incoming: Incoming<'_>,
+    requester: Requester,
+    request: ChangeRequest,
+) -> Result<(), Refused> {
+    // Only a preview is an inspection. The verdict on a change must not depend on the route.
+    let is_preview = matches!(request, ChangeRequest::Preview(_));
+    let reveal = if is_preview { incoming.client.caller.reveal } else { Reveal::IfPermitted };
+    // Boxed, so that the future of every other request stays small.
+    Box::pin(changes::run(incoming.shared, requester, request, reveal))
+        .await
+        .map_err(Refused::Request)
 }
 
 /// Sends a request whose reply may be large to the shard, and waits until the reply is built. Later
@@ -643,193 +682,4 @@ fn override_violations(command: &mut PublishCommand, errors: Vec<(usize, wire::E
             std::mem::take(&mut command.violations).into_iter().chain(errors).collect();
         command.violations = merged.into_iter().collect();
     }
-}
-
-/// Handles SCHEMA_REGISTER: compiles the contract on a blocking thread, and has the shard register
-/// it.
-async fn register_schema(
-    shared: &Arc<Shared>,
-    requester: Requester,
-    register: wire::SchemaRegister,
-) -> Result<(), Refused> {
-    let wire::SchemaRegister {
-        queue,
-        descriptor_set,
-        message_type,
-        reply_type,
-        result_type,
-        sources,
-        force,
-        dry_run,
-        compatibility_for,
-        rules,
-    } = register;
-    let protected = Protected::of_request(&compatibility_for, force)?;
-    let rules =
-        Some(rules).filter(|word| !word.is_empty()).map(|word| excerpt(&word).parse()).transpose();
-    let rules = rules.map_err(|error: UnknownWord| {
-        Refused::Request(ErrorCode::InvalidArgument.with(error.to_string()))
-    })?;
-    if let Some(long) = sources.iter().find(|source| source.path.len() > PATH_BYTES_MAX) {
-        let text = format!(
-            "the path `{}` has {} bytes; shorten it to at most {PATH_BYTES_MAX}",
-            excerpt(&long.path),
-            long.path.len()
-        );
-        return Err(Refused::Request(ErrorCode::InvalidArgument.with(text)));
-    }
-
-    if !reply_type.is_empty() && !result_type.is_empty() {
-        let text = "a contract has a reply type or a result type, not both; use a reply for \
-            calls, and a result for stored messages";
-        return Err(Refused::Request(ErrorCode::InvalidArgument.with(text)));
-    }
-
-    let memory = shared.recent_files.memory_for(&descriptor_set);
-    let _permit = match shared.lifecycle.phase() {
-        // A refusal would make `serve --apply` fail, and a full broker could then never restart.
-        super::Phase::Starting => shared.budget.take_for_contract(memory).await,
-        _ => shared.budget.try_take_for_contract(memory).await.map_err(Refused::Request)?,
-    };
-    let recent = Arc::clone(&shared.recent_files);
-    let compile = move || {
-        let files = StoredFiles::of_new_set(&descriptor_set)?;
-        recent.keep(&descriptor_set, &files);
-        Contract::compile(&descriptor_set, &message_type, Answer::of(&reply_type, &result_type))
-    };
-    // A large contract takes a while to compile, and must not block other connections.
-    let contract = blocking(compile).await.unwrap_or_else(|| {
-        Err(ErrorCode::SchemaInvalid.with("the descriptor set cannot be compiled"))
-    });
-    let contract = Arc::new(contract.map_err(Refused::Request)?);
-    let sources = Arc::new(sources);
-    let own = Candidate::of(0, &contract);
-    let command = |check| {
-        let queue = queue.clone();
-        let contract = Arc::clone(&contract);
-        let sources = Arc::clone(&sources);
-        Command::Register(Box::new(RegisterCommand {
-            requester,
-            queue,
-            contract,
-            sources,
-            force,
-            dry_run,
-            rules,
-            protected,
-            check,
-        }))
-    };
-    compare_versions(
-        shared,
-        Some(own),
-        filters::errors_under(shared, &queue, &contract).await,
-        command,
-    )
-    .await
-}
-
-/// Handles SCHEMA_ACTIVATE: checks the groups' filters against the version, and has the shard
-/// activate it.
-async fn activate_schema(
-    shared: &Arc<Shared>,
-    requester: Requester,
-    select: wire::SchemaSelect,
-) -> Result<(), Refused> {
-    let protected = Protected::of_request(&select.compatibility_for, select.force)?;
-    let command = |check| {
-        Command::SchemaActivate(Box::new(ActivateCommand {
-            requester,
-            select: select.clone(),
-            protected,
-            check,
-        }))
-    };
-    let filters = match shared
-        .registry
-        .get(&select.queue)
-        .and_then(|contract| contract.version(select.version).cloned())
-    {
-        Some(version) => filters::errors_under(shared, &select.queue, &version.contract).await,
-        None => Arc::default(),
-    };
-    compare_versions(shared, None, filters, command).await
-}
-
-/// Handles QUEUE_COPY: checks the filters of the copy's groups against the origin's active version,
-/// and has the shard do the rest. It starts again if that version changes meanwhile.
-async fn copy_queue(
-    shared: &Arc<Shared>,
-    requester: Requester,
-    copy: wire::QueueCopy,
-) -> Result<(), Refused> {
-    loop {
-        let version = shared.registry.get(&copy.origin).and_then(|it| it.active().cloned());
-        let filters = match &version {
-            Some(version) => filters::errors_under(shared, &copy.name, &version.contract).await,
-            None => Arc::default(),
-        };
-        let is_outdated = Arc::new(AtomicBool::new(false));
-        let command = |check| {
-            Command::QueueCopy(Box::new(CopyCommand {
-                requester,
-                copy: copy.clone(),
-                version: version.clone(),
-                is_outdated: Arc::clone(&is_outdated),
-                check,
-            }))
-        };
-
-        compare_versions(shared, None, filters, command).await?;
-        if !is_outdated.load(Ordering::Acquire) {
-            return Ok(());
-        }
-    }
-}
-
-/// Sends a command, compares the versions that the shard asks for, and sends the command again with
-/// the verdict. It repeats this if another version became active meanwhile.
-async fn compare_versions(
-    shared: &Arc<Shared>,
-    own: Option<Candidate>,
-    filters: Arc<FilterErrors>,
-    command: impl Fn(Check) -> Command,
-) -> Result<(), Refused> {
-    let own = Arc::new(own);
-    let mut verdict = None;
-    loop {
-        let (wanted, answer) = oneshot::channel();
-        shared.send(command(Check {
-            verdict,
-            wanted: Some(wanted),
-            filters: Arc::clone(&filters),
-        }));
-        // The shard has replied to the client, or has stopped.
-        let Ok(comparison) = answer.await else { return Ok(()) };
-        let own = Arc::clone(&own);
-        let recent = Arc::clone(&shared.recent_files);
-        let compared = blocking(move || {
-            if let Some(active) = comparison.bases.first() {
-                let set = qwerq_contracts::descriptor_set(&active.files);
-                recent.keep(&set, &StoredFiles::link(&active.files)?);
-            }
-            compare(&comparison, own.as_ref().as_ref())
-        })
-        .await;
-        verdict = Some(
-            compared
-                .unwrap_or_else(|| Err(ErrorCode::Internal.with("the versions cannot be compared")))
-                .map_err(Refused::Request)?,
-        );
-    }
-}
-
-/// Compiles or compares contracts on a blocking thread. Returns `None` if the work panicked.
-async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, SchemaError> + Send + 'static,
-) -> Option<Result<T, wire::Error>> {
-    let done = tokio::task::spawn_blocking(work)
-        .await
-        .inspect_err(|panic| tracing::error!(%panic, "the compiler panicked on a contract"));
-    Some(done.ok()?.map_err(|error| error.code().with(error.to_string())))
 }

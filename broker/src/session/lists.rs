@@ -58,6 +58,20 @@ impl List {
     }
 }
 
+const DEFINE_LISTS: &[List] = &[
+    List::of("queues", &[1]),
+    List::of("labels", &[1, 4]),
+    List::of("names of labels", &[1, 5]),
+    List::of("required fields", &[1, 7, 5]),
+    List::of("groups", &[1, 8]),
+    List::of("names of options", &[1, 8, 2, 2]),
+    List::of("schedules", &[1, 9]),
+    List::of("headers", &[1, 9, 1, 8]),
+    List::of("names of schedules", &[1, 10]),
+    List::of("sets of files", &[2]),
+    List::of("source files", &[2, 2]),
+];
+
 /// Checks the lengths of a request's lists. [`check_publish`] checks those of PUBLISH.
 ///
 /// # Errors
@@ -85,6 +99,7 @@ pub(crate) fn check(opcode: Opcode, request: &[u8]) -> Result<(), wire::Error> {
         Opcode::ChangePreview => {
             const { &[List::of("groups", &[2]), List::of("names of options", &[2, 2, 2])] }
         }
+        Opcode::Define => DEFINE_LISTS,
         Opcode::CallResponse => {
             const { &[List::of("headers", &[3]), List::of("details", &[4, 4])] }
         }

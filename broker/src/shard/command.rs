@@ -2,12 +2,10 @@
 //! handled in order.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 
 use qwerq_core::SessionId;
-use qwerq_core::options::Rules;
-use qwerq_proto::{ErrorCode, Excerpt, Opcode, wire};
+use qwerq_proto::{Excerpt, Opcode, wire};
 use qwerq_storage::journal::{JournalError, Spare, Synced};
 use qwerq_storage::store::{Checkpoint, Checkpointed, StoreError};
 use tokio::sync::oneshot;
@@ -17,12 +15,12 @@ use crate::session::local::LocalRequest;
 use crate::session::publish::Publish;
 use crate::session::{Caller, Item, Operation, Outbox, PublishPermit, Requester};
 use crate::traces::Context;
-use qwerq_contracts::compatibility::{Candidate, Reader, Verdict};
 use qwerq_contracts::registry::ContractVersion;
 use qwerq_contracts::registry::QueueContract;
-use qwerq_contracts::{Contract, FilterConflict};
 
+use super::change::{ChangeRequest, Review};
 use super::queries::Query;
+use super::survey::Survey;
 
 /// A publish whose payloads the receiving connection has already validated.
 #[derive(Debug)]
@@ -149,114 +147,6 @@ pub struct FieldLanes {
     pub lanes: Vec<String>,
 }
 
-/// A request to register a compiled contract for a queue.
-#[derive(Debug)]
-pub struct RegisterCommand {
-    /// The connection and request to reply to.
-    pub requester: Requester,
-    /// The queue.
-    pub queue: String,
-    /// The compiled contract.
-    pub contract: Arc<Contract>,
-    /// The source files, if the request included them.
-    pub sources: Arc<Vec<wire::SourceFile>>,
-    /// Whether to register the contract even if it breaks the queue's compatibility rule.
-    pub force: bool,
-    /// Whether to check the contract without registering it.
-    pub dry_run: bool,
-    /// The new value of the queue's `rules` option, or `None` to keep it.
-    pub rules: Option<Rules>,
-    /// The clients that a breaking change must affect to be refused.
-    pub protected: Protected,
-    /// The progress of the compatibility check.
-    pub check: Check,
-}
-
-/// A request to activate a registered version.
-#[derive(Debug)]
-pub struct ActivateCommand {
-    /// The connection and request to reply to.
-    pub requester: Requester,
-    /// The request.
-    pub select: wire::SchemaSelect,
-    /// The clients that a breaking change must affect to be refused.
-    pub protected: Protected,
-    /// The progress of the compatibility check.
-    pub check: Check,
-}
-
-/// A request to create or update the copy of a queue.
-#[derive(Debug)]
-pub struct CopyCommand {
-    /// The connection and request to reply to.
-    pub requester: Requester,
-    /// The request.
-    pub copy: wire::QueueCopy,
-    /// The origin's active version, for which the connection has prepared `check`.
-    pub version: Option<Arc<ContractVersion>>,
-    /// If another version is active by now, the shard sets this instead of replying.
-    pub is_outdated: Arc<AtomicBool>,
-    /// The progress of the compatibility check.
-    pub check: Check,
-}
-
-/// Which clients a breaking change must affect for the broker to refuse a version.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum Protected {
-    /// Any client that relies on the queue's compatibility rule. A program that registers its own
-    /// contract at startup gets this, because its previous build is always a known reader.
-    #[default]
-    Rule,
-    /// Those, and every reader that the broker knows, whatever the rule allows.
-    Everybody,
-    /// A client that the broker knows.
-    KnownClients,
-}
-
-impl Protected {
-    /// Parses the `compatibility_for` field of a request. With `force`, no reader is compared.
-    ///
-    /// # Errors
-    /// When the value is unknown.
-    pub fn of_request(word: &str, force: bool) -> Result<Protected, wire::Error> {
-        match word {
-            "" => Ok(Protected::Rule),
-            "everybody" | "readers" if force => Ok(Protected::Rule),
-            "everybody" | "readers" => Ok(Protected::Everybody),
-            "known-clients" => Ok(Protected::KnownClients),
-            _ => Err(ErrorCode::InvalidArgument.with(format!(
-                "compatibility is for `everybody` or for `known-clients`, not for `{word}`"
-            ))),
-        }
-    }
-}
-
-/// Maps each filter of a queue's groups to its conflict with a version, if it has one.
-pub type FilterErrors = std::collections::HashMap<Arc<str>, Option<FilterConflict>>;
-
-/// The progress of a command's compatibility check.
-#[derive(Debug, Default)]
-pub struct Check {
-    /// The result of the comparison, if there was one.
-    pub verdict: Option<Verdict>,
-    /// The shard sends the versions that the connection must compare first through this channel. If
-    /// it drops the sender instead, it has answered the request.
-    pub wanted: Option<oneshot::Sender<Box<Compare>>>,
-    /// The results of compiling the groups' filters against the version.
-    pub filters: Arc<FilterErrors>,
-}
-
-/// The input of a compatibility comparison.
-#[derive(Debug)]
-pub struct Compare {
-    /// The candidate, unless the connection already has it.
-    pub candidate: Option<Candidate>,
-    /// The versions that it is compared with.
-    pub bases: Vec<Candidate>,
-    /// The clients that read one of these versions.
-    pub readers: Vec<Reader>,
-}
-
 /// A command to the shard.
 pub enum Command {
     /// A connection has completed its HELLO.
@@ -333,12 +223,10 @@ pub enum Command {
     Operation(Requester, Box<Operation>),
     /// A change outside of the shard that belongs in the audit trail.
     Audited(Arc<Caller>, Box<wire::AuditRecord>),
-    /// SCHEMA_REGISTER, compiled.
-    Register(Box<RegisterCommand>),
-    /// SCHEMA_ACTIVATE.
-    SchemaActivate(Box<ActivateCommand>),
-    /// QUEUE_COPY.
-    QueueCopy(Box<CopyCommand>),
+    /// A request that changes a definition, and that its connection can review.
+    Change(Requester, Arc<ChangeRequest>, Box<Review>),
+    /// Reads the stored messages for such a review.
+    Survey(Box<Survey>),
     /// A read that belongs to no session.
     Query(Query),
     /// A spare segment was written.
@@ -370,15 +258,14 @@ impl Command {
     pub(super) fn requester(&self) -> Option<Requester> {
         match self {
             Command::Publish(command) => Some(command.requester),
-            Command::Register(command) => Some(command.requester),
-            Command::SchemaActivate(command) => Some(command.requester),
-            Command::QueueCopy(command) => Some(command.requester),
+            Command::Survey(survey) => Some(survey.requester),
             Command::Settle(requester, _, settle) => settle.confirm.then_some(*requester),
             Command::Progress(requester, progress) => progress.confirm.then_some(*requester),
             Command::Consume(requester, _)
             | Command::Fetch(requester, _)
             | Command::Receive(requester, ..)
             | Command::Local(requester, _)
+            | Command::Change(requester, ..)
             | Command::Unsubscribe(requester, _)
             | Command::LargeReply(requester, ..)
             | Command::Operation(requester, _) => Some(*requester),

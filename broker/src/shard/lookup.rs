@@ -12,6 +12,7 @@ use qwerq_core::{GroupId, Queue, SchemaRecord, Seq, State};
 use qwerq_proto::wire::start_at::At;
 use qwerq_proto::{ErrorCode, excerpt, name, router, wire};
 
+pub(super) use crate::change::edit::check_name;
 use crate::clock::Clock;
 use crate::limits::{LISTED_BYTES_MAX, LISTED_MAX};
 
@@ -180,16 +181,4 @@ pub(super) fn check_new_queue(given: &str) -> Result<(), wire::Error> {
             ))
             .detail("queue", given)),
     }
-}
-
-/// Validates the name of a queue or group. `what` is the noun for the error.
-pub(super) fn check_name(what: &str, given: &str) -> Result<(), wire::Error> {
-    if name::is_valid(given) {
-        return Ok(());
-    }
-    let given = &*excerpt(given);
-    Err(ErrorCode::InvalidName.with(format!(
-        "{given:?} is not a {what} name: a name has 1 to 251 of A-Z a-z 0-9 . _ -, \
-            and does not begin with `.`, `_` or `-`"
-    )))
 }

@@ -14,6 +14,7 @@
 mod admin;
 mod audit;
 mod broker_id;
+mod change;
 mod clients;
 mod command;
 mod commit;
@@ -41,6 +42,7 @@ mod schedules;
 mod screen;
 mod start;
 mod storage;
+mod survey;
 mod task_thread;
 #[cfg(test)]
 mod tests;
@@ -80,11 +82,10 @@ use timers::{Stage, Timeout};
 use waiting::Reason;
 
 pub(crate) use crate::dead_letter::{ATTEMPTS, FIRST_FAILED_AT, SOURCE_QUEUE};
-pub use admin::contracts::compatibility::compare;
 pub(crate) use audit::denials::denied_to;
+pub use change::{ChangeRequest, Review};
 pub use command::{
-    ActivateCommand, Check, Command, Compare, ConsumerInfo, CopyCommand, FieldLanes, FilterErrors,
-    Protected, PublishCommand, RegisterCommand, RulesChecked, Traced, WithReceipts,
+    Command, ConsumerInfo, FieldLanes, PublishCommand, RulesChecked, Traced, WithReceipts,
 };
 pub(crate) use connections::reply::for_each_item;
 pub(crate) use delivery::receipts::REDEEMED;
@@ -98,6 +99,7 @@ pub(crate) use replication::simulated::Member;
 pub use start::StartError;
 pub(crate) use start::protection::check_markers;
 pub(crate) use start::{ShardDeps, Started};
+pub use survey::Survey;
 
 /// The maximum number of commands per turn, so that replies and deliveries are not delayed for
 /// long.
@@ -385,9 +387,10 @@ impl Shard {
             Command::Audited(caller, record) => {
                 self.audit_log(context).record_outside_change(&caller, *record)
             }
-            Command::Register(command) => self.register_contract(context, *command)?,
-            Command::SchemaActivate(command) => self.activate_contract(context, *command)?,
-            Command::QueueCopy(command) => self.copy_queue(context, *command)?,
+            Command::Change(requester, request, review) => {
+                self.change(requester, &request, *review)?
+            }
+            Command::Survey(survey) => self.start_job(survey.requester.session, survey)?,
             Command::Query(query) => query.answer(self)?,
             Command::Spare(outcome) => {
                 if let Some(journal) = self.log.journal()

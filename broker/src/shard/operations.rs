@@ -9,10 +9,9 @@ use qwerq_core::dispatch::Intervention;
 use qwerq_proto::op::{self, Operation as _};
 use qwerq_proto::{Opcode, wire};
 
-use super::command::{ActivateCommand, CopyCommand, RegisterCommand};
+use super::change::Review;
 use super::connections::reply::{self, Handled, NoReply, deferred};
 use super::context::RequestContext;
-use super::inspect::stored_impact::ImpactJob;
 use super::{Fault, Shard};
 use crate::session::local::LocalRequest;
 use crate::session::{Operation, Requester};
@@ -40,7 +39,7 @@ impl Shard {
     ) -> Result<(), Fault> {
         let succeeded = handle!(self, requester, operation, {
             QueueCreate(create) => self.committer(context).queue_create(requester, create),
-            QueueUpdate(update) => self.committer(context).queue_update(update),
+            QueueUpdate(update) => self.committer(context).queue_update(update, &mut Review::default()),
             QueueDelete(queue) => self.committer(context).queue_delete(requester, &queue.name),
             QueueInfo(queue) => self.view().queue_info(&queue.name),
             QueuePurge(purge) => self.committer(context).queue_purge(requester, purge),
@@ -50,7 +49,7 @@ impl Shard {
             RecordsPurge(purge) => self.committer(context).records_purge(requester, purge),
             QueueList(list) => self.view().queue_list(requester, list),
             GroupCreate(group) => self.planner().group_create(group, context.created_group),
-            Control(control) => self.committer(context).control(requester, control),
+            Control(control) => self.committer(context).control(requester, control, &mut Review::default()),
             ControlsGet(queue) => self.view().controls_get(requester, &queue.name),
             LaneList(list) => {
                 let (reader, cursors) = self.reader_with_cursors();
@@ -60,9 +59,7 @@ impl Shard {
             GroupDelete(group) => self.committer(context).group_delete(group),
             Seek(group) => self.committer(context).seek(group),
             GroupPreview(group) => self.committer(context).group_preview(group),
-            ChangePreview(change) => self.screened(requester, &change.queue, |shard, screen| {
-                shard.preview_change(screen, change)
-            }),
+            ChangePreview(change) => self.committer(context).preview_change(change, &mut Review::default()),
             CommitOffset(commit) => self.committer(context).commit_offset(commit),
             SchemaGet(get) => self.view().schema_get(get),
             SchemaList(list) => self.view().schema_list(requester, list),
@@ -174,57 +171,6 @@ impl Shard {
             }
         };
         self.respond(requester, Opcode::Done, handled).map(drop)
-    }
-
-    /// Runs a SCHEMA_REGISTER whose connection has compiled the contract.
-    pub(super) fn register_contract(
-        &mut self,
-        context: RequestContext,
-        command: RegisterCommand,
-    ) -> Result<(), Fault> {
-        let requester = command.requester;
-        let impact = self.view().stored_impact(requester, &command.queue, command.contract.clone());
-        let handled = self.committer(context).schema_register(command);
-        self.respond_with_impact(requester, handled, impact)
-    }
-
-    /// Runs a SCHEMA_ACTIVATE.
-    pub(super) fn activate_contract(
-        &mut self,
-        context: RequestContext,
-        command: ActivateCommand,
-    ) -> Result<(), Fault> {
-        let requester = command.requester;
-        let impact = self.view().rollback_impact(requester, &command.select);
-        let handled = self.committer(context).schema_activate(command);
-        self.respond_with_impact(requester, handled, impact)
-    }
-
-    /// Runs a QUEUE_COPY.
-    pub(super) fn copy_queue(
-        &mut self,
-        context: RequestContext,
-        command: CopyCommand,
-    ) -> Result<(), Fault> {
-        let requester = command.requester;
-        let handled = self.committer(context).queue_copy(command);
-        self.respond(requester, Opcode::Done, handled).map(drop)
-    }
-
-    /// Replies to a contract change, once `impact` has added its warnings.
-    fn respond_with_impact(
-        &mut self,
-        requester: Requester,
-        handled: Handled<wire::SchemaResponse>,
-        impact: Option<ImpactJob>,
-    ) -> Result<(), Fault> {
-        match (handled, impact) {
-            (Ok(response), Some(mut job)) => {
-                job.response = response;
-                self.start_job(requester.session, Box::new(job))
-            }
-            (handled, _) => self.respond(requester, Opcode::SchemaResponse, handled).map(drop),
-        }
     }
 
     /// Queues the frame for a handler's result: its reply under `opcode`, or an ERROR. Returns

@@ -98,11 +98,6 @@ impl Shard {
         self.view().consumers(queue)
     }
 
-    /// The filters of the groups that use the contract of a queue.
-    pub(crate) fn filters_of(&self, queue: &str) -> Vec<Arc<str>> {
-        self.planner().filters_of(queue)
-    }
-
     /// Returns the name of a lease's queue, or `None` if the lease is stale.
     pub(crate) fn leased_from(&self, lease: &[u8]) -> Option<Arc<str>> {
         let queue = self.leader.dispatch.queue_of(LeaseId::from_bytes(lease)?)?;

@@ -204,7 +204,7 @@ fn max_age(options: &QueueOptions) -> Option<u64> {
 }
 
 /// A queue's usage, as its limits count it.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Default)]
 pub struct Held {
     /// The number of messages, including delayed ones.
     pub messages: u64,

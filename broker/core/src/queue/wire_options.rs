@@ -9,6 +9,7 @@ use qwerq_proto::{
     queue_option, rate, wire,
 };
 
+use crate::controls::GroupOptions;
 use crate::options::{Mode, OnFull, SchemaMode, UnknownWord};
 use crate::{QueueOptions, Rate};
 
@@ -289,6 +290,31 @@ pub fn read_rate(text: &str) -> Result<Option<Rate>, wire::Error> {
     }
     let (count, span_ms) = rate::parse(text).map_err(|why| ErrorCode::InvalidArgument.with(why))?;
     Ok(Some(Rate { count, span_ms }))
+}
+
+/// Converts the options that a group or lane overrides.
+#[must_use]
+pub fn own_options_on_wire(options: GroupOptions) -> wire::QueueOptions {
+    let GroupOptions {
+        limits,
+        lane_limits,
+        max_deliveries,
+        retry_backoff_ms,
+        visibility_timeout_ms,
+    } = options;
+    wire::QueueOptions {
+        max_in_flight: limits.max_in_flight,
+        rate: limits.rate.map(rate_on_wire),
+        lane_max_in_flight: lane_limits.max_in_flight,
+        lane_rate: lane_limits.rate.map(rate_on_wire),
+        burst: limits.burst,
+        lane_burst: lane_limits.burst,
+        max_deliveries,
+        retry_backoff_first_ms: retry_backoff_ms.map(|(first, _)| first),
+        retry_backoff_max_ms: retry_backoff_ms.map(|(_, max)| max),
+        visibility_timeout_ms,
+        ..wire::QueueOptions::default()
+    }
 }
 
 /// Formats a rate limit as users write it.

@@ -282,24 +282,23 @@ impl Schedule {
         self.progress.through > wall.saturating_add(CLOCK_TOLERANCE_MS)
     }
 
-    /// Returns the change that replaces its definition. The schedule restarts if its times change,
-    /// or if the clock was set back. `times` are its current times, if they are known.
+    /// Returns where it restarts under a new definition: it does if its times change, or if the
+    /// clock was set back. `times` are its current times, if they are known.
     #[must_use]
-    pub fn update(
+    pub fn restart(
         &self,
-        definition: Definition,
+        definition: &Definition,
         times: Option<&impl Times>,
         wall: Millis,
-    ) -> Change {
+    ) -> Option<Skip> {
         let has_new_times = match (&self.definition.timing, &definition.timing) {
             (Timing::Every(before), Timing::Every(after)) => before != after,
             (before, after) => before != after || self.definition.zone != definition.zone,
         };
-        let begins = match self.is_clock_set_back(wall) {
+        match self.is_clock_set_back(wall) {
             true => Some(Skip { through: wall, dropped: 0 }),
             false => has_new_times.then(|| self.skip(times, wall)),
-        };
-        Change::Set { definition: Arc::new(definition), begins }
+        }
     }
 
     /// Returns the change that resumes it.

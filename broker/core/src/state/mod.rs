@@ -290,6 +290,12 @@ impl State {
         Body::GroupCreated { queue, group: GroupId(self.next_group), name: name.to_owned(), floor }
     }
 
+    /// Returns the ids that the next queue and the next group get.
+    #[must_use]
+    pub fn next_ids(&self) -> (QueueId, GroupId) {
+        (QueueId(self.next_queue), GroupId(self.next_group))
+    }
+
     /// Applies one durable entry, and returns its effect. The same state and entry produce the same
     /// state on every replica, because the entry carries the time.
     ///

@@ -8,6 +8,7 @@ use qwerq_contracts::Contract;
 use qwerq_core::dispatch::{GroupKey, Inapplicable, Intervention};
 use qwerq_core::schedule::{Key, Run};
 use qwerq_core::{Body, DelayedKey, DelayedMessage, Proposal, QueueId, Seq, SessionId, State};
+use qwerq_definition::Change;
 use qwerq_proto::{COMMAND_LINE, ErrorCode, wire};
 use qwerq_storage::store::Write;
 
@@ -65,6 +66,11 @@ impl Committer<'_> {
     /// Adds a change and its audit record to the batch.
     pub(super) fn push_change(&mut self, body: Body) {
         self.shard.audit_log(self.context).push_change(body);
+    }
+
+    /// Adds the entries of a change of a definition to the batch, with their audit records.
+    pub(super) fn push_definition(&mut self, change: &Change, bodies: Vec<Body>) {
+        self.shard.audit_log(self.context).push_definition(change, bodies);
     }
 
     pub(super) fn push_record(&mut self, record: wire::AuditRecord) {

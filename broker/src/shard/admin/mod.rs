@@ -9,6 +9,7 @@ pub(super) mod tokens;
 
 pub(super) mod contracts;
 pub(super) mod dead_letters;
+mod define;
 mod groups;
 pub(super) mod messages;
 pub(super) mod queues;

@@ -85,13 +85,7 @@ pub(in crate::shard) fn audit_action(command: &Command) -> Option<(&'static str,
             LocalRequest::Move(step) => (Action::Redrive.name(), &*step.from),
             LocalRequest::Redeem(_) => return None,
         },
-        Command::Register(register) if !register.dry_run => {
-            (Action::SchemaRegister.name(), &*register.queue)
-        }
-        Command::SchemaActivate(activate) => {
-            (Action::SchemaActivate.name(), &*activate.select.queue)
-        }
-        Command::QueueCopy(command) => (Action::QueueCopy.name(), &*command.copy.name),
+        Command::Change(_, request, _) => request.audit_action()?,
         _ => return None,
     };
     Some((action, queue.into()))

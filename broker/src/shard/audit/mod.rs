@@ -4,7 +4,9 @@
 //! first (`metrics/denied.rs`). The core handles retention.
 
 pub(super) mod backups;
+pub(super) mod definition;
 pub(super) mod denials;
+pub(super) mod schedules;
 
 use std::collections::BTreeSet;
 
@@ -12,7 +14,7 @@ use prost::Message;
 use qwerq_core::dispatch::GroupKey;
 use qwerq_core::options::SchemaMode;
 use qwerq_core::wire_options::options_on_wire;
-use qwerq_core::{Audited, Body, GroupEffect, Queue, QueueOptions};
+use qwerq_core::{Audited, Body, GroupEffect, QueueOptions};
 use qwerq_proto::name::HANDLER_SUFFIX;
 use qwerq_proto::queue_option::given;
 use qwerq_proto::{Excerpt, excerpt, secret, wire};
@@ -250,7 +252,14 @@ impl AuditLog<'_> {
             | Body::SchemaRefreshed { queue, .. }
             | Body::SchemaActive { queue, .. }
             | Body::SchemaRetired { queue, .. }
-            | Body::SchemaDeleted { queue } => contract_record(state.queue(*queue)?, body),
+            | Body::SchemaDeleted { queue } => {
+                let queue = state.queue(*queue)?;
+                contract_record(
+                    &queue.name,
+                    queue.schemas().active().map_or(0, |it| it.version),
+                    body,
+                )
+            }
             Body::Token { name, facts } => {
                 let (action, values) = match (facts, state.token(name)) {
                     (None, _) => (Action::TokenRevoke, Vec::new()),
@@ -290,8 +299,8 @@ impl AuditLog<'_> {
             | Body::ClientsWatched
             | Body::Audited { .. }
             | Body::Skipped { .. } => None,
-            // `queues/control.rs` builds this record, because the entry does not show whether a
-            // lane was paused or updated.
+            // Their requests build these records, because the entry does not show whether a lane
+            // was paused or updated.
             Body::Controlled { .. } | Body::FilterSet { .. } => None,
         }
     }
@@ -348,10 +357,9 @@ impl AuditLog<'_> {
     }
 }
 
-/// Builds the audit record of an entry that changes the contract of `queue`.
-fn contract_record(queue: &Queue, body: &Body) -> Option<wire::AuditRecord> {
-    let active =
-        queue.schemas().active().map_or_else(String::new, |active| active.version.to_string());
+/// Builds the audit record of an entry that changes the contract of `queue`. `active` is the version before it, or 0.
+fn contract_record(queue: &str, active: u32, body: &Body) -> Option<wire::AuditRecord> {
+    let active = if active == 0 { String::new() } else { active.to_string() };
     let (action, subject, values) = match body {
         Body::SchemaVersion { record, .. } => {
             let values = vec![value("version", active, record.version)];
@@ -372,7 +380,7 @@ fn contract_record(queue: &Queue, body: &Body) -> Option<wire::AuditRecord> {
         }
         _ => return None,
     };
-    Some(new_record(action, &queue.name, &subject, values))
+    Some(new_record(action, queue, &subject, values))
 }
 
 /// Returns a record without its caller, time and outcome.

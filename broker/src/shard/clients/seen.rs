@@ -10,7 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use qwerq_contracts::registry::Registry;
 use qwerq_core::{Millis, Queue, QueueId, SessionId};
-use qwerq_proto::{COMMAND_LINE, wire};
+use qwerq_proto::wire;
 use rustc_hash::FxHashMap;
 
 use super::records::{Build, REMEMBERED_MAX, Record, Records, Seen, is_expired, is_same_day};
@@ -66,24 +66,6 @@ impl Role {
             Role::Consume(_) => "consume",
             Role::Call => "call",
             Role::Serve => "serve",
-        }
-    }
-
-    /// Whether a client in this role reads what another one writes. If calls have replies, both
-    /// sides read and write.
-    pub(in crate::shard) fn reads(&self, has_reply: bool) -> bool {
-        match self {
-            Role::Publish => false,
-            Role::Consume(_) | Role::Serve => true,
-            Role::Call => has_reply,
-        }
-    }
-
-    pub(in crate::shard) fn writes(&self, has_reply: bool) -> bool {
-        match self {
-            Role::Consume(_) => false,
-            Role::Publish | Role::Call => true,
-            Role::Serve => has_reply,
         }
     }
 }
@@ -353,11 +335,6 @@ impl SeenClient {
         SeenClient { client, what, version, connected, last_ms }
     }
 
-    /// Whether a new version must consider it. The command line counts only while it is connected.
-    pub(in crate::shard) fn is_service(&self) -> bool {
-        self.connected || &*self.client.name != COMMAND_LINE
-    }
-
     pub(in crate::shard) fn on_wire(self, clock: &Clock) -> wire::SchemaClient {
         wire::SchemaClient {
             client: self.client.name.to_string(),
@@ -374,26 +351,6 @@ impl SeenClient {
             connected: self.connected,
             last_seen_ms: clock.wall_at(self.last_ms),
         }
-    }
-
-    pub(in crate::shard) fn in_words(&self, now: Millis) -> String {
-        let role = match &self.what.role {
-            Role::Publish => "publishes".to_owned(),
-            Role::Consume(group) if group.is_empty() => "consumes".to_owned(),
-            Role::Consume(group) => format!("consumes for {group}"),
-            Role::Call => "calls".to_owned(),
-            Role::Serve => "serves calls".to_owned(),
-        };
-        let version = if self.version == 0 {
-            "no known version".to_owned()
-        } else {
-            format!("version {}", self.version)
-        };
-        let seen = match self.connected {
-            true => "connected".to_owned(),
-            false => format!("last seen {} s ago", now.saturating_sub(self.last_ms) / 1_000),
-        };
-        format!("{} ({role}, {version}, {seen})", self.client.name)
     }
 }
 
@@ -445,6 +402,11 @@ impl Shard {
 impl View<'_> {
     pub(in crate::shard) fn clients_of(&self, queue: &Queue, now: Millis) -> Vec<SeenClient> {
         self.clients.of(&self.deps.registry, queue, &self.deps.calls.uses_of(&queue.name), now)
+    }
+
+    /// Whether the broker had to forget clients that it saw in the last 30 days.
+    pub(in crate::shard) fn has_forgotten_clients(&self) -> bool {
+        self.clients.records.has_forgotten(self.clock.now())
     }
 
     pub(in crate::shard) fn schema_clients(
@@ -544,21 +506,23 @@ mod tests {
             clients
                 .of(&Registry::new(), queue, live, 9_000)
                 .iter()
-                .map(|seen| seen.in_words(9_000))
+                .map(|seen| {
+                    format!(
+                        "{} {} {} {}",
+                        seen.client.name,
+                        seen.what.role.word(),
+                        seen.connected,
+                        seen.last_ms
+                    )
+                })
                 .collect()
         };
-        let connected = [
-            "desk (serves calls, no known version, connected)",
-            "shop (calls, no known version, connected)",
-        ];
+        let connected = ["desk serve true 9000", "shop call true 9000"];
         assert_eq!(told(&clients, &live), connected);
 
         clients.closed(SessionId(1), [Use::of_call(queue.id, call)].into_iter(), 5_000);
         clients.closed(SessionId(2), [Use::of_call(queue.id, serve)].into_iter(), 6_000);
-        let gone = [
-            "desk (serves calls, no known version, last seen 3 s ago)",
-            "shop (calls, no known version, last seen 4 s ago)",
-        ];
+        let gone = ["desk serve false 6000", "shop call false 5000"];
         assert_eq!(told(&clients, &[]), gone);
     }
 }

@@ -2,7 +2,7 @@
 //! for each.
 //!
 //! This module settles nothing. The core's `dispatch/filter/mod.rs` decides which message is
-//! next and acts on the verdicts, and `admin/groups/filter.rs` decides which filters a group may
+//! next and acts on the verdicts, and `qwerq_definition` decides which filters a group may
 //! have.
 
 use qwerq_contracts::Fingerprint;

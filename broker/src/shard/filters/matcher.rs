@@ -1,16 +1,16 @@
-//! [`Matcher`]: a compiled filter with the contract version by which it reads payloads. Also builds
-//! the errors for a filter that does not compile.
+//! [`Matcher`]: a compiled filter with the contract version by which it reads payloads.
 //!
 //! This module is independent of groups and requests.
 
 use std::sync::Arc;
 
 use qwerq_contracts::registry::{ContractVersion, Registry};
-use qwerq_contracts::{EXPRESSION_BYTES_MAX, ExpressionError, Filter, Unknown};
+use qwerq_contracts::{Filter, Unknown};
 use qwerq_core::Queue;
 use qwerq_core::dispatch::Reason;
 use qwerq_core::stored::Fields;
-use qwerq_proto::{ErrorCode, Excerpt, excerpt, name, wire};
+use qwerq_definition::{filter_error, no_contract_for_filter};
+use qwerq_proto::{Excerpt, name, wire};
 
 use super::other_versions::OtherVersions;
 use crate::dead_letter::REASON;
@@ -44,10 +44,10 @@ impl Matcher {
     ) -> Result<Matcher, wire::Error> {
         let owner = contract_owner(queue);
         let contract = registry.get(owner).unwrap_or_default();
-        let version = contract.active().cloned().ok_or_else(|| no_contract(owner))?;
+        let version = contract.active().cloned().ok_or_else(|| no_contract_for_filter(owner))?;
         let filter = registry
             .filter(&version.contract, expression)
-            .map_err(|error| invalid(owner, expression, &error))?;
+            .map_err(|error| filter_error(owner, expression, &error))?;
         Ok(Matcher {
             version,
             filter,
@@ -76,10 +76,6 @@ impl Matcher {
         self.filter.matches(payload, 0).unwrap_or_else(|_| {
             self.version.contract.validate_stored(payload, Unknown::Accept).is_err()
         })
-    }
-
-    pub(in crate::shard) fn uses_now(&self) -> bool {
-        self.filter.uses_now()
     }
 
     /// Returns warnings about map keys and list indices that the filter reads without a guard.
@@ -130,25 +126,4 @@ impl Matcher {
         let filter = own.as_ref().unwrap_or(&self.filter);
         filter.matches_counting(payload, now_ms, steps).map_err(|error| error.to_string().into())
     }
-}
-
-fn no_contract(queue: &str) -> wire::Error {
-    let queue = excerpt(queue);
-    let text = format!(
-        "a filter reads the fields of a contract, and queue `{queue}` has none; register one with \
-         `qwer-q contract register -q {queue} -p FILE -m TYPE`"
-    );
-    ErrorCode::ContractRequired.with(text).detail("queue", queue)
-}
-
-fn invalid(queue: &str, expression: &str, error: &ExpressionError) -> wire::Error {
-    let mut refusal = ErrorCode::InvalidExpression.with(error.to_string()).detail("queue", queue);
-    refusal = refusal.detail("line", error.line).detail("column", error.column);
-    if expression.len() <= EXPRESSION_BYTES_MAX {
-        refusal = refusal.detail("expression", expression);
-    }
-    if let Some(suggestion) = &error.suggestion {
-        refusal = refusal.detail("suggestion", suggestion);
-    }
-    refusal
 }

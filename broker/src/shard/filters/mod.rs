@@ -1,14 +1,14 @@
 //! Filters: CEL expressions that select messages by their payloads.
 //!
 //! This is the only folder of the shard that evaluates them. `matcher.rs` evaluates one message, on
-//! behalf of a request (`search.rs`, `preview.rs`), a tail (`tails.rs`) or a group (`groups.rs`).
+//! behalf of a request (`search.rs`, `effect.rs`), a tail (`tails.rs`) or a group (`groups.rs`).
 //! `worker.rs` runs the expensive filters of groups, and `other_versions.rs` handles the messages
 //! that the active version would misread.
 
+pub(super) mod effect;
 mod groups;
 pub(crate) mod matcher;
 mod other_versions;
-mod preview;
 pub(super) mod search;
 mod tails;
 mod worker;

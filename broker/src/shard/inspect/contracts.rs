@@ -6,11 +6,11 @@ use qwerq_core::{Queue, SchemaRecord};
 use qwerq_proto::{ErrorCode, router, wire};
 
 use super::View;
-use super::owners::owner_of;
 use crate::session::Requester;
 use crate::shard::connections::reply::Handled;
 use crate::shard::lookup::{queue_of, version_with};
 use crate::token::Principal;
+use qwerq_definition::owners::owner_of;
 
 /// Separates the client from its token in the stored text `registered_by`.
 const TOKEN_SEPARATOR: &str = " with token ";
@@ -127,11 +127,22 @@ pub(in crate::shard) fn version_on_wire(
     let label = queue.options.labels.get(router::LABEL);
     let service =
         label.filter(|it| record.reply_type.is_none() && router::is_valid(&queue.name, it));
+    wire::SchemaVersion {
+        owner: owner_of(queue).to_owned(),
+        rpc_removed: queue.is_rpc_removed(),
+        active: queue.schemas().active().is_some_and(|active| active.version == record.version),
+        retired: queue.schemas().is_retired(record.version),
+        router: service.cloned().unwrap_or_default(),
+        ..record_on_wire(&queue.name, record)
+    }
+}
+
+/// Like [`version_on_wire`], without the fields that depend on the queue.
+pub(in crate::shard) fn record_on_wire(queue: &str, record: &SchemaRecord) -> wire::SchemaVersion {
     let (client, token) =
         record.registered_by.rsplit_once(TOKEN_SEPARATOR).unwrap_or((&record.registered_by, ""));
-
     wire::SchemaVersion {
-        queue: queue.name.to_string(),
+        queue: queue.to_owned(),
         version: record.version,
         message_type: record.message_type.clone(),
         reply_type: record.reply_type.clone().unwrap_or_default(),
@@ -140,10 +151,6 @@ pub(in crate::shard) fn version_on_wire(
         registered_at_ms: record.registered_at,
         registered_by: client.to_owned(),
         token: token.to_owned(),
-        owner: owner_of(queue).to_owned(),
-        rpc_removed: queue.is_rpc_removed(),
-        active: queue.schemas().active().is_some_and(|active| active.version == record.version),
-        retired: queue.schemas().is_retired(record.version),
-        router: service.cloned().unwrap_or_default(),
+        ..wire::SchemaVersion::default()
     }
 }

@@ -3,7 +3,7 @@
 
 use qwerq_core::controls::{Controls, GroupOptions, Pause};
 use qwerq_core::dispatch::GroupKey;
-use qwerq_core::wire_options::rate_on_wire;
+use qwerq_core::wire_options::own_options_on_wire;
 use qwerq_core::{Group, Queue};
 use qwerq_proto::controls::named;
 use qwerq_proto::{excerpt, wire};
@@ -126,28 +126,4 @@ fn for_monitoring(controls: wire::Controls) -> wire::Controls {
 /// Returns a group's filter expression, which is empty if it has none.
 pub(in crate::shard) fn expression_of(group: Option<&Group>) -> &str {
     group.and_then(Group::filter).map_or("", |filter| &filter.expression)
-}
-
-/// Converts the options that a group or lane overrides.
-pub(in crate::shard) fn own_options_on_wire(options: GroupOptions) -> wire::QueueOptions {
-    let GroupOptions {
-        limits,
-        lane_limits,
-        max_deliveries,
-        retry_backoff_ms,
-        visibility_timeout_ms,
-    } = options;
-    wire::QueueOptions {
-        max_in_flight: limits.max_in_flight,
-        rate: limits.rate.map(rate_on_wire),
-        lane_max_in_flight: lane_limits.max_in_flight,
-        lane_rate: lane_limits.rate.map(rate_on_wire),
-        burst: limits.burst,
-        lane_burst: lane_limits.burst,
-        max_deliveries,
-        retry_backoff_first_ms: retry_backoff_ms.map(|(first, _)| first),
-        retry_backoff_max_ms: retry_backoff_ms.map(|(_, max)| max),
-        visibility_timeout_ms,
-        ..wire::QueueOptions::default()
-    }
 }

@@ -14,7 +14,6 @@ use qwerq_core::{Group, GroupId, LaneCensus, LaneCount, Queue, QueueId, Space};
 use qwerq_proto::queue_option::given;
 use qwerq_proto::{ErrorCode, Opcode, wire};
 
-use super::controls::own_options_on_wire;
 use super::{Cursors, Reader, View};
 use crate::limits::LISTED_MAX;
 use crate::session::Requester;
@@ -23,6 +22,7 @@ use crate::shard::connections::reply::{self, Reply};
 use crate::shard::jobs::budget::Meter;
 use crate::shard::lookup::{group_of, queue_of};
 use crate::shard::screen::Screen;
+use qwerq_core::wire_options::own_options_on_wire;
 
 /// The default number of lanes in a reply.
 const LISTED_DEFAULT: usize = 20;

@@ -16,7 +16,6 @@ pub(super) mod groups;
 pub(super) mod lanes;
 pub(super) mod listing;
 pub(super) mod messages;
-pub(super) mod owners;
 pub(super) mod queues;
 pub(super) mod records;
 pub(super) mod retrying;
@@ -24,7 +23,6 @@ pub(super) mod router_failures;
 pub(super) mod schedules;
 mod seek_warnings;
 pub(super) mod stats;
-pub(super) mod stored_impact;
 mod unique_keys;
 pub(super) mod version_counts;
 

@@ -7,10 +7,11 @@ use qwerq_core::dispatch::GroupKey;
 use qwerq_core::options::{Mode, UnknownWord};
 use qwerq_core::wire_options::options_on_wire;
 use qwerq_core::{Millis, Obstacle, Queue, Rejection};
+use qwerq_definition::owners;
 use qwerq_proto::{ErrorCode, wire};
 
 use super::router_failures::RouterFailures;
-use super::{View, contracts, owners};
+use super::{View, contracts};
 use crate::limits::{GROUPS_LISTED_MAX, LISTED_BYTES_MAX, LISTED_WHOLE_BYTES_MAX};
 use crate::policies::QueueView;
 use crate::session::Requester;

@@ -8,11 +8,12 @@ use qwerq_contracts::registry::{Misread, Route};
 use qwerq_core::schedule::{Blocker, Key, Schedule, Template, Times, Timing};
 use qwerq_core::{Millis, Queue};
 use qwerq_proto::mask::MASK;
-use qwerq_proto::{ErrorCode, excerpt, wire};
+use qwerq_proto::wire;
 
 use super::View;
 use crate::calendar::expression::warning_of;
 use crate::calendar::{Calendar, zone};
+use crate::change::edit::schedule_not_found;
 use crate::schedule::body;
 use crate::schedule::message::item_of;
 use crate::session::Requester;
@@ -259,13 +260,8 @@ impl<'a> View<'a> {
         name: &str,
     ) -> Result<(Key, &'a Schedule), wire::Error> {
         let key = (queue_of(self.state, queue)?.id, name.into());
-        let schedule = self.state.schedules().get(&key).ok_or_else(|| {
-            let text = format!(
-                "queue `{queue}` has no schedule `{}`; see `qwer-q schedule list -q {queue}`",
-                excerpt(name)
-            );
-            ErrorCode::ScheduleNotFound.with(text).detail("queue", queue)
-        })?;
+        let schedule =
+            self.state.schedules().get(&key).ok_or_else(|| schedule_not_found(queue, name))?;
         Ok((key, schedule))
     }
 }

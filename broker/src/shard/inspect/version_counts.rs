@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use qwerq_core::stored::Fields;
 use qwerq_core::{DelayedKey, Queue, QueueId, Seq, Space};
+use qwerq_definition::Place as State;
 use qwerq_proto::{Opcode, wire};
 
 use super::{Reader, Step, View};
@@ -104,7 +105,7 @@ impl Reader<'_> {
         mut job: Box<CountJob>,
         meter: &mut Meter,
     ) -> Result<Step<CountJob>, Fault> {
-        Ok(match self.count_versions(&mut job.counter, meter)? {
+        Ok(match self.count_versions(&mut job.counter, meter, |_, _, _, _| {})? {
             Some(counts) => {
                 Step::Done(reply::frame(job.requester, Opcode::SchemaCountsResponse, &counts))
             }
@@ -112,15 +113,17 @@ impl Reader<'_> {
         })
     }
 
-    /// Continues a count. Returns `None` if it needs another step.
+    /// Continues a count. Returns `None` if it needs another step. `visit` gets each message with
+    /// its state, its version and the name of the queue that holds it.
     pub(in crate::shard) fn count_versions(
         &mut self,
         counter: &mut VersionCounter,
         meter: &mut Meter,
+        mut visit: impl FnMut(State, u32, &str, Fields<'_>),
     ) -> Result<Option<wire::SchemaCounts>, Fault> {
         while !counter.places.is_empty() {
             let began = *counter.began.get_or_insert_with(runtime::now);
-            while self.count_next(counter, meter)? {
+            while self.count_next(counter, meter, &mut visit)? {
                 if !meter.should_yield() {
                     continue;
                 }
@@ -143,24 +146,27 @@ impl Reader<'_> {
         &mut self,
         counter: &mut VersionCounter,
         meter: &mut Meter,
+        visit: &mut impl FnMut(State, u32, &str, Fields<'_>),
     ) -> Result<bool, Fault> {
         let view = self.view;
         let Some(queue) = view.state.queue(counter.queue) else { return Ok(false) };
         let Some(place) = counter.places.last_mut() else { return Ok(false) };
         let Some((holder, space, number)) = place.advance(view, queue) else { return Ok(false) };
 
+        let state = match place {
+            Place::Waiting(_) => State::Waiting,
+            Place::Delayed(_) => State::Delayed,
+            Place::Dead(..) => State::Dead,
+        };
         let version = self.read_message((holder.id, space), number, |stored| {
             meter.count(stored.len());
-            view.counted_version(queue, holder, Fields::of(stored))
+            let message = Fields::of(stored);
+            view.counted_version(queue, holder, message)
+                .inspect(|version| visit(state, *version, &holder.name, message))
         })?;
         if let Some(version) = version.flatten() {
             let zero = wire::SchemaCount { version, ..wire::SchemaCount::default() };
-            let count = counter.counts.entry(version).or_insert(zero);
-            match place {
-                Place::Waiting(_) => count.waiting += 1,
-                Place::Delayed(_) => count.delayed += 1,
-                Place::Dead(..) => count.dead += 1,
-            }
+            state.count_in(counter.counts.entry(version).or_insert(zero));
         }
         Ok(true)
     }

@@ -23,7 +23,6 @@ pub(in crate::shard) fn is_page(command: &Command) -> bool {
                 Operation::Peek(peek) => !peek.filter.is_empty(),
                 Operation::Dump(_)
                 | Operation::RecordList(_)
-                | Operation::ChangePreview(_)
                 | Operation::DeadLetters(_)
                 | Operation::DeadLettersByError(_)
                 | Operation::DeadLettersPurge(_)

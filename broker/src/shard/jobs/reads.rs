@@ -9,7 +9,6 @@ use crate::shard::inspect::diagnosis::explain::ExplainJob;
 use crate::shard::inspect::find::scan::FindJob;
 use crate::shard::inspect::lanes::LaneListJob;
 use crate::shard::inspect::retrying::RetryingCount;
-use crate::shard::inspect::stored_impact::ImpactJob;
 use crate::shard::inspect::version_counts::CountJob;
 use crate::shard::{Fault, Shard};
 
@@ -37,13 +36,6 @@ impl Job for CountJob {
 impl Job for RetryingCount {
     fn step(self: Box<Self>, shard: &mut Shard, meter: &mut Meter) -> Result<Remainder, Fault> {
         let step = shard.view().retrying_step(self, meter);
-        Ok(finish_step(step, &mut shard.leader.replies))
-    }
-}
-
-impl Job for ImpactJob {
-    fn step(self: Box<Self>, shard: &mut Shard, meter: &mut Meter) -> Result<Remainder, Fault> {
-        let step = shard.reader().impact_step(self, meter)?;
         Ok(finish_step(step, &mut shard.leader.replies))
     }
 }

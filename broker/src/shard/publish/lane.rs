@@ -2,7 +2,7 @@
 //! queue's `lane_by` names.
 //!
 //! All code that stores a message calls [`assign_lane`] or [`assign_lanes`], then [`check_lane`],
-//! then the core's admission, which enforces the limits of a lane. `admin/queues/field_options.rs`
+//! then the core's admission, which enforces the limits of a lane. `qwerq_definition`
 //! keeps the option consistent with the contract.
 
 use qwerq_contracts::registry::QueueContract;

@@ -3,11 +3,10 @@
 //!
 //! `schedules/mod.rs` decides when a schedule runs.
 
-use qwerq_contracts::registry::Side;
+use qwerq_core::Queue;
 use qwerq_core::entry::{ItemHead, Origin};
 use qwerq_core::options::SchemaMode;
 use qwerq_core::schedule::{Run, Template};
-use qwerq_core::{Queue, Rejection};
 use qwerq_proto::ErrorCode;
 use qwerq_proto::wire::{self, PublishItem};
 
@@ -16,35 +15,11 @@ use super::{content, new_message, properties};
 use crate::metrics::{Outcome, now_ms};
 use crate::policies::contract_required;
 use crate::replay::MovedMessage;
-use crate::schedule::message::{MISSED, SCHEDULED_FOR, item_of, size_of_run};
+use crate::schedule::message::{MISSED, SCHEDULED_FOR, item_of};
 use crate::session::Item;
 use crate::session::item::message_size;
-use crate::shard::connections::reply;
 use crate::shard::{Shard, ShardDeps};
 use crate::timestamp;
-
-/// Checks that a queue accepts a schedule's message whenever it is not full. `stored` is the message
-/// that it replaces.
-pub(in crate::shard) fn check_message(
-    deps: &ShardDeps,
-    queue: &Queue,
-    message: &Template,
-    stored: Option<&Template>,
-) -> Result<(), wire::Error> {
-    let is_unchanged = stored.is_some_and(|stored| stored.payload == message.payload);
-    let source = if is_unchanged { Source::Store } else { Source::Request };
-    let Accepted { item, .. } = validate_template(deps, queue, message, source)?;
-    let size = size_of_run(&item);
-    let max = queue.options.max_message_bytes;
-    match size > u64::from(max) {
-        true => Err(reply::refusal(&Rejection::MessageTooLarge {
-            queue: queue.name.to_string(),
-            size,
-            max,
-        })),
-        false => Ok(()),
-    }
-}
 
 /// A schedule's message that the queue's contract has accepted.
 pub(in crate::shard) struct Accepted {
@@ -56,19 +31,11 @@ pub(in crate::shard) struct Accepted {
     warning: Option<wire::Error>,
 }
 
-/// Where a schedule's message comes from. Only a stored one may have a time that is out of range.
-#[derive(Clone, Copy)]
-enum Source {
-    Request,
-    Store,
-}
-
 /// Validates a schedule's message against the queue's contract, and assigns its lane.
 fn validate_template(
     deps: &ShardDeps,
     queue: &Queue,
     message: &Template,
-    source: Source,
 ) -> Result<Accepted, wire::Error> {
     let mut item = item_of(message);
     let contract = deps.registry.get(&queue.name);
@@ -77,12 +44,7 @@ fn validate_template(
             Some((contract, active)) => {
                 let payload = &item.payload;
                 let unknown = deps.policies.unknown(&queue.name);
-                let warning = match source {
-                    Source::Request => {
-                        contract.check(active, Side::Message, payload, unknown, now_ms())
-                    }
-                    Source::Store => contract.check_stored(active, payload, unknown, now_ms()),
-                }?;
+                let warning = contract.check_stored(active, payload, unknown, now_ms())?;
                 (active.version, warning)
             }
             None if deps.policies.mode(&queue.name) == SchemaMode::Strict => {
@@ -103,7 +65,7 @@ impl Shard {
         let queue = self.state.queue(run.key.0).expect("a schedule has its queue");
         let schedule = self.state.schedules().get(&run.key).expect("the caller has just found it");
         let Accepted { mut item, version, warning } =
-            validate_template(&self.deps, queue, &schedule.definition.message, Source::Store)?;
+            validate_template(&self.deps, queue, &schedule.definition.message)?;
         let header = |name: &str, value| wire::Header { name: name.to_owned(), value };
         item.headers.push(header(SCHEDULED_FOR, timestamp::format_ms(run.time)));
         item.headers.extend((run.missed > 0).then(|| header(MISSED, run.missed.to_string())));

@@ -130,6 +130,18 @@ impl Screen {
         })
     }
 
+    /// Returns the masked payload of a stored message, even if the request may see the real one.
+    /// Returns `None` if it has no secrets.
+    pub(in crate::shard) fn masked_payload(
+        &self,
+        holder: &str,
+        message: Fields<'_>,
+    ) -> Option<Vec<u8>> {
+        let mask =
+            |masks: &mut Masks| masks.mask(Side::Message, message.payload().0, GROWTH_BYTES_MAX);
+        self.with_masks(&self.protection(holder, message)?, mask).payload
+    }
+
     /// Returns whether a stored message is hidden from the request as a whole.
     pub(in crate::shard) fn hides_payload(&self, holder: &str, stored: &[u8]) -> bool {
         let fields = Fields::of(stored);

@@ -348,7 +348,8 @@ impl World {
                     history.resumed = 0;
                     self.happened.insert("a new beginning after a step back");
                 }
-                schedule.update(definition, Some(&grid), wall)
+                let begins = schedule.restart(&definition, Some(&grid), wall);
+                Change::Set { definition: definition.into(), begins }
             }
             _ if schedule.is_paused => {
                 history.resumed = wall;

@@ -1,15 +1,15 @@
 //! Changes registered versions: activates one again, retires one, or deletes the whole contract.
 
 use qwerq_core::{Body, QueueId};
+use qwerq_definition::rule::Protected;
 use qwerq_proto::{ErrorCode, Opcode, encode_frame, wire};
 
-use super::compatibility::{Progress, refusal};
-use super::register::compare_first;
-use super::value_rules::with_rules;
+use super::register::{check_contract, report};
+use crate::change::version::stored_version;
 use crate::shard::admin::Planner;
 use crate::shard::admin::committer::Committer;
-use crate::shard::admin::queues::field_options::check_needs_no_contract;
-use crate::shard::command::{ActivateCommand, Compare};
+use crate::shard::admin::define::draft::ContractChange;
+use crate::shard::change::Review;
 use crate::shard::connections::reply::Handled;
 use crate::shard::connections::sessions::Session;
 use crate::shard::inspect::contracts::{no_such_version, version_on_wire};
@@ -18,66 +18,25 @@ use crate::shard::lookup::queue_of;
 impl Committer<'_> {
     pub(in crate::shard) fn schema_activate(
         &mut self,
-        mut command: ActivateCommand,
+        select: &wire::SchemaSelect,
+        protected: Protected,
+        review: &mut Review,
     ) -> Handled<wire::SchemaResponse> {
-        let wanted = command.check.wanted.take();
-        let select = &command.select;
+        self.commit()?;
         let queue = queue_of(self.state(), &select.queue)?;
-        let version = queue
-            .schemas()
-            .version(select.version)
-            .ok_or_else(|| no_such_version(queue, select.version))?;
-        self.planner().check_version_suits_dead_letters(queue, version)?;
-        self.planner().check_version_keeps_fields(queue, select.version)?;
-        self.planner().check_version_rules(queue, select.version)?;
-        self.planner().check_version_keeps_filters(
-            queue,
-            select.version,
-            &command.check.filters,
-            select.force,
-        )?;
-        let contract = self.deps().registry.get(&queue.name).unwrap_or_default();
-        let selected = contract
-            .version(select.version)
-            .ok_or_else(|| no_such_version(queue, select.version))?;
-        let checked = match self.planner().check(
-            queue,
-            Some(select.version),
-            &selected.contract,
-            command.protected,
-            queue.options.rules,
-            &command.check,
-        ) {
-            Progress::Done(checked) => checked,
-            Progress::Compare(bases, readers) => {
-                let candidate = Some(self.planner().candidate(queue, select.version));
-                return compare_first(wanted, Compare { candidate, bases, readers });
-            }
-        };
-        self.planner().check_version_accepts_schedules(queue, select.version)?;
-        let clients = self.planner().clients_hit(
-            queue,
-            &version.fingerprint,
-            &checked,
-            command.protected,
-            self.clock().now(),
-        );
-        if let Some(error) = refusal(queue, &checked, clients).filter(|_| !select.force) {
-            return Err(error.into());
-        }
-
         let id = queue.id;
-        let response = with_rules(checked.on_wire(queue), &selected.contract, queue.options.rules);
-        if queue.schemas().active().is_none_or(|active| active.version != select.version) {
-            self.commit()?;
-            self.push_change(Body::SchemaActive { queue: id, version: select.version });
-            self.push_schedule_bodies(id, &selected.contract)?;
-            self.commit()?;
-            self.follow_active(id, select.version);
-        }
-        let wire::SchemaResponse { version, existed, .. } =
-            self.planner().selected(id, select.version);
-        Ok(wire::SchemaResponse { version, existed, ..response })
+        let registered = self.deps().registry.get(&queue.name).unwrap_or_default();
+        let version =
+            queue.schemas().version(select.version).and_then(|it| stored_version(&registered, it));
+        let version = version.ok_or_else(|| no_such_version(queue, select.version))?;
+
+        let edit = wire::QueueEdit { queue: select.queue.clone(), ..Default::default() };
+        let draft = self.planner().draft(&edit, ContractChange::Activate(version))?;
+        let case = self.judge_one(draft, Some(protected), review)?;
+        check_contract(&case, select.force)?;
+        self.commit_changes(std::slice::from_ref(&case.change), &[])?;
+        let version = self.planner().selected(id, select.version).version;
+        Ok(wire::SchemaResponse { version, ..report(&case) })
     }
 
     /// Updates the registry and notifies the connections after a registered version has become
@@ -90,7 +49,7 @@ impl Committer<'_> {
     }
 
     /// Sends SCHEMA_CHANGED to the connections that have asked for it.
-    pub(in crate::shard::admin) fn notify_schema_changed(&mut self, id: QueueId) {
+    fn notify_schema_changed(&mut self, id: QueueId) {
         let queue = self.state().queue(id).expect("the caller has just changed it");
         let listens = |session: &Session| {
             session.schema_events && session.caller.principal.knows(&queue.name)
@@ -141,13 +100,9 @@ impl Committer<'_> {
         if queue.schemas().versions().is_empty() {
             return Err(no_such_version(queue, 0).into());
         }
-        check_needs_no_contract(queue)?;
-        self.planner().check_has_no_filters(queue)?;
-        self.planner().check_dead_letters_need_no_contract(queue)?;
-        self.commit_alone(Body::SchemaDeleted { queue: queue.id })?;
-        if self.deps().registry.remove(name).is_some_and(|contract| contract.has_masks()) {
-            self.deps().metrics.forget_refusals(name);
-        }
+        let edit = wire::QueueEdit { queue: name.to_owned(), ..Default::default() };
+        let draft = self.planner().draft(&edit, ContractChange::Delete)?;
+        self.change(draft, false, &mut Review::default())?;
         Ok(wire::Done::default())
     }
 }

@@ -4,6 +4,5 @@ pub(super) mod moves;
 pub(super) mod redrive;
 pub(in crate::shard) mod redrive_cursors;
 mod stream_copies;
-pub(super) mod target_queue;
 mod unique_keys;
 mod versions;

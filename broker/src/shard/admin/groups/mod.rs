@@ -1,5 +1,6 @@
-//! Consumer groups: create, delete and seek them, and check their filters.
+//! Consumer groups: create, change, delete and seek them.
 
 pub(super) mod filter;
 pub(super) mod manage;
-pub(super) mod warnings;
+pub(super) mod update;
+mod warnings;

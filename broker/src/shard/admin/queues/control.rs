@@ -1,34 +1,31 @@
-//! CONTROL: pauses or resumes a queue, group or lane, and changes option overrides and group
-//! filters.
+//! CONTROL: pauses or resumes a queue, group or lane, and changes the option overrides of a lane.
+//! `groups/update.rs` handles the changes of a group's definition.
 //!
-//! This module stores the settings, and dispatch enforces them. `own_options.rs` parses the
-//! overrides, and `inspect/controls.rs` reports them.
-
-use std::collections::{BTreeMap, BTreeSet};
+//! This module stores the settings, and dispatch enforces them. `inspect/controls.rs` reports them.
 
 use qwerq_core::controls::{
-    Control, Controls, GroupOptions, LANE_EXCEPTIONS_MAX, LaneException, OwnLimits, Pause,
+    Control, Controls, GroupOptions, LANE_EXCEPTIONS_MAX, LaneException, Pause,
 };
 use qwerq_core::options::Mode;
 use qwerq_core::stored::key_hash;
-use qwerq_core::{Body, GroupId, Millis, Queue, QueueOptions};
+use qwerq_core::{Body, Millis, Queue};
 use qwerq_proto::controls::{lane_name, named};
 use qwerq_proto::mask::MASK;
 use qwerq_proto::queue_option::Scope;
 use qwerq_proto::wire::control::Change;
 use qwerq_proto::{ErrorCode, LANE_BYTES_MAX, secret, wire};
 
-use super::own_options;
+use crate::change::edit::group_not_found;
+use crate::change::own_options;
 use crate::session::{Requester, action_of_control};
 use crate::shard::admin::Planner;
 use crate::shard::admin::committer::Committer;
-use crate::shard::admin::groups::filter::check_filters_together;
-use crate::shard::admin::groups::warnings;
+use crate::shard::audit::definition::own_differences;
 use crate::shard::audit::value;
+use crate::shard::change::Review;
 use crate::shard::connections::reply::Handled;
-use crate::shard::inspect::controls::expression_of;
 use crate::shard::inspect::lanes::check_has_lanes;
-use crate::shard::lookup::{check_name, queue_of, start_of};
+use crate::shard::lookup::{check_name, queue_of};
 use crate::timestamp;
 
 /// The longest pause with an end, in milliseconds: ten years.
@@ -59,129 +56,70 @@ impl Settings {
     }
 }
 
-/// The effect of a valid request on one queue, group or lane.
-struct Plan {
-    /// The entry that creates its group.
-    creation: Option<Body>,
-    /// The entries and their audit record, or `None` if nothing changes.
-    change: Option<(Vec<Body>, wire::AuditRecord)>,
-    reply: wire::Controlled,
-}
-
-/// Converts the update of an additional group to a request of its own.
-fn request_for(queue: &str, update: &wire::GroupUpdate) -> Result<wire::Control, wire::Error> {
-    check_name("group", &update.group)?;
-    let change = Some(Change::Update(update.update.clone().unwrap_or_default()));
-    let create_at = update.create_at;
-    Ok(wire::Control {
-        queue: queue.to_owned(),
-        group: update.group.clone(),
-        change,
-        create_at,
-        ..wire::Control::default()
-    })
-}
-
 impl Committer<'_> {
     /// Handles CONTROL.
     pub(in crate::shard) fn control(
         &mut self,
         requester: Requester,
         request: &wire::Control,
+        review: &mut Review,
     ) -> Handled<wire::Controlled> {
         // A new group must start after all earlier publishes.
         self.commit()?;
-        if let Some(Change::Owner(change)) = &request.change {
-            return self.change_owner(request, change);
-        }
-        if let Some(Change::Declare(declaration)) = &request.change {
-            return self.declare(requester, request, declaration);
+        match &request.change {
+            Some(Change::Owner(change)) => return self.change_owner(request, change),
+            Some(Change::Declare(declaration)) => {
+                return self.declare(requester, request, declaration);
+            }
+            Some(Change::Update(changes))
+                if request.lane.is_none() && !request.group.is_empty() =>
+            {
+                return self.update_groups(request, changes, review);
+            }
+            Some(Change::Update(wire::OptionChanges { filter: Some(_), .. })) => {
+                let text = "only a group has a filter; name a group and no lane";
+                return Err(ErrorCode::InvalidArgument.with(text).into());
+            }
+            _ if request.create_at.is_some() || !request.others.is_empty() => {
+                let text = "`create_at` and `others` belong to the update of a group; name a group \
+                    and no lane, and set `update`";
+                return Err(ErrorCode::InvalidArgument.with(text).into());
+            }
+            _ => {}
         }
 
         if let Some(contract) = self.deps().registry.with_masks(&request.queue) {
             contract.check_has_no_mask(&[], &[request.lane()])?;
         }
-
         let (request, note) = self.planner().with_stored_lane(request);
-        let (mut plans, mut notes) =
-            self.planner().plan_controls(&request.queue, Some(&request), &request.others)?;
-        notes.extend(note);
-        let pause = plans[0].reply.pause.take();
-        for Plan { creation, change, .. } in plans {
-            if let Some(body) = creation {
-                self.push_change(body);
-            }
-            if let Some((bodies, record)) = change {
-                for body in bodies {
-                    self.push(body);
-                }
-                self.push_record(record);
-            }
+        let (change, mut reply) = self.planner().plan_control(&request)?;
+        reply.notes.extend(note);
+        if let Some((body, record)) = change {
+            self.push(body);
+            self.push_record(record);
+            self.commit()?;
         }
-        self.commit()?;
-        Ok(wire::Controlled { pause, notes })
+        Ok(reply)
     }
 }
 
+/// An entry with its audit record.
+type Audited = (Body, wire::AuditRecord);
+
 impl Planner<'_> {
-    /// Checks the changes of a preview. Returns the queue's new options, if they change, and the
-    /// notes.
-    pub(in crate::shard) fn check_change(
-        &self,
-        request: &wire::ChangePreview,
-    ) -> Result<(Option<QueueOptions>, Vec<String>), wire::Error> {
-        let queue = queue_of(self.view.state, &request.queue)?;
-        let options =
-            request.options.as_ref().map(|given| self.plan_update(queue, given)).transpose()?;
-        Ok((options, self.plan_controls(&request.queue, None, &request.groups)?.1))
-    }
-
-    /// Plans a request and the updates of its additional groups. Returns the plans and all their
-    /// notes.
-    fn plan_controls(
-        &self,
-        queue: &str,
-        first: Option<&wire::Control>,
-        others: &[wire::GroupUpdate],
-    ) -> Result<(Vec<Plan>, Vec<String>), wire::Error> {
-        let others = others
-            .iter()
-            .map(|update| request_for(queue, update))
-            .collect::<Result<Vec<_>, _>>()?;
-        let queue = queue_of(self.view.state, queue)?;
-        let mut plans = Vec::new();
-        let mut notes = Vec::new();
-        let mut names = BTreeSet::new();
-
-        // The filter that each changed or new group has afterwards.
-        let mut filters = BTreeMap::new();
-        let mut created = 0;
-        for request in first.into_iter().chain(&others) {
-            if !names.insert(&request.group) {
-                return Err(ErrorCode::InvalidArgument.with(format!(
-                    "the request names the group `{}` twice; name it once",
-                    request.group
-                )));
-            }
-            let (group, creation) = self.group_for(queue, request, created)?;
-            let filter = self.changed_filter(queue, group, request)?;
-            created += u32::from(creation.is_some());
-            filters.extend(group.zip(filter.or(creation.as_ref().map(|_| ""))));
-            let mut plan = Plan { creation, ..self.plan_control(queue, group, filter, request)? };
-            notes.append(&mut plan.reply.notes);
-            plans.push(plan);
-        }
-        check_filters_together(queue, &filters)?;
-        Ok((plans, notes))
-    }
-
+    /// Returns the entry of a request, unless it changes nothing, and its reply.
     fn plan_control(
         &self,
-        queue: &Queue,
-        group: Option<GroupId>,
-        filter: Option<&str>,
         request: &wire::Control,
-    ) -> Result<Plan, wire::Error> {
+    ) -> Result<(Option<Audited>, wire::Controlled), wire::Error> {
+        let queue = queue_of(self.view.state, &request.queue)?;
+        let group = match request.group.as_str() {
+            "" => None,
+            name => {
+                check_name("group", name)?;
+                Some(queue.group(name).ok_or_else(|| group_not_found(&queue.name, name))?.id)
+            }
+        };
         let lane = request.lane.as_deref();
         let now = self.view.clock.now();
         if let Some(lane) = lane {
@@ -192,40 +130,14 @@ impl Planner<'_> {
         let controls = queue.controls(group).unwrap_or(&none);
         let before = Settings::of(controls, lane, now);
         let after = changed(queue, request, before, now)?;
-        let mut notes = self.notes(queue, request, before);
-        let mut bodies = Vec::new();
-        let mut record = self.record_of_control(request, before, after);
+        let mut change = None;
         if after != before {
-            bodies.push(Body::Controlled {
-                queue: queue.id,
-                group,
-                control: self.control_of(controls, request, before, after)?,
-            });
+            let control = self.control_of(controls, request, before, after)?;
+            let body = Body::Controlled { queue: queue.id, group, control };
+            change = Some((body, self.record_of_control(request, before, after)));
         }
-
-        if let (Some(expression), Some(id)) = (filter, group) {
-            bodies.push(Body::FilterSet {
-                queue: queue.id,
-                group: id,
-                expression: expression.to_owned(),
-            });
-            record.values.push(value(
-                "where",
-                secret::hidden(expression_of(queue.groups().get(&id))),
-                secret::hidden(expression),
-            ));
-            notes.extend(self.warnings_of_filter(queue, expression));
-            notes.extend(warnings::wider_filter(queue, &request.group, expression));
-        }
-        let sets_options =
-            after.options != before.options && after.options != GroupOptions::default();
-        if group.is_some() && (sets_options || filter.is_some_and(|filter| !filter.is_empty())) {
-            notes.extend(warnings::expiry(queue, &request.group));
-        }
-
-        let reply =
-            wire::Controlled { pause: self.view.pause_on_wire(&request.group, after.pause), notes };
-        Ok(Plan { creation: None, change: (!bodies.is_empty()).then_some((bodies, record)), reply })
+        let pause = self.view.pause_on_wire(&request.group, after.pause);
+        Ok((change, wire::Controlled { pause, notes: self.notes(queue, request, before) }))
     }
 
     /// The change of the controls that a request makes.
@@ -247,51 +159,8 @@ impl Planner<'_> {
                     pause: after.pause,
                 })
             }
-            None if after.pause != before.pause => Control::Pause(after.pause),
-            None => Control::Options(after.options),
+            None => Control::Pause(after.pause),
         })
-    }
-
-    /// Returns the group that a request names, and the entry that creates it if requested.
-    /// `earlier` is the number of groups that the batch creates before it.
-    fn group_for(
-        &self,
-        queue: &Queue,
-        request: &wire::Control,
-        earlier: u32,
-    ) -> Result<(Option<GroupId>, Option<Body>), wire::Error> {
-        let name = &request.group;
-        let of = &queue.name;
-        if name.is_empty() && request.create_at.is_none() {
-            return Ok((None, None));
-        }
-
-        check_name("group", name)?;
-        match (queue.group(name), &request.create_at) {
-            (Some(group), None) => Ok((Some(group.id), None)),
-            (Some(_), Some(_)) => Err(ErrorCode::GroupExists.with(format!(
-                "queue `{of}` has a group `{name}` already; `qwer-q group update` \
-                    changes its options"
-            ))),
-            (None, None) => Err(ErrorCode::GroupNotFound
-                .with(format!(
-                    "queue `{of}` has no group `{name}`; if it has had no consumer yet, run \
-                     `qwer-q group create {name} -q {of}` first"
-                ))
-                .detail("queue", of)),
-            (None, Some(start)) => {
-                let mut body = self.view.state.create_group(
-                    queue.id,
-                    name,
-                    start_of(queue, self.view.clock, Some(start)),
-                );
-                let Body::GroupCreated { group, .. } = &mut body else {
-                    unreachable!("it creates a group")
-                };
-                group.0 += earlier;
-                Ok((Some(*group), Some(body)))
-            }
-        }
     }
 
     fn record_of_control(
@@ -305,7 +174,7 @@ impl Planner<'_> {
                 .pause_on_wire("", own.pause)
                 .map_or_else(String::new, |pause| timestamp::until(pause.until_ms))
         };
-        let mut values = own_options::differences(before.options, after.options);
+        let mut values = own_differences(before.options, after.options);
         values.extend(
             (before.pause != after.pause).then(|| value("paused", until(before), until(after))),
         );
@@ -406,20 +275,12 @@ fn changed(
             ),
         },
         Some(Change::Resume(true)) => Ok(Settings { pause: Pause::default(), ..before }),
-        Some(Change::Update(_)) if request.group.is_empty() && request.lane.is_none() => {
+        Some(Change::Update(_)) if request.lane.is_none() => {
             refused("name a group or a lane; `qwer-q queue update` changes the options of a queue")
         }
         Some(Change::Update(changes)) => {
-            let scope = if request.lane.is_some() { Scope::Lane } else { Scope::Group };
-            let options = own_options::changed(
-                scope,
-                before.options,
-                changes,
-                queue.usual_rules().retry_backoff_ms(),
-            )?;
-            if options.lane_limits != OwnLimits::default() {
-                check_has_lanes(queue)?;
-            }
+            let backoff_ms = queue.usual_rules().retry_backoff_ms();
+            let options = own_options::changed(Scope::Lane, before.options, changes, backoff_ms)?;
             Ok(Settings { options, ..before })
         }
         Some(Change::Resume(false) | Change::Owner(_) | Change::Declare(_)) | None => {

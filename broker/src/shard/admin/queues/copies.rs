@@ -5,24 +5,24 @@
 //! `origin` and `is_copied` link the two queues, for the checks of a new contract and for `status`.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
-use qwerq_contracts::compatibility::{Verdict, allow_rollback, is_break};
 use qwerq_contracts::registry::ContractVersion;
 use qwerq_core::options::Groups;
 use qwerq_core::wire_options::{merged, options_on_wire};
 use qwerq_core::{Body, Format, Queue, QueueId, QueueOptions, SchemaRecord};
+use qwerq_definition::rule::Protected;
+use qwerq_definition::{Change, Version, entries};
 use qwerq_proto::{ErrorCode, wire};
 
+use crate::change::version::version_of;
 use crate::session::Requester;
 use crate::shard::Fault;
 use crate::shard::admin::Planner;
 use crate::shard::admin::committer::Committer;
-use crate::shard::admin::contracts::compatibility::{Checked, Progress, refusal};
-use crate::shard::admin::contracts::register::compare_first;
-use crate::shard::admin::contracts::value_rules::check_rules_are_valid;
-use crate::shard::command::{Check, Compare, CopyCommand, Protected};
-use crate::shard::connections::reply::{Handled, NoReply};
+use crate::shard::admin::contracts::register::check_contract;
+use crate::shard::admin::define::draft::ContractChange;
+use crate::shard::change::Review;
+use crate::shard::connections::reply::Handled;
 use crate::shard::lookup::{check_new_queue, queue_of, version_with};
 use crate::token::Right;
 
@@ -38,38 +38,51 @@ struct CopiedVersion {
 }
 
 /// How the contract of a copy changes.
-struct ContractChange {
+struct NewVersions {
     added: Vec<CopiedVersion>,
     /// The copy's number of the version that becomes active.
     active: u32,
     compiled: Arc<ContractVersion>,
 }
 
+impl NewVersions {
+    /// Returns the version that becomes active in an existing copy.
+    fn version_for(&self, copy: &Queue) -> Version {
+        let stored = copy.schemas().version(self.active);
+        let added =
+            self.added.iter().map(|added| &added.record).find(|it| it.version == self.active);
+        let record = added.or(stored.map(Arc::as_ref)).expect("the version is added or stored");
+        version_of(&self.compiled.contract, record.clone(), stored)
+    }
+}
+
 impl Committer<'_> {
-    pub(in crate::shard) fn queue_copy(&mut self, mut command: CopyCommand) -> Handled<wire::Done> {
+    pub(in crate::shard) fn queue_copy(
+        &mut self,
+        requester: Requester,
+        request: &wire::QueueCopy,
+        review: &mut Review,
+    ) -> Handled<wire::Done> {
         // The batch may create one of the two queues.
         self.commit()?;
-        let wanted = command.check.wanted.take();
-        let CopyCommand { requester, copy: wire::QueueCopy { name, origin }, check, .. } = &command;
+        let wire::QueueCopy { name, origin } = request;
         let active = self.deps().registry.get(origin).and_then(|it| it.active().cloned());
-        if active.as_ref().map(Arc::as_ptr) != command.version.as_ref().map(Arc::as_ptr) {
-            command.is_outdated.store(true, Ordering::Release);
-            return Err(NoReply::Deferred);
-        }
-
         check_new_queue(name)?;
         let planner = self.planner();
         let origin = queue_of(self.state(), origin)?;
         let copy = self.state().queue_named(name);
-        planner.demand_for_copy(*requester, name, origin)?;
+        planner.demand_for_copy(requester, name, origin)?;
         let mut options = planner.options_of_copy(name, copy, origin)?;
-        if let (Some(copy), Some(active)) = (copy, &active)
-            && let Some(compare) = planner.check_copy(copy, origin, active, check)?
-        {
-            return compare_first(wanted, compare);
-        }
-        let change = active.and_then(|it| planner.contract_change(*requester, copy, origin, it));
+        let change = active.and_then(|it| planner.contract_change(requester, copy, origin, it));
 
+        let mut judged = None;
+        if let Some((copy, change)) = copy.zip(change.as_ref()) {
+            let edit = wire::QueueEdit { queue: name.clone(), ..Default::default() };
+            let draft = planner.draft(&edit, ContractChange::Activate(change.version_for(copy)))?;
+            let case = self.judge_one(draft, Some(Protected::RuleOfCopy), review)?;
+            check_contract(&case, false)?;
+            judged = Some(case.change);
+        }
         let marked_origin = planner.link(name, &mut options, origin);
         let (id, body) = match copy {
             Some(copy) if copy.options == options => (copy.id, None),
@@ -84,7 +97,7 @@ impl Committer<'_> {
             self.push_change(body);
         }
         match change {
-            Some(change) => self.commit_contract(id, name, change)?,
+            Some(change) => self.commit_contract(id, name, change, judged)?,
             None => self.commit()?,
         }
         self.planner().follow_policy(name);
@@ -96,7 +109,8 @@ impl Committer<'_> {
         &mut self,
         id: QueueId,
         name: &str,
-        ContractChange { added, active, compiled }: ContractChange,
+        NewVersions { added, active, .. }: NewVersions,
+        judged: Option<Change>,
     ) -> Result<(), Fault> {
         for CopiedVersion { record, .. } in &added {
             let paths: usize = record.sources.iter().map(|(path, _)| path.len()).sum();
@@ -109,8 +123,12 @@ impl Committer<'_> {
         for retired in added.iter().filter(|added| added.is_retired) {
             self.push(Body::SchemaRetired { queue: id, version: retired.record.version });
         }
-        if self.state().queue(id).is_some() {
-            self.push_schedule_bodies(id, &compiled.contract)?;
+        if let Some(change) = judged {
+            let bodies = entries(std::slice::from_ref(&change), self.state()).concat();
+            for body in bodies.into_iter().filter(|body| matches!(body, Body::Schedule { .. })) {
+                self.push(body);
+            }
+            self.follow_bodies(id, &change);
         }
         self.commit()?;
 
@@ -167,7 +185,7 @@ impl Planner<'_> {
                     ..config.queue_defaults.clone()
                 };
                 let options = merged(&base, &given, true)?;
-                self.check_dead_letter_queue(name, &options.dead_letter_queue)?;
+                self.check_new_link(name, &options)?;
                 // Groups are not copied, so consumers must be able to create theirs.
                 Ok(QueueOptions { groups: Groups::Auto, ..options })
             }
@@ -191,50 +209,6 @@ impl Planner<'_> {
         (!origin.options.is_copied).then_some(Body::QueueUpdated { queue: origin.id, options })
     }
 
-    /// Checks that an existing copy may get the origin's `active` version. Returns the comparison
-    /// that the connection must run first, if there is one.
-    fn check_copy(
-        &self,
-        copy: &Queue,
-        origin: &Queue,
-        active: &ContractVersion,
-        check: &Check,
-    ) -> Result<Option<Compare>, wire::Error> {
-        let contract = &active.contract;
-        let fingerprint = contract.fingerprint();
-        let rules = copy.options.rules;
-        let known = version_with(&self.view.deps.registry, copy, fingerprint);
-        if known.is_some() && known == copy.schemas().active() {
-            return Ok(None);
-        }
-        check_rules_are_valid(&copy.name, false, contract, rules)?;
-        self.check_dependents(copy, contract, rules, &check.filters, false)?;
-        if known.is_some() {
-            return Ok(None);
-        }
-
-        let protected = Protected::Rule;
-        let previous = previous_version(copy);
-        let checked = match self.check(copy, None, contract, protected, rules, check) {
-            Progress::Done(checked) => checked,
-            Progress::Compare(mut bases, readers) => {
-                let missing = previous.filter(|it| bases.iter().all(|base| base.version != *it));
-                bases.extend(missing.map(|version| self.candidate(copy, version)));
-                let candidate = Some(self.candidate(origin, active.version));
-                return Ok(Some(Compare { candidate, bases, readers }));
-            }
-        };
-        if let Some((previous, verdict)) = previous.zip(check.verdict.as_ref())
-            && follows_rollback(copy, previous, verdict, &checked)
-        {
-            return Ok(None);
-        }
-
-        let now = self.view.clock.now();
-        let clients = self.clients_hit(copy, fingerprint, &checked, protected, now);
-        refusal(copy, &checked, clients).map_or(Ok(None), Err)
-    }
-
     /// Returns what gives the copy the origin's `active` version, or `None` if it has it already. A
     /// copy without a contract gets all versions, so that it recognizes the programs of each.
     fn contract_change(
@@ -243,13 +217,12 @@ impl Planner<'_> {
         copy: Option<&Queue>,
         origin: &Queue,
         active: Arc<ContractVersion>,
-    ) -> Option<ContractChange> {
+    ) -> Option<NewVersions> {
         let registry = &self.view.deps.registry;
         if let Some(copy) = copy
             && let Some(known) = version_with(registry, copy, active.contract.fingerprint())
         {
-            let change =
-                ContractChange { added: Vec::new(), active: known.version, compiled: active };
+            let change = NewVersions { added: Vec::new(), active: known.version, compiled: active };
             return (copy.schemas().active() != Some(known)).then_some(change);
         }
 
@@ -259,7 +232,7 @@ impl Planner<'_> {
         let wanted = contract.versions().iter().filter(|it| !is_typed || Arc::ptr_eq(it, &active));
 
         let mut change =
-            ContractChange { added: Vec::new(), active: first, compiled: Arc::clone(&active) };
+            NewVersions { added: Vec::new(), active: first, compiled: Arc::clone(&active) };
         for (version, compiled) in (first..).zip(wanted) {
             let stored = origin.schemas().version(compiled.version)?;
             let record = SchemaRecord {
@@ -276,21 +249,4 @@ impl Planner<'_> {
         }
         Some(change)
     }
-}
-
-/// Returns the version before the active one, without the retired ones.
-fn previous_version(queue: &Queue) -> Option<u32> {
-    let schemas = queue.schemas();
-    let active = schemas.active()?.version;
-    let mut versions = schemas.versions().iter().rev().map(|record| record.version);
-    versions.find(|version| *version < active && !schemas.is_retired(*version))
-}
-
-/// Whether the new version is a compatible successor of the copy's `previous` one, and only lacks
-/// what its active one has added. The copy has then missed a rollback, or the version that it led to.
-fn follows_rollback(copy: &Queue, previous: u32, verdict: &Verdict, checked: &Checked) -> bool {
-    let mut to_active = checked.findings.clone();
-    allow_rollback(&mut to_active);
-    let to_previous = verdict.findings(&[previous], copy.options.compatibility);
-    verdict.has_base(previous) && !to_active.iter().chain(&to_previous).any(is_break)
 }

@@ -1,16 +1,17 @@
 //! Creates and updates queues with labels, on behalf of front ends.
 //!
-//! Labels are opaque to the broker. `manage.rs` validates the options.
+//! Labels are opaque to the broker. A front end does not ask for the harms of its changes.
 
-use qwerq_core::options::Labels;
 use qwerq_core::wire_options::merged;
 use qwerq_core::{Body, Queue, QueueOptions};
-use qwerq_proto::{ErrorCode, excerpt, wire};
+use qwerq_proto::{ErrorCode, wire};
 
-use crate::limits::{LABEL_BYTES_MAX, LABELS_MAX};
+use crate::change::edit::check_labels;
 use crate::session::local::QueueChange;
-use crate::shard::admin::Planner;
 use crate::shard::admin::committer::Committer;
+use crate::shard::admin::define::check_mistakes;
+use crate::shard::admin::define::draft::ContractChange;
+use crate::shard::change::Review;
 use crate::shard::connections::reply::Handled;
 use crate::shard::lookup::{check_new_queue, queue_of};
 
@@ -28,12 +29,13 @@ impl Committer<'_> {
         }
 
         let options = merged(&self.deps().config.sqs_queue_defaults, &change.options, true)?;
-        self.planner().check_dead_letter_queue(&change.name, &options.dead_letter_queue)?;
+        self.planner().check_new_link(&change.name, &options)?;
         // Create the receipt key now, which saves the first fetch with receipts a commit.
-        let options = self.planner().with_labels(
-            QueueOptions { receipt_key: Some(rand::random()), ..options },
-            &change.labels,
-        )?;
+        let labels =
+            change.labels.iter().filter_map(|(name, value)| Some((name.clone(), value.clone()?)));
+        let options =
+            QueueOptions { receipt_key: Some(rand::random()), labels: labels.collect(), ..options };
+        check_labels(&options.labels)?;
         self.commit_alone(self.state().create_queue(&change.name, options))?;
         self.planner().follow_policy(&change.name);
         Ok(wire::Done::default())
@@ -45,76 +47,28 @@ impl Committer<'_> {
     ) -> Handled<wire::Done> {
         // Commit first, so that a longer time to live also applies to earlier publishes.
         self.commit()?;
-        let queue = queue_of(self.state(), &change.name)?;
-        let options = self
-            .planner()
-            .with_labels(self.planner().plan_update(queue, &change.options)?, &change.labels)?;
-        let updated = Body::QueueUpdated { queue: queue.id, options };
-        if let Some(body) = Planner::plan_ttl_extension(queue, change) {
+        let mut edit = self.planner().options_edit(&change.name, Some(&change.options), false)?;
+        for (name, value) in change.labels.iter().cloned() {
+            match value {
+                Some(value) => edit.labels.push(wire::Header { name, value }),
+                None => edit.removed_labels.push(name),
+            }
+        }
+        let draft = self.planner().draft(&edit, ContractChange::Keep)?;
+        let case = self.judge_one(draft, None, &mut Review::default())?;
+        check_mistakes(&case, false)?;
+        if let Some(body) = ttl_extension(queue_of(self.state(), &change.name)?, change) {
             self.push(body);
         }
-        self.commit_change(updated)?;
-        self.planner().follow_policy(&change.name);
+        self.commit_changes(&[case.change], &[])?;
         Ok(wire::Done::default())
     }
 }
 
-impl Planner<'_> {
-    /// Returns the entry that applies a front end's time to live to the stored messages too, unless
-    /// it is shorter than before.
-    fn plan_ttl_extension(queue: &Queue, change: &QueueChange) -> Option<Body> {
-        let ttl_ms = change.options.message_ttl_ms?;
-        let extends = ttl_ms >= queue.options.message_ttl_ms.max(1) && queue.stored_messages() > 0;
-        extends.then_some(Body::TtlExtended { queue: queue.id, ttl_ms })
-    }
-
-    /// `options` with each of these labels set or removed.
-    pub(in crate::shard::admin) fn with_labels(
-        &self,
-        mut options: QueueOptions,
-        labels: &[(String, Option<String>)],
-    ) -> Result<QueueOptions, wire::Error> {
-        for (name, value) in labels {
-            match value {
-                Some(value) => options.labels.insert(name.clone(), value.clone()),
-                None => options.labels.remove(name),
-            };
-        }
-        check_labels(&options.labels)?;
-        Ok(options)
-    }
-}
-
-/// Returns the labels that a QUEUE_UPDATE sets and removes. A front end includes them in its
-/// replies, so they must be text that XML can carry.
-pub(in crate::shard::admin) fn changed_labels(
-    update: &wire::QueueUpdate,
-) -> Result<Vec<(String, Option<String>)>, wire::Error> {
-    let is_odd = |character| matches!(character, '\0'..='\x08' | '\x0b' | '\x0c' | '\x0e'..='\x1f' | '\u{fffe}' | '\u{ffff}');
-    if let Some(label) = update
-        .labels
-        .iter()
-        .find(|label| label.name.contains(is_odd) || label.value.contains(is_odd))
-    {
-        let text =
-            format!("the label `{}` has a control character; remove it", excerpt(&label.name));
-        return Err(ErrorCode::InvalidArgument.with(text).detail("field", "labels"));
-    }
-    let removed = update.removed_labels.iter().map(|name| (name.clone(), None));
-    Ok(removed
-        .chain(update.labels.iter().map(|label| (label.name.clone(), Some(label.value.clone()))))
-        .collect())
-}
-
-fn check_labels(labels: &Labels) -> Result<(), wire::Error> {
-    let count = labels.len();
-    let bytes = labels.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>();
-    if count <= LABELS_MAX && bytes <= LABEL_BYTES_MAX {
-        return Ok(());
-    }
-    let text = format!(
-        "the queue would have {count} labels of {bytes} bytes, and may have {LABELS_MAX} of \
-         {LABEL_BYTES_MAX} bytes; remove some"
-    );
-    Err(ErrorCode::InvalidArgument.with(text).detail("field", "labels"))
+/// Returns the entry that applies a front end's time to live to the stored messages too, unless
+/// it is shorter than before.
+fn ttl_extension(queue: &Queue, change: &QueueChange) -> Option<Body> {
+    let ttl_ms = change.options.message_ttl_ms?;
+    let extends = ttl_ms >= queue.options.message_ttl_ms.max(1) && queue.stored_messages() > 0;
+    extends.then_some(Body::TtlExtended { queue: queue.id, ttl_ms })
 }

@@ -1,28 +1,20 @@
 //! Creates, updates and deletes queues.
 
-use qwerq_core::options::{OnFull, UniqueUntil};
-use qwerq_core::wire_options::{has_lane_options, merged};
-use qwerq_core::{Body, Format, Queue, QueueId, QueueOptions};
+use qwerq_core::options::Mode;
+use qwerq_core::{Body, Queue};
 use qwerq_proto::{ErrorCode, wire};
 
-use super::backoff::with_both_ends;
-use super::labels::changed_labels;
+use crate::change::edit::{self, check_label_text};
 use crate::session::{Operation, Requester};
-use crate::shard::Fault;
 use crate::shard::admin::Planner;
 use crate::shard::admin::committer::Committer;
+use crate::shard::admin::define::draft::ContractChange;
+use crate::shard::change::Review;
 use crate::shard::command::Command;
 use crate::shard::connections::reply::{Handled, deferred};
 use crate::shard::lookup::{check_new_queue, queue_of};
 
 impl Committer<'_> {
-    /// Creates a queue with the broker's defaults.
-    pub(in crate::shard) fn create_queue(&mut self, name: &str) -> Result<QueueId, Fault> {
-        let body = self.state().create_queue(name, self.deps().config.queue_defaults.clone());
-        self.commit_alone(body)?;
-        Ok(self.state().queue_named(name).expect("just created").id)
-    }
-
     pub(in crate::shard) fn queue_create(
         &mut self,
         requester: Requester,
@@ -40,18 +32,20 @@ impl Committer<'_> {
     pub(in crate::shard) fn queue_update(
         &mut self,
         update: &wire::QueueUpdate,
+        review: &mut Review,
     ) -> Handled<wire::QueueInfo> {
-        if update.changes_mode {
-            // The batch may hold the queue's first message.
-            self.commit()?;
-        }
-        let queue = queue_of(self.state(), &update.name)?;
-        let given = update.options.clone().unwrap_or_default();
-        let options = self.planner().plan_options(queue, &given, update.changes_mode)?;
-        let options = self.planner().with_labels(options, &changed_labels(update)?)?;
-
-        self.commit_alone(Body::QueueUpdated { queue: queue.id, options })?;
-        self.planner().follow_policy(&update.name);
+        // The batch may hold the queue's first message.
+        self.commit()?;
+        let mut edit = self.planner().options_edit(
+            &update.name,
+            update.options.as_ref(),
+            update.changes_mode,
+        )?;
+        check_label_text(&update.labels)?;
+        edit.labels.clone_from(&update.labels);
+        edit.removed_labels.clone_from(&update.removed_labels);
+        let draft = self.planner().draft(&edit, ContractChange::Keep)?;
+        self.change(draft, update.refuses_harm, review)?;
         self.view().queue_info(&update.name)
     }
 
@@ -87,12 +81,13 @@ impl Planner<'_> {
         let given = create.options.clone().unwrap_or_default();
         match self.view.state.queue_named(&create.name) {
             None => {
-                let options = changed(&self.view.deps.config.queue_defaults, &given, true)?;
-                self.check_format(&given)?;
-                self.check_dead_letter_queue(&create.name, &options.dead_letter_queue)?;
+                let options = edit::options(&self.view.deps.config.queue_defaults, &given, true)?;
+                self.check_new_link(&create.name, &options)?;
                 Ok(Some(self.view.state.create_queue(&create.name, options)))
             }
-            Some(queue) if changed(&queue.options, &given, false)? == queue.options => Ok(None),
+            Some(queue) if edit::options(&queue.options, &given, false)? == queue.options => {
+                Ok(None)
+            }
             Some(_) => Err(ErrorCode::QueueExists
                 .with(format!(
                     "queue `{0}` exists with other options; see `qwer-q queue info {0}`, and \
@@ -103,79 +98,24 @@ impl Planner<'_> {
         }
     }
 
-    /// The options that a queue has after an update that keeps its mode.
-    pub(in crate::shard::admin) fn plan_update(
+    /// Returns the edit that sets options of an existing queue.
+    pub(in crate::shard::admin) fn options_edit(
         &self,
-        queue: &Queue,
-        given: &wire::QueueOptions,
-    ) -> Result<QueueOptions, wire::Error> {
-        self.plan_options(queue, given, false)
-    }
-
-    fn plan_options(
-        &self,
-        queue: &Queue,
-        given: &wire::QueueOptions,
+        name: &str,
+        given: Option<&wire::QueueOptions>,
         may_change_mode: bool,
-    ) -> Result<QueueOptions, wire::Error> {
-        let options = changed(&queue.options, given, false)?;
-        if options.mode != queue.options.mode {
-            if !may_change_mode {
-                let text =
-                    "a queue cannot become a stream, nor a stream a queue; create another one";
-                return Err(ErrorCode::WrongMode.with(text));
-            }
-            self.check_mode_can_change(queue)?;
+    ) -> Result<wire::QueueEdit, wire::Error> {
+        let mode = queue_of(self.view.state, name)?.options.mode;
+        let new_mode = given.and_then(|given| given.mode().parse::<Mode>().ok());
+        if new_mode.is_some_and(|new| new != mode) && !may_change_mode {
+            let text = "a queue cannot become a stream, nor a stream a queue; create another one";
+            return Err(ErrorCode::WrongMode.with(text));
         }
-
-        if queue.is_dlq()
-            && (given.on_failure.is_some()
-                || given.message_ttl_ms.is_some()
-                || given.delay_ms.is_some())
-        {
-            return Err(ErrorCode::InvalidArgument.with(
-                "a dead letter queue retries forever and keeps its letters: on_failure, \
-                    message_ttl and delay do not apply to it",
-            ));
-        }
-
-        if let Some(source) = queue.source_name().filter(|_| has_lane_options(&options)) {
-            let text = format!(
-                "a dead letter queue ignores lanes; set the lane options on `{source}`, where \
-                 they apply to a redrive"
-            );
-            return Err(ErrorCode::InvalidArgument.with(text));
-        }
-
-        if let Some(source) = queue.source_name().filter(|_| options.keep_finished_ms != 0) {
-            let text = format!(
-                "a dead letter queue keeps no records; set keep_finished on `{source}`, which \
-                 then records its dead letters"
-            );
-            return Err(ErrorCode::InvalidArgument.with(text));
-        }
-
-        self.check_format(given)?;
-        self.check_field_options(queue, &options)?;
-        self.check_rules(queue, options.rules)?;
-        self.check_dead_letter_queue(&queue.name, &options.dead_letter_queue)?;
-        Ok(options)
-    }
-
-    /// Refuses the values that a cluster cannot store before its gate.
-    fn check_format(&self, given: &wire::QueueOptions) -> Result<(), wire::Error> {
-        let format = self.view.state.format();
-        let (field, what) = if format < Format::UNIQUE_KEYS
-            && given.unique_until() == UniqueUntil::Finished.word()
-        {
-            ("unique_until", "keep unique keys until their messages have finished")
-        } else if format < Format::DROP_SETTLED && given.on_full() == OnFull::DropSettled.word() {
-            ("on_full", "store on_full = drop-settled")
-        } else {
-            return Ok(());
-        };
-        let text = format!("the cluster cannot {what} yet; upgrade all its nodes");
-        Err(ErrorCode::Unsupported.with(text).detail("field", field))
+        Ok(wire::QueueEdit {
+            queue: name.to_owned(),
+            options: given.cloned(),
+            ..Default::default()
+        })
     }
 
     /// Shares a queue's validation settings with the connections.
@@ -192,14 +132,4 @@ impl Planner<'_> {
             self.view.sessions.get(requester.session).map(|session| session.caller.to_string());
         tracing::info!(queue, by, "{what}");
     }
-}
-
-/// Returns `base` with the options of a request, which may set only one end of the backoff.
-fn changed(
-    base: &QueueOptions,
-    given: &wire::QueueOptions,
-    is_new: bool,
-) -> Result<QueueOptions, wire::Error> {
-    let stored_ms = (base.retry_backoff_first_ms, base.retry_backoff_max_ms);
-    merged(base, &with_both_ends(given, stored_ms), is_new)
 }

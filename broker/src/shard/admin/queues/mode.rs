@@ -13,7 +13,10 @@ use crate::shard::admin::Planner;
 impl Planner<'_> {
     /// Refuses to change the mode of a queue that has held a message, or whose other settings need
     /// its current mode.
-    pub(super) fn check_mode_can_change(&self, queue: &Queue) -> Result<(), wire::Error> {
+    pub(in crate::shard::admin) fn check_mode_can_change(
+        &self,
+        queue: &Queue,
+    ) -> Result<(), wire::Error> {
         let state = self.view.state;
         let reason = if queue.has_held_messages() {
             "it has held messages; create another one".to_owned()

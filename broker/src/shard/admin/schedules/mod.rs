@@ -1,5 +1,4 @@
 //! Creates, changes and deletes schedules.
 
-mod audit;
 pub(super) mod contract;
 pub(super) mod manage;

@@ -8,7 +8,7 @@ use crate::shard::audit::value;
 
 /// Returns the differences between two definitions for the audit trail. Payload and headers may
 /// contain secrets, so only their sizes are recorded.
-pub(in crate::shard::admin) fn audited(
+pub(in crate::shard) fn audited(
     before: Option<&Definition>,
     after: Option<&Definition>,
 ) -> Vec<wire::AuditValue> {

@@ -1,21 +1,18 @@
-//! Parses and compares the option overrides of a group or lane. A lane supports only
+//! Parses the option overrides of a group or lane. A lane supports only
 //! [`GroupOptions::limits`].
 //!
 //! The table in `qwerq_proto::queue_option` defines the options of each scope.
 
 use qwerq_core::controls::{GroupOptions, OwnLimits};
-use qwerq_core::wire_options::{check_backoff, read_rate};
-use qwerq_proto::controls::INHERIT;
+use qwerq_core::wire_options::{check_backoff, own_options_on_wire, read_rate};
 use qwerq_proto::queue_option::{Scope, given};
 use qwerq_proto::{ErrorCode, excerpt, wire};
 
 use super::backoff::with_both_ends;
-use crate::shard::audit::value;
-use crate::shard::inspect::controls::own_options_on_wire;
 
 /// Applies `changes` to `before`. If they set only one bound of the retry backoff, the other is
 /// taken from `queue_backoff_ms`.
-pub(in crate::shard::admin) fn changed(
+pub(crate) fn changed(
     scope: Scope,
     before: GroupOptions,
     changes: &wire::OptionChanges,
@@ -76,20 +73,4 @@ fn unknown(scope: Scope, name: &str) -> wire::Error {
         excerpt(name),
         known.join(", ")
     ))
-}
-
-/// The options that differ, for the audit trail.
-pub(in crate::shard::admin) fn differences(
-    before: GroupOptions,
-    after: GroupOptions,
-) -> Vec<wire::AuditValue> {
-    let sides = [before, after].map(|options| given(&own_options_on_wire(options)));
-    let differences = Scope::Group.options().filter_map(|option| {
-        let [before, after] = sides.each_ref().map(|own| {
-            let found = own.iter().find(|(other, _)| other.name == option.name);
-            found.map_or_else(|| INHERIT.to_owned(), |(_, value)| option.kind.written(value))
-        });
-        (before != after).then(|| value(option.name, before, after))
-    });
-    differences.collect()
 }

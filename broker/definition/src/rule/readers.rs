@@ -3,16 +3,12 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
-use qwerq_contracts::Fingerprint;
 use qwerq_contracts::compatibility::{Reader, Verdict, is_advisory, is_break};
-use qwerq_core::{Millis, Queue};
+use qwerq_proto::wire::SchemaClient;
 use qwerq_proto::{ONEOF_MEMBER_RULE, wire};
 
-use super::compatibility::Checked;
-use crate::shard::Protected;
-use crate::shard::admin::Planner;
-use crate::shard::clients::seen::{ClientName, Role, SeenClient};
-use crate::shard::lookup::{copies_of, version_with};
+use super::{Protected, is_service};
+use crate::{Change, Usage};
 
 /// Maximum number of items that one message lists by name.
 const NAMED_MAX: usize = 20;
@@ -25,113 +21,61 @@ const NAMED_IN_ALL_MAX: usize = 2_000;
 /// against the active one.
 const VERSIONS_MAX: usize = 20;
 
+/// The name and the version of a client.
+type Build<'a> = (&'a str, &'a str);
+
 /// The clients of a queue that read its messages or replies.
-pub(in crate::shard) struct ReadingClients(Vec<(SeenClient, Reader)>);
+pub(super) struct ReadingClients(Vec<(SchemaClient, Reader)>);
 
 impl ReadingClients {
-    /// Selects the readers among a queue's `clients`. `fingerprint` is the candidate's, and `known`
-    /// is its version if it is registered already.
-    pub(super) fn of(
-        queue: &Queue,
-        mut clients: Vec<SeenClient>,
-        known: Option<u32>,
-        fingerprint: &Fingerprint,
-    ) -> ReadingClients {
-        let Some(active) = queue.schemas().active() else { return ReadingClients(Vec::new()) };
-        // A client may be deployed before the contract that it was generated from.
-        clients.retain(|seen| seen.what.contract.as_ref() != Some(fingerprint));
-
+    /// Selects the readers that the new contract of `change` meets.
+    pub(super) fn of(change: &Change, usage: &Usage, protected: Protected) -> ReadingClients {
+        let mut clients = usage.own.clients.clone();
+        if protected == Protected::KnownClients {
+            for client in usage.copies.iter().flat_map(|copy| &copy.clients) {
+                let known = usage.own.versions.by_fingerprint(&client.contract);
+                clients.push(SchemaClient {
+                    version: known.map_or(0, |it| it.version),
+                    ..client.clone()
+                });
+            }
+        }
+        clients.retain(|client| !has_candidate(change, client));
         let mut versions: Vec<u32> =
-            clients.iter().map(|seen| seen.version).filter(|version| *version != 0).collect();
+            clients.iter().map(|client| client.version).filter(|version| *version != 0).collect();
         versions.sort_unstable_by(|a, b| b.cmp(a));
         versions.dedup();
         versions.truncate(VERSIONS_MAX);
-        let has_reply = active.reply_type.is_some();
+
+        // A publisher may wait for the result of its message.
+        let has_result =
+            change.before.compiled().is_some_and(|active| active.result_type().is_some());
         let mut readers = Vec::new();
-        for seen in clients {
-            // A publisher may wait for the result of its message.
-            let reads_results = active.result_type.is_some() && seen.what.role == Role::Publish;
-            let reads = seen.what.role.reads(has_reply) || reads_results;
-            let version =
-                if versions.contains(&seen.version) { seen.version } else { active.version };
+        for client in clients {
+            let is_reader = reads(change, &client) || has_result && client.role == "publish";
+            let version = if versions.contains(&client.version) {
+                client.version
+            } else {
+                change.before.version()
+            };
             // The candidate cannot break a client that was generated from it.
-            if !reads || !seen.is_service() || Some(version) == known {
+            if !is_reader || !is_service(&client) || version == change.after.version() {
                 continue;
             }
-
             let reader = Reader {
                 version,
-                replies: matches!(seen.what.role, Role::Call | Role::Publish),
-                fields: seen.what.reads.as_ref().map(|fields| fields.to_vec()),
-                filter: filter_for(queue, &seen.what.role).unwrap_or_default().to_owned(),
-                may_use_json: seen.what.contract.is_none(),
+                replies: matches!(client.role.as_str(), "call" | "publish"),
+                fields: client.reads.as_ref().map(|reads| reads.fields.clone()),
+                filter: change.after.filter_of(&client.group).to_owned(),
+                may_use_json: client.contract.is_empty(),
             };
-            readers.push((seen, reader));
+            readers.push((client, reader));
         }
         ReadingClients(readers)
     }
-}
 
-impl Planner<'_> {
-    /// Returns the clients of a queue and of its copies, all with the queue's version numbers.
-    pub(super) fn clients_with_copies(&self, queue: &Queue, now: Millis) -> Vec<SeenClient> {
-        let mut clients = self.view.clients_of(queue, now);
-        for copy in copies_of(self.view.state, queue) {
-            for seen in self.view.clients_of(copy, now) {
-                let declared = seen.what.contract.as_ref();
-                let record =
-                    declared.and_then(|it| version_with(&self.view.deps.registry, queue, it));
-                clients.push(SeenClient { version: record.map_or(0, |it| it.version), ..seen });
-            }
-        }
-        clients
-    }
-
-    /// Like [`Self::clients_with_copies`], without the stopped clients that will not return.
-    pub(super) fn current_clients(&self, queue: &Queue, now: Millis) -> Vec<SeenClient> {
-        let mut clients = self.clients_with_copies(queue, now);
-        remove_replaced_builds(&mut clients);
-        clients.retain(SeenClient::is_service);
-        clients
-    }
-
-    /// Lists the clients that the breaking changes affect: readers and writers of an old version.
-    /// Omits consumers whose declared fields are not broken, and omits writers if only known
-    /// clients are protected.
-    pub(in crate::shard::admin) fn clients_hit(
-        &self,
-        queue: &Queue,
-        fingerprint: &Fingerprint,
-        checked: &Checked,
-        protected: Protected,
-        now: Millis,
-    ) -> Option<String> {
-        let readers = checked.findings.iter().any(|finding| finding.breaks_old_readers);
-        let writers = protected != Protected::KnownClients
-            && checked.findings.iter().any(|finding| finding.breaks_new_readers);
-        let has_reply = queue.schemas().active().is_some_and(|active| active.reply_type.is_some());
-        let mut hit = Vec::new();
-        for seen in self.view.clients_of(queue, now) {
-            let is_spared = seen.what.reads.is_some() && !checked.broken.contains(&seen.client);
-            let reads =
-                readers && seen.what.role.reads(has_reply) && seen.is_service() && !is_spared;
-            let writes = writers && seen.what.role.writes(has_reply);
-            if (reads || writes) && seen.what.contract.as_ref() != Some(fingerprint) {
-                hit.push(seen);
-            }
-        }
-        let mut named: Vec<String> =
-            hit.iter().take(NAMED_MAX).map(|seen| seen.in_words(now)).collect();
-        if hit.len() > NAMED_MAX {
-            named.push(format!("{} more", hit.len() - NAMED_MAX));
-        }
-        (!named.is_empty()).then(|| named.join(", "))
-    }
-}
-
-impl ReadingClients {
     /// Returns the distinct readers that a verdict must cover.
-    pub(in crate::shard) fn wanted(&self) -> Vec<Reader> {
+    pub(super) fn wanted(&self) -> Vec<Reader> {
         let mut wanted: Vec<Reader> = self.0.iter().map(|(_, reader)| reader.clone()).collect();
         wanted.sort_unstable();
         wanted.dedup();
@@ -139,8 +83,8 @@ impl ReadingClients {
     }
 
     /// Returns the distinct client names, sorted.
-    pub(in crate::shard) fn names(&self) -> Vec<String> {
-        let mut names: Vec<String> = self.0.iter().map(|(seen, _)| name_of(seen)).collect();
+    pub(super) fn names(&self) -> Vec<String> {
+        let mut names: Vec<String> = self.0.iter().map(|(client, _)| name_of(client)).collect();
         names.sort_unstable();
         names.dedup();
         names
@@ -148,13 +92,13 @@ impl ReadingClients {
 
     /// Adds to each finding the clients that it breaks and those that it does not. Adds the
     /// findings that only a client's version shows. Returns all clients that break.
-    pub(in crate::shard) fn check(
+    pub(super) fn check(
         &self,
         verdict: &Verdict,
         breaks_of: impl Fn(&Reader) -> Vec<wire::SchemaFinding>,
         findings: &mut Vec<wire::SchemaFinding>,
-        now: Millis,
-    ) -> BTreeSet<ClientName> {
+        now_ms: u64,
+    ) -> BTreeSet<Build<'_>> {
         let is_refused = findings.iter().any(is_break);
         let mut places = HashMap::new();
         for (place, finding) in findings.iter().enumerate() {
@@ -203,7 +147,7 @@ impl ReadingClients {
             }
             let sides =
                 sides.entry(hit.as_slice()).or_insert_with(|| self.sides(&clients, hit, named_max));
-            let client = |at: &usize, breaks| on_wire(&self.0[*at].0, finding, breaks, now);
+            let client = |at: &usize, breaks| on_wire(&self.0[*at].0, finding, breaks, now_ms);
             let broken = sides.broken.iter().map(|at| client(at, true));
             let named = broken.chain(sides.spared.iter().map(|at| client(at, false))).collect();
             finding.further_clients = sides.further;
@@ -212,7 +156,7 @@ impl ReadingClients {
 
         findings.sort_by_key(|finding| !is_break(finding));
         let broken = self.0.iter().zip(&clients).filter(|(_, kind)| broken_kinds.contains(*kind));
-        broken.map(|((seen, _), _)| seen.client.clone()).collect()
+        broken.map(|((client, _), _)| build_of(client)).collect()
     }
 
     /// Splits the clients into those whose kind is in `hit` and the others. `clients` has the kind
@@ -220,7 +164,7 @@ impl ReadingClients {
     fn sides(&self, clients: &[usize], hit: &[usize], named_max: usize) -> ListedClients {
         let mut broken: Vec<usize> =
             (0..clients.len()).filter(|at| hit.binary_search(&clients[*at]).is_ok()).collect();
-        let name = |at: &usize| &*self.0[*at].0.client.name;
+        let name = |at: &usize| self.0[*at].0.client.as_str();
         let names: HashSet<&str> = broken.iter().map(name).collect();
         let spared =
             (0..clients.len()).filter(|at| !names.contains(name(at))).take(named_max).collect();
@@ -243,32 +187,92 @@ struct ListedClients {
     spared: Vec<usize>,
 }
 
-/// Removes each disconnected client whose service is connected in the same role and group.
-/// Otherwise the earlier build of an updated service would block changes for 30 days.
-fn remove_replaced_builds(clients: &mut Vec<SeenClient>) {
-    let service = |seen: &SeenClient| (seen.client.name.to_string(), seen.what.role.clone());
-    let running: BTreeSet<_> = clients.iter().filter(|seen| seen.connected).map(service).collect();
-    clients.retain(|seen| seen.connected || !running.contains(&service(seen)));
+/// Describes the clients that the breaks among `findings` affect: readers and writers of an old
+/// version. It omits the consumers whose declared fields are not `broken`, and omits writers if only
+/// known clients are protected.
+pub(super) fn clients_hit(
+    change: &Change,
+    usage: &Usage,
+    protected: Protected,
+    findings: &[wire::SchemaFinding],
+    broken: &BTreeSet<Build<'_>>,
+) -> Vec<String> {
+    let hits_readers = findings.iter().any(|finding| finding.breaks_old_readers);
+    let hits_writers = protected != Protected::KnownClients
+        && findings.iter().any(|finding| finding.breaks_new_readers);
+    let mut hit = Vec::new();
+    for client in usage.own.clients.iter().filter(|client| !has_candidate(change, client)) {
+        let is_spared = client.reads.is_some() && !broken.contains(&build_of(client));
+        let is_hit_reader =
+            hits_readers && reads(change, client) && is_service(client) && !is_spared;
+        if is_hit_reader || hits_writers && writes(change, client) {
+            hit.push(client);
+        }
+    }
+    let mut named: Vec<String> =
+        hit.iter().take(NAMED_MAX).map(|client| in_words(client, usage.now_ms)).collect();
+    if hit.len() > NAMED_MAX {
+        named.push(format!("{} more", hit.len() - NAMED_MAX));
+    }
+    named
 }
 
-/// Returns the filter of a consumer's group.
-fn filter_for<'a>(queue: &'a Queue, role: &Role) -> Option<&'a str> {
-    let Role::Consume(group) = role else { return None };
-    Some(&queue.group(group)?.filter()?.expression)
+/// A client may be deployed before the contract that it was generated from.
+fn has_candidate(change: &Change, client: &SchemaClient) -> bool {
+    change.after.compiled().is_some_and(|new| client.contract == new.fingerprint()[..])
 }
 
-fn name_of(seen: &SeenClient) -> String {
-    match &*seen.client.version {
-        "" => seen.client.name.to_string(),
-        version => format!("{} {version}", seen.client.name),
+fn takes_calls(change: &Change) -> bool {
+    change.before.compiled().is_some_and(|active| active.reply_type().is_some())
+}
+
+/// Whether a client decodes messages or replies.
+fn reads(change: &Change, client: &SchemaClient) -> bool {
+    client.role != "publish" && (client.role != "call" || takes_calls(change))
+}
+
+/// Whether a client encodes messages or replies.
+fn writes(change: &Change, client: &SchemaClient) -> bool {
+    client.role != "consume" && (client.role != "serve" || takes_calls(change))
+}
+
+fn build_of(client: &SchemaClient) -> Build<'_> {
+    (&client.client, &client.client_version)
+}
+
+fn name_of(client: &SchemaClient) -> String {
+    match build_of(client) {
+        (name, "") => name.to_owned(),
+        (name, version) => format!("{name} {version}"),
     }
 }
 
+/// Returns a text such as `billing (consumes for mail, version 2, connected)`.
+fn in_words(client: &SchemaClient, now_ms: u64) -> String {
+    let role = match (client.role.as_str(), client.group.as_str()) {
+        ("publish", _) => "publishes".to_owned(),
+        ("consume", "") => "consumes".to_owned(),
+        ("consume", group) => format!("consumes for {group}"),
+        ("call", _) => "calls".to_owned(),
+        _ => "serves calls".to_owned(),
+    };
+    let version = match client.version {
+        0 => "no known version".to_owned(),
+        version => format!("version {version}"),
+    };
+    let seen = if client.connected {
+        "connected".to_owned()
+    } else {
+        format!("last seen {} s ago", now_ms.saturating_sub(client.last_seen_ms) / 1_000)
+    };
+    format!("{} ({role}, {version}, {seen})", client.client)
+}
+
 fn on_wire(
-    seen: &SeenClient,
+    client: &SchemaClient,
     finding: &wire::SchemaFinding,
     breaks: bool,
-    now: Millis,
+    now_ms: u64,
 ) -> wire::FindingClient {
     // A changed type or enum value is read through some field, so in that case the finding itself
     // names the change.
@@ -276,18 +280,14 @@ fn on_wire(
         || finding.rule.starts_with("oneof-") && finding.rule != ONEOF_MEMBER_RULE;
     let field = finding.path.rsplit('.').next().unwrap_or_default();
     wire::FindingClient {
-        client: seen.client.name.to_string(),
-        client_version: seen.client.version.to_string(),
-        role: seen.what.role.word().to_owned(),
-        group: if let Role::Consume(group) = &seen.what.role {
-            group.clone()
-        } else {
-            String::new()
-        },
+        client: client.client.clone(),
+        client_version: client.client_version.clone(),
+        role: client.role.clone(),
+        group: client.group.clone(),
         breaks,
         reads: if breaks && is_field { field.to_owned() } else { String::new() },
-        connected: seen.connected,
-        unseen_ms: if seen.connected { 0 } else { now.saturating_sub(seen.last_ms) },
+        connected: client.connected,
+        unseen_ms: if client.connected { 0 } else { now_ms.saturating_sub(client.last_seen_ms) },
     }
 }
 
@@ -296,11 +296,10 @@ mod tests {
     use prost::Message;
     use protox::prost_reflect::prost_types::FileDescriptorProto;
     use qwerq_contracts::compatibility::Candidate;
-    use qwerq_core::{Entry, QueueOptions, State};
+    use qwerq_core::QueueOptions;
     use qwerq_proto::MAX_FRAME_BYTES;
 
     use super::*;
-    use crate::shard::clients::seen::Use;
 
     const FIELDS: usize = 500;
     const CLIENTS: usize = 10_000;
@@ -321,34 +320,29 @@ mod tests {
     }
 
     /// Every second client reads only `f1`.
-    fn client(queue: &Queue, number: usize) -> (SeenClient, Reader) {
+    fn client(number: usize) -> (SchemaClient, Reader) {
         let fields = number.is_multiple_of(2).then(|| vec!["f1".to_owned()]);
-        let reads = fields.as_deref().map(Into::into);
-        let what =
-            Use { queue: queue.id, role: Role::Consume("g".repeat(200)), contract: None, reads };
-        let client = ClientName {
-            name: format!("{number:0200}").into(),
-            version: "1.4".into(),
-            ..ClientName::default()
+        let client = SchemaClient {
+            client: format!("{number:0200}"),
+            client_version: "1.4".to_owned(),
+            role: "consume".to_owned(),
+            group: "g".repeat(200),
+            version: 1,
+            connected: true,
+            ..SchemaClient::default()
         };
-        (
-            SeenClient { client, what, version: 1, connected: true, last_ms: 0 },
-            Reader { version: 1, fields, ..Reader::default() },
-        )
+        (client, Reader { version: 1, fields, ..Reader::default() })
     }
 
     #[test]
     fn reply_about_many_broken_clients_fits_a_frame_and_counts_them_all() {
-        let mut state = State::default();
-        let body = state.create_queue("orders", QueueOptions::for_new_queues());
-        state.apply(Entry { now: 0, body });
-        let queue = state.queue_named("orders").expect("it was made");
-        let readers = ReadingClients((0..CLIENTS).map(|number| client(queue, number)).collect());
+        let rule = QueueOptions::for_new_queues().compatibility;
+        let readers = ReadingClients((0..CLIENTS).map(client).collect());
         let verdict =
             Verdict::check(&version(0, "string"), &[version(1, "int32")], &readers.wanted())
                 .expect("they can be compared");
-        let mut findings = verdict.findings(&[1], queue.options.compatibility);
-        let breaks = |reader: &Reader| verdict.breaks(reader, queue.options.compatibility);
+        let mut findings = verdict.findings(&[1], rule);
+        let breaks = |reader: &Reader| verdict.breaks(reader, rule);
         let broken = readers.check(&verdict, breaks, &mut findings, 0);
         assert_eq!((broken.len(), findings.len()), (CLIENTS, FIELDS));
         for finding in &findings {

@@ -1,0 +1,165 @@
+//! [`Case`]: a change with all that its verdict depends on, and [`Ruling`], that verdict.
+//!
+//! A case owns its data, so a connection can review it on a blocking thread. Comparing two large
+//! contracts on the shard would delay every queue.
+
+use qwerq_contracts::compatibility::{REUSED_NUMBER_RULE, is_break};
+use qwerq_contracts::{Contract, SchemaError};
+use qwerq_definition::rule::{self, Checked, Protected};
+use qwerq_definition::{Change, Linked, Mistake, Probe, Usage, harms, stored_warnings, validate};
+use qwerq_proto::name::DLQ_SUFFIX;
+use qwerq_proto::wire::{self, DefinitionPart};
+use qwerq_proto::{Excerpt, ONEOF_MEMBER_RULE};
+
+/// The maximum number of invalid value rules that one reply lists.
+const RULES_MAX: usize = 20;
+
+/// A change with all that its verdict depends on.
+#[derive(Debug)]
+pub(crate) struct Case {
+    pub(crate) change: Change,
+    pub(crate) linked: Linked,
+    /// `None` if the change is only validated.
+    pub(crate) protected: Option<Protected>,
+    pub(crate) usage: Usage,
+    /// What to look for in the messages of the queue, and of each copy in `usage`.
+    pub(crate) probes: Vec<Option<Probe>>,
+    /// Why the new filters may not be tried on the stored messages.
+    pub(crate) denial: Option<wire::Error>,
+    pub(crate) ruling: Ruling,
+}
+
+/// The verdict on a change.
+#[derive(Debug, Default)]
+pub(crate) struct Ruling {
+    pub(crate) mistakes: Vec<Mistake>,
+    pub(crate) harms: Vec<wire::Harm>,
+    /// The result of the queue's compatibility rule.
+    pub(crate) checked: Checked,
+    /// The warnings about stored messages and reused field numbers.
+    pub(crate) warnings: Vec<wire::SchemaFinding>,
+    /// The warnings about new filters.
+    pub(crate) notes: Vec<wire::Note>,
+}
+
+impl Case {
+    pub(crate) fn new(change: Change, linked: Linked, protected: Option<Protected>) -> Case {
+        let usage = Usage { now_ms: linked.now_ms, ..Usage::default() };
+        Case {
+            change,
+            linked,
+            protected,
+            usage,
+            probes: Vec::new(),
+            denial: None,
+            ruling: Ruling::default(),
+        }
+    }
+
+    /// Whether the request asks for the harms of its change.
+    pub(crate) fn asks(&self) -> bool {
+        self.protected.is_some_and(Protected::asks)
+    }
+
+    /// Whether the verdict depends on what the new limits and filters do to the stored messages.
+    pub(crate) fn needs_effect(&self) -> bool {
+        self.asks()
+            && !self.change.is_new
+            && (self.change.lowers_limits() || self.change.sets_filter())
+    }
+
+    /// Finds the mistakes of the change, and the warnings about its new filters.
+    pub(crate) fn validate(&mut self) {
+        let Case { change, linked, ruling, .. } = self;
+        ruling.mistakes.extend(validate(change, linked));
+
+        let source = change.after.name.strip_suffix(DLQ_SUFFIX);
+        let of_source = source.and_then(|source| linked.registry.get(source)?.active().cloned());
+        let Some(contract) = of_source.as_ref().map(|it| &it.contract).or(change.after.compiled())
+        else {
+            return;
+        };
+        for (name, group) in change.rerouted_groups().filter(|(_, group)| !group.filter.is_empty())
+        {
+            let Ok(filter) = linked.registry.filter(contract, &group.filter) else { continue };
+            ruling.notes.extend(
+                filter.warnings().iter().map(|text| note(DefinitionPart::Filter, name, text)),
+            );
+        }
+    }
+
+    /// Decides which messages the shard must read. Returns whether there are any.
+    pub(crate) fn plan_survey(&mut self) -> bool {
+        if self.protected.is_some() && !self.change.is_new {
+            let holders = [&self.usage.own].into_iter().chain(&self.usage.copies);
+            self.probes =
+                holders.map(|holder| Probe::of(&self.change, &self.usage, holder)).collect();
+        }
+        self.needs_effect() || self.probes.iter().any(Option::is_some)
+    }
+
+    /// Completes the ruling, once the survey has filled the usage.
+    pub(crate) fn judge(&mut self) -> Result<(), SchemaError> {
+        let Case { change, usage, ruling, protected: Some(protected), .. } = self else {
+            return Ok(());
+        };
+        ruling.checked = rule::check(change, usage, *protected)?;
+        if protected.asks() {
+            ruling.harms = harms(change, usage)?;
+        } else {
+            ruling.warnings = rule::reuse_warnings(change, usage);
+        }
+        ruling.warnings.extend(stored_warnings(change, &usage.own));
+        Ok(())
+    }
+
+    /// Whether a DEFINE refuses the change.
+    pub(crate) fn is_refused(&self, force: bool) -> bool {
+        let Ruling { mistakes, harms, checked, .. } = &self.ruling;
+        mistakes.iter().any(|mistake| !(force && mistake.report.can_be_forced))
+            || !force && (checked.refused || !harms.is_empty())
+    }
+
+    /// Returns the ruling as DEFINE reports it.
+    pub(crate) fn verdict(&self) -> wire::QueueVerdict {
+        let Ruling { mistakes, harms, checked, warnings, notes } = &self.ruling;
+        let new_members =
+            checked.findings.iter().filter(|finding| finding.rule == ONEOF_MEMBER_RULE);
+        let mut findings: Vec<_> =
+            checked.by_rule.iter().chain(new_members).chain(warnings).cloned().collect();
+        findings.retain(|finding| {
+            let is_repeated = harms.iter().any(|harm| harm.path == finding.path);
+            !is_repeated || is_break(finding) && finding.rule != REUSED_NUMBER_RULE
+        });
+        let of_rules = self.change.new_contract().map(rule_warnings).unwrap_or_default();
+        let of_rules = of_rules.iter().map(|text| note(DefinitionPart::Contract, "", text));
+        wire::QueueVerdict {
+            mistakes: mistakes.iter().map(|mistake| mistake.report.clone()).collect(),
+            harms: harms.clone(),
+            findings,
+            notes: of_rules.chain(notes.iter().cloned()).collect(),
+            ..wire::QueueVerdict::default()
+        }
+    }
+}
+
+fn note(part: DefinitionPart, name: &str, text: &str) -> wire::Note {
+    wire::Note { part: part.into(), name: name.to_owned(), text: text.to_owned() }
+}
+
+/// Describes the value rules of a contract that are invalid or surprising.
+pub(crate) fn rule_warnings(contract: &Contract) -> Vec<String> {
+    let invalid = contract.value_rules().invalid_rules();
+    let mut lines = Vec::new();
+    for rule in invalid.iter().take(RULES_MAX) {
+        lines.push(format!(
+            "{}; the broker leaves this rule out",
+            Excerpt::<1_024>::from(rule.to_string())
+        ));
+    }
+    if invalid.len() > RULES_MAX {
+        lines.push(format!("{} more rules make no sense", invalid.len() - RULES_MAX));
+    }
+    lines.extend_from_slice(contract.value_rules().warnings());
+    lines
+}
