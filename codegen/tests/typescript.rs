@@ -88,7 +88,7 @@ const UNUSED_FIELDS: &[(&str, &[&str])] = &[
     ("SchemaGet", &["fingerprint"]),
     ("SchemaRegister", &["rules"]),
     ("SchemaResponse", &["value_rules", "rules", "rule_warnings", "schema_mode"]),
-    ("SchemaSelect", &["compatibility_for"]),
+    ("Harm", &["clients", "further_clients", "messages"]),
     ("SchemaClients", &["forgot_clients", "copies", "unlisted_copies"]),
     ("Explanation", &["next"]),
 ];

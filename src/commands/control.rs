@@ -87,18 +87,7 @@ pub(super) async fn run(
     lane: Option<&str>,
     change: Change,
 ) -> Result<(), Failure> {
-    run_with(&broker.connect().await?, queue, group, lane, change, &[]).await
-}
-
-/// Like [`run`], on an open connection. `counts` describes the messages that the change affects.
-pub(super) async fn run_with(
-    client: &Client,
-    queue: &str,
-    group: Option<&str>,
-    lane: Option<&str>,
-    change: Change,
-    counts: &[String],
-) -> Result<(), Failure> {
+    let client = &broker.connect().await?;
     let target = target(queue, group, lane);
     let reply = match change.send(client, target.clone()).await {
         Ok(reply) => reply,
@@ -115,7 +104,7 @@ pub(super) async fn run_with(
         router::warn_if_hidden(client, queue).await;
     }
     say(format!("{target} is {}", change.outcome(&reply)))?;
-    counts.iter().chain(&reply.notes).try_for_each(say)
+    reply.notes.iter().try_for_each(say)
 }
 
 /// Applies a change to every job type of a router, even if it fails for some.

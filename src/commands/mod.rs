@@ -24,6 +24,7 @@ mod export;
 mod find;
 mod r#gen;
 mod group;
+mod harm;
 mod health;
 mod help;
 mod init;

@@ -108,8 +108,8 @@ fn a_command_that_loses_messages_or_a_contract_changes_nothing_without_yes() {
         ("message drop q -g a --seq 2", "unhandled"),
         ("group delete q -g a", "drop 2 messages"),
         ("group seek q -g a --from end", "remove 2 messages"),
-        ("group update q -g a --where n==3", "drop 1 waiting message"),
-        ("queue update q --keep-finished none", "remove records"),
+        ("group update q -g a --where n==3", "[filter-skips]"),
+        ("queue update q --keep-finished none", "[records-erased]"),
         ("queue update events --max-messages 1", "remove 3 stored messages"),
         ("contract delete q", "delete all versions"),
     ] {
@@ -157,7 +157,7 @@ fn a_token_for_one_group_confirms_a_filter_that_loses_messages() {
     }
     broker.limit(&["--manage", "q:a"]);
     let line = "group update q -g a --where n==3";
-    contains_all(&fails(&broker, 2, &words(line)), &["drop 1 waiting message", "add --yes"]);
+    contains_all(&fails(&broker, 2, &words(line)), &["takes 1 waiting message", "add --yes"]);
     run_ok(&broker, &words(&format!("{line} --yes")));
     run_ok(&broker, &words("group delete q -g a"));
 }

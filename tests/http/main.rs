@@ -17,6 +17,8 @@ mod dashboard;
 mod events;
 // Tokens that are limited to one group.
 mod group_rights;
+// The commands, REST and the Rust client refuse the same harms, and can accept them.
+mod harms;
 // Fields with `debug_redact` are masked on every interface.
 mod masks;
 // `/metrics`, and the rules and dashboards that read it.

@@ -176,6 +176,10 @@ pub(crate) fn send(raw: &mut Raw, opcode: Opcode, id: u32) -> bool {
         Opcode::ChangePreview => {
             raw.send(opcode, id, &wire::ChangePreview { queue, ..wire::ChangePreview::default() })
         }
+        Opcode::Define => {
+            let queues = vec![wire::QueueEdit { queue, ..wire::QueueEdit::default() }];
+            raw.send(opcode, id, &wire::Define { queues, dry_run: true, ..wire::Define::default() })
+        }
         Opcode::Control => {
             raw.send(opcode, id, &wire::Control { queue, group, ..wire::Control::default() })
         }

@@ -12,7 +12,7 @@
 // | data-queues | the request is sent once per queue, with `{queue}` in the path replaced by its name |
 // | data-confirm, data-confirm-text | the visitor must type this name first |
 // | data-question, data-yes | the visitor must confirm first; with data-asks-if, only if that count is above 0 |
-// | data-preview | a path that returns the counts for the text of the dialog; `{body}` is the JSON of the request |
+// | data-preview | a path that returns the counts for the text of the dialog |
 // | data-bound | a query, filled from the preview, that limits the request to what the dialog has counted |
 // | data-destructive | the button of the dialog is marked as dangerous |
 // | data-done, data-not-removed | the notice shown afterwards; the second if the response has `removed: false` |
@@ -20,7 +20,7 @@
 import { send } from "./api.js";
 import { commandOf } from "./command.js";
 import { agreed, confirmed } from "./confirm.js";
-import { encoded } from "./json.js";
+import { sendJudged } from "./harm.js";
 import { onMatching } from "./letter-actions.js";
 import { once, runSchedule } from "./once.js";
 import { done, refresh, say } from "./page.js";
@@ -85,7 +85,7 @@ async function sendForEach({ method, path, queues }, body) {
 async function confirmedQuery(data, values, command, isDestructive) {
   const template = data.confirmText || data.question;
   if (!template) return "";
-  const count = async () => ({ ...values, ...(data.preview ? await send("GET", filled(data.preview, { ...values, body: encoded(values) })) : {}) });
+  const count = async () => ({ ...values, ...(data.preview ? await send("GET", filled(data.preview, values)) : {}) });
   const before = await count();
   if (data.asksIf && before[data.asksIf] === 0) return "";
   const text = sentence(template, before);
@@ -118,10 +118,11 @@ async function act(form, submitter, data, begin) {
   const query = await confirmedQuery(data, body, command, "destructive" in data || submitter?.classList.contains("danger"));
   if (query === null) return;
   await begin();
-  const answer = await (data.queues ? sendForEach(data, body) : send(data.method, filled(data.path, body) + query, body)).catch((problem) => {
+  const answer = await (data.queues ? sendForEach(data, body) : sendJudged(data.method, filled(data.path, body) + query, body, command)).catch((problem) => {
     form.elements[problem.body?.details?.field]?.focus();
     throw problem;
   });
+  if (answer === undefined) return;
   // What is saved is no draft any more, so the refresh shows it as the broker has stored it.
   if (form.hasAttribute("data-changed")) for (const [control, value] of sent) control.dataset.initial = value;
 

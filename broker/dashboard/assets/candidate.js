@@ -3,6 +3,7 @@
 import { send } from "./api.js";
 import { commandOf } from "./command.js";
 import { confirmed } from "./confirm.js";
+import { accepted, describedHarm } from "./harm.js";
 import { once } from "./once.js";
 import { done, write } from "./page.js";
 
@@ -30,8 +31,9 @@ async function judge(form, verb, command, begin) {
   // The check also explains a refusal, with more details than the error of a registration.
   const route = `/api/v1/schemas/${encodeURIComponent(queue)}`;
   const verdict = await send("POST", `${route}/check`, body, { onlyReads: true });
-  if (verb === "register" && verdict.allowed) {
-    const answer = await send("POST", route, body);
+  const force = verb === "register" && verdict.harms.length > 0 && (await accepted(objections(verdict).join("\n\n"), `${command} --force`));
+  if (verb === "register" && (verdict.allowed || force)) {
+    const answer = await send("POST", route, { ...body, force });
     // What is registered is no draft any more.
     form.elements.text.dataset.initial = text;
     return done([`Version ${answer.version} is active.`, ...remarks(answer.verdict)].join("\n"), command);
@@ -55,11 +57,21 @@ async function imports(queue) {
 function show(output, verdict, verb) {
   output.dataset.kind = verdict.allowed ? "good" : "bad";
   const what = verdict.existed ? `version ${verdict.version}, which is already registered` : `version ${verdict.version}, a new version`;
-  const refused = `${verb === "register" ? "Nothing was registered" : "A registration would be refused"}: it breaks the rule ${verdict.compatibility}.`;
+  const why = verdict.breaks.length > 0 ? `it breaks the rule ${verdict.compatibility}` : "it would do harm";
+  const refused = `${verb === "register" ? "Nothing was registered" : "A registration would be refused"}: ${why}.`;
   const head = element("p", verdict.allowed ? `It satisfies the rule ${verdict.compatibility}. It would be ${what}.` : refused);
   const list = document.createElement("ul");
-  list.append(...[...verdict.breaks.map(described), ...remarks(verdict)].map((text) => element("li", text)));
+  list.append(...[...objections(verdict), ...remarks(verdict)].map((text) => element("li", text)));
   output.replaceChildren(head, list);
+}
+
+/**
+ * Returns everything in a verdict that refuses the version.
+ * @param {{ breaks: object[], harms: import("./harm.js").Harm[] }} verdict
+ * @returns {string[]}
+ */
+function objections({ breaks, harms }) {
+  return [...breaks.map(described), ...harms.map(describedHarm)];
 }
 
 /** Returns everything in a verdict that does not refuse the version. */

@@ -28,6 +28,7 @@ assets! {
     "focus.js": "text/javascript; charset=utf-8",
     "freshness.js": "text/javascript; charset=utf-8",
     "dead_letters.js": "text/javascript; charset=utf-8",
+    "harm.js": "text/javascript; charset=utf-8",
     "json.js": "text/javascript; charset=utf-8",
     "letter-actions.js": "text/javascript; charset=utf-8",
     "live.js": "text/javascript; charset=utf-8",

@@ -38,7 +38,6 @@ mod link;
 mod message;
 mod messages;
 mod option_fields;
-mod option_losses;
 mod options;
 mod overview;
 mod pager;
@@ -110,7 +109,6 @@ fn pages() -> OpenApiRouter<HttpState> {
         .routes(routes!(diff::diff))
         .routes(routes!(options::options))
         .routes(routes!(form_value::form_value))
-        .routes(routes!(option_losses::option_losses))
 }
 
 /// The routes that a visitor needs before signing in.

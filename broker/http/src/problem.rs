@@ -173,6 +173,8 @@ pub fn status(code: ErrorCode) -> StatusCode {
         | E::VersionRetired
         | E::RecordsOff
         | E::MessageFailed
+        | E::HarmfulChange
+        | E::DefinitionChanged
         | E::ReplyTypeMissing => StatusCode::CONFLICT,
         E::NoResponders | E::ResponderLost => StatusCode::FAILED_DEPENDENCY,
         E::Overloaded => StatusCode::TOO_MANY_REQUESTS,

@@ -5,14 +5,14 @@ use qwerq_proto::wire;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::non_empty;
+use crate::{Harm, non_empty};
 
 /// The result of checking a candidate version against the compatibility rule.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Verdict {
     /// The queue of the contract.
     pub queue: String,
-    /// Whether the rule allows the candidate.
+    /// Whether the broker accepts the candidate.
     pub allowed: bool,
     /// The rule, such as `wire-json,full,last`.
     #[schema(example = "wire-json,full,last")]
@@ -23,6 +23,9 @@ pub struct Verdict {
     pub existed: bool,
     /// Changes that break the rule.
     pub breaks: Vec<Finding>,
+    /// What the candidate does to known clients, stored messages and schedules, whatever the rule
+    /// allows.
+    pub harms: Vec<Harm>,
     /// Changes that the rule allows, but that may surprise a client.
     pub warnings: Vec<Finding>,
     /// With `known-clients`: the clients that the change does not break, although the rule alone
@@ -49,6 +52,7 @@ impl From<wire::SchemaResponse> for Verdict {
         let version = response.version.unwrap_or_default();
         let (breaks, warnings) = Finding::breaks_and_warnings(response.findings);
         Verdict {
+            harms: response.harms.into_iter().map(|it| Harm::new(it, &version.queue)).collect(),
             queue: version.queue,
             allowed: !response.refused,
             compatibility: response.compatibility,

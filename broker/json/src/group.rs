@@ -112,6 +112,10 @@ pub struct GroupEffect {
     pub removed: u64,
     /// Settled or skipped messages that the group will now receive.
     pub repeated: u64,
+    /// In the preview of a filter: the harms for which the broker would refuse it without `force`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    pub harms: Vec<crate::Harm>,
     /// Warnings about the effect of a seek. Present only in a preview; after a seek, they are the
     /// group's `notes`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -125,6 +129,7 @@ impl From<wire::Done> for GroupEffect {
             dropped: done.dropped(),
             removed: done.removed(),
             repeated: done.repeated(),
+            harms: Vec::new(),
             notes: done.warnings.iter().map(|warning| format!("warning: {warning}")).collect(),
         }
     }

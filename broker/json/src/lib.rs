@@ -18,6 +18,7 @@ mod contract;
 mod dead_letter;
 mod findings;
 mod group;
+mod harm;
 mod history;
 mod message;
 mod message_state;
@@ -45,6 +46,7 @@ pub use contract::{
 pub use dead_letter::{Letter, LetterKind, Purged, Redriven, Searched};
 pub use findings::Findings;
 pub use group::{Group, GroupEffect, Lane, Pause};
+pub use harm::{Harm, HarmedMessages};
 pub use history::{History, HistoryMark, HistoryStep};
 pub use message::{
     CallAnswer, Cancelled, DelayedMessage, Message, Payload, Published, durability_word, headers,

@@ -98,9 +98,10 @@ impl Failure {
     /// Converts an ERROR response from the broker. `queue` is used if the response does not name a
     /// queue.
     pub fn refused(refusal: &Refusal, queue: Option<&str>) -> Failure {
-        // Only this error spans several lines. It lists the breaking changes, indented by two
-        // spaces.
-        let is_list = refusal.known() == Some(qwerq_proto::ErrorCode::SchemaIncompatible);
+        use qwerq_proto::ErrorCode::{HarmfulChange, SchemaIncompatible};
+
+        // Only these errors span several lines. They list breaks and harms, indented by two spaces.
+        let is_list = matches!(refusal.known(), Some(SchemaIncompatible | HarmfulChange));
         let (cause, list) = refusal
             .message
             .split_once("\n  ")
@@ -299,6 +300,8 @@ fn next_step(refusal: &Refusal, queue: Option<&str>) -> Option<String> {
                  {queue} --dedup-max-keys N`"
             )
         }
+        Code::HarmfulChange => "follow the `instead` suggestion, or add --yes to do it".to_owned(),
+        Code::DefinitionChanged => "run the command again".to_owned(),
         Code::StaleLease => "the message will be redelivered; settle that delivery".to_owned(),
         Code::VersionUnsupported => {
             "run `qwer-q backup`, which works with the older broker, and upgrade it; until then, \

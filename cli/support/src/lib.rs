@@ -4,7 +4,6 @@
 //! - `output/` prints lines, tables, messages as JSON, and progress.
 //! - `broker/` connects to a broker, fetches contracts, and makes HTTP requests.
 //! - `failure.rs` defines exit codes, and errors with their next step.
-//! - `group_expiry.rs` finds the groups that a shorter expiry would delete.
 
 // `output` keeps text from clients from acting on the terminal, and `println!` would bypass it.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
@@ -16,6 +15,5 @@
 
 pub mod broker;
 pub mod failure;
-pub mod group_expiry;
 pub mod input;
 pub mod output;

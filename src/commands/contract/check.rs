@@ -73,7 +73,7 @@ pub(super) async fn run(args: CheckArgs) -> Result<(), Failure> {
         }
         output.json(&object)?;
     } else {
-        finding::print(&checked.findings, &mut output)?;
+        finding::print_verdict(&checked, &mut output)?;
         protected::print(&checked, &mut output)?;
         value_rules::print(&checked, &mut output)?;
         if let Some(shadow) = &shadow {

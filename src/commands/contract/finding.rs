@@ -5,6 +5,7 @@ use qwerq_contracts::compatibility::{describe, is_break, is_stricter_rule};
 use qwerq_json::{Verdict, non_empty};
 use qwerq_proto::wire;
 
+use crate::commands::harm;
 use crate::failure::Failure;
 use crate::output::Output;
 
@@ -17,12 +18,19 @@ pub(crate) fn print(findings: &[SchemaFinding], output: &mut Output) -> Result<(
     Ok(())
 }
 
+/// Prints the findings and the harms of a version.
+pub(super) fn print_verdict(schema: &Schema, output: &mut Output) -> Result<(), Failure> {
+    print(&schema.findings, output)?;
+    harm::print(&schema.harms, &schema.version.queue, output)
+}
+
 /// Returns the JSON verdict on a candidate.
 pub(super) fn verdict(schema: &Schema) -> Verdict {
     let Schema {
         version,
         existed,
         findings,
+        harms,
         compatibility,
         refused,
         trusted,
@@ -37,6 +45,7 @@ pub(super) fn verdict(schema: &Schema) -> Verdict {
         version: Some(version),
         existed,
         findings,
+        harms,
         compatibility,
         refused,
         trusted,
@@ -56,6 +65,9 @@ pub(super) fn broken(checked: &Schema) -> String {
             "publishers, because the queue enforces its value rules".to_owned()
         }
         Some(_) => format!("the rule {}", checked.compatibility),
+        None if !checked.harms.is_empty() => {
+            "known clients, stored messages or schedules".to_owned()
+        }
         None => "clients that the broker knows".to_owned(),
     }
 }

@@ -9,8 +9,8 @@ use crate::output::Output;
 
 #[derive(Debug, Clone, Copy, Args)]
 pub(super) struct ProtectedArgs {
-    /// Which breaking changes to refuse: those that affect a client seen in the last 30 days and
-    /// those that the queue's compatibility rule forbids, or only the former
+    /// Which breaking changes to refuse: those that harm a client seen in the last 30 days, stored
+    /// messages or schedules, and those that the queue's compatibility rule forbids, or only the former
     #[arg(long, value_enum, value_name = "WHOM", default_value_t)]
     compatibility_for: Protected,
 }

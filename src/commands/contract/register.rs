@@ -34,7 +34,8 @@ pub(super) struct RegisterArgs {
     /// request/reply queue, such as pricing.get_quote; QUEUE replaces `pricing`
     #[arg(long, value_name = "SERVICE", conflicts_with_all = ["message", "reply", "result"])]
     service: Option<String>,
-    /// Register the contract even if it breaks the compatibility rule or a known client
+    /// Register the contract even if it breaks the compatibility rule, or harms known clients,
+    /// stored messages or schedules
     #[arg(long)]
     force: bool,
     /// Set what the queue does with a payload that breaks a value rule: accept it, accept and
@@ -121,7 +122,7 @@ async fn check_all(
         let checked = args.protected.register(client, dry_run, args.rules.as_deref()).await;
         let checked = checked.map_err(|error| broker::failure(error, Some(&candidate.queue)))?;
         if checked.refused && !force {
-            finding::print(&checked.findings, &mut output)?;
+            finding::print_verdict(&checked, &mut output)?;
             output.flush()?;
             return Err(Failure::failed(format!(
                 "the contract of {} would break {}",
@@ -169,7 +170,7 @@ fn say(registered: &Schema, json: bool, output: &mut Output) -> Result<(), Failu
         "{}: {} is version {} ({news})",
         version.queue, version.message_type, version.version
     ))?;
-    finding::print(&registered.findings, output)?;
+    finding::print_verdict(registered, output)?;
     protected::print(registered, output)?;
     for note in &registered.notes {
         output.line(format!("note: {note}"))?;

@@ -16,7 +16,8 @@ pub(super) struct RollbackArgs {
     /// Version to activate
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     version: u32,
-    /// Roll back even if this breaks the compatibility rule
+    /// Roll back even if this breaks the compatibility rule, or harms known clients, stored messages
+    /// or schedules
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -35,7 +36,7 @@ pub(super) async fn run(args: RollbackArgs) -> Result<(), Failure> {
     let mut output = Output::stdout();
     output
         .line(format!("{}: version {} is active", active.version.queue, active.version.version))?;
-    finding::print(&active.findings, &mut output)?;
+    finding::print_verdict(&active, &mut output)?;
     protected::print(&active, &mut output)?;
     value_rules::print(&active, &mut output)?;
     output.flush()

@@ -1,14 +1,14 @@
 //! `qwer-q group create`.
 
 use clap::Args;
-use qwerq::Reveal;
-use qwerq::StartAt;
+use qwerq::{Client, Reveal, StartAt};
 use qwerq_proto::wire;
 
 use super::GroupOfQueueArgs;
 use crate::broker::BrokerArgs;
-use crate::commands::{control, preview};
+use crate::commands::harm;
 use crate::failure::Failure;
+use crate::input::confirmation::ConfirmationArgs;
 use crate::input::own_options::OwnOptionArgs;
 use crate::input::{filter, start_at};
 use crate::output::{note, say};
@@ -26,6 +26,8 @@ pub(super) struct CreateArgs {
     #[command(flatten)]
     options: OwnOptionArgs<false>,
     #[command(flatten)]
+    confirmation: ConfirmationArgs,
+    #[command(flatten)]
     broker: BrokerArgs,
 }
 
@@ -33,19 +35,11 @@ pub(super) async fn run(args: CreateArgs) -> Result<(), Failure> {
     let (queue, group) = args.name.names();
     // A filter on a masked field needs the real values for its counts.
     let client = args.broker.connect_with(Reveal::IfPermitted).await?;
-    let mut counts = Vec::new();
-    if args.filter.is_some() {
-        let changes =
-            wire::OptionChanges { filter: args.filter.clone(), ..wire::OptionChanges::default() };
-        counts = preview::counts(
-            &client,
-            preview::of_group(queue, group, changes, Some(args.from.into())),
-        )
-        .await;
-    }
+    let changes = wire::OptionChanges { filter: args.filter.clone(), ..*args.options.0.clone() };
+    let change = harm::of_group(queue, group, changes, Some(args.from.into()));
 
     // Brokers of every version create a group without options.
-    let created = match (&args.filter, args.options.0.set) {
+    let send = async |client: &Client| match (&args.filter, args.options.0.set.clone()) {
         (None, None) => client.create_group(queue, group, args.from).await.map(|()| Vec::new()),
         (None, Some(options)) => {
             client.create_group_with(queue, group, args.from, options).await.map(|()| Vec::new())
@@ -55,11 +49,8 @@ pub(super) async fn run(args: CreateArgs) -> Result<(), Failure> {
             .await
             .map(|reply| reply.notes),
     };
-    let notes = match created {
-        Ok(notes) => notes,
-        Err(error) => return Err(control::failure(&client, error, queue, None).await),
-    };
+    let (notes, harms) = harm::confirmed(&client, args.confirmation, change, send).await?;
     say(format!("group {group} of {queue} is ready"))?;
-    counts.iter().chain(&notes).for_each(note);
+    harms.iter().chain(&notes).for_each(note);
     Ok(())
 }

@@ -1,19 +1,16 @@
 //! `qwer-q group update`.
 
 use clap::Args;
-use qwerq::{Client, Reveal};
-use qwerq_proto::controls::named;
-use qwerq_proto::wire;
-use qwerq_text::quantity::counted;
+use qwerq::{Client, Reveal, Target};
 
 use super::GroupOfQueueArgs;
 use crate::broker::{BrokerArgs, RevealArg};
-use crate::commands::control::{self, Change};
-use crate::commands::preview;
+use crate::commands::harm;
 use crate::failure::Failure;
 use crate::input::confirmation::ConfirmationArgs;
 use crate::input::filter;
 use crate::input::own_options::OwnOptionArgs;
+use crate::output::say;
 
 #[derive(Debug, Args)]
 pub(super) struct UpdateArgs {
@@ -25,7 +22,7 @@ pub(super) struct UpdateArgs {
     filter: Option<String>,
     #[command(flatten)]
     options: OwnOptionArgs<false>,
-    /// Report how many messages groups would lose, without changing anything
+    /// Report the harms, and how many messages groups would lose, without changing anything
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -40,43 +37,17 @@ pub(super) async fn run(mut args: UpdateArgs) -> Result<(), Failure> {
     args.options.0.filter = args.filter;
     let (queue, group) = args.name.names();
     let changes = args.options.required()?;
-    // The confirmation needs the number of lost messages, also for a filter on a masked field.
+    // An accepted change reports its counts, also for a filter on a masked field.
     let reveal = if args.dry_run { args.reveal.into() } else { Reveal::IfPermitted };
     let client = args.broker.connect_with(reveal).await?;
-    let change = preview::of_group(queue, group, changes.clone(), None);
+    let target = Target::queue(queue).group(group);
+    let change = harm::of_group(queue, group, changes.clone(), None);
     if args.dry_run {
-        return preview::dry_run(&client, &named(queue, group, None), change).await;
+        return harm::dry_run(&client, &target.to_string(), change).await;
     }
 
-    let mut effect = wire::ChangeEffect::default();
-    if !changes.filter().is_empty() {
-        effect = match client.preview_change(change).await {
-            Ok(effect) => effect,
-            Err(error) => return Err(control::failure(&client, error, queue, Some(group)).await),
-        };
-    }
-    let lost = lost_messages(&client, queue, &effect).await?;
-    if lost > 0 {
-        let messages = counted(lost, "waiting message", "waiting messages");
-        args.confirmation.ask(&format!("drop {messages} of group {group} of {queue}"))?;
-    }
-
-    let change = Change::Update(Box::new(changes));
-    control::run_with(&client, queue, Some(group), None, change, &preview::sentences(&effect)).await
-}
-
-/// Counts the messages that a new filter takes from the group for good. Unmatched messages become
-/// dead letters, and a stream keeps its messages for a seek.
-async fn lost_messages(
-    client: &Client,
-    queue: &str,
-    effect: &wire::ChangeEffect,
-) -> Result<u64, Failure> {
-    let filtered: u64 = effect.losses.iter().map(|loss| loss.filtered).sum();
-    let lost = filtered.saturating_sub(effect.unmatched);
-    if lost == 0 {
-        return Ok(0);
-    }
-    let options = client.queue_info(queue).await?.options.unwrap_or_default();
-    Ok(if options.mode() == "stream" { 0 } else { lost })
+    let send = async |client: &Client| client.update_own_options(&target, changes.clone()).await;
+    let (reply, harms) = harm::confirmed(&client, args.confirmation, change, send).await?;
+    say(format!("{target} is updated"))?;
+    harms.iter().chain(&reply.notes).try_for_each(say)
 }

@@ -1,12 +1,11 @@
 //! `qwer-q queue update`.
 
 use clap::Args;
-use qwerq::QueueOptions;
-use qwerq_proto::{change_effect, queue_update, wire};
-use qwerq_text::quantity::counted;
+use qwerq::{Client, QueueOptions};
+use qwerq_proto::{queue_update, wire};
 
 use crate::broker::BrokerArgs;
-use crate::commands::preview;
+use crate::commands::harm;
 use crate::failure::Failure;
 use crate::input::confirmation::ConfirmationArgs;
 use crate::input::queue_arg::QueueArg;
@@ -19,8 +18,7 @@ pub(super) struct UpdateArgs {
     queue: QueueArg,
     #[command(flatten)]
     changes: QueueChangeArgs,
-    /// Report how many messages groups would lose and which records would be erased, without
-    /// changing anything
+    /// Report the harms, and how many messages groups would lose, without changing anything
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -44,35 +42,11 @@ pub(super) async fn run(args: UpdateArgs) -> Result<(), Failure> {
         ..wire::ChangePreview::default()
     };
     if args.dry_run {
-        return preview::dry_run(&client, &format!("queue {}", change.queue), change).await;
+        return harm::dry_run(&client, &format!("queue {}", change.queue), change).await;
     }
 
-    let erased = preview::erased_records(&client, &change).await;
-    let mut effect = wire::ChangeEffect::default();
-    if change_effect::may_remove(&changes) {
-        effect = client.preview_change(change).await?;
-    }
-    let removed =
-        (effect.removed > 0).then(|| counted(effect.removed, "stored message", "stored messages"));
-    let records = (!erased.is_empty()).then(|| "records of finished messages".to_owned());
-    let mut lost: Vec<String> = removed.into_iter().chain(records).collect();
-    if changes.group_expiry_ms() > 0 {
-        let queue = client.queue_info(&args.queue).await?;
-        lost.extend(preview::expiring_groups(&client, &queue, changes.group_expiry_ms()).await?);
-    }
-    let mut harms = Vec::new();
-    if !lost.is_empty() {
-        harms.push(format!("remove {} of queue {}", lost.join(" and "), args.queue));
-    }
-    if let Some(backlog) = change_effect::of_backlog(&effect) {
-        harms.push(format!("fill stream {} ({backlog})", args.queue));
-    }
-    if !harms.is_empty() {
-        args.confirmation.ask(&harms.join(", and "))?;
-    }
-
-    let counts = change_effect::of_limits(&effect);
-    let queue = client.update_queue(&args.queue, changes.clone()).await?;
+    let send = async |client: &Client| client.update_queue(&args.queue, changes.clone()).await;
+    let (queue, harms) = harm::confirmed(&client, args.confirmation, change, send).await?;
     super::warn_of_age(&queue, is_aged);
     if changes.group_expiry_ms() > 0 {
         // The update has succeeded, even if this request fails.
@@ -82,5 +56,5 @@ pub(super) async fn run(args: UpdateArgs) -> Result<(), Failure> {
         }
     }
     say(format!("queue {} is updated", queue.name))?;
-    counts.into_iter().chain(erased).chain(queue_update::notes(&changes, &queue)).try_for_each(say)
+    harms.into_iter().chain(queue_update::notes(&changes, &queue)).try_for_each(say)
 }

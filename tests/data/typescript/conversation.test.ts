@@ -137,6 +137,14 @@ test("a_stream_is_read_without_leases_and_by_groups", async () => {
   again?.ack();
 });
 
+test("a_limit_that_deletes_events_must_be_forced", async () => {
+  const { admin } = q.client;
+  await admin.createQueue("short", { mode: "stream", onFull: "drop-oldest" });
+  await q.client.publishAll("short", [{ payload: Uint8Array.of(1) }, { payload: Uint8Array.of(2) }]);
+  await assert.rejects(admin.updateQueue("short", { maxMessages: 1n }), { code: "harmful-change" });
+  assert.equal((await admin.updateQueue("short", { maxMessages: 1n }, true)).options?.maxMessages, 1n);
+});
+
 test("tail_follows_the_end", async () => {
   const tail = q.everything.consume({ tail: true });
   await tail.ready;

@@ -152,7 +152,7 @@ test("options that delete messages, a backlog or records ask with the count", as
   await fill("aged", 100);
   await api("PUT", "/queues/recorded", { keep_finished_ms: 60_000 });
   await deadLetters("recorded", [{ payload_text: "x" }]);
-  const { page } = await visit(t, "/");
+  const { page } = await visit(t, "/", { refusals: [409] });
   const dialog = page.getByRole("dialog");
   /**
    * @param {string} queue
@@ -166,7 +166,7 @@ test("options that delete messages, a backlog or records ask with the count", as
   };
 
   for (const [queue, option, text, question] of [
-    ["aged", "max_age", "1ms", "remove 100 stored messages; group crm loses 100 waiting messages"],
+    ["aged", "max_age", "1ms", "group crm loses 100 waiting messages"],
     ["aged", "group_expiry", "1ms", "group_expiry deletes group crm with 100 waiting messages"],
     ["recorded", "keep_finished", "none", "erases the queue's 1 record"],
   ]) {
@@ -188,6 +188,32 @@ test("options that delete messages, a backlog or records ask with the count", as
   await confirm(page, "remove 95 stored messages");
   await notice(page, "The options were saved.");
   assert.equal((await api("GET", "/queues/aged")).options.max_messages, 10);
+});
+
+test("a contract that strands a message is registered and activated only after a question", async (t) => {
+  const head = 'syntax = "proto3"; message Payment { oneof kind { int64 sale = 1;';
+  const sales = `${head} } reserved 2; reserved "refund"; }`;
+  await api("POST", "/schemas/paid", { files: { "p.proto": `${head} int64 refund = 2; } }` } });
+  await api("POST", "/queues/paid/messages", { body: { refund: 7 } });
+  const active = async () => (await api("GET", "/schemas/paid/versions/active")).version;
+  const { page } = await visit(t, "/queues/paid/contract", { refusals: [409] });
+
+  await page.getByLabel(/^Source of the .proto/).fill(sales);
+  await press(page, "Register");
+  await confirm(page, "if it passes the compatibility check", "paid");
+  await page.getByRole("dialog").getByText("Messages: 1 waiting").waitFor();
+  await screenshot(page, "contract-harm");
+  assert.equal(await active(), 1);
+  await confirm(page, "Messages: 1 waiting");
+  await notice(page, "Version 2 is active.");
+
+  await api("POST", "/schemas/paid/versions/1/activate", {});
+  await page.reload();
+  await press(page, /v2$/);
+  await confirm(page, "if it passes the compatibility check", "paid");
+  await confirm(page, "Payment.refund");
+  await notice(page, "Version 2 is active.");
+  assert.equal(await active(), 2);
 });
 
 test("Run now asks before it repeats a run whose response was lost", async (t) => {

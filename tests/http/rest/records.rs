@@ -158,10 +158,10 @@ fn finished_messages_are_listed_in_pages_searched_found_and_purged() {
     assert!(nothing["messages"] == json!([]) && nothing["notes"][0].is_string(), "{nothing}");
 
     post(&broker, &format!("{QUEUE}/ack"), &json!({"lease_ids": [held(&broker, "d").1]})).ok();
-    contains_all(
-        &send(&broker, "PATCH", QUEUE, &json!({"keep_finished_ms": 0})).ok()["notes"].to_string(),
-        &["erases the queue's 1 record"],
-    );
+    let no_records = json!({"keep_finished_ms": 0});
+    let refused = send(&broker, "PATCH", QUEUE, &no_records).problem(409, "harmful-change");
+    contains_all(&refused["detail"].to_string(), &["erases the queue's 1 record"]);
+    send(&broker, "PATCH", &format!("{QUEUE}?force=true"), &no_records).ok();
     send(&broker, "PUT", "/api/v1/queues/plain", &json!({})).ok();
     for page in ["/queues/plain?state=finished", "/search?q=nothing"] {
         contains_all(&broker.get(page).1, &["--keep-finished 7d"]);

@@ -37,7 +37,7 @@ pub(crate) struct Candidate {
     reply_type: Option<String>,
     /// Full name of the result type that acks carry. Cannot be combined with `reply_type`.
     result_type: Option<String>,
-    /// Register the contract even if it breaks the compatibility rule.
+    /// Register the contract even if it breaks the compatibility rule or does harm.
     force: bool,
     /// With `known-clients`, only changes that break a client known to the broker are refused.
     compatibility_for: String,
@@ -56,7 +56,7 @@ pub(crate) struct CandidateQuery {
     reply_type: Option<String>,
     /// With a raw descriptor set: full name of the result type that acks carry.
     result_type: Option<String>,
-    /// With a raw descriptor set: register it even if it breaks the compatibility rule.
+    /// With a raw descriptor set: register it even if it breaks the compatibility rule or does harm.
     force: bool,
     /// With a raw descriptor set: `known-clients` refuses only changes that break a client known to
     /// the broker.

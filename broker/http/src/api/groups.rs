@@ -5,9 +5,9 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use qwerq_broker::front_end::LocalSession;
 use qwerq_broker::token::Right;
-use qwerq_json::{Group, GroupEffect};
+use qwerq_json::{Group, GroupEffect, Harm};
 use qwerq_proto::wire::control::Change;
-use qwerq_proto::{ErrorCode, Opcode, change_effect, op, wire};
+use qwerq_proto::{ErrorCode, Opcode, op, wire};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
@@ -17,7 +17,8 @@ use crate::extract::{JsonBody, Path, Query, Session};
 use crate::problem::Problem;
 
 use super::own_options::GroupOptions;
-use super::pauses::{Target, control};
+use super::pauses::one_group;
+use super::queues::ForceQuery;
 use super::{searched, start_at};
 
 pub(super) fn routes() -> OpenApiRouter<HttpState> {
@@ -120,13 +121,14 @@ pub(crate) async fn info(
 /// messages.
 #[utoipa::path(
     put, path = "/api/v1/queues/{queue}/groups/{group}", tag = "groups",
-    params(("queue" = String, Path, description = "The queue"), ("group" = String, Path, description = "Name of the group")),
+    params(("queue" = String, Path, description = "The queue"), ("group" = String, Path, description = "Name of the group"), ForceQuery),
     request_body = NewGroup,
     responses((status = 200, description = "The group", body = Group))
 )]
 pub(crate) async fn create(
     Session(mut session): Session,
     Path((queue, group)): Path<(String, String)>,
+    Query(ForceQuery { force }): Query<ForceQuery>,
     JsonBody(new): JsonBody<NewGroup>,
 ) -> Result<Json<Group>, Problem> {
     let start_at = new.from.as_deref().map(start_at::parse).transpose()?;
@@ -149,6 +151,7 @@ pub(crate) async fn create(
             group: group.clone(),
             change,
             create_at,
+            refuses_harm: !force,
             ..wire::Control::default()
         };
         let reply = session.ask(op::Control, &request).await?;
@@ -165,21 +168,24 @@ pub(crate) async fn create(
 /// Omitted options are unchanged. `inherit` resets an option to the queue's value.
 #[utoipa::path(
     patch, path = "/api/v1/queues/{queue}/groups/{group}", tag = "groups",
-    params(("queue" = String, Path, description = "The queue"), ("group" = String, Path, description = "Name of the group")),
+    params(("queue" = String, Path, description = "The queue"), ("group" = String, Path, description = "Name of the group"), ForceQuery),
     request_body = GroupOptions,
     responses((status = 200, description = "The group", body = Group))
 )]
 pub(crate) async fn update(
     Session(mut session): Session,
     Path((queue, group)): Path<(String, String)>,
+    Query(ForceQuery { force }): Query<ForceQuery>,
     JsonBody(options): JsonBody<GroupOptions>,
 ) -> Result<Json<Group>, Problem> {
-    let Json(reply) = control(
-        &mut session,
-        Target::group(queue.clone(), group.clone())?,
-        Change::Update(options.0),
-    )
-    .await?;
+    let request = wire::Control {
+        queue: queue.clone(),
+        group: one_group(group.clone())?,
+        change: Some(Change::Update(options.0)),
+        refuses_harm: !force,
+        ..wire::Control::default()
+    };
+    let reply = session.ask(op::Control, &request).await?;
     group_of(&mut session, queue, &group)
         .await
         .map(|Json(group)| Json(Group { notes: reply.notes, ..group }))
@@ -249,28 +255,16 @@ pub(crate) async fn preview(
             filter: Some(searched::filter(query.filter)?),
             ..wire::OptionChanges::default()
         });
-        let mut request = wire::ChangePreview {
-            queue,
-            groups: vec![wire::GroupUpdate { group, update, create_at: None }],
-            ..Default::default()
-        };
-        let mut effect = wire::ChangeEffect::default();
-        while change_effect::add_step(
-            &mut effect,
-            session.ask(op::ChangePreview, &request).await?,
-            &mut request,
-        ) {}
-
-        let dropped = effect.losses.iter().map(|loss| loss.filtered).sum();
-        return Ok(Json(
-            wire::Done {
-                dropped: Some(dropped),
-                removed: Some(effect.unmatched),
-                repeated: Some(0),
-                warnings: Vec::new(),
-            }
-            .into(),
-        ));
+        let groups = vec![wire::GroupUpdate { group, update, create_at: None }];
+        let request = wire::ChangePreview { queue, groups, options: None };
+        let effect = session.ask(op::ChangePreview, &request).await?;
+        return Ok(Json(GroupEffect {
+            dropped: effect.losses.iter().map(|loss| loss.filtered).sum(),
+            removed: effect.unmatched,
+            repeated: 0,
+            harms: effect.harms.into_iter().map(|it| Harm::new(it, &request.queue)).collect(),
+            notes: Vec::new(),
+        }));
     }
 
     let done =

@@ -1,13 +1,11 @@
 //! /api/v1/queues: lists, creates, shows, updates, purges and deletes queues.
 
-use std::time::SystemTime;
-
 use axum::Json;
 use axum::http::StatusCode;
 use qwerq_broker::front_end::LocalSession;
 use qwerq_json::{Purged, Queue, QueueOptions};
 use qwerq_proto::controls::paired;
-use qwerq_proto::{ErrorCode, change_effect, op, queue_update, wire};
+use qwerq_proto::{ErrorCode, op, queue_update, wire};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
@@ -122,39 +120,39 @@ pub(crate) async fn create(
     with_controls(&mut session, queue).await.map(Json)
 }
 
+/// Whether a change of options or filters may do harm.
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct ForceQuery {
+    /// Make the change even if it deletes or strands stored data. Otherwise that fails with
+    /// `harmful-change`.
+    #[serde(default)]
+    pub(super) force: bool,
+}
+
 /// Change the options of a queue
 ///
 /// Omitted options are unchanged.
 #[utoipa::path(
-    patch, path = "/api/v1/queues/{queue}", tag = "queues", params(("queue" = String, Path, description = "Name of the queue")),
+    patch, path = "/api/v1/queues/{queue}", tag = "queues", params(("queue" = String, Path, description = "Name of the queue"), ForceQuery),
     request_body = QueueOptions,
     responses((status = 200, description = "The queue", body = Queue))
 )]
 pub(crate) async fn update(
     Session(mut session): Session,
     Path(name): Path<String>,
+    Query(ForceQuery { force }): Query<ForceQuery>,
     JsonBody(options): JsonBody<QueueOptions>,
 ) -> Result<Json<Queue>, Problem> {
     let changes = wire::QueueOptions::from(options);
-    let mut notes = Vec::new();
-    if change_effect::may_erase_records(&changes)
-        && let Ok(before) =
-            session.ask(op::QueueInfo, &wire::QueueName { name: name.clone() }).await
-    {
-        notes = change_effect::of_records(&changes, &before, SystemTime::now());
-    }
-
-    let queue = session
-        .ask(
-            op::QueueUpdate,
-            &wire::QueueUpdate {
-                name,
-                options: Some(changes.clone()),
-                ..wire::QueueUpdate::default()
-            },
-        )
-        .await?;
-    notes.extend(queue_update::notes(&changes, &queue));
+    let update = wire::QueueUpdate {
+        name,
+        options: Some(changes.clone()),
+        refuses_harm: !force,
+        ..wire::QueueUpdate::default()
+    };
+    let queue = session.ask(op::QueueUpdate, &update).await?;
+    let mut notes = queue_update::notes(&changes, &queue);
     let controls =
         session.ask(op::ControlsGet, &wire::QueueName { name: queue.name.clone() }).await?;
     notes.extend(queue_update::expiry_warning(&changes, &queue, &controls));

@@ -179,13 +179,15 @@ pub(crate) async fn register_service(
 /// Returns the error for a service with an incompatible rpc.
 fn refused(queue: &str, checked: &wire::SchemaResponse) -> Problem {
     let breaks = checked.findings.iter().filter(|finding| is_break(finding));
-    let text: Vec<String> =
-        breaks.map(|finding| format!("{} at {}", finding.rule, finding.path)).collect();
+    let breaks = breaks.map(|finding| (&finding.rule, &finding.path));
+    let harms = checked.harms.iter().map(|harm| (&harm.rule, &harm.path));
+    let causes: Vec<String> =
+        breaks.chain(harms).map(|(rule, path)| format!("{rule} at {path}")).collect();
     let text = format!(
-        "nothing is registered: the contract of `{queue}` would break the rule {}: {}; POST \
-         /api/v1/schemas/{queue}/check returns the details",
+        "nothing is registered: the contract of `{queue}` would break the rule {} or do harm: {}; \
+         POST /api/v1/schemas/{queue}/check returns the details",
         checked.compatibility,
-        text.join(", "),
+        causes.join(", "),
     );
     Problem::new(ErrorCode::SchemaIncompatible, text).detail("queue", queue)
 }
@@ -333,7 +335,7 @@ fn number(text: &str) -> Result<u32, Problem> {
 #[derive(Debug, Default, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Activation {
-    /// Activate the version even if it breaks the compatibility rule.
+    /// Activate the version even if it breaks the compatibility rule or does harm.
     force: bool,
     /// With `known-clients`, only changes that break a client known to the broker are refused.
     compatibility_for: String,

@@ -3,6 +3,7 @@
 use std::io::{self, IsTerminal};
 
 use clap::Args;
+use qwerq::Refusal;
 
 use crate::failure::Failure;
 use crate::output;
@@ -28,6 +29,21 @@ impl ConfirmationArgs {
             .next_step("add --yes to do it"));
         }
         ask(action)
+    }
+
+    /// Whether the user has passed `--yes`.
+    pub fn is_given(self) -> bool {
+        self.yes
+    }
+
+    /// Shows the harms for which the broker has refused a change, and fails unless the user accepts
+    /// them on a terminal.
+    pub fn accept(self, refusal: &Refusal) -> Result<(), Failure> {
+        if !on_a_terminal() {
+            return Err(Failure::refused(refusal, None).into_usage());
+        }
+        output::note_lines(&refusal.message);
+        ask("make the change despite its harms")
     }
 
     /// Like [`Self::ask`], but proceeds without confirmation if there is no terminal.

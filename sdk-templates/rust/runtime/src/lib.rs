@@ -152,7 +152,7 @@ pub use admin::message_control::{
 pub use admin::stored::{StoredMessage, StoredPage};
 pub use admin::tokens::{Token, TokenList, TokenRight};
 pub use admin::{
-    Audit, AuditRecord, AuditRecords, AuditValue, Explain, Explanation, GroupInfo, NewSchema,
+    Audit, AuditRecord, AuditRecords, AuditValue, Explain, Explanation, GroupInfo, Harm, NewSchema,
     QueueInfo, QueueOptions, Schema, SchemaClient, SchemaFinding, SchemaVersion, SourceFile,
 };
 pub use app::{App, AppError};

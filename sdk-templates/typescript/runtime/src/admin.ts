@@ -80,9 +80,10 @@ export class Admin {
     return this.#ask(Opcode.QueueCreate, QueueCreateSchema, { name, options }, Opcode.QueueInfoResponse, QueueInfoSchema, true);
   }
 
-  /** Changes options. */
-  updateQueue(name: string, options: QueueOptionsInit): Promise<QueueInfo> {
-    return this.#ask(Opcode.QueueUpdate, QueueUpdateSchema, { name, options }, Opcode.QueueInfoResponse, QueueInfoSchema, true);
+  /** Changes options. A change that would delete or strand stored data fails with `harmful-change`, unless `force` is set. */
+  updateQueue(name: string, options: QueueOptionsInit, force = false): Promise<QueueInfo> {
+    const update = { name, options, refusesHarm: !force };
+    return this.#ask(Opcode.QueueUpdate, QueueUpdateSchema, update, Opcode.QueueInfoResponse, QueueInfoSchema, true);
   }
 
   /** Deletes a queue with everything in it. */
@@ -187,7 +188,10 @@ export class Admin {
     return { messages, nextSeq };
   }
 
-  /** Registers a contract. Known content becomes active again. */
+  /**
+   * Registers a contract. Known content becomes active again. The broker applies only the queue's compatibility rule, which suits
+   * a program that registers its own contract at startup. With `compatibilityFor: "everybody"` it also refuses harms.
+   */
   registerSchema(schema: MessageInitShape<typeof SchemaRegisterDescriptor>): Promise<SchemaResponse> {
     return this.#ask(Opcode.SchemaRegister, SchemaRegisterSchema, schema, Opcode.SchemaResponse, SchemaResponseSchema, true);
   }
@@ -197,9 +201,9 @@ export class Admin {
     return this.#ask(Opcode.SchemaGet, SchemaGetSchema, { queue, version }, Opcode.SchemaResponse, SchemaResponseSchema, true);
   }
 
-  /** Makes a version active, after the compatibility check; `force` overrides it. */
+  /** Makes a version active. The broker refuses one that breaks the compatibility rule or does harm, unless `force` is set. */
   activateSchema(queue: string, version: number, force = false): Promise<SchemaResponse> {
-    const select = { queue, version, force };
+    const select = { queue, version, force, compatibilityFor: "everybody" };
     return this.#ask(Opcode.SchemaActivate, SchemaSelectSchema, select, Opcode.SchemaResponse, SchemaResponseSchema, true);
   }
 

@@ -43,7 +43,7 @@ impl Target {
         Target { lane: Some(name.into()), ..self }
     }
 
-    pub(crate) fn request(&self, change: Change) -> wire::Control {
+    fn request(&self, change: Change) -> wire::Control {
         let Target { queue, group, lane } = self.clone();
         wire::Control { queue, group, lane, change: Some(change), ..wire::Control::default() }
     }
@@ -82,13 +82,14 @@ impl Client {
     /// Updates a group's or lane's overrides of the queue's options.
     ///
     /// # Errors
-    /// Fails with `invalid-argument`, or any error of [`Client::pause`].
+    /// Fails with `invalid-argument`, [`harmful-change`](Client::accepting_harm), or any error of
+    /// [`Client::pause`].
     pub async fn update_own_options(
         &self,
         target: &Target,
         changes: wire::OptionChanges,
     ) -> Result<wire::Controlled, Error> {
-        self.control(target, Change::Update(changes)).await
+        self.update_target(target, changes, None).await
     }
 
     /// Replaces the owner `from` of a queue or group with `to`. An empty name stands for no owner.
@@ -113,6 +114,21 @@ impl Client {
         self.ask(op::Control, &target.request(change)).await
     }
 
+    /// Updates a group or lane. With `create_at`, the group is new.
+    pub(crate) async fn update_target(
+        &self,
+        target: &Target,
+        changes: wire::OptionChanges,
+        create_at: Option<StartAt>,
+    ) -> Result<wire::Controlled, Error> {
+        let request = wire::Control {
+            create_at: create_at.map(StartAt::into_wire),
+            refuses_harm: self.refuses_harm,
+            ..target.request(Change::Update(changes))
+        };
+        self.ask(op::Control, &request).await
+    }
+
     /// Creates a consumer group with option overrides that apply from its first delivery.
     ///
     /// # Errors
@@ -125,12 +141,8 @@ impl Client {
         options: wire::QueueOptions,
     ) -> Result<(), Error> {
         let changes = wire::OptionChanges { set: Some(options), inherit: Vec::new(), filter: None };
-        let change = Change::Update(changes);
-        let request = wire::Control {
-            create_at: Some(start_at.into_wire()),
-            ..Target::queue(queue).group(group).request(change)
-        };
-        self.ask(op::Control, &request).await.map(drop)
+        let target = Target::queue(queue).group(group);
+        self.update_target(&target, changes, Some(start_at)).await.map(drop)
     }
 
     /// Returns the pauses of a queue and its groups, and each group's option overrides and filter.

@@ -5,7 +5,6 @@
 
 use std::sync::Arc;
 
-use qwerq_proto::wire::control::Change;
 use qwerq_proto::{ErrorCode, op, wire};
 
 use crate::admin::controls::Target;
@@ -98,7 +97,8 @@ impl Client {
     /// [`Client::create_group_with`].
     ///
     /// # Errors
-    /// Fails with `group-exists`, or any error of [`Client::search`].
+    /// Fails with `group-exists`, [`harmful-change`](Client::accepting_harm), or any error of
+    /// [`Client::search`].
     pub async fn create_group_where(
         &self,
         queue: &str,
@@ -112,19 +112,15 @@ impl Client {
             inherit: Vec::new(),
             filter: Some(checked(expression)?),
         };
-        let change = Change::Update(changes);
-        let request = wire::Control {
-            create_at: Some(start_at.into_wire()),
-            ..Target::queue(queue).group(group).request(change)
-        };
-        self.ask(op::Control, &request).await
+        self.update_target(&Target::queue(queue).group(group), changes, Some(start_at)).await
     }
 
     /// Sets or removes a consumer group's filter. The change also applies to waiting messages, and
     /// those that no longer match any group are dead-lettered.
     ///
     /// # Errors
-    /// Fails with `group-not-found`, or any error of [`Client::search`].
+    /// Fails with `group-not-found`, [`harmful-change`](Client::accepting_harm), or any error of
+    /// [`Client::search`].
     pub async fn set_group_filter(
         &self,
         queue: &str,

@@ -3,7 +3,7 @@
 //! `mod.rs` has the other requests about groups.
 
 use qwerq_proto::wire::control::Change;
-use qwerq_proto::{change_effect, op, wire};
+use qwerq_proto::{op, wire};
 
 use crate::admin::group_request;
 use crate::client::Client;
@@ -128,26 +128,21 @@ impl Client {
             change,
             create_at,
             others: groups,
+            refuses_harm: self.refuses_harm,
         };
         self.ask(op::Control, &request).await
     }
 
-    /// Counts the messages that new filters or lower limits would take from groups, and changes
-    /// nothing. It reads the whole backlog.
+    /// Returns the harms of new options or filters, and counts the messages that groups would lose.
+    /// It changes nothing, and may read the whole backlog.
     ///
     /// # Errors
     /// Fails as the change itself would.
     pub async fn preview_change(
         &self,
-        mut request: wire::ChangePreview,
+        request: wire::ChangePreview,
     ) -> Result<wire::ChangeEffect, Error> {
-        let mut effect = wire::ChangeEffect::default();
-        loop {
-            let step = self.ask(op::ChangePreview, &request).await?;
-            if !change_effect::add_step(&mut effect, step, &mut request) {
-                return Ok(effect);
-            }
-        }
+        self.ask(op::ChangePreview, &request).await
     }
 }
 

@@ -27,7 +27,7 @@ use crate::lease::delivery::Peeked;
 use crate::shared::request::Encoded;
 
 pub use qwerq_proto::wire::{
-    Audit, AuditRecord, AuditRecords, AuditValue, Explain, Explanation, GroupInfo, QueueInfo,
+    Audit, AuditRecord, AuditRecords, AuditValue, Explain, Explanation, GroupInfo, Harm, QueueInfo,
     QueueOptions, SchemaClient, SchemaFinding, SchemaVersion, SourceFile,
 };
 
@@ -65,6 +65,9 @@ pub struct Schema {
     pub existed: bool,
     /// The warnings and tolerated breaking changes that the compatibility check found.
     pub findings: Vec<SchemaFinding>,
+    /// What a forced change or a dry run does to known clients, stored messages and schedules. Empty
+    /// if only the compatibility rule was applied.
+    pub harms: Vec<Harm>,
     /// The rule that the check applied, such as `wire-json,full,last`.
     pub compatibility: String,
     /// Whether a dry run found that the registration would be refused.
@@ -98,6 +101,7 @@ impl Schema {
             sources: response.sources,
             existed: response.existed,
             findings: response.findings,
+            harms: response.harms,
             compatibility: response.compatibility,
             refused: response.refused,
             trusted: response.trusted,
@@ -112,6 +116,24 @@ impl Schema {
 }
 
 impl Client {
+    /// Returns a handle of the same connection whose changes of options and filters may delete or
+    /// strand stored data. Otherwise such a change fails with `harmful-change`. For a change of a
+    /// contract, set its `force` instead.
+    ///
+    /// ```no_run
+    /// # async fn example(client: qwerq::Client) -> Result<(), qwerq::Error> {
+    /// let options = qwerq::QueueOptions { max_messages: Some(10), ..Default::default() };
+    /// client.accepting_harm().update_queue("events", options).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn accepting_harm(&self) -> Client {
+        let mut client = self.clone();
+        client.refuses_harm = false;
+        client
+    }
+
     /// Creates a queue. Succeeds if the queue already exists with the same options.
     ///
     /// ```no_run
@@ -153,7 +175,8 @@ impl Client {
     /// Updates a queue's options. Options that are not set keep their current values.
     ///
     /// # Errors
-    /// Fails with `queue-not-found` or `invalid-argument`; see [`Error`].
+    /// Fails with `queue-not-found`, `invalid-argument` or
+    /// [`harmful-change`](Client::accepting_harm); see [`Error`].
     pub async fn update_queue(
         &self,
         queue: &str,
@@ -162,6 +185,7 @@ impl Client {
         let request = wire::QueueUpdate {
             name: queue.to_owned(),
             options: Some(options),
+            refuses_harm: self.refuses_harm,
             ..wire::QueueUpdate::default()
         };
         self.ask(op::QueueUpdate, &request).await
@@ -181,6 +205,7 @@ impl Client {
             name: queue.to_owned(),
             options: Some(options),
             changes_mode: true,
+            refuses_harm: self.refuses_harm,
             ..wire::QueueUpdate::default()
         };
         self.ask(op::QueueUpdate, &request).await
@@ -358,6 +383,11 @@ impl Client {
     /// Registers a schema as its queue's contract, or as the next version of it, and makes it
     /// active. Creates the queue if need be.
     ///
+    /// This suits a program that registers its own contract at startup. The broker applies only the
+    /// queue's compatibility rule, because the program's previous build is always a known client. To
+    /// have harms refused too, call [`Client::register_contract`] with `compatibility_for` set to
+    /// `everybody`.
+    ///
     /// # Errors
     /// Fails with `schema-invalid`, `type-not-found` or `schema-incompatible`; see [`Error`].
     pub async fn register_schema(&self, schema: NewSchema) -> Result<Schema, Error> {
@@ -447,8 +477,9 @@ impl Client {
         Schema::from_wire(response)
     }
 
-    /// Activates an existing contract version, even a retired one. Set `force` to override the
-    /// compatibility check.
+    /// Activates an existing contract version, even a retired one. The broker refuses a version that
+    /// breaks the compatibility rule, or harms known clients, stored messages or schedules, unless
+    /// `force` is set.
     ///
     /// # Errors
     /// Fails with `schema-incompatible`, `schema-not-found` or `queue-not-found`; see [`Error`].
@@ -458,7 +489,7 @@ impl Client {
         version: u32,
         force: bool,
     ) -> Result<Schema, Error> {
-        self.activate_schema_for(queue, version, force, "").await
+        self.activate_schema_for(queue, version, force, "everybody").await
     }
 
     /// Like [`Client::activate_schema`], but refuses only changes that break a client known to the

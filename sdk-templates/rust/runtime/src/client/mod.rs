@@ -39,6 +39,8 @@ use crate::sync::outcome::Outcome;
 #[derive(Clone)]
 pub struct Client {
     handle: Arc<Handle>,
+    /// Whether the broker refuses this handle's harmful changes. See [`Client::accepting_harm`].
+    pub(crate) refuses_harm: bool,
 }
 
 impl fmt::Debug for Client {
@@ -77,7 +79,7 @@ impl WeakClient {
     pub(crate) fn upgrade(&self) -> Client {
         let closed =
             || Arc::new(Handle { shared: Arc::clone(&self.shared), users: Users::default() });
-        Client { handle: self.handle.upgrade().unwrap_or_else(closed) }
+        Client { handle: self.handle.upgrade().unwrap_or_else(closed), refuses_harm: true }
     }
 }
 
@@ -110,7 +112,8 @@ impl Client {
     pub(crate) async fn connect_with(settings: ClientBuilder) -> Result<Client, Error> {
         let shared = Arc::new(Shared::new(settings));
         connection::start(Arc::clone(&shared)).await?;
-        Ok(Client { handle: Arc::new(Handle { shared, users: Users::default() }) })
+        let handle = Arc::new(Handle { shared, users: Users::default() });
+        Ok(Client { handle, refuses_harm: true })
     }
 
     /// Returns the current connection state. A new client starts out connected.
