@@ -1,8 +1,6 @@
 //! Describes the reply to CHANGE_PREVIEW for users.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
-
-use crate::{duration, size, wire};
+use crate::wire;
 
 fn messages(count: u64, kind: &str) -> String {
     format!("{count} {kind}message{}", if count == 1 { "" } else { "s" })
@@ -50,64 +48,4 @@ pub fn of_backlog(effect: &wire::ChangeEffect) -> Option<String> {
         "" => fill,
         group => format!("{fill}, and the slowest group is {group}"),
     })
-}
-
-/// Whether a change of these options can make a queue remove stored messages.
-#[must_use]
-pub fn may_remove(changes: &wire::QueueOptions) -> bool {
-    changes.max_messages.is_some()
-        || changes.max_bytes.is_some()
-        || changes.max_age_ms.is_some()
-        || changes.on_full.is_some()
-}
-
-/// Whether a change of these options can erase records of finished messages.
-#[must_use]
-pub fn may_erase_records(changes: &wire::QueueOptions) -> bool {
-    changes.keep_finished_ms.is_some() || changes.keep_finished_bytes.is_some()
-}
-
-/// Returns a warning for each of `changes` that erases records. `queue` is the queue before the
-/// change.
-#[must_use]
-pub fn of_records(
-    changes: &wire::QueueOptions,
-    queue: &wire::QueueInfo,
-    now: SystemTime,
-) -> Vec<String> {
-    let (Some(records), Some(options)) =
-        (queue.records.filter(|records| records.count > 0), &queue.options)
-    else {
-        return Vec::new();
-    };
-
-    let all = format!(
-        "{} record{} of finished messages",
-        records.count,
-        if records.count == 1 { "" } else { "s" }
-    );
-    if changes.keep_finished_ms == Some(0) {
-        return vec![format!("the change erases the queue's {all}")];
-    }
-
-    let age = now
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default()
-        .saturating_sub(Duration::from_millis(records.oldest_ms()));
-    let by_age = changes
-        .keep_finished_ms
-        .filter(|ms| *ms < options.keep_finished_ms() && Duration::from_millis(*ms) < age);
-    let by_age = by_age.map(|ms| {
-        format!("of {all}, the change erases those that are older than {}", duration::format_ms(ms))
-    });
-    let by_size = changes.keep_finished_bytes.filter(|bytes| {
-        *bytes != options.keep_finished_bytes() && (1..records.bytes).contains(bytes)
-    });
-    let by_size = by_size.map(|bytes| {
-        format!(
-            "of {all}, the change erases the oldest, until the rest fits the limit of {}",
-            size::format(bytes)
-        )
-    });
-    by_age.into_iter().chain(by_size).collect()
 }

@@ -33,7 +33,6 @@ mod man;
 mod message;
 mod new_queue;
 mod peek;
-mod preview;
 pub(crate) mod project_file;
 mod publish;
 mod queue;

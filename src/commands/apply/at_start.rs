@@ -18,13 +18,12 @@ use qwerq_text::quantity::counted;
 use tokio::time::sleep;
 
 use super::check::Check;
-use super::force::Force;
 use super::history::History;
-use super::plan::{Compiled, Plan, Run, TakeOver};
+use super::plan::{Plan, Run};
 use super::record::Settings;
 use super::registry::Registry;
 use super::report::Report;
-use super::{PLANS_MAX, drift, offline, steps, wanted};
+use super::{PLANS_MAX, drift, offline, wanted};
 use crate::commands::r#gen::inference::{self, RequiredFields};
 use crate::failure::Failure;
 
@@ -78,21 +77,11 @@ impl StartFile {
 
     async fn run(&self, broker: &Broker) -> Result<(), Failure> {
         let client = connect(broker).await?;
-        let run = Run {
-            broker: Registry::Live(&client),
-            compiled: Compiled::default(),
-            forced: Force::default(),
-            take_over: TakeOver::default(),
-            has_token: false,
-            is_dry: false,
-            is_check: false,
-            prunes: false,
-            is_development: false,
-        };
+        let run = Run::new(Registry::Live(&client), &self.required);
         let mut report = Report::to_log(&self.path);
         let mut queues = self.queues.clone();
         let mut skipped: Vec<Skipped> = Vec::new();
-        let mut races = 0;
+        let mut races = 1..PLANS_MAX;
         loop {
             let found = &super::read_broker(&client, &self.queues).await?;
             let history = &History::read(&self.queues, found, &self.path, true);
@@ -106,17 +95,11 @@ impl StartFile {
             let mut departures = history.departures();
             departures.retain(|departure| removes_from(&departure.queue));
 
-            let required = &self.required;
-            let check = Check {
-                client: &client,
-                run: &run,
-                queues: &queues,
-                required,
-                found,
-                history,
-                keeps_warnings: false,
+            let check = Check { client: &client, run: &run, queues: &queues, found, history };
+            let Some(review) = check.review(&departures).await? else {
+                races.next().ok_or_else(super::contended)?;
+                continue;
             };
-            let review = check.review(&departures).await?;
             if skipped.is_empty() {
                 self.refuse_invalid(&review.plans, &mut report).await?;
             }
@@ -129,25 +112,17 @@ impl StartFile {
 
             let plans = review.plans;
             report.plans(&plans)?;
-            let Some((queue, error)) = super::execute_plans(&client, &plans).await else {
-                if !history.is_rollback {
-                    let skipped = skipped.iter().map(|it| it.queue.as_str()).collect();
-                    history.write(&client, &run, &plans, &BTreeSet::new(), &skipped).await?;
-                }
-                let changes = plans.iter().map(|plan| plan.changes.len() as u64).sum();
-                report.summary(&format!("made {}", counted(changes, "change", "changes")))?;
-                break;
-            };
-
-            if steps::is_conflict(&error) && races < PLANS_MAX {
-                races += 1;
-            } else if let Some(refusal) = error.refusal().filter(|_| is_about_state(&error)) {
-                queues.retain(|other| other.name != queue);
-                let subject = "its remaining changes".to_owned();
-                skipped.push(Skipped { queue, subject, reason: refusal.message.clone() });
-            } else {
-                return Err(crate::broker::failure(error, Some(&queue)));
+            if !super::execute(&run, &plans, found).await? {
+                races.next().ok_or_else(super::contended)?;
+                continue;
             }
+            if !history.is_rollback {
+                let skipped = skipped.iter().map(|it| it.queue.as_str()).collect();
+                history.write(&client, &run, &plans, &BTreeSet::new(), &skipped).await?;
+            }
+            let changes = counted(super::count_changes(&plans), "change", "changes");
+            report.summary(&format!("made {changes}"))?;
+            break;
         }
 
         for Skipped { queue, subject, reason } in &skipped {
@@ -171,25 +146,6 @@ impl StartFile {
         let failure = Failure::failed("the broker would refuse this; nothing is changed");
         Err(report.mistakes(&invalid, failure))
     }
-}
-
-/// Whether the broker refused a step because of what it stores, so that a retry would not help.
-fn is_about_state(error: &qwerq::Error) -> bool {
-    use ErrorCode::{
-        ContractRequired, InvalidArgument, SchemaIncompatible, SchemaViolation, StorageFull,
-        WrongMode,
-    };
-    matches!(
-        error.code(),
-        Some(
-            ContractRequired
-                | InvalidArgument
-                | SchemaIncompatible
-                | SchemaViolation
-                | StorageFull
-                | WrongMode
-        )
-    )
 }
 
 fn stopped(failure: Failure, path: &Path) -> Failure {

@@ -5,9 +5,9 @@ use qwerq_broker::problems::Skipped;
 use qwerq_codegen::diagnostic::Place;
 
 use super::check::Review;
-use super::check::harm::{Harm, Origin};
+use super::check::harm::{Harm, Loss, Origin};
 use super::history::History;
-use super::plan::{Action, Kind, Loss, Plan, on_wire};
+use super::plan::{Action, Kind, Plan, on_wire};
 use super::record::{self, Settings};
 use super::wanted::{Group, Queue, Schedule};
 use crate::input::setting::Setting;
@@ -42,7 +42,7 @@ pub(super) fn skip_conflicts(
     for plan in former {
         if let Some(harm) = harm_of(&plan.queue) {
             let schedules =
-                harms().filter(|it| it.queue == plan.queue).flat_map(|it| &it.schedules);
+                harms().filter(|it| it.queue == plan.queue).flat_map(|it| &it.found.schedules);
             kept_schedules.extend(schedules.map(|name| (&plan.queue, name)));
             let subject = REMOVAL.to_owned();
             skipped.push(Skipped { queue: plan.queue.clone(), subject, reason: harm.summary() });

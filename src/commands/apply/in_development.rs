@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use super::force::Force;
-use super::plan::{Compiled, Run, TakeOver};
+use super::plan::{Run, TakeOver};
 use super::registry::Registry;
 use super::report::Report;
 use crate::broker::{self, BrokerArgs};
@@ -25,17 +25,14 @@ pub(crate) fn run(config: &Path, broker: &BrokerArgs) -> Result<(), Failure> {
     let all = ["*".to_owned()];
     broker::block_on(async {
         let client = broker.connect_with(qwerq::Reveal::IfPermitted).await?;
+        let required = RequiredFields::new();
         let run = Run {
-            broker: Registry::Live(&client),
-            compiled: Compiled::default(),
             forced: Force(&all),
             take_over: TakeOver(&all),
-            has_token: false,
-            is_dry: false,
-            is_check: false,
             prunes: true,
             is_development: true,
+            ..Run::new(Registry::Live(&client), &required)
         };
-        super::apply(&client, &run, &queues, &RequiredFields::new(), &mut report).await
+        super::apply(&client, &run, &queues, &mut report).await
     })
 }

@@ -1,14 +1,14 @@
 //! `qwer-q apply`: makes a broker match qwerq.toml.
 //!
-//! `wanted` parses the file's values, and `history` finds what has left the file. `plan` compares
-//! each queue with the broker and validates the final state, and `check` looks for the clients and
-//! messages that this would harm. Only then does `steps` change the broker. `report` prints the
-//! result, and `offline` runs the same validation without a broker.
+//! `wanted` parses the file's values, and `history` finds what has left the file. `plan` turns the
+//! differences from the broker into one edit for each queue. `define` sends the edits as a dry run,
+//! and `check` decides which of the broker's objections stop the run. Only then are they sent again.
+//! `report` prints the result, and `offline` runs the same validation without a broker.
 
 mod at_start;
 mod check;
 mod conversion;
-mod dead_letter_queues;
+mod define;
 mod drift;
 mod force;
 mod history;
@@ -19,10 +19,8 @@ mod plan;
 mod print_options;
 mod record;
 mod registry;
-mod relinking;
 mod repeats;
 mod report;
-mod steps;
 mod wanted;
 
 use std::collections::BTreeSet;
@@ -31,9 +29,8 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use qwerq::Client;
 use qwerq::Reveal;
-use qwerq_broker::{SCHEDULES_BYTES_MAX, SCHEDULES_MAX};
 use qwerq_codegen::config::CONFIG;
-use qwerq_proto::{name, size};
+use qwerq_proto::name;
 use qwerq_text::quantity::counted;
 
 pub(super) use self::at_start::StartFile;
@@ -42,13 +39,13 @@ use self::force::Force;
 use self::history::History;
 use self::mistakes::Mistakes;
 pub(super) use self::plan::BACKLOG_ADVICE;
-use self::plan::{Action, Kind, Plan, Run, TakeOver, Undeclared};
+use self::plan::{Plan, Run, TakeOver, Undeclared};
 use self::registry::Registry;
 use self::report::Report;
 pub(super) use self::report::annotation;
-use crate::broker::setup::{self, Found, pipelined};
+use crate::broker::setup::{self, Found};
 use crate::broker::{self, BrokerArgs};
-use crate::commands::r#gen::inference::{self, RequiredFields};
+use crate::commands::r#gen::inference;
 use crate::commands::r#gen::repository;
 use crate::failure::Failure;
 use crate::output::annotation::Where;
@@ -124,17 +121,15 @@ pub(crate) fn run(args: &ApplyArgs) -> Result<(), Failure> {
     broker::block_on(async {
         let client = args.broker.connect_with(Reveal::IfPermitted).await?;
         let run = Run {
-            broker: Registry::Live(&client),
-            compiled: plan::Compiled::default(),
             forced: Force(&args.force),
             take_over,
             has_token: args.broker.has_token(),
             is_dry: args.dry_run || args.check,
             is_check: args.check,
             prunes: args.prune,
-            is_development: false,
+            ..Run::new(Registry::Live(&client), &required)
         };
-        apply(&client, &run, &queues, &required, &mut report).await
+        apply(&client, &run, &queues, &mut report).await
     })
 }
 
@@ -172,32 +167,57 @@ async fn apply(
     client: &Client,
     run: &Run<'_>,
     queues: &[wanted::Queue],
-    required: &RequiredFields,
     report: &mut Report,
 ) -> Result<(), Failure> {
-    let found = &read_broker(client, queues).await?;
-    run.forced.check(queues, found)?;
-    let history = &History::read(queues, found, Path::new(&report.config), false);
-    let mut queues = queues.to_vec();
-    for queue in &mut queues {
-        queue.recorded = history.recorded(&queue.name);
-        queue.is_rollback = history.rolls_back(&queue.name);
+    let mut first = None;
+    for _ in 0..PLANS_MAX {
+        let found = &read_broker(client, queues).await?;
+        run.forced.check(queues, found)?;
+        let history = &History::read(queues, found, Path::new(&report.config), false);
+        let mut queues = queues.to_vec();
+        for queue in &mut queues {
+            queue.recorded = history.recorded(&queue.name);
+            queue.is_rollback = history.rolls_back(&queue.name);
+        }
+        let check = Check { client, run, queues: &queues, found, history };
+        let consequence = if first.is_none() {
+            "nothing is changed"
+        } else {
+            "another client changed the broker during this run"
+        };
+        let Some(review) = check.pass(report, consequence).await? else { continue };
+        if first.is_none() {
+            report.plans(&review.plans)?;
+            report.accepted(&review.accepted, &review.plans)?;
+        }
+        if run.is_dry {
+            return conclude_dry(run, &review, report);
+        }
+
+        let is_done = execute(run, &review.plans, found).await?;
+        let first = first.get_or_insert(review);
+        if is_done {
+            history.write(client, run, &first.plans, &first.forced, &BTreeSet::new()).await?;
+            report.summary(&match count_changes(&first.plans) {
+                0 => unchanged(&report.config, &first.plans),
+                count => format!("made {}", counted(count, "change", "changes")),
+            })?;
+            return Ok(client.close().await?);
+        }
     }
+    Err(contended())
+}
 
-    let keeps_warnings = report.is_json && !run.is_check;
-    let check = Check { client, run, queues: &queues, required, found, history, keeps_warnings };
-    let review = check.pass(report, "nothing is changed").await?;
-    report.plans(&review.plans)?;
-    report.accepted(&review.accepted, &review.plans)?;
-
-    let count = review.plans.iter().map(|plan| plan.changes.len() as u64).sum();
+/// Ends a run that changes nothing.
+fn conclude_dry(run: &Run<'_>, review: &Review, report: &mut Report) -> Result<(), Failure> {
+    let count = count_changes(&review.plans);
     let changes = counted(count, "change", "changes");
     if run.is_check {
         let except = if review.accepted.is_empty() { "" } else { ", apart from the warnings" };
         let verdict = format!("{changes}; nothing that the broker knows would break{except}");
         return report.summary(&verdict);
     }
-    if run.is_dry && count > 0 {
+    if count > 0 {
         let failure =
             Failure::differs(format!("the broker differs from {} by {changes}", report.config));
         return Err(failure.next_step(if run.prunes {
@@ -207,35 +227,25 @@ async fn apply(
         }));
     }
 
-    if !run.is_dry {
-        change(&check, &review, report).await?;
-        history.write(client, run, &review.plans, &review.forced, &BTreeSet::new()).await?;
-    }
-    report.summary(&match count {
-        0 => unchanged(&report.config, &review.plans),
-        _ => format!("made {changes}"),
-    })?;
-    Ok(client.close().await?)
+    report.summary(&unchanged(&report.config, &review.plans))
 }
 
-/// Executes the plans. If another client changes the same queues meanwhile, checks and plans again.
-async fn change(check: &Check<'_>, first: &Review, report: &mut Report) -> Result<(), Failure> {
-    let mut outcome = execute_plans(check.client, &first.plans).await;
-    for _ in 1..PLANS_MAX {
-        if outcome.as_ref().is_none_or(|(_, error)| !steps::is_conflict(error)) {
-            break;
-        }
-        let found = &read_broker(check.client, check.queues).await?;
-        let again = Check { found, ..*check };
-        let review =
-            again.pass(report, "another client changed the broker during this run").await?;
-        outcome = execute_plans(check.client, &review.plans).await;
-    }
+fn count_changes(plans: &[Plan]) -> u64 {
+    plans.iter().map(|plan| plan.changes.len() as u64).sum()
+}
 
-    let Some((queue, error)) = outcome else { return Ok(()) };
-    Err(broker::failure(error, Some(&queue))
-        .context(format!("queue {queue} does not match the file yet"))
-        .context("completed changes are kept, and the next `qwer-q apply` applies the rest"))
+/// Makes the changes. Returns `false` if another client has changed one of their queues meanwhile.
+async fn execute(run: &Run<'_>, plans: &[Plan], found: &Found) -> Result<bool, Failure> {
+    let verdicts = define::send(run, plans, found, false).await.map_err(|error| {
+        broker::failure(error, None)
+            .context("completed changes are kept, and the next `qwer-q apply` applies the rest")
+    })?;
+    Ok(verdicts.is_some())
+}
+
+fn contended() -> Failure {
+    Failure::failed("other clients keep changing the queues of this file")
+        .next_step("run `qwer-q apply` again")
 }
 
 /// Returns the summary line for a run without changes.
@@ -262,22 +272,8 @@ async fn read_broker(client: &Client, queues: &[wanted::Queue]) -> Result<Found,
     let names: BTreeSet<&str> = queues.iter().map(|queue| queue.name.as_str()).collect();
     let wants = |queue: &str| names.contains(queue.strip_suffix(name::DLQ_SUFFIX).unwrap_or(queue));
     let mut found = setup::read(client, wants).await?;
-    found.defaults.groups = steps::own_defaults().groups;
+    found.defaults.groups = Some(plan::DEFAULT_GROUPS.to_owned());
     Ok(found)
-}
-
-/// Plans and validates all queues. Each plan carries its own mistakes.
-async fn plan_all(
-    run: &Run<'_>,
-    queues: &[wanted::Queue],
-    found: &Found,
-) -> Result<Vec<Plan>, Failure> {
-    let plans = pipelined(queues.iter().map(|queue| run.plan(queue, found))).await;
-    let mut plans = plans.into_iter().collect::<Result<Vec<_>, _>>()?;
-    check_schedule_limits(&mut plans, found.schedules);
-    dead_letter_queues::check(run, queues, &mut plans).await?;
-    relinking::plan(run, queues, found, &mut plans).await?;
-    Ok(plans)
 }
 
 fn take_mistakes(plans: &mut [Plan]) -> Mistakes {
@@ -286,49 +282,4 @@ fn take_mistakes(plans: &mut [Plan]) -> Mistakes {
         mistakes.append(std::mem::take(&mut plan.mistakes));
     }
     mistakes
-}
-
-/// Checks the broker-wide limits on schedules. `stored` is the current number of schedules.
-fn check_schedule_limits(plans: &mut [Plan], stored: usize) {
-    let changes =
-        plans.iter().flat_map(|plan| &plan.changes).filter(|change| change.kind == Kind::Schedule);
-    let count = |action| changes.clone().filter(|change| change.action == action).count();
-    let has_too_many = stored + count(Action::Create) > SCHEDULES_MAX + count(Action::Delete);
-    let bytes: usize = plans.iter().map(|plan| plan.schedule_bytes).sum();
-    let last = plans.iter_mut().rev().find_map(|Plan { changes, mistakes, .. }| {
-        Some((changes.iter().rfind(|change| change.kind == Kind::Schedule)?, mistakes))
-    });
-    let Some((last, mistakes)) = last else { return };
-    if has_too_many {
-        mistakes.note(
-            &last.place,
-            format!("a broker has at most {SCHEDULES_MAX} schedules"),
-            "let one message start several jobs",
-        );
-    }
-
-    if bytes > SCHEDULES_BYTES_MAX {
-        let what = format!(
-            "the messages of all schedules are limited to {} in total",
-            size::format(SCHEDULES_BYTES_MAX as u64)
-        );
-        mistakes.note(&last.place, what, "make them smaller");
-    }
-}
-
-/// Executes the steps of all plans. Returns the first error with its queue, preferring other errors
-/// to conflicts.
-async fn execute_plans(client: &Client, plans: &[Plan]) -> Option<(String, qwerq::Error)> {
-    for wave in dead_letter_queues::waves(plans) {
-        let outcomes =
-            pipelined(wave.iter().map(|(queue, steps)| steps::take(client, queue, steps))).await;
-        let errors = wave
-            .iter()
-            .zip(outcomes)
-            .filter_map(|((queue, _), outcome)| Some(((*queue).to_owned(), outcome.err()?)));
-        if let Some(error) = errors.min_by_key(|(_, error)| steps::is_conflict(error)) {
-            return Some(error);
-        }
-    }
-    None
 }

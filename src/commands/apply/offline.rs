@@ -1,9 +1,10 @@
 //! Runs the validation of `apply` without a broker, for `contract breaking`.
 //!
-//! An earlier revision of the repository stands in for the broker: its plan for an empty broker
-//! gives the state against which the current files are planned. This module has no rules of its
-//! own.
+//! An earlier revision of the repository stands in for the broker: applying it to an empty one gives
+//! the state against which the current files are planned. This module has no rules of its own.
 
+use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use qwerq_codegen::config::{Approvals, ContractBreaks};
@@ -13,14 +14,15 @@ use qwerq_core::QueueOptions;
 use qwerq_core::options::Level;
 use qwerq_proto::wire;
 
+use super::define;
 use super::force::Force;
 use super::mistakes::Mistakes;
-use super::plan::{Compiled, Plan, Run, TakeOver, on_wire};
+use super::plan::{DEFAULT_GROUPS, Plan, Run, on_wire};
 use super::record::Table;
 use super::registry::{Registry, Stored};
-use super::steps::Step;
 use super::wanted::{self, Given, Queue};
 use crate::broker::setup::{Found, Group, Schedule, Setup};
+use crate::commands::r#gen::inference::RequiredFields;
 use crate::commands::r#gen::repository::{self, Repository};
 use crate::failure::Failure;
 
@@ -67,7 +69,7 @@ impl Declared {
             return Ok(self.mistakes.sorted());
         }
         let lock = Lock::of_earlier_run(folder);
-        let mut warnings = super::dead_letter_queues::undeclared(&base.queues, &self.queues);
+        let mut warnings = undeclared_targets(&base.queues, &self.queues);
         for queue in &mut base.queues {
             add_locked_contract(queue, &lock);
             remove_unchecked(queue);
@@ -80,8 +82,7 @@ impl Declared {
             }
         }
 
-        let run = Run { forced: Force(forced), prunes, ..dry_run(&base.queues) };
-        let mut found = mistakes(&run, &base.queues, &mut self.queues).await?;
+        let mut found = mistakes(&base.queues, &mut self.queues, forced, prunes).await?;
         found.0.extend(warnings);
         Ok(found)
     }
@@ -92,76 +93,70 @@ pub(super) async fn mistakes_of_file(mut queues: Vec<Queue>) -> Result<Diagnosti
     for queue in &mut queues {
         remove_unchecked(queue);
     }
-    mistakes(&dry_run(&[]), &[], &mut queues).await
-}
-
-fn dry_run(base: &[Queue]) -> Run<'_> {
-    Run {
-        broker: Registry::Offline(base),
-        compiled: Compiled::default(),
-        forced: Force::default(),
-        take_over: TakeOver::default(),
-        has_token: false,
-        is_dry: true,
-        is_check: false,
-        prunes: false,
-        is_development: false,
-    }
+    mistakes(&[], &mut queues, &[], false).await
 }
 
 async fn mistakes(
-    run: &Run<'_>,
     base: &[Queue],
     queues: &mut [Queue],
+    forced: &[String],
+    prunes: bool,
 ) -> Result<Diagnostics, Failure> {
+    let broker = RefCell::default();
+    let required = RequiredFields::new();
+    let run = Run { is_dry: true, ..Run::new(Registry::Offline(base, &broker), &required) };
     let mut found =
         Found { defaults: on_wire(&QueueOptions::for_new_queues()), ..Found::default() };
-    found.defaults.groups = super::steps::own_defaults().groups;
+    found.defaults.groups = Some(DEFAULT_GROUPS.to_owned());
+
+    let mut plans = Vec::new();
     for queue in base {
-        let plan = run.plan(queue, &found).await?;
-        // A queue with a mistake was never applied in this form.
-        if plan.mistakes.is_empty() {
-            let setup = state_after(queue, plan);
-            if let Some(later) = queues.iter_mut().find(|later| later.name == queue.name) {
-                later.recorded = Table::of(queue, &setup.options).settings;
-            }
-            found.schedules += setup.schedules.len();
-            found.queues.insert(queue.name.clone(), setup);
-        }
+        plans.push(run.plan(queue, &found, &[]).await?);
     }
-    let mut plans = super::plan_all(run, queues, &found).await?;
+    // A queue with a mistake was never applied in this form.
+    plans.retain(|plan| plan.mistakes.is_empty());
+    for (index, verdict) in define::send(&run, &plans, &found, false).await?.unwrap_or_default() {
+        let Some(queue) =
+            base.iter().find(|it| it.name == plans[index].queue && verdict.mistakes.is_empty())
+        else {
+            continue;
+        };
+        let setup = state_after(queue, &plans[index]);
+        if let Some(later) = queues.iter_mut().find(|later| later.name == queue.name) {
+            later.recorded = Table::of(queue, &setup.options).settings;
+        }
+        found.schedules += setup.schedules.len();
+        found.queues.insert(queue.name.clone(), setup);
+    }
+
+    // A queue that has left the file may be deleted or unlinked by now.
+    broker.borrow_mut().retain(|name| queues.iter().any(|queue| queue.name == name));
+    let run = Run { forced: Force(forced), prunes, ..run };
+    let mut plans =
+        run.plan_all(queues, &found, |_| {}).await?.expect("nobody else changes these queues");
     Ok(super::take_mistakes(&mut plans).sorted())
 }
 
 /// Returns the state that the plan of a new queue leads to.
-fn state_after(queue: &Queue, plan: Plan) -> Setup {
+fn state_after(queue: &Queue, plan: &Plan) -> Setup {
     let options = on_wire(&plan.options());
     let info = wire::QueueInfo {
-        name: plan.queue,
+        name: plan.queue.clone(),
         options: Some(options.clone()),
         contract: Stored::first_of(queue).map(|stored| stored.version),
         ..wire::QueueInfo::default()
     };
-    let mut setup = Setup { info, options, ..Setup::default() };
-    let mut groups = Vec::new();
-    for (_, step) in plan.steps {
-        match step {
-            Step::UpdateLabels(labels, _) => {
-                setup.labels.extend(labels.into_iter().map(|label| (label.name, label.value)));
-            }
-            Step::CreateSchedule(set) => {
-                let schedule = Schedule { set: *set, is_paused: false, is_from_code: false };
-                setup.schedules.insert(schedule.set.name.clone(), schedule);
-            }
-            Step::UpdateGroups(several) => groups.extend(several),
-            step => groups.extend(step.as_group_update()),
-        }
+    let wire::QueueEdit { labels, groups, schedules, .. } = plan.edit.clone();
+    let labels = labels.into_iter().map(|label| (label.name, label.value)).collect();
+    let mut setup = Setup { info, options, labels, ..Setup::default() };
+    for set in schedules.into_iter().filter_map(|schedule| schedule.set) {
+        setup
+            .schedules
+            .insert(set.name.clone(), Schedule { set, is_paused: false, is_from_code: false });
     }
-
-    for wire::GroupUpdate { group, update, .. } in groups {
+    for wire::GroupEdit { group, update, .. } in groups {
         let wire::OptionChanges { set, filter, .. } = update.unwrap_or_default();
-        let options = set.unwrap_or_default();
-        let filter = filter.unwrap_or_default();
+        let (options, filter) = (set.unwrap_or_default(), filter.unwrap_or_default());
         setup.groups.insert(group, Group { options, filter, ..Group::default() });
     }
     setup
@@ -194,4 +189,28 @@ fn remove_unchecked(queue: &mut Queue) -> Vec<Diagnostic> {
         .help("declare it with `message`, or fetch it into qwerq.lock with `qwer-q gen`");
     let places = fields.map(|(_, given)| given.place).chain(filters.map(|filter| filter.place));
     places.map(|place| Diagnostic { place: Some(place), ..warning.clone() }).collect()
+}
+
+/// Returns a warning for each dead letter queue that `queues` neither declare nor inherit from the
+/// earlier revision `base`. Only a broker can tell whether such a queue exists.
+fn undeclared_targets(base: &[Queue], queues: &[Queue]) -> Vec<Diagnostic> {
+    let declared = base.iter().chain(queues).map(|queue| queue.name.as_str());
+    let known: BTreeSet<&str> = declared.chain(base.iter().filter_map(target_of)).collect();
+
+    let warning = |queue: &Queue| {
+        let target = target_of(queue).filter(|target| !known.contains(target))?;
+        let place = queue.place_of("dead_letter_queue").unwrap_or(&queue.place);
+        let warning = Diagnostic::warning(format!(
+            "`{target}` is not declared here, so `apply` will fail unless the broker has that queue"
+        ))
+        .help("check the name, or declare the queue with `[[queue]]`");
+        Some(Diagnostic { place: Some(place.clone()), ..warning })
+    };
+    queues.iter().filter_map(warning).collect()
+}
+
+/// Returns the dead letter queue that the file sets for a queue.
+fn target_of(queue: &Queue) -> Option<&str> {
+    let values = queue.options.iter().filter_map(|(_, given)| given.value.as_ref());
+    values.map(|value| value.dead_letter_queue()).find(|target| !target.is_empty())
 }

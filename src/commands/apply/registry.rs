@@ -1,9 +1,12 @@
-//! Where a plan looks up registered contracts: on a broker, or in an earlier revision of the
-//! repository.
+//! What a plan is compared with and sent to: a broker, or an earlier revision of the repository.
+
+use std::cell::RefCell;
 
 use bytes::Bytes;
 use qwerq::{Client, ErrorCode, Schema, SchemaVersion, SourceFile};
+use qwerq_broker::change::Offline;
 use qwerq_contracts::{Answer, Fingerprint};
+use qwerq_proto::wire;
 
 use super::wanted;
 
@@ -11,7 +14,7 @@ use super::wanted;
 pub(super) enum Registry<'a> {
     Live(&'a Client),
     /// There is no broker. The contracts of these queues count as registered.
-    Offline(&'a [wanted::Queue]),
+    Offline(&'a [wanted::Queue], &'a RefCell<Offline>),
 }
 
 /// A registered version with its files.
@@ -47,7 +50,14 @@ impl<'a> Registry<'a> {
     pub(super) fn client(self) -> Option<&'a Client> {
         match self {
             Registry::Live(client) => Some(client),
-            Registry::Offline(_) => None,
+            Registry::Offline(..) => None,
+        }
+    }
+
+    pub(super) async fn define(self, define: &wire::Define) -> Result<wire::Defined, qwerq::Error> {
+        match self {
+            Registry::Live(client) => client.define(define).await,
+            Registry::Offline(_, queues) => Ok(queues.borrow_mut().define(define)?),
         }
     }
 
@@ -59,7 +69,7 @@ impl<'a> Registry<'a> {
                     client.schema(queue, Some(version)).await?;
                 Ok(Stored { version, descriptor_set, sources })
             }
-            Registry::Offline(queues) => {
+            Registry::Offline(queues, _) => {
                 let found = queues.iter().find(|known| known.name == queue);
                 Ok(found.and_then(Stored::first_of).expect("the state was built from these queues"))
             }

@@ -265,10 +265,11 @@ impl Report {
         let is_in_plan = |harm: &Harm| {
             let plans = plans.iter().filter(|plan| plan.queue == harm.queue);
             let mut findings = plans.flat_map(|plan| &plan.changes).flat_map(|it| &it.findings);
-            !harm.path.is_empty() && findings.any(|it| it.path == harm.path && !is_break(it))
+            !harm.found.path.is_empty()
+                && findings.any(|it| it.path == harm.found.path && !is_break(it))
         };
         for harm in harms.iter().filter(|harm| !is_in_plan(harm)) {
-            let title = format!("{} ({})", harm.rule, harm.queue);
+            let title = format!("{} ({})", harm.found.rule, harm.queue);
             let text = harm.describe();
             if self.is_json {
                 note_lines(format!("warning: {text}"));
@@ -297,8 +298,8 @@ impl Report {
             let text = harm.describe();
             self.output.lines(&format!("break: {text}"))?;
             if let Some(annotator) = &self.annotator {
-                let at = self.source_spot(&harm.source).unwrap_or_else(|| spot(&harm.place));
-                let title = format!("{} ({})", harm.rule, harm.queue);
+                let at = self.source_spot(&harm.found.source).unwrap_or_else(|| spot(&harm.place));
+                let title = format!("{} ({})", harm.found.rule, harm.queue);
                 self.output.line(annotator.line("error", Some(at), &title, &text))?;
             }
         }

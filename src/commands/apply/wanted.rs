@@ -22,7 +22,6 @@ use toml::Spanned;
 
 use super::mistakes::Mistakes;
 use super::record::Settings;
-use crate::broker::setup::HOLDING_GROUP;
 use crate::broker::{suggestion, valid_name};
 use crate::commands::r#gen::repository::Repository;
 use crate::input::message_option::{parse_lane, parse_priority};
@@ -152,6 +151,11 @@ impl Queue {
     /// Returns the location of an option, given its name in the option table.
     pub(super) fn place_of(&self, name: &str) -> Option<&Place> {
         self.options.iter().find(|(option, _)| option.name == name).map(|(_, given)| &given.place)
+    }
+
+    /// Returns the location of the contract in the file, or else that of the queue.
+    pub(super) fn place_of_contract(&self) -> &Place {
+        self.contract.as_ref().map_or(&self.place, |contract| &contract.place)
     }
 
     fn has_settings(&self) -> bool {
@@ -414,14 +418,6 @@ impl Reader<'_> {
     fn group(&mut self, group: &GroupConfig) -> Group {
         let name = group.name.get_ref().clone();
         let place = self.config.place(&group.name);
-        if name == HOLDING_GROUP {
-            self.mistakes.note(
-                &place,
-                format!("the group name `{name}` is reserved for `apply`"),
-                "choose another name",
-            );
-        }
-
         let from = |text: &str| start_at::parse(text).map(|start| (start, text.to_owned()));
         let from = self.parsed(
             "from",

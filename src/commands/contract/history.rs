@@ -38,10 +38,7 @@ pub(super) async fn run(args: HistoryArgs) -> Result<(), Failure> {
 }
 
 /// Counts a queue's messages by version. Returns `None` if the token may not look at the queue.
-pub(crate) async fn stored_counts(
-    client: &Client,
-    queue: &str,
-) -> Result<Option<SchemaCounts>, qwerq::Error> {
+async fn stored_counts(client: &Client, queue: &str) -> Result<Option<SchemaCounts>, qwerq::Error> {
     match client.schema_counts(queue).await {
         Err(error) if error.code() == Some(ErrorCode::Forbidden) => Ok(None),
         counts => counts.map(Some),

@@ -33,7 +33,6 @@ use crate::failure::Failure;
 pub(crate) use self::value_rules::now_ms;
 pub(crate) use diff::file_diffs;
 pub(crate) use finding::print as print_findings;
-pub(crate) use history::stored_counts;
 pub(crate) use service::contracts as service_contracts;
 
 /// Text that `--help` prints after the flags.

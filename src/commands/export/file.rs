@@ -16,7 +16,7 @@ use super::PROTO;
 use super::router::{JobOptions, Router, take_common, take_common_groups};
 use super::tree::Tree;
 use crate::broker::contract::JsonContract;
-use crate::broker::setup::{HOLDING_GROUP, Setup};
+use crate::broker::setup::Setup;
 use crate::commands::toml_keys::{self, Keys};
 use crate::input::queue_option::flags;
 use crate::input::setting::Setting;
@@ -97,7 +97,7 @@ fn sqs_keys(queue: &Setup) -> Keys {
 /// Returns the keys of each group.
 fn group_keys(queue: &Setup) -> BTreeMap<String, Keys> {
     let mut groups = BTreeMap::new();
-    for (group, own) in queue.groups.iter().filter(|(group, _)| *group != HOLDING_GROUP) {
+    for (group, own) in &queue.groups {
         // Add parentheses, because a field can also be named `none`.
         let filter = if own.filter.trim() == NO_FILTER {
             format!("({NO_FILTER})")

@@ -14,9 +14,6 @@ use qwerq_proto::{ErrorCode, wire};
 
 use crate::failure::Failure;
 
-/// The group that keeps the messages of a queue while `apply` creates its first groups.
-pub const HOLDING_GROUP: &str = "qwer-q.apply";
-
 /// Maximum number of requests in flight.
 const IN_FLIGHT_MAX: usize = 64;
 

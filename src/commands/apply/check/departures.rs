@@ -4,17 +4,19 @@ use std::time::SystemTime;
 
 use qwerq::StartAt;
 use qwerq_codegen::diagnostic::Place;
-use qwerq_proto::{COMMAND_LINE, ErrorCode, wire};
+use qwerq_proto::{ErrorCode, wire};
 use qwerq_text::quantity::counted;
 
 use super::Check;
-use super::harm::{Cause, Harm, Origin};
+use super::harm::{Harm, Origin};
 use crate::broker::setup::{Setup, pipelined};
 use crate::commands::apply::history::{Departure, Subject};
 use crate::commands::apply::plan::Plan;
 use crate::commands::apply::record::Setting;
 use crate::commands::apply::wanted;
 use crate::commands::r#gen::removed_rpcs;
+use qwerq_definition::harm;
+use qwerq_definition::rule::is_service;
 
 /// Follows the advice, because the broker cannot tell two similar files of one owner apart.
 const OTHER_FILE: &str = "if another file declares it, give each file its own `owner`";
@@ -38,7 +40,7 @@ impl Check<'_> {
             let Some(setup) = self.found.any(queue) else { continue };
 
             let warning = if let Subject::Group(group) = &departure.subject {
-                harms.extend(self.group_harm(setup, group, known.clients, place));
+                harms.extend(self.group_harm(setup, group, &known.clients, place));
                 // With `drop-settled`, a stream keeps its groups' messages as a queue does.
                 let is_harmless =
                     setup.options.mode() == "stream" && setup.options.on_full() != "drop-settled";
@@ -49,13 +51,16 @@ impl Check<'_> {
                     )
                 })
             } else {
-                let mut harm = queue_harm(setup, &departure.subject, known.clients, place);
-                harm.copies = self.copy_harms(&known.copies, &departure.subject, place).await?;
+                let subject = &departure.subject;
+                let mut harm =
+                    Harm::new(Origin::Queue, queue, place, queue_cause(&setup.info, subject));
+                add_users(&mut harm, &setup.info, subject, &known.clients);
+                self.add_copies(&mut harm, &known.copies, subject).await?;
                 let active = setup.schedules.iter().filter(|(_, schedule)| !schedule.is_paused);
-                harm.schedules = active.map(|(name, _)| name.clone()).collect();
+                harm.found.schedules = active.map(|(name, _)| name.clone()).collect();
                 if departure.is_guess {
-                    harms.extend(similar_file_harm(departure, &harm.schedules, place));
-                    harm.schedules.clear();
+                    harms.extend(similar_file_harm(departure, &harm.found.schedules, place));
+                    harm.found.schedules.clear();
                 }
                 harms.extend(harm.affects_anything().then_some(harm));
                 (known.unlisted_copies > 0).then(|| {
@@ -73,31 +78,31 @@ impl Check<'_> {
         Ok(harms)
     }
 
-    /// Returns the harms of those copies of a departing queue that are still in use.
-    async fn copy_harms(
+    /// Adds the users of the copies of a departing queue to its harm.
+    async fn add_copies(
         &self,
+        harm: &mut Harm,
         copies: &[String],
         subject: &Subject,
-        place: &Place,
-    ) -> Result<Vec<Harm>, qwerq::Error> {
+    ) -> Result<(), qwerq::Error> {
         let lists = pipelined(copies.iter().map(|copy| self.client.schema_clients(copy)));
-        let mut harms = Vec::new();
         for (copy, listed) in copies.iter().zip(lists.await) {
             let clients = match listed {
                 Err(error) if error.code() == Some(ErrorCode::QueueNotFound) => continue,
                 listed => listed?,
             };
-            let harm = self.found.any(copy).map(|it| queue_harm(it, subject, clients, place));
-            harms.extend(harm.filter(Harm::affects_anything));
+            if let Some(copy) = self.found.any(copy) {
+                add_users(harm, &copy.info, subject, &clients);
+            }
         }
-        Ok(harms)
+        Ok(())
     }
 
     fn group_harm(
         &self,
         setup: &Setup,
         name: &str,
-        mut clients: Vec<wire::SchemaClient>,
+        clients: &[wire::SchemaClient],
         place: &Place,
     ) -> Option<Harm> {
         let queue = &setup.info.name;
@@ -127,12 +132,11 @@ impl Check<'_> {
              {OTHER_FILE}"
         );
 
-        let cause = Cause { rule: "group-removed".to_owned(), path: queue.clone(), what, instead };
-        let mut harm = Harm::new(queue, table.map_or(place, |table| &table.place), cause);
-        harm.origin = Origin::Group;
-        clients.retain(|client| client.group == name && is_service(client));
-        harm.clients = clients;
-        harm.add_backlog(group.lag, 0);
+        let cause = harm::new("group-removed", queue, what, instead);
+        let mut harm =
+            Harm::new(Origin::Group, queue, table.map_or(place, |table| &table.place), cause);
+        let consumers = clients.iter().filter(|client| client.group == name && is_service(client));
+        harm.add_users(queue, consumers, group.lag, 0);
         (harm.affects_anything() || successor.is_some()).then_some(harm)
     }
 }
@@ -143,49 +147,53 @@ fn similar_file_harm(departure: &Departure, active: &[String], place: &Place) ->
     let declared = departure.schedules.iter().filter(|name| active.contains(name));
     let schedules: Vec<String> = declared.cloned().collect();
     let first = schedules.first()?;
-    let cause = Cause {
-        rule: "similar-file".to_owned(),
-        path: queue.clone(),
-        what: "the file may have renamed this queue, whose schedule would keep running".to_owned(),
-        instead: format!(
+    let cause = harm::new(
+        "similar-file",
+        queue,
+        "the file may have renamed this queue, whose schedule would keep running",
+        format!(
             "if it is another file's queue, give each file its own `owner`, and pass `--take-over \
              QUEUE` if one changes; if you have renamed it, first run `qwer-q schedule delete \
              {first} -q {queue}`"
         ),
-    };
+    );
 
-    let mut harm = Harm::new(queue, place, cause);
-    harm.origin = Origin::SimilarFile;
-    harm.schedules = schedules;
+    let mut harm = Harm::new(Origin::SimilarFile, queue, place, cause);
+    harm.found.schedules = schedules;
     Some(harm)
 }
 
-fn queue_harm(
-    setup: &Setup,
-    subject: &Subject,
-    mut clients: Vec<wire::SchemaClient>,
-    place: &Place,
-) -> Harm {
-    let info = &setup.info;
-    let cause = if *subject == Subject::Rpc {
-        // Its responders and workers do not count, because the deployment replaces them.
-        clients.retain(|client| matches!(client.role.as_str(), "call" | "publish"));
-        rpc_cause(info)
-    } else {
-        clients.retain(is_service);
-        Cause {
-            rule: "queue-removed".to_owned(),
-            path: info.name.clone(),
-            what: "the queue was removed or renamed, but is still in use".to_owned(),
-            instead: format!("keep it until it is empty and has no clients; {OTHER_FILE}"),
-        }
-    };
+fn queue_cause(info: &wire::QueueInfo, subject: &Subject) -> wire::Harm {
+    if *subject == Subject::Rpc {
+        return rpc_cause(info);
+    }
+    let instead = format!("keep it until it is empty and has no clients; {OTHER_FILE}");
+    harm::new(
+        "queue-removed",
+        &info.name,
+        "the queue was removed or renamed, but is still in use",
+        instead,
+    )
+}
 
-    let mut harm = Harm::new(&info.name, place, cause);
-    harm.origin = Origin::Queue;
-    harm.clients = clients;
-    harm.add_backlog(info.depth.saturating_sub(info.delayed), info.delayed);
-    harm
+/// Adds what depends on a departing queue, or on one of its copies.
+fn add_users(
+    harm: &mut Harm,
+    info: &wire::QueueInfo,
+    subject: &Subject,
+    clients: &[wire::SchemaClient],
+) {
+    // The responders and workers of an rpc do not count, because the deployment replaces them.
+    let counts = |client: &&wire::SchemaClient| match subject {
+        Subject::Rpc => matches!(client.role.as_str(), "call" | "publish"),
+        _ => is_service(client),
+    };
+    harm.add_users(
+        &info.name,
+        clients.iter().filter(counts),
+        info.depth.saturating_sub(info.delayed),
+        info.delayed,
+    );
 }
 
 /// Whether the run creates the group `new` at a position that the stream's group `old` may have
@@ -203,12 +211,7 @@ pub(super) fn replays(setup: &Setup, old: &wire::GroupInfo, new: &wanted::Group)
         && starts_earlier
 }
 
-/// Somebody who once tried a queue from the command line does not depend on it.
-fn is_service(client: &wire::SchemaClient) -> bool {
-    client.connected || client.client != COMMAND_LINE
-}
-
-fn rpc_cause(info: &wire::QueueInfo) -> Cause {
+fn rpc_cause(info: &wire::QueueInfo) -> wire::Harm {
     let is_call = info.contract.as_ref().is_some_and(|contract| !contract.reply_type.is_empty());
     let (effect, instead) = if is_call {
         ("its calls fail", "keep the rpc beside the new one until nobody calls it")
@@ -216,5 +219,5 @@ fn rpc_cause(info: &wire::QueueInfo) -> Cause {
         ("nobody runs its jobs", "keep the rpc until nobody publishes it, and its queue is empty")
     };
     let finding = removed_rpcs::finding(&info.name, effect, &format!("{instead}; {OTHER_FILE}"));
-    Cause { rule: finding.rule, path: finding.path, what: finding.what, instead: finding.instead }
+    harm::new(&finding.rule, &finding.path, finding.what, finding.instead)
 }

@@ -6,11 +6,12 @@ use qwerq_text::quantity::counted;
 
 use super::Check;
 use super::departures::replays;
-use super::harm::{Cause, Harm, Origin};
+use super::harm::{Harm, Origin};
 use crate::commands::apply::history::{Departure, Subject};
 use crate::commands::apply::plan::{Action, Kind, Plan, Undeclared};
 use crate::commands::apply::record::Setting;
 use crate::commands::apply::wanted::{Extent, Queue};
+use qwerq_definition::harm;
 
 impl Check<'_> {
     /// `plans` are those of the file's queues, and receive the warnings.
@@ -50,40 +51,34 @@ impl Check<'_> {
                 changes(Kind::Group, group)
             }
         };
-        harm.schedules = plan.schedules(Action::Delete).map(|it| it.name.clone()).collect();
+        harm.found.schedules = plan.schedules(Action::Delete).map(|it| it.name.clone()).collect();
         self.history.lacking(&queue.name).iter().any(is_removed).then_some(harm)
     }
 
     fn other_file_harm(&self, queue: &str, place: &Place, subject: &str) -> Option<Harm> {
         let other = self.history.other_file_name(queue).filter(|_| !self.run.prunes)?;
-        let cause = Cause {
-            rule: "other-file".to_owned(),
-            path: queue.to_owned(),
-            what: format!("this removes {subject} that {other} has declared"),
-            instead: format!(
-                "declare the queue in one file; force it only if this file replaces {other}"
-            ),
-        };
-        let mut harm = Harm::new(queue, place, cause);
-        harm.origin = Origin::OtherFile;
-        Some(harm)
+        let cause = harm::new(
+            "other-file",
+            queue,
+            format!("this removes {subject} that {other} has declared"),
+            format!("declare the queue in one file; force it only if this file replaces {other}"),
+        );
+        Some(Harm::new(Origin::OtherFile, queue, place, cause))
     }
 
     fn foreign_schedules(&self, queue: &Queue, plan: &Plan) -> Option<Harm> {
         if self.run.prunes || !self.history.is_stranger(queue) {
             return None;
         }
-        let cause = Cause {
-            rule: "schedule-removed".to_owned(),
-            path: queue.name.clone(),
-            what: "this deletes a schedule that another file seems to have declared".to_owned(),
-            instead:
-                "if the queue is that file's, keep only its name and your groups in this table"
-                    .to_owned(),
-        };
-        let mut harm = Harm::new(&queue.name, &queue.place, cause);
-        harm.origin = Origin::OtherFile;
-        harm.schedules = plan.schedules(Action::Delete).map(|it| it.name.clone()).collect();
+        let cause = harm::new(
+            "schedule-removed",
+            &queue.name,
+            "this deletes a schedule that another file seems to have declared".to_owned(),
+            "if the queue is that file's, keep only its name and your groups in this table"
+                .to_owned(),
+        );
+        let mut harm = Harm::new(Origin::OtherFile, &queue.name, &queue.place, cause);
+        harm.found.schedules = plan.schedules(Action::Delete).map(|it| it.name.clone()).collect();
         harm.affects_anything().then_some(harm)
     }
 

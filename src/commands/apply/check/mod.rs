@@ -1,31 +1,25 @@
 //! The check that precedes every change: whether the file can be applied and its code deployed,
 //! without harm to the clients and messages that the broker knows. `apply --check` stops after it.
 //!
-//! It plans the run, and then looks for harms in `clients`, `stored`, `departures`, `pauses` and
-//! `lookalikes`. Every comparison runs locally, so the verdict is the same for each token that may
-//! look.
+//! The broker judges the change of each queue. `departures`, `pauses` and `lookalikes` add the harms
+//! of what has left the file, which only its history shows.
 
-mod clients;
 mod departures;
 pub(super) mod harm;
 mod lookalikes;
 mod pauses;
-mod scan;
-mod stored;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use qwerq::Client;
-use qwerq_contracts::compatibility::{REUSED_NUMBER_RULE, is_break};
 use qwerq_text::quantity::counted;
 
-use self::harm::{Harm, Harms, Origin};
+use self::harm::{Harm, Loss, Origin};
 use super::history::{Departure, History};
-use super::plan::{self, Loss, Plan, Run};
+use super::plan::{self, Plan, Run};
 use super::report::Report;
-use super::{conversion, steps, wanted};
-use crate::broker::{self, setup::Found};
-use crate::commands::r#gen::inference::RequiredFields;
+use super::{conversion, wanted};
+use crate::broker::setup::Found;
 use crate::failure::Failure;
 
 /// What a check compares.
@@ -34,11 +28,8 @@ pub(super) struct Check<'a> {
     pub(super) run: &'a Run<'a>,
     /// The file's queues, with their recorded settings.
     pub(super) queues: &'a [wanted::Queue],
-    pub(super) required: &'a RequiredFields,
     pub(super) found: &'a Found,
     pub(super) history: &'a History<'a>,
-    /// Whether the plans keep the warnings that a harm repeats. Scripts read those in the JSON.
-    pub(super) keeps_warnings: bool,
 }
 
 /// The result of a check.
@@ -55,23 +46,33 @@ pub(super) struct Review {
 }
 
 impl Check<'_> {
-    pub(super) async fn review(&self, departures: &[Departure]) -> Result<Review, Failure> {
-        let mut plans = super::plan_all(self.run, self.queues, self.found).await?;
-        let mut harms = self.contract_harms(&mut plans).await?;
-        for (queue, plan) in self.queues.iter().zip(&plans) {
-            harms.extend(plan.losses.iter().map(|(loss, what)| Harm::of_loss(queue, *loss, what)));
-        }
+    /// Returns `None` if another client has changed one of the queues since they were read.
+    pub(super) async fn review(&self, departures: &[Departure]) -> Result<Option<Review>, Failure> {
+        let Some(place) = self.queues.first().map(|first| &first.place) else {
+            return Ok(Some(Review::default()));
+        };
+        let add_departures = |plans: &mut Vec<Plan>| {
+            plan::departures::plan(
+                self.history,
+                departures,
+                self.found,
+                self.run.forced,
+                place,
+                plans,
+            );
+        };
+        let Some(mut plans) = self.run.plan_all(self.queues, self.found, add_departures).await?
+        else {
+            return Ok(None);
+        };
 
+        let mut harms: Vec<Harm> = plans.iter_mut().flat_map(|plan| plan.harms.drain(..)).collect();
+        harms.sort_by_key(|harm| harm.origin != Origin::Contract);
         harms.extend(self.lookalike_harms(&mut plans));
-
-        if let Some(first) = self.queues.first() {
-            let (place, forced) = (&first.place, self.run.forced);
-            plan::departures::plan(self.history, departures, self.found, forced, place, &mut plans);
-            harms.extend(self.departure_harms(departures, place, &mut plans).await?);
-            harms.extend(self.foreign_rpcs(departures, place));
-            harms.extend(self.pause_harms(departures, &plans));
-        }
-        Ok(self.judge(plans, harms))
+        harms.extend(self.departure_harms(departures, place, &mut plans).await?);
+        harms.extend(self.foreign_rpcs(departures, place));
+        harms.extend(self.pause_harms(departures, &plans));
+        Ok(Some(self.judge(plans, harms)))
     }
 
     /// Decides which harms stop the run.
@@ -84,7 +85,9 @@ impl Check<'_> {
             let is_approved = plan.approved_breaks.iter().any(|it| harm.follows_from(it));
             let stops_rollback = match harm.origin {
                 Origin::OtherFile | Origin::Pause | Origin::Setting(Loss::Publishes) => true,
-                Origin::Queue => !harm.schedules.is_empty() && !self.history.undoes_addition(),
+                Origin::Queue => {
+                    !harm.found.schedules.is_empty() && !self.history.undoes_addition()
+                }
                 _ => false,
             };
             if harm.origin == Origin::SimilarFile && !self.run.is_development {
@@ -102,45 +105,17 @@ impl Check<'_> {
         Review { plans, ..review }
     }
 
-    /// Finds the harms of the new contracts, and removes the plans' warnings that they replace.
-    async fn contract_harms(&self, plans: &mut [Plan]) -> Result<Vec<Harm>, Failure> {
-        let found = self.found;
-        let mut all = Vec::new();
-        for (wanted, plan) in self.queues.iter().zip(plans) {
-            let (Some(contract), Some(candidate)) = (&wanted.contract, &plan.new_contract) else {
-                continue;
-            };
-
-            let mut harms = Harms::new(&wanted.name, &contract.place, &candidate.contract);
-            let refused = |error| broker::failure(error, Some(&wanted.name));
-            if let Some(usage) = &plan.usage {
-                clients::find(wanted, plan, usage, self.required, &mut harms)?;
-                self.stored_harms(plan, usage, &mut harms).await.map_err(refused)?;
-            } else if found.queues.get(&wanted.name).is_some_and(|it| it.info.contract.is_none()) {
-                self.untyped_harms(&wanted.name, candidate, &mut harms).await.map_err(refused)?;
-            }
-
-            let harms = harms.into_list();
-            for change in plan.changes.iter_mut().filter(|_| !self.keeps_warnings) {
-                change.findings.retain(|finding| {
-                    let is_repeated = harms.iter().any(|harm| harm.path == finding.path);
-                    !is_repeated || is_break(finding) && finding.rule != REUSED_NUMBER_RULE
-                });
-            }
-            all.extend(harms);
-        }
-        Ok(all)
-    }
-
     /// Reviews the file, and fails with a report if it must not be applied. The message of a run
-    /// that would change the broker ends in `consequence`.
+    /// that would change the broker ends in `consequence`. Returns `None` as [`Check::review`] does.
     pub(super) async fn pass(
         &self,
         report: &mut Report,
         consequence: &str,
-    ) -> Result<Review, Failure> {
+    ) -> Result<Option<Review>, Failure> {
         let run = self.run;
-        let mut review = self.review(&self.history.departures()).await?;
+        let Some(mut review) = self.review(&self.history.departures()).await? else {
+            return Ok(None);
+        };
         let mistakes = super::take_mistakes(&mut review.plans);
         if !mistakes.is_empty() {
             report.breaks(&review.plans)?;
@@ -174,12 +149,6 @@ impl Check<'_> {
             };
             return Err(failure.next_step(format!("follow the `instead` suggestion{force}")));
         }
-
-        // Planning has checked the permissions for the file's own queues.
-        for plan in review.plans.iter().skip(self.queues.len()).filter(|_| !run.is_dry) {
-            let allowed = steps::check_permissions(self.client, &plan.queue, &plan.steps).await;
-            allowed.map_err(|it| broker::failure(it, Some(&plan.queue)).context(consequence))?;
-        }
-        Ok(review)
+        Ok(Some(review))
     }
 }

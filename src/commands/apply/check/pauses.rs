@@ -4,10 +4,10 @@
 use qwerq_proto::wire;
 
 use super::Check;
-use super::harm::{Cause, Harm, Origin};
+use super::harm::{Harm, Origin};
 use crate::commands::apply::history::Departure;
 use crate::commands::apply::plan::{Action, Change, Plan};
-use crate::commands::apply::steps::Step;
+use qwerq_definition::harm;
 
 impl Check<'_> {
     /// `plans` starts with those of the file's queues.
@@ -40,29 +40,25 @@ impl Check<'_> {
         let (new, _) =
             candidates.find(|(_, set)| set.cron == old.cron && set.every_ms == old.every_ms)?;
 
-        let cause = Cause {
-            rule: "pause-lost".to_owned(),
-            path: queue.to_owned(),
-            what: format!(
-                "a paused schedule is removed, and the new schedule {} would run",
-                new.name
-            ),
-            instead: format!(
+        let cause = harm::new(
+            "pause-lost",
+            queue,
+            format!("a paused schedule is removed, and the new schedule {} would run", new.name),
+            format!(
                 "rename it after the pause, or first run `qwer-q schedule delete {name} -q {queue}`"
             ),
-        };
-        let mut harm = Harm::new(queue, &new.place, cause);
-        harm.origin = Origin::Pause;
-        harm.schedules.push(name.to_owned());
+        );
+        let mut harm = Harm::new(Origin::Pause, queue, &new.place, cause);
+        harm.found.schedules.push(name.to_owned());
         Some(harm)
     }
 }
 
 /// Returns the new schedules of a plan, each with the request that creates it.
 fn created(plan: &Plan) -> impl Iterator<Item = (&Change, &wire::ScheduleSet)> {
-    plan.steps.iter().filter_map(|(_, step)| {
-        let Step::CreateSchedule(set) = step else { return None };
+    plan.edit.schedules.iter().filter_map(|schedule| {
+        let set = schedule.set.as_ref()?;
         let change = plan.schedules(Action::Create).find(|change| change.name == set.name)?;
-        Some((change, &**set))
+        Some((change, set))
     })
 }

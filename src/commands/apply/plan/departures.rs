@@ -9,7 +9,6 @@ use super::{Action, Change, Kind, Plan};
 use crate::broker::setup::Found;
 use crate::commands::apply::force::Force;
 use crate::commands::apply::history::{Departure, History, Subject};
-use crate::commands::apply::steps::{Phase, Step};
 
 /// Extends `plans` by the departures, and by the file's earlier queues, which the report lists.
 /// `place` stands for the whole file.
@@ -26,12 +25,12 @@ pub(in crate::commands::apply) fn plan(
     }
     for former in history.former_queues() {
         let leftover = Some(former.info.depth);
-        plans.push(Plan { queue: former.info.name.clone(), leftover, ..Plan::default() });
+        plans.push(Plan { leftover, ..Plan::of(&former.info.name) });
     }
 
     for Departure { queue, subject, schedules, is_guess } in departures {
         let at = plans.iter().position(|plan| plan.queue == *queue).unwrap_or_else(|| {
-            plans.push(Plan { queue: queue.clone(), ..Plan::default() });
+            plans.push(Plan::of(queue));
             plans.len() - 1
         });
         let plan = &mut plans[at];
@@ -46,7 +45,7 @@ pub(in crate::commands::apply) fn plan(
         for name in schedules.iter().filter(|_| may_delete) {
             let change = Change::new(false, Kind::Schedule, name, place, Vec::new());
             plan.changes.push(Change { action: Action::Delete, ..change });
-            plan.steps.push((Phase::Clear, Step::DeleteSchedule(name.clone())));
+            plan.edit.removed_schedules.push(name.clone());
         }
         if let Some(service) = found.any(queue).and_then(|setup| setup.labels.get(LABEL)) {
             plan.leave_router(place, service);

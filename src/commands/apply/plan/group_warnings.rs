@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use qwerq::SchemaFinding;
+use qwerq_contracts::compatibility::{Reader, Verdict};
 use qwerq_contracts::narrows_filter;
 use qwerq_core::options::Mode;
 use qwerq_proto::{duration, excerpt, router};
@@ -68,11 +70,20 @@ impl Planner<'_> {
         }
     }
 
+    /// Returns the oneof members that the new contract adds, and that a filter may select.
+    fn new_members(&self, filter: &str) -> Option<Vec<SchemaFinding>> {
+        let old = self.contract_before.as_ref()?.candidate(0);
+        let readers = [Reader { filter: filter.to_owned(), ..Reader::default() }];
+        let verdict =
+            Verdict::check(&self.contract.as_ref()?.candidate(0), &[old], &readers).ok()?;
+        Some(verdict.unknown_members(&readers[0]))
+    }
+
     /// Whether the filter `new` may select a stored event that `old` has rejected.
     fn may_select_rejected(&self, old: &str, new: &str) -> bool {
         let mut covered = vec![format!("({old})")];
         // No stored event has a oneof member that the same run adds.
-        if let Some([_, members]) = self.new_members([old, new])
+        if let Some(members) = self.new_members(new)
             && let Some(typed) = &self.contract
             && let Ok(filter) = typed.contract.filter(new)
         {

@@ -1,58 +1,49 @@
-//! Compares one declared queue with the broker. The plan holds the differences, the steps that
-//! resolve them, and the errors that the broker would report.
+//! Compares one declared queue with the broker. The plan holds the differences, the edit that
+//! resolves them, and the broker's verdict on that edit.
 //!
-//! Planning is read-only. Each submodule validates its settings against the final options and
-//! contract, and plans any steps that must precede the contract change.
+//! Planning changes nothing, and predicts nothing: whether the result is valid or harmful is for the
+//! broker to say.
 
 mod breaks;
 mod contract;
-mod copies;
 pub(super) mod departures;
-mod filters;
 mod group_start;
 mod group_warnings;
 mod groups;
-mod masked_schedules;
 mod mode;
-mod new_members;
 mod options;
 mod owners;
-mod reused_numbers;
 mod router;
 mod schedules;
 mod sources;
 mod sqs;
-mod stored;
 mod undeclared;
-mod usage;
+mod verdict;
 
 use std::rc::Rc;
 
 use qwerq::SchemaFinding;
 use qwerq_codegen::diagnostic::Place;
-use qwerq_contracts::Unknown;
-use qwerq_contracts::compatibility::Conversion;
 use qwerq_core::QueueOptions;
-use qwerq_core::options::SchemaMode;
 use qwerq_proto::ErrorCode;
-use qwerq_proto::name::DLQ_SUFFIX;
+use qwerq_proto::wire::{self, DefinitionPart};
 use toml::Value;
 
 pub(crate) use self::breaks::BACKLOG_ADVICE;
-pub(super) use self::contract::{Compiled, Typed};
-pub(super) use self::options::on_wire;
+use self::contract::{Compiled, Typed};
+pub(super) use self::options::{DEFAULT_GROUPS, on_wire};
 pub(super) use self::owners::{TakeOver, is_another_owner};
 use self::undeclared::Pruning;
 pub(super) use self::undeclared::{Kept, Undeclared};
-pub(super) use self::usage::Usage;
-use super::dead_letter_queues::Link;
+use self::verdict::Objection;
+use super::check::harm::Harm;
 use super::force::Force;
 use super::mistakes::Mistakes;
 use super::record::Setting;
 use super::registry::Registry;
-use super::steps::{self, Phase, Step};
-use super::wanted;
-use crate::broker::setup::{Found, Setup};
+use super::{define, wanted};
+use crate::broker::setup::{Found, Setup, pipelined};
+use crate::commands::r#gen::inference::RequiredFields;
 use crate::failure::Failure;
 
 /// The kind of object that a change affects.
@@ -74,7 +65,7 @@ pub(super) enum Kind {
 pub(super) enum Action {
     Create,
     Update,
-    /// Deletes a schedule, or the holding group left by an interrupted run.
+    /// Deletes a schedule.
     Delete,
 }
 
@@ -133,38 +124,19 @@ fn differences(before: &[(String, Value)], after: &[(String, Value)]) -> Vec<Dif
     all.filter(|difference| difference.before != difference.after).collect()
 }
 
-/// The kind of setting that removes stored data, or refuses new data.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Loss {
-    Limits,
-    Records,
-    Filters,
-    /// `group_expiry` deletes a group with its backlog.
-    Groups,
-    /// `on_full` no longer drops the backlog that fills a stream.
-    Publishes,
-}
-
-impl Loss {
-    /// Returns the names of the queue's options that can cause it.
-    pub(super) fn options(self) -> &'static [&'static str] {
-        match self {
-            Loss::Limits => &["max_age_ms", "max_messages", "max_bytes", "on_full"],
-            Loss::Records => &["keep_finished_ms", "keep_finished_bytes"],
-            Loss::Filters => &[],
-            Loss::Groups => &["group_expiry_ms"],
-            Loss::Publishes => &["on_full"],
-        }
-    }
-}
-
 /// The plan for one queue.
 #[derive(Debug, Default)]
 pub(super) struct Plan {
     pub(super) queue: String,
     pub(super) changes: Vec<Change>,
-    /// The steps, in execution order.
-    pub(super) steps: Vec<(Phase, Step)>,
+    /// The request that makes them.
+    pub(super) edit: wire::QueueEdit,
+    /// The files of the edit's contract.
+    pub(super) files: Option<wire::ContractFiles>,
+    /// The harms in the broker's verdict.
+    pub(super) harms: Vec<Harm>,
+    /// The mistakes that another plan would avoid.
+    avoidable: Vec<Objection>,
     /// Settings that are not in the file and are left unchanged.
     pub(super) undeclared: Vec<Undeclared>,
     /// Further such settings, which only the text output lists.
@@ -192,26 +164,35 @@ pub(super) struct Plan {
     /// The warning about `group_expiry`. `--json` omits it, because scripts expect an empty stderr
     /// for such a file, and each new group has a note.
     pub(super) expiry_warning: Option<(Place, String)>,
-    /// The queue's final state, for validating dead letter queues.
-    pub(super) link: Link,
     /// Total size of its schedules' messages after the run.
     pub(super) schedule_bytes: usize,
-    /// A description of each change that removes stored messages from the queue or a group.
-    pub(super) losses: Vec<(Loss, String)>,
     /// For a rollback, the active version and the older version that replaces it.
     pub(super) rolls_back: Option<(u32, u32)>,
-    /// The file's contract, if it replaces another one or is the first of an existing queue.
-    pub(super) new_contract: Option<Rc<Typed>>,
-    /// The clients and messages that a new version of the contract meets.
-    pub(super) usage: Option<Usage>,
-    /// Each schedule that keeps its body, and what the new contract does to it.
-    pub(super) kept_bodies: Vec<(String, Conversion)>,
+    /// Whether its new contract is a version that is registered already.
+    is_known_version: bool,
     /// The queue's final options, or `None` if the file does not declare the queue.
     options: Option<QueueOptions>,
     pub(super) mistakes: Mistakes,
 }
 
 impl Plan {
+    /// Returns a plan that changes nothing.
+    fn of(queue: &str) -> Plan {
+        let edit = wire::QueueEdit { queue: queue.to_owned(), ..Default::default() };
+        Plan { queue: queue.to_owned(), edit, ..Plan::default() }
+    }
+
+    /// Whether its edit does more than name the queue and confirm its owner.
+    pub(super) fn has_edit(&self) -> bool {
+        let owner = self.edit.owner.clone().filter(|owner| owner.from == owner.to);
+        self.edit != wire::QueueEdit { owner, ..Plan::of(&self.queue).edit }
+    }
+
+    /// Returns the dead letter queue that it has after the run, or an empty string.
+    pub(super) fn target(&self) -> &str {
+        self.options.as_ref().map_or("", |options| &options.dead_letter_queue)
+    }
+
     /// Returns the queue's final options, or the defaults if the file does not declare the queue.
     pub(super) fn options(&self) -> QueueOptions {
         self.options.clone().unwrap_or_else(QueueOptions::for_new_queues)
@@ -235,13 +216,14 @@ impl Plan {
 pub(super) struct Run<'a> {
     pub(super) broker: Registry<'a>,
     pub(super) compiled: Compiled,
+    pub(super) required: &'a RequiredFields,
     pub(super) forced: Force<'a>,
     pub(super) take_over: TakeOver<'a>,
     /// Whether the user has given a token, which may lack some permissions.
     pub(super) has_token: bool,
     /// A dry run needs only the `check` permission.
     pub(super) is_dry: bool,
-    /// Whether this dry run is `--check`, which sends no request that needs more than `check`.
+    /// Whether this dry run is `--check`.
     pub(super) is_check: bool,
     /// Whether to also reset or remove the settings that the file has never declared.
     pub(super) prunes: bool,
@@ -254,8 +236,8 @@ struct Planner<'a> {
     wanted: &'a wanted::Queue,
     /// The queue on the broker, or `None` if it is new.
     found: Option<&'a Setup>,
-    /// The queue's `.dlq` queue, whose filters also depend on the contract.
-    dead_letters: Option<&'a Setup>,
+    /// The broker's objections to an earlier plan.
+    objections: &'a [Objection],
     /// The current options, or the defaults for a new queue.
     options_before: QueueOptions,
     options: QueueOptions,
@@ -263,7 +245,7 @@ struct Planner<'a> {
     contract_before: Option<Rc<Typed>>,
     contract: Option<Rc<Typed>>,
     has_new_contract: bool,
-    /// Whether `--force` names the queue, or the file approves its new contract.
+    /// Whether `--force` names the queue.
     is_forced: bool,
     /// Whether `--take-over` names the queue.
     is_taken_over: bool,
@@ -278,11 +260,97 @@ struct Planner<'a> {
     plan: Plan,
 }
 
-impl Run<'_> {
+impl<'a> Run<'a> {
+    /// Returns a run without flags.
+    pub(super) fn new(broker: Registry<'a>, required: &'a RequiredFields) -> Run<'a> {
+        Run {
+            broker,
+            compiled: Compiled::default(),
+            required,
+            forced: Force::default(),
+            take_over: TakeOver::default(),
+            has_token: false,
+            is_dry: false,
+            is_check: false,
+            prunes: false,
+            is_development: false,
+        }
+    }
+
+    /// Plans all queues, lets `extend` add the plans of former ones, and asks the broker for its
+    /// verdicts. Returns `None` if another client has changed one of the queues since they were read.
+    pub(super) async fn plan_all(
+        &self,
+        queues: &[wanted::Queue],
+        found: &Found,
+        extend: impl Fn(&mut Vec<Plan>),
+    ) -> Result<Option<Vec<Plan>>, Failure> {
+        let mut objections = vec![Vec::new(); queues.len()];
+        loop {
+            let plans =
+                queues.iter().zip(&objections).map(|(queue, it)| self.plan(queue, found, it));
+            let mut plans = pipelined(plans).await.into_iter().collect::<Result<Vec<_>, _>>()?;
+            schedules::check_limits(&mut plans, found.schedules);
+            extend(&mut plans);
+            let verdicts = match define::send(self, &plans, found, true).await {
+                Ok(Some(verdicts)) => verdicts,
+                Ok(None) => return Ok(None),
+                Err(error) => {
+                    let queue = error.refusal().and_then(|refusal| refusal.details.get("queue"));
+                    let at = queues.iter().position(|it| Some(&it.name) == queue).unwrap_or(0);
+                    self.note_refusal(&queues[at], &mut plans[at], error)?;
+                    return Ok(Some(plans));
+                }
+            };
+
+            let mut is_final = true;
+            for (at, verdict) in verdicts {
+                for objection in
+                    plans[at].take_verdict(self, queues.get(at), &queues[0].place, verdict).await?
+                {
+                    objections[at].push(objection);
+                    is_final = false;
+                }
+            }
+            if is_final {
+                return Ok(Some(plans));
+            }
+        }
+    }
+
+    /// Records the refusal of a request as a mistake, if the file or the token can be corrected.
+    fn note_refusal(
+        &self,
+        wanted: &wanted::Queue,
+        plan: &mut Plan,
+        error: qwerq::Error,
+    ) -> Result<(), Failure> {
+        let help = match error.code() {
+            Some(ErrorCode::Forbidden) if self.is_check => {
+                "use a token that has the `check` permission for every queue of the file"
+            }
+            Some(ErrorCode::Forbidden) => {
+                "use a token with that permission: `apply` needs look, manage and contract, and \
+                 publish for schedules"
+            }
+            Some(ErrorCode::SchemaInvalid | ErrorCode::TypeNotFound) => "correct the contract",
+            _ => {
+                return Err(
+                    crate::broker::failure(error, Some(&wanted.name)).context("nothing is changed")
+                );
+            }
+        };
+        let sentence = error.refusal().map_or_else(|| error.to_string(), |it| it.message.clone());
+        plan.mistakes.note(&wanted.place, sentence, help);
+        Ok(())
+    }
+
+    /// Plans one queue, in a way that avoids the `objections`.
     pub(super) async fn plan(
         &self,
         wanted: &wanted::Queue,
         broker: &Found,
+        objections: &[Objection],
     ) -> Result<Plan, Failure> {
         let found = broker.queues.get(&wanted.name);
         let is_taken_over = self.take_over.includes(&wanted.name, wanted.router.is_some());
@@ -308,7 +376,7 @@ impl Run<'_> {
         let mut planner = Planner {
             wanted: &wanted,
             found,
-            dead_letters: broker.queues.get(&format!("{}{DLQ_SUFFIX}", wanted.name)),
+            objections,
             options_before: QueueOptions::for_new_queues(),
             options: QueueOptions::for_new_queues(),
             contract_before: None,
@@ -320,51 +388,16 @@ impl Run<'_> {
             lists_all_groups,
             may_change_mode,
             prunes: self.prunes && !is_guest,
-            plan: Plan {
-                queue: wanted.name.clone(),
-                is_job: wanted.router.is_some(),
-                undeclared,
-                ..Plan::default()
-            },
+            plan: Plan { is_job: wanted.router.is_some(), undeclared, ..Plan::of(&wanted.name) },
         };
         if let Err(error) = self.fill(&mut planner, broker).await {
-            let help = match error.code() {
-                Some(ErrorCode::Forbidden) if self.is_check => {
-                    "use a token that has the `check` permission for every queue of the file"
-                }
-                Some(ErrorCode::Forbidden) => {
-                    "use a token with that permission: `apply` needs look, manage and contract, \
-                     and publish for schedules"
-                }
-                Some(ErrorCode::Unsupported) => {
-                    "or remove that setting until all nodes of the cluster are upgraded"
-                }
-                Some(ErrorCode::SchemaInvalid | ErrorCode::TypeNotFound) => "correct the contract",
-                _ => return Err(crate::broker::failure(error, Some(&wanted.name))),
-            };
-            let sentence = error
-                .refusal()
-                .map_or_else(|| error.to_string(), |refusal| refusal.message.clone());
-            planner.plan.mistakes.note(&wanted.place, sentence, help);
+            self.note_refusal(&wanted, &mut planner.plan, error)?;
         }
         Ok(Plan { options: Some(planner.options), ..planner.plan })
     }
 
     async fn fill(&self, planner: &mut Planner<'_>, broker: &Found) -> Result<(), qwerq::Error> {
-        let queue = &planner.wanted.name;
-        // The queue listing omits queues that the token may not inspect, so check this one
-        // directly, with a request that needs `check`.
-        if planner.found.is_none()
-            && let Some(client) = self.broker.client()
-            && let Err(error) = client.schema_clients(queue).await
-            && error.code() != Some(ErrorCode::QueueNotFound)
-        {
-            return Err(error);
-        }
-
         let given = planner.merge_options(&broker.defaults);
-        planner.plan.link =
-            Link::of(planner.wanted, planner.found.map(|found| &found.info), &planner.options);
         planner.plan_contract(self).await?;
         if self.prunes {
             planner.warn_of_spared_settings(&broker.defaults);
@@ -378,58 +411,45 @@ impl Run<'_> {
         planner.plan_groups();
         planner.warn_of_group_expiry();
         planner.warn_of_wider_filters();
-        if let Some(client) = self.broker.client() {
-            planner.check_new_members(client).await;
-            planner.count_losses(client).await?;
-            planner.count_expiring_groups(client).await?;
+        planner.plan_schedules(self.is_dry);
+        if self.broker.client().is_some() {
+            planner.plan_owners();
         }
-
-        planner.change_groups_together();
-        planner.plan_schedules();
-        planner.note_kept_bodies();
-        if let Some(client) = self.broker.client() {
-            planner.plan_owners(client, self.is_dry).await?;
-        }
-
         planner.note_kept_settings(&broker.defaults);
-
-        planner.plan.steps.sort_by_key(|(phase, _)| *phase);
         planner.plan.changes.sort_by_key(|change| change.kind);
-        let Some(client) = self.broker.client() else { return Ok(()) };
-        planner.warn_of_ignored_starts(client, self.has_token).await;
-        if self.is_dry {
-            Ok(())
-        } else {
-            steps::check_permissions(client, queue, &planner.plan.steps).await
+        if let Some(client) = self.broker.client() {
+            planner.warn_of_ignored_starts(client, self.has_token).await;
         }
+        Ok(())
     }
 }
 
 impl Planner<'_> {
-    fn step(&mut self, phase: Phase, step: Step) {
-        self.plan.steps.push((phase, step));
+    /// Whether the broker has objected to this part. If it has not yet, the plan goes ahead, and is
+    /// made again if the broker does.
+    fn must_avoid(&mut self, part: DefinitionPart, name: &str, code: ErrorCode) -> bool {
+        let objection = (part, name.to_owned(), code);
+        let is_objected = self.objections.contains(&objection);
+        self.plan.avoidable.extend((!is_objected).then_some(objection));
+        is_objected
+    }
+
+    /// Returns the edit of a group, which is added if necessary.
+    fn edit_group(&mut self, name: &str) -> &mut wire::GroupEdit {
+        let groups = &mut self.plan.edit.groups;
+        let position = groups.iter().rposition(|edit| edit.group == name).unwrap_or_else(|| {
+            groups.push(wire::GroupEdit { group: name.to_owned(), ..Default::default() });
+            groups.len() - 1
+        });
+        &mut groups[position]
     }
 
     fn warn(&mut self, place: &Place, warning: String) {
         self.plan.warnings.push((place.clone(), warning));
     }
 
-    /// Returns the location of the contract in the file, or else that of the queue.
-    fn place_of_contract(&self) -> Place {
-        self.wanted.contract.as_ref().map_or(&self.wanted.place, |contract| &contract.place).clone()
-    }
-
     /// Whether the run removes this setting of the queue, provided that the file does not have it.
     fn removes(&self, setting: &Setting) -> bool {
         self.prunes || !self.is_guest && self.wanted.recorded.contains(setting)
-    }
-
-    fn is_strict(&self) -> bool {
-        self.options.schema_mode == Some(SchemaMode::Strict)
-    }
-
-    /// The queue's policy for unknown fields after the run.
-    fn unknown(&self) -> Unknown {
-        if self.is_strict() { Unknown::Refuse } else { Unknown::Accept }
     }
 }

@@ -1,41 +1,16 @@
-//! Plans a queue's options. Most are set before the contract. Options that name a field, enforced
-//! value rules and `groups = "declared"` are set after it, and the dead letter queue is set last.
-
-use std::time::SystemTime;
+//! Plans a queue's options.
 
 use qwerq_core::QueueOptions;
-use qwerq_core::options::{Groups, Mode, Rules, SchemaMode};
+use qwerq_core::options::{Groups, Mode, SchemaMode};
 use qwerq_core::wire_options::{merged, options_on_wire};
 use qwerq_proto::queue_option::{QUEUE_OPTIONS, given};
-use qwerq_proto::{change_effect, queue_update, wire};
+use qwerq_proto::{queue_update, wire};
 
-use super::{Change, Kind, Loss, Planner, differences};
-use crate::commands::apply::steps::{Phase, Step, own_defaults};
+use super::{Change, Kind, Planner, differences};
 use crate::commands::toml_keys;
 
-/// An option that names a field of the contract.
-struct FieldOption {
-    key: &'static str,
-    /// The words between "the queue" and the field name in an error message.
-    purpose: &'static str,
-    path: fn(&QueueOptions) -> &str,
-    on_wire: fn(&mut wire::QueueOptions) -> &mut Option<String>,
-}
-
-const FIELD_OPTIONS: [FieldOption; 2] = [
-    FieldOption {
-        key: "lane_by",
-        purpose: "takes its lanes from",
-        path: |options| &options.lane_by,
-        on_wire: |options| &mut options.lane_by,
-    },
-    FieldOption {
-        key: "find_by",
-        purpose: "finds its messages by",
-        path: |options| &options.find_by,
-        on_wire: |options| &mut options.find_by,
-    },
-];
+/// The option `groups` of a queue that `apply` creates. Its other defaults are the broker's.
+pub(in crate::commands::apply) const DEFAULT_GROUPS: &str = "declared";
 
 /// Returns the fields of `all` that are set in `pattern`.
 pub(super) fn part(all: &wire::QueueOptions, pattern: &wire::QueueOptions) -> wire::QueueOptions {
@@ -109,10 +84,6 @@ impl Planner<'_> {
     }
 
     pub(super) fn plan_options(&mut self, mut changes: wire::QueueOptions) {
-        for option in &FIELD_OPTIONS {
-            self.check_field(option);
-        }
-        self.check_value_rules();
         let longest_wait_ms = self.options_before.retry_backoff_max_ms;
         let before = self
             .found
@@ -128,131 +99,18 @@ impl Planner<'_> {
             );
         }
 
-        let dead_letter_queue =
-            changes.dead_letter_queue.take_if(|_| !self.options.dead_letter_queue.is_empty());
-        let has_changes = dead_letter_queue.is_some() || changes != wire::QueueOptions::default();
-        if dead_letter_queue.is_some() {
-            self.step(
-                Phase::DeadLetters,
-                Step::UpdateQueue(Box::new(wire::QueueOptions {
-                    dead_letter_queue,
-                    ..Default::default()
-                })),
-            );
-        }
-
-        let Some(found) = self.found else {
-            let mut options = own_defaults();
-            overlay(&mut options, &changes);
-            self.step(Phase::Queue, Step::CreateQueue(Box::new(options)));
-            return self.plan.changes.push(change);
-        };
-
-        if !has_changes {
-            return;
-        }
-        change.notes.extend(queue_update::notes(
-            &changes,
-            &wire::QueueInfo { options: Some(on_wire(&self.options)), ..found.info.clone() },
-        ));
-        let erased = change_effect::of_records(&changes, &found.info, SystemTime::now());
-        change.notes.extend(erased.iter().cloned());
-        self.plan.losses.extend(erased.into_iter().map(|note| (Loss::Records, note)));
-        self.plan.changes.push(change);
-
-        // Schedules must satisfy the value rules before the queue enforces them.
-        let rules = changes.rules.take_if(|_| self.options.rules == Rules::Enforce);
-        // A consumer that starts before its group exists would be refused, and would not try again.
-        let groups = changes.groups.take_if(|_| self.options.groups == Groups::Declared);
-        let mut fields = wire::QueueOptions::default();
-        for option in &FIELD_OPTIONS {
-            *(option.on_wire)(&mut fields) =
-                self.field_after_contract(option, (option.on_wire)(&mut changes));
-        }
-
-        let none = wire::QueueOptions::default;
-        let updates = [
-            (Phase::Queue, changes),
-            (Phase::Lanes, fields),
-            (Phase::Finish, wire::QueueOptions { rules, groups, ..none() }),
-        ];
-        for (phase, options) in updates.into_iter().filter(|(_, options)| *options != none()) {
-            self.step(phase, Step::UpdateQueue(Box::new(options)));
-        }
-    }
-
-    /// Moves a field option out of `change` and returns it, if only the new contract has that
-    /// field. If the new contract lacks the old field, `change` clears the option in the meantime.
-    fn field_after_contract(
-        &self,
-        option: &FieldOption,
-        change: &mut Option<String>,
-    ) -> Option<String> {
-        let old_path = (option.path)(&self.options_before);
-        let path = (option.path)(&self.options);
-        let has_field_now = self
-            .contract_before
-            .as_ref()
-            .is_some_and(|typed| typed.contract.lane_field(path).is_ok());
-        let later = change.take_if(|_| !path.is_empty() && !has_field_now)?;
-        if !old_path.is_empty()
-            && self
-                .contract
-                .as_ref()
-                .is_some_and(|typed| typed.contract.lane_field(old_path).is_err())
-        {
-            *change = Some("none".to_owned());
-        }
-        Some(later)
-    }
-
-    fn check_field(&mut self, option: &FieldOption) {
-        let key = option.key;
-        let path = (option.path)(&self.options);
-        if path.is_empty() || !self.has_new_contract && path == (option.path)(&self.options_before)
-        {
-            return;
-        }
-
-        let Some(typed) = &self.contract else {
-            let what =
-                format!("{key} names a field of the contract, and `{}` has none", self.wanted.name);
-            let place = self.wanted.place_of(key).unwrap_or(&self.wanted.place);
-            return self.plan.mistakes.note(
-                place,
-                what,
-                format!("give the queue a contract with `message`, or remove `{key}`"),
-            );
-        };
-
-        let Err(wrong) = typed.contract.lane_field(path) else { return };
-        match self.wanted.place_of(key) {
-            Some(place) => self.plan.mistakes.note(
-                place,
-                format!("{key} cannot be `{path}`: {}", wrong.cause()),
-                wrong.suggestion(),
-            ),
-            None => {
-                let what = format!("the queue {} `{path}`, but {}", option.purpose, wrong.cause());
-                let place = self.place_of_contract();
-                self.plan.mistakes.note(
-                    &place,
-                    what,
-                    format!("keep the field, or set `{key}` to another field or to \"none\""),
-                );
+        if let Some(found) = self.found {
+            if changes == wire::QueueOptions::default() {
+                return;
             }
+            let after =
+                wire::QueueInfo { options: Some(on_wire(&self.options)), ..found.info.clone() };
+            change.notes.extend(queue_update::notes(&changes, &after));
+        } else {
+            self.plan.edit.creates = true;
+            changes.groups.get_or_insert_with(|| DEFAULT_GROUPS.to_owned());
         }
-    }
-
-    fn check_value_rules(&mut self) {
-        let is_checked = self.options.rules == Rules::Enforce
-            && (self.has_new_contract || self.options_before.rules != Rules::Enforce);
-        let Some(typed) = self.contract.clone().filter(|_| is_checked) else { return };
-        let place =
-            self.wanted.place_of("rules").cloned().unwrap_or_else(|| self.place_of_contract());
-        for rule in typed.contract.value_rules().invalid_rules() {
-            let what = format!("the queue cannot enforce an invalid value rule: {rule}");
-            self.plan.mistakes.note(&place, what, "correct the rule, or set `rules = \"warn\"`");
-        }
+        self.plan.edit.options = Some(changes);
+        self.plan.changes.push(change);
     }
 }

@@ -3,17 +3,16 @@
 //!
 //! This runs last, because it checks the changes that the other modules have planned.
 
-use qwerq::Client;
 use qwerq_codegen::config::matches;
 use qwerq_codegen::diagnostic::Place;
 use qwerq_proto::controls::named;
-use qwerq_proto::{ErrorCode, excerpt, router, wire};
+use qwerq_proto::wire::{self, DefinitionPart};
+use qwerq_proto::{ErrorCode, excerpt, router};
 use toml::Value;
 
-use super::{Change, Difference, Kind, Planner};
+use super::{Change, Difference, Kind, Plan, Planner};
 use crate::broker::setup::Setup;
 use crate::commands::apply::mistakes::Mistakes;
-use crate::commands::apply::steps::{Phase, Step};
 use crate::commands::apply::wanted::{self, Extent};
 use crate::failure::Failure;
 
@@ -84,11 +83,7 @@ impl Subject<'_> {
 }
 
 impl Planner<'_> {
-    pub(super) async fn plan_owners(
-        &mut self,
-        client: &Client,
-        is_dry: bool,
-    ) -> Result<(), qwerq::Error> {
+    pub(super) fn plan_owners(&mut self) {
         let wanted = self.wanted;
         let found = self.found;
         let queue = Subject {
@@ -112,16 +107,16 @@ impl Planner<'_> {
         let new_owner = wanted.owner.as_deref().unwrap_or_default();
         for subject in subjects {
             let owner = subject.owner.unwrap_or_default();
+            self.change_owner(&subject, owner);
             if owner == new_owner || owner.is_empty() && subject.is_only_listed {
                 continue;
             }
             if !owner.is_empty() && !self.is_taken_over {
                 self.respect_owner(&subject, owner);
-            } else if is_dry || !owner.is_empty() || self.may_claim(client, &subject).await? {
+            } else if !owner.is_empty() || self.may_claim(&subject) {
                 self.claim(&subject, new_owner);
             }
         }
-        Ok(())
     }
 
     /// Warns if the run creates a queue that another team has deleted, or has not deployed yet.
@@ -155,6 +150,7 @@ impl Planner<'_> {
                 if subject.group.is_none() {
                     // The advice for other mistakes, such as deleting the queue, would mislead.
                     self.plan.mistakes = Mistakes::default();
+                    self.plan.edit = Plan::of(queue).edit;
                 }
                 let name = named(queue, group, None);
                 self.plan.mistakes.note(
@@ -187,25 +183,17 @@ impl Planner<'_> {
 
     /// Whether the token may record an owner. If not, this only warns: a token with nothing but
     /// `contract` can still apply a file that declares nothing but contracts.
-    async fn may_claim(
-        &mut self,
-        client: &Client,
-        subject: &Subject<'_>,
-    ) -> Result<bool, qwerq::Error> {
-        let queue = &self.wanted.name;
-        let checked = match subject.group {
-            Some(group) => client.check_may_manage_group(queue, group).await,
-            None => client.check_may_manage(queue).await,
-        };
-        match checked {
-            Err(error) if error.code() == Some(ErrorCode::Forbidden) => {
-                let name = named(queue, subject.group.unwrap_or_default(), None);
-                let text = format!("{name} gets no owner, because the token may not manage it");
-                self.warn(subject.place, text);
-                Ok(false)
-            }
-            checked => checked.map(|()| true),
+    fn may_claim(&mut self, subject: &Subject<'_>) -> bool {
+        let group = subject.group.unwrap_or_default();
+        let is_denied = self.must_avoid(DefinitionPart::Owner, group, ErrorCode::Forbidden);
+        if is_denied {
+            let name = named(&self.wanted.name, group, None);
+            self.warn(
+                subject.place,
+                format!("{name} gets no owner, because the token may not manage it"),
+            );
         }
+        !is_denied
     }
 
     /// Plans the change to the owner `to`, which is empty to remove the owner.
@@ -224,13 +212,22 @@ impl Planner<'_> {
             }
         }
 
-        let phase = match (subject.owner, subject.group) {
-            (Some(_), _) => Phase::Owners,
-            (None, None) => Phase::NewOwner,
-            (None, Some(_)) => Phase::Members,
-        };
+        self.change_owner(subject, to);
+    }
 
-        let change = wire::OwnerChange { from: from.to_owned(), to: to.to_owned() };
-        self.step(phase, Step::ChangeOwner(subject.group.map(str::to_owned), change));
+    /// Adds the subject's owner to the edit. If that stays the same, it only makes the edit fail after
+    /// another owner has claimed the subject.
+    fn change_owner(&mut self, subject: &Subject<'_>, to: &str) {
+        let from = subject.owner.unwrap_or_default();
+        let change = Some(wire::OwnerChange { from: from.to_owned(), to: to.to_owned() });
+        match subject.group {
+            None => self.plan.edit.owner = change,
+            Some(group)
+                if from != to || self.plan.edit.groups.iter().any(|it| it.group == group) =>
+            {
+                self.edit_group(group).owner = change;
+            }
+            Some(_) => {}
+        }
     }
 }

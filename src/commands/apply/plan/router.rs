@@ -7,7 +7,6 @@ use toml::Value;
 
 use super::{Difference, Plan, Planner};
 use crate::broker::setup::Found;
-use crate::commands::apply::steps::{Phase, Step};
 
 /// The key of qwerq.toml under which a plan shows the label.
 const KEY: &str = "jobs";
@@ -109,7 +108,7 @@ impl Plan {
 
     fn replace_label(&mut self, old: &str, new: &str, service: &str) {
         let label = wire::Header { name: new.to_owned(), value: service.to_owned() };
-        self.steps.push((Phase::Lanes, Step::UpdateLabels(vec![label], vec![old.to_owned()])));
-        self.steps.sort_by_key(|(phase, _)| *phase);
+        self.edit.labels.push(label);
+        self.edit.removed_labels.push(old.to_owned());
     }
 }

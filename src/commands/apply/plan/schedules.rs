@@ -3,129 +3,56 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
 use qwerq_broker::schedule::preview;
+use qwerq_broker::{SCHEDULES_BYTES_MAX, SCHEDULES_MAX};
 use qwerq_codegen::diagnostic::Place;
-use qwerq_contracts::compatibility::Conversion;
-use qwerq_core::options::{Mode, Rules};
-use qwerq_proto::{PRIORITY_DEFAULT, mask, size, wire};
+use qwerq_proto::mask::{self, MASK};
+use qwerq_proto::{size, wire};
 use toml::Value;
 
-use super::contract::Typed;
-use super::{Action, Change, Kind, Planner, differences};
+use super::{Action, Change, Kind, Plan, Planner, differences};
 use crate::broker::setup::Schedule;
 use crate::commands::apply::record::{self, Setting};
-use crate::commands::apply::steps::{Phase, Step};
 use crate::commands::apply::wanted::{self, Given, ScheduleKey};
 use crate::commands::toml_keys;
 
 impl Planner<'_> {
-    pub(super) fn plan_schedules(&mut self) {
+    pub(super) fn plan_schedules(&mut self, is_dry: bool) {
         let none = BTreeMap::new();
         let wanted = self.wanted;
         let mut found: BTreeMap<_, _> =
             self.found.map_or(&none, |found| &found.schedules).iter().collect();
         for schedule in &wanted.schedules {
-            self.plan_schedule(schedule, found.remove(&schedule.name));
+            self.plan_schedule(schedule, found.remove(&schedule.name), is_dry);
         }
 
-        let begins_to_enforce =
-            self.options.rules == Rules::Enforce && self.options_before.rules != Rules::Enforce;
         for (name, schedule) in found {
             if self.removes(&Setting::Schedule(name.clone())) && !schedule.is_from_code {
                 let change = Change::new(false, Kind::Schedule, name, &wanted.place, Vec::new());
                 self.plan.changes.push(Change { action: Action::Delete, ..change });
-                self.step(Phase::Clear, Step::DeleteSchedule(name.clone()));
-                continue;
-            }
-
-            self.plan.schedule_bytes += schedule.set.payload().len();
-            if mask::is_masked(schedule.set.payload()) {
-                self.check_masked_body(name);
-                continue;
-            }
-            let typed =
-                self.contract.as_deref().filter(|_| self.has_new_contract || begins_to_enforce);
-            let payload = self.payload_after_contract(schedule.set.payload());
-            if let Some(why) =
-                typed.and_then(|typed| self.violation(typed, &payload, self.options.rules))
-            {
-                let what =
-                    format!("the queue would refuse the message of its schedule `{name}`: {why}");
-                let place = self.place_of_contract();
-                self.plan.mistakes.note(
-                    &place,
-                    what,
-                    "declare the schedule with another `body`, or delete it with `qwer-q schedule \
-                     delete`",
-                );
+                self.plan.edit.removed_schedules.push(name.clone());
+            } else {
+                self.plan.schedule_bytes += schedule.set.payload().len();
             }
         }
     }
 
-    /// Records the schedules whose bodies the plan neither replaces nor deletes.
-    pub(super) fn note_kept_bodies(&mut self) {
-        let Some(found) = self.found.filter(|_| self.has_new_contract) else { return };
-        for (name, schedule) in &found.schedules {
-            let replaces_body = |change: &Change| {
-                let sets_body = change.values.iter().any(|it| matches!(&*it.key, "body" | "hex"));
-                (change.kind, &change.name) == (Kind::Schedule, name)
-                    && (sets_body || change.action == Action::Delete)
-            };
-            let declares_body =
-                |wanted: &wanted::Schedule| wanted.name == *name && wanted.has_key("body");
-            let is_assumed = mask::is_masked(schedule.set.payload())
-                && self.wanted.schedules.iter().any(declares_body);
-            if !is_assumed && !self.plan.changes.iter().any(replaces_body) {
-                let conversion = self.conversion_of(schedule.set.payload());
-                self.plan.kept_bodies.push((name.clone(), conversion));
-            }
-        }
-    }
-
-    /// Returns what the broker does to a schedule's body when the file's contract becomes active.
-    pub(super) fn conversion_of(&self, payload: &[u8]) -> Conversion {
-        let (Some(new), Some(old)) = (&self.contract, &self.contract_before) else {
-            return Conversion::Unneeded;
-        };
-        if mask::is_masked(payload) {
-            return Conversion::Unneeded;
-        }
-        let reading = new.contract.reading(&old.contract, None);
-        new.contract.convert(&old.contract, &reading, payload)
-    }
-
-    fn payload_after_contract(&self, payload: &[u8]) -> Bytes {
-        match self.conversion_of(payload) {
-            Conversion::Converted(converted) => converted.into(),
-            Conversion::Unneeded | Conversion::Lossy(_) => Bytes::copy_from_slice(payload),
-        }
-    }
-
-    fn plan_schedule(&mut self, wanted: &wanted::Schedule, found: Option<&Schedule>) {
+    fn plan_schedule(&mut self, wanted: &wanted::Schedule, found: Option<&Schedule>, is_dry: bool) {
         let new = || wire::ScheduleSet {
             queue: self.wanted.name.clone(),
             name: wanted.name.clone(),
             ..wire::ScheduleSet::default()
         };
-        let before = found.map_or_else(new, |found| found.set.clone());
-        // The schedule is updated after the contract, which may re-encode its body.
-        let kept = before.payload.as_ref().map(|body| self.payload_after_contract(body));
-        let is_reencoded = kept != before.payload;
-
-        let mut base = wire::ScheduleSet { payload: kept, ..before.clone() };
+        let mut base = found.map_or_else(new, |found| found.set.clone());
         self.reset_keys(wanted, &mut base);
-        let validated = self
-            .with_keys(&base, &wanted.keys)
-            .and_then(|after| self.check_message(wanted, &after).map(|()| after));
-        let after = match validated {
+        let after = match self.with_keys(&base, &wanted.keys) {
             Ok(after) => after,
             Err((place, sentence)) => {
                 return self.plan.mistakes.note_sentence(&place, &sentence, "correct the value");
             }
         };
         self.plan.schedule_bytes += after.stored_bytes;
-        let set = Box::new(after.set);
+        let set = after.set;
         let notes = Vec::from_iter(after.warning);
         let contract = self.contract.clone();
         let json = contract.as_ref().and_then(|typed| typed.json().ok());
@@ -135,19 +62,35 @@ impl Planner<'_> {
                 notes,
                 ..Change::new(true, Kind::Schedule, &wanted.name, &wanted.place, values)
             });
-            return self.step(Phase::Members, Step::CreateSchedule(set));
+            return self.plan.edit.schedules.push(wire::ScheduleEdit {
+                set: Some(set),
+                creates: true,
+                removes_ttl: false,
+            });
         };
 
-        if mask::is_masked(set.payload()) {
-            self.check_masked_body(&wanted.name);
-        }
         let before = self.assume_unchanged(wanted, found, &set);
-        if *set == before {
-            if is_reencoded {
-                self.step(Phase::Members, Step::UpdateSchedule(set));
-            }
+        let mut edit = changed_keys(&before, &set);
+        // The broker takes a body that it is not sent for one of the old contract. If the token may
+        // not read the body, it may not replace it either.
+        let sends_body = self.has_new_contract
+            && wanted.has_key("body")
+            && (is_dry || !mask::is_masked(found.set.payload()));
+        if sends_body {
+            edit.payload.clone_from(&set.payload);
+        }
+        if sends_body || set != before {
+            let removes_ttl = before.ttl_ms.is_some() && set.ttl_ms.is_none();
+            self.plan.edit.schedules.push(wire::ScheduleEdit {
+                set: Some(edit),
+                creates: false,
+                removes_ttl,
+            });
+        }
+        if set == before {
             return;
         }
+
         let mut values = differences(
             &toml_keys::of_schedule(&before, json),
             &toml_keys::of_schedule(&set, json),
@@ -169,49 +112,39 @@ impl Planner<'_> {
             }
         }
 
-        let mut change = Change {
-            notes,
-            ..Change::new(false, Kind::Schedule, &wanted.name, &wanted.place, values)
-        };
-        // The contract is registered before the queue begins to enforce its rules.
-        let rules = if self.options_before.rules == Rules::Enforce {
-            self.options.rules
-        } else {
-            Rules::Warn
-        };
-        let blocks_contract = self.has_new_contract
-            && contract
-                .as_ref()
-                .is_some_and(|typed| self.violation(typed, before.payload(), rules).is_some());
-        let is_accepted_now = match &self.contract_before {
-            Some(typed) => self.violation(typed, set.payload(), rules).is_none(),
-            None => !self.is_strict(),
-        };
-        let recreate_reason = match blocks_contract && !is_accepted_now {
-            true => Some("neither message fits both contracts"),
-            false => (before.ttl_ms.is_some() && set.ttl_ms.is_none())
-                .then_some("an update cannot remove `ttl`"),
-        };
-        match recreate_reason {
-            None => {
-                if blocks_contract {
-                    self.step(Phase::Clear, Step::UpdateSchedule(set.clone()));
-                }
-                // The broker takes a body that it already has for one of the old version.
-                if !blocks_contract || self.conversion_of(set.payload()) != Conversion::Unneeded {
-                    self.step(Phase::Members, Step::UpdateSchedule(set));
-                }
-            }
-            Some(why) => {
-                change.notes.push(format!("{why}, so the schedule is deleted and created again"));
-                self.step(Phase::Clear, Step::DeleteSchedule(wanted.name.clone()));
-                self.step(Phase::Members, Step::CreateSchedule(set));
-                if found.is_paused {
-                    self.step(Phase::Finish, Step::PauseSchedule(wanted.name.clone()));
-                }
-            }
+        let change = Change::new(false, Kind::Schedule, &wanted.name, &wanted.place, values);
+        self.plan.changes.push(Change { notes, ..change });
+    }
+
+    /// Returns the schedule with the values of `after` in place of the masks that `after` replaces. A
+    /// declared part that the token may not read is taken to be unchanged.
+    fn assume_unchanged(
+        &mut self,
+        wanted: &wanted::Schedule,
+        found: &Schedule,
+        after: &wire::ScheduleSet,
+    ) -> wire::ScheduleSet {
+        let mut set = found.set.clone();
+        if mask::is_masked(set.payload()) && wanted.has_key("body") {
+            set.payload.clone_from(&after.payload);
         }
-        self.plan.changes.push(change);
+        if set.ordering_key() == MASK && wanted.has_key("key") {
+            set.ordering_key.clone_from(&after.ordering_key);
+        }
+        if set.lane() == MASK && wanted.has_key("lane") {
+            set.lane.clone_from(&after.lane);
+        }
+        if set.headers.iter().any(|header| header.name == MASK) && wanted.has_key("headers") {
+            set.headers.clone_from(&after.headers);
+        }
+        if set != found.set {
+            let warning = format!(
+                "the token may not read the message of schedule `{}`, so a change of it is not listed",
+                wanted.name
+            );
+            self.warn(&wanted.place, warning);
+        }
+        set
     }
 
     /// Clears the keys that the run removes from a schedule.
@@ -288,82 +221,44 @@ impl Planner<'_> {
         let value = |payload: &[u8]| serde_json::to_value(json?.decode(payload).ok()?).ok();
         a.len() == b.len() && value(a).is_some_and(|a| Some(a) == value(b))
     }
+}
 
-    /// Checks that the queue would accept the schedule's message after the run.
-    fn check_message(
-        &self,
-        wanted: &wanted::Schedule,
-        schedule: &preview::Schedule,
-    ) -> Result<(), (Place, String)> {
-        let queue = &self.wanted.name;
-        let set = &schedule.set;
-        let at = |is: fn(&ScheduleKey) -> bool| {
-            wanted
-                .keys
-                .iter()
-                .find(|key| is(&key.value))
-                .map_or(&wanted.place, |key| &key.place)
-                .clone()
-        };
-        let of_message = |sentence| {
-            Err((at(|key| matches!(key, ScheduleKey::Body(_) | ScheduleKey::Payload(_))), sentence))
-        };
-        match self
-            .contract
-            .as_deref()
-            .map(|typed| self.violation(typed, set.payload(), self.options.rules))
-        {
-            Some(Some(why)) => {
-                return of_message(format!(
-                    "the queue would refuse the message: {why}; give the schedule a `body` that \
-                     satisfies the contract"
-                ));
-            }
-            None if self.is_strict() => {
-                return of_message(format!(
-                    "`{queue}` is strict, so its messages need a contract; name one with `message`"
-                ));
-            }
-            _ => {}
-        }
+/// Returns the fields of `after` that differ from `before`, with its name and its times.
+fn changed_keys(before: &wire::ScheduleSet, after: &wire::ScheduleSet) -> wire::ScheduleSet {
+    let mut set = after.clone();
+    set.payload.take_if(|_| after.payload == before.payload);
+    set.ordering_key.take_if(|_| after.ordering_key == before.ordering_key);
+    set.lane.take_if(|_| after.lane == before.lane);
+    set.replaces_headers = after.headers != before.headers;
+    set.headers.retain(|_| after.headers != before.headers);
+    set
+}
 
-        let max = u64::from(self.options.max_message_bytes);
-        if schedule.message_bytes > max {
-            let bytes = schedule.message_bytes;
-            let max = size::format(max);
-            return of_message(format!(
-                "the message is {bytes} bytes including headers, but the queue's limit is {max}; \
-                 raise `max_message_bytes`"
-            ));
-        }
-
-        if self.options.mode == Mode::Stream
-            && (!set.lane().is_empty() || set.priority() != u32::from(PRIORITY_DEFAULT))
-        {
-            let sentence = format!(
-                "`{queue}` is a stream, which delivers in order; remove `lane` and `priority`"
-            );
-            return Err((
-                at(|key| matches!(key, ScheduleKey::Lane(_) | ScheduleKey::Priority(_))),
-                sentence,
-            ));
-        }
-        Ok(())
+/// Checks the broker-wide limits on schedules, which a file can exceed although none of its requests
+/// does. `stored` is the current number of schedules.
+pub(super) fn check_limits(plans: &mut [Plan], stored: usize) {
+    let changes =
+        plans.iter().flat_map(|plan| &plan.changes).filter(|change| change.kind == Kind::Schedule);
+    let count = |action| changes.clone().filter(|change| change.action == action).count();
+    let has_too_many = stored + count(Action::Create) > SCHEDULES_MAX + count(Action::Delete);
+    let bytes: usize = plans.iter().map(|plan| plan.schedule_bytes).sum();
+    let last = plans.iter_mut().rev().find_map(|Plan { changes, mistakes, .. }| {
+        Some((changes.iter().rfind(|change| change.kind == Kind::Schedule)?, mistakes))
+    });
+    let Some((last, mistakes)) = last else { return };
+    if has_too_many {
+        mistakes.note(
+            &last.place,
+            format!("a broker has at most {SCHEDULES_MAX} schedules"),
+            "let one message start several jobs",
+        );
     }
 
-    /// Returns why the contract refuses a payload, if it does.
-    fn violation(&self, typed: &Typed, payload: &[u8], rules: Rules) -> Option<String> {
-        if mask::is_masked(payload) {
-            return None;
-        }
-        let checked = match rules {
-            Rules::Enforce => typed.contract.validate_with_rules(
-                payload,
-                self.unknown(),
-                crate::input::time::ms_since(0),
-            ),
-            Rules::Off | Rules::Warn => typed.contract.validate(payload, self.unknown()),
-        };
-        checked.err().map(|violation| violation.message)
+    if bytes > SCHEDULES_BYTES_MAX {
+        let what = format!(
+            "the messages of all schedules are limited to {} in total",
+            size::format(SCHEDULES_BYTES_MAX as u64)
+        );
+        mistakes.note(&last.place, what, "make them smaller");
     }
 }

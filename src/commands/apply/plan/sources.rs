@@ -8,13 +8,12 @@ use std::rc::Rc;
 use bytes::Bytes;
 use qwerq::SourceFile;
 use qwerq_contracts::Contract;
-use qwerq_proto::{ErrorCode, wire::SchemaRegister};
+use qwerq_proto::ErrorCode;
+use qwerq_proto::wire::{DefinitionPart, SchemaRegister};
 
 use super::{Change, Compiled, Kind, Planner, Run};
 use crate::commands::apply::registry::Stored;
-use crate::commands::apply::steps::{Phase, Step};
 use crate::commands::contract::file_diffs;
-use crate::output;
 
 /// The comparisons of one run, by the two descriptor sets. All job types of a router have the same
 /// files, which are compared once.
@@ -53,35 +52,22 @@ impl Texts {
 }
 
 impl Planner<'_> {
-    pub(super) async fn plan_refresh(
-        &mut self,
-        run: &Run<'_>,
-        new: &SchemaRegister,
-        stored: &Stored,
-    ) -> Result<(), qwerq::Error> {
-        let Some(client) = run.broker.client().filter(|_| !is_current(stored, new, &run.compiled))
-        else {
-            return Ok(());
-        };
+    pub(super) fn plan_refresh(&mut self, run: &Run<'_>, new: &SchemaRegister, stored: &Stored) {
+        if is_current(stored, new, &run.compiled) {
+            return;
+        }
         // The contract itself is in place, so a refused refresh does not fail the run.
-        let request = SchemaRegister { dry_run: true, force: true, ..new.clone() };
-        let checked =
-            if run.is_check { Ok(()) } else { client.register_contract(&request).await.map(drop) };
-        match checked {
-            Ok(()) => {}
-            Err(error) if run.is_dry && error.code() == Some(ErrorCode::Forbidden) => {}
-            Err(error) => {
-                let Some(refusal) = error.refusal() else { return Err(error) };
-                let queue = &new.queue;
-                let why = &refusal.message;
-                output::note(format!("warning: cannot update the .proto files of {queue}: {why}"));
-                return Ok(());
-            }
+        if self.must_avoid(DefinitionPart::Contract, "", ErrorCode::Forbidden) {
+            let text = format!(
+                "cannot update the .proto files of {}: the token lacks the permission `contract`",
+                new.queue
+            );
+            return self.warn(self.wanted.place_of_contract(), text);
         }
 
         let version = stored.version.version;
         let mut change =
-            Change::new(false, Kind::Contract, "", &self.place_of_contract(), Vec::new());
+            Change::new(false, Kind::Contract, "", self.wanted.place_of_contract(), Vec::new());
         change.notes.push(format!("only its files change, so it stays version {version}"));
         if !stored.sources.is_empty() && !new.sources.is_empty() {
             change.diffs = run.compiled.texts.diffs(stored, new, version);
@@ -89,8 +75,7 @@ impl Planner<'_> {
 
         self.plan.changes.push(change);
         self.plan.refreshes_files = true;
-        self.step(Phase::Finish, Step::Register(new.clone()));
-        Ok(())
+        self.register(run, new);
     }
 }
 

@@ -8,7 +8,6 @@ use qwerq_sqs::declared::Declared;
 use super::options::on_wire;
 use super::{Planner, differences};
 use crate::commands::apply::record::Setting;
-use crate::commands::apply::steps::{Phase, Step};
 use crate::commands::apply::wanted::{self, Given};
 use crate::commands::toml_keys;
 
@@ -49,13 +48,15 @@ impl Planner<'_> {
                 || name.starts_with(router::LABEL)
                 || name.starts_with(OWNER_LABEL)
         };
-        let removed = labels_before.into_keys().filter(|name| !stays(name)).collect();
+        self.plan.edit.removed_labels.extend(labels_before.into_keys().filter(|name| !stays(name)));
         let values = differences(
             &toml_keys::of_each_in_sqs(&before),
             &toml_keys::of_each_in_sqs(&Declared::of(&labels, &options)),
         );
-        let set = labels.into_iter().map(|(name, value)| wire::Header { name, value }).collect();
-        self.step(Phase::Lanes, Step::UpdateLabels(set, removed));
+        self.plan
+            .edit
+            .labels
+            .extend(labels.into_iter().map(|(name, value)| wire::Header { name, value }));
         self.plan.change_queue(&wanted.place, values);
     }
 }

@@ -1,7 +1,7 @@
 //! Finds settings of a declared queue that exist on the broker but not in the file. The plan resets
 //! those that the file has declared before. It lists the others, or resets them with `--prune`.
 //!
-//! It plans no step. `schedules.rs` and `sqs.rs` prune their subjects themselves.
+//! It adds nothing to the edit. `schedules.rs` and `sqs.rs` prune their subjects themselves.
 
 use std::time::SystemTime;
 
@@ -9,7 +9,7 @@ use qwerq_core::QueueOptions;
 use qwerq_core::wire_options::merged;
 use qwerq_proto::name::DEFAULT_GROUP;
 use qwerq_proto::queue_option::{QueueOption, ValueKind, given};
-use qwerq_proto::{change_effect, router, wire};
+use qwerq_proto::{router, wire};
 use qwerq_sqs::declared::Declared;
 use toml::Value;
 
@@ -17,9 +17,10 @@ use super::options::{on_wire, overlay};
 use super::owners::is_another_owner;
 use super::sqs::made_by_hand;
 use super::{Kind, Planner};
-use crate::broker::setup::{Group, HOLDING_GROUP, Setup};
+use crate::broker::setup::{Group, Setup};
 use crate::commands::apply::record::{self, Record, Setting, Settings};
 use crate::commands::apply::wanted::{self, Extent, Given, GivenOption};
+use crate::commands::contract::now_ms;
 use crate::commands::toml_keys;
 
 /// A setting that is not in the file and is left unchanged.
@@ -86,7 +87,7 @@ pub(super) fn find(
     let owner = wanted.owner.as_deref();
     let records: Vec<Record> = Record::all(found).collect();
     let recorded = &wanted.recorded;
-    for (name, group) in found.groups.iter().filter(|(name, _)| *name != HOLDING_GROUP) {
+    for (name, group) in &found.groups {
         let is_foreign = is_another_owner(&group.owner, owner);
         let is_declared_elsewhere = !recorded.contains(&Setting::Group(name.clone()))
             && records.iter().any(|record| record.has_group(name));
@@ -281,9 +282,15 @@ fn could_delete(option: &QueueOption, pruned: &wire::QueueOptions, info: &wire::
         let stored = info.options.as_ref().map_or(0, limit);
         is_stream && limit(pruned) != 0 && !(1..=limit(pruned)).contains(&stored)
     };
+    let records = info.records.filter(|records| records.count > 0);
+    let stored_ms = info.options.as_ref().map_or(0, wire::QueueOptions::keep_finished_ms);
     match option.name {
-        "keep_finished_ms" | "keep_finished_bytes" => {
-            !change_effect::of_records(&fields(option, pruned), info, SystemTime::now()).is_empty()
+        "keep_finished_ms" => records.is_some_and(|it| {
+            pruned.keep_finished_ms()
+                < now_ms(SystemTime::now()).saturating_sub(it.oldest_ms()).min(stored_ms)
+        }),
+        "keep_finished_bytes" => {
+            records.is_some_and(|it| (1..it.bytes).contains(&pruned.keep_finished_bytes()))
         }
         _ if messages == 0 => false,
         "max_messages" => {

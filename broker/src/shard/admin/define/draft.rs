@@ -29,6 +29,8 @@ pub(in crate::shard::admin) struct Draft {
     pub(in crate::shard::admin) change: Change,
     /// The parts of the edit that could not be applied.
     pub(in crate::shard::admin) mistakes: Vec<Mistake>,
+    /// Whether the request accepts whatever it breaks, and reports none of it.
+    pub(super) is_accepted: bool,
     /// The schedules for which the request has a payload.
     given_bodies: BTreeSet<String>,
 }
@@ -91,7 +93,7 @@ impl Planner<'_> {
         }
         let given_bodies =
             sets().filter(|set| set.payload.is_some()).map(|set| set.name.clone()).collect();
-        Ok(Draft { change, mistakes, given_bodies })
+        Ok(Draft { change, mistakes, is_accepted: false, given_bodies })
     }
 
     /// Returns the definition of a queue without its groups and schedules.
@@ -185,7 +187,7 @@ impl Planner<'_> {
         let queues = self.links(&drafts);
         let mut room = self.check_room_for_schedules(&drafts);
         let mut cases = Vec::new();
-        for Draft { mut change, mut mistakes, given_bodies } in drafts {
+        for Draft { mut change, mut mistakes, is_accepted, given_bodies } in drafts {
             let stored = self.view.state.queue_named(&change.after.name);
             let sight = self.sight(&change, review);
             if let Some(queue) = stored {
@@ -194,7 +196,7 @@ impl Planner<'_> {
             let crowded = room.take_if(|_| !change.after.schedules.is_empty());
             mistakes.extend(crowded.map(|error| Mistake::new(DefinitionPart::Queue, "", error)));
             let linked = self.linked(stored, &change, Arc::clone(&queues), sight);
-            let mut case = Case::new(change, linked, protected);
+            let mut case = Case::new(change, linked, protected.filter(|_| !is_accepted));
             case.ruling.mistakes = mistakes;
             cases.push(case);
         }
@@ -292,7 +294,12 @@ impl Planner<'_> {
         let mut before = after.clone();
         before.options.dead_letter_queue.clear();
         let change = Change { before, after, is_new: true };
-        let draft = Draft { change, mistakes: Vec::new(), given_bodies: BTreeSet::new() };
+        let draft = Draft {
+            change,
+            mistakes: Vec::new(),
+            is_accepted: false,
+            given_bodies: BTreeSet::new(),
+        };
         let mut case = self.cases(vec![draft], None, &Review::default()).remove(0);
         case.validate();
         super::check_mistakes(&case, false)

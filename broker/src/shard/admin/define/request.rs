@@ -62,17 +62,17 @@ impl Committer<'_> {
                 );
                 return Err(ErrorCode::InvalidArgument.with(text).into());
             }
-            let draft = self.planner().draft_declared(requester, edit, contract.as_ref())?;
+            let mut draft = self.planner().draft_declared(requester, edit, contract.as_ref())?;
             let digest = digest(&draft.change.before, edit);
             if !edit.digest.is_empty() && edit.digest != digest {
                 return Err(changed(&edit.queue, "it differs from the one that was checked").into());
             }
+            draft.is_accepted = edit.force && !define.dry_run;
             drafts.push(draft);
             digests.push(digest);
         }
 
-        let is_forced = !define.dry_run && define.queues.iter().all(|edit| edit.force);
-        let mut cases = self.judge(drafts, (!is_forced).then_some(Protected::Everybody), review)?;
+        let mut cases = self.judge(drafts, Some(Protected::Everybody), review)?;
         let mut reply = wire::Defined::default();
         for ((case, edit), digest) in cases.iter_mut().zip(&define.queues).zip(digests) {
             if is_meant {

@@ -157,19 +157,13 @@ impl Client {
         self.ask(op::QueueCreate, &request).await
     }
 
-    /// Like [`Client::create_queue`], for a queue whose contract and groups follow. Its consumers
-    /// wait until this client closes, for at most 10 seconds.
+    /// Creates or changes queues with their contracts, groups and schedules, all or none of them.
+    /// The reply has the broker's verdicts, and says whether they have refused the change.
     ///
     /// # Errors
-    /// Fails like [`Client::create_queue`].
-    pub async fn begin_queue(
-        &self,
-        queue: &str,
-        options: QueueOptions,
-    ) -> Result<QueueInfo, Error> {
-        let request =
-            wire::QueueCreate { name: queue.to_owned(), options: Some(options), sets_up: true };
-        self.ask(op::QueueCreate, &request).await
+    /// Fails with `definition-changed` if a queue is not as its edit expects; see [`Error`].
+    pub async fn define(&self, define: &wire::Define) -> Result<wire::Defined, Error> {
+        self.ask(op::Define, define).await
     }
 
     /// Updates a queue's options. Options that are not set keep their current values.
