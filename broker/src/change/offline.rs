@@ -37,9 +37,12 @@ impl Offline {
             drafts.push(self.draft(define, edit)?);
         }
         let mut queues = BTreeMap::new();
-        for queue in self.queues.values().chain(drafts.iter().map(|(change, _)| &change.after)) {
-            queues.entry(queue.options.dead_letter_queue.clone()).or_default();
-            queues.insert(queue.name.clone(), Link::of(queue, &self.registry));
+        let kept = self.queues.values().map(|queue| (&queue.name, Link::of(queue, &self.registry)));
+        let drafted =
+            drafts.iter().map(|(it, _)| (&it.after.name, Link::after(it, &self.registry)));
+        for (name, link) in kept.chain(drafted) {
+            queues.entry(link.target.clone()).or_default();
+            queues.insert(name.clone(), link);
         }
 
         let queues = Arc::new(queues);

@@ -3,7 +3,6 @@
 //! A case owns its data, so a connection can review it on a blocking thread. Comparing two large
 //! contracts on the shard would delay every queue.
 
-use qwerq_contracts::compatibility::{REUSED_NUMBER_RULE, is_break};
 use qwerq_contracts::{Contract, SchemaError};
 use qwerq_definition::rule::{self, Checked, Protected};
 use qwerq_definition::{Change, Linked, Mistake, Probe, Usage, harms, stored_warnings, validate};
@@ -125,12 +124,7 @@ impl Case {
         let Ruling { mistakes, harms, checked, warnings, notes } = &self.ruling;
         let new_members =
             checked.findings.iter().filter(|finding| finding.rule == ONEOF_MEMBER_RULE);
-        let mut findings: Vec<_> =
-            checked.by_rule.iter().chain(new_members).chain(warnings).cloned().collect();
-        findings.retain(|finding| {
-            let is_repeated = harms.iter().any(|harm| harm.path == finding.path);
-            !is_repeated || is_break(finding) && finding.rule != REUSED_NUMBER_RULE
-        });
+        let findings = checked.by_rule.iter().chain(new_members).chain(warnings).cloned().collect();
         let of_rules = self.change.new_contract().map(rule_warnings).unwrap_or_default();
         let of_rules = of_rules.iter().map(|text| note(DefinitionPart::Contract, "", text));
         wire::QueueVerdict {

@@ -204,12 +204,13 @@ fn record(((denied, outcome), sum): (Kind, Sum)) -> wire::AuditRecord {
 }
 
 /// Returns whether `error` rejects the request, as opposed to a temporary error or a broker
-/// failure.
+/// failure. The harms of a change are the answer to a question, which precedes a confirmed change too.
 #[must_use]
 pub fn is_denial(error: &wire::Error) -> bool {
-    error
-        .known_code()
-        .is_some_and(|code| matches!(code.class(), Class::Rejection | Class::Protocol))
+    error.known_code().is_some_and(|code| {
+        matches!(code.class(), Class::Rejection | Class::Protocol)
+            && code != qwerq_proto::ErrorCode::HarmfulChange
+    })
 }
 
 #[cfg(test)]

@@ -70,7 +70,7 @@ fn a_package_rename_keeps_a_typed_dead_letter_chain() {
 
     let said = exits_with(1, &broker, &renamed(&chain[1..]), &["apply"]);
     contains_all(&said, &["`b` takes the dead letters of `a`", "nothing is changed"]);
-    contains_all(&apply(&broker, &renamed(&chain), &[]), &["go to a.dlq instead of b"]);
+    contains_all(&apply(&broker, &renamed(&chain), &[]), &["made 3 changes"]);
 
     // The old target must not block a queue that leaves it in the same run.
     apply(&broker, &shop(&file(&[("a", "d", TYPED), ("d", "none", TYPED)])), &[]);

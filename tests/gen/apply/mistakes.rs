@@ -47,7 +47,6 @@ const CASES: &[(&[&str], &str)] = &[
     ),
     (&["[[queue]]\nmessage = \"shop.v1.Order\"\n", "name = \"a b\""], "is not a valid queue name"),
     (&[PLAIN, "message = \"Order\""], "did you mean `shop.v1.Order`?"),
-    (&[PLAIN, "[[queue.group]]\n", "name = \"qwer-q.apply\""], "choose another name"),
     (&[PLAIN, GROUP, "from = \"start\""], "beginning, end"),
     (&[PLAIN, GROUP, "where = \"id == 'a'\""], "give the queue a contract"),
     (&[TYPED, GROUP, "where = \"\""], "it is empty"),

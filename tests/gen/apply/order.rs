@@ -1,5 +1,5 @@
-//! The order of the steps. If a run is interrupted after any request, the next run completes it,
-//! and no message is lost.
+//! Changes that depend on each other. A run that is interrupted after any request leaves the old
+//! definition or the new one, and loses no message.
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -11,7 +11,7 @@ use qwerq_proto::{FRAME_HEADER_BYTES, Opcode};
 use super::{apply, command, exits_with, setup, shop};
 use crate::support::broker::Broker;
 use crate::support::child::Finish;
-use crate::support::cli::{contains_all, json_lines, run_ok};
+use crate::support::cli::{json_lines, run_ok};
 use crate::support::patience::until;
 use crate::support::project::Project;
 
@@ -60,24 +60,23 @@ fn proxy_that_cuts_after(changes: usize, broker: SocketAddr) -> (String, thread:
 }
 
 /// Interrupts a run after 0, 1, 2 and more requests, and lets a second run finish. `prepare`
-/// creates a new queue each time. A complete run must take `at_least` requests.
-fn interrupt_everywhere(
-    broker: &Broker,
-    at_least: usize,
-    prepare: impl Fn(&str) -> Project,
-    check: impl Fn(&str),
-) {
+/// creates a new queue each time.
+fn interrupt_everywhere(broker: &Broker, prepare: impl Fn(&str) -> Project, check: impl Fn(&str)) {
     for requests in 0.. {
         let queue = format!("q{requests}");
         let project = prepare(&queue);
+        let before = setup(broker);
         let (address, link) = proxy_that_cuts_after(requests, broker.address);
         let first =
             command(broker, &project, &["apply", "--force", &queue, "--broker", &address]).finish();
         link.join().expect("the link ends");
+        let between = setup(broker);
         apply(broker, &project, &["--force", &queue]);
+        assert!(between == before || between == setup(broker), "{between:#?}");
         check(&queue);
         if first.status.success() {
-            return assert!(requests >= at_least, "only {requests} requests");
+            // The dry run, and the change.
+            return assert!(requests >= 2, "only {requests} requests");
         }
     }
 }
@@ -121,14 +120,11 @@ fn a_contract_changes_together_with_its_lane_field_filter_and_schedule_despite_i
             assert_eq!(all[&format!("{kind} {queue}")], all[&format!("{kind} fresh")]);
         }
     };
-    interrupt_everywhere(&broker, 6, prepare, check);
+    interrupt_everywhere(&broker, prepare, check);
 
     let project = prepare("kept");
     run_ok(&broker, &["schedule", "pause", "s", "-q", "kept"]);
-    contains_all(
-        &apply(&broker, &project, &["--force", "kept"]),
-        &["the group is paused for the moment", "deleted and created again"],
-    );
+    apply(&broker, &project, &["--force", "kept"]);
     assert_eq!(
         json_lines(&broker, &["schedule", "info", "s", "-q", "kept", "--json"])[0]["paused"],
         true
@@ -137,25 +133,18 @@ fn a_contract_changes_together_with_its_lane_field_filter_and_schedule_despite_i
 }
 
 #[test]
-fn a_schedule_is_updated_in_place_if_both_contracts_accept_its_new_message() {
+fn a_schedule_keeps_its_next_run_when_it_changes_with_the_contract() {
     let broker = Broker::start(&[]);
     apply(&broker, &project(OLD, &config_with_fields("q", "tenant", "cents", "1")), &[]);
     let next =
         || json_lines(&broker, &["schedule", "info", "s", "-q", "q", "--json"])[0]["next"].clone();
     let before = next();
-    assert!(
-        !apply(
-            &broker,
-            &project(NEW, &config_with_fields("q", "id", "id", "'a'")),
-            &["--force", "q"]
-        )
-        .contains("note: the group is paused")
-    );
+    apply(&broker, &project(NEW, &config_with_fields("q", "id", "id", "'a'")), &["--force", "q"]);
     assert_eq!(next(), before);
 }
 
 #[test]
-fn value_rules_and_schedule_messages_change_in_a_valid_order() {
+fn value_rules_and_schedule_messages_change_together() {
     let file = |rules: &str, id: &str| {
         let queue =
             format!("[[queue]]\nname = \"q\"\nmessage = \"shop.v1.Order\"\nrules = \"{rules}\"\n");
@@ -199,8 +188,7 @@ fn the_first_groups_of_a_queue_miss_no_message_that_waits() {
         until("the filter of eu has settled the message", || lags()[0] == Some(0));
         assert_eq!(lags(), [Some(0), Some(0), Some(1)], "{queue}");
     };
-    // The preview, the permission check, and one request for all groups.
-    interrupt_everywhere(&broker, 3, prepare, check);
+    interrupt_everywhere(&broker, prepare, check);
 }
 
 #[test]

@@ -21,6 +21,8 @@ const KEY: &str = "dead_letter_queue";
 pub struct Link {
     /// The name of its dead letter queue, or an empty string.
     pub target: String,
+    /// Whether the change under review sets `target`.
+    is_new: bool,
     is_stream: bool,
     message_type: Option<String>,
     /// Those of all versions of its contract.
@@ -39,10 +41,18 @@ impl Link {
         }
         Link {
             target: queue.options.dead_letter_queue.clone(),
+            is_new: false,
             is_stream: queue.options.mode == Mode::Stream,
             message_type: queue.compiled().map(|contract| contract.message_type().to_owned()),
             fingerprints,
         }
+    }
+
+    /// Describes a queue as `change` would leave it.
+    #[must_use]
+    pub fn after(change: &Change, registry: &Registry) -> Link {
+        let link = Link::of(&change.after, registry);
+        Link { is_new: link.target != change.before.options.dead_letter_queue, ..link }
     }
 
     /// Whether its contract keeps it from taking the dead letters of `source`.
@@ -56,7 +66,7 @@ impl Link {
 pub(super) fn check(change: &Change, linked: &Linked, mistakes: &mut Vec<Mistake>) {
     let queue = &change.after.name;
     let Some(own) = linked.queues.get(queue) else { return };
-    if !own.target.is_empty() && own.target != change.before.options.dead_letter_queue {
+    if !own.target.is_empty() && own.is_new {
         mistakes.extend(check_new_target(queue, own, linked).map(|mistake| mistake.key(KEY)));
     } else if change.changes_contract()
         && linked.queues.get(&own.target).is_some_and(|target| target.conflicts_with(own))
@@ -66,7 +76,8 @@ pub(super) fn check(change: &Change, linked: &Linked, mistakes: &mut Vec<Mistake
 
     if change.changes_contract() {
         for (source, link) in linked.queues.iter() {
-            if link.target == *queue && own.conflicts_with(link) {
+            // A new link is the mistake of its source.
+            if link.target == *queue && !link.is_new && own.conflicts_with(link) {
                 mistakes.push(conflict(change, source, queue));
             }
         }

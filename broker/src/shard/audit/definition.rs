@@ -30,16 +30,7 @@ impl AuditLog<'_> {
             for option in &mut options {
                 option.before.clear();
             }
-            record(Action::QueueCreate.name(), "", options);
-        } else if !options.is_empty() {
-            record(Action::QueueUpdate.name(), "", options);
-        }
-        if before.owner != after.owner {
-            record(
-                Action::QueueUpdate.name(),
-                "",
-                vec![value("owner", &before.owner, &after.owner)],
-            );
+            record(Action::QueueCreate.name(), "", std::mem::take(&mut options));
         }
         for it in
             bodies.iter().filter_map(|body| contract_record(&after.name, before.version(), body))
@@ -89,6 +80,14 @@ impl AuditLog<'_> {
                     if old.is_some() { Action::ScheduleUpdate } else { Action::ScheduleCreate };
                 record(action.name(), name, values);
             }
+        }
+
+        if !options.is_empty() {
+            record(Action::QueueUpdate.name(), "", options);
+        }
+        if before.owner != after.owner {
+            let values = vec![value("owner", &before.owner, &after.owner)];
+            record(Action::QueueUpdate.name(), "", values);
         }
 
         for body in bodies {

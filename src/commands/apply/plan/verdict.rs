@@ -1,7 +1,7 @@
 //! Adds the broker's verdict on a queue to its plan, each part at its place in the file.
 
 use qwerq_codegen::diagnostic::Place;
-use qwerq_contracts::compatibility::is_break;
+use qwerq_contracts::compatibility::{REUSED_NUMBER_RULE, is_break};
 use qwerq_proto::ErrorCode;
 use qwerq_proto::wire::{self, DefinitionPart};
 
@@ -33,6 +33,7 @@ impl Plan {
             self.warnings.extend(
                 warnings.into_iter().map(|text| (wanted.place_of_contract().clone(), text)),
             );
+            self.drop_repeated_findings(&harms);
             for harm in harms {
                 self.take_harm(Harm::of_broker(wanted, harm));
             }
@@ -61,6 +62,16 @@ impl Plan {
         Ok(objections)
     }
 
+    /// Removes the warnings about fields for which a harm already names who is affected.
+    fn drop_repeated_findings(&mut self, harms: &[wire::Harm]) {
+        for change in &mut self.changes {
+            change.findings.retain(|finding| {
+                let is_repeated = harms.iter().any(|harm| harm.path == finding.path);
+                !is_repeated || is_break(finding) && finding.rule != REUSED_NUMBER_RULE
+            });
+        }
+    }
+
     /// Keeps a harm, and notes a loss of stored data at the change that causes it.
     fn take_harm(&mut self, harm: Harm) {
         let causes = |change: &&mut Change| match harm.origin {
@@ -83,6 +94,7 @@ fn place_of<'a>(queue: &'a Queue, mistake: &wire::Mistake) -> &'a Place {
     let group = queue.groups.iter().find(|group| group.name == *name);
     let schedule = queue.schedules.iter().find(|schedule| schedule.name == *name);
     let declared = match mistake.part() {
+        _ if mistake.code == ErrorCode::Forbidden as u32 => Some(&queue.place),
         DefinitionPart::Queue | DefinitionPart::Owner if key.is_empty() => Some(&queue.place),
         DefinitionPart::Queue | DefinitionPart::Owner | DefinitionPart::Contract => {
             queue.place_of(key)

@@ -262,7 +262,7 @@ impl Planner<'_> {
         let mut open = Vec::new();
         for change in changes() {
             let queue = &change.after;
-            links.insert(queue.name.clone(), Link::of(queue, registry));
+            links.insert(queue.name.clone(), Link::after(change, registry));
             open.push(queue.options.dead_letter_queue.as_str());
             if change.changes_contract() {
                 open.extend(
