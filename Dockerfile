@@ -37,7 +37,7 @@ RUN find . -name '*.rs' -not -path './target/*' -exec touch {} + \
 FROM scratch
 LABEL org.opencontainers.image.title="qwer-q" \
       org.opencontainers.image.description="The typed, docker-first message queue: broker, schema registry and compiler in one binary" \
-      org.opencontainers.image.version="0.2.0" \
+      org.opencontainers.image.version="0.3.0" \
       org.opencontainers.image.source="https://github.com/jonas/qwer-q" \
       org.opencontainers.image.documentation="https://github.com/jonas/qwer-q/blob/main/docs/operations/operating.md" \
       org.opencontainers.image.licenses="Apache-2.0"

@@ -295,7 +295,7 @@ fn the_runtime_may_be_a_package() {
             "import { connectClient, makeOutbox, makeQueue, makeService } from \"qwerq\";"
         )
     );
-    assert!(text("queues.ts").contains("// Runtime: the package qwerq 0.2.x"));
+    assert!(text("queues.ts").contains("// Runtime: the package qwerq 0.3.x"));
     assert!(
         !output.files.iter().any(|file| file.path.starts_with("qwerq")),
         "it is no part of the output"

@@ -16,8 +16,8 @@ use crate::source_copy::copy_sources;
 use crate::step::{Step, output_of, root, run_all, target_dir};
 use crate::{changed_tests, typescript};
 
-/// The commit of the last release, 0.1.7.
-const COMMIT: &str = "09fd4a9f";
+/// The commit of the last release, 0.2.0.
+const COMMIT: &str = "f767c87a";
 
 /// The cases that the tests of all clients read.
 const CASES: &str = "sdk-templates/suite/cases";

@@ -4,7 +4,7 @@ go 1.27.0
 
 require (
 	github.com/jackc/pgx/v5 v5.14.1
-	github.com/jonas/qwer-q/sdk-templates/go/runtime v0.2.0
+	github.com/jonas/qwer-q/sdk-templates/go/runtime v0.3.0
 	google.golang.org/protobuf v1.36.12
 )
 

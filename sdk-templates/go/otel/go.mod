@@ -3,7 +3,7 @@ module github.com/jonas/qwer-q/sdk-templates/go/otel
 go 1.27
 
 require (
-	github.com/jonas/qwer-q/sdk-templates/go/runtime v0.2.0
+	github.com/jonas/qwer-q/sdk-templates/go/runtime v0.3.0
 	go.opentelemetry.io/otel v1.48.0
 	go.opentelemetry.io/otel/metric v1.48.0
 	go.opentelemetry.io/otel/sdk v1.48.0

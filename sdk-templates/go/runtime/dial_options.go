@@ -12,7 +12,7 @@ import (
 )
 
 // Version is the version of this package.
-const Version = "0.2.0"
+const Version = "0.3.0"
 
 // DialOption configures the client returned by [Dial].
 type DialOption func(*settings)

@@ -11,11 +11,11 @@ jobs:
       - uses: actions/checkout@v6
         with:
           fetch-depth: 2
-      - uses: jonas/qwer-q@v0.2.0 # until that release exists, name a commit
+      - uses: jonas/qwer-q@v0.3.0 # until that release exists, name a commit
       - uses: actions/checkout@v6 # the client packages
         with:
           repository: jonas/qwer-q
-          ref: v0.2.0
+          ref: v0.3.0
           path: .qwerq/source
       - run: qwer-q gen --locked
       - run: ./run.sh test

@@ -2,9 +2,9 @@
 
 __all__ = ["VERSION", "require_runtime"]
 
-VERSION = "0.2.0"
+VERSION = "0.3.0"
 
-INTERFACE = (0, 2)
+INTERFACE = (0, 3)
 """The interface version for generated code. The first number changes on a breaking change."""
 
 

@@ -52,7 +52,7 @@ import {
 } from "./wire_pb.js";
 
 /** The version of this runtime, which the broker shows. */
-export const VERSION: string = "0.2.0";
+export const VERSION: string = "0.3.0";
 
 /** How long a call waits when nothing is said. */
 const CALL_TIMEOUT_MS = 30_000;
@@ -578,7 +578,7 @@ export class Client implements AsyncDisposable {
 }
 
 /** Generated code names the oldest runtime that it fits. A later runtime lists that one here for as long as the code fits. */
-export type GeneratedFor = "0.1.1" | "0.2";
+export type GeneratedFor = "0.2" | "0.3";
 
 /** The client as generated code has it. When this does not compile, generate the code again, or install a runtime that its header names. */
 export type ClientFor<Since extends GeneratedFor> = Since extends string ? Client : never;

@@ -10,7 +10,7 @@ from __future__ import annotations
 from . import qwerq
 from . import edition_pb2 as _edition__pb2
 
-qwerq.require_runtime("0.2")
+qwerq.require_runtime("0.3")
 
 # The contract of each queue at the time this code was generated.
 FEATURES = qwerq.Contract("features", _edition__pb2.Features, version=0, fingerprint="")

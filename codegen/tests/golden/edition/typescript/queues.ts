@@ -14,7 +14,7 @@ import { FeaturesSchema } from "./edition_pb.js";
 /** A typed client for each queue, all sharing one connection. */
 export class Queues implements AsyncDisposable {
   /** The untyped client. */
-  readonly client: ClientFor<"0.2">;
+  readonly client: ClientFor<"0.3">;
 
   /** Queue `features`, which carries `edition.v1.Features`. */
   readonly features: Queue<typeof FeaturesSchema>;

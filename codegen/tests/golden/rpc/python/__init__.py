@@ -18,7 +18,7 @@ from google.protobuf import empty_pb2 as _google_dot_protobuf_dot_empty__pb2
 from . import pricing_pb2 as _pricing__pb2
 from . import rootless_pb2 as _rootless__pb2
 
-qwerq.require_runtime("0.2")
+qwerq.require_runtime("0.3")
 
 # The contract of each queue at the time this code was generated.
 DESK = qwerq.Contract("desk", _rootless__pb2.A, version=0, fingerprint="")

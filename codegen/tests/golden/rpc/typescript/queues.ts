@@ -16,7 +16,7 @@ import { EmptySchema } from "@bufbuild/protobuf/wkt";
 /** A typed client for each queue, all sharing one connection. */
 export class Queues implements AsyncDisposable {
   /** The untyped client. */
-  readonly client: ClientFor<"0.2">;
+  readonly client: ClientFor<"0.3">;
 
   /** Queue `desk`, which carries `A`. */
   readonly desk: Queue<typeof ASchema>;

@@ -11,7 +11,7 @@ from . import qwerq
 from .shop.v1 import order_pb2 as _shop_dot_v1_dot_order__pb2
 from .shop.v1 import pricing_pb2 as _shop_dot_v1_dot_pricing__pb2
 
-qwerq.require_runtime("0.2")
+qwerq.require_runtime("0.3")
 
 # The contract of each queue at the time this code was generated.
 ORDERS_CREATED = qwerq.Contract("orders.created", _shop_dot_v1_dot_order__pb2.Order, version=0, fingerprint="a83243addabeb68233c513a55379a4543ac21f2b80f1ae72428434b701d1407b")

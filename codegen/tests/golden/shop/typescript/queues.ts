@@ -15,7 +15,7 @@ import { QuoteRequestSchema, QuoteSchema } from "./shop/v1/pricing_pb.js";
 /** A typed client for each queue, all sharing one connection. */
 export class Queues implements AsyncDisposable {
   /** The untyped client. */
-  readonly client: ClientFor<"0.2">;
+  readonly client: ClientFor<"0.3">;
 
   /** Queue `orders.created`, which carries `shop.v1.Order`. */
   readonly ordersCreated: Queue<typeof OrderSchema>;

@@ -14,7 +14,7 @@ import { ASchema } from "../rootless_pb.js";
 /** A typed client for each queue, all sharing one connection. */
 export class Queues implements AsyncDisposable {
   /** The untyped client. */
-  readonly client: ClientFor<"0.2">;
+  readonly client: ClientFor<"0.3">;
 
   /** Queue `desk.find`, which is called with `A` and replies with `A`. */
   readonly deskFind: Service<typeof ASchema, typeof ASchema>;

@@ -14,7 +14,7 @@ import { AReplyWithANameSoLongThatItFillsMostOfALineByItselfAloneTooSchema, AReq
 /** A typed client for each queue, all sharing one connection. */
 export class Queues implements AsyncDisposable {
   /** The untyped client. */
-  readonly client: ClientFor<"0.2">;
+  readonly client: ClientFor<"0.3">;
 
   /** Queue `eu.a_service_under_a_prefix.a_method_whose_name_is_so_long_that_its_line_is_full_of_it`, which is called with `shop.v1.ARequestWithANameSoLongThatItFillsMostOfALineByItselfAlone` and replies with `shop.v1.AReplyWithANameSoLongThatItFillsMostOfALineByItselfAloneToo`. */
   readonly euAServiceUnderAPrefixAMethodWhoseNameIsSoLongThatItsLineIsFullOfIt: Service<typeof ARequestWithANameSoLongThatItFillsMostOfALineByItselfAloneSchema, typeof AReplyWithANameSoLongThatItFillsMostOfALineByItselfAloneTooSchema>;

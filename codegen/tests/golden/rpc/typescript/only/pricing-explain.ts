@@ -14,7 +14,7 @@ import { QuoteSchema } from "../pricing_pb.js";
 /** A typed client for each queue, all sharing one connection. */
 export class Queues implements AsyncDisposable {
   /** The untyped client. */
-  readonly client: ClientFor<"0.2">;
+  readonly client: ClientFor<"0.3">;
 
   /** Queue `pricing.explain`, which is called with `shop.v1.Quote` and replies with `shop.v1.Quote`. */
   readonly pricingExplain: Service<typeof QuoteSchema, typeof QuoteSchema>;

@@ -15,7 +15,7 @@ import { EmptySchema } from "@bufbuild/protobuf/wkt";
 /** A typed client for each queue, all sharing one connection. */
 export class Queues implements AsyncDisposable {
   /** The untyped client. */
-  readonly client: ClientFor<"0.2">;
+  readonly client: ClientFor<"0.3">;
 
   /** Queue `pricing.withdraw`, which is called with `shop.v1.Quote` and replies with `google.protobuf.Empty`. */
   readonly pricingWithdraw: Service<typeof QuoteSchema, typeof EmptySchema>;

@@ -15,7 +15,7 @@ import { QuoteSchema } from "../pricing_pb.js";
 /** A typed client for each queue, all sharing one connection. */
 export class Queues implements AsyncDisposable {
   /** The untyped client. */
-  readonly client: ClientFor<"0.2">;
+  readonly client: ClientFor<"0.3">;
 
   /** Queue `quotes`, which carries `A` with the result `shop.v1.Quote`. */
   readonly quotes: ResultQueue<typeof ASchema, typeof QuoteSchema>;

@@ -14,7 +14,7 @@ import { OrderSchema } from "../shop/v1/order_pb.js";
 /** A typed client for each queue, all sharing one connection. */
 export class Queues implements AsyncDisposable {
   /** The untyped client. */
-  readonly client: ClientFor<"0.2">;
+  readonly client: ClientFor<"0.3">;
 
   /** Queue `orders.created`, which carries `shop.v1.Order`. */
   readonly ordersCreated: Queue<typeof OrderSchema>;

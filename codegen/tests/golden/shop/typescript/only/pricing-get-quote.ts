@@ -14,7 +14,7 @@ import { QuoteRequestSchema, QuoteSchema } from "../shop/v1/pricing_pb.js";
 /** A typed client for each queue, all sharing one connection. */
 export class Queues implements AsyncDisposable {
   /** The untyped client. */
-  readonly client: ClientFor<"0.2">;
+  readonly client: ClientFor<"0.3">;
 
   /** Queue `pricing.get_quote`, which is called with `shop.v1.QuoteRequest` and replies with `shop.v1.Quote`. */
   readonly pricingGetQuote: Service<typeof QuoteRequestSchema, typeof QuoteSchema>;
