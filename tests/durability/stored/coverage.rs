@@ -15,14 +15,7 @@ use super::fixture::Fixture;
 use crate::support::tool;
 
 /// The kinds that no release has written yet. The next release's fixtures empty this list.
-const UNRELEASED: &[Kind] = &[
-    Kind::Entry(EntryKind::FormatRaised.byte()),
-    Kind::Entry(EntryKind::Declared.byte()),
-    Kind::Entry(EntryKind::OffsetsRaised.byte()),
-    Kind::QueueRow(8),
-    Kind::QueueRow(160),
-    Kind::QueueRow(161),
-];
+const UNRELEASED: &[Kind] = &[];
 
 /// The kinds of a cluster's journal records: the start of a term, a membership, and a turn.
 const RAFT_RECORDS: [u8; 3] = [64, 65, TURN];
@@ -47,12 +40,12 @@ const FORMS: [(&str, &[u8]); 7] = [
     ("options in a row", OPTIONS_FORMS),
     ("options in an entry", OPTIONS_FORMS),
     ("contract", &[2, 3]),
-    ("group", &[1, 5, 9, 10]),
-    ("controls", &[4, 9, 12]),
+    ("group", &[1, 5, 9, 10, 13]),
+    ("controls", &[4, 9, 12, 13]),
     ("token", &[2, 6, 11, 13]),
 ];
 
-const OPTIONS_FORMS: &[u8] = &[1, 4, 5, 6, 8, 9, 12];
+const OPTIONS_FORMS: &[u8] = &[1, 4, 5, 6, 8, 9, 12, 13, 14];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Kind {

@@ -42,6 +42,7 @@ releases! {
     data_of_0_1_5_opens_whole: "dbb4001b",
     data_of_0_1_6_opens_whole: "4e6f95fc",
     data_of_0_1_7_opens_whole: "09fd4a9f",
+    data_of_0_2_0_opens_whole: "f767c87a",
 }
 
 fn check_release(release: &str) {

@@ -1,6 +1,7 @@
 //! A release's answers about a data directory, and their comparison with today's.
 //! `tests/data/stored/README.md` describes the file.
 
+use std::collections::BTreeMap;
 use std::process::Command;
 
 use qwerq_proto::{Opcode, wire};
@@ -86,6 +87,10 @@ impl Exchange {
                 let found = json!({"broker_id": hello(broker, token).1.broker_id});
                 return compare(self.answer.as_ref().expect("HELLO has an answer"), &found);
             }
+            "SETUP" => {
+                let expected = self.answer.as_ref().expect("SETUP has an answer");
+                return compare(expected, &setup(broker, token));
+            }
             "SQS" => {
                 let key = if token.is_empty() { "any" } else { token };
                 Sqs::of(broker).with_key(key).call(target, json!(body))
@@ -157,6 +162,25 @@ fn hello(broker: &Broker, token: &str) -> (Raw, wire::HelloAck) {
     raw.send(Opcode::Hello, None, &hello);
     let ack = raw.expect(Opcode::HelloAck);
     (raw, ack)
+}
+
+/// Returns what REST does not show: the origins of copies, and the records of `apply`.
+fn setup(broker: &Broker, token: &str) -> Value {
+    let request = wire::QueueList { with_setup: true, ..wire::QueueList::default() };
+    let (mut raw, _) = hello(broker, token);
+    let list: wire::QueueListResponse =
+        raw.ask(Opcode::QueueList, &request, Opcode::QueueListResponse);
+
+    let copies = list.queues.iter().filter(|queue| !queue.origin.is_empty());
+    let origins: BTreeMap<_, _> = copies.map(|copy| (&copy.name, &copy.origin)).collect();
+    let mut declarations = Vec::new();
+    for of_queue in &list.declarations {
+        for record in &of_queue.declarations {
+            let digest = hex::encode(Sha256::digest(&record.content));
+            declarations.push(json!([of_queue.queue, record.slot, digest]));
+        }
+    }
+    json!({"origins": origins, "declarations": declarations})
 }
 
 /// Sends a request to the REST API, with the token unless it is empty.
