@@ -35,8 +35,8 @@ fn an_older_node_cannot_join_a_new_cluster() {
     let mut nodes = Nodes::new(1, 1);
     nodes.start_with(1, &["--cluster-bootstrap"]);
     for (format, refusal) in [
-        (13, "cannot read the cluster's data (format 14); update that node"),
-        (12, "too old for a rolling upgrade"),
+        (14, "cannot read the cluster's data (format 15); update that node"),
+        (13, "too old for a rolling upgrade to 0.3.0; upgrade the cluster to 0.2.0 first"),
     ] {
         let node = format!("2={}", node_that_reads(format));
         until("the node is refused for its version", || {

@@ -74,8 +74,8 @@ mod checker;
 mod programs;
 
 mod compat {
-    // `apply` and copies of queues during an upgrade.
-    mod apply;
+    // The features of the last release during an upgrade.
+    mod features;
     // A rolling upgrade from an older binary, and a rollback.
     mod upgrade;
 }

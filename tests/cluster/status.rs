@@ -19,12 +19,12 @@ fn status_comes_from_the_leader_or_reports_a_lost_majority() {
         &[
             "orders has never had a consumer",
             " of 3 nodes reachable, leader is node ",
-            "data: format 14, for release 0.2.0",
+            "data: format 15, for release 0.3.0",
         ],
     );
     contains_all(
         &stdout(&nodes.run_anywhere(&["cluster", "status"])),
-        &["data: format 14, for release 0.2.0"],
+        &["data: format 15, for release 0.3.0"],
     );
 
     nodes.kill(leader);

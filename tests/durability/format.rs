@@ -7,9 +7,9 @@ use crate::support::cli::{contains_all, run_ok};
 #[test]
 fn a_new_directory_has_the_newest_format_before_its_first_checkpoint() {
     let mut broker = Broker::start(&[]);
-    contains_all(&run_ok(&broker, &["status"]), &["data: format 14, for release 0.2.0"]);
+    contains_all(&run_ok(&broker, &["status"]), &["data: format 15, for release 0.3.0"]);
     broker.kill();
-    assert_eq!(compact(broker.data())["format"], 14);
+    assert_eq!(compact(broker.data())["format"], 15);
 }
 
 mod compat {
@@ -76,6 +76,28 @@ mod compat {
         broker.terminate();
         let log = fs::read_to_string(log).expect("the broker has logged");
         assert_eq!(log.matches("needs a backup").count(), 1, "{log}");
+    }
+
+    #[test]
+    fn a_broker_that_was_opened_on_purpose_stays_open_after_its_upgrade() {
+        let Ok(older) = std::env::var("QWERQ_OLDER_BINARY") else {
+            skipped(
+                "QWERQ_OLDER_BINARY is not set; run `cargo xtask test durability --only compat`",
+            );
+            return;
+        };
+        let home = tempfile::tempdir().expect("a temporary directory");
+        let data = home.path().join("data");
+        let mut broker =
+            Broker::start_via(other_binary(&older, "--auth-token s3cret"), data.clone());
+        let create = ["queue", "create", "orders", "--auth-token", "s3cret", "--broker"];
+        let created = Command::new(&older).args(create).arg(broker.address.to_string()).finish();
+        assert!(created.status.success(), "{created:?}");
+        broker.terminate();
+        Broker::start_via(other_binary(&older, "--allow-open"), data.clone()).terminate();
+
+        let broker = Broker::start_via(other_binary(binary(), ""), data);
+        contains_all(&run_ok(&broker, &["queue", "list"]), &["orders"]);
     }
 
     #[test]

@@ -67,7 +67,7 @@ fn publish(state: &mut State, item: Item) {
 
 fn unique(number: u64) -> Item {
     let key = UniqueKey::of(&format!("{number:036}")).expect("the key is not empty");
-    Item { uniqueness: Some(Box::new(Uniqueness { key, id: ID, is_durable: true })), ..plain() }
+    Item { uniqueness: Some(Box::new(Uniqueness { key, id: ID })), ..plain() }
 }
 
 #[test]

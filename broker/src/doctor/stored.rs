@@ -13,8 +13,8 @@ use prost::Message as _;
 use qwerq_core::record::Record;
 use qwerq_core::stored::{Fields, key_hash};
 use qwerq_core::{
-    Body, DecodeError, DelayedKey, Format, MessageId, MessageMeta, Millis, Priority, Properties,
-    QueueId, Space, State, UniqueKey, Uniqueness,
+    Body, DecodeError, DelayedKey, MessageId, MessageMeta, Millis, Priority, Properties, QueueId,
+    Space, State, UniqueKey, Uniqueness,
 };
 use qwerq_proto::wire;
 use qwerq_storage::store::{About, MessageKey, Piece, StoreFlaw};
@@ -268,8 +268,7 @@ impl Examination {
             }
         }
         for (at, number, uniqueness) in unique_keys {
-            let is_durable = self.state.format() >= Format::UNIQUE_KEYS;
-            self.state.adopt_unique_key(at, number, Uniqueness { is_durable, ..uniqueness });
+            self.state.adopt_unique_key(at, number, uniqueness);
         }
         self.state.repair();
         Ok(has_found)
@@ -369,7 +368,7 @@ fn facts_of(stored: &[u8]) -> MessageMeta {
 fn uniqueness_of(stored: &[u8]) -> Option<Uniqueness> {
     let fields = Fields::of(stored);
     let key = UniqueKey::of(fields.unique_key()).filter(|_| fields.header(REASON).is_none())?;
-    Some(Uniqueness { key, id: MessageId(fields.id()?), is_durable: true })
+    Some(Uniqueness { key, id: MessageId(fields.id()?) })
 }
 
 /// Like [`facts_of`], for the record of a finished message.

@@ -18,10 +18,10 @@ pub(super) fn written_format(state: &State) -> Format {
     state.format().max(Format::PREVIOUS)
 }
 
-/// Returns the unique key of a message that is admitted now. It is stored only after the gate.
+/// Returns the unique key of a message that is admitted now.
 #[inline]
-pub(super) fn uniqueness(state: &State, key: UniqueKey, id: MessageId) -> Uniqueness {
-    Uniqueness { key, id, is_durable: state.format() >= Format::UNIQUE_KEYS }
+pub(super) fn uniqueness(_: &State, key: UniqueKey, id: MessageId) -> Uniqueness {
+    Uniqueness { key, id }
 }
 
 /// Marks the store with the newest format, so that older versions refuse the directory before they

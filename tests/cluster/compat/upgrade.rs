@@ -116,10 +116,10 @@ fn a_rolling_upgrade_and_a_rollback_lose_nothing() {
     // The gate stays closed while the only older member is down.
     rollout.nodes.kill(second);
     rollout.publish_and_check();
-    assert_eq!((rollout.formats(), rollout.has_declared_queue()), (vec![13, 13], false));
+    assert_eq!((rollout.formats(), rollout.has_declared_queue()), (vec![14, 14], false));
 
     rollout.start_with(second, binary(), &apply);
-    until("all nodes have passed the gate", || rollout.formats() == [14, 14, 14]);
+    until("all nodes have passed the gate", || rollout.formats() == [15, 15, 15]);
     until("a node has applied its file", || rollout.has_declared_queue());
 
     rollout.nodes.kill(second);

@@ -80,7 +80,6 @@ impl DelayedMessage {
     fn encode(self, delay_key: &str, uniqueness: Option<&Uniqueness>, out: &mut Vec<u8>) {
         let DelayedMessage { size, properties } = self;
         let Properties { key, expires_at, lane, priority, find } = properties;
-        let uniqueness = uniqueness.filter(|uniqueness| uniqueness.is_durable);
         let has_extensions = find.are_some() || uniqueness.is_some();
         put_varint(out, u64::from(size));
         out.extend_from_slice(&key.to_le_bytes());

@@ -97,11 +97,14 @@ impl Format {
     /// Adds `on_full = "drop-settled"`.
     pub const DROP_SETTLED: Format = Format(14);
 
+    /// Adds the file that marks a directory whose broker has required a token.
+    pub const PROTECTION_MARKER: Format = Format(14);
+
     /// The newest format that the last release reads. A cluster writes it during a rolling upgrade.
-    pub const PREVIOUS: Format = Format(13);
+    pub const PREVIOUS: Format = Format(14);
 
     /// The format of this version. A node announces it to the other nodes.
-    pub const NEWEST: Format = Format(14);
+    pub const NEWEST: Format = Format(15);
 
     /// Returns the oldest release that reads this format. The first three are named by their
     /// commits.
@@ -116,7 +119,8 @@ impl Format {
             11 => "0.1.3",
             12 => "0.1.4",
             13 => "0.1.5",
-            14.. => "0.2.0",
+            14 => "0.2.0",
+            15.. => "0.3.0",
         }
     }
 }

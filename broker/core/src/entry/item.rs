@@ -189,8 +189,7 @@ impl ItemWriter {
         let delay_key: Option<Box<str>> = (!delay_key.is_empty()).then(|| delay_key.into());
         let ItemHead { size, properties, due, dedup } = head;
         let Properties { key, expires_at, lane, priority, find } = properties;
-        let durable_key = uniqueness.as_deref().filter(|uniqueness| uniqueness.is_durable);
-        let has_extensions = find.are_some() || relation.is_some() || durable_key.is_some();
+        let has_extensions = find.are_some() || relation.is_some() || uniqueness.is_some();
         let flag = |given: bool, flag: u8| if given { flag } else { 0 };
         out.push(
             flag(key != 0, ITEM_HAS_KEY)
@@ -234,7 +233,7 @@ impl ItemWriter {
             if let Some(relation) = &relation {
                 relation.put_extension(out);
             }
-            if let Some(uniqueness) = durable_key {
+            if let Some(uniqueness) = &uniqueness {
                 out.push(unique_keys::EXTENSION);
                 uniqueness.encode(out);
             }

@@ -78,11 +78,10 @@ pub enum Body {
         /// The format of all later entries and rows.
         format: Format,
     },
-    /// Makes a node of the last release store many keys or delays in one row, as this version
-    /// always does.
+    /// Marks where older data begins to store many keys or delays in one row. It has no effect,
+    /// because this version always packs them.
     RowsPacked,
-    /// Moves all streams past the offsets that a lost cluster may have assigned. It needs format
-    /// 14.
+    /// Moves all streams past the offsets that a lost cluster may have assigned.
     OffsetsRaised {
         /// The lowest offset of each stream's next event. A stream also skips at least 2^32.
         next_seq: Seq,

@@ -48,9 +48,6 @@ pub struct Uniqueness {
     pub key: UniqueKey,
     /// The message's id, which the publisher of a duplicate receives.
     pub id: MessageId,
-    /// Whether entries and rows include the key. That needs format 14, so until a cluster's gate
-    /// only the node that admitted the message knows its key.
-    pub is_durable: bool,
 }
 
 impl Uniqueness {
@@ -66,7 +63,7 @@ impl Uniqueness {
     /// Decodes the content of the extension.
     pub(crate) fn decode(from: &mut Decoder<'_>) -> Result<Uniqueness, DecodeError> {
         let key = UniqueKey(from.array()?);
-        Ok(Uniqueness { key, id: MessageId(from.array()?), is_durable: true })
+        Ok(Uniqueness { key, id: MessageId(from.array()?) })
     }
 }
 
@@ -283,7 +280,7 @@ mod tests {
 
     fn uniqueness(name: u8) -> Uniqueness {
         let key = UniqueKey::of(&name.to_string()).unwrap();
-        Uniqueness { key, id: MessageId([name; 16]), is_durable: true }
+        Uniqueness { key, id: MessageId([name; 16]) }
     }
 
     #[test]

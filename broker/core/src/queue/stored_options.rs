@@ -83,11 +83,7 @@ fn layout(options: &mut QueueOptions, codec: &mut Codec<'_, '_>) -> Result<(), D
 
 impl QueueOptions {
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
-        let has_copy_fields = self.is_copied || !self.origin.is_empty();
-        let needs_newest = has_copy_fields
-            || self.unique_until != UniqueUntil::Started
-            || self.on_full == OnFull::DropSettled;
-        let format = if needs_newest { Format::NEWEST } else { Format::PREVIOUS };
+        let format = Format::PREVIOUS;
         out.push(format.0);
         layout(&mut self.clone(), &mut Codec::Write(format, out)).expect("only reading fails");
     }

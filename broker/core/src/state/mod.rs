@@ -48,7 +48,7 @@ use crate::history::seen_clients::{ClientKey, SeenClients};
 use crate::history::wall_clock::WallClock;
 use crate::ids::{GroupId, Millis, QueueId, Seq};
 use crate::messages::{CHUNK, MessageMeta};
-use crate::options::{Mode, OnFull, QueueOptions, UniqueUntil};
+use crate::options::{Mode, QueueOptions};
 use crate::queue::Queue;
 use crate::queue::declaration::Declaration;
 use crate::queue::handled::Handled;
@@ -271,16 +271,9 @@ impl State {
         self.files.get(hash)
     }
 
-    /// Returns the entry that creates a queue. Until a cluster's gate it leaves out `unique_until`,
-    /// which a node's default options may set, because older nodes could not read the entry.
+    /// Returns the entry that creates a queue.
     #[must_use]
-    pub fn create_queue(&self, name: &str, mut options: QueueOptions) -> Body {
-        if self.format < Format::UNIQUE_KEYS {
-            options.unique_until = UniqueUntil::Started;
-        }
-        if self.format < Format::DROP_SETTLED && options.on_full == OnFull::DropSettled {
-            options.on_full = OnFull::Reject;
-        }
+    pub fn create_queue(&self, name: &str, options: QueueOptions) -> Body {
         Body::QueueCreated { queue: QueueId(self.next_queue), name: name.to_owned(), options }
     }
 

@@ -221,7 +221,7 @@ impl Fleet {
             return;
         }
         let seq = queue.next_seq();
-        let uniqueness = Uniqueness { key: hash, id: MessageId([0; 16]), is_durable: true };
+        let uniqueness = Uniqueness { key: hash, id: MessageId([0; 16]) };
         let mut payload = Vec::new();
         let mut writer = ItemWriter::begin_publish(&mut payload, self.now, queue.id, 1);
         let head: ItemHead =

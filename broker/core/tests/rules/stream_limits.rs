@@ -3,7 +3,7 @@
 use qwerq_core::entry::{Item, Publish, Settle};
 use qwerq_core::options::{Mode, OnFull};
 use qwerq_core::{
-    Body, Dispatch, Entry, Format, GroupId, Properties, Proposal, QueueId, QueueOptions, Seq, State,
+    Body, Dispatch, Entry, GroupId, Properties, Proposal, QueueId, QueueOptions, Seq, State,
 };
 
 const STREAM: QueueId = QueueId(0);
@@ -19,7 +19,6 @@ impl Stream {
         let state = State::default();
         let mut stream = Stream { dispatch: Dispatch::new(&state, 1), state };
         let options = QueueOptions { mode: Mode::Stream, on_full: OnFull::DropSettled, ..limits };
-        stream.apply(Body::FormatRaised { format: Format::NEWEST });
         stream.apply(stream.state.create_queue("events", options));
         stream.apply(stream.state.create_group(STREAM, "g", 0));
         stream

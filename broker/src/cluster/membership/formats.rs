@@ -23,18 +23,14 @@ impl Formats {
         }
         Err(format!(
             "node {node} reads only data format {format}, and is too old for a rolling upgrade to \
-             {}; upgrade the cluster to 0.1.7 first, or stop all nodes and upgrade them at once",
-            env!("CARGO_PKG_VERSION")
+             {}; upgrade the cluster to {} first, or stop all nodes and upgrade them at once",
+            env!("CARGO_PKG_VERSION"),
+            Format::PREVIOUS.oldest_release()
         ))
     }
 
     pub(crate) fn note(&self, node: u64, format: u8) {
         self.known.lock().unwrap_or_else(PoisonError::into_inner).insert(node, format);
-    }
-
-    /// The known formats of these nodes.
-    pub(crate) fn among(&self, nodes: impl Iterator<Item = u64>) -> BTreeMap<u64, u8> {
-        nodes.filter_map(|node| Some((node, self.of(node)?))).collect()
     }
 
     /// Returns a node's format, or `None` if this node has had no handshake with it.

@@ -193,7 +193,7 @@ mod tests {
             (hello.format, hello.leads, welcome.format, welcome.begins),
             (1, None, 1, false)
         );
-        assert!(Formats::check(2, hello.format).unwrap_err().contains("to 0.1.7 first"));
+        assert!(Formats::check(2, hello.format).unwrap_err().contains("to 0.2.0 first"));
     }
 
     #[test]
@@ -203,7 +203,6 @@ mod tests {
             members: BTreeMap::from([(1, "a:1".to_owned()), (3, "b:1".to_owned())]),
             has_majority: true,
             for_ms: 7,
-            formats: BTreeMap::from([(3, 9)]),
             election_timeout_ms: Some(200),
         };
         assert_eq!(json::<LeaderInfo>(&serde_json::to_vec(&led).unwrap()).unwrap(), led);

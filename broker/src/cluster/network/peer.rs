@@ -209,7 +209,6 @@ pub(super) async fn replication_wire<F: Files>(
     address: &str,
 ) -> io::Result<Wire> {
     let mut led = lease.led(Moment::now());
-    led.formats = identity.formats.among(led.members.keys().copied());
     for (id, address) in &mut led.members {
         *address = identity.addresses.of(*id, address);
     }

@@ -82,9 +82,6 @@ pub(crate) struct LeaderInfo {
     /// How long ago it was elected, in milliseconds.
     #[serde(default)]
     pub(crate) for_ms: u64,
-    /// The newest data format that each member reads. Only the last release uses it.
-    #[serde(default)]
-    pub(crate) formats: BTreeMap<u64, u8>,
     /// Its election timeout.
     #[serde(default)]
     pub(crate) election_timeout_ms: Option<u64>,
@@ -144,7 +141,6 @@ impl Lease {
             members: inner.members.clone(),
             has_majority,
             for_ms,
-            formats: BTreeMap::new(),
             election_timeout_ms: Some(self.election_timeout.as_millis()),
         }
     }

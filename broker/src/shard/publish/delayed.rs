@@ -9,7 +9,7 @@ use qwerq_storage::store::Write;
 use super::relations::{UNIQUENESS_BYTES, append_tally};
 use crate::limits::{ATTACHMENT_BYTES_MAX, MESSAGE_BYTES_MAX, MOVED_BYTES};
 use crate::replay::MovedMessage;
-use crate::shard::{Fault, Shard, format};
+use crate::shard::{Fault, Shard};
 
 impl Shard {
     /// Whether due messages may move now. They wait for the commit of the previous ones, and for a
@@ -91,11 +91,7 @@ impl Shard {
 
             let dedup = self.key_of(queue, &stored);
             bytes += stored.len() + dedup.as_ref().map_or(0, |(key, _)| key.len());
-            let uniqueness = owner
-                .delayed()
-                .unique_keys()
-                .get(key.number)
-                .map(|held| format::uniqueness(&self.state, held.key, held.id));
+            let uniqueness = owner.delayed().unique_keys().get(key.number).copied();
             bytes += uniqueness.map_or(0, |_| UNIQUENESS_BYTES);
             let head =
                 ItemHead { size: message.size, properties: message.properties, due: 0, dedup };

@@ -11,7 +11,7 @@ use super::{PublishPlan, batch_bytes, content, extra_bytes, message_id};
 use crate::session::Item;
 use crate::shard::command::PublishCommand;
 use crate::shard::connections::reply::{ItemReply, PendingOriginal};
-use crate::shard::{Fault, Shard, format};
+use crate::shard::{Fault, Shard};
 
 /// The outcome of writing the items of a publish.
 pub(super) struct Written {
@@ -133,7 +133,7 @@ impl Shard {
                     let (head, replaced) =
                         add_to_pending(pending, queue, clock, now, item, id, related.as_deref());
                     let uniqueness = take_unique_key(pending, queue.id, item, id, &head)
-                        .map(|key| Box::new(format::uniqueness(&self.state, key, id)));
+                        .map(|key| Box::new(Uniqueness { key, id }));
 
                     let version = command.version_of(position);
                     let message =

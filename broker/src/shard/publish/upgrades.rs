@@ -12,7 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use qwerq_core::entry::{ItemHead, Origin};
 use qwerq_core::{
-    Body, MessageId, MessageMeta, Millis, Priority, Properties, QueueId, Seq, UniqueKey, stored,
+    Body, MessageId, MessageMeta, Millis, Priority, Properties, QueueId, Seq, UniqueKey,
+    Uniqueness, stored,
 };
 
 use super::relations::UNIQUENESS_BYTES;
@@ -23,7 +24,7 @@ use crate::session::item::priority_of;
 use crate::session::publish::Publish;
 use crate::session::{Item, Items};
 use crate::shard::connections::reply::{ItemReply, PendingOriginal};
-use crate::shard::{Fault, Shard, format};
+use crate::shard::{Fault, Shard};
 
 /// A message that expires within this time is upgraded before the shard continues, so that it
 /// cannot expire while the batch is written.
@@ -223,7 +224,7 @@ impl Shard {
         self.make_room(stored.len() + BATCH_ITEM_BYTES + UNIQUENESS_BYTES)?;
         let head = ItemHead { size: facts.size, properties, due: 0, dedup: None };
         let origin = Origin::Redriven { from: queue, seqs: vec![seq], to: queue, only: None };
-        let uniqueness = Some(format::uniqueness(&self.state, key, original.id));
+        let uniqueness = Some(Uniqueness { key, id: original.id });
         self.log.push_moved(now, origin, vec![MovedMessage { head, stored, uniqueness }]);
         Ok(())
     }

@@ -252,8 +252,9 @@ impl Shard {
         self.log.push(clock.now(), Body::Epoch { epoch });
         self.log.push(clock.now(), Body::ClientsWatched);
         if self.state.format() < Format::NEWEST {
-            // A follower of the last release would otherwise store one row for each key.
-            self.log.push(clock.now(), Body::RowsPacked);
+            // The cluster may not have passed the last release's gate. This leader writes that
+            // format at least, and has refused every peer that cannot read it.
+            self.log.push(clock.now(), Body::FormatRaised { format: Format::PREVIOUS });
         }
         self.propose_broker_id(clock.now());
         let proposal = self.log.proposal(clock.now(), term, serial).expect("there is an entry");

@@ -57,7 +57,7 @@ pub(crate) fn check_markers(config: &Config) -> Result<(), Unprotected> {
 pub(super) fn check_state(config: &Config, state: &State) -> Result<(), Unprotected> {
     let has_stored = state.tokens().next().is_some() || TokenMark::is_in(&config.data_dir);
     let is_restored = changes(state).next().is_some_and(|record| record.action == RESTORE);
-    let lacks_marker = is_restored || state.format() < Format::NEWEST;
+    let lacks_marker = is_restored || state.format() < Format::PROTECTION_MARKER;
     let was_closed = lacks_marker && last_client_had_token(state);
     check(config, has_stored, was_closed)
 }

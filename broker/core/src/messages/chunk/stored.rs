@@ -131,7 +131,7 @@ impl Chunk {
     /// Appends the list of extensions, unless no stored message has one.
     fn encode_extensions(&self, unique_keys: &UniqueKeys, out: &mut Vec<u8>) {
         let first = self.number * CHUNK;
-        let keys = || unique_keys.within(first..first + CHUNK).filter(|(_, key)| key.is_durable);
+        let keys = || unique_keys.within(first..first + CHUNK);
         let key_count = keys().count();
         let has_find_hashes = self.has_find_hashes();
         if key_count == 0 && !has_find_hashes {

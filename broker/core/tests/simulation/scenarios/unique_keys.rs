@@ -14,9 +14,8 @@ use qwerq_core::entry::{
 };
 use qwerq_core::options::{OnExpiry, UniqueUntil};
 use qwerq_core::{
-    Body, Delivery, Dispatch, Entry, Format, GroupId, MessageId, MessageMeta, Millis, Properties,
-    Proposal, Queue, QueueId, QueueOptions, Seq, SessionId, State, SubscriptionKey, UniqueKey,
-    Uniqueness,
+    Body, Delivery, Dispatch, Entry, GroupId, MessageId, MessageMeta, Millis, Properties, Proposal,
+    Queue, QueueId, QueueOptions, Seq, SessionId, State, SubscriptionKey, UniqueKey, Uniqueness,
 };
 
 use crate::harness::{Log, Record, Scenario, encode, seeds};
@@ -49,11 +48,15 @@ pub(super) fn key_of(number: u64) -> UniqueKey {
     UniqueKey::of(&number.to_string()).expect("it is not empty")
 }
 
-/// Gives the message of a Publish entry a key that is not stored, as a leader does before the gate.
-pub(super) fn add_volatile_key(entry: &mut Entry, key: u64, id: MessageId) {
-    let Body::Publish(publish) = &mut entry.body else { panic!("only a publish has a key") };
-    let uniqueness = Uniqueness { key: key_of(key), id, is_durable: false };
-    publish.items[0].uniqueness = Some(Box::new(uniqueness));
+/// Returns the position of the newest stored message with a key.
+pub(super) fn newest_with_key(queue: &Queue, key: u64) -> Option<Seq> {
+    queue.messages().unique_keys().numbers(key_of(key)).next()
+}
+
+/// Returns whether no group has failed or settled a message. If a crash has ended its leases,
+/// such a message counts as not started.
+pub(super) fn is_untouched_after_crash(queue: &Queue, seq: Seq) -> bool {
+    !queue.groups().values().any(|it| it.is_settled(seq) || it.attempts().contains_key(&seq))
 }
 
 fn id_of(name: Name) -> MessageId {
@@ -100,7 +103,6 @@ impl World {
             pulls: 0,
             happened: BTreeSet::new(),
         };
-        world.commit_alone(Body::FormatRaised { format: Format::NEWEST });
         let options = QueueOptions {
             unique_until: world.any(&[UniqueUntil::Started, UniqueUntil::Finished]),
             on_expiry: world.any(&[OnExpiry::Drop, OnExpiry::Dlq]),
@@ -142,7 +144,7 @@ impl World {
     }
 
     fn uniqueness(&self, name: Name) -> Uniqueness {
-        Uniqueness { key: key_of(self.keys[&name]), id: id_of(name), is_durable: true }
+        Uniqueness { key: key_of(self.keys[&name]), id: id_of(name) }
     }
 
     /// Writes a publish, or a move from `origin`. Only a dead letter has no key.

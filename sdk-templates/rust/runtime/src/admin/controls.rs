@@ -103,7 +103,7 @@ impl Client {
     /// Stores a record of `qwer-q apply`.
     ///
     /// # Errors
-    /// Fails with `unsupported` until all nodes of a cluster are upgraded; see [`Error`].
+    /// See [`Error`].
     #[doc(hidden)]
     pub async fn declare(&self, queue: &str, declaration: wire::Declaration) -> Result<(), Error> {
         self.control(&Target::queue(queue), Change::Declare(declaration)).await.map(drop)

@@ -2,8 +2,7 @@
 //! purges, in overlapping batches with checkpoints and crashes.
 //!
 //! This file plays the shard, `parts.rs` publishes and repeats parts, and `model.rs` has the rules.
-//! The queue `reports` has the messages with delay keys, and `work` has all others. Unique keys are
-//! those of a cluster before its gate, which a crash loses.
+//! The queue `reports` has the messages with delay keys, and `work` has all others.
 
 mod model;
 mod parts;
@@ -19,16 +18,17 @@ use qwerq_core::record::Outcome;
 use qwerq_core::{
     Applied, Body, DelayedMessage, Delivery, Dispatch, Entry, GroupId, Holder, MessageId, Millis,
     NewRelation, Properties, Proposal, Queue, QueueId, QueueOptions, Seq, SessionId, Set, State,
-    SubscriptionKey,
+    SubscriptionKey, Uniqueness,
 };
 
-use super::unique_keys::{add_volatile_key, key_of};
+use super::unique_keys::{is_untouched_after_crash, key_of, newest_with_key};
 use crate::harness::{Batched, Log, Record, Scenario, encode, seeds};
 use crate::random::Random;
 use model::{Model, OF_ANOTHER_GROUP, Waiting};
 
 const SEEDS: u64 = 500;
 const STEPS: u64 = 400;
+const UNIQUE_KEYS: u64 = 2;
 const REPORTS: QueueId = QueueId(0);
 const WORK: QueueId = QueueId(1);
 const DEAD: QueueId = QueueId(2);
@@ -40,8 +40,6 @@ struct Written {
     kind: u8,
     payload: Vec<u8>,
     after: Model,
-    /// The unique key of its message, and the name.
-    unique: Option<(u64, u64)>,
 }
 
 impl Batched for Written {
@@ -58,8 +56,8 @@ struct World {
     /// The model including all pending entries.
     model: Model,
     durable: Model,
-    /// By unique key: the message that was published with it since the last start, until a group
-    /// gets it or a purge takes it.
+    /// By unique key: the last message that was published with it, until a group gets it or a
+    /// purge takes it.
     untouched: BTreeMap<u64, u64>,
     held: Vec<Delivery>,
     log: Log<Written>,
@@ -161,7 +159,7 @@ impl World {
     }
 
     fn write(&mut self, kind: u8, payload: Vec<u8>) {
-        self.log.batch.push(Written { kind, payload, after: self.model.clone(), unique: None });
+        self.log.batch.push(Written { kind, payload, after: self.model.clone() });
     }
 
     fn enter(&mut self, body: Body) {
@@ -255,7 +253,7 @@ impl World {
 
     fn publish_unique(&mut self) {
         self.names += 1;
-        let key = self.dice.below(2);
+        let key = self.dice.below(UNIQUE_KEYS);
         let hash = key_of(key);
         let stored = self.dispatch.key_holder(self.queue(WORK), self.now, hash).map(KeyHolder::id);
         let first = self.log.pending.unique(WORK, hash).map(|(id, _)| id).or(stored);
@@ -274,8 +272,13 @@ impl World {
             self.note("a begun message lets another one in", is_stored);
             self.untouched.insert(key, self.names);
             self.log.pending.add_unique(WORK, hash, id_of(self.names), None);
-            self.publish(WORK, 0, "", NewRelation { latest: 0, set: None, part: None });
-            self.log.batch.last_mut().expect("just written").unique = Some((key, self.names));
+
+            let mut payload = Vec::new();
+            let mut writer = ItemWriter::begin_publish(&mut payload, self.now, WORK, 1);
+            let uniqueness = Some(Box::new(Uniqueness { key: hash, id: id_of(self.names) }));
+            let head = head(self.names, 0);
+            writer.item_with(&mut payload, head, "", None, uniqueness, |out| out.push(0));
+            self.write(PUBLISH_KIND, payload);
         }
     }
 
@@ -532,10 +535,7 @@ impl Scenario for World {
         (&mut self.state, &mut self.log)
     }
 
-    fn apply(&mut self, mut entry: Entry, written: Written) {
-        if let Some((key, name)) = written.unique {
-            add_volatile_key(&mut entry, key, id_of(name));
-        }
+    fn apply(&mut self, entry: Entry, written: Written) {
         let applied = self.state.apply(entry);
         self.dispatch.applied(&self.state, self.now, &applied);
         if let Applied::Moved { origin: Origin::PartsFailed { .. }, to, .. } = &applied {
@@ -561,7 +561,12 @@ impl Scenario for World {
     fn restart(&mut self) {
         self.dispatch = Dispatch::new(&self.state, 1);
         self.model = self.durable.clone();
-        self.untouched.clear();
+        let work = self.queue(WORK);
+        let holder = |key| {
+            let seq = newest_with_key(work, key)?;
+            is_untouched_after_crash(work, seq).then(|| (key, self.name_at(WORK, seq)))
+        };
+        self.untouched = (0..UNIQUE_KEYS).filter_map(holder).collect();
         self.held.clear();
     }
 }

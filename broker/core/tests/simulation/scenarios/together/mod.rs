@@ -20,10 +20,10 @@ use qwerq_core::stored::key_hash;
 use qwerq_core::{
     Body, DelayedMessage, Delivery, Dispatch, GroupId, Holder, MessageId, Millis, NewRelation,
     Part, Priority, Properties, Queue, QueueId, QueueOptions, Rate, Seq, SessionId, Set, State,
-    SubscriptionKey,
+    SubscriptionKey, Uniqueness,
 };
 
-use super::unique_keys::key_of;
+use super::unique_keys::{key_of, newest_with_key};
 use crate::harness::{Log, Scenario, seeds};
 use crate::random::Random;
 use acks::Acks;
@@ -52,6 +52,8 @@ struct World {
     /// By unique key: the last message since the start, until a group gets it, ends it or passes it
     /// over.
     untouched: BTreeMap<u64, Name>,
+    /// The messages of `work` from before the start that no group has started.
+    inherited: BTreeSet<Seq>,
     /// The messages of `failed` that were redriven from its own dead letter queue. They no longer
     /// record `work` as their source.
     strays: BTreeSet<Seq>,
@@ -107,6 +109,7 @@ impl World {
             has_room: true,
             postponed: VecDeque::new(),
             untouched: BTreeMap::new(),
+            inherited: BTreeSet::new(),
             strays: BTreeSet::new(),
             held: Vec::new(),
             receipts: Vec::new(),
@@ -255,11 +258,13 @@ impl World {
         let mut payload = Vec::new();
         let head: ItemHead = ItemHead { size: new.name, properties, due, dedup: None };
         let mut writer = ItemWriter::begin_publish(&mut payload, self.now, WORK, 1);
-        writer.item_of_publish(
+        let uniqueness = |key| Box::new(Uniqueness { key: key_of(key), id: id_of(new.name) });
+        writer.item_with(
             &mut payload,
             head,
             delay_key,
             (!relation.is_none()).then(|| Box::new(relation)),
+            new.unique_key.map(uniqueness),
             |out| out.push(0),
         );
         self.write(PUBLISH_KIND, payload, Meaning::Published(new));
@@ -301,7 +306,10 @@ impl World {
             pending == Some(id_of(*name))
                 || stored(work).any(|(seq, its)| its == *name && is_alive(seq))
         };
-        let expected = self.untouched.get(&key).copied().filter(waits);
+        let inherited = newest_with_key(work, key)
+            .filter(|seq| self.inherited.contains(seq) && is_alive(*seq))
+            .and_then(|seq| Some(work.messages().get(seq)?.size));
+        let expected = self.untouched.get(&key).copied().filter(waits).or(inherited);
         assert_eq!(
             first.map(name_of),
             expected,
@@ -352,6 +360,9 @@ impl World {
     fn touch(&mut self, queue: QueueId, seq: Seq) {
         let name = self.queue(queue).messages().get(seq).map(|facts| facts.size);
         self.untouched.retain(|_, waiting| Some(*waiting) != name);
+        if queue == WORK {
+            self.inherited.remove(&seq);
+        }
     }
 
     /// The lease may be stale.

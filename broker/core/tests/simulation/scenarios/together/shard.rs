@@ -12,10 +12,10 @@ use qwerq_core::{
     Body, Dispatch, Entry, GroupId, Millis, Properties, Proposal, QueueId, Seq, State,
 };
 
-use super::ledger::{Meaning, Name, Published, takes};
-use super::{WORK, World, id_of};
+use super::ledger::{Meaning, Name, stored, takes};
+use super::{WORK, World};
 use crate::harness::{Batched, Log, Record, Scenario, encode};
-use crate::scenarios::unique_keys::add_volatile_key;
+use crate::scenarios::unique_keys::is_untouched_after_crash;
 
 /// An entry that is not durable yet.
 pub(super) struct Written {
@@ -298,10 +298,7 @@ impl Scenario for World {
         (&mut self.state, &mut self.log)
     }
 
-    fn apply(&mut self, mut entry: Entry, Written { meaning, .. }: Written) {
-        if let Meaning::Published(Published { name, unique_key: Some(key), .. }) = &meaning {
-            add_volatile_key(&mut entry, *key, id_of(*name));
-        }
+    fn apply(&mut self, entry: Entry, Written { meaning, .. }: Written) {
         self.ledger.before(&self.state, &meaning);
         let applied = self.state.apply(entry);
         self.dispatch.applied(&self.state, self.now, &applied);
@@ -332,5 +329,14 @@ impl Scenario for World {
         self.untouched.clear();
         self.commit_alone(Body::Epoch { epoch: self.state.epoch() + 1 });
         self.dispatch = Dispatch::beginning_at(&self.state, 1, self.now);
+
+        // Only the leases with receipts survive a crash.
+        let work = self.queue(WORK);
+        let is_leased = |seq| {
+            let mut keys = work.groups().values().map(|it| GroupKey { queue: WORK, group: it.id });
+            keys.any(|key| self.dispatch.holding(key, seq).is_some())
+        };
+        let seqs = stored(work).map(|(seq, _)| seq).filter(|seq| !is_leased(*seq));
+        self.inherited = seqs.filter(|seq| is_untouched_after_crash(work, *seq)).collect();
     }
 }
