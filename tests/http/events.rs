@@ -287,12 +287,7 @@ fn a_contract_change_is_sent_to_watchers_and_subscribed_clients() {
         &wire::Hello { min_protocol: 1, max_protocol: 1, features, ..wire::Hello::default() },
     );
     let ack: wire::HelloAck = listener.expect(Opcode::HelloAck);
-    // Clients of protocol version 1 need the names after the first.
-    assert_eq!(
-        ack.features.join(" "),
-        "schema-events flow-control status values groups dead-letter-queue 0.1.1 0.1.2 0.1.3 0.1.4 \
-         0.1.5 0.1.7"
-    );
+    assert_eq!(ack.features, ["schema-events"]);
 
     let mut watcher = Watcher::open(&broker);
     assert_eq!(

@@ -17,22 +17,6 @@ pub(super) const SCHEMA_EVENTS: &str = "schema-events";
 /// A client with this feature learns whether the broker is a node of a cluster.
 const CLUSTER: &str = "cluster";
 
-/// Every HELLO_ACK lists these, because a client of protocol version 1 refuses to send a request
-/// whose feature is missing. The list never grows.
-const PROTOCOL_1_FEATURES: [&str; 11] = [
-    "flow-control",
-    "status",
-    "values",
-    "groups",
-    "dead-letter-queue",
-    "0.1.1",
-    "0.1.2",
-    "0.1.3",
-    "0.1.4",
-    "0.1.5",
-    "0.1.7",
-];
-
 /// Checks a HELLO. Returns the client's identity and the HELLO_ACK.
 ///
 /// # Errors
@@ -118,5 +102,5 @@ fn granted(shared: &Shared, asked: &[String]) -> Vec<String> {
     let of_cluster =
         [CLUSTER, ANY_NODE].into_iter().filter(|name| shared.cluster.is_some() && is_asked(name));
     let reveal = Reveal::of(asked).feature();
-    events.chain(PROTOCOL_1_FEATURES).chain(of_cluster).chain(reveal).map(str::to_owned).collect()
+    events.chain(of_cluster).chain(reveal).map(str::to_owned).collect()
 }

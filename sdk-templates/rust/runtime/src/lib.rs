@@ -248,7 +248,4 @@ pub mod __private {
     pub use crate::router::builder::JobsBuilder;
     pub use crate::rpc::error::CallError;
     pub use crate::worker::attempt::Attempting;
-
-    /// The type of `Contract::ONEOFS`.
-    pub type Oneofs = &'static [(u32, &'static str, &'static str)];
 }

@@ -44,10 +44,6 @@ pub trait Contract: 'static {
     #[doc(hidden)]
     const DESCRIPTORS: &'static [u8] = &[];
 
-    /// Unused. Previously generated code sets it, and must still compile.
-    #[doc(hidden)]
-    const ONEOFS: &'static [(u32, &'static str, &'static str)] = &[];
-
     /// Finds a `subset` in an outgoing message.
     #[doc(hidden)]
     const OMITTED_FROM_MESSAGE: OmittedField<Self::Message> = |_| None;
