@@ -125,13 +125,6 @@ pub(super) fn outcome_of_refusal(error: &wire::Error) -> CallOutcome {
     }
 }
 
-/// Returns whether a handler's error gets the detail `handler`. Released programs expect a plain
-/// `invalid-argument` or `internal` to have no details, and neither code invites a retry.
-pub(super) fn takes_handler_mark(error: &wire::Error) -> bool {
-    !error.details.is_empty()
-        || !matches!(error.known_code(), Some(ErrorCode::InvalidArgument | ErrorCode::Internal))
-}
-
 /// Returns whether a handler's error rejects the request, as opposed to reporting a fault. A
 /// broker's rejection that names a queue was relayed from one of the handler's own requests.
 pub(super) fn is_application_error(error: &wire::Error) -> bool {

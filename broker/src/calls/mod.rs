@@ -321,10 +321,7 @@ impl Calls {
             self.check.note_refusal(sender, queue, error, &response.payload);
         }
 
-        if was_started
-            && let (Some(error), Some((_, queue))) = (&mut response.error, &verdict)
-            && answer::takes_handler_mark(error)
-        {
+        if was_started && let (Some(error), Some((_, queue))) = (&mut response.error, &verdict) {
             error.details.insert(HANDLER_DETAIL.to_owned(), queue.to_string());
         }
 

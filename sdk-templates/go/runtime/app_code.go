@@ -52,8 +52,7 @@ func FailWith(code AppCode, message string, details map[string]string) error {
 }
 
 // FromHandler reports whether a call failed because its handler returned err. The handler may then
-// have had effects, whatever the code is. It reports false for an [ErrInvalidArgument] or
-// [ErrInternal] without details, which are never retryable.
+// have had effects, whatever the code is.
 func FromHandler(err error) bool {
 	var failed *Error
 	return errors.As(err, &failed) && failed.Details[handlerDetail] != ""
@@ -78,11 +77,6 @@ func (c *Client) handlerError(queue string, err error) *wireError {
 	} else if isRelayedFault(err) {
 		const event = "a handler relayed the failure of its own request; check for it, and return your own code"
 		c.log.report(line{event: event, queue: queue, why: err.Error()})
-	}
-
-	// Released programs expect a plain invalid-argument or internal to have no details.
-	if len(sent.Details) == 0 && (Code(sent.Code) == ErrInvalidArgument || Code(sent.Code) == ErrInternal) {
-		return sent
 	}
 
 	// Concurrent handlers may return the same error value.

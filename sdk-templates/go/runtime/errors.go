@@ -52,7 +52,7 @@ func Fail(code Code, message string) error {
 
 func (e *Error) Error() string {
 	text := fmt.Sprintf("%s (%d): %s", e.Name, uint32(e.Code), e.Message)
-	// Other codes print as in earlier releases, because programs forward and compare the text.
+	// Other codes name no queue, because programs forward and compare their text.
 	if queue := e.Details[handlerDetail]; e.Code == codeApplication && !strings.Contains(e.Message, queue) {
 		text += " (calling " + queue + ")"
 	}

@@ -47,7 +47,7 @@ func TestAHandlersErrorReachesItsCallerWithItsCode(t *testing.T) {
 			endings <- ending
 			p.sendCall(number)
 			err := p.callResponse().Error.fromWire()
-			if !errors.Is(err, want) || errors.Is(err, ErrAlreadyExists) || FromHandler(err) != (want != nil && !errors.Is(err, ErrInternal)) {
+			if !errors.Is(err, want) || errors.Is(err, ErrAlreadyExists) || FromHandler(err) != (want != nil) {
 				t.Errorf("%v instead of %v", err, want)
 			}
 		}
@@ -68,7 +68,7 @@ func TestOfTheBrokersCodesOnlyInvalidArgumentMayBeWrapped(t *testing.T) {
 	}
 }
 
-func TestAPlainErrorArrivesEqualToTheOneThatTheHandlerReturned(t *testing.T) {
+func TestAPlainErrorArrivesWithTheHandlersMark(t *testing.T) {
 	c, p := newScripted(t).dial()
 	returned := Fail(ErrInvalidArgument, "no such article")
 	received := make(chan error)
@@ -78,7 +78,11 @@ func TestAPlainErrorArrivesEqualToTheOneThatTheHandlerReturned(t *testing.T) {
 	}()
 
 	p.send(opCallResponse, p.expect(opCall, &wireCall{}), &wireCallResponse{Error: c.handlerError("prices", returned)})
-	if err := <-received; !reflect.DeepEqual(err, returned) {
+	want := &Error{
+		Code: ErrInvalidArgument, Name: "invalid-argument", Message: "no such article",
+		Details: map[string]string{"handler": "prices"},
+	}
+	if err := <-received; !reflect.DeepEqual(err, want) {
 		t.Errorf("%#v", err)
 	}
 }

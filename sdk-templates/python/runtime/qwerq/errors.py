@@ -83,7 +83,7 @@ class QwerqError(Exception):
 
     def __str__(self) -> str:
         text = f"{self.code}: {self.message}"
-        # Other codes print as in earlier releases, because programs forward and compare the text.
+        # Other codes name no queue, because programs forward and compare their text.
         # A subclass with its own constructor may have no number.
         if getattr(self, "number", 0) != APPLICATION_ERROR:
             return text

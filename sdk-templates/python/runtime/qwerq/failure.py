@@ -238,9 +238,7 @@ def _text(error: BaseException, with_types: bool, depth: int = 0) -> str:
 def handler_error(error: BaseException, queue: str) -> Error:
     """Like `wire_error`, with the detail that shows the caller that a handler has run."""
     answer = wire_error(error)
-    # Released programs expect a plain `invalid-argument` or `internal` to have no details.
-    if answer.details or answer.name not in ("invalid-argument", "internal"):
-        answer.details = {**answer.details, "handler": queue}
+    answer.details = {**answer.details, "handler": queue}
     return answer
 
 

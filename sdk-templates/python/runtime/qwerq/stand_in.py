@@ -19,8 +19,8 @@ from .codec import decode, encode
 from .codes import NUMBERS
 from .connect import Link
 from .django_connections import SharedConnections, shared_connections
-from .errors import APPLICATION_ERROR, RefusedError
-from .failure import handler_error, wire_error
+from .errors import RefusedError
+from .failure import handler_error
 from .flow_control import PRIORITY_DEFAULT
 from .frame import FRAME_BYTES_DEFAULT, Frame, FrameDecoder, encode_frame
 from .hooks import Hooks
@@ -622,10 +622,7 @@ class StandIn:
         try:
             response.payload = await awaited(service)(call.payload)
         except Exception as error:
-            response.error = wire_error(error)
-            # Released tests compare the details of the other codes.
-            if response.error.code == APPLICATION_ERROR:
-                response.error = handler_error(error, call.queue)
+            response.error = handler_error(error, call.queue)
         transport.say(opcode.CALL_RESPONSE, id, encode(response))
 
     async def _forward(self, call: wire.Call) -> wire.CallResponse | wire.Error:

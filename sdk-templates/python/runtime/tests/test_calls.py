@@ -205,6 +205,6 @@ def test_a_service_of_the_stand_in_fails_with_its_own_details_and_text(run: Run)
         async with testing.StandIn(services={"prices": refuse}) as stand_in:
             with pytest.raises(qwerq.RefusedError, match=r"^invalid-argument: no$") as raised:
                 await stand_in.client.service("prices").call(b"")
-            assert raised.value.details == {"field": "article"}
+            assert raised.value.details == {"field": "article", "handler": "prices"}
 
     run(main())

@@ -148,7 +148,7 @@ impl Refusal {
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} ({}): {}", self.name, self.code, self.message)?;
-        // Other codes print as in earlier releases, because programs forward and compare the text.
+        // Other codes name no queue, because programs forward and compare their text.
         match self.detail(HANDLER_DETAIL).filter(|_| self.code == APPLICATION_ERROR) {
             Some(queue) if !self.message.contains(queue) => write!(f, " (calling {queue})"),
             _ => Ok(()),
@@ -213,8 +213,7 @@ impl Error {
     }
 
     /// Returns the called queue if its handler returned this error. The handler may then have had
-    /// effects, whatever the code is. An `invalid-argument` or `internal` without details is never
-    /// retryable, and returns `None`.
+    /// effects, whatever the code is.
     #[must_use]
     pub fn handler(&self) -> Option<&str> {
         self.refusal()?.detail(HANDLER_DETAIL)

@@ -220,10 +220,7 @@ export class Responder<I> implements AsyncDisposable {
       response.headers = headers;
     } catch (error) {
       const failure = wireError(error);
-      // Released programs expect a plain `invalid-argument` or `internal` to have no details.
-      if (Object.keys(failure.details ?? {}).length > 0 || (failure.name !== "invalid-argument" && failure.name !== "internal")) {
-        failure.details = { ...failure.details, handler: this.queue };
-      }
+      failure.details = { ...failure.details, handler: this.queue };
       response.error = failure;
       const isInvalidReply = response.payload !== undefined || INVALID_REPLIES.has(error as object);
       const event = isInvalidReply ? INVALID_REPLY : eventOf(error, failure.name);

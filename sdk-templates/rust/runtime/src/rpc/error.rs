@@ -130,13 +130,9 @@ impl CallError {
             && self.error.known_code() != Some(ErrorCode::InvalidArgument)
     }
 
-    /// Marks the error as returned by the handler of `queue`. Released programs expect a plain
-    /// `invalid-argument` or `internal` to have no details, so those stay unmarked.
+    /// Marks the error as returned by the handler of `queue`.
     pub(crate) fn returned_by(self, queue: &str) -> CallError {
-        let code = self.error.known_code();
-        let is_plain = self.error.details.is_empty()
-            && matches!(code, Some(ErrorCode::InvalidArgument | ErrorCode::Internal));
-        if is_plain { self } else { self.with_detail(HANDLER_DETAIL, queue) }
+        self.with_detail(HANDLER_DETAIL, queue)
     }
 
     /// Returns the closest status. An application's code moves into the message.

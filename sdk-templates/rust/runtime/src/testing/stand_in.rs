@@ -23,7 +23,6 @@ use crate::message::{Headers, Message, PublishOptions};
 use crate::payload::Payload;
 use crate::router::jobs::Jobs;
 use crate::rpc::CallInfo;
-use crate::rpc::error::CallError;
 use crate::settings::Reconnect;
 use crate::testing::kept::Kept;
 use crate::testing::management::{self, frame, unsupported};
@@ -320,11 +319,8 @@ impl Connection {
                 .await
             {
                 Ok(payload) => wire::CallResponse { payload, ..wire::CallResponse::default() },
-                Err(mut error) => {
-                    // Released tests expect a plain `Status` to have no details.
-                    if error != CallError::from(error.to_status()) {
-                        error = error.returned_by(method.queue_name());
-                    }
+                Err(error) => {
+                    let error = error.returned_by(method.queue_name());
                     wire::CallResponse {
                         error: Some(error.into_wire()),
                         ..wire::CallResponse::default()
