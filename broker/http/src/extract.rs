@@ -135,20 +135,13 @@ impl<S: Send + Sync> FromRequest<S> for NoBody {
 }
 
 /// An unparsed body: a raw payload, or JSON whose entry counts are within the limits.
-///
-/// Middleware that has read the body leaves it in the request's extensions, so that its memory is
-/// reserved only once.
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 pub(crate) struct RawBody(pub(crate) Bytes);
 
 impl<S: Send + Sync> FromRequest<S> for RawBody {
     type Rejection = Problem;
 
-    async fn from_request(mut request: Request, _: &S) -> Result<RawBody, Problem> {
-        if let Some(body) = request.extensions_mut().remove::<RawBody>() {
-            return Ok(body);
-        }
-
+    async fn from_request(request: Request, _: &S) -> Result<RawBody, Problem> {
         let Some(kind) = BodyKind::of(request.headers()) else {
             let what = "POST, PUT and PATCH take application/json, application/x-protobuf or \
                 application/octet-stream";

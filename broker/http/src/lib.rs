@@ -25,13 +25,13 @@ mod denials;
 mod events;
 mod extract;
 mod generator_workarounds;
-mod ignored_options;
 mod json_text;
 mod login;
 mod login_cookies;
 mod metrics;
 mod middleware;
 mod openapi;
+mod parameters;
 mod parts;
 mod problem;
 mod problem_view;
@@ -161,7 +161,7 @@ fn router(state: HttpState) -> (Router, OpenApi) {
         router.method_not_allowed_fallback(method_not_allowed)
     };
     let access = state.access();
-    let rest = |timeout| from_fn_with_state((state.clone(), timeout), middleware::rest);
+    let rest = |timeout| from_fn_with_state((state.broker.clone(), timeout), middleware::rest);
     let when_ready = || from_fn_with_state(state.broker.clone(), middleware::when_ready);
     let long_polls = api::long_poll_routes().route_layer(rest(api::LONG_POLL_TIMEOUT));
     let immediate =
@@ -171,12 +171,9 @@ fn router(state: HttpState) -> (Router, OpenApi) {
     let api = immediate.merge(long_polls).merge(events);
     let scraped =
         group(scraped()).layer(from_fn_with_state(Arc::clone(access), access::require_token));
-    let open = group(
-        open(state.dashboard)
-            .route_layer(from_fn_with_state(state.clone(), ignored_options::refuse))
-            .route_layer(from_fn_with_state(REQUEST_TIMEOUT, with_timeout)),
-    )
-    .layer(from_fn_with_state(Arc::clone(access), access::without_token));
+    let open =
+        group(open(state.dashboard).route_layer(from_fn_with_state(REQUEST_TIMEOUT, with_timeout)))
+            .layer(from_fn_with_state(Arc::clone(access), access::without_token));
     let pages = (state.dashboard.pages)().route_layer(when_ready());
     let pages =
         guarded().merge(pages).route_layer(from_fn_with_state(REQUEST_TIMEOUT, with_timeout));

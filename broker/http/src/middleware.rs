@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use axum::extract::{Request, State};
 use axum::middleware::Next;
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use qwerq_broker::front_end::{Broker, Phase};
 use qwerq_proto::ErrorCode;
 use qwerq_web::server::Peer;
 
 use crate::problem::Problem;
-use crate::{HttpState, access, deadline, denials, ignored_options, reveal};
+use crate::{access, deadline, denials, reveal};
 
 /// Middleware for all routes. It adds the security headers, and audits refused requests.
 pub(crate) async fn all(State(broker): State<Broker>, request: Request, next: Next) -> Response {
@@ -25,18 +25,15 @@ pub(crate) async fn all(State(broker): State<Broker>, request: Request, next: Ne
     response
 }
 
-/// Middleware for REST routes. It checks readiness and the request's options, and sets a timeout.
+/// Middleware for REST routes. It checks readiness, reads `reveal`, and sets a timeout.
 pub(crate) async fn rest(
-    State((state, timeout)): State<(HttpState, Duration)>,
+    State((broker, timeout)): State<(Broker, Duration)>,
     mut request: Request,
     next: Next,
 ) -> Result<Response, Problem> {
-    check_ready(&state.broker)?;
+    check_ready(&broker)?;
     reveal::take(&mut request)?;
-    let run = |request| async move {
-        ignored_options::refuse(State(state), request, next).await.into_response()
-    };
-    Ok(deadline::run(timeout, request, run).await)
+    Ok(deadline::run(timeout, request, |request| next.run(request)).await)
 }
 
 /// Middleware for other routes that need the shard.

@@ -250,7 +250,7 @@ pub(crate) async fn openapi_json(State(state): State<HttpState>) -> Response {
 }
 
 /// The document in JSON. It is built on first use, because most brokers never need it.
-pub(crate) fn document(state: HttpState) -> &'static str {
+fn document(state: HttpState) -> &'static str {
     static DOCUMENT: OnceLock<String> = OnceLock::new();
     DOCUMENT.get_or_init(|| text(router(state).1))
 }

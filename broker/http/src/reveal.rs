@@ -4,13 +4,14 @@
 use std::sync::Arc;
 
 use axum::extract::Request;
-use axum::http::{Method, Uri};
+use axum::http::Method;
 use qwerq_broker::front_end::Caller;
 use qwerq_proto::ErrorCode;
 use qwerq_proto::mask::Reveal;
 use utoipa::openapi::path::{Operation, ParameterBuilder, ParameterIn};
 use utoipa::openapi::schema::{ObjectBuilder, Type};
 
+use crate::parameters::set_query;
 use crate::problem::Problem;
 
 /// The GET routes that show messages or select them by their content, without `/api/v1/`.
@@ -57,11 +58,8 @@ pub(crate) fn take(request: &mut Request) -> Result<(), Problem> {
         _ => return Err(ErrorCode::InvalidArgument.with("`reveal` must be true or false").into()),
     };
 
-    let mark = if kept.is_empty() { "" } else { "?" };
-    let target = format!("{}{mark}{}", request.uri().path(), kept.join("&"));
-    let mut parts = request.uri().clone().into_parts();
-    parts.path_and_query = Some(target.parse().expect("it has the characters of a valid target"));
-    *request.uri_mut() = Uri::from_parts(parts).expect("only the query has changed");
+    let kept = kept.join("&");
+    set_query(request, &kept);
     if let Some(caller) = request.extensions_mut().get_mut::<Arc<Caller>>() {
         Arc::make_mut(caller).reveal = reveal;
     }

@@ -4,15 +4,16 @@
 //! that stack is compiled once instead of more than a hundred times.
 
 use std::pin::Pin;
+use std::sync::Arc;
 
 use axum::extract::Request;
 use axum::handler::Handler;
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use utoipa::openapi::path::{HttpMethod, Operation};
 use utoipa_axum::PathItemExt;
 use utoipa_axum::router::UtoipaMethodRouter;
 
-use crate::HttpState;
+use crate::{HttpState, parameters};
 
 /// Like [`utoipa_axum::routes`]: takes the `#[utoipa::path]` handlers of one path, and returns the
 /// argument of `OpenApiRouter::routes`.
@@ -38,6 +39,8 @@ pub type Route = UtoipaMethodRouter<HttpState>;
 type ResponseFuture = Pin<Box<dyn Future<Output = Response> + Send>>;
 
 /// Adds a handler with its path, operation and methods. [`routes!`](crate::routes) calls this.
+///
+/// A handler that changes something receives only the query parameters that its operation declares.
 pub fn add(
     route: &mut Route,
     description: (String, Operation, Vec<HttpMethod>),
@@ -45,20 +48,33 @@ pub fn add(
 ) {
     let (_, paths, router) = route;
     let (path, operation, methods) = description;
+    let handler = AnyHandler { run: handler, declared: parameters::declared(&operation).collect() };
 
     for method in &methods {
-        *router = std::mem::take(router).on(method.to_method_filter(), AnyHandler(handler));
+        *router = std::mem::take(router).on(method.to_method_filter(), handler.clone());
     }
     paths.add_path_operation(&path, methods, operation);
 }
 
 #[derive(Clone)]
-struct AnyHandler(fn(Request, HttpState) -> ResponseFuture);
+struct AnyHandler {
+    run: fn(Request, HttpState) -> ResponseFuture,
+    /// The names of its query parameters.
+    declared: Arc<[String]>,
+}
 
 impl Handler<AnyHandler, HttpState> for AnyHandler {
     type Future = ResponseFuture;
 
-    fn call(self, request: Request, state: HttpState) -> ResponseFuture {
-        (self.0)(request, state)
+    fn call(self, mut request: Request, state: HttpState) -> ResponseFuture {
+        if request.method().is_safe() {
+            return (self.run)(request, state);
+        }
+        Box::pin(async move {
+            match parameters::check(&mut request, &self.declared).await {
+                Ok(()) => (self.run)(request, state).await,
+                Err(problem) => problem.into_response(),
+            }
+        })
     }
 }

@@ -12,7 +12,6 @@ mod filters;
 mod group_messages;
 mod groups;
 mod history;
-mod ignored_options;
 mod leases;
 mod message_options;
 mod messages;
@@ -22,6 +21,7 @@ mod records;
 mod refusals;
 mod schedules;
 mod schemas;
+mod unknown_parameters;
 
 mod slow {
     mod generated;

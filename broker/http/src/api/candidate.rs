@@ -15,7 +15,6 @@ use utoipa::{IntoParams, ToSchema};
 
 use crate::HttpState;
 use crate::extract::{BodyKind, Path, Query, RawBody, caller, parse};
-use crate::ignored_options::ignored;
 use crate::problem::Problem;
 use crate::proto_text::{CompiledService, CompiledText, Definition, ProtoText, RpcContract};
 
@@ -85,7 +84,13 @@ impl CandidateQuery {
             ("force", self.force && !register.force),
         ];
         match parameters.into_iter().find(|(_, is_ignored)| *is_ignored) {
-            Some((name, _)) => Err(ignored(name, "query", "put it in the JSON body")),
+            Some((name, _)) => {
+                let why = format!(
+                    "this route would ignore `{name}` in the query, so nothing was changed; put it \
+                     in the JSON body"
+                );
+                Err(Problem::new(ErrorCode::InvalidArgument, why))
+            }
             None => Ok(()),
         }
     }

@@ -264,7 +264,6 @@ pub(crate) struct PurgeChoice {
 pub(crate) async fn purge_messages(
     Session(mut session): Session,
     Path(name): Path<String>,
-    Query(_refused_unless_empty): Query<Nothing>,
     JsonBody(PurgeChoice { lane, filter, dry_run, finished }): JsonBody<PurgeChoice>,
 ) -> Result<Json<Purged>, Problem> {
     let dry_run = dry_run.unwrap_or(false);
