@@ -13,19 +13,12 @@ fn golden_trees_are_current() {
     }
 }
 
-/// Without the attribute that keeps a project's own rustfmt.toml away from the files.
 #[test]
-fn rustfmt_leaves_the_output_as_it_is() {
+fn rustfmt_leaves_the_output_as_it_is_whatever_the_projects_style() {
     for case in cases() {
         let dir = tempfile::tempdir().expect("a temporary directory");
-        // A rustfmt.toml further up does not count.
-        fs::write(dir.path().join("rustfmt.toml"), "").expect("write");
-        for file in emit(&case.join("in")).files {
-            let path = dir.path().join(file.path);
-            fs::create_dir_all(path.parent().expect("a parent")).expect("mkdir");
-            fs::write(path, file.text.replace("#![cfg_attr(rustfmt, rustfmt_skip)]\n", ""))
-                .expect("write");
-        }
+        fs::write(dir.path().join("rustfmt.toml"), "hard_tabs = true").expect("write");
+        emit(&case.join("in")).write(dir.path()).expect("write");
 
         let checked = Command::new("rustfmt")
             .args(["--edition", "2024", "--check"])

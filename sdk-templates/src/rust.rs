@@ -1,6 +1,6 @@
 //! Rust template views for the module files and the clients file.
 //!
-//! All output is rustfmt-formatted. `qwerq_codegen::lower::rust` fills these views.
+//! Every file tells rustfmt to skip it. `qwerq_codegen::lower::rust` fills these views.
 
 use askama::Template;
 

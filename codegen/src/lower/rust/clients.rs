@@ -6,14 +6,17 @@ use qwerq_sdk_templates::rust::{
     Accessor, ClientsFile, QueueMember, RpcGroup, RpcHandler, RpcMember,
 };
 
-use super::{docs, external::ExternalTypes, ident, layout, rename::Names, routers};
+use super::{docs, external::ExternalTypes, ident, rename::Names, routers};
 use crate::ir::{
     ClientModel, Model,
     clients::{Member, Service, ServiceRpc},
 };
 use crate::settings::Settings;
 
-/// rustfmt's `chain_width`.
+/// The length above which a line is broken.
+const WIDTH: usize = 100;
+
+/// The length above which a chain of calls is broken.
 const CHAIN_WIDTH: usize = 60;
 
 /// The length of a row of a byte string, without its indentation.
@@ -185,12 +188,11 @@ fn groups(model: &ClientModel<'_>, path: &dyn Fn(&str, &str) -> String) -> Vec<R
     model.services.iter().map(group).collect()
 }
 
-/// `pub async fn get_quote(&self, request: &A) -> Result<B, Error> {` as rustfmt breaks it, inside
-/// an `impl`.
+/// `pub async fn get_quote(&self, request: &A) -> Result<B, Error> {` inside an `impl`.
 fn rpc_signature(method: &str, request: &str, reply: &str) -> Vec<String> {
     let returns = format!("-> ::core::result::Result<{reply}, ::qwerq::Error> {{");
     let line = format!("pub async fn {method}(&self, request: &{request}) {returns}");
-    if 4 + line.len() <= layout::WIDTH {
+    if 4 + line.len() <= WIDTH {
         return vec![line];
     }
 
@@ -199,20 +201,18 @@ fn rpc_signature(method: &str, request: &str, reply: &str) -> Vec<String> {
         "    &self,".to_owned(),
         format!("    request: &{request},"),
     ];
-    if 4 + ") ".len() + returns.len() <= layout::WIDTH {
+    if 4 + ") ".len() + returns.len() <= WIDTH {
         lines.push(format!(") {returns}"));
     } else {
         lines.push(") -> ::core::result::Result<".to_owned());
         lines.push(format!("    {reply},"));
         lines.push("    ::qwerq::Error,".to_owned());
-        // Match rustfmt's output for types that exceed the line width.
-        let too_long = 8 + reply.len() + 1 > layout::WIDTH;
-        lines.push(if too_long { ">{" } else { "> {" }.to_owned());
+        lines.push("> {".to_owned());
     }
     lines
 }
 
-/// The expression that calls, as rustfmt breaks chains of calls.
+/// The expression that calls, with one call per line if it is long.
 fn rpc_body(contract: &str) -> Vec<String> {
     let open = format!(".service::<contracts::{contract}>()");
     let line = format!("self.client{open}.call(request).await");
@@ -227,28 +227,26 @@ fn rpc_body(contract: &str) -> Vec<String> {
     ]
 }
 
-/// `pub fn orders(&self) -> Handle<A, B> {` as rustfmt breaks it, inside an `impl`.
+/// `pub fn orders(&self) -> Handle<A, B> {` inside an `impl`.
 fn signature(method: &str, handle: &str, types: &[String]) -> Vec<String> {
     let returns = format!("-> {handle}<{}> {{", types.join(", "));
     let line = format!("pub fn {method}(&self) {returns}");
-    if 4 + line.len() <= layout::WIDTH {
+    if 4 + line.len() <= WIDTH {
         return vec![line];
     }
 
     let mut lines = vec![format!("pub fn {method}("), "    &self,".to_owned()];
-    if 4 + ") ".len() + returns.len() <= layout::WIDTH {
+    if 4 + ") ".len() + returns.len() <= WIDTH {
         lines.push(format!(") {returns}"));
     } else {
         lines.push(format!(") -> {handle}<"));
         lines.extend(types.iter().map(|of| format!("    {of},")));
-        // Match rustfmt's output for types that exceed the line width.
-        let too_long = types.iter().any(|of| 8 + of.len() + 1 > layout::WIDTH);
-        lines.push(if too_long { ">{" } else { "> {" }.to_owned());
+        lines.push("> {".to_owned());
     }
     lines
 }
 
-/// The expression that opens a handle, as rustfmt breaks chains of calls.
+/// The expression that opens a handle, with one call per line if it is long.
 fn body(open: &str, contract: &str, is_wrapped: bool) -> Vec<String> {
     let mut calls = vec![format!(".{open}::<contracts::{contract}>()")];
     if is_wrapped {
@@ -267,14 +265,14 @@ fn body(open: &str, contract: &str, is_wrapped: bool) -> Vec<String> {
 /// `left = right;` in one line, or in two where only that fits, inside an `impl` inside a module.
 fn assignment(left: &str, right: &str) -> Vec<String> {
     let line = format!("{left} = {right};");
-    let next_line_fits = 12 + right.len() < layout::WIDTH;
-    if 8 + line.len() <= layout::WIDTH || !next_line_fits {
+    let next_line_fits = 12 + right.len() < WIDTH;
+    if 8 + line.len() <= WIDTH || !next_line_fits {
         return vec![line];
     }
     vec![format!("{left} ="), format!("    {right};")]
 }
 
-/// The bytes in rows as rustfmt breaks them.
+/// The bytes as rows of an array.
 fn fingerprint_rows(fingerprint: &[u8; 32]) -> Vec<String> {
     let row = |bytes: &[u8]| {
         bytes.iter().map(|byte| format!("0x{byte:02x}")).collect::<Vec<_>>().join(", ") + ","

@@ -15,7 +15,7 @@ use syn::{Item, visit_mut::VisitMut};
 use super::{
     chunks::{self, Chunk},
     external::{self, ExternalTypes},
-    ident, layout,
+    ident,
     rename::{Names, RenamedValue},
 };
 use crate::{
@@ -107,7 +107,7 @@ fn format_in_chunks(
     Some(texts)
 }
 
-/// Parses prost-build's source, adapts it to our module tree, and prints it as rustfmt would.
+/// Parses prost-build's source, adapts it to our module tree, and prints it.
 fn format_together(
     packages: &[Chunk<'_>],
     names: &Names,
@@ -132,9 +132,19 @@ fn format_together(
         let mut file = syn::File { shebang: None, frontmatter: None, attrs: Vec::new(), items };
         TextNames { path: path.clone(), values: &names.values, current: None }
             .visit_file_mut(&mut file);
-        texts.insert(path, layout::print(&file.items));
+        texts.insert(path, print(file.items));
     }
     Ok(texts)
+}
+
+/// Prints each item separately, because prettyplease puts no blank line between items.
+fn print(items: Vec<Item>) -> String {
+    let print_item = |item| {
+        let items = vec![item];
+        let file = syn::File { shebang: None, frontmatter: None, attrs: Vec::new(), items };
+        prettyplease::unparse(&file)
+    };
+    items.into_iter().map(print_item).collect::<Vec<_>>().join("\n")
 }
 
 /// Configures prost-build to refer to the `external` types instead of generating them.

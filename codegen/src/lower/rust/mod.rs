@@ -12,7 +12,6 @@ mod declared;
 mod docs;
 mod external;
 mod ident;
-mod layout;
 mod messages;
 mod outline;
 mod rename;

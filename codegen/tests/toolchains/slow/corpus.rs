@@ -353,7 +353,7 @@ fn gofmt_leaves_go_as_it_is_and_go_vet_finds_nothing() {
 }
 
 #[test]
-fn rust_is_as_rustfmt_leaves_it_and_compiles_without_a_warning() {
+fn rust_is_left_alone_by_rustfmt_and_compiles_without_a_warning() {
     let Some(sample) = sample() else { return };
     let workspace = tempfile::tempdir().expect("a temporary directory");
     let (mut packages, mut types, mut crates) = (BTreeSet::new(), 0, Vec::new());
@@ -366,8 +366,8 @@ fn rust_is_as_rustfmt_leaves_it_and_compiles_without_a_warning() {
             };
             let output = generate(&request).unwrap_or_else(|diagnostics| panic!("{diagnostics}"));
             let items = |text: &str| {
-                text.matches("::prost::Message)]").count()
-                    + text.matches("::prost::Enumeration)]").count()
+                text.matches("::prost::Message").count()
+                    + text.matches("::prost::Enumeration").count()
             };
             types += output.files.iter().map(|file| items(&file.text)).sum::<usize>();
             packages.extend(
@@ -382,7 +382,7 @@ fn rust_is_as_rustfmt_leaves_it_and_compiles_without_a_warning() {
     }
     let mut errors: Vec<String> = crates
         .iter()
-        .filter_map(|name| rustfmt(&workspace.path().join(name).join("src/plain/mod.rs")).err())
+        .filter_map(|name| rustfmt(&workspace.path().join(name).join("src/queues/mod.rs")).err())
         .collect();
     errors.extend(cargo_check(workspace.path(), &crates).err());
     print_uncaptured(&format!(
@@ -416,18 +416,11 @@ fn crates_of<'a>(batch: &Batch<'a>) -> Vec<Vec<&'a Root>> {
     crates
 }
 
-/// A crate of the workspace, its name; beside the code stands the same without what keeps rustfmt
-/// away.
+/// Writes a crate of the workspace, and returns its name.
 fn write_crate(workspace: &Path, number: usize, output: &Output) -> String {
     let name = format!("schemas{number}");
     let src = workspace.join(&name).join("src");
     output.write(&src.join("queues")).expect("writable");
-    for file in &output.files {
-        let path = src.join("plain").join(&file.path);
-        fs::create_dir_all(path.parent().expect("a parent")).expect("writable");
-        fs::write(path, file.text.replace("#![cfg_attr(rustfmt, rustfmt_skip)]\n", ""))
-            .expect("writable");
-    }
     fs::write(src.join("lib.rs"), "//! Somebody's crate.\n#![deny(warnings)]\n\npub mod queues;\n")
         .expect("writable");
     let runtime = Path::new(env!("CARGO_MANIFEST_DIR")).join("../sdk-templates/rust/runtime");

@@ -25,8 +25,10 @@ pub struct Features {
     #[prost(group, repeated, tag = "8")]
     pub delimited_list: ::qwerq::prost::alloc::vec::Vec<features::Inner>,
     #[prost(map = "string, message", tag = "9")]
-    pub by_name:
-        ::std::collections::HashMap<::qwerq::prost::alloc::string::String, features::Inner>,
+    pub by_name: ::std::collections::HashMap<
+        ::qwerq::prost::alloc::string::String,
+        features::Inner,
+    >,
     #[prost(message, optional, tag = "12")]
     pub at: ::core::option::Option<::qwerq::prost_types::Timestamp>,
     #[prost(int32, optional, tag = "13", default = "7")]
@@ -50,26 +52,30 @@ pub mod features {
         #[prost(string, tag = "1")]
         pub text: ::qwerq::prost::alloc::string::String,
     }
-
     impl ::qwerq::MessageType for Inner {
         const NAME: &'static str = "edition.v1.Features.Inner";
         const OUTLINE: ::qwerq::__private::Outline = super::super::super::OUTLINE;
     }
-
     #[derive(
-        Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::qwerq::prost::Enumeration,
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::qwerq::prost::Enumeration
     )]
     #[prost(prost_path = "::qwerq::prost")]
     #[repr(i32)]
     pub enum Kind {
         A = 1,
     }
-
     impl ::qwerq::EnumType for Kind {
         const NAME: &'static str = "edition.v1.Features.Kind";
         const OUTLINE: ::qwerq::__private::Outline = super::super::super::OUTLINE;
     }
-
     impl Kind {
         /// String value of the enum field names used in the ProtoBuf definition.
         ///
@@ -80,7 +86,6 @@ pub mod features {
                 Self::A => "KIND_A",
             }
         }
-
         /// Creates an enum from field names used in the ProtoBuf definition.
         pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
             match value {
@@ -89,7 +94,6 @@ pub mod features {
             }
         }
     }
-
     #[derive(Clone, PartialEq, ::qwerq::prost::Oneof)]
     #[prost(prost_path = "::qwerq::prost")]
     pub enum Choice {

@@ -31,7 +31,8 @@ impl ::qwerq::MessageType for Quote {
 #[prost(prost_path = "::qwerq::prost")]
 pub struct ARequestWithANameSoLongThatItFillsMostOfALineByItselfAlone {}
 
-impl ::qwerq::MessageType for ARequestWithANameSoLongThatItFillsMostOfALineByItselfAlone {
+impl ::qwerq::MessageType
+for ARequestWithANameSoLongThatItFillsMostOfALineByItselfAlone {
     const NAME: &'static str = "shop.v1.ARequestWithANameSoLongThatItFillsMostOfALineByItselfAlone";
     const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
@@ -40,8 +41,8 @@ impl ::qwerq::MessageType for ARequestWithANameSoLongThatItFillsMostOfALineByIts
 #[prost(prost_path = "::qwerq::prost")]
 pub struct AReplyWithANameSoLongThatItFillsMostOfALineByItselfAloneToo {}
 
-impl ::qwerq::MessageType for AReplyWithANameSoLongThatItFillsMostOfALineByItselfAloneToo {
-    const NAME: &'static str =
-        "shop.v1.AReplyWithANameSoLongThatItFillsMostOfALineByItselfAloneToo";
+impl ::qwerq::MessageType
+for AReplyWithANameSoLongThatItFillsMostOfALineByItselfAloneToo {
+    const NAME: &'static str = "shop.v1.AReplyWithANameSoLongThatItFillsMostOfALineByItselfAloneToo";
     const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }

@@ -38,7 +38,10 @@ pub struct Order {
     #[prost(enumeration = "order::Kind", tag = "4")]
     pub kind: i32,
     #[prost(map = "string, message", tag = "7")]
-    pub discounts: ::std::collections::HashMap<::qwerq::prost::alloc::string::String, Money>,
+    pub discounts: ::std::collections::HashMap<
+        ::qwerq::prost::alloc::string::String,
+        Money,
+    >,
     #[prost(bool, optional, tag = "8")]
     pub express: ::core::option::Option<bool>,
     #[deprecated]
@@ -68,15 +71,21 @@ pub mod order {
         #[prost(message, optional, tag = "3")]
         pub price: ::core::option::Option<super::Money>,
     }
-
     impl ::qwerq::MessageType for Line {
         const NAME: &'static str = "shop.v1.Order.Line";
         const OUTLINE: ::qwerq::__private::Outline = super::super::super::OUTLINE;
     }
-
     /// Why it was placed.
     #[derive(
-        Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::qwerq::prost::Enumeration,
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::qwerq::prost::Enumeration
     )]
     #[prost(prost_path = "::qwerq::prost")]
     #[repr(i32)]
@@ -87,12 +96,10 @@ pub mod order {
         #[deprecated]
         Sample = 2,
     }
-
     impl ::qwerq::EnumType for Kind {
         const NAME: &'static str = "shop.v1.Order.Kind";
         const OUTLINE: ::qwerq::__private::Outline = super::super::super::OUTLINE;
     }
-
     impl Kind {
         /// String value of the enum field names used in the ProtoBuf definition.
         ///
@@ -106,21 +113,16 @@ pub mod order {
                 Self::Sample => "KIND_SAMPLE",
             }
         }
-
         /// Creates an enum from field names used in the ProtoBuf definition.
         pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
             match value {
                 "KIND_UNSPECIFIED" => Some(Self::Unspecified),
                 "KIND_GIFT" => Some(Self::Gift),
-                "KIND_SAMPLE" => Some(
-                    #[allow(deprecated)]
-                    Self::Sample,
-                ),
+                "KIND_SAMPLE" => Some(#[allow(deprecated)] Self::Sample),
                 _ => None,
             }
         }
     }
-
     /// How it is paid.
     #[derive(Clone, PartialEq, Eq, Hash, ::qwerq::prost::Oneof)]
     #[prost(prost_path = "::qwerq::prost")]

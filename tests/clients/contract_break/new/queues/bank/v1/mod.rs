@@ -33,7 +33,15 @@ impl ::qwerq::MessageType for Payment {
 /// Nested message and enum types in `Payment`.
 pub mod payment {
     #[derive(
-        Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::qwerq::prost::Enumeration,
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::qwerq::prost::Enumeration
     )]
     #[prost(prost_path = "::qwerq::prost")]
     #[repr(i32)]
@@ -41,12 +49,10 @@ pub mod payment {
         Unspecified = 0,
         Card = 1,
     }
-
     impl ::qwerq::EnumType for Kind {
         const NAME: &'static str = "bank.v1.Payment.Kind";
         const OUTLINE: ::qwerq::__private::Outline = super::super::super::OUTLINE;
     }
-
     impl Kind {
         /// String value of the enum field names used in the ProtoBuf definition.
         ///
@@ -58,7 +64,6 @@ pub mod payment {
                 Self::Card => "KIND_CARD",
             }
         }
-
         /// Creates an enum from field names used in the ProtoBuf definition.
         pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
             match value {
@@ -68,7 +73,6 @@ pub mod payment {
             }
         }
     }
-
     #[derive(Clone, PartialEq, Eq, Hash, ::qwerq::prost::Oneof)]
     #[prost(prost_path = "::qwerq::prost")]
     pub enum Reference {

@@ -198,7 +198,10 @@ impl ::qwerq::MessageType for Lists {
 #[prost(prost_path = "::qwerq::prost")]
 pub struct Maps {
     #[prost(map = "int32, string", tag = "1")]
-    pub by_int32: ::std::collections::HashMap<i32, ::qwerq::prost::alloc::string::String>,
+    pub by_int32: ::std::collections::HashMap<
+        i32,
+        ::qwerq::prost::alloc::string::String,
+    >,
     #[prost(map = "int64, bytes", tag = "2")]
     pub by_int64: ::std::collections::HashMap<i64, ::qwerq::prost::alloc::vec::Vec<u8>>,
     #[prost(map = "uint32, double", tag = "3")]
@@ -220,7 +223,10 @@ pub struct Maps {
     #[prost(map = "bool, fixed64", tag = "11")]
     pub by_bool: ::std::collections::HashMap<bool, u64>,
     #[prost(map = "string, message", tag = "12")]
-    pub by_string: ::std::collections::HashMap<::qwerq::prost::alloc::string::String, Scalars>,
+    pub by_string: ::std::collections::HashMap<
+        ::qwerq::prost::alloc::string::String,
+        Scalars,
+    >,
 }
 
 impl ::qwerq::MessageType for Maps {
@@ -262,7 +268,17 @@ impl ::qwerq::MessageType for WellKnown {
     const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::qwerq::prost::Enumeration)]
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    PartialEq,
+    Eq,
+    Hash,
+    PartialOrd,
+    Ord,
+    ::qwerq::prost::Enumeration
+)]
 #[prost(prost_path = "::qwerq::prost")]
 #[repr(i32)]
 pub enum Color {
@@ -290,7 +306,6 @@ impl Color {
             Self::First => "COLOR_FIRST",
         }
     }
-
     /// Creates an enum from field names used in the ProtoBuf definition.
     pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
         match value {

@@ -45,14 +45,23 @@ pub mod part {
         #[prost(string, optional, tag = "2")]
         pub text: ::core::option::Option<::qwerq::prost::alloc::string::String>,
     }
-
     impl ::qwerq::MessageType for Note {
         const NAME: &'static str = "ledger.legacy.Part.Note";
         const OUTLINE: ::qwerq::__private::Outline = super::super::super::OUTLINE;
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::qwerq::prost::Enumeration)]
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    PartialEq,
+    Eq,
+    Hash,
+    PartialOrd,
+    Ord,
+    ::qwerq::prost::Enumeration
+)]
 #[prost(prost_path = "::qwerq::prost")]
 #[repr(i32)]
 pub enum Level {
@@ -76,7 +85,6 @@ impl Level {
             Self::High => "HIGH",
         }
     }
-
     /// Creates an enum from field names used in the ProtoBuf definition.
     pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
         match value {

@@ -32,7 +32,10 @@ pub struct Entry {
     #[prost(map = "string, enumeration(Status)", tag = "12")]
     pub reviews: ::std::collections::HashMap<::qwerq::prost::alloc::string::String, i32>,
     #[prost(map = "string, message", tag = "13")]
-    pub accounts: ::std::collections::HashMap<::qwerq::prost::alloc::string::String, Account>,
+    pub accounts: ::std::collections::HashMap<
+        ::qwerq::prost::alloc::string::String,
+        Account,
+    >,
     #[prost(message, optional, tag = "14")]
     pub owner: ::core::option::Option<Account>,
     #[prost(message, optional, tag = "15")]
@@ -198,7 +201,17 @@ impl ::qwerq::MessageType for Sweep {
     const OUTLINE: ::qwerq::__private::Outline = super::super::OUTLINE;
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::qwerq::prost::Enumeration)]
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    PartialEq,
+    Eq,
+    Hash,
+    PartialOrd,
+    Ord,
+    ::qwerq::prost::Enumeration
+)]
 #[prost(prost_path = "::qwerq::prost")]
 #[repr(i32)]
 pub enum Status {
@@ -224,7 +237,6 @@ impl Status {
             Self::Paid => "STATUS_PAID",
         }
     }
-
     /// Creates an enum from field names used in the ProtoBuf definition.
     pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
         match value {
