@@ -166,7 +166,7 @@ fn wrong_settings(fixture: &mut Fixture, files: &Certificates, key: &str) {
         key.replace("-----END", "-----").replace('\n', "\\n"),
     ] {
         fs::write(&file, text).expect("written");
-        refused(&["--tls-cert", &certificate, "--tls-key", &file], "damaged at line 1");
+        refused(&["--tls-cert", &certificate, "--tls-key", &file], "it is damaged");
     }
 
     let bare: String = key.lines().filter(|line| !line.starts_with('-')).collect();

@@ -14,12 +14,6 @@ use x509_cert::der::{AnyRef, Decode};
 /// The maximum file size. A system's whole CA bundle takes a few hundred KiB.
 const BYTES_MAX: u64 = 16 << 20;
 
-/// The remedy for a damaged file.
-const COPY_AGAIN: &str = "copy the file again from where it was made";
-
-/// The label of a key that has a password.
-const ENCRYPTED: &str = "ENCRYPTED PRIVATE KEY";
-
 /// PEM blocks that are often mistaken for a certificate or key, as `(label suffix, explanation)`.
 const OTHER_BLOCKS: [(&str, &str); 7] = [
     ("OPENSSH PRIVATE KEY", "an SSH key; create a TLS key, for example with `qwer-q cert`"),
@@ -67,9 +61,14 @@ pub fn is_file_name(path: &Path) -> bool {
         || path.extension().is_some_and(is_short)
 }
 
-/// Reads the certificates in a file. Fails if there are none.
+/// Reads the certificates in a file. Fails if there are none, or if some are in another format.
 pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, FileError> {
     let blocks = read(path, "certificate")?;
+    let foreign = blocks.iter().filter(|it| matches!(it.tag(), "TRUSTED CERTIFICATE" | "PKCS7"));
+    if let Some(foreign) = describe(foreign) {
+        return Err(FileError::new(path, format_args!("it has {foreign}")));
+    }
+
     let certificates = blocks
         .iter()
         .filter(|block| is_certificate(block))
@@ -82,11 +81,10 @@ pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, 
 pub(crate) fn keys(path: &Path) -> Result<Vec<PrivateKeyDer<'static>>, FileError> {
     let blocks = read(path, "private key")?;
     let keys: Vec<_> = blocks.iter().filter_map(key).collect();
-    let has = |label: &str| keys.is_empty() && blocks.iter().any(|block| block.tag() == label);
-    if has("DSA PRIVATE KEY") {
+    if keys.is_empty() && blocks.iter().any(|block| block.tag() == "DSA PRIVATE KEY") {
         return Err(FileError::new(path, "DSA keys are not supported; use ECDSA P-256, or RSA"));
     }
-    if has(ENCRYPTED) {
+    if keys.is_empty() && blocks.iter().any(is_encrypted) {
         return Err(FileError::new(
             path,
             "its key has a password; remove it with `openssl pkey -in FILE -out FILE.key`",
@@ -100,9 +98,14 @@ fn is_certificate(block: &Pem) -> bool {
     matches!(block.tag(), "CERTIFICATE" | "X509 CERTIFICATE")
 }
 
+fn is_encrypted(block: &Pem) -> bool {
+    block.tag() == "ENCRYPTED PRIVATE KEY" || block.headers().get("Proc-Type").is_some()
+}
+
 fn key(block: &Pem) -> Option<PrivateKeyDer<'static>> {
     let der = || block.contents().to_vec();
     match block.tag() {
+        _ if is_encrypted(block) => None,
         "PRIVATE KEY" => Some(PrivateKeyDer::Pkcs8(der().into())),
         "RSA PRIVATE KEY" => Some(PrivateKeyDer::Pkcs1(der().into())),
         "EC PRIVATE KEY" => Some(PrivateKeyDer::Sec1(der().into())),
@@ -115,13 +118,16 @@ fn non_empty<T>(found: Vec<T>, what: &str, blocks: &[Pem]) -> Result<Vec<T>, Str
     if !found.is_empty() {
         return Ok(found);
     }
-    let other = blocks
-        .iter()
-        .find_map(|block| OTHER_BLOCKS.iter().find(|(label, _)| block.tag().ends_with(label)));
-    Err(match other {
-        Some((_, instead)) => format!("it has no {what}, but {instead}"),
+    Err(match describe(blocks.iter()) {
+        Some(instead) => format!("it has no {what}, but {instead}"),
         None => format!("it has no {what}"),
     })
+}
+
+/// Explains the first of these blocks that is in [`OTHER_BLOCKS`].
+fn describe<'a>(mut blocks: impl Iterator<Item = &'a Pem>) -> Option<&'static str> {
+    let other = |block: &Pem| OTHER_BLOCKS.iter().find(|(label, _)| block.tag().ends_with(label));
+    blocks.find_map(other).map(|(_, explanation)| *explanation)
 }
 
 /// Reads the PEM blocks in a file. `what` names the expected content in errors.
@@ -149,77 +155,25 @@ fn read(path: &Path, what: &str) -> Result<Vec<Pem>, FileError> {
     if bytes.len() as u64 > BYTES_MAX {
         return Err(FileError::new(path, "it is too long to be a certificate or key file"));
     }
-    if let Some(remedy) = conversion_command(&bytes) {
-        return Err(FileError::new(
-            path,
-            format_args!("it is not PEM; convert it with `{remedy}`"),
-        ));
-    }
-
-    let text = without_comments(bytes);
-    let blocks = blocks(&text, what).map_err(|why| FileError::new(path, why))?;
-    // In base64, `LS0t` is a run of dashes, and `MI`, `MH` or `MC` starts a certificate or key.
-    match text.trim_start().as_bytes() {
-        _ if !blocks.is_empty() => Ok(blocks),
-        [b'L', b'S', b'0', b't', ..] => Err(FileError::new(
-            path,
-            "it is PEM in base64; decode it with `base64 -d FILE > FILE.pem`",
-        )),
-        [b'M', b'I' | b'H' | b'C', ..] => Err(FileError::new(
-            path,
-            "it has base64 without the lines -----BEGIN and -----END; copy those two lines too",
-        )),
-        _ => Ok(blocks),
-    }
+    blocks(&String::from_utf8_lossy(&bytes)).map_err(|why| FileError::new(path, why))
 }
 
-/// Removes `#` comment lines, and the invisible characters that copying adds. Each line ends with a
-/// space, because `pem` takes an empty line for the end of headers.
-fn without_comments(mut bytes: Vec<u8>) -> String {
-    bytes.retain(u8::is_ascii);
-    let text = String::from_utf8_lossy(&bytes);
-    let is_code = |line: &&str| !line.trim_start().starts_with('#');
-    let lines = text.split('\n').flat_map(|line| line.split('\r').filter(is_code).chain([" \n"]));
-    lines.collect()
-}
-
-/// Parses each block by itself, because `pem::parse_many` skips incomplete ones. The errors of
-/// `pem` are not shown, since they can quote a key. Damage matters only in a block whose label names
-/// `what`.
-fn blocks(text: &str, what: &str) -> Result<Vec<Pem>, String> {
-    if text.contains("B\0E\0G\0I\0N") {
-        return Err("it has text in UTF-16; save it as UTF-8".to_owned());
+/// Parses all blocks outside `#` comments. The errors of `pem` are not shown, since they can quote
+/// a key.
+fn blocks(text: &str) -> Result<Vec<Pem>, &'static str> {
+    if text.contains('\0') {
+        return Err("it is not PEM text in UTF-8; save UTF-16 as UTF-8, and convert DER or \
+            PKCS #12 with `openssl x509`, `openssl pkey` or `openssl pkcs12`");
     }
 
-    // The first and last dashes are easily lost in copying, so they are restored.
-    let starts: Vec<usize> = text.match_indices("-BEGIN ").map(|(at, _)| at).collect();
-    let mut blocks = Vec::new();
-    for (number, &start) in starts.iter().enumerate() {
-        let part = &text[start..starts.get(number + 1).copied().unwrap_or(text.len())];
-        let is_wanted = part.split("--").next().is_some_and(|it| it.contains(&what.to_uppercase()));
-        let parsed = pem::parse(format!("----{}----", part.trim_end())).ok();
-        match parsed.map(|it| Pem::new(it.tag().trim(), it.contents())).filter(is_complete) {
-            Some(block) => blocks.push(block),
-            None if part.contains("Proc-Type:") => blocks.push(Pem::new(ENCRYPTED, [])),
-            None if is_wanted => return Err(damaged(&text[..start], part)),
-            None => {}
-        }
-    }
-
-    if text.matches("--END ").count() > starts.len() {
-        return Err(format!("it is damaged: a block has no line with -----BEGIN; {COPY_AGAIN}"));
-    }
-    Ok(blocks)
-}
-
-/// Explains why `block`, which follows the text `before`, cannot be read.
-fn damaged(before: &str, block: &str) -> String {
-    let line = before.matches('\n').count() + 1;
-    let start = format!("it is damaged at line {line}: the block that begins there has");
-    if block.contains("\\n") {
-        format!("{start} a literal \\n; replace each with a line break")
-    } else {
-        format!("{start} missing or wrong characters, or no line with -----END; {COPY_AGAIN}")
+    let is_code = |line: &&str| !line.trim_start_matches(['\u{feff}', ' ', '\t']).starts_with('#');
+    let text: String = text.split_inclusive('\n').filter(is_code).collect();
+    // `pem` skips a block that lacks its first or last line.
+    let count = text.matches("--BEGIN ").count().max(text.matches("--END ").count());
+    match pem::parse_many(&text) {
+        Ok(blocks) if blocks.len() == count && blocks.iter().all(is_complete) => Ok(blocks),
+        _ => Err("it is damaged: a block has missing or wrong characters, or lacks its line with \
+            -----BEGIN or -----END; copy the file again from where it was made"),
     }
 }
 
@@ -227,29 +181,4 @@ fn damaged(before: &str, block: &str) -> String {
 fn is_complete(block: &Pem) -> bool {
     let is_used = is_certificate(block) || key(block).is_some();
     !is_used || AnyRef::from_der(block.contents()).is_ok()
-}
-
-/// Returns the command that converts a binary file to PEM, if the format is recognised.
-fn conversion_command(bytes: &[u8]) -> Option<&'static str> {
-    // A DER SEQUENCE, with its length in short or long form.
-    let content = match *bytes {
-        [0x30, length @ ..=0x7f, ref content @ ..] if usize::from(length) == content.len() => {
-            content
-        }
-        [0x30, digits @ 0x80..=0x84, ref rest @ ..] => rest.get(usize::from(digits & 0x7f)..)?,
-        // A Java keystore.
-        [0xfe, 0xed, 0xfe, 0xed, ..] => {
-            return Some(
-                "keytool -importkeystore -srckeystore FILE -destkeystore FILE.p12 && openssl \
-                 pkcs12 -in FILE.p12 -out FILE.pem -nodes",
-            );
-        }
-        _ => return None,
-    };
-    Some(match *content {
-        [0x02, 0x01, 0x03, ..] => "openssl pkcs12 -in FILE -out FILE.pem -nodes",
-        [0x02, ..] => "openssl pkey -inform der -in FILE -out FILE.pem",
-        [0x06, ..] => "openssl pkcs7 -inform der -print_certs -in FILE -out FILE.pem",
-        _ => "openssl x509 -inform der -in FILE -out FILE.pem",
-    })
 }

@@ -59,12 +59,14 @@ impl Trust {
     /// Trusts only the certificates in a PEM file.
     ///
     /// # Errors
-    /// Fails if the file cannot be read or contains no usable certificate.
+    /// Fails if the file cannot be read, contains no certificate, or contains a damaged one.
     pub fn file(path: &Path) -> Result<Trust, FileError> {
         let pinned = file::certificates(path)?;
         let mut authorities = RootCertStore::empty();
-        if authorities.add_parsable_certificates(pinned.iter().cloned()).0 == 0 {
-            return Err(FileError::new(path, "its certificates are damaged"));
+        for (number, certificate) in (1..).zip(&pinned) {
+            authorities.add(certificate.clone()).map_err(|error| {
+                FileError::new(path, format_args!("its certificate {number} is damaged: {error}"))
+            })?;
         }
         Ok(Trust { authorities, source: path.to_owned(), pinned })
     }

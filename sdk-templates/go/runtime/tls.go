@@ -10,7 +10,7 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"slices"
+	"regexp"
 	"strings"
 )
 
@@ -59,15 +59,9 @@ func overTLS(ctx context.Context, conn net.Conn, address string, config *tls.Con
 		config.ServerName = host
 	}
 	if file := os.Getenv(tlsCASetting); config.RootCAs == nil && file != "" {
-		pem, err := os.ReadFile(file)
-		if err != nil {
+		var err error
+		if config.RootCAs, err = readCAs(file); err != nil {
 			return nil, fmt.Errorf("%s: %w", tlsCASetting, err)
-		}
-		// PEM is ASCII. Dropping other bytes handles byte order marks and UTF-16 files.
-		pem = slices.DeleteFunc(pem, func(b byte) bool { return b == 0 || b >= 0x80 })
-		config.RootCAs = x509.NewCertPool()
-		if !config.RootCAs.AppendCertsFromPEM(pem) {
-			return nil, fmt.Errorf("%s: %s has no certificate (-----BEGIN CERTIFICATE-----)", tlsCASetting, file)
 		}
 	}
 	secure := tls.Client(conn, config)
@@ -75,6 +69,27 @@ func overTLS(ctx context.Context, conn net.Conn, address string, config *tls.Con
 		return nil, explained(err, config.ServerName)
 	}
 	return secure, nil
+}
+
+// readCAs reads the certificates of a PEM file, except those in # comments.
+func readCAs(file string) (*x509.CertPool, error) {
+	data, err := os.ReadFile(file)
+	if err != nil {
+		return nil, err
+	}
+	text := regexp.MustCompile(`(?m)^\x{feff}?[ \t]*#.*`).ReplaceAllString(string(data), "")
+	blocks := regexp.MustCompile(`-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----`).FindAllString(text, -1)
+	if len(blocks) == 0 || strings.Contains(text, "\x00") {
+		return nil, fmt.Errorf("%s has no certificate (-----BEGIN CERTIFICATE-----), or is not in UTF-8", file)
+	}
+	// Given the whole file, AppendCertsFromPEM would skip a damaged certificate.
+	pool := x509.NewCertPool()
+	for _, block := range blocks {
+		if !pool.AppendCertsFromPEM([]byte(block)) || strings.Count(text, "CERTIFICATE--") != 2*len(blocks) {
+			return nil, fmt.Errorf("%s has a damaged or unsupported certificate", file)
+		}
+	}
+	return pool, nil
 }
 
 // explained adds the server name and a remedy to a TLS error.

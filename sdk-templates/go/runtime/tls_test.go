@@ -80,3 +80,28 @@ func TestABrokerWithoutTLSIsToldApart(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestACAFileLoadsAsEditorsSaveItAndNoDamagedCertificateIsSkipped(t *testing.T) {
+	lender := httptest.NewTLSServer(nil)
+	defer lender.Close()
+	ca := string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: lender.Certificate().Raw}))
+	for _, c := range []struct{ name, text, refusal string }{
+		{"CRLF", strings.ReplaceAll(ca, "\n", "\r\n"), ""},
+		{"bundle", "\ufeff" + ca + "\nDie Behörde:\n\ufeff" + ca, ""},
+		{"comment", "# " + strings.ReplaceAll(ca, "\n", "\n# ") + "\n" + ca, ""},
+		{"empty", "", "has no certificate"},
+		{"UTF-16", ca + strings.Join(strings.Split(ca, ""), "\x00"), "is not in UTF-8"},
+		{"no end", ca + ca[:200], "damaged"},
+		{"no beginning", ca + ca[28:], "damaged"},
+		{"lost line", ca + ca[:93] + ca[158:], "damaged"},
+	} {
+		file := filepath.Join(t.TempDir(), "ca.pem")
+		if err := os.WriteFile(file, []byte(c.text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		_, err := readCAs(file)
+		if (err == nil) != (c.refusal == "") || err != nil && !strings.Contains(err.Error(), c.refusal) {
+			t.Errorf("%s: %v", c.name, err)
+		}
+	}
+}

@@ -1,6 +1,7 @@
 """TLS trust configuration, and readable certificate errors."""
 
 import os
+import re
 import ssl
 
 __all__ = ["Tls", "context_of", "explained"]
@@ -25,18 +26,24 @@ def context_of(tls: Tls) -> ssl.SSLContext:
     if not file:
         return ssl.create_default_context()
     try:
-        with open(file, "rb") as opened:
-            data = opened.read()
+        with open(file, encoding="utf-8-sig", errors="replace") as opened:
+            text = "".join(line for line in opened if not line.lstrip().startswith("#"))
     except OSError as error:
         raise OSError(f"{CA_SETTING}: {error.strerror}: {file}") from error
-    # PEM blocks are ASCII; dropping other bytes tolerates byte order marks and UTF-16.
-    text = bytes(byte for byte in data if 0 < byte < 0x80).decode()
-    try:
-        return ssl.create_default_context(cadata=text)
-    except (ssl.SSLError, ValueError) as error:
+    blocks = re.findall("-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----", text)
+    if not blocks or "\0" in text:
         raise OSError(
-            f"{CA_SETTING}: {file} has no certificate (-----BEGIN CERTIFICATE-----)"
-        ) from error
+            f"{CA_SETTING}: {file} has no certificate (-----BEGIN CERTIFICATE-----), or is not in "
+            "UTF-8"
+        )
+    damaged = OSError(f"{CA_SETTING}: {file} has a damaged or unsupported certificate")
+    # OpenSSL would skip a certificate that lacks its first line.
+    if text.count("CERTIFICATE--") != 2 * len(blocks):
+        raise damaged
+    try:
+        return ssl.create_default_context(cadata="\n".join(blocks))
+    except (ssl.SSLError, TypeError) as error:
+        raise damaged from error
 
 
 def explained(error: OSError, host: str) -> str:

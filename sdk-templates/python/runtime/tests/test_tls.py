@@ -18,6 +18,7 @@ import qwerq
 from qwerq import borrowed_socket, opcode, wire
 from qwerq.codec import encode
 from qwerq.frame import encode_frame
+from qwerq.tls import context_of
 
 Run = Callable[[Coroutine[Any, Any, Any]], Any]
 
@@ -110,7 +111,7 @@ def test_the_authorities_are_those_of_the_environment_or_of_the_program(
                 assert client.state == "connected"
             # As an editor on Windows saves it.
             saved = tmp_path / "authority.pem"
-            saved.write_bytes(certificate[0].read_text().replace("\n", "\r\n").encode("utf-16"))
+            saved.write_bytes(certificate[0].read_text().replace("\n", "\r\n").encode("utf-8-sig"))
             monkeypatch.setenv("QWERQ_TLS_CA", str(saved))
             async with qwerq.connect(f"qwerqs://localhost:{port}/"):
                 pass
@@ -126,6 +127,26 @@ def test_the_authorities_are_those_of_the_environment_or_of_the_program(
                 await qwerq.connect(f"qwerqs://localhost:{port}")
 
     run(main())
+
+
+def test_a_ca_file_loads_as_editors_save_it_and_no_damaged_certificate_is_skipped(
+    certificate: tuple[Path, Path], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    ca = certificate[0].read_text()
+    saved = tmp_path / "ca.pem"
+    monkeypatch.setenv("QWERQ_TLS_CA", str(saved))
+    for text in [f"Die Behörde:\n\n\ufeff{ca}", "# " + ca.replace("\n", "\n# ") + "\n" + ca]:
+        saved.write_bytes(text.encode())
+        assert context_of(True).cert_store_stats()["x509"] == 1
+
+    for damaged in [ca[:200], ca[28:], ca[:93] + ca[158:], ca[:93] + "ä" + ca[93:]]:
+        saved.write_bytes((ca + damaged).encode())
+        with pytest.raises(OSError, match="damaged"):
+            context_of(True)
+
+    saved.write_bytes(ca.encode() + ca.encode("utf-16"))
+    with pytest.raises(OSError, match="is not in UTF-8"):
+        context_of(True)
 
 
 def test_a_broker_without_tls_is_named_as_such(run: Run) -> None:
