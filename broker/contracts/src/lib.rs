@@ -66,6 +66,7 @@ pub use self::{
         error::SchemaError,
         imports::{for_each_candidate, needed_imports},
         limits::{FILES_MAX, check_size, compile_memory},
+        link::is_identifier,
         lowered::lowered,
         name_conflicts::{with_distinct_names, with_names_of},
         option_order::with_sorted_options,

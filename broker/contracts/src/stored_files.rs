@@ -151,7 +151,10 @@ impl StoredFiles {
     }
 
     /// Checks that `prost-reflect` accepts the files.
-    pub(crate) fn check_pool(&self) -> Result<(), SchemaError> {
+    ///
+    /// # Errors
+    /// Returns the library's reason, such as an invalid default value.
+    pub fn check_pool(&self) -> Result<(), SchemaError> {
         // Lowering can lose features that only editions have. That limits the JSON mapping, but
         // does not refuse the contract.
         if self.schema.files.iter().any(|file| file.syntax.is_edition()) {

@@ -1,18 +1,21 @@
 //! Decodes descriptor sets built by protoc or buf, checks their imports, and adds missing
 //! well-known files.
 //!
-//! Editions are accepted here and interpreted by later stages. They must not reach `prost_reflect`,
-//! which panics on them.
+//! A descriptor file can contain anything, so it passes the linker that a broker uses for a new
+//! contract. Editions are accepted here and interpreted by later stages. They must not reach
+//! `prost_reflect`, which panics on them.
 
 use std::collections::BTreeSet;
 
 use prost::Message;
 use prost::bytes::Bytes;
 use prost_reflect::DescriptorPool;
+use prost_types::field_descriptor_proto::Type;
 use prost_types::{FileDescriptorProto, FileDescriptorSet};
-use qwerq_contracts::{breaches, check_size};
+use qwerq_contracts::{SchemaError, StoredFiles, breaches, check_size, is_identifier};
+use qwerq_proto::printable;
 
-use super::{Breach, CompileError, soundness};
+use super::{Breach, CompileError};
 use crate::{descriptor::raw_files::RawFiles, diagnostic::Diagnostic};
 
 /// The well-known files that ship with every protobuf compiler.
@@ -73,15 +76,6 @@ pub(super) fn complete(bytes: &[u8], shown: &str) -> Result<CompleteSet, Compile
         ));
     }
 
-    for file in &set.file {
-        if !matches!(file.syntax.as_deref(), None | Some("" | "proto2" | "proto3" | "editions")) {
-            return Err(refuse(
-                format!("{}: unknown syntax {:?}", file.name(), file.syntax()),
-                "proto2, proto3 and editions are supported; a newer qwer-q may support more",
-            ));
-        }
-    }
-
     let mut missing = missing_imports(&set.file);
     let mut raw = Vec::new();
     let mut files = Vec::new();
@@ -107,23 +101,75 @@ pub(super) fn complete(bytes: &[u8], shown: &str) -> Result<CompleteSet, Compile
 
     raw.extend_from_slice(bytes);
     files.extend(set.file);
-    let raw_files: Vec<Bytes> = files.iter().map(|file| file.encode_to_vec().into()).collect();
+    // Check the raw bytes, which still contain the custom options.
+    let raw_files = RawFiles::decode(raw.as_slice()).expect("it has just been decoded").file;
     check_size(&raw_files).map_err(|error| {
         refuse(error.to_string(), "split the files, or leave out what the contract does not need")
     })?;
-    soundness::check(&files).map_err(|what| {
-        refuse(what, "the descriptors are malformed; rebuild the set with protoc or buf")
-    })?;
+    let malformed = |what: String| refuse(what, "rebuild the descriptor set with protoc or buf");
+    let breaches = breaches(&raw_files).map_err(|error| malformed(error.to_string()))?;
+    link(&files).map_err(|error| malformed(error.to_string()))?;
+    files.iter().try_for_each(check_names).map_err(malformed)?;
 
-    // Check the raw bytes, which still contain the custom options.
-    let own = RawFiles::decode(raw.as_slice()).expect("it has just been decoded").file;
-    // There are no rules to check for an unknown edition.
-    let breaches = breaches(&own).unwrap_or_default();
     let breaches = breaches.into_iter().map(|breach| {
         let diagnostic = Diagnostic::error(breach.message).at(breach.file.clone(), breach.place);
         Breach { file: breach.file, diagnostic }
     });
     Ok(CompleteSet { raw, files, breaches: breaches.collect() })
+}
+
+/// Links the definitions, without their custom options. Editions are read as proto2, which has the
+/// same structure, because `prost-reflect` would otherwise not check them.
+fn link(files: &[FileDescriptorProto]) -> Result<(), SchemaError> {
+    let definitions = |file: &FileDescriptorProto| {
+        let syntax = file.syntax.clone().filter(|syntax| syntax != "editions");
+        let file = FileDescriptorProto { syntax, source_code_info: None, ..file.clone() };
+        Bytes::from(file.encode_to_vec())
+    };
+    StoredFiles::link(&files.iter().map(definitions).collect::<Vec<_>>())?.check_pool()
+}
+
+/// Checks what the generators need beyond linking: names that can become paths and code, and
+/// references that are fully qualified.
+fn check_names(file: &FileDescriptorProto) -> Result<(), String> {
+    let name = file.name();
+    if !is_output_path(name) {
+        return Err(format!("{name:?} is not a file name relative to a folder"));
+    }
+
+    let unqualified = |what: &str| format!("{name}: the type of `{what}` is not fully qualified");
+    for method in file.service.iter().flat_map(|service| &service.method) {
+        if !is_identifier(method.name()) {
+            return Err(format!("{name}: {:?} is not a valid identifier", method.name()));
+        }
+        if !method.input_type().starts_with('.') || !method.output_type().starts_with('.') {
+            return Err(unqualified(method.name()));
+        }
+    }
+
+    let mut fields: Vec<_> = file.extension.iter().collect();
+    let mut messages: Vec<_> = file.message_type.iter().collect();
+    while let Some(message) = messages.pop() {
+        fields.extend(message.field.iter().chain(&message.extension));
+        messages.extend(&message.nested_type);
+    }
+    for field in fields {
+        let is_named = matches!(field.r#type(), Type::Enum | Type::Group | Type::Message);
+        let mut references = field.type_name.iter().chain(&field.extendee);
+        if is_named != field.type_name.is_some() || references.any(|it| !it.starts_with('.')) {
+            return Err(unqualified(field.name()));
+        }
+    }
+    Ok(())
+}
+
+/// Whether an untrusted file name is a portable path that stays inside the output folder.
+pub(crate) fn is_output_path(name: &str) -> bool {
+    let is_bad = |part: &str| {
+        matches!(part, "" | "." | "..")
+            || part.contains(|c: char| printable::is_control(c) || "\\:*?\"<>|".contains(c))
+    };
+    !name.split('/').any(is_bad)
 }
 
 fn missing_imports(files: &[FileDescriptorProto]) -> BTreeSet<String> {

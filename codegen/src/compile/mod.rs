@@ -19,7 +19,6 @@ mod mistake;
 mod option_places;
 mod parse;
 pub mod service;
-mod soundness;
 mod texts;
 
 use std::{
@@ -34,7 +33,7 @@ use prost_types::{DescriptorProto, FileDescriptorProto, MethodDescriptorProto};
 
 use crate::descriptor::{decode, qualified};
 use crate::diagnostic::Diagnostic;
-pub(crate) use descriptor_set::BUILT_IN;
+pub(crate) use descriptor_set::{BUILT_IN, is_output_path};
 use include::{IncludeDirs, Sources, import_help};
 use link::Linked;
 use mistake::SourceError;

@@ -33,6 +33,13 @@ fn outcome(dir: &TempDir, root: &str, includes: &[&str]) -> String {
     }
 }
 
+/// Returns a set with this file and the field `edition`, which prost's type lacks.
+fn in_edition_2023(file: &FileDescriptorProto) -> Vec<u8> {
+    let mut file = file.encode_to_vec();
+    prost::encoding::int32::encode(14, &1000, &mut file);
+    qwerq_contracts::descriptor_set([&file.into()])
+}
+
 #[test]
 fn imports_are_found_by_include_then_beside_the_file() {
     let dir = folder(&[
@@ -130,6 +137,9 @@ fn a_descriptor_set_is_taken_as_it_is_and_completed() {
 
     set.file[0].syntax = Some("editions".to_owned());
     fs::write(&path, set.encode_to_vec()).expect("write");
+    assert!(outcome(&dir, "a.binpb", &[]).contains("which this version does not know"));
+
+    fs::write(&path, in_edition_2023(&set.file[0])).expect("write");
     assert_eq!(compile(&path, &[]).expect("editions are accepted").messages, ["A"]);
 
     set.file[0].dependency.push("gone.proto".to_owned());
@@ -141,4 +151,67 @@ fn a_descriptor_set_is_taken_as_it_is_and_completed() {
 
     fs::write(&path, b"hello, this is not one").expect("write");
     assert!(outcome(&dir, "a.binpb", &[]).contains("this is not a FileDescriptorSet"));
+}
+
+#[test]
+fn a_malformed_descriptor_set_is_refused_with_the_name_of_its_defect() {
+    const SOUND: &str = r#"
+        syntax = "proto2";
+        package shop.v1;
+        message Order {
+            required string id = 1;
+            map<string, Line> lines = 2;
+            oneof way { bool pickup = 3; Address address = 4; }
+            repeated group Note = 5 { optional bytes text = 1 [default = "\001\n\"x"]; }
+            optional Status status = 6 [default = PAID];
+            optional double weight = 7 [default = -inf];
+            extensions 100 to max;
+        }
+        message Line { optional int32 count = 1 [default = -1]; }
+        message Address { message Place { optional Address of = 1; } }
+        enum Status { option allow_alias = true; OPEN = 0; PAID = 1; SETTLED = 1; }
+        extend Order { repeated Line more = 100; }
+        service Desk { rpc Take (Order) returns (Line); }
+    "#;
+    type Edit = fn(&mut FileDescriptorProto);
+    fn text(text: &str) -> Option<String> {
+        Some(text.to_owned())
+    }
+
+    let files = [("shop/order.proto".to_owned(), SOUND.to_owned())].into();
+    let sound = compile_texts("shop/order.proto", &files).expect("it compiles").descriptor_set;
+    read_descriptor_set(&sound, "set").expect("the compiler's output is sound");
+
+    let cases: &[(Edit, &str)] = &[
+        (|file| file.name = text("../order.proto"), "is not a file name relative to a folder"),
+        (|file| file.package = text("shop.v 1"), "a name must start with a letter"),
+        (|file| file.message_type[0].field[0].name = None, "a name must start with a letter"),
+        (|file| file.enum_type[0].value[0].name = text("A;"), "a name must start with a letter"),
+        (|file| file.enum_type[0].value[0].name = text("Line"), "shop.v1.Line"),
+        (|file| file.service[0].method[0].name = text("Take()"), "is not a valid identifier"),
+        (|file| file.message_type[1].field[0].default_value = text("x"), "'x'"),
+        (|file| file.message_type[0].field[5].default_value = text("GONE"), "GONE"),
+        (|file| file.message_type[0].field[3].type_name = text(".shop.v1.Gone"), "shop.v1.Gone"),
+        (|file| file.service[0].method[0].input_type = text(".shop.v1.Status"), "shop.v1.Status"),
+        (|file| file.message_type[0].field[3].type_name = text("Address"), "not fully qualified"),
+        (|file| file.message_type[0].field[3].r#type = None, "not fully qualified"),
+        (|file| file.service[0].method[0].input_type = text("Order"), "not fully qualified"),
+        (|file| file.extension[0].extendee = text(".Order"), "refers to `Order`"),
+        (|file| file.message_type[0].field[0].number = Some(0), "the number 0 must be between"),
+        (|file| file.message_type[0].field[0].number = Some(2), "two fields with the number 2"),
+        (|file| file.message_type[0].field[0].oneof_index = Some(9), "its oneof does not exist"),
+        (|file| drop(file.message_type[0].nested_type[0].field.pop()), "a map entry must have"),
+        (|file| file.enum_type[0].options = None, "already been used"),
+        (|file| file.enum_type[0].value.clear(), "an enum must have at least one value"),
+    ];
+    for (edit, why) in cases {
+        let mut set = FileDescriptorSet::decode(sound.as_slice()).expect("a set");
+        edit(&mut set.file[0]);
+        let as_proto2 = set.encode_to_vec();
+        set.file[0].syntax = text("editions");
+        for bytes in [as_proto2, in_edition_2023(&set.file[0])] {
+            let error = read_descriptor_set(&bytes, "set").expect_err(why).to_string();
+            assert!(error.contains(why), "{error}");
+        }
+    }
 }

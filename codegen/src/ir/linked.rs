@@ -11,7 +11,6 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use prost::bytes::Bytes;
 use prost_types::FileDescriptorProto;
 use qwerq_contracts::bundled;
-use qwerq_proto::printable;
 
 use super::{
     Model,
@@ -19,7 +18,7 @@ use super::{
     whole,
 };
 use crate::{
-    compile::is_built_in,
+    compile::{is_built_in, is_output_path},
     contract::Request,
     descriptor::raw_files::is_same,
     diagnostic::{Diagnostic, Diagnostics},
@@ -157,11 +156,7 @@ fn closure(source: &Source, roots: &BTreeSet<usize>) -> BTreeSet<usize> {
 /// Validates an untrusted file name, which will be used as an output path.
 fn check_path(source: &Source, file: usize, diagnostics: &mut Diagnostics) {
     let name = source.files[file].0.name();
-    let part_is_bad = |part: &str| {
-        matches!(part, "" | "." | "..")
-            || part.contains(|c: char| printable::is_control(c) || "\\:*?\"<>|".contains(c))
-    };
-    if name.split('/').any(part_is_bad) {
+    if !is_output_path(name) {
         diagnostics.push(
             Diagnostic::error(format!(
                 "{}: {name:?} cannot be a path in the output folder",

@@ -684,7 +684,9 @@ fn check_maps(schema: &LinkedFiles) -> Result<(), SchemaError> {
     Ok(())
 }
 
-pub(crate) fn is_identifier(name: &str) -> bool {
+/// Whether protobuf allows `name` for a definition.
+#[must_use]
+pub fn is_identifier(name: &str) -> bool {
     let bytes = name.as_bytes();
     !bytes.is_empty()
         && !bytes[0].is_ascii_digit()
