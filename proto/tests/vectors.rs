@@ -56,12 +56,7 @@ fn blocks<'a>(text: &'a str, kind: &str) -> Vec<Block<'a>> {
 }
 
 fn bytes_of_hex(text: &str) -> Vec<u8> {
-    let digits: Vec<char> = text.chars().filter(|c| !c.is_whitespace()).collect();
-    assert!(digits.len().is_multiple_of(2), "{text}");
-    digits
-        .chunks(2)
-        .map(|pair| u8::from_str_radix(&pair.iter().collect::<String>(), 16).expect("hexadecimal"))
-        .collect()
+    hex::decode(text.split_whitespace().collect::<String>()).expect(text)
 }
 
 #[test]

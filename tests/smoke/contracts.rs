@@ -17,12 +17,6 @@ fn data(file: &str) -> String {
         .to_string()
 }
 
-fn unhex(text: &str) -> Vec<u8> {
-    let digits: Vec<u32> =
-        text.chars().map(|digit| digit.to_digit(16).expect("hexadecimal")).collect();
-    digits.chunks(2).map(|pair| u8::try_from(pair[0] * 16 + pair[1]).expect("a byte")).collect()
-}
-
 fn register(broker: &Broker, queue: &str, file: &str, message: &str) {
     let output = broker.run(&["schema", "register", "-q", queue, "-p", &data(file), "-m", message]);
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
@@ -50,7 +44,7 @@ fn check_cases(mode: &str) {
     for case in &cases {
         let name = case["name"].as_str().expect("name");
         let queue = case["type"].as_str().expect("type");
-        let payload = unhex(case["hex"].as_str().expect("hex"));
+        let payload = hex::decode(case["hex"].as_str().expect("hex")).expect("hexadecimal");
         let result = raw.publish_payloads(queue, &[&payload]).remove(0);
         match (case[mode].as_str().expect("a verdict"), result.error) {
             ("accept", None) => {

@@ -141,10 +141,7 @@ pub fn export(address: SocketAddr, span: &Span) {
 }
 
 fn unhex(text: &str) -> Vec<u8> {
-    (0..text.len())
-        .step_by(2)
-        .map(|at| u8::from_str_radix(&text[at..at + 2], 16).expect("hexadecimal"))
-        .collect()
+    hex::decode(text).expect("hexadecimal")
 }
 
 /// Starts a collector on a free port. Returns its address and a channel of the received spans.

@@ -192,14 +192,7 @@ fn version_view(
         registered_at: Time::at(version.registered_at_ms),
         registered_by: version.registered_by,
         token: version.token,
-        fingerprint: version
-            .fingerprint
-            .iter()
-            .map(|byte| format!("{byte:02x}"))
-            .collect::<String>()
-            .chars()
-            .take(FINGERPRINT_DIGITS)
-            .collect(),
+        fingerprint: hex::encode(&version.fingerprint).chars().take(FINGERPRINT_DIGITS).collect(),
         stored: counts.map_or_else(
             || ["–"; 3].map(str::to_owned),
             |counts| StoredCount::new(counts, version.version).cells(),

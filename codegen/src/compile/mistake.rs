@@ -117,15 +117,6 @@ impl SourceError {
 
 /// Resolves `.` and `..` segments. Returns `None` if the path is empty or escapes the folder.
 fn plain(path: &str) -> Option<String> {
-    let mut parts = Vec::new();
-    for part in path.split('/') {
-        match part {
-            "" | "." => {}
-            ".." => {
-                parts.pop()?;
-            }
-            part => parts.push(part),
-        }
-    }
-    (!parts.is_empty()).then(|| parts.join("/"))
+    let path = path_clean::clean(path.trim_start_matches('/'));
+    (!path.starts_with("..") && path != *".").then(|| path.display().to_string())
 }

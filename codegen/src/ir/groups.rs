@@ -101,7 +101,7 @@ fn named<'g>(
     let mut words = naming::words(name);
     if colliding_keys.contains(&naming::key(&words)) {
         let hash = Sha256::digest(name);
-        words = format!("{words}_x{:02x}{:02x}{:02x}", hash[0], hash[1], hash[2]);
+        words = format!("{words}_x{}", hex::encode(&hash[..3]));
         let warning = Diagnostic::warning(format!(
             "{name} is `{words}` in the group constants, because it would collide with the name \
              of {what}"

@@ -145,7 +145,7 @@ fn text(bytes: &[u8], length: usize) -> String {
     };
     match std::str::from_utf8(&bytes[..end]) {
         Ok(text) => text.to_owned(),
-        Err(_) => bytes.iter().map(|byte| format!("{byte:02x}")).collect(),
+        Err(_) => hex::encode(bytes),
     }
 }
 

@@ -1,33 +1,17 @@
 //! Lexical path arithmetic for import paths. Symlinks are not resolved.
 
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
 
 /// Returns `path` as an absolute path without `..` components.
 pub(crate) fn absolute(path: &Path) -> PathBuf {
-    let mut result = PathBuf::new();
-    for part in std::env::current_dir().unwrap_or_default().join(path).components() {
-        match part {
-            Component::ParentDir => {
-                result.pop();
-            }
-            part => result.push(part),
-        }
-    }
-    result
+    path_clean::clean(std::env::current_dir().unwrap_or_default().join(path))
 }
 
 /// Returns the path from the folder `from` to `to`. It starts with `.` or `..`.
 pub(crate) fn relative(from: &Path, to: &Path) -> String {
-    let from = absolute(from);
-    let to = absolute(to);
-    let shared = from.iter().zip(&to).take_while(|(a, b)| a == b).count();
-
-    let mut parts = match from.iter().count() - shared {
-        0 => vec![".".into()],
-        levels => vec!["..".into(); levels],
-    };
-    parts.extend(to.iter().skip(shared).map(|part| part.to_string_lossy()));
-    parts.join("/")
+    let path = pathdiff::diff_paths(absolute(to), absolute(from)).unwrap_or_else(|| to.to_owned());
+    let path = if path.starts_with("..") { path } else { Path::new(".").join(path) };
+    path.iter().map(|part| part.to_string_lossy()).collect::<Vec<_>>().join("/")
 }
 
 /// Returns `path` relative to the current directory, for use in a message.

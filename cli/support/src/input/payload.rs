@@ -34,22 +34,10 @@ pub fn read_raw(path: &Path) -> Result<Vec<u8>, Failure> {
 
 /// A value parser for `--hex`.
 pub fn parse_hex(text: &str) -> Result<Bytes, String> {
-    let digits: Vec<u8> = text.bytes().filter(|byte| !byte.is_ascii_whitespace()).collect();
-    if !digits.len().is_multiple_of(2) {
-        return Err("the number of digits is odd, but each byte needs two".to_owned());
-    }
-    digits
-        .chunks(2)
-        .map(|pair| match (hex_digit(pair[0]), hex_digit(pair[1])) {
-            (Some(high), Some(low)) => Ok(high << 4 | low),
-            _ => Err(format!("'{}' is not a byte in hexadecimal", String::from_utf8_lossy(pair))),
-        })
-        .collect::<Result<_, _>>()
+    let digits: String = text.split_ascii_whitespace().collect();
+    hex::decode(digits)
         .map(Bytes)
-}
-
-fn hex_digit(byte: u8) -> Option<u8> {
-    char::from(byte).to_digit(16).and_then(|digit| u8::try_from(digit).ok())
+        .map_err(|error| format!("{error}; write each byte as two hexadecimal digits"))
 }
 
 /// A value parser for `--header`.

@@ -6,6 +6,7 @@
 use std::{
     cmp::Ordering,
     collections::{BTreeMap, HashMap, HashSet},
+    path::Path,
 };
 
 use crate::contract::ImportSuffix;
@@ -149,13 +150,10 @@ pub(super) fn with_suffix(path: &str, suffix: ImportSuffix) -> String {
 
 /// `path`, from the folder of `importer`; both from the root of the output.
 fn relative(importer: &str, path: &str) -> String {
-    let mut from: Vec<&str> = importer.split('/').collect();
-    from.pop();
-    let to: Vec<&str> = path.split('/').collect();
-    let same = from.iter().zip(&to).take_while(|(a, b)| a == b).count();
-    let up = vec![".."; from.len() - same];
-    let joined = [&up, &to[same..]].concat().join("/");
-    if up.is_empty() { format!("./{joined}") } else { joined }
+    let folder = Path::new(importer).parent().expect("an importer is a file");
+    let prefix = if Path::new(path).starts_with(folder) { "./" } else { "" };
+    let path = pathdiff::diff_paths(path, folder).expect("an importer is inside the output");
+    format!("{prefix}{}", path.display())
 }
 
 /// The order of names in an import, as JavaScript's localeCompare has it: letters without regard to
@@ -184,6 +182,7 @@ mod tests {
             ("b_pb.js", "a/c_pb.js", "./a/c_pb.js"),
             ("x/y/b_pb.js", "x/z/c_pb.js", "../z/c_pb.js"),
             ("x/b_pb.js", "c_pb.js", "../c_pb.js"),
+            ("x/b_pb.js", "../gen/c_pb.js", "../../gen/c_pb.js"),
         ] {
             assert_eq!(relative(importer, path), expected);
         }

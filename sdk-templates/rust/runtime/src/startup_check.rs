@@ -93,11 +93,7 @@ impl fmt::Display for ContractDifference {
             write!(f, " version {version}")?;
         }
 
-        write!(
-            f,
-            " (fingerprint {}); ",
-            fingerprint.iter().take(6).map(|byte| format!("{byte:02x}")).collect::<String>()
-        )?;
+        write!(f, " (fingerprint {}); ", hex::encode(&fingerprint[..6]))?;
         match self.broker {
             BrokerContract::Missing => {
                 write!(

@@ -194,20 +194,12 @@ impl Checkout {
     /// error holds the corresponding path next to the working tree.
     pub(super) fn resolved(&self, path: &Path) -> Result<PathBuf, PathBuf> {
         let Ok(inside) = path.strip_prefix(self.folder()) else { return Err(path.to_owned()) };
-        let mut resolved = PathBuf::new();
-        let mut above = PathBuf::new();
-        for part in inside.components() {
-            match part {
-                Component::ParentDir if !resolved.pop() => above.push(".."),
-                Component::Normal(name) => resolved.push(name),
-                _ => {}
-            }
+        let inside = path_clean::clean(inside);
+        if inside.starts_with("..") {
+            return Err(self.top.join(inside));
         }
-        if above == Path::new("") {
-            Ok(self.folder().join(resolved))
-        } else {
-            Err(self.top.join(above).join(resolved))
-        }
+        // Collecting the components drops the `.` that stands for an empty path.
+        Ok(self.folder().join(inside).components().collect())
     }
 
     /// Resolves a directory of imports. One that Git does not have, such as downloaded

@@ -36,14 +36,14 @@ pub(crate) fn row(
 
     let mut members = vec![
         format!("\"queue\":{}", text("queue", contract.queue)?),
-        format!("\"id\":\"{}\"", hex(id.as_bytes())),
+        format!("\"id\":\"{}\"", hex::encode(id.as_bytes())),
     ];
     members.extend(
         options
             .flow()
             .and_then(|flow| flow.contract)
             .or(contract.known_fingerprint())
-            .map(|fingerprint| format!("\"contract\":\"{}\"", hex(&fingerprint))),
+            .map(|fingerprint| format!("\"contract\":\"{}\"", hex::encode(fingerprint))),
     );
     members.push(format!("\"options\":{}", stored_options(options)?));
     Ok(format!("{{{},\"payload\":\"{}\"}}", members.join(","), BASE64.encode(payload)))
@@ -166,14 +166,6 @@ fn text(what: &str, value: &str) -> Result<String, Error> {
     }
     json.push('"');
     Ok(json)
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes
-        .iter()
-        .flat_map(|byte| [byte >> 4, byte & 15])
-        .filter_map(|digit| char::from_digit(digit.into(), 16))
-        .collect()
 }
 
 fn invalid(why: impl Into<String>) -> Error {
