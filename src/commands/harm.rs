@@ -6,7 +6,7 @@ use std::time::SystemTime;
 
 use qwerq::{Client, ErrorCode};
 use qwerq_definition::harm;
-use qwerq_proto::{change_effect, wire};
+use qwerq_proto::wire;
 
 use super::contract::now_ms;
 use super::control;
@@ -65,13 +65,13 @@ pub(super) async fn dry_run(
         Ok(effect) => effect,
         Err(error) => return Err(failure(client, error, &change).await),
     };
-    let condition = if effect.harms.is_empty() { "" } else { " with --yes" };
-    say(format!("{subject} would be updated{condition}"))?;
-    let lines = lines(&effect);
-    if lines.is_empty() {
+    if effect.harms.is_empty() {
+        say(format!("{subject} would be updated"))?;
         say("no group loses a message")?;
+    } else {
+        say(format!("{subject} would be updated with --yes"))?;
     }
-    lines.iter().chain(&effect.notes).try_for_each(say)
+    lines(&effect).iter().chain(&effect.notes).try_for_each(say)
 }
 
 /// Prints the harms of a change of `queue`, each with the clients and messages that it affects.
@@ -83,12 +83,8 @@ pub(super) fn print(harms: &[wire::Harm], queue: &str, output: &mut Output) -> R
     Ok(())
 }
 
-/// Returns a line for each harm, and for each count that no harm states.
 fn lines(effect: &wire::ChangeEffect) -> Vec<String> {
-    let harms = effect.harms.iter().map(|it| format!("harm: {}", harm::summary(it)));
-    let mut counts = [change_effect::of_filters(effect), change_effect::of_limits(effect)].concat();
-    counts.retain(|count| !effect.harms.iter().any(|it| it.what.contains(count)));
-    harms.chain(counts).collect()
+    effect.harms.iter().map(|it| format!("harm: {}", harm::summary(it))).collect()
 }
 
 async fn failure(client: &Client, error: qwerq::Error, change: &wire::ChangePreview) -> Failure {
