@@ -31,8 +31,8 @@ fn group(broker: &Broker, name: &str) -> Value {
     json_lines(broker, &["group", "info", name, "-q", "orders", "--json"]).remove(0)
 }
 
-fn update(filter: &str) -> [&str; 7] {
-    ["group", "update", "eu", "-q", "orders", "--where", filter]
+fn update(filter: &str) -> [&str; 8] {
+    ["group", "update", "eu", "-q", "orders", "--where", filter, "--yes"]
 }
 
 fn control(group: &str, filter: &str) -> wire::Control {
@@ -98,7 +98,7 @@ fn a_message_that_the_filter_cannot_evaluate_is_a_dead_letter_of_that_group_alon
         Raw::hello(broker.address).publish_payloads("orders", &[untyped]);
         let mut raw = register(broker.address, "orders");
         run_ok(&broker, &["group", "create", "odd", "-q", "orders", "--from", "beginning"]);
-        run_ok(&broker, &["group", "update", "odd", "-q", "orders", "--where", DIVIDING]);
+        run_ok(&broker, &["group", "update", "odd", "-q", "orders", "--where", DIVIDING, "--yes"]);
         until("the backlog is evaluated", || raw.dead_letters("orders").len() == 1);
         let later = ["group", "create", "eu", "-q", "orders", "--where", EU, "--from", "offset=1"];
         run_ok(&broker, &later);

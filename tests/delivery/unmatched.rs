@@ -81,7 +81,7 @@ fn messages_lost_to_a_mistyped_filter_are_counted_and_can_be_redriven() {
         (&json!(30), &json!(30), 40)
     );
 
-    contains_all(&update(&broker, "all", wrong, &[]), &counts);
+    contains_all(&update(&broker, "all", wrong, &["--yes"]), &counts);
     await_unmatched(&broker, 40);
     contains_all(
         &stdout(&broker.run(&["status"])),
@@ -111,7 +111,7 @@ fn a_preview_counts_a_backlog_that_takes_many_steps() {
 fn a_kill_after_a_filter_change_loses_none_of_the_backlog() {
     let (mut broker, mut raw) = routed(&[("all", "number >= 0u")]);
     publish(&mut raw, "orders", 0..20_000);
-    update(&broker, "all", EU, &[]);
+    update(&broker, "all", EU, &["--yes"]);
     broker.kill();
     broker.restart();
     let mut raw = Raw::hello(broker.address);
@@ -278,7 +278,7 @@ fn unmatched_messages_stay_in_a_dead_letter_queue() {
     publish(&mut raw, "orders", 0..4);
     reject_all(&mut raw, "orders", "all");
     contains_all(
-        &stderr(&broker.run(&["group", "create", "eu", "-q", "orders.dlq", "--where", EU])),
+        &stderr(&broker.run(&["group", "create", "eu", "-q", "orders.dlq", "--where", EU, "-y"])),
         &["no group matches 2 waiting"],
     );
     assert_eq!(drain(&mut raw, "orders.dlq", "eu"), [0, 2]);

@@ -162,7 +162,10 @@ fn a_group_that_waits_for_a_dead_letter_on_a_full_disk_still_answers_requests() 
     until("the broker sees the full disk", || broker.metric("qwerq_storage_full") > 0.0);
 
     // The filter cannot evaluate order 3.
-    run_ok(&broker, &["group", "update", "odd", "-q", "orders", "--where", regions::DIVIDING]);
+    run_ok(
+        &broker,
+        &["group", "update", "odd", "-q", "orders", "--where", regions::DIVIDING, "--yes"],
+    );
     until("its dead letter waits", || status(&broker).contains("is waiting for disk space"));
     assert_eq!(fetch(&mut raw, "orders", "odd"), []);
     raw.consume("orders", "odd", 1);

@@ -162,7 +162,7 @@ async fn a_contract_that_strands_a_waiting_message_must_be_forced() {
 
     // An activation is judged like a registration.
     let client = Client::connect(broker.broker()).await.expect("the broker runs");
-    client.activate_schema("q", 1, false).await.expect("it reads every message");
+    client.activate_schema("q", 1, true).await.expect("it is forced");
     let error = client.activate_schema("q", 2, false).await.expect_err("the refund still waits");
     assert_eq!(error.code(), Some(ErrorCode::SchemaIncompatible));
     let rollback = "contract rollback q --version 2";
@@ -170,7 +170,7 @@ async fn a_contract_that_strands_a_waiting_message_must_be_forced() {
     contains_all(&run_ok(&broker, &words(&format!("{rollback} --force"))), &["harm: ", &tag]);
 
     // A program that registers its own contract is checked only against the rule.
-    client.activate_schema("q", 1, false).await.expect("it reads every message");
+    client.activate_schema("q", 1, true).await.expect("it is forced");
     let wire::SchemaRegister { queue, descriptor_set, message_type, .. } = registration("q", SALES);
     let own = qwerq::NewSchema { queue, descriptor_set, message_type, ..Default::default() };
     assert_eq!(client.register_schema(own).await.expect("the rule allows it").harms, []);

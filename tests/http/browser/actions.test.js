@@ -207,7 +207,7 @@ test("a contract that strands a message is registered and activated only after a
   await confirm(page, "Messages: 1 waiting");
   await notice(page, "Version 2 is active.");
 
-  await api("POST", "/schemas/paid/versions/1/activate", {});
+  await api("POST", "/schemas/paid/versions/1/activate", { force: true });
   await page.reload();
   await press(page, /v2$/);
   await confirm(page, "if it passes the compatibility check", "paid");

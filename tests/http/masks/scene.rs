@@ -126,7 +126,10 @@ impl Scene {
         self.admin("PUT", "/queues/orders/groups/billing", json!({}));
         // No contract can decode this payload.
         self.admin("POST", "/queues/orders/messages", json!({"payload_text": secret("early")}));
-        self.run_ok(ADMIN, "contract register orders -p order.proto -m Order --result Receipt");
+        self.run_ok(
+            ADMIN,
+            "contract register orders -p order.proto -m Order --result Receipt --force",
+        );
         self.run_ok(ADMIN, "queue update orders --lane-by card.number --find-by code");
         let schedule = json!({"cron": "@yearly", "body": {"code": secret("schedule")}});
         self.admin("PUT", "/queues/orders/schedules/nightly", schedule);
