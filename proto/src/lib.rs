@@ -46,7 +46,7 @@ pub use opcode::Opcode;
 
 /// The protocol version that this crate speaks. A client refuses a broker with a lower one, because
 /// that broker would ignore the fields that it does not know.
-pub const PROTOCOL_VERSION: u32 = 2;
+pub const PROTOCOL_VERSION: u32 = 3;
 
 /// The lowest protocol version that the broker serves. A client also offers it in HELLO, so that an
 /// older broker replies with its own version, which the client's refusal names.

@@ -253,12 +253,12 @@ fn hello_requires_the_token_and_a_supported_protocol_version() {
     };
     raw.send(Opcode::Hello, None, &hello);
     let ack: wire::HelloAck = raw.expect(Opcode::HelloAck);
-    assert_eq!(ack.protocol, 2);
+    assert_eq!(ack.protocol, 3);
 
     let mut raw = Raw::connect(broker.address);
     let future = wire::Hello {
-        min_protocol: 3,
-        max_protocol: 4,
+        min_protocol: 4,
+        max_protocol: 5,
         token: "s3cret".to_owned(),
         ..wire::Hello::default()
     };

@@ -13,7 +13,7 @@ const (
 	headerBytes    = 6
 	flagCorrelated = 1
 
-	protocolVersion = 2
+	protocolVersion = 3
 	// HELLO also offers this version, so that an older broker replies with its own version.
 	protocolVersionFirst = 1
 

@@ -100,6 +100,9 @@ impl Format {
     /// Adds the file that marks a directory whose broker has required a token.
     pub const PROTECTION_MARKER: Format = Format(14);
 
+    /// Adds no entry. From here on, every node that may lead a cluster serves DEFINE.
+    pub const DEFINITIONS: Format = Format(15);
+
     /// The newest format that the last release reads. A cluster writes it during a rolling upgrade.
     pub const PREVIOUS: Format = Format(14);
 

@@ -56,7 +56,7 @@ const (
 	opProgress              = 0xd4
 )
 
-const protocolVersion = 2
+const protocolVersion = 3
 
 // Error codes, and the durability reported to publishers.
 const (

@@ -20,7 +20,7 @@ from .wire import Error, Hello, HelloAck
 
 __all__ = ["Greeting", "Link", "connect_any", "connect_one", "is_refusal"]
 
-PROTOCOL_VERSION = 2
+PROTOCOL_VERSION = 3
 
 PROTOCOL_VERSION_FIRST = 1
 """HELLO also offers this version, so that an older broker replies with its own version."""

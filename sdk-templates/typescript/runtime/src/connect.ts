@@ -13,7 +13,7 @@ import { fromWireBytes } from "./wire_codec.js";
 import { ErrorSchema, HelloAckSchema, HelloSchema } from "./wire_pb.js";
 
 /** The only version that this client speaks. */
-export const PROTOCOL_VERSION = 2;
+export const PROTOCOL_VERSION = 3;
 
 /** HELLO also offers this version, so that an older broker replies with its own version. */
 const PROTOCOL_VERSION_FIRST = 1;

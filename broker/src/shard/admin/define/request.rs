@@ -46,7 +46,7 @@ impl Committer<'_> {
     ) -> Handled<wire::Defined> {
         self.commit()?;
         let is_meant = !define.dry_run || define.is_rehearsal;
-        if is_meant && self.state().format() < Format::NEWEST {
+        if is_meant && self.state().format() < Format::DEFINITIONS {
             let text = "the cluster cannot change a whole definition yet; upgrade all its nodes";
             return Err(ErrorCode::Unsupported.with(text).into());
         }

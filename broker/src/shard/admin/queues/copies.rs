@@ -9,7 +9,7 @@ use std::sync::Arc;
 use qwerq_contracts::registry::ContractVersion;
 use qwerq_core::options::Groups;
 use qwerq_core::wire_options::{merged, options_on_wire};
-use qwerq_core::{Body, Format, Queue, QueueId, QueueOptions, SchemaRecord};
+use qwerq_core::{Body, Queue, QueueId, QueueOptions, SchemaRecord};
 use qwerq_definition::rule::Protected;
 use qwerq_definition::{Change, Version, entries};
 use qwerq_proto::{ErrorCode, wire};
@@ -194,13 +194,10 @@ impl Planner<'_> {
 
     /// Records the origin in the copy's `options`, and returns the entry that marks the origin if it
     /// needs one. The copy of a copy gets that one's origin.
-    ///
-    /// A cluster before its format gate records nothing, because replicas must still start. The
-    /// first request after the gate makes up for it.
     fn link(&self, name: &str, options: &mut QueueOptions, origin: &Queue) -> Option<Body> {
         let state = self.view.state;
         let origin = state.queue_named(&origin.options.origin).unwrap_or(origin);
-        if state.format() < Format::NEWEST || *origin.name == *name {
+        if *origin.name == *name {
             return None;
         }
 

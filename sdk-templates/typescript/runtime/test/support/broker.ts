@@ -98,7 +98,7 @@ export class Peer {
   /** Hears HELLO and agrees to it. */
   async hello(ack: MessageInitShape<typeof HelloAckSchema> = {}): Promise<Hello> {
     const { message } = await this.expect(Opcode.Hello, HelloSchema);
-    this.send(Opcode.HelloAck, HelloAckSchema, { protocol: 2, session: "c-1", brokerVersion: "0.0.0", ...ack });
+    this.send(Opcode.HelloAck, HelloAckSchema, { protocol: 3, session: "c-1", brokerVersion: "0.0.0", ...ack });
     return message;
   }
 
