@@ -46,7 +46,7 @@ func newScripted(t *testing.T) *scripted {
 	t.Cleanup(func() { listener.Close() })
 	watch(t)
 	return &scripted{t: t, listener: listener, ack: wireHelloAck{
-		Protocol: 2, MaxFrameBytes: 16 << 20, MaxMessageBytes: 1 << 20, PublishWindowRequests: 64, PublishWindowBytes: 16 << 20, HeartbeatMS: 60_000,
+		Protocol: 3, MaxFrameBytes: 16 << 20, MaxMessageBytes: 1 << 20, PublishWindowRequests: 64, PublishWindowBytes: 16 << 20, HeartbeatMS: 60_000,
 	}}
 }
 

@@ -27,7 +27,7 @@ mod history;
 mod mistakes;
 // `contract breaking` predicts what `apply` refuses.
 mod offline;
-// The order of the steps, an interrupted run, and two runs at once.
+// Changes that depend on each other, an interrupted run, and two runs at once.
 mod order;
 // Owners, tables with only groups, and tokens for one group.
 mod owners;
@@ -41,6 +41,8 @@ mod removed_rpcs;
 mod repositories;
 // Job routers: overrides, removed rpcs, export, other repositories and the command line.
 mod routers;
+// Random changes through `apply`, commands, REST and the client.
+mod routes;
 // Files that resemble each other, and edits that make a file look like another one.
 mod similar_files;
 // The verdicts on changed settings.

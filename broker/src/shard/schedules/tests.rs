@@ -6,7 +6,7 @@ use croner::parser::{CronParser, FixedTimeRule};
 use jiff::Timestamp;
 use prost::Message;
 use qwerq_core::schedule::{Change, Definition, Missed, Template, Times, Timing};
-use qwerq_core::{Body, Millis, Priority};
+use qwerq_core::{Body, Millis, Priority, QueueOptions};
 use qwerq_proto::{Opcode, wire};
 
 use super::RUNS_PER_TURN;
@@ -15,7 +15,6 @@ use crate::calendar::{Calendar, zone};
 use crate::limits::{SCHEDULE_MESSAGE_BYTES_MAX, SCHEDULES_BYTES_MAX, SCHEDULES_MAX};
 use crate::session::Operation;
 use crate::shard::Command;
-use crate::shard::context::RequestContext;
 use crate::shard::tests::{CLIENT, Stepped};
 use crate::timestamp::parse_ms;
 
@@ -378,7 +377,10 @@ fn with_schedules(
     ago: Millis,
 ) -> Stepped {
     let mut stepped = Stepped::start(data);
-    let queue = stepped.shard.committer(RequestContext::BROKER).create_queue("jobs").unwrap();
+    let created = stepped.shard.state.create_queue("jobs", QueueOptions::default());
+    stepped.shard.log.push(stepped.shard.clock.now(), created);
+    stepped.shard.commit().unwrap();
+    let queue = stepped.shard.state.queue_named("jobs").unwrap().id;
     let change = Change::create(definition.clone(), stepped.shard.clock.wall() - ago);
     for number in 0..count {
         let key = (queue, Arc::from(number.to_string()));

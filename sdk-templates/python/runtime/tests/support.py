@@ -93,7 +93,7 @@ def storing(context: ssl.SSLContext | None) -> Generator[tuple[int, threading.Ev
                 while (frame := decoder.next()) is not None:
                     if frame.opcode == opcode.HELLO:
                         connection.sendall(
-                            encode_frame(opcode.HELLO_ACK, None, encode(wire.HelloAck(protocol=2)))
+                            encode_frame(opcode.HELLO_ACK, None, encode(wire.HelloAck(protocol=3)))
                         )
                     elif frame.opcode == opcode.PUBLISH:
                         connection.sendall(

@@ -63,7 +63,7 @@ async def greeting(context: ssl.SSLContext | None) -> AsyncGenerator[int]:
 
     async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         if await reader.read(1):
-            writer.write(encode_frame(opcode.HELLO_ACK, None, encode(wire.HelloAck(protocol=2))))
+            writer.write(encode_frame(opcode.HELLO_ACK, None, encode(wire.HelloAck(protocol=3))))
             while await reader.read(4096):
                 pass
         writer.close()
