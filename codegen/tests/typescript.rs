@@ -3,18 +3,19 @@
 
 use std::path::Path;
 
-use crate::support::{
-    assert_golden, cases,
-    es::{self, case_request, emit},
-    plugin::RawFiles,
-    short_descriptor,
-};
 use prost::Message;
 use prost_types::field_descriptor_proto::Type;
 use qwerq_codegen::{
     contract::{Language, Request, Runtime, TypeScriptOptions, TypeSource},
     generate, generate_with,
     settings::Settings,
+};
+
+use crate::support::{
+    assert_golden, cases,
+    es::{self, case_request, emit},
+    plugin::RawFiles,
+    short_descriptor,
 };
 
 #[test]

@@ -78,6 +78,8 @@ mod typos;
 mod compat {
     // Which commands refuse the broker of the last release.
     mod older_broker;
+    // The `apply` of the last release.
+    mod older_command;
 }
 
 mod database {

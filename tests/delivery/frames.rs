@@ -1,10 +1,11 @@
 //! Invalid frames: oversized, truncated, garbled and unknown ones get a typed error, allocate no
 //! memory, and do not affect other clients.
 
-use crate::support::broker::Broker;
-use crate::support::raw::Raw;
 use bytes::Bytes;
 use qwerq_proto::{MAX_FRAME_BYTES, MAX_FRAME_BYTES_BEFORE_HELLO, Opcode, wire};
+
+use crate::support::broker::Broker;
+use crate::support::raw::Raw;
 
 /// Resident memory of a process, in KiB.
 fn resident_kib(pid: u32) -> u64 {

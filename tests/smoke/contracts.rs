@@ -3,11 +3,12 @@
 
 use std::path::Path;
 
-use crate::support::broker::Broker;
-use crate::support::raw::Raw;
 use bytes::Bytes;
 use qwerq_proto::{Opcode, wire};
 use serde_json::Value;
+
+use crate::support::broker::Broker;
+use crate::support::raw::Raw;
 
 fn data(file: &str) -> String {
     Path::new(env!("CARGO_MANIFEST_DIR"))

@@ -16,7 +16,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use check::Checker;
+use handover::Handover;
+use misreads::Misreads;
 use prost::Message;
+use qwerq_contracts::registry::Registry;
 use qwerq_core::calls::{End, Event, NewCall, Origin, Serve, Serving, Timing};
 use qwerq_core::dispatch::Bounds;
 use qwerq_core::{CallId, Caller, Calls as Machine, Millis, SessionId, SubscriptionKey};
@@ -25,17 +29,12 @@ use rustc_hash::FxHashMap;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+use uses::Uses;
 
 use crate::dead_letter::is_redrive_mark;
 use crate::metrics::{CallOutcome, EndedCall, Metrics, MisreadStats, Sender, now_ms};
 use crate::policies::Policies;
 use crate::session::{Outbox, wire_number};
-use qwerq_contracts::registry::Registry;
-
-use check::Checker;
-use handover::Handover;
-use misreads::Misreads;
-use uses::Uses;
 
 pub(crate) use handover::HandoverGuard;
 pub(crate) use uses::CallUse;

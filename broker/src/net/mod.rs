@@ -28,6 +28,7 @@ use std::sync::mpsc::Sender;
 use std::sync::{Arc, OnceLock};
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use qwerq_contracts::registry::Registry;
 use qwerq_core::SessionId;
 use qwerq_proto::{ErrorCode, Excerpt, wire};
 use tokio::net::TcpListener;
@@ -49,7 +50,6 @@ use crate::shard::{Command, denied_to};
 use crate::tls::Tls;
 use crate::token::{Principal, Tokens};
 use crate::traces::Tracer;
-use qwerq_contracts::registry::Registry;
 
 pub use connections::ConnectionInfo;
 use connections::Connections;

@@ -7,13 +7,18 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use prost::{DecodeError, Message};
+use qwerq_contracts::registry::QueueContract;
 use qwerq_core::SessionId;
+use qwerq_definition::rule::Protected;
+use qwerq_proto::mask::Reveal;
 use qwerq_proto::{
     ErrorCode, Excerpt, Frame, Opcode, PROGRESS_TEXT_BYTES_MAX, encode_frame, excerpt, op, secret,
     wire,
 };
 use tokio::sync::oneshot;
 
+use super::rules::{self, TimeSlice};
+use super::{Shared, changes, cluster, descriptors, filters};
 use crate::dead_letter::is_redrive_mark;
 use crate::limits::{
     ALLOWANCE_BYTES, ENTRY_MEMORY_BYTES, ITEM_MEMORY_BYTES, PUBLISH_WINDOW_BYTES,
@@ -28,12 +33,6 @@ use crate::session::{
 use crate::shard::{ChangeRequest, Command, FieldLanes, PublishCommand, Traced, for_each_item};
 use crate::token::Right;
 use crate::traces::{Context, TRACEPARENT};
-use qwerq_contracts::registry::QueueContract;
-use qwerq_definition::rule::Protected;
-use qwerq_proto::mask::Reveal;
-
-use super::rules::{self, TimeSlice};
-use super::{Shared, changes, cluster, descriptors, filters};
 
 /// The state of one session that its requests need.
 #[derive(Debug)]

@@ -4,23 +4,22 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use qwerq_contracts::registry::ContractVersion;
+use qwerq_contracts::registry::QueueContract;
 use qwerq_core::SessionId;
 use qwerq_proto::{Excerpt, Opcode, wire};
 use qwerq_storage::journal::{JournalError, Spare, Synced};
 use qwerq_storage::store::{Checkpoint, Checkpointed, StoreError};
 use tokio::sync::oneshot;
 
+use super::change::{ChangeRequest, Review};
+use super::queries::Query;
+use super::survey::Survey;
 use crate::files::{DiskFiles, Files};
 use crate::session::local::LocalRequest;
 use crate::session::publish::Publish;
 use crate::session::{Caller, Item, Operation, Outbox, PublishPermit, Requester};
 use crate::traces::Context;
-use qwerq_contracts::registry::ContractVersion;
-use qwerq_contracts::registry::QueueContract;
-
-use super::change::{ChangeRequest, Review};
-use super::queries::Query;
-use super::survey::Survey;
 
 /// A publish whose payloads the receiving connection has already validated.
 #[derive(Debug)]

@@ -2,7 +2,7 @@
 //! gate: an entry that the leader proposes once every member reads that format. Until then it
 //! writes only what the last release reads, so that a node can still be rolled back.
 
-use qwerq_core::{Body, Format, MessageId, Millis, State, UniqueKey, Uniqueness};
+use qwerq_core::{Body, Format, Millis, State};
 use qwerq_storage::store::{Store, StoreError};
 
 use super::Shard;
@@ -16,12 +16,6 @@ pub(super) const RAISE_FORMAT: Body = Body::FormatRaised { format: Format::NEWES
 /// Returns the format in which a shard with this state writes.
 pub(super) fn written_format(state: &State) -> Format {
     state.format().max(Format::PREVIOUS)
-}
-
-/// Returns the unique key of a message that is admitted now.
-#[inline]
-pub(super) fn uniqueness(_: &State, key: UniqueKey, id: MessageId) -> Uniqueness {
-    Uniqueness { key, id }
 }
 
 /// Marks the store with the newest format, so that older versions refuse the directory before they

@@ -10,7 +10,7 @@ use crate::support::patience::until;
 use crate::support::report::skipped;
 
 /// Returns the path of the older binary, or `None` to skip the test.
-fn older_binary() -> Option<String> {
+pub(super) fn older_binary() -> Option<String> {
     let path = std::env::var("QWERQ_OLDER_BINARY").ok();
     if path.is_none() {
         skipped("QWERQ_OLDER_BINARY is not set; run `cargo xtask test cli --only compat`");

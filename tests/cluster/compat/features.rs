@@ -1,12 +1,14 @@
-//! The features of the last release's format work throughout a rolling upgrade.
+//! The features of the last release's format work throughout a rolling upgrade, and `apply` waits
+//! for its end.
 
 use qwerq_core::Format;
 use qwerq_storage::store::{Checkpoint, Location, Payloads, RowChange, Store, StoreOptions};
 
 use crate::support::broker::binary;
-use crate::support::cli::words;
+use crate::support::cli::{contains_all, stderr, words};
 use crate::support::http::ask;
 use crate::support::nodes::Nodes;
+use crate::support::project::Project;
 use crate::support::report::skipped;
 
 /// The payloads of a checkpoint without messages.
@@ -131,4 +133,23 @@ fn an_upgraded_leader_passes_a_gate_that_the_last_release_has_left_closed() {
 
     transfer(&nodes, 2);
     check_features(&nodes, 2);
+}
+
+#[test]
+fn apply_changes_nothing_until_every_node_is_upgraded() {
+    let Some(mut nodes) = older_cluster() else { return };
+    upgrade(&mut nodes, 1);
+    transfer(&nodes, 1);
+    let project = Project::new("[[queue]]\nname = 'jobs'\n");
+    let file = project.path("qwerq.toml").display().to_string();
+    let apply = ["apply", "--config", &file];
+    contains_all(&stderr(&nodes.run(1, &apply)), &["upgrade all its nodes", "nothing is changed"]);
+    assert_eq!(nodes.get(1, "/api/v1/queues/jobs").status, 404);
+    nodes.succeed(1, &[&apply[..], &["--check"]].concat());
+
+    for id in [2, 3] {
+        upgrade(&mut nodes, id);
+    }
+    until_format(&nodes, &[1, 2, 3], Format::NEWEST);
+    contains_all(&nodes.succeed(nodes.leader(), &apply), &["+ queue jobs"]);
 }

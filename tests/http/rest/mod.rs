@@ -27,9 +27,10 @@ mod slow {
     mod generated;
 }
 
+use serde_json::Value;
+
 use crate::support::broker::Broker;
 use crate::support::http::{Answer, ask};
-use serde_json::Value;
 
 const JSON: (&str, &str) = ("content-type", "application/json");
 

@@ -82,20 +82,14 @@ impl Format {
     /// Adds the options `redrive_scope` and `on_incompatible`.
     pub(crate) const MISREADS: Format = Format(12);
 
-    /// Adds the records of `apply`.
-    pub const DECLARATIONS: Format = Format(14);
-
-    /// Adds the permission `check`.
-    pub const CHECK_PERMISSION: Format = Format(14);
+    /// Adds the records of `apply`, and the permission `check`.
+    pub(crate) const DECLARATIONS: Format = Format(14);
 
     /// Adds the origin of a queue that is a copy.
     pub(crate) const COPIES: Format = Format(14);
 
-    /// Adds stored unique keys, and the option `unique_until`.
-    pub const UNIQUE_KEYS: Format = Format(14);
-
-    /// Adds `on_full = "drop-settled"`.
-    pub const DROP_SETTLED: Format = Format(14);
+    /// Adds stored unique keys, the option `unique_until`, and `on_full = "drop-settled"`.
+    pub(crate) const UNIQUE_KEYS: Format = Format(14);
 
     /// Adds the file that marks a directory whose broker has required a token.
     pub const PROTECTION_MARKER: Format = Format(14);

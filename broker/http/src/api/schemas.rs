@@ -7,7 +7,9 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use qwerq_broker::front_end::LocalSession;
 use qwerq_broker::token::Right;
+use qwerq_contracts::compatibility::{Version, compare, is_break};
 use qwerq_contracts::compile_memory;
+use qwerq_contracts::{Answer, bundled, proto_text};
 use qwerq_json::{
     Schema, SchemaChange, SchemaClient, SchemaDiff, SchemaVersion, TextChange, Verdict,
 };
@@ -16,13 +18,10 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 
+use super::candidate::{Candidate, CandidateQuery, ProposedContract, ServiceCandidate};
 use crate::HttpState;
 use crate::extract::{JsonBody, NoBody, Nothing, Path, Query, Session};
 use crate::problem::Problem;
-use qwerq_contracts::compatibility::{Version, compare, is_break};
-use qwerq_contracts::{Answer, bundled, proto_text};
-
-use super::candidate::{Candidate, CandidateQuery, ProposedContract, ServiceCandidate};
 
 pub(super) fn routes() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new()

@@ -1,7 +1,7 @@
 //! Creates, rotates and revokes tokens, and updates the shared table in which connections look them
 //! up. `crate::token` defines their stored form.
 
-use qwerq_core::{Body, Format};
+use qwerq_core::Body;
 use qwerq_proto::{ErrorCode, Opcode, encode_frame, wire};
 
 use super::committer::Committer;
@@ -9,7 +9,7 @@ use super::{Admin, Planner};
 use crate::config::OPEN_CLUSTER_PORT;
 use crate::session::Requester;
 use crate::shard::connections::reply::{Handled, Reply};
-use crate::token::{Record, Right};
+use crate::token::Record;
 
 /// The maximum number of tokens per broker.
 const TOKENS_MAX: usize = 10_000;
@@ -85,11 +85,6 @@ impl Planner<'_> {
             )));
         }
 
-        let has_check = create.rights.iter().any(|it| it.right == Right::Check.name());
-        if has_check && self.view.state.format() < Format::CHECK_PERMISSION {
-            let text = "the cluster cannot store the permission `check` yet; upgrade all its nodes";
-            return Err(ErrorCode::Unsupported.with(text));
-        }
         if self.view.deps.config.is_cluster_port_open() {
             return Err(ErrorCode::InvalidArgument
                 .with(format!("a token would protect nothing: {OPEN_CLUSTER_PORT}")));

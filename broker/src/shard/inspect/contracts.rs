@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use qwerq_contracts::descriptor_set;
 use qwerq_core::{Queue, SchemaRecord};
+use qwerq_definition::owners::owner_of;
 use qwerq_proto::{ErrorCode, router, wire};
 
 use super::View;
@@ -10,7 +11,6 @@ use crate::session::Requester;
 use crate::shard::connections::reply::Handled;
 use crate::shard::lookup::{queue_of, version_with};
 use crate::token::Principal;
-use qwerq_definition::owners::owner_of;
 
 /// Separates the client from its token in the stored text `registered_by`.
 const TOKEN_SEPARATOR: &str = " with token ";

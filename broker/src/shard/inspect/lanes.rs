@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use qwerq_core::controls::{Controls, GroupOptions, LaneException, OwnLimits};
 use qwerq_core::options::Mode;
+use qwerq_core::wire_options::own_options_on_wire;
 use qwerq_core::{Group, GroupId, LaneCensus, LaneCount, Queue, QueueId, Space};
 use qwerq_proto::queue_option::given;
 use qwerq_proto::{ErrorCode, Opcode, wire};
@@ -22,7 +23,6 @@ use crate::shard::connections::reply::{self, Reply};
 use crate::shard::jobs::budget::Meter;
 use crate::shard::lookup::{group_of, queue_of};
 use crate::shard::screen::Screen;
-use qwerq_core::wire_options::own_options_on_wire;
 
 /// The default number of lanes in a reply.
 const LISTED_DEFAULT: usize = 20;

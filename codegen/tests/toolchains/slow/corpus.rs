@@ -6,9 +6,6 @@
 //! every file that has ever failed (tests/data/corpus-failed.txt); with QWERQ_CORPUS=full all of
 //! them. Each plugin runs once on as many files as may stand in one program.
 
-use qwerq_test_support::cargo;
-use qwerq_test_support::{corpus, go};
-
 use std::{
     collections::BTreeSet,
     fmt::Write as _,
@@ -18,17 +15,20 @@ use std::{
     sync::OnceLock,
 };
 
-use crate::support::{
-    batch::{Batch, Compiler, Root},
-    es, gen_go, python,
-};
 use qwerq_codegen::{
     contract::{Language, Request, Runtime, TypeScriptOptions, TypeSource},
     diagnostic::Severity,
     generate,
     output::Output,
 };
+use qwerq_test_support::cargo;
 use qwerq_test_support::report::print_uncaptured;
+use qwerq_test_support::{corpus, go};
+
+use crate::support::{
+    batch::{Batch, Compiler, Root},
+    es, gen_go, python,
+};
 
 /// Decides which files are taken.
 const SEED: u64 = 7;

@@ -4,6 +4,8 @@ use std::time::SystemTime;
 
 use qwerq::StartAt;
 use qwerq_codegen::diagnostic::Place;
+use qwerq_definition::harm;
+use qwerq_definition::rule::is_service;
 use qwerq_proto::{ErrorCode, wire};
 use qwerq_text::quantity::counted;
 
@@ -15,8 +17,6 @@ use crate::commands::apply::plan::Plan;
 use crate::commands::apply::record::Setting;
 use crate::commands::apply::wanted;
 use crate::commands::r#gen::removed_rpcs;
-use qwerq_definition::harm;
-use qwerq_definition::rule::is_service;
 
 /// Follows the advice, because the broker cannot tell two similar files of one owner apart.
 const OTHER_FILE: &str = "if another file declares it, give each file its own `owner`";

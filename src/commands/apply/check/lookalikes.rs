@@ -2,6 +2,7 @@
 //! file. The broker cannot tell which it is, so the run asks for `--force`, or warns.
 
 use qwerq_codegen::diagnostic::Place;
+use qwerq_definition::harm;
 use qwerq_text::quantity::counted;
 
 use super::Check;
@@ -11,7 +12,6 @@ use crate::commands::apply::history::{Departure, Subject};
 use crate::commands::apply::plan::{Action, Kind, Plan, Undeclared};
 use crate::commands::apply::record::Setting;
 use crate::commands::apply::wanted::{Extent, Queue};
-use qwerq_definition::harm;
 
 impl Check<'_> {
     /// `plans` are those of the file's queues, and receive the warnings.

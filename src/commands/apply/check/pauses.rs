@@ -1,13 +1,13 @@
 //! Finds the paused schedules that a rename would set running: a new schedule starts unpaused.
 //! A new schedule with other times is a replacement, and may run.
 
+use qwerq_definition::harm;
 use qwerq_proto::wire;
 
 use super::Check;
 use super::harm::{Harm, Origin};
 use crate::commands::apply::history::Departure;
 use crate::commands::apply::plan::{Action, Change, Plan};
-use qwerq_definition::harm;
 
 impl Check<'_> {
     /// `plans` starts with those of the file's queues.

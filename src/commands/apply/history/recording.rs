@@ -59,8 +59,7 @@ impl History<'_> {
         for ((queue, _), outcome) in writes.iter().zip(pipelined(requests).await) {
             let Err(error) = outcome else { continue };
             match error.code() {
-                // A cluster keeps no records until its upgrade is complete.
-                Some(ErrorCode::Unsupported | ErrorCode::QueueNotFound) => {}
+                Some(ErrorCode::QueueNotFound) => {}
                 Some(ErrorCode::Forbidden | ErrorCode::InvalidArgument) => note(format!(
                     "warning: what the file declares of {queue} is not recorded, so a later run \
                      cannot remove it: {error}"

@@ -6,7 +6,6 @@ use qwerq_core::{GroupId, MessageId, Properties, Queue, UniqueKey, Uniqueness};
 use qwerq_proto::{ErrorCode, wire};
 
 use crate::shard::admin::Admin;
-use crate::shard::format;
 
 /// Returns the unique key that a dead letter has in `queue`. A stream has no unique keys.
 pub(super) fn key_in<'a>(queue: &Queue, dead_letter: &'a wire::Delivered) -> &'a str {
@@ -60,6 +59,6 @@ impl Admin<'_> {
         if !has_started || queue.options.unique_until == UniqueUntil::Finished {
             self.pending.add_unique(queue.id, key, id, Some(properties));
         }
-        format::uniqueness(self.view.state, key, id)
+        Uniqueness { key, id }
     }
 }

@@ -1,6 +1,6 @@
 //! Stores what `qwer-q apply` has declared of a queue. QUEUE_LIST returns these records.
 
-use qwerq_core::{Body, Declaration, Format, Queue};
+use qwerq_core::{Body, Declaration, Queue};
 use qwerq_proto::{ErrorCode, size, wire};
 
 use crate::limits::DECLARATION_BYTES_MAX;
@@ -34,10 +34,6 @@ impl Committer<'_> {
         let queue = queue_of(self.state(), &request.queue)?;
         check_request(request)?;
         check_size(queue, declaration)?;
-        if self.state().format() < Format::DECLARATIONS {
-            let text = "the cluster cannot record what `apply` declares yet; upgrade all its nodes";
-            return Err(ErrorCode::Unsupported.with(text).into());
-        }
 
         let declaration = Declaration { is_rpc_removed: *rpc_removed, content: content[..].into() };
         self.push(Body::Declared { queue: queue.id, slot: slot.clone(), declaration });
