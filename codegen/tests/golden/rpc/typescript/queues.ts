@@ -4,7 +4,7 @@
 // biome-ignore-all assist: generated
 // biome-ignore-all format: generated
 // Contracts: desk, desk.find, eu.a_service_under_a_prefix.a_method_whose_name_is_so_long_that_its_line_is_full_of_it, pricing.explain, pricing.get_quote, pricing.withdraw, quotes, type.match.
-// Runtime: the folder qwerq, 0.2.x; @bufbuild/protobuf ^2.17.0.
+// Runtime: the folder qwerq, 0.3.x; @bufbuild/protobuf ^2.17.0.
 /* eslint-disable */
 
 import type { AnyClient, Client, ClientFor, ConnectOptions, Queue, QueueOutbox, ResultQueue, Service } from "./qwerq/index.js";

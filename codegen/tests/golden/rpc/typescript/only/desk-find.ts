@@ -4,7 +4,7 @@
 // biome-ignore-all assist: generated
 // biome-ignore-all format: generated
 // Contracts: desk.find.
-// Runtime: the folder qwerq, 0.2.x; @bufbuild/protobuf ^2.17.0.
+// Runtime: the folder qwerq, 0.3.x; @bufbuild/protobuf ^2.17.0.
 /* eslint-disable */
 
 import type { AnyClient, Client, ClientFor, ConnectOptions, Service } from "../qwerq/index.js";
