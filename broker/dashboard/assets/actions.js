@@ -85,7 +85,7 @@ async function sendForEach({ method, path, queues }, body) {
 async function confirmedQuery(data, values, command, isDestructive) {
   const template = data.confirmText || data.question;
   if (!template) return "";
-  const count = async () => ({ ...values, ...(data.preview ? await send("GET", filled(data.preview, values)) : {}) });
+  const count = async () => ({ ...values, ...(data.preview ? await send("GET", filled(data.preview, { ...values })) : {}) });
   const before = await count();
   if (data.asksIf && before[data.asksIf] === 0) return "";
   const text = sentence(template, before);

@@ -147,6 +147,8 @@ test("a check names the readers that break, and ends with an edit", async (t) =>
   await source.fill(order.replace("string id", "int64 id"));
   await press(page, "Register");
   await confirm(page, "if it passes the compatibility check", "checked");
+  await page.getByRole("dialog").getByText("Instead:").waitFor();
+  await page.getByRole("dialog").getByRole("button", { name: "Cancel" }).click();
   await output.getByText("Nothing was registered").waitFor();
   assert.match(
     await output.locator("li").first().innerText(),
