@@ -123,13 +123,13 @@ test("the group to move and a pause's duration survive actions and refreshes", a
 });
 
 test("a pasted .proto survives a retirement", async (t) => {
-  await typed("pasted");
+  await typed("drafted");
   const second = PROTO.replace("int32 total", "string more = 9; int32 total");
-  await api("POST", "/schemas/pasted", { files: { "order.proto": second } });
-  const { page } = await visit(t, "/queues/pasted/contract");
+  await api("POST", "/schemas/drafted", { files: { "order.proto": second } });
+  const { page } = await visit(t, "/queues/drafted/contract");
   await page.getByLabel(/^Source of the .proto/).fill("// a draft");
   await press(page, "Retire v1");
-  await confirm(page, "are refused from then on", "pasted");
+  await confirm(page, "are refused from then on", "drafted");
   await notice(page, "is retired.");
   assert.equal(await page.getByLabel(/^Source of the .proto/).inputValue(), "// a draft");
 });
