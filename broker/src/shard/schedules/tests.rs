@@ -377,7 +377,7 @@ fn with_schedules(
     ago: Millis,
 ) -> Stepped {
     let mut stepped = Stepped::start(data);
-    let created = stepped.shard.state.create_queue("jobs", QueueOptions::default());
+    let created = stepped.shard.state.create_queue("jobs", QueueOptions::for_new_queues());
     stepped.shard.log.push(stepped.shard.clock.now(), created);
     stepped.shard.commit().unwrap();
     let queue = stepped.shard.state.queue_named("jobs").unwrap().id;
