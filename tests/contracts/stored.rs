@@ -361,7 +361,7 @@ fn a_filter_reads_a_message_with_its_own_version_after_a_break() {
     bank.run("queue purge pay --where cents<0&&!urgent --yes");
     assert_eq!(bank.run("peek pay -n 2 --where cents==991").matches("\"991\"").count(), 2);
 
-    bank.run("group create pay -g large --from beginning --where cents>100");
+    bank.run("group create pay -g large --from beginning --where cents>100 --yes");
     let delivered = bank.consumer(2, |consume| consume.group = "large".into()).take(2);
     contains_all(&delivered[0].warning, &["`Payment.cents`"]);
 }
