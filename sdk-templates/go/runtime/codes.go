@@ -67,6 +67,10 @@ const (
 	ErrRecordsOff Code = 1037
 	// ErrMessageFailed: The awaited message became a dead letter, was dropped, or has expired.
 	ErrMessageFailed Code = 1038
+	// ErrHarmfulChange: The change would delete or strand stored data, and the request does not accept that.
+	ErrHarmfulChange Code = 1039
+	// ErrDefinitionChanged: Another client has changed the queue since the request was prepared.
+	ErrDefinitionChanged Code = 1040
 	// ErrSchemaViolation: The payload breaks the queue's contract.
 	ErrSchemaViolation Code = 1101
 	// ErrContractRequired: Strict mode: the queue has no contract.
@@ -159,6 +163,8 @@ var codeNames = map[Code]string{
 	ErrGroupNotDeclared:    "group-not-declared",
 	ErrRecordsOff:          "records-off",
 	ErrMessageFailed:       "message-failed",
+	ErrHarmfulChange:       "harmful-change",
+	ErrDefinitionChanged:   "definition-changed",
 	ErrSchemaViolation:     "schema-violation",
 	ErrContractRequired:    "contract-required",
 	ErrSchemaNotFound:      "schema-not-found",

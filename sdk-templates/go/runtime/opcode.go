@@ -36,6 +36,8 @@ const (
 	opGroupPreview          opcode = 0x52
 	opChangePreview         opcode = 0x53
 	opChangeEffect          opcode = 0x54
+	opDefine                opcode = 0x55
+	opDefined               opcode = 0x56
 	opRecall                opcode = 0x57
 	opCredit                opcode = 0x58
 	opRelease               opcode = 0x59
@@ -170,6 +172,8 @@ var opcodeNames = map[opcode]string{
 	opGroupPreview:          "GROUP_PREVIEW",
 	opChangePreview:         "CHANGE_PREVIEW",
 	opChangeEffect:          "CHANGE_EFFECT",
+	opDefine:                "DEFINE",
+	opDefined:               "DEFINED",
 	opRecall:                "RECALL",
 	opCredit:                "CREDIT",
 	opRelease:               "RELEASE",

@@ -361,6 +361,7 @@ type wireSchemaResponse struct {
 	RuleWarnings     []string             `wire:"12,rule_warnings"`
 	Notes            []string             `wire:"13,notes"`
 	SchemaMode       string               `wire:"14,schema_mode"`
+	Harms            []*wireHarm          `wire:"15,harms"`
 }
 
 type wireSchemaFinding struct {
@@ -534,6 +535,7 @@ type wireQueueUpdate struct {
 	Labels        []*wireHeader     `wire:"3,labels"`
 	RemovedLabels []string          `wire:"4,removed_labels"`
 	ChangesMode   bool              `wire:"5,changes_mode"`
+	RefusesHarm   bool              `wire:"6,refuses_harm"`
 }
 
 type wireQueueName struct {
@@ -640,16 +642,17 @@ type wireGroupRequest struct {
 }
 
 type wireControl struct {
-	Queue    string             `wire:"1,queue"`
-	Group    string             `wire:"2,group"`
-	Lane     *string            `wire:"3,lane"`
-	Pause    *wirePauseFor      `wire:"4,pause"`
-	Resume   *bool              `wire:"5,resume"`
-	Update   *wireOptionChanges `wire:"6,update"`
-	CreateAt *wireStartAt       `wire:"7,create_at"`
-	Others   []*wireGroupUpdate `wire:"8,others"`
-	Owner    *wireOwnerChange   `wire:"9,owner"`
-	Declare  *wireDeclaration   `wire:"10,declare"`
+	Queue       string             `wire:"1,queue"`
+	Group       string             `wire:"2,group"`
+	Lane        *string            `wire:"3,lane"`
+	Pause       *wirePauseFor      `wire:"4,pause"`
+	Resume      *bool              `wire:"5,resume"`
+	Update      *wireOptionChanges `wire:"6,update"`
+	CreateAt    *wireStartAt       `wire:"7,create_at"`
+	Others      []*wireGroupUpdate `wire:"8,others"`
+	Owner       *wireOwnerChange   `wire:"9,owner"`
+	Declare     *wireDeclaration   `wire:"10,declare"`
+	RefusesHarm bool               `wire:"11,refuses_harm"`
 }
 
 type wireOwnerChange struct {
@@ -678,7 +681,6 @@ type wireChangePreview struct {
 	Queue   string             `wire:"1,queue"`
 	Groups  []*wireGroupUpdate `wire:"2,groups"`
 	Options *wireQueueOptions  `wire:"3,options"`
-	After   []byte             `wire:"4,after"`
 }
 
 type wireChangeEffect struct {
@@ -686,15 +688,111 @@ type wireChangeEffect struct {
 	Unmatched    uint64           `wire:"2,unmatched"`
 	Removed      uint64           `wire:"3,removed"`
 	Notes        []string         `wire:"4,notes"`
-	Next         []byte           `wire:"5,next"`
 	FillPercent  uint64           `wire:"6,fill_percent"`
 	SlowestGroup string           `wire:"7,slowest_group"`
+	Harms        []*wireHarm      `wire:"8,harms"`
 }
 
 type wireGroupLoss struct {
 	Group    string `wire:"1,group"`
 	Filtered uint64 `wire:"2,filtered"`
 	Removed  uint64 `wire:"3,removed"`
+}
+
+type wireHarm struct {
+	Rule           string                `wire:"1,rule"`
+	Path           string                `wire:"2,path"`
+	What           string                `wire:"3,what"`
+	Instead        string                `wire:"4,instead"`
+	Source         string                `wire:"5,source"`
+	Clients        []*wireClientUse      `wire:"6,clients"`
+	FurtherClients uint64                `wire:"7,further_clients"`
+	Messages       []*wireHarmedMessages `wire:"8,messages"`
+	Schedules      []string              `wire:"9,schedules"`
+}
+
+type wireHarmedMessages struct {
+	Queue string           `wire:"1,queue"`
+	Count *wireSchemaCount `wire:"2,count"`
+}
+
+type wireDefine struct {
+	Queues      []*wireQueueEdit     `wire:"1,queues"`
+	Files       []*wireContractFiles `wire:"2,files"`
+	DryRun      bool                 `wire:"3,dry_run"`
+	IsRehearsal bool                 `wire:"4,is_rehearsal"`
+}
+
+type wireQueueEdit struct {
+	Queue            string              `wire:"1,queue"`
+	Creates          bool                `wire:"2,creates"`
+	Options          *wireQueueOptions   `wire:"3,options"`
+	Labels           []*wireHeader       `wire:"4,labels"`
+	RemovedLabels    []string            `wire:"5,removed_labels"`
+	Owner            *wireOwnerChange    `wire:"6,owner"`
+	Contract         *wireContractEdit   `wire:"7,contract"`
+	Groups           []*wireGroupEdit    `wire:"8,groups"`
+	Schedules        []*wireScheduleEdit `wire:"9,schedules"`
+	RemovedSchedules []string            `wire:"10,removed_schedules"`
+	Digest           []byte              `wire:"11,digest"`
+	Force            bool                `wire:"12,force"`
+}
+
+type wireContractFiles struct {
+	DescriptorSet []byte            `wire:"1,descriptor_set"`
+	Sources       []*wireSourceFile `wire:"2,sources"`
+}
+
+type wireContractEdit struct {
+	Files          uint32        `wire:"1,files"`
+	MessageType    string        `wire:"2,message_type"`
+	ReplyType      string        `wire:"3,reply_type"`
+	ResultType     string        `wire:"4,result_type"`
+	RequiredFields []*wireHeader `wire:"5,required_fields"`
+}
+
+type wireGroupEdit struct {
+	Group    string             `wire:"1,group"`
+	Update   *wireOptionChanges `wire:"2,update"`
+	CreateAt *wireStartAt       `wire:"3,create_at"`
+	Owner    *wireOwnerChange   `wire:"4,owner"`
+	Pauses   bool               `wire:"5,pauses"`
+}
+
+type wireScheduleEdit struct {
+	Set        *wireScheduleSet `wire:"1,set"`
+	Creates    bool             `wire:"2,creates"`
+	RemovesTtl bool             `wire:"3,removes_ttl"`
+}
+
+type wireDefined struct {
+	Verdicts []*wireQueueVerdict `wire:"1,verdicts"`
+	Refused  bool                `wire:"2,refused"`
+}
+
+type wireQueueVerdict struct {
+	Mistakes []*wireMistake       `wire:"1,mistakes"`
+	Harms    []*wireHarm          `wire:"2,harms"`
+	Findings []*wireSchemaFinding `wire:"3,findings"`
+	Notes    []*wireNote          `wire:"4,notes"`
+	Warnings []string             `wire:"5,warnings"`
+	Digest   []byte               `wire:"6,digest"`
+}
+
+type wireMistake struct {
+	Part        int32  `wire:"1,part"`
+	Name        string `wire:"2,name"`
+	Key         string `wire:"3,key"`
+	Code        uint32 `wire:"4,code"`
+	What        string `wire:"5,what"`
+	Help        string `wire:"6,help"`
+	CanBeForced bool   `wire:"7,can_be_forced"`
+}
+
+type wireNote struct {
+	Part int32  `wire:"1,part"`
+	Name string `wire:"2,name"`
+	Text string `wire:"3,text"`
 }
 
 type wirePauseFor struct {
