@@ -392,7 +392,7 @@ fn the_shadow_check_shows_which_stored_messages_a_candidate_would_refuse() {
     let verdict = json(&checked);
     assert_eq!(
         (&verdict["allowed"], &verdict["stored"][0]["messages"]),
-        (&Value::from(true), &Value::from(4))
+        (&Value::from(false), &Value::from(4))
     );
 
     let refused = verdict["stored"][0]["refused"].as_array().expect("refused messages");
@@ -403,7 +403,7 @@ fn the_shadow_check_shows_which_stored_messages_a_candidate_would_refuse() {
     );
 
     let checked = schema(&broker, "check", "orders", &text, "shop.Order", &["--last", "2"]);
-    assert!(checked.status.success(), "the newest two are text: {}", stdout(&checked));
+    assert_eq!(checked.status.code(), Some(1), "the verdict covers the older messages too");
     assert!(stdout(&checked).contains("0 of 2 messages would be refused"), "{}", stdout(&checked));
 }
 

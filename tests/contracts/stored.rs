@@ -193,19 +193,25 @@ fn looking_is_enough_for_a_plan_and_not_needed_for_a_registration() {
     contains_all(&(stdout(&plan) + &stderr(&plan)), &["1 waiting in pay (contract version 1)"]);
 
     bank.broker.limit(&["--contract", "pay"]);
-    assert!(!bank.register("pay", NEW).contains("waiting"));
+    contains_all(&bank.register("pay", NEW), &["[stored-messages]"]);
     assert!(!bank.run("contract history pay").contains("WAITING"));
 }
 
 #[test]
-fn check_reports_delayed_messages_without_failing() {
+fn check_fails_for_a_delayed_message_that_would_be_misread() {
     let bank = Bank::new();
     bank.run("queue create pay --compatibility none");
     bank.register("pay", OLD);
     bank.publish("--delay 30d");
     bank.write("string cents = 2;");
-    let checked = bank.run("contract check pay -p bank.proto -m Payment --last 10");
-    contains_all(&checked, &["stored: pay: 1 of 1 delayed messages would be refused"]);
+    let mut check =
+        bank.broker.command(&words("contract check pay -p bank.proto -m Payment --last 10"));
+    let checked = check.current_dir(&bank.folder).output().expect("it starts");
+    assert_eq!(checked.status.code(), Some(1));
+    contains_all(
+        &stdout(&checked),
+        &["[misread]", "stored: pay: 1 of 1 delayed messages would be refused"],
+    );
 }
 
 #[test]

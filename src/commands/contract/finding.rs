@@ -65,8 +65,8 @@ pub(super) fn broken(checked: &Schema) -> String {
             "publishers, because the queue enforces its value rules".to_owned()
         }
         Some(_) => format!("the rule {}", checked.compatibility),
-        None if !checked.harms.is_empty() => {
-            "known clients, stored messages or schedules".to_owned()
+        None if checked.harms.first().is_some_and(|harm| harm.clients.is_empty()) => {
+            "stored messages or schedules".to_owned()
         }
         None => "clients that the broker knows".to_owned(),
     }

@@ -81,8 +81,9 @@ fn a_kill_leaves_the_old_definition_or_the_new_one() {
     let mut definition = Definition::FIRST;
     for (step, route) in ROUTES.into_iter().cycle().take(12).enumerate() {
         let part = rng.pick(&PARTS);
-        for part in if let Route::Apply = route { &PARTS[..] } else { &[part] } {
-            definition = definition.edited(*part, rng);
+        let parts = if let Route::Apply = route { PARTS.to_vec() } else { vec![part] };
+        for part in parts {
+            definition = definition.edited(part, rng);
         }
         let request = Request { part, new: &definition, accepts_harm: true };
         let old = setup(&twin);

@@ -6,8 +6,8 @@ use crate::support::rng::Rng;
 
 /// The definition of the stream `q`, whose group `g` has no consumer.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Definition {
-    pub max_messages: usize,
+pub(super) struct Definition {
+    pub(super) max_messages: usize,
     /// The group receives the events from this number on.
     least_number: usize,
     total_type: &'static str,
@@ -18,16 +18,16 @@ pub struct Definition {
 
 /// The part of a definition that one request changes.
 #[derive(Debug, Clone, Copy)]
-pub enum Part {
+pub(super) enum Part {
     Limit,
     Filter,
     Contract,
 }
 
-pub const PARTS: [Part; 3] = [Part::Limit, Part::Filter, Part::Contract];
+pub(super) const PARTS: [Part; 3] = [Part::Limit, Part::Filter, Part::Contract];
 
 impl Definition {
-    pub const FIRST: Definition = Definition {
+    pub(super) const FIRST: Definition = Definition {
         max_messages: 100,
         least_number: 0,
         total_type: "int64",
@@ -35,7 +35,7 @@ impl Definition {
         extra_fields: 0,
     };
 
-    pub fn edited(&self, part: Part, rng: &mut Rng) -> Definition {
+    pub(super) fn edited(&self, part: Part, rng: &mut Rng) -> Definition {
         let mut new = self.clone();
         match part {
             Part::Limit => new.max_messages = 1 + rng.below(12),
@@ -52,11 +52,11 @@ impl Definition {
         new
     }
 
-    pub fn filter(&self) -> String {
+    pub(super) fn filter(&self) -> String {
         format!("number >= {}u", self.least_number)
     }
 
-    pub fn proto(&self) -> String {
+    pub(super) fn proto(&self) -> String {
         let (member, reserved) = if self.has_refunds {
             ("int64 refund = 4;", "")
         } else {
@@ -71,7 +71,7 @@ impl Definition {
         )
     }
 
-    pub fn config(&self) -> String {
+    pub(super) fn config(&self) -> String {
         format!(
             "[[queue]]\nname = 'q'\nmessage = 'shop.Order'\nmode = 'stream'\n\
              on_full = 'drop-oldest'\nmax_messages = {}\n\
@@ -81,7 +81,7 @@ impl Definition {
         )
     }
 
-    pub fn event(&self, rng: &mut Rng) -> Value {
+    pub(super) fn event(&self, rng: &mut Rng) -> Value {
         let total = if self.total_type == "int64" && rng.percent(40) { "-5" } else { "5" };
         let kind = if self.has_refunds && rng.percent(30) { "refund" } else { "sale" };
         json!({"number": rng.below(10), "total": total, kind: 1})

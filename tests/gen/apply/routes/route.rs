@@ -16,27 +16,27 @@ use crate::support::project::Project;
 use crate::support::regions::registration;
 
 #[derive(Debug, Clone, Copy)]
-pub enum Route {
+pub(super) enum Route {
     Apply,
     Command,
     Rest,
     Client,
 }
 
-pub const ROUTES: [Route; 4] = [Route::Apply, Route::Command, Route::Rest, Route::Client];
+pub(super) const ROUTES: [Route; 4] = [Route::Apply, Route::Command, Route::Rest, Route::Client];
 
 /// The rules that have refused a change, if any.
-pub type Verdict = Result<(), BTreeSet<String>>;
+pub(super) type Verdict = Result<(), BTreeSet<String>>;
 
 /// A change of `part` that results in `new`. `apply` also changes the other parts that differ.
-pub struct Request<'a> {
-    pub part: Part,
-    pub new: &'a Definition,
-    pub accepts_harm: bool,
+pub(super) struct Request<'a> {
+    pub(super) part: Part,
+    pub(super) new: &'a Definition,
+    pub(super) accepts_harm: bool,
 }
 
 impl Route {
-    pub fn send(self, broker: &Broker, request: &Request) -> Verdict {
+    pub(super) fn send(self, broker: &Broker, request: &Request) -> Verdict {
         match self {
             Route::Apply => by_apply(broker, request),
             Route::Command => by_command(broker, request),
