@@ -59,7 +59,7 @@ const CASES: &[(&[&str], &str)] = &[
     (&[PLAIN, DAILY, "tz = \"Europe/Berlim\""], "did you mean Europe/Berlin?"),
     (&[PLAIN, DAILY, "missed = \"none\""], "use last or all"),
     (&[PLAIN, DAILY, "priority = 10"], "from 0 to 9"),
-    (&[PLAIN, DAILY, "hex = \"0g\""], "two digits"),
+    (&[PLAIN, DAILY, "hex = \"0g\""], "two hexadecimal digits"),
     (&[PLAIN, DAILY, "raw = \"missing.bin\""], "cannot read"),
     (&[PLAIN, DAILY, "headers = { qwerq-missed = \"1\" }"], "qwerq-"),
     (

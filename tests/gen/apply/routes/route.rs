@@ -94,12 +94,20 @@ fn by_command(broker: &Broker, request: &Request) -> Verdict {
 }
 
 fn by_rest(broker: &Broker, &Request { part, new, accepts_harm }: &Request) -> Verdict {
+    let query = format!("?force={accepts_harm}");
     let (method, path, body) = match part {
-        Part::Limit => ("PATCH", "queues/q", json!({"max_messages": new.max_messages})),
-        Part::Filter => ("PATCH", "queues/q/groups/g", json!({"where": new.filter()})),
-        Part::Contract => ("POST", "schemas/q", json!({"files": {"order.proto": new.proto()}})),
+        Part::Limit => {
+            ("PATCH", format!("queues/q{query}"), json!({"max_messages": new.max_messages}))
+        }
+        Part::Filter => {
+            ("PATCH", format!("queues/q/groups/g{query}"), json!({"where": new.filter()}))
+        }
+        Part::Contract => {
+            let body = json!({"files": {"order.proto": new.proto()}, "force": accepts_harm});
+            ("POST", "schemas/q".to_owned(), body)
+        }
     };
-    let url = format!("/api/v1/{path}?force={accepts_harm}");
+    let url = format!("/api/v1/{path}");
     let headers = [("content-type", "application/json")];
     let answer = ask(broker.http, method, &url, &headers, body.to_string().as_bytes());
     if answer.status < 300 {
