@@ -29,6 +29,9 @@ fn the_older_apply_reaches_the_same_definition_in_its_own_steps() {
         broker.configure_client(&mut apply);
         let output = apply.finish();
         assert!(output.status.success(), "{output:?}");
-        project.ok(&broker.broker(), &["apply", "--dry-run"]);
+
+        let mut plan = broker.command(&["apply", "--dry-run"]);
+        let output = plan.current_dir(project.folder.path()).finish();
+        assert!(output.status.success(), "{output:?}");
     }
 }
