@@ -32,7 +32,7 @@ func TestDialSaysWhoItIsAndWhatItMayDo(t *testing.T) {
 		p := b.acceptBare()
 		var hello wireHello
 		p.expect(opHello, &hello)
-		if hello.MinProtocol != 1 || hello.MaxProtocol != 2 || hello.Token != c.token || hello.ClientName != "billing" {
+		if hello.MinProtocol != 1 || hello.MaxProtocol != 3 || hello.Token != c.token || hello.ClientName != "billing" {
 			t.Errorf("%+v", hello)
 		}
 		p.send(opHelloAck, 0, &b.ack)

@@ -21,7 +21,7 @@ async fn hello_identifies_the_client() {
     });
     client.unwrap();
     assert_eq!(address, "test");
-    assert_eq!((hello.min_protocol, hello.max_protocol), (1, 2));
+    assert_eq!((hello.min_protocol, hello.max_protocol), (1, 3));
     assert_eq!(
         (hello.token.as_str(), hello.client_name.as_str(), hello.client_version.as_str()),
         ("secret", "billing", "1.2")

@@ -28,7 +28,7 @@ test("hello_names_the_client_and_carries_the_token", async (t) => {
   t.after(() => broker.close());
   const connecting = connectClient(broker.address, { token: "s3cret", clientName: "shop", clientVersion: "2" });
   const hello = await (await broker.peers.take()).hello();
-  assert.deepEqual([hello.minProtocol, hello.maxProtocol, hello.token, hello.clientName, hello.clientVersion], [1, 2, "s3cret", "shop", "2"]);
+  assert.deepEqual([hello.minProtocol, hello.maxProtocol, hello.token, hello.clientName, hello.clientVersion], [1, 3, "s3cret", "shop", "2"]);
   assert.equal(hello.clientLanguage, "typescript");
   const client = await connecting;
   assert.equal(client.isConnected, true);
