@@ -94,14 +94,14 @@ fn controlled() -> Stored {
 #[test]
 fn the_rows_of_controls_are_pinned() {
     let stored = controlled();
-    let of_queue = [13, 100, 0, 0, 0, 0, 0, 0, 0, 0];
+    let of_queue = [14, 100, 0, 0, 0, 0, 0, 0, 0, 0];
     let limits = [1, 5, 1, 3, 100];
     let lane_limits = [1, 0, 1, 0, 0];
     let retries = [1, 9, 1, 1, 2, 0];
     let lanes = [1, 1, b'a', 1, 7, 0, 50];
     assert_eq!(
         stored.control_rows(),
-        [&of_queue[..], &[&[13, 0][..], &limits, &lane_limits, &retries, &lanes].concat()]
+        [&of_queue[..], &[&[14, 0][..], &limits, &lane_limits, &retries, &lanes].concat()]
     );
 }
 
