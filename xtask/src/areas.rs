@@ -128,6 +128,7 @@ pub(crate) const AREAS: &[Area] = &[
     Area {
         name: "contracts",
         crates: &["qwerq-contracts", "qwerq-definition"],
+        broker_modules: &["change"],
         needs: &[COMPARISONS, PROTOVALIDATE, CORPUS],
         ..NOTHING
     },

@@ -30,7 +30,7 @@ const values: ReadonlyMap<string, string> = new Map(
 
 /** What this client has no descriptors of. */
 const FOREIGN =
-  /^((Audit|Backup|Change|Client|Cluster|Control|History|Lane|Message(?!Status)|Record|Retrying|Schedule|Status|Stored|Token)\w*|DeadLetterKinds|Dump|Find|Found|Parts|PeekDelayed|QueueCopy|QueuePurge|Refusals|SchemaChanged|SchemaCounts|SetRelease)$/;
+  /^((Audit|Backup|Change|Client|Cluster|Control|History|Lane|Message(?!Status)|Record|Retrying|Schedule|Status|Stored|Token)\w*|DeadLetterKinds|Defined?|Dump|Find|Found|Parts|PeekDelayed|QueueCopy|QueuePurge|Refusals|SchemaChanged|SchemaCounts|SetRelease)$/;
 
 const generator = readFileSync(new URL("../../../../../codegen/tests/typescript.rs", import.meta.url), "utf8");
 const unusedTable = /^const UNUSED_FIELDS.*?^\];/ms.exec(generator)?.[0] ?? "";

@@ -94,6 +94,9 @@ fn a_triggers_json_row_is_encoded_with_the_active_contract() {
         insert into orders values ('a')",
     );
     fixture.until_outbox_has(&relay, 0);
+    assert_eq!(fixture.texts("orders"), [r#"{"id":"a"}"#]);
+    fixture.run_on_broker("queue purge orders --yes");
+
     for (fields, order) in
         [("string id = 1;", "'b'"), ("string id = 1; int32 cents = 2;", "'c', 7")]
     {
@@ -101,7 +104,7 @@ fn a_triggers_json_row_is_encoded_with_the_active_contract() {
         fixture.postgres.sql(&format!("insert into orders values ({order})"));
         fixture.until_outbox_has(&relay, 0);
     }
-    assert_eq!(fixture.texts("orders"), [r#"{"id":"a"}"#, "\n\x01b", "\n\x01c\x10\x07"]);
+    assert_eq!(fixture.texts("orders"), ["\n\x01b", "\n\x01c\x10\x07"]);
 }
 
 #[test]
