@@ -32,7 +32,11 @@ interface Net {
 }
 
 interface Files {
-  readFile(path: string, encoding: "latin1"): Promise<string>;
+  readFile(path: string, encoding: "utf8"): Promise<string>;
+}
+
+interface Crypto {
+  readonly X509Certificate: new (pem: string) => unknown;
 }
 
 /** Connects to `host:port`, `host`, or `tcp://host:port`; by TLS to `qwerqs://host:port`. */
@@ -91,15 +95,27 @@ async function authority(): Promise<{ ca?: string }> {
     return {};
   }
   const { readFile } = await load<Files>("fs/promises");
-  const saved = await readFile(file, "latin1").catch((cause: unknown) => {
+  const saved = await readFile(file, "utf8").catch((cause: unknown) => {
     throw new Error(`${CA_SETTING}: ${cause instanceof Error ? cause.message : String(cause)}`, { cause });
   });
-  // The blocks are ASCII whatever the file was saved as, and only they count.
-  const ca = saved.replace(/[^\n-~]/g, "");
-  if (!ca.includes("-----BEGIN CERTIFICATE-----")) {
-    throw new Error(`${CA_SETTING}: ${file} has no certificate (-----BEGIN CERTIFICATE-----)`);
+  const text = saved.replace(/^\s*#.*/gm, "");
+  const blocks = text.match(/-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g) ?? [];
+  if (blocks.length === 0 || text.includes("\0")) {
+    throw new Error(`${CA_SETTING}: ${file} has no certificate (-----BEGIN CERTIFICATE-----), or is not in UTF-8`);
   }
-  return { ca };
+
+  // Node would skip a damaged certificate, and all that follow it.
+  const { X509Certificate } = await load<Crypto>("crypto");
+  const damaged = `${CA_SETTING}: ${file} has a damaged or unsupported certificate`;
+  if (text.split("CERTIFICATE--").length - 1 !== 2 * blocks.length) {
+    throw new Error(damaged);
+  }
+  try {
+    blocks.forEach((block) => new X509Certificate(block));
+  } catch (cause) {
+    throw new Error(damaged, { cause });
+  }
+  return { ca: blocks.join("\n") };
 }
 
 /** Whose certificate is not trusted, why, and what to do. */
