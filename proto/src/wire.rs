@@ -994,6 +994,25 @@ pub struct SchemaResponse {
     /// With `compatibility_for`: the harms of a change that was forced or only checked.
     #[prost(message, repeated, tag = "15")]
     pub harms: ::prost::alloc::vec::Vec<Harm>,
+    /// In the reply to SCHEMA_GET: the removed fields whose JSON key the version itself does not explain.
+    #[prost(message, repeated, tag = "16")]
+    pub removed_fields: ::prost::alloc::vec::Vec<RemovedField>,
+}
+/// A field that an earlier version had, with a `json_name` or in a oneof.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemovedField {
+    /// The full name of its message type.
+    #[prost(string, tag = "1")]
+    pub message: ::prost::alloc::string::String,
+    /// The name of the field.
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// Its `json_name`, or empty.
+    #[prost(string, tag = "3")]
+    pub json_name: ::prost::alloc::string::String,
+    /// The name of its oneof, or empty.
+    #[prost(string, tag = "4")]
+    pub oneof: ::prost::alloc::string::String,
 }
 /// A breaking change or warning found by comparing two contract versions.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1132,6 +1151,10 @@ pub struct SchemaClient {
     /// The fields that the client reads. Absent means all fields.
     #[prost(message, optional, tag = "9")]
     pub reads: ::core::option::Option<Reads>,
+    /// The client has disconnected. A consumer that fetches, as over REST, counts as stopped only after
+    /// a day without a request.
+    #[prost(bool, tag = "10")]
+    pub stopped: bool,
 }
 /// CLIENT_LIST: lists the clients of all queues that the token may look at, or of one queue.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1378,6 +1401,9 @@ pub struct QueueCopy {
     /// The queue to copy. It needs `look`.
     #[prost(string, tag = "2")]
     pub origin: ::prost::alloc::string::String,
+    /// A new copy gets no groups. Otherwise it gets those of the origin, with their filters and options.
+    #[prost(bool, tag = "3")]
+    pub without_groups: bool,
 }
 /// QUEUE_UPDATE: changes options of a queue. Stored messages keep their time to live, their delay and the time of their next attempt.
 #[derive(Eq, Hash)]
@@ -1528,6 +1554,10 @@ pub struct QueueInfo {
     /// The number that the next delayed message gets.
     #[prost(uint64, tag = "20")]
     pub next_delayed: u64,
+    /// A file that only refers to the queue has created it. Typed publishes fail as if it were missing,
+    /// until it gets a contract or an option.
+    #[prost(bool, tag = "21")]
+    pub is_placeholder: bool,
 }
 /// A consumer group's statistics.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1737,6 +1767,9 @@ pub struct Declaration {
     /// The file had an rpc for this queue, and no longer has it. Counts only in the empty slot.
     #[prost(bool, tag = "3")]
     pub rpc_removed: bool,
+    /// The groups that the file had added, and that stay after its rollback. `status` says so.
+    #[prost(string, repeated, tag = "4")]
+    pub undone_groups: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The declarations of a queue.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1916,6 +1949,9 @@ pub struct QueueEdit {
     /// Accept the harms, the breaks of the compatibility rule, and the mistakes that can be forced.
     #[prost(bool, tag = "12")]
     pub force: bool,
+    /// With `creates`: the file only refers to the queue, which its owner has not declared yet.
+    #[prost(bool, tag = "13")]
+    pub is_placeholder: bool,
 }
 /// The .proto files of one or more contracts.
 #[derive(Clone, PartialEq, ::prost::Message)]

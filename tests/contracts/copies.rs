@@ -16,7 +16,8 @@ use crate::support::raw::Raw;
 const TIP: &str = "int64 tip = 2;\n";
 
 fn try_copy(raw: &mut Raw, origin: &str, name: &str) -> Result<(), wire::Error> {
-    let request = wire::QueueCopy { name: name.to_owned(), origin: origin.to_owned() };
+    let request =
+        wire::QueueCopy { name: name.to_owned(), origin: origin.to_owned(), without_groups: false };
     raw.send(Opcode::QueueCopy, Some(1), &request);
     let frame = raw.next().expect("the connection is open");
     if frame.opcode == Opcode::Done as u8 {
@@ -217,4 +218,60 @@ fn a_call_to_a_queue_that_never_existed_is_a_problem() {
     let status = broker.run(&words("status --check"));
     assert_eq!(status.status.code(), Some(4), "{status:?}");
     contains_all(&stdout(&status), &["nowhere does not exist"]);
+}
+
+#[test]
+fn a_new_copy_has_the_groups_and_filters_of_its_origin_unless_the_request_says_otherwise() {
+    let mut broker = Broker::start(&[]);
+    register(&broker, "orders", TIP, &[]);
+    run_ok(&broker, &words("group create billing -q orders --max-deliveries 3"));
+    run_ok(&broker, &words("group create tips -q orders --where tip>0"));
+    copy(&broker, "acme");
+    let (name, origin) = ("bare".to_owned(), "orders".to_owned());
+    let request = wire::QueueCopy { name, origin, without_groups: true };
+    Raw::hello(broker.address).ask::<wire::Done>(Opcode::QueueCopy, &request, Opcode::Done);
+    run_ok(&broker, &words("group create later -q orders"));
+    copy(&broker, "acme");
+    broker.kill();
+    broker.restart();
+
+    let groups = |queue| json_lines(&broker, &["group", "list", "-q", queue, "--json"]);
+    assert_eq!(
+        groups("acme"),
+        [&groups("orders")[0], &groups("orders")[2]].map(|group| {
+            let mut group = group.clone();
+            if group.get("queue").is_some() {
+                group["queue"] = "acme".into();
+            }
+            group
+        })
+    );
+    assert!(groups("bare").is_empty());
+
+    for order in [r#"{"id": "a"}"#, r#"{"id": "b", "tip": 5}"#] {
+        run_ok(&broker, &["publish", "acme", order]);
+    }
+    let first = |group| {
+        json_lines(&broker, &["consume", "acme", "-g", group, "-n", "1", "--json"]).remove(0)
+    };
+    assert_eq!([&first("other")["body"]["id"], &first("tips")["body"]["id"]], ["a", "b"]);
+}
+
+#[test]
+fn a_new_mark_of_the_origin_masks_its_copy_at_once() {
+    let mut broker = Broker::start(&[]);
+    register(&broker, "orders", "string card = 2;\n", &[]);
+    copy(&broker, "acme");
+    run_ok(&broker, &["publish", "acme", r#"{"id": "a", "card": "4111"}"#]);
+    register(&broker, "orders", "string card = 2 [debug_redact = true];\n", &[]);
+    for _ in 0..2 {
+        for line in ["peek acme", "queue dump acme"] {
+            let shown = stdout(&broker.run(&words(line)));
+            assert!(!shown.contains("4111") && !shown.contains("NDExMQ"), "{shown}");
+        }
+        contains_all(&run_ok(&broker, &words("peek acme")), &["[masked]"]);
+        contains_all(&run_ok(&broker, &words("peek acme --reveal")), &["4111"]);
+        broker.kill();
+        broker.restart();
+    }
 }

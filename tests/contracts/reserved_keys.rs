@@ -55,7 +55,9 @@ fn a_permissive_queue_ignores_a_reserved_key_at_any_depth() {
 #[test]
 fn a_misspelled_key_an_emptied_oneof_and_a_strict_queue_are_refused() {
     let broker = Broker::start(&[]);
-    register(&broker, "orders", FIELDS, &[]);
+    let earlier = FIELDS.replace(r#"reserved "cash"; oneof kind {"#, "oneof kind { bool cash = 2;");
+    register(&broker, "orders", &earlier, &[]);
+    register(&broker, "orders", FIELDS, &["--force"]);
     check(&broker, &json!({"sentFrom": "web", "sentFrm": "web"}), Some("sentFrm"));
     check(&broker, &json!({"note": "of another type"}), Some("has no such field"));
     check(&broker, &json!({"payment": {"cash": true}}), Some("no member of its oneof `kind`"));
@@ -63,4 +65,21 @@ fn a_misspelled_key_an_emptied_oneof_and_a_strict_queue_are_refused() {
 
     run_ok(&broker, &words("queue update orders --schema-mode strict"));
     check(&broker, &json!({"sentFrom": "web"}), Some("has no such field"));
+}
+
+#[test]
+fn a_removed_field_is_ignored_under_its_json_name_and_beside_an_unset_oneof() {
+    let broker = Broker::start(&[]);
+    let kind = "oneof kind { string card = 3; }";
+    register(
+        &broker,
+        "orders",
+        &format!("string sent_from = 2 [json_name = 'origin']; {kind}"),
+        &[],
+    );
+    register(&broker, "orders", &format!("reserved 2; reserved 'sent_from'; {kind}"), &[]);
+    for key in ["origin", "sent_from"] {
+        check(&broker, &json!({"id": "a", key: "web"}), None);
+    }
+    check(&broker, &json!({"origins": "web"}), Some("has no such field"));
 }

@@ -193,7 +193,7 @@ fn looking_is_enough_for_a_plan_and_not_needed_for_a_registration() {
     contains_all(&(stdout(&plan) + &stderr(&plan)), &["1 waiting in pay (contract version 1)"]);
 
     bank.broker.limit(&["--contract", "pay"]);
-    contains_all(&bank.register("pay", NEW), &["[stored-messages]"]);
+    assert!(!bank.register("pay", NEW).contains("waiting"));
     assert!(!bank.run("contract history pay").contains("WAITING"));
 }
 

@@ -278,7 +278,7 @@ fn unmatched_messages_stay_in_a_dead_letter_queue() {
     publish(&mut raw, "orders", 0..4);
     reject_all(&mut raw, "orders", "all");
     contains_all(
-        &stderr(&broker.run(&["group", "create", "eu", "-q", "orders.dlq", "--where", EU, "-y"])),
+        &stderr(&broker.run(&["group", "create", "eu", "-q", "orders.dlq", "--where", EU])),
         &["no group matches 2 waiting"],
     );
     assert_eq!(drain(&mut raw, "orders.dlq", "eu"), [0, 2]);

@@ -57,7 +57,11 @@ fn the_examples_in_the_guides_compile_and_print_what_the_pages_show() {
         let blocks = Page::read(guide).blocks();
         for (at, block) in blocks.iter().enumerate() {
             match block.language.as_str() {
-                "toml" => apply(&format!("from = \"proto\"\n{}", block.text), &broker, folder),
+                "toml" => {
+                    // Each example is a file of its own, which takes its queues over.
+                    let top = format!("owner = \"example-{at}\"\nfrom = \"proto\"\n");
+                    apply(&(top + &block.text), &broker, folder);
+                }
                 "ts" if block.text.contains("\"node:test\"") => run_test(guide, block, folder),
                 "ts" if module_name(block).is_some() => {}
                 "ts" => {
@@ -106,7 +110,7 @@ fn run_test(guide: &str, block: &Block, folder: &Path) {
 
 fn apply(config: &str, broker: &Broker, folder: &Path) {
     fs::write(folder.join("qwerq.toml"), config).expect("the folder is writable");
-    let applied = broker.command(&["apply"]).current_dir(folder).finish();
+    let applied = broker.command(&["apply", "--take-over", "*"]).current_dir(folder).finish();
     assert!(applied.status.success(), "{config}: {applied:?}");
 }
 

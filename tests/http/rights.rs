@@ -158,9 +158,11 @@ pub(crate) fn send(raw: &mut Raw, opcode: Opcode, id: u32) -> bool {
         Opcode::QueueCreate => {
             raw.send(opcode, id, &wire::QueueCreate { name: queue, options: None, sets_up: false })
         }
-        Opcode::QueueCopy => {
-            raw.send(opcode, id, &wire::QueueCopy { name: queue.clone(), origin: queue })
-        }
+        Opcode::QueueCopy => raw.send(
+            opcode,
+            id,
+            &wire::QueueCopy { name: queue.clone(), origin: queue, without_groups: false },
+        ),
         Opcode::QueueUpdate => raw.send(
             opcode,
             id,

@@ -181,6 +181,7 @@ impl Change {
             || is_lower(before.max_messages, after.max_messages)
             || is_lower(before.max_bytes, after.max_bytes)
             || before.on_full != after.on_full
+            || after.max_message_bytes < before.max_message_bytes
     }
 
     /// Returns the options by which to count the messages that the new limits remove.

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use qwerq_contracts::compatibility::ago;
+use qwerq_contracts::compatibility::{ago, group_suffix};
 use qwerq_proto::{ErrorCode, printable, wire};
 
 /// The id of the harm that new limits delete stored messages.
@@ -16,6 +16,12 @@ pub const FILTER_SKIPS_RULE: &str = "filter-skips";
 pub const EXPIRY_RULE: &str = "group-expires";
 /// The id of the harm that a stream's backlog stops its publishers.
 pub const FILLS_RULE: &str = "stream-fills";
+/// The id of the harm that stored messages exceed a new limit, so that publishes would fail.
+pub const REFUSES_RULE: &str = "limit-refuses";
+/// The id of the harm that messages wait for longer than the new `message_ttl`.
+pub const TTL_RULE: &str = "ttl-expires";
+/// The id of the harm that a new filter matches none of a stream's events.
+pub const STARVES_RULE: &str = "filter-matches-nothing";
 
 /// The maximum number of clients, and of counts in copies, in the text of one harm.
 const NAMED_MAX: usize = 10;
@@ -92,7 +98,8 @@ fn describe_client(client: &wire::SchemaClient, queue: &str, now_ms: u64) -> Str
         format!("last seen {} ago", ago(now_ms.saturating_sub(client.last_seen_ms)))
     };
     let name = format!("`{}` {}", client.client, client.client_version);
-    format!("client: {} {verb} {queue} ({contract}, {seen})", name.trim_end())
+    let group = group_suffix(&client.client, &client.group);
+    format!("client: {} {verb} {queue}{group} ({contract}, {seen})", name.trim_end())
 }
 
 fn describe_messages(messages: &wire::HarmedMessages) -> String {

@@ -1,13 +1,14 @@
 //! [`Usage`]: the clients and messages that a change meets. The broker collects it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use qwerq_contracts::Contract;
 use qwerq_contracts::compatibility::{Candidate, Difference};
 use qwerq_contracts::registry::QueueContract;
-use qwerq_proto::wire;
+use qwerq_core::dispatch::Held;
+use qwerq_proto::{COMMAND_LINE, wire};
 
 /// How a queue is used. Only the parts that its change can affect need to be filled.
 #[derive(Debug, Default)]
@@ -18,6 +19,15 @@ pub struct Usage {
     pub info: wire::QueueInfo,
     /// What the new limits and filters do to the stored messages.
     pub effect: wire::ChangeEffect,
+    /// The messages that would count toward the new limits.
+    pub counted: Held,
+    /// The number of stored messages that are larger than the new `max_message_bytes`.
+    pub oversized: u64,
+    /// How long the oldest message has waited for its first delivery.
+    pub longest_wait_ms: u64,
+    /// The groups of a stream whose new filter matches no stored event, each with the number of
+    /// events that its old one matches.
+    pub starved: BTreeMap<String, u64>,
     /// Whether the new filters could not be tried on all stored messages.
     pub has_untried_filters: bool,
     /// The users of the queue's own contract.
@@ -72,7 +82,48 @@ pub enum Unread {
     Masked(String),
 }
 
+impl Usage {
+    /// Forgets the builds that a newer one has replaced. A replica's next build may run on a copy
+    /// with another name.
+    pub fn drop_replaced_clients(&mut self) {
+        let running: BTreeSet<_> = (self.copies.iter().chain([&self.own]))
+            .flat_map(|queue| &queue.clients)
+            .filter(|client| client.connected)
+            .map(service)
+            .collect();
+        let running_here: BTreeSet<_> =
+            self.own.clients.iter().filter(|client| client.connected).map(service).collect();
+        self.own.drop_replaced_clients(&running_here);
+        for copy in &mut self.copies {
+            copy.drop_replaced_clients(&running);
+        }
+    }
+}
+
+/// Returns the name, the role and the group of a client.
+fn service(client: &wire::SchemaClient) -> [String; 3] {
+    [&client.client, &client.role, &client.group].map(String::clone)
+}
+
 impl ContractUsage {
+    /// Drops each stopped client whose service is `running`, or whose group has had another consumer
+    /// since.
+    fn drop_replaced_clients(&mut self, running: &BTreeSet<[String; 3]>) {
+        let mut last_of_group: BTreeMap<String, u64> = BTreeMap::new();
+        for client in
+            self.clients.iter().filter(|it| !it.group.is_empty() && it.client != COMMAND_LINE)
+        {
+            let seen_ms = if client.connected { u64::MAX } else { client.last_seen_ms };
+            let last_ms = last_of_group.entry(client.group.clone()).or_default();
+            *last_ms = seen_ms.max(*last_ms);
+        }
+        self.clients.retain(|client| {
+            let has_successor = running.contains(&service(client))
+                || last_of_group.get(&client.group).is_some_and(|it| *it > client.last_seen_ms);
+            !(client.stopped && has_successor)
+        });
+    }
+
     /// Returns a registered version in the form in which it is compared.
     pub(crate) fn candidate(&self, version: u32) -> Option<Candidate> {
         Some(candidate(

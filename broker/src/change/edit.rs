@@ -35,6 +35,12 @@ pub(crate) fn apply(
         mistakes.extend(outcome.err().map(|error| Mistake::new(part, name, error)));
     };
     note(DefinitionPart::Queue, "", edit_options(after, edit, change.is_new));
+    if change.is_new {
+        after.options.is_placeholder = edit.is_placeholder;
+    }
+    if after.contract.is_some() || edit.options.is_some() && !change.is_new {
+        after.options.is_placeholder = false;
+    }
     if let Some(owner) = &edit.owner {
         check_owner(&after.name, "", &after.owner, owner)?;
         note(DefinitionPart::Owner, "", set_owner(&mut after.owner, owner));

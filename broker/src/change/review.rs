@@ -25,6 +25,8 @@ pub(crate) struct Case {
     pub(crate) probes: Vec<Option<Probe>>,
     /// Why the new filters may not be tried on the stored messages.
     pub(crate) denial: Option<wire::Error>,
+    /// Whether the requester may not learn how many messages are stored.
+    pub(crate) hides_counts: bool,
     pub(crate) ruling: Ruling,
 }
 
@@ -51,6 +53,7 @@ impl Case {
             usage,
             probes: Vec::new(),
             denial: None,
+            hides_counts: false,
             ruling: Ruling::default(),
         }
     }
@@ -99,7 +102,8 @@ impl Case {
 
     /// Completes the ruling, once the survey has filled the usage.
     pub(crate) fn judge(&mut self) -> Result<(), SchemaError> {
-        let Case { change, usage, ruling, protected: Some(protected), .. } = self else {
+        let Case { change, usage, ruling, protected: Some(protected), hides_counts, .. } = self
+        else {
             return Ok(());
         };
         ruling.checked = rule::check(change, usage, *protected)?;
@@ -107,6 +111,12 @@ impl Case {
             ruling.harms = harms(change, usage)?;
         } else {
             ruling.warnings = rule::reuse_warnings(change, usage);
+        }
+        if *hides_counts {
+            for harm in &mut ruling.harms {
+                harm.messages.clear();
+            }
+            usage.own.stored.counts = wire::SchemaCounts::default();
         }
         ruling.warnings.extend(stored_warnings(change, &usage.own));
         Ok(())

@@ -288,6 +288,10 @@ pub struct QueueStats {
     pub unmatched_lately: u64,
     /// Messages that its filters could not evaluate. 0 if there were none in the last ten minutes.
     pub unevaluated_lately: u64,
+    /// The number of recently expired messages, if more expire than are acknowledged.
+    pub mostly_expired: u64,
+    /// The groups whose changed filter has matched nothing, with the number that it has rejected.
+    pub starved_groups: Vec<(qwerq_core::GroupId, u64)>,
     /// One of its groups has a filter.
     pub has_filters: bool,
     /// Bytes of its records of finished messages. `bytes` does not count them.
@@ -367,6 +371,34 @@ pub struct Activity {
     pub unmatched_dropped: Occurrences,
     /// Were kept from a group because its filter could not evaluate them.
     pub unevaluated: Occurrences,
+    /// Expired in the current period, which [`Activity::add_expired`] begins.
+    pub expired: Occurrences,
+    /// The value of `acked` when that period began.
+    pub acked_before_expiry: u64,
+}
+
+impl Activity {
+    /// Fewer expired messages than this are no problem.
+    const EXPIRED_MIN: u64 = 10;
+
+    /// Counts messages whose time to live has ended. A period lasts for ten minutes, and then for as
+    /// long as most messages expire.
+    pub(crate) fn add_expired(&mut self, count: u64, now: u64) {
+        let is_over = now >= self.expired.first_at + Occurrences::RECENT_MS;
+        if self.expired.count == 0 || is_over && self.mostly_expired(now) == 0 {
+            self.expired = Occurrences::default();
+            self.acked_before_expiry = self.acked;
+        }
+        self.expired.add(count, now);
+    }
+
+    /// Returns the number of recently expired messages if it exceeds that of the acks, or else 0.
+    pub(crate) fn mostly_expired(&self, now: u64) -> u64 {
+        let expired = self.expired.if_recent(now);
+        let is_most =
+            expired >= Activity::EXPIRED_MIN && expired > self.acked - self.acked_before_expiry;
+        if is_most { expired } else { 0 }
+    }
 }
 
 /// The counters of a moment in the recent past, from which a single new sample yields rates.

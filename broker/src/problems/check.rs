@@ -80,6 +80,9 @@ pub(crate) fn check_queue(
             .then_some(Problem::Paused((!queue.is_paused).then_some(queue.paused_groups))),
         (queue.unmatched_lately > 0).then_some(Problem::Unmatched(queue.unmatched_lately)),
         (queue.unevaluated_lately > 0).then_some(Problem::Unevaluated(queue.unevaluated_lately)),
+        // Messages that expire while they fail are part of that problem.
+        (queue.mostly_expired > 0 && queue.failing_groups.is_empty())
+            .then_some(Problem::Expiring(queue.mostly_expired)),
         // A stream that drops its oldest is meant to be full.
         (queue.refuses && fill_percent >= NEAR_FULL_PERCENT)
             .then_some(Problem::NearFull(fill_percent)),
@@ -99,6 +102,7 @@ pub(crate) fn check_queue(
         .into_iter()
         .flatten()
         .chain(of_groups)
+        .chain(queue.starved_groups.iter().map(|(group, count)| Problem::Starved(*group, *count)))
         .chain(queue.failing_groups.iter().copied().map(Problem::AllFailing))
         .chain(queue.long_backoffs.iter().copied().map(Problem::LongBackoff))
         .chain(losses.map(|gap| Problem::Skipped(gap.id, gap.skipped)))

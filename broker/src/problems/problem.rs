@@ -44,6 +44,10 @@ pub enum Problem {
     Unmatched(u64),
     /// The filters of its groups could not evaluate this many messages.
     Unevaluated(u64),
+    /// The changed filter of a group has rejected this many messages, and matched none.
+    Starved(GroupId, u64),
+    /// This many messages have expired lately, and fewer were acknowledged.
+    Expiring(u64),
     /// Something is wrong with one of its groups.
     Group(GroupId, Symptom),
     /// The dead letter handler of one of its groups fails or is behind.
@@ -80,6 +84,8 @@ impl Problem {
             Problem::InvalidMessages(_) => "invalid-messages",
             Problem::Unmatched(_) => "unmatched",
             Problem::Unevaluated(_) => "unevaluated",
+            Problem::Starved(..) => "filter-matches-nothing",
+            Problem::Expiring(_) => "expiring",
             Problem::Group(_, symptom) => match symptom.kind {
                 SymptomKind::NoConsumer { .. } => "no-consumer",
                 SymptomKind::Hanging { .. } => "handler-hangs",
@@ -130,6 +136,8 @@ impl Problem {
             }
             Problem::Unmatched(messages) => format!("{} unmatched and dropped", count(messages)),
             Problem::Unevaluated(messages) => format!("{} not evaluated", count(messages)),
+            Problem::Starved(_, messages) => format!("filter matched 0 of {}", count(messages)),
+            Problem::Expiring(messages) => format!("{} expired", count(messages)),
             Problem::Group(_, Symptom { kind, age_ms, .. }) => match kind {
                 SymptomKind::NoConsumer { waiting } => {
                     format!("no consumer, {} waiting", count(waiting))
@@ -178,7 +186,10 @@ impl Problem {
             Problem::ClockSetBack(ms) if ms >= LONG_WAIT_MS => (BAD_LEVEL, ms),
             // The first of the warnings, because it may be the cause of the others.
             Problem::Paused(_) => (8, 0),
-            Problem::Skipped(_, messages) | Problem::Misread(_, messages) => (7, messages),
+            Problem::Skipped(_, messages)
+            | Problem::Misread(_, messages)
+            | Problem::Starved(_, messages)
+            | Problem::Expiring(messages) => (7, messages),
             Problem::LongBackoff(backoff) => (6, backoff.waiting),
             Problem::Handler(backlog) => (6, backlog.waiting),
             Problem::StuckSets(sets) => (6, sets),

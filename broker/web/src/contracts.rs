@@ -13,7 +13,7 @@ use qwerq_proto::{ErrorCode, Opcode, op, wire};
 
 use qwerq_contracts::Unknown;
 use qwerq_contracts::json::{JsonError, Transcoder, decode_for};
-use qwerq_contracts::registry::ContractVersion;
+use qwerq_contracts::registry::{ContractVersion, QueueContract};
 use qwerq_contracts::{PoolError, compile_memory, descriptor_pool};
 
 use crate::kept_types::{Files, KeptTypes};
@@ -71,6 +71,8 @@ pub struct Typed {
     pub types: Arc<Types>,
     /// How its queue treats unknown fields.
     unknown: Unknown,
+    /// All versions of the queue, which know the keys of removed fields.
+    versions: Arc<QueueContract>,
 }
 
 /// Recently loaded types, by contract fingerprint.
@@ -110,9 +112,9 @@ impl TypeCache {
         queue: &str,
     ) -> Result<Option<Typed>, wire::Error> {
         session.demand_any(needed_for, queue)?;
-        let contract = session.broker().contracts().get(queue);
-        match contract.as_ref().and_then(|contract| contract.active()) {
-            Some(version) => self.typed(session, queue, version).await.map(Some),
+        let Some(contract) = session.broker().contracts().get(queue) else { return Ok(None) };
+        match contract.active() {
+            Some(version) => self.typed(session, queue, &contract, version).await.map(Some),
             None => Ok(None),
         }
     }
@@ -131,13 +133,14 @@ impl TypeCache {
             .get(queue)
             .filter(|_| session.caller().principal.knows(queue))?;
         let version = contract.version(version)?;
-        self.typed(session, queue, version).await.ok()
+        self.typed(session, queue, &contract, version).await.ok()
     }
 
     async fn typed(
         &self,
         session: &mut LocalSession,
         queue: &str,
+        versions: &Arc<QueueContract>,
         version: &Arc<ContractVersion>,
     ) -> Result<Typed, wire::Error> {
         let kept = self.lock().types(version.contract.fingerprint());
@@ -147,7 +150,7 @@ impl TypeCache {
             None => Box::pin(self.load(session, queue, version)).await?,
         };
         let unknown = session.broker().unknown_fields(queue);
-        Ok(Typed { version: Arc::clone(version), types, unknown })
+        Ok(Typed { version: Arc::clone(version), types, unknown, versions: Arc::clone(versions) })
     }
 
     /// Builds and caches the types of a version. It may wait for memory, but is never refused for
@@ -231,7 +234,8 @@ impl Typed {
         if let Some(payload) = transcoder.try_decode(json) {
             return Ok(payload);
         }
-        decode_for(transcoder.descriptor(), json, self.unknown).map_err(|error| {
+        let removed = || self.versions.removed_fields(self.version.version);
+        decode_for(transcoder.descriptor(), json, self.unknown, &removed).map_err(|error| {
             violation(&error)
                 .detail("type", transcoder.descriptor().full_name())
                 .detail("version", self.version.version)

@@ -38,23 +38,28 @@ func (k *Contract) named(name string) *Contract {
 	return &renamed
 }
 
-// CreateNamed creates the queue called name with the options and the contract that q has on the
-// broker. Groups and schedules are not copied.
+// CreateNamed creates the queue called name with the options, contract and groups that q has on
+// the broker. Schedules are not copied.
 //
-// It is safe to call at every startup. An existing queue keeps its options, and gets q's active
-// contract version, or fails with [ErrSchemaIncompatible]. If it has another mode, the error is
-// [ErrQueueExists].
+// It is safe to call at every startup. An existing queue keeps its options and groups, and gets q's
+// active contract version, or fails with [ErrSchemaIncompatible]. If it has another mode, the error
+// is [ErrQueueExists].
 func (q *Queue[M]) CreateNamed(ctx context.Context, name string) error {
-	return q.client.createNamed(ctx, q.Name(), name)
+	return q.client.createNamed(ctx, &wireQueueCopy{Name: name, Origin: q.Name()})
+}
+
+// CreateNamedWithoutGroups is like [Queue.CreateNamed], but a new queue gets no groups.
+func (q *Queue[M]) CreateNamedWithoutGroups(ctx context.Context, name string) error {
+	return q.client.createNamed(ctx, &wireQueueCopy{Name: name, Origin: q.Name(), WithoutGroups: true})
 }
 
 // CreateNamed creates the queue called name with the options and the contract that s has on the
 // broker, which then validates its requests and replies. It is safe to call at every startup. See
 // [Queue.CreateNamed] for the errors.
 func (s *Service[Req, Rep]) CreateNamed(ctx context.Context, name string) error {
-	return s.client.createNamed(ctx, s.Name(), name)
+	return s.client.createNamed(ctx, &wireQueueCopy{Name: name, Origin: s.Name()})
 }
 
-func (c *Client) createNamed(ctx context.Context, declared, name string) error {
-	return c.request(ctx, opQueueCopy, &wireQueueCopy{Name: name, Origin: declared}, opDone, &wireDone{}, true)
+func (c *Client) createNamed(ctx context.Context, request *wireQueueCopy) error {
+	return c.request(ctx, opQueueCopy, request, opDone, &wireDone{}, true)
 }

@@ -362,6 +362,14 @@ type wireSchemaResponse struct {
 	Notes            []string             `wire:"13,notes"`
 	SchemaMode       string               `wire:"14,schema_mode"`
 	Harms            []*wireHarm          `wire:"15,harms"`
+	RemovedFields    []*wireRemovedField  `wire:"16,removed_fields"`
+}
+
+type wireRemovedField struct {
+	Message  string `wire:"1,message"`
+	Name     string `wire:"2,name"`
+	JsonName string `wire:"3,json_name"`
+	Oneof    string `wire:"4,oneof"`
 }
 
 type wireSchemaFinding struct {
@@ -415,6 +423,7 @@ type wireSchemaClient struct {
 	LastSeenMS    uint64     `wire:"7,last_seen_ms"`
 	ClientVersion string     `wire:"8,client_version"`
 	Reads         *wireReads `wire:"9,reads"`
+	Stopped       bool       `wire:"10,stopped"`
 }
 
 type wireClientList struct {
@@ -525,8 +534,9 @@ type wireQueueCreate struct {
 }
 
 type wireQueueCopy struct {
-	Name   string `wire:"1,name"`
-	Origin string `wire:"2,origin"`
+	Name          string `wire:"1,name"`
+	Origin        string `wire:"2,origin"`
+	WithoutGroups bool   `wire:"3,without_groups"`
 }
 
 type wireQueueUpdate struct {
@@ -585,6 +595,7 @@ type wireQueueInfo struct {
 	Owner            string             `wire:"18,owner"`
 	Origin           string             `wire:"19,origin"`
 	NextDelayed      uint64             `wire:"20,next_delayed"`
+	IsPlaceholder    bool               `wire:"21,is_placeholder"`
 }
 
 type wireGroupInfo struct {
@@ -661,9 +672,10 @@ type wireOwnerChange struct {
 }
 
 type wireDeclaration struct {
-	Slot       string `wire:"1,slot"`
-	Content    []byte `wire:"2,content"`
-	RpcRemoved bool   `wire:"3,rpc_removed"`
+	Slot         string   `wire:"1,slot"`
+	Content      []byte   `wire:"2,content"`
+	RpcRemoved   bool     `wire:"3,rpc_removed"`
+	UndoneGroups []string `wire:"4,undone_groups"`
 }
 
 type wireQueueDeclarations struct {
@@ -736,6 +748,7 @@ type wireQueueEdit struct {
 	RemovedSchedules []string            `wire:"10,removed_schedules"`
 	Digest           []byte              `wire:"11,digest"`
 	Force            bool                `wire:"12,force"`
+	IsPlaceholder    bool                `wire:"13,is_placeholder"`
 }
 
 type wireContractFiles struct {

@@ -84,7 +84,7 @@ impl StartFile {
         let mut races = 1..PLANS_MAX;
         loop {
             let found = &super::read_broker(&client, &self.queues).await?;
-            let history = &History::read(&self.queues, found, &self.path, true);
+            let history = &History::read(&run, &self.queues, found, true);
             let removes_from =
                 |queue: &str| !history.is_rollback && skipped.iter().all(|it| it.queue != queue);
             for queue in &mut queues {
@@ -118,7 +118,7 @@ impl StartFile {
             }
             if !history.is_rollback {
                 let skipped = skipped.iter().map(|it| it.queue.as_str()).collect();
-                history.write(&client, &run, &plans, &BTreeSet::new(), &skipped).await?;
+                history.write(&client, &plans, &BTreeSet::new(), &skipped).await?;
             }
             let changes = counted(super::count_changes(&plans), "change", "changes");
             report.summary(&format!("made {changes}"))?;

@@ -52,7 +52,7 @@ pub(super) fn skip_conflicts(
     let mut plans = own.iter();
     queues.retain_mut(|queue| {
         let plan = plans.next().expect("each queue has a plan");
-        let conflict = second_schedule(plan, &kept_schedules, history)
+        let conflict = second_schedule(plan, &kept_schedules)
             .or_else(|| first_conflict(queue, plan, harm_of(&queue.name), history));
         let Some((conflict, reason)) = conflict else { return true };
         let is_first = skipped.iter().all(|earlier| earlier.queue != queue.name);
@@ -67,20 +67,12 @@ pub(super) fn skip_conflicts(
     });
 }
 
-/// Finds a new schedule that would run beside the one that a renamed queue keeps. `kept` has the
-/// queue and the name of each such schedule.
-fn second_schedule(
-    plan: &Plan,
-    kept: &[(&String, &String)],
-    history: &History<'_>,
-) -> Option<(Conflict, String)> {
-    plan.schedules(Action::Create).find_map(|change| {
-        let (former, name) = kept.iter().find(|(_, name)| **name == change.name)?;
-        // Once its queue exists, the file may no longer resemble the former one.
-        let places = vec![change.place.clone()];
-        let conflict = if history.has_similar() { Conflict::Whole } else { Conflict::At(places) };
-        Some((conflict, format!("schedule {name} still exists on {former}")))
-    })
+/// Finds a new schedule that may run beside the one that a renamed queue keeps. `kept` has the queue
+/// and the name of each such schedule.
+fn second_schedule(plan: &Plan, kept: &[(&String, &String)]) -> Option<(Conflict, String)> {
+    let (change, (former, name)) = plan.schedules(Action::Create).next().zip(kept.first())?;
+    let reason = format!("schedule {name} still exists on {former}");
+    Some((Conflict::At(vec![change.place.clone()]), reason))
 }
 
 /// Returns what cannot be applied, and the reason.
@@ -119,7 +111,7 @@ fn first_conflict(
         Origin::Setting(loss) => {
             loss.options().iter().filter_map(|name| queue.place_of(name)).cloned().collect()
         }
-        Origin::Queue | Origin::OtherFile | Origin::SimilarFile => Vec::new(),
+        Origin::Queue => Vec::new(),
         Origin::Pause => plan.schedules(Action::Create).map(|it| it.place.clone()).collect(),
         // A new group may be the old one under another name.
         Origin::Group => {

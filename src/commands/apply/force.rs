@@ -20,6 +20,11 @@ impl Force<'_> {
         self.0.iter().any(|pattern| matches(pattern, queue))
     }
 
+    /// Whether a pattern is the queue's name, without a wildcard.
+    pub(super) fn names(self, queue: &str) -> bool {
+        self.0.iter().any(|pattern| pattern == queue)
+    }
+
     /// Returns the flags that force `queues` as well as the patterns that were given.
     pub(super) fn flags_with(self, queues: BTreeSet<&String>) -> String {
         let patterns = self.0.iter().chain(queues);

@@ -173,7 +173,7 @@ async fn apply(
     for _ in 0..PLANS_MAX {
         let found = &read_broker(client, queues).await?;
         run.forced.check(queues, found)?;
-        let history = &History::read(queues, found, Path::new(&report.config), false);
+        let history = &History::read(run, queues, found, false);
         let mut queues = queues.to_vec();
         for queue in &mut queues {
             queue.recorded = history.recorded(&queue.name);
@@ -197,7 +197,7 @@ async fn apply(
         let is_done = execute(run, &review.plans, found).await?;
         let first = first.get_or_insert(review);
         if is_done {
-            history.write(client, run, &first.plans, &first.forced, &BTreeSet::new()).await?;
+            history.write(client, &first.plans, &first.forced, &BTreeSet::new()).await?;
             report.summary(&match count_changes(&first.plans) {
                 0 => unchanged(&report.config, &first.plans),
                 count => format!("made {}", counted(count, "change", "changes")),

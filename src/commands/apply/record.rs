@@ -70,7 +70,7 @@ impl Setting {
         setting
     }
 
-    fn is_of_group(&self) -> bool {
+    pub(super) fn is_of_group(&self) -> bool {
         matches!(self, Setting::Group(_) | Setting::Filter { .. } | Setting::GroupOption { .. })
     }
 }
@@ -87,23 +87,11 @@ pub(super) fn schedules(settings: &Settings) -> impl Iterator<Item = &String> {
         .filter_map(|it| if let Setting::Schedule(name) = it { Some(name) } else { None })
 }
 
-/// Returns the keys of all schedules among the settings.
-pub(super) fn schedule_keys(settings: &Settings) -> impl Iterator<Item = &Setting> {
-    settings.iter().filter(|it| matches!(it, Setting::ScheduleKey { .. }))
-}
-
 /// Whether the settings have this key of a schedule, with any value.
 pub(super) fn has_schedule_key(settings: &Settings, schedule: &str, key: &str) -> bool {
     let (schedule, key) = (schedule.to_owned(), key.to_owned());
     let first = Setting::ScheduleKey { schedule, key, value: String::new() };
     settings.range(&first..).next().is_some_and(|it| it.without_value() == first)
-}
-
-/// Returns the names of the queue's options among the settings.
-pub(super) fn options(settings: &Settings) -> impl Iterator<Item = &String> {
-    settings
-        .iter()
-        .filter_map(|it| if let Setting::Option { name, .. } = it { Some(name) } else { None })
 }
 
 /// What a file declares of one queue.
@@ -169,9 +157,6 @@ pub(super) struct Record {
     pub(super) owner: String,
     /// The id that all records of one file share.
     pub(super) file: String,
-    /// The name of the file at its last run, without the folder, which differs between checkouts.
-    /// Empty if only `serve --apply` has declared the table.
-    pub(super) file_name: String,
     /// The number of the file's last run that changed this table, or 0 if none did.
     pub(super) run: u64,
     /// The digest of the whole file before that run. Empty if it is unknown.
@@ -185,6 +170,8 @@ pub(super) struct Record {
     /// Whether the table has left the file since.
     pub(super) is_removed: bool,
     pub(super) is_rpc_removed: bool,
+    /// The groups that the table had before its rollback, and that still exist.
+    pub(super) undone_groups: BTreeSet<String>,
     /// What `serve --apply` has last declared, if it has declared the table.
     pub(super) at_start: Option<Settings>,
     /// Whether it is stored as the record of the queue itself. Each queue has only one of those.
@@ -226,6 +213,7 @@ impl Record {
             slot: if self.is_main { String::new() } else { self.file.clone() },
             content: serde_json::to_vec(self).expect("a record has only strings as keys").into(),
             rpc_removed: self.is_rpc_removed,
+            undone_groups: self.undone_groups.iter().cloned().collect(),
         }
     }
 }

@@ -66,7 +66,7 @@ pub(super) fn broken(checked: &Schema) -> String {
         }
         Some(_) => format!("the rule {}", checked.compatibility),
         None if checked.harms.first().is_some_and(|harm| harm.clients.is_empty()) => {
-            "stored messages or schedules".to_owned()
+            "stored messages, schedules or masks".to_owned()
         }
         None => "clients that the broker knows".to_owned(),
     }

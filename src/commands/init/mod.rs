@@ -132,11 +132,6 @@ fn create(path: &Path, text: &str) -> io::Result<bool> {
 
 fn print_next_steps(dir: &Path, scaffold: &Scaffold) -> Result<(), Failure> {
     let mut output = Output::stdout();
-    output.lines(&format!(
-        "\nThe owner is `{}`, a guess from the folder's name. Set `owner` in qwerq.toml to a name\n\
-         that only your team uses: projects with the same owner can overwrite each other's queues.",
-        scaffold.owner
-    ))?;
     output.lines(
         "\nThe sample queue `orders` can have only one owner on a broker. Before you apply it to a\n\
          shared broker, rename it in qwerq.toml and in the programs.",

@@ -17,8 +17,6 @@ use crate::input::text;
 pub(super) struct Scaffold {
     /// Relative paths and contents. qwerq.toml is last, because it marks the project as complete.
     pub(super) files: Vec<(String, String)>,
-    /// The `owner` in qwerq.toml.
-    pub(super) owner: String,
     /// The changes that the user has to make in existing files.
     pub(super) edits: Vec<Edit>,
     /// The commands that install the dependencies.
@@ -106,8 +104,10 @@ impl Scaffold {
                  URL, as `--runtime-source URL#TAG` does."
             )));
         }
-        let owner = project_name(dir);
-        template.values.push(("owner", owner.clone()));
+        let project = project_name(dir);
+        // Many teams call their folder `backend`, and files with one owner count as the same file.
+        let owner = format!("{project:.40}-{:06x}", rand::random_range(0..1 << 24));
+        template.values.extend([("project", project), ("owner", owner)]);
         let folder = dir.file_name().unwrap_or_default().to_string_lossy();
         template.values.push(("client", client_name(&folder)));
 
@@ -131,7 +131,6 @@ impl Scaffold {
         }
         Scaffold {
             files: files.iter().map(|(path, text)| (fill(path), fill(text))).collect(),
-            owner,
             edits,
             install: fill_all(&template.install),
             run: template.run.map(fill),

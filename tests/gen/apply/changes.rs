@@ -247,8 +247,8 @@ fn a_contract_is_checked_by_the_compatibility_rule_in_its_own_file() {
 fn a_repository_declares_its_group_on_the_queue_of_another_one() {
     let broker = Broker::start(&[]);
     let theirs = shop(FILE);
-    let file = "[[output]]\nlang = \"rust\"\nout = \"queues\"\n[[queue]]\nname = \"orders\"\n\
-        [[queue.group]]\nname = \"large\"\nwhere = \"total_cents > 100\"\n";
+    let file = "owner = \"vat\"\n[[output]]\nlang = \"rust\"\nout = \"queues\"\n[[queue]]\n\
+        name = \"orders\"\n[[queue.group]]\nname = \"large\"\nwhere = \"total_cents > 100\"\n";
     let ours = Project::new(file);
     apply(&broker, &theirs, &[]);
     contains_all(&apply(&broker, &ours, &[]), &["made 1 change\n"]);

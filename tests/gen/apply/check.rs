@@ -376,7 +376,8 @@ fn a_removed_rpc_fails_the_check_once_if_it_is_used() {
 fn a_renamed_or_deleted_service_fails_the_check_but_another_teams_does_not() {
     let broker = Broker::start(&[]);
     let project = |package: &str, services: &str| {
-        let mut config = queue(package, &format!("{package}.M"));
+        let mut config =
+            format!("owner = '{package}'\n") + &queue(package, &format!("{package}.M"));
         let mut text =
             format!("syntax = 'proto3'; package {package}; import 'id.proto'; message M {{}}");
         for name in services.split_whitespace() {

@@ -35,7 +35,11 @@ fn broker_with_copy() -> (Broker, Raw) {
         ..wire::Hello::default()
     };
     raw.ask::<wire::HelloAck>(Opcode::Hello, &hello, Opcode::HelloAck);
-    let request = wire::QueueCopy { name: "acme".to_owned(), origin: "orders".to_owned() };
+    let request = wire::QueueCopy {
+        name: "acme".to_owned(),
+        origin: "orders".to_owned(),
+        without_groups: false,
+    };
     raw.ask::<wire::Done>(Opcode::QueueCopy, &request, Opcode::Done);
     (broker, raw)
 }

@@ -115,33 +115,6 @@ fn the_first_run_on_a_broker_without_records_removes_nothing() {
 }
 
 #[test]
-fn files_with_the_same_owner_or_none_leave_each_other_alone() {
-    for top in ["", "owner = 'shop'\n"] {
-        let broker = Broker::start(&[]);
-        let file = |text: &str| shop(&format!("{top}{text}"));
-        let first = file(&[&queue("orders", "shop.v1.Order"), BILLING, NIGHTLY].concat());
-        let others = [
-            file(&queue("customers", "shop.v1.Customer")),
-            file("[[queue]]\nname = 'orders'\n"),
-            file(&format!("[[queue]]\nname = 'orders'\n{BILLING}where = 'id != \"\"'\n")),
-            file("[[queue]]\nname = 'orders'\nmax_in_flight = 3\n"),
-        ];
-        apply(&broker, &first, &[]);
-        publish(&broker, "orders");
-        for project in &others {
-            assert!(!apply(&broker, project, &[]).contains("queue orders is not in"));
-        }
-
-        let all = setup(&broker);
-        for project in [&first].into_iter().chain(&others) {
-            apply(&broker, project, &[]);
-            assert_eq!(setup(&broker), all);
-        }
-        assert!(has_schedule(&broker, "nightly of orders"));
-    }
-}
-
-#[test]
 fn a_renamed_queue_needs_force_for_a_schedule_or_a_backlog() {
     let file = |name: &str| {
         shop(
@@ -502,7 +475,12 @@ fn the_manager_of_a_group_cannot_write_the_record_of_its_queue() {
 
     for (slot, bytes, error) in [("", 1, "forbidden"), ("file", 300_000, "invalid-argument")] {
         let content = vec![b'x'; bytes].into();
-        let declaration = wire::Declaration { slot: slot.to_owned(), content, rpc_removed: true };
+        let declaration = wire::Declaration {
+            slot: slot.to_owned(),
+            content,
+            rpc_removed: true,
+            ..Default::default()
+        };
         let change = Some(Change::Declare(declaration));
         let control = wire::Control { queue: "orders".to_owned(), change, ..Default::default() };
         raw.send(Opcode::Control, Some(1), &control);

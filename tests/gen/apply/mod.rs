@@ -25,10 +25,16 @@ mod export;
 mod history;
 // A file with one mistake.
 mod mistakes;
+// The deployments of two teams in an ordinary month.
+mod month;
 // `contract breaking` predicts what `apply` refuses.
 mod offline;
+// Files with the same owner, renames, and the records of the last release.
+mod one_owner;
 // Changes that depend on each other, an interrupted run, and two runs at once.
 mod order;
+// Changes that would stop publishers, starve a group, or show a secret.
+mod outages;
 // Owners, tables with only groups, and tokens for one group.
 mod owners;
 // Production gets only some of the versions that staging does.
@@ -43,8 +49,6 @@ mod repositories;
 mod routers;
 // Random changes through `apply`, commands, REST and the client.
 mod routes;
-// Files that resemble each other, and edits that make a file look like another one.
-mod similar_files;
 // The verdicts on changed settings.
 mod settings;
 // The check reads stored messages if its verdict depends on their values.

@@ -162,7 +162,7 @@ fn value_rules_and_schedule_messages_change_together() {
 fn the_first_groups_of_a_queue_miss_no_message_that_waits() {
     let broker = Broker::start(&[]);
     let prepare = |queue: &str| {
-        let head = format!("[[queue]]\nname = \"{queue}\"\nmessage = \"M\"\n");
+        let head = format!("owner = '{queue}'\n[[queue]]\nname = \"{queue}\"\nmessage = \"M\"\n");
         let project = project(OLD, &head);
         exits_with(0, &broker, &project, &["apply"]);
         run_ok(&broker, &["publish", queue, r#"{"tenant": "us"}"#]);

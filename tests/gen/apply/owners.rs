@@ -277,7 +277,7 @@ fn a_skipped_prune_names_each_setting_and_the_remedy() {
         &format!("\u{feff}{}", project.read("qwerq.lock").replace('\n', "\r\n")),
     );
     let untyped = "[[queue]]\nname = 'untyped'\n";
-    project.write("qwerq.toml", untyped);
+    project.write("qwerq.toml", &format!("{untyped}[[queue]]\nname = 'orders'\n"));
     contains_all(&apply(&broker, &project, &["--prune"]), &["? max_deliveries = 7"]);
 
     // A table with groups may be that of a consumer in another repository of the same owner.

@@ -60,6 +60,7 @@ fn check(key: &str, effect: &str, use_charge: impl Fn(&mut Raw)) {
     contains_all(&breaking(&same_prefix, "qwerq.toml", &[]), &["nothing breaks"]);
 
     let other_team = wallet(&format!("name = 'other'\n{key}"), "bank", "shop");
+    other_team.edit("qwerq.toml", "from =", "owner = 'shop'\nfrom =");
     let plan = exits_with(4, &broker, &other_team, &words("apply --dry-run"));
     assert!(!plan.contains("wallet"), "{plan}");
 
@@ -110,14 +111,17 @@ fn calls_from_the_command_line_and_from_rest_count() {
 }
 
 #[test]
-fn verify_fails_while_the_only_service_of_a_file_has_another_name() {
+fn verify_fails_for_a_renamed_service_once_force_has_removed_its_rpcs() {
     let broker = Broker::start(&[]);
     apply(&broker, &wallet("service", "", ""), &[]);
     let web = Project::new("[[output]]\nlang = 'python'\nout = 'out'\nqueues = ['wallet.*']\n");
     exits_with(0, &broker, &web, &["gen"]);
     let verify = words("gen verify --allow-compatible");
 
-    apply(&broker, &wallet("service", "Wallet", "Purse"), &[]);
+    let renamed = wallet("service", "Wallet", "Purse");
+    apply(&broker, &renamed, &["--force", "*"]);
+    exits_with(0, &broker, &web, &verify);
+    apply(&broker, &renamed, &["--force", "wallet.charge"]);
     contains_all(&exits_with(5, &broker, &web, &verify), &["wallet.charge"]);
 
     apply(&broker, &wallet("service", "", ""), &[]);

@@ -149,6 +149,8 @@ fn a_renamed_service_keeps_its_queues_if_it_keeps_the_prefix() {
 
     project.edit("qwerq.toml", "jobs", "name = 'photos'\njobs");
     apply(&broker, &project, &[]);
+    assert_eq!(jobs(&broker), "erase resize sweep");
+    apply(&broker, &project, &["--force", "photos.sweep"]);
     assert_eq!(jobs(&broker), "erase resize");
     export_and_compare(&broker);
 }

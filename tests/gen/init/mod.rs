@@ -49,6 +49,17 @@ fn an_odd_folder_name_becomes_a_valid_client_name_and_module() {
 }
 
 #[test]
+fn two_projects_in_folders_of_one_name_get_different_owners() {
+    let [one, other] = [(); 2].map(|()| {
+        let project = Project::empty();
+        Terminal::new(&project, "backend").init(&["--lang", "go"]);
+        let config = project.read("backend/qwerq.toml");
+        config.lines().find(|line| line.starts_with("owner = \"backend-")).map(str::to_owned)
+    });
+    assert!(one.is_some() && one != other, "{one:?}");
+}
+
+#[test]
 fn the_printed_commands_deliver_an_order_in_typescript() {
     if tool::are_installed(&["npm"]) {
         deliver_in_new_folder("typescript");

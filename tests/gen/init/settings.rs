@@ -148,12 +148,11 @@ fn a_second_project_is_told_to_rename_the_sample_queue() {
     let (project, _) = init(&[], &["first", "--lang", "python"]);
     let printed = project.run_in(".", 0, &["init", "second", "--lang", "python"]);
     contains_all(&printed, &["`orders`", "shared broker, rename it in qwerq.toml"]);
-    contains_all(&printed, &["The owner is `second`", "Set `owner` in qwerq.toml"]);
 
     let address = broker.broker();
     let apply = |folder, exit| project.run_in(folder, exit, &["apply", "--broker", &address]);
     apply("first", 0);
-    contains_all(&apply("second", 1), &["is owned by `first`", "choose another name"]);
+    contains_all(&apply("second", 1), &["is owned by `first-", "choose another name"]);
 
     project.edit("second/qwerq.toml", "name = \"orders\"", "name = \"invoices\"");
     apply("second", 0);

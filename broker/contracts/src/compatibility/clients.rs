@@ -15,9 +15,10 @@ pub(super) fn describe(finding: &wire::SchemaFinding) -> Option<String> {
             0 => String::new(),
             more => format!(" and {more} more"),
         };
-        // A client that consumes for several groups is listed once, with its most recent activity.
+        // A client is listed once for each of its groups, with its most recent activity.
         let identity = |client: &wire::FindingClient| {
-            (client.client.clone(), client.client_version.clone(), client.reads.clone())
+            let group = group_suffix(&client.client, &client.group);
+            (client.client.clone(), client.client_version.clone(), group, client.reads.clone())
         };
         hit.sort_by_key(|client| (identity(client), !client.connected, client.unseen_ms));
         hit.dedup_by_key(|client| identity(client));
@@ -57,7 +58,18 @@ fn broken(client: &wire::FindingClient, with_reads: bool) -> String {
         format!("last seen {} ago", ago(client.unseen_ms))
     };
     let details = if with_reads { format!("{reads}, {seen}") } else { seen };
-    format!("`{}`{version} ({details})", client.client)
+    let group = group_suffix(&client.client, &client.group);
+    format!("`{}`{version}{group} ({details})", client.client)
+}
+
+/// Returns a text such as ` in group billing`, if the group says more than the client's name. That
+/// is often only the name of its HTTP library.
+#[must_use]
+pub fn group_suffix(client: &str, group: &str) -> String {
+    if ["", qwerq_proto::name::DEFAULT_GROUP, client].contains(&group) {
+        return String::new();
+    }
+    format!(" in group {group}")
 }
 
 /// Joins names as `a`, `a and b`, or `a, b and c`.

@@ -39,7 +39,7 @@ use bytes::Bytes;
 
 pub use self::{
     change::{Breaks, Change, Layer},
-    clients::ago,
+    clients::{ago, group_suffix},
     inherited::ALREADY_BROKEN_RULE,
     known_readers::{MISREAD_RULE, ReaderVersions, json_level},
     reading::{Additions, Conversion, Difference, Effect, Reading, RemovedChoices},

@@ -55,6 +55,7 @@ pub fn decode(descriptor: &MessageDescriptor, text: &[u8]) -> Result<Bytes, Json
 
 /// Like [`decode`], for a queue that treats unknown fields as `unknown` says. If it accepts them, a
 /// key whose name the type reserves is ignored, so that removing a field stops no publisher.
+/// `removed_fields` returns what earlier versions know about such fields.
 ///
 /// # Errors
 /// Fails if the text is not JSON or does not match the type.
@@ -62,10 +63,12 @@ pub fn decode_for(
     descriptor: &MessageDescriptor,
     text: &[u8],
     unknown: Unknown,
+    removed_fields: &dyn Fn() -> Vec<qwerq_proto::wire::RemovedField>,
 ) -> Result<Bytes, JsonError> {
     let mut json = Json::parse(text)?;
     if unknown == Unknown::Accept {
-        reserved::remove_keys(descriptor, &mut json)?;
+        let history = reserved::History { look_up: removed_fields, fields: Default::default() };
+        reserved::remove_keys(descriptor, &mut json, &history)?;
     }
     decode_tree(descriptor, &json)
 }

@@ -2,9 +2,11 @@
 //!
 //! All other mistakes are left for `decode` to report.
 
-use std::collections::HashSet;
+use std::cell::OnceCell;
+use std::collections::{HashMap, HashSet};
 
 use prost_reflect::{Kind, MessageDescriptor};
+use qwerq_proto::wire::RemovedField;
 
 use super::decode::any_type;
 use super::error::JsonError;
@@ -13,16 +15,28 @@ use super::tree::Json;
 use super::well_known::WellKnown;
 use crate::canonical::default_json_name;
 
+/// The fields that earlier versions had. They are looked up only if a key is unknown.
+pub(super) struct History<'a> {
+    pub(super) look_up: &'a dyn Fn() -> Vec<RemovedField>,
+    pub(super) fields: OnceCell<Vec<RemovedField>>,
+}
+
 /// Removes the reserved keys of a message, at any depth. The parser has limited that depth.
-pub(super) fn remove_keys(message: &MessageDescriptor, json: &mut Json) -> Result<(), JsonError> {
+pub(super) fn remove_keys(
+    message: &MessageDescriptor,
+    json: &mut Json,
+    history: &History<'_>,
+) -> Result<(), JsonError> {
     let Json::Object(entries) = json else { return Ok(()) };
     match WellKnown::of(message) {
-        None => remove_from(message, entries),
+        None => remove_from(message, entries, history),
         Some(WellKnown::Any) => {
             let url = entries.iter().find(|(key, _)| key == "@type");
             let Some((_, Json::String(url))) = url else { return Ok(()) };
             match any_type(message, url) {
-                Ok(inner) if WellKnown::of(&inner).is_none() => remove_from(&inner, entries),
+                Ok(inner) if WellKnown::of(&inner).is_none() => {
+                    remove_from(&inner, entries, history)
+                }
                 _ => Ok(()),
             }
         }
@@ -33,13 +47,14 @@ pub(super) fn remove_keys(message: &MessageDescriptor, json: &mut Json) -> Resul
 fn remove_from(
     message: &MessageDescriptor,
     entries: &mut Vec<(String, Json)>,
+    history: &History<'_>,
 ) -> Result<(), JsonError> {
     let mut reserved = None;
     let mut set_oneofs = HashSet::new();
     let mut is_reserved = Vec::with_capacity(entries.len());
     for (key, value) in &mut *entries {
         let Some(field) = Field::find(message, key) else {
-            if !reserved.get_or_insert_with(|| reserved_keys(message)).contains(key) {
+            if !reserved.get_or_insert_with(|| reserved_keys(message, history)).contains_key(key) {
                 // The conversion fails here anyway.
                 break;
             }
@@ -47,7 +62,7 @@ fn remove_from(
             continue;
         };
         is_reserved.push(false);
-        remove_inside(&field, value).map_err(|error| error.under(key))?;
+        remove_inside(&field, value, history).map_err(|error| error.under(key))?;
         if *value != Json::Null || field.takes_null() {
             set_oneofs.extend(field.oneof);
         }
@@ -57,24 +72,24 @@ fn remove_from(
     let mut marks = is_reserved.into_iter();
     let removed: Vec<_> = entries.extract_if(.., |_| marks.next() == Some(true)).collect();
 
-    // The key may have been the member of a oneof, whose loss would leave an event of no kind.
-    let with_value = removed.iter().find(|(_, value)| *value != Json::Null);
-    if let Some((key, _)) = with_value.filter(|_| is_complete)
-        && let Some(unset) =
-            message.oneofs().find(|it| !it.is_synthetic() && !set_oneofs.contains(it.name()))
-    {
-        return Err(JsonError::new(format!(
-            "{} has removed this field, and no member of its oneof `{}` is set; leave the key out, \
-             or set a member",
-            message.full_name(),
-            unset.name()
-        ))
-        .under(key));
+    // Without the member of a oneof, the message would be an event of no kind.
+    for (key, _) in removed.iter().filter(|(_, value)| is_complete && *value != Json::Null) {
+        if let Some(&oneof) = reserved.as_ref().and_then(|keys| keys.get(key))
+            && message.oneofs().any(|it| it.name() == oneof)
+            && !set_oneofs.contains(oneof)
+        {
+            return Err(JsonError::new(format!(
+                "{} has removed this field, and no member of its oneof `{oneof}` is set; leave the \
+                 key out, or set a member",
+                message.full_name()
+            ))
+            .under(key));
+        }
     }
     Ok(())
 }
 
-fn remove_inside(field: &Field, value: &mut Json) -> Result<(), JsonError> {
+fn remove_inside(field: &Field, value: &mut Json, history: &History<'_>) -> Result<(), JsonError> {
     let Kind::Message(inner) = &field.kind else { return Ok(()) };
     match (field.shape, value) {
         (Shape::Map, Json::Object(entries)) => {
@@ -82,21 +97,36 @@ fn remove_inside(field: &Field, value: &mut Json) -> Result<(), JsonError> {
                 return Ok(());
             };
             for (key, value) in entries {
-                remove_keys(&of_value, value).map_err(|error| error.at(key))?;
+                remove_keys(&of_value, value, history).map_err(|error| error.at(key))?;
             }
         }
         (Shape::List { .. }, Json::Array(elements)) => {
             for (index, element) in elements.iter_mut().enumerate() {
-                remove_keys(inner, element).map_err(|error| error.at(index))?;
+                remove_keys(inner, element, history).map_err(|error| error.at(index))?;
             }
         }
-        (Shape::Single, value) => remove_keys(inner, value)?,
+        (Shape::Single, value) => remove_keys(inner, value, history)?,
         _ => {}
     }
     Ok(())
 }
 
-/// Returns the reserved names, as they are written and as JSON spells them.
-fn reserved_keys(message: &MessageDescriptor) -> HashSet<String> {
-    message.reserved_names().flat_map(|name| [name.to_owned(), default_json_name(name)]).collect()
+/// Returns each key of the reserved fields, with the name of the field's oneof or an empty string.
+fn reserved_keys<'a>(
+    message: &MessageDescriptor,
+    history: &'a History<'_>,
+) -> HashMap<String, &'a str> {
+    let mut keys = HashMap::new();
+    for name in message.reserved_names() {
+        let all = history.fields.get_or_init(history.look_up).iter();
+        let mut oneof = "";
+        for former in all.filter(|it| it.name == name && it.message == message.full_name()) {
+            oneof = &former.oneof;
+            if !former.json_name.is_empty() {
+                keys.insert(former.json_name.clone(), oneof);
+            }
+        }
+        keys.extend([(name.to_owned(), oneof), (default_json_name(name), oneof)]);
+    }
+    keys
 }

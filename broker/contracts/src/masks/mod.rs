@@ -3,7 +3,7 @@
 //! A payload is masked by the marks of several versions at once. [`Masks`] follows each field
 //! through all of them, by its number, its name and the name of its message, so that a rename or a
 //! new number uncovers nothing. `payload.rs` rewrites payloads, `expression.rs` finds the filters
-//! that read a secret, and `listed.rs` reads the masked form.
+//! that read a secret, `listed.rs` reads the masked form, and `removed.rs` finds lost marks.
 //!
 //! This module knows neither queues nor permissions.
 
@@ -11,6 +11,7 @@ mod expression;
 mod listed;
 mod marks;
 mod payload;
+mod removed;
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;

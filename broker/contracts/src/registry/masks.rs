@@ -16,10 +16,14 @@ impl Registry {
         self.has_masks.load(Ordering::Acquire)
     }
 
-    /// Returns the contract of a queue, if one of its versions has masks.
+    /// Returns the contract of a queue, if one of its versions has masks. A copy is also masked by
+    /// the marks of its origin.
     #[must_use]
     pub fn with_masks(&self, queue: &str) -> Option<Arc<QueueContract>> {
-        self.get(queue).filter(|contract| contract.has_masks)
+        if !self.may_have_masks() {
+            return None;
+        }
+        self.get(queue).or_else(|| self.of_origin(queue)).filter(|contract| contract.has_masks)
     }
 }
 
@@ -30,9 +34,9 @@ impl QueueContract {
         self.has_masks
     }
 
-    /// Returns the version with this number and all later ones.
+    /// Returns the version with this number and all later ones, and then the inherited ones.
     pub fn versions_from(&self, number: u32) -> impl Iterator<Item = Arc<ContractVersion>> {
-        self.versions.iter().filter(move |it| it.version >= number).cloned()
+        self.versions.iter().filter(move |it| it.version >= number).chain(&self.inherited).cloned()
     }
 
     /// Returns the masks of all versions, for payloads whose own version is unknown.

@@ -8,7 +8,9 @@ mod deleted;
 mod filters;
 mod masks;
 mod misread;
+mod origins;
 mod readings;
+mod removed_fields;
 mod rules;
 mod unregistered;
 
@@ -47,6 +49,7 @@ pub struct Registry {
     filters: filters::RecentFilters,
     readings: readings::Readings,
     unregistered: unregistered::Unregistered,
+    origins: origins::Origins,
     /// Whether a contract with masks was ever installed.
     has_masks: AtomicBool,
 }
@@ -64,7 +67,9 @@ pub struct QueueContract {
     retired: Vec<u32>,
     /// The queue's option `rules`, or `None` until `set_rules` sets it.
     rules: Option<Rules>,
-    /// Whether one of the versions has masks.
+    /// For a copy, the versions of its origin that have masks, and that it lacks.
+    inherited: Vec<Arc<ContractVersion>>,
+    /// Whether one of the own or inherited versions has masks.
     has_masks: bool,
 }
 
@@ -159,6 +164,7 @@ impl Default for Registry {
             filters: Default::default(),
             readings: Default::default(),
             unregistered: Default::default(),
+            origins: Default::default(),
             has_masks: AtomicBool::new(false),
         }
     }
@@ -185,6 +191,7 @@ impl Registry {
             shard.store(Arc::default());
         }
         self.deleted.clear();
+        self.origins.clear();
     }
 
     /// Adds or replaces a version of a queue's contract, and activates it if `active` is set.
@@ -198,7 +205,8 @@ impl Registry {
         let mut tables = self.lock();
         share(&mut tables, &mut installed.contract);
         let version = installed.version;
-        self.update(queue, |queue| {
+        let has_masks = installed.contract.has_masks();
+        let updated = self.update(queue, |queue| {
             let installed = Arc::new(installed);
             match queue.versions.binary_search_by_key(&version, |known| known.version) {
                 Ok(index) => queue.versions[index] = Arc::clone(&installed),
@@ -208,7 +216,11 @@ impl Registry {
             if active || replaced {
                 queue.active = Some(installed);
             }
-        })
+        });
+        if has_masks {
+            self.update_copies_of(queue);
+        }
+        updated
     }
 
     /// Activates a version, or with `None` leaves the queue without an active one. Returns `false`
@@ -268,7 +280,9 @@ impl Registry {
             next.get(queue).map(|known| QueueContract::clone(known)).unwrap_or_default();
         change(&mut contracts);
         contracts.index_fingerprints();
-        contracts.has_masks = contracts.versions.iter().any(|it| it.contract.has_masks());
+        self.inherit_masks(queue, &mut contracts);
+        let has_own_masks = contracts.versions.iter().any(|it| it.contract.has_masks());
+        contracts.has_masks = has_own_masks || !contracts.inherited.is_empty();
         self.has_masks.fetch_or(contracts.has_masks, Ordering::Release);
         let contracts = Arc::new(contracts);
         next.insert(queue.to_owned(), Arc::clone(&contracts));

@@ -94,7 +94,8 @@ impl Format {
     /// Adds the file that marks a directory whose broker has required a token.
     pub const PROTECTION_MARKER: Format = Format(14);
 
-    /// Adds no entry. From here on, every node that may lead a cluster serves DEFINE.
+    /// Adds placeholder queues, and the undone groups of a record of `apply`. From here on, every
+    /// node that may lead a cluster serves DEFINE.
     pub const DEFINITIONS: Format = Format(15);
 
     /// The newest format that the last release reads. A cluster writes it during a rolling upgrade.

@@ -562,7 +562,11 @@ mod tests {
             Body::Declared {
                 queue: QueueId(1),
                 slot: "file".to_owned(),
-                declaration: crate::Declaration { is_rpc_removed: true, content: [7].into() },
+                declaration: crate::Declaration {
+                    is_rpc_removed: true,
+                    undone_groups: Vec::new(),
+                    content: [7].into(),
+                },
             },
             Body::SchemaDeleted { queue: QueueId(1) },
             Body::SchemaRefreshed {

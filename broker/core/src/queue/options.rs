@@ -123,6 +123,9 @@ pub struct QueueOptions {
     pub origin: String,
     /// Whether the queue has ever had a copy. It needs the newest format.
     pub is_copied: bool,
+    /// Whether a file that only refers to the queue has created it, and nobody has given it a
+    /// contract or an option since.
+    pub is_placeholder: bool,
 }
 
 /// The default of `dedup_max_keys`, which users write as `auto`. Unlike other values,
@@ -190,6 +193,7 @@ impl QueueOptions {
             receipt_key: None,
             origin: String::new(),
             is_copied: false,
+            is_placeholder: false,
         }
     }
 

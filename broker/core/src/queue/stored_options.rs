@@ -74,6 +74,7 @@ fn layout(options: &mut QueueOptions, codec: &mut Codec<'_, '_>) -> Result<(), D
     codec.field(Format::COPIES, &mut options.origin)?;
     codec.field(Format::COPIES, &mut options.is_copied)?;
     codec.field(Format::UNIQUE_KEYS, &mut options.unique_until)?;
+    codec.field(Format::DEFINITIONS, &mut options.is_placeholder)?;
 
     options.mode = mode.mode;
     options.rules = if rules == Rules::Off && mode.warns { Rules::Warn } else { rules };
@@ -83,7 +84,7 @@ fn layout(options: &mut QueueOptions, codec: &mut Codec<'_, '_>) -> Result<(), D
 
 impl QueueOptions {
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
-        let format = Format::PREVIOUS;
+        let format = if self.is_placeholder { Format::NEWEST } else { Format::PREVIOUS };
         out.push(format.0);
         layout(&mut self.clone(), &mut Codec::Write(format, out)).expect("only reading fails");
     }

@@ -29,7 +29,7 @@ pub(super) fn find(
     upgrade: &Upgrade<'_>,
     found: &mut Found,
 ) -> Result<(), SchemaError> {
-    let clients = current_clients(usage, upgrade);
+    let clients = current_clients(upgrade);
     let rule = change.after.options.compatibility;
     find_reused_numbers(upgrade, &clients, found);
     find_readers(change, usage, upgrade, &clients, found)?;
@@ -37,25 +37,13 @@ pub(super) fn find(
     Ok(())
 }
 
-/// Returns the clients that were not generated from the candidate, without the stopped ones that
-/// will not return: the command line, and each build whose service is connected in the same role
-/// and group. A replica's next build may run on a copy with another name.
-fn current_clients(usage: &Usage, upgrade: &Upgrade<'_>) -> Vec<SchemaClient> {
-    fn service(client: &SchemaClient) -> [&String; 3] {
-        [&client.client, &client.role, &client.group]
-    }
+/// Returns the services that were not generated from the candidate.
+fn current_clients(upgrade: &Upgrade<'_>) -> Vec<SchemaClient> {
     let mut current = upgrade.usage.clients.clone();
     let candidate = upgrade.candidate.fingerprint();
     let known = upgrade.usage.versions.by_fingerprint(candidate).map(|known| known.version);
     current
         .retain(|it| is_service(it) && Some(it.version) != known && it.contract != candidate[..]);
-
-    if current.iter().any(|client| !client.connected) {
-        let copies = if upgrade.usage.queue == usage.own.queue { &[] } else { &usage.copies[..] };
-        let all = copies.iter().chain([&usage.own]).flat_map(|queue| &queue.clients);
-        let running: BTreeSet<_> = all.filter(|client| client.connected).map(service).collect();
-        current.retain(|client| client.connected || !running.contains(&service(client)));
-    }
     current
 }
 

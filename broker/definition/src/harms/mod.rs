@@ -22,6 +22,9 @@ pub use self::stored::stored_warnings;
 use self::upgrade::Upgrade;
 use crate::{Change, Usage, harm};
 
+/// The id of the harm that a secret field is no longer masked.
+const UNMASKED_RULE: &str = "secret-shown";
+
 /// The maximum number of clients that all harms of a change list, because the reply must fit into
 /// a frame. Each harm still lists one.
 const CLIENTS_MAX: usize = 10_000;
@@ -38,6 +41,7 @@ pub fn harms(change: &Change, usage: &Usage) -> Result<Vec<wire::Harm>, SchemaEr
             clients::find(change, usage, &own, &mut found)?;
             stored::find_schedules(change, usage, &own, &mut found);
             stored::find_messages(usage, &own, &mut found);
+            find_unmasked(change, &own, &mut found);
         } else {
             stored::find_untyped(candidate, &usage.own, &mut found);
         }
@@ -71,6 +75,18 @@ impl Found {
     /// Returns the harm with this cause, to which the caller adds what it affects.
     fn with(&mut self, cause: &wire::Harm) -> &mut wire::Harm {
         self.0.entry((cause.path.clone(), cause.rule.clone())).or_insert_with(|| cause.clone())
+    }
+}
+
+/// Finds the secrets that new messages would show. The marks of a version also mask the messages of
+/// earlier ones, so a return to one of those uncovers nothing.
+fn find_unmasked(change: &Change, upgrade: &Upgrade<'_>, found: &mut Found) {
+    if change.after.version() < change.before.version() {
+        return;
+    }
+    for path in upgrade.candidate.unmasked_fields(upgrade.active) {
+        let what = "the field loses `debug_redact`, so inspections of new messages would show it";
+        found.with(&harm::new(UNMASKED_RULE, &path, what, "keep `[debug_redact = true]`"));
     }
 }
 

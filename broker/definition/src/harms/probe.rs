@@ -37,7 +37,8 @@ impl Place {
 }
 
 /// Examines payloads whose fate depends on their values: for a narrower type, a change inside a
-/// oneof, a removed oneof member or enum value, and a queue's first contract.
+/// oneof, a removed oneof member or enum value, a field that gains presence, and a queue's first
+/// contract.
 #[derive(Debug, Default)]
 pub struct Probe {
     /// For each version: how the candidate reads it, and the new differences among those.
@@ -105,8 +106,10 @@ impl Probe {
             place.count_in(&mut stored.invalid);
         }
 
-        let misread = (self.readings.get(&version))
-            .and_then(|(reading, new)| reading.misread(payload).filter(|it| new.contains(it)));
+        let misread = (self.readings.get(&version)).and_then(|(reading, new)| {
+            let misread = reading.misread(payload).filter(|it| new.contains(it));
+            misread.or_else(|| reading.first_unset(payload, new))
+        });
         if let Some(difference) = misread.or_else(|| self.removed.first_in(payload)) {
             let key = (version, difference.path.clone(), difference.written.clone());
             let zero = || (difference.clone(), wire::SchemaCount { version, ..Default::default() });
@@ -129,6 +132,14 @@ impl Upgrade<'_> {
     ) -> (Reading, Vec<Difference>) {
         let mut new = self.new_differences(Side::Message, writer);
         new.retain(|difference| difference.effect <= Effect::Narrowed);
-        (self.candidate.reading(writer, None), new)
+        let reading = self.candidate.reading(writer, None);
+        if !reading.gained_presence().is_empty() {
+            let today = self.active.reading(writer, None);
+            let is_new = |it: &&Difference| {
+                today.gained_presence().iter().all(|old| old.written != it.written)
+            };
+            new.extend(reading.gained_presence().iter().filter(is_new).cloned());
+        }
+        (reading, new)
     }
 }

@@ -1,10 +1,15 @@
-//! Finds the options and filters that delete stored data, or stop a stream's publishers.
+//! Finds the options and filters that delete stored data, stop publishers or starve a group.
 
+use qwerq_core::dispatch::Held;
+use qwerq_core::options::OnFull;
 use qwerq_proto::{change_effect, duration, size, wire};
-use qwerq_text::quantity::counted;
+use qwerq_text::quantity::{age, counted};
 
 use crate::definition::is_lower;
-use crate::harm::{self, EXPIRY_RULE, FILLS_RULE, FILTER_SKIPS_RULE, LIMIT_RULE, RECORDS_RULE};
+use crate::harm::{
+    self, EXPIRY_RULE, FILLS_RULE, FILTER_SKIPS_RULE, LIMIT_RULE, RECORDS_RULE, REFUSES_RULE,
+    STARVES_RULE, TTL_RULE,
+};
 use crate::{Change, Usage};
 
 pub(super) fn find(change: &Change, usage: &Usage) -> Vec<wire::Harm> {
@@ -25,6 +30,17 @@ pub(super) fn find(change: &Change, usage: &Usage) -> Vec<wire::Harm> {
             change_effect::of_limits(&usage.effect),
             "check the value, or lower it when less is stored",
         ),
+        (
+            REFUSES_RULE,
+            refused_publishes(change, usage),
+            "check the value, or change it when less is stored",
+        ),
+        (
+            TTL_RULE,
+            Vec::from_iter(expiring_messages(change, usage)),
+            "check the value, or let the consumers catch up first",
+        ),
+        (STARVES_RULE, starved_groups(usage), "check the filter, also the case of its texts"),
         (
             FILTER_SKIPS_RULE,
             skipped_messages(change, usage),
@@ -70,6 +86,74 @@ fn erased_records(change: &Change, usage: &Usage) -> Vec<String> {
         ));
     }
     losses
+}
+
+/// Describes the limits that the change tightens, and that the stored messages already reach.
+fn refused_publishes(change: &Change, usage: &Usage) -> Vec<String> {
+    let (before, after) = (&change.before.options, &change.after.options);
+    let mut refusals = Vec::new();
+    if usage.oversized > 0 {
+        refusals.push(format!(
+            "max_message_bytes = {} would refuse publishes like {}",
+            size::format(after.max_message_bytes.into()),
+            counted(usage.oversized, "stored message", "stored messages")
+        ));
+    }
+    // A stream that nearly fills has a harm of its own.
+    if after.on_full == OnFull::DropOldest || usage.effect.fill_percent > 0 {
+        return refusals;
+    }
+
+    let counts_more =
+        before.on_full == OnFull::DropOldest || before.evicts_settled() && !after.evicts_settled();
+    let is_reached = |held: u64, old: u64, new: u64| {
+        (counts_more || is_lower(old, new)) && (1..=held).contains(&new)
+    };
+    let Held { messages, bytes } = usage.counted;
+    if is_reached(messages, before.max_messages, after.max_messages) {
+        refusals.push(format!(
+            "every publish would fail, because {} toward max_messages = {}",
+            counted(messages, "message counts", "messages count"),
+            after.max_messages
+        ));
+    }
+    if is_reached(bytes, before.max_bytes, after.max_bytes) {
+        refusals.push(format!(
+            "every publish would fail, because {} count toward max_bytes = {}",
+            qwerq_text::quantity::bytes(bytes),
+            size::format(after.max_bytes)
+        ));
+    }
+    refusals
+}
+
+/// Describes a `message_ttl` that is shorter than the time for which messages wait today.
+fn expiring_messages(change: &Change, usage: &Usage) -> Option<String> {
+    let ttl_ms = change.after.options.message_ttl_ms;
+    let is_shorter = is_lower(change.before.options.message_ttl_ms, ttl_ms);
+    (is_shorter && usage.longest_wait_ms > ttl_ms).then(|| {
+        format!(
+            "messages wait for {} today, so new ones would expire after message_ttl = {}",
+            age(usage.longest_wait_ms),
+            duration::format_ms(ttl_ms)
+        )
+    })
+}
+
+/// Describes the groups whose new filter matches nothing, unless another harm names them.
+fn starved_groups(usage: &Usage) -> Vec<String> {
+    let loses_backlog = |group: &str| {
+        usage.effect.losses.iter().any(|loss| loss.group == group && loss.filtered > 0)
+    };
+    let starved =
+        usage.starved.iter().filter(|(group, count)| **count > 0 && !loses_backlog(group));
+    let describe = |(group, count): (&String, &u64)| {
+        let events = counted(*count, "stored event", "stored events");
+        format!(
+            "the new filter of group {group} matches no stored event, where today it gets {events}"
+        )
+    };
+    starved.map(describe).collect()
 }
 
 fn skipped_messages(change: &Change, usage: &Usage) -> Vec<String> {

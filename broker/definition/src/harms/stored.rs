@@ -14,6 +14,9 @@ const DRAIN: &str = "drain these messages first, or add a field under a new numb
 /// The id of the harm that stored messages have a removed oneof member or enum value.
 const CHOICE_RULE: &str = "choice-removed";
 
+/// The id of the harm that stored zeros would read as unset.
+const UNSET_RULE: &str = "zero-unset";
+
 /// The maximum number of warnings about stored messages.
 const WARNINGS_MAX: usize = 20;
 
@@ -101,6 +104,13 @@ pub(super) fn find_untyped(contract: &Contract, usage: &ContractUsage, found: &m
 }
 
 fn value_cause(difference: &Difference) -> wire::Harm {
+    if difference.effect == Effect::Unset {
+        let what = format!(
+            "`{}` would read a stored zero, false or empty value as unset",
+            difference.read
+        );
+        return harm::new(UNSET_RULE, &difference.path, what, DRAIN);
+    }
     if difference.effect != Effect::Dropped {
         return misread(difference, DRAIN);
     }

@@ -237,8 +237,11 @@ impl Checked {
             }
             (None, Some(first)) => {
                 let has_clients = harms.iter().any(|harm| !harm.clients.is_empty());
-                let what =
-                    if has_clients { "clients that the broker knows" } else { "stored messages" };
+                let what = if has_clients {
+                    "clients that the broker knows"
+                } else {
+                    "stored messages, schedules or masks"
+                };
                 (what.to_owned(), harms.len(), &first.rule, &first.path)
             }
             (None, None) => return None,

@@ -10,7 +10,7 @@ pub struct Mistake {
     pub report: wire::Mistake,
     /// The error with which a single request fails.
     pub error: wire::Error,
-    /// Its form in the check of a contract, if the new contract causes it.
+    /// The same mistake as a finding, for the reply to a contract that causes it.
     pub finding: Option<wire::SchemaFinding>,
 }
 

@@ -89,7 +89,7 @@ impl View<'_> {
 
         let mut of_queue: FxHashMap<QueueId, Entries<'_>> = FxHashMap::default();
         for sighting in self.clients.sightings(&ids.values().copied().collect(), calls, now) {
-            let Sighting { what, who, token, connected, last_ms } = sighting;
+            let Sighting { what, who, token, connected, last_ms, .. } = sighting;
             let mut tokens = Vec::new();
             if by_token && !connected {
                 let record = self.clients.records.all.get(&(what.clone(), who.clone()));

@@ -36,6 +36,8 @@ pub(super) struct Record {
     pub(super) is_connected: bool,
     /// When it was last seen on a connection that has since closed.
     pub(super) gone_ms: Option<Millis>,
+    /// Whether its last connection had a subscription, and did not only fetch.
+    pub(super) is_subscriber: bool,
     pub(super) tokens: TokenNames,
     /// The key of its row, or `None` before the first write.
     pub(super) key: Option<ClientKey>,
@@ -63,6 +65,7 @@ pub(super) struct Seen<'a> {
     pub(super) at: Millis,
     pub(super) token: Option<&'a Arc<str>>,
     pub(super) is_connected: bool,
+    pub(super) is_subscriber: bool,
 }
 
 impl Records {
@@ -82,6 +85,7 @@ impl Records {
         let is_new_token = seen.token.is_some_and(|token| record.tokens.saw(token, seen.at));
         record.last_ms = record.last_ms.max(seen.at);
         record.is_connected = seen.is_connected;
+        record.is_subscriber = seen.is_subscriber;
         if !seen.is_connected {
             record.gone_ms = record.gone_ms.max(Some(seen.at));
         }
@@ -181,7 +185,11 @@ mod tests {
 
     fn left(records: &mut Records, build: Build, token: Option<&str>, at: Millis) {
         let token = token.map(Arc::from);
-        records.saw(build, Seen { at, token: token.as_ref(), is_connected: false }, at);
+        records.saw(
+            build,
+            Seen { at, token: token.as_ref(), is_connected: false, is_subscriber: false },
+            at,
+        );
     }
 
     /// Deploys a worker with 80 job types until the table has overflowed. `change` edits each build.
@@ -220,7 +228,8 @@ mod tests {
             kept.push(build);
         }
         let token = Arc::from("jobs");
-        let connected = Seen { at: 1, token: Some(&token), is_connected: true };
+        let connected =
+            Seen { at: 1, token: Some(&token), is_connected: true, is_subscriber: false };
         records.saw(build("worker", 0, 3), connected, 1);
         kept.push(build("worker", 0, 3));
         left(&mut records, build("worker", 0, 0), Some("jobs"), 2);
@@ -274,7 +283,7 @@ mod tests {
 
         let now = 6 * DAY_MS + REMEMBERED_MS;
         records.expire(now);
-        let idle = Seen { at: 6 * DAY_MS, token: None, is_connected: true };
+        let idle = Seen { at: 6 * DAY_MS, token: None, is_connected: true, is_subscriber: false };
         records.saw(build("shop", 0, 0), idle, now);
         assert!(records.all.is_empty() && records.unwritten.is_empty());
     }

@@ -2,7 +2,7 @@
 //! was generated from.
 //!
 //! `records.rs` remembers the clients that have left, `stored.rs` persists them, and
-//! `admin/contracts/impact.rs` checks new versions against them.
+//! `qwerq_definition` checks new versions against them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,7 +13,9 @@ use qwerq_core::{Millis, Queue, QueueId, SessionId};
 use qwerq_proto::wire;
 use rustc_hash::FxHashMap;
 
-use super::records::{Build, REMEMBERED_MAX, Record, Records, Seen, is_expired, is_same_day};
+use super::records::{
+    Build, DAY_MS, REMEMBERED_MAX, Record, Records, Seen, is_expired, is_same_day,
+};
 use super::stored::StoredClients;
 use crate::calls::CallUse;
 use crate::clock::Clock;
@@ -75,6 +77,8 @@ struct Connected {
     who: ClientName,
     /// The name of its token, if the broker has tokens.
     token: Option<Arc<str>>,
+    /// Whether it has opened a subscription.
+    is_subscriber: bool,
     /// Its uses, each with the time of its latest occurrence.
     uses: FxHashMap<Use, Millis>,
 }
@@ -82,7 +86,19 @@ struct Connected {
 impl Connected {
     fn sighting(&self, what: Use, last: Millis, now: Millis) -> Sighting<'_> {
         let last_ms = what.last_seen(last, now);
-        Sighting { what, who: &self.who, token: self.token.as_ref(), connected: true, last_ms }
+        let token = self.token.as_ref();
+        Sighting {
+            what,
+            who: &self.who,
+            token,
+            connected: true,
+            is_subscriber: self.is_subscriber,
+            last_ms,
+        }
+    }
+
+    fn seen(&self, at: Millis, is_connected: bool) -> Seen<'_> {
+        Seen { at, token: self.token.as_ref(), is_connected, is_subscriber: self.is_subscriber }
     }
 }
 
@@ -94,6 +110,7 @@ pub(in crate::shard) struct Sighting<'a> {
     /// The connection's token. [`Records`] has those of a disconnected client.
     pub(super) token: Option<&'a Arc<str>>,
     pub(super) connected: bool,
+    is_subscriber: bool,
     pub(super) last_ms: Millis,
 }
 
@@ -101,7 +118,21 @@ impl<'a> Sighting<'a> {
     /// Returns `None` if none of the build's connections has closed.
     fn gone(((what, who), record): (&'a Build, &Record)) -> Option<Sighting<'a>> {
         let last_ms = record.gone_ms?;
-        Some(Sighting { what: what.clone(), who, token: None, connected: false, last_ms })
+        Some(Sighting {
+            what: what.clone(),
+            who,
+            token: None,
+            connected: false,
+            is_subscriber: record.is_subscriber,
+            last_ms,
+        })
+    }
+
+    /// Whether its program has ended. A consumer that fetches needs no connection between its
+    /// requests.
+    fn is_stopped(&self, now: Millis) -> bool {
+        let fetches = matches!(self.what.role, Role::Consume(_)) && !self.is_subscriber;
+        !self.connected && (!fetches || self.last_ms + DAY_MS <= now)
     }
 }
 
@@ -121,7 +152,10 @@ impl Clients {
         who: ClientName,
         token: Option<Arc<str>>,
     ) {
-        self.connected.insert(session, Connected { who, token, uses: FxHashMap::default() });
+        self.connected.insert(
+            session,
+            Connected { who, token, is_subscriber: false, uses: FxHashMap::default() },
+        );
         // Calls do not pass through the shard, so it must poll for them.
         self.stored.look_soon();
     }
@@ -138,6 +172,13 @@ impl Clients {
             Use { queue, role: Role::Publish, contract: contract.try_into().ok(), reads: None },
             now,
         );
+    }
+
+    /// Notes that a connection opens a subscription.
+    pub(in crate::shard) fn subscribes(&mut self, session: SessionId) {
+        if let Some(client) = self.connected.get_mut(&session) {
+            client.is_subscriber = true;
+        }
     }
 
     /// Records a consumer. `group` is empty for a reader that tracks its own position.
@@ -173,7 +214,7 @@ impl Clients {
                 self.stored.look_soon();
             }
             _ => {
-                let seen = Seen { at: now, token: client.token.as_ref(), is_connected: true };
+                let seen = client.seen(now, true);
                 self.records.saw((what.clone(), client.who.clone()), seen, now);
                 self.stored.look_soon();
                 client.uses.insert(what, now);
@@ -186,9 +227,9 @@ impl Clients {
         let Some(mut client) = self.connected.remove(&session) else { return };
         client.uses.extend(calls.map(|what| (what, now)));
         #[expect(clippy::iter_over_hash_type, reason = "the records are a sorted map")]
-        for (what, last) in client.uses {
+        for (what, last) in std::mem::take(&mut client.uses) {
             let at = what.last_seen(last, now);
-            let seen = Seen { at, token: client.token.as_ref(), is_connected: false };
+            let seen = client.seen(at, false);
             self.records.saw((what, client.who.clone()), seen, now);
         }
         if !self.records.unwritten.is_empty() {
@@ -201,7 +242,7 @@ impl Clients {
     pub(super) fn saw_call(&mut self, session: SessionId, what: Use, now: Millis) -> Option<Build> {
         let client = self.connected.get(&session)?;
         let build = (what, client.who.clone());
-        let seen = Seen { at: now, token: client.token.as_ref(), is_connected: true };
+        let seen = client.seen(now, true);
         self.records.saw(build.clone(), seen, now);
         Some(build)
     }
@@ -213,7 +254,7 @@ impl Clients {
         for client in self.connected.values() {
             for (what, last) in &client.uses {
                 let at = what.last_seen(*last, now);
-                let seen = Seen { at, token: client.token.as_ref(), is_connected: true };
+                let seen = client.seen(at, true);
                 self.records.saw((what.clone(), client.who.clone()), seen, now);
             }
         }
@@ -296,17 +337,19 @@ impl Clients {
         now: Millis,
     ) -> Vec<SeenClient> {
         let calls = calls.iter().map(|(session, call)| (*session, Use::of_call(queue.id, *call)));
-        let mut clients: BTreeMap<(Use, ClientName), (bool, Millis)> = BTreeMap::new();
+        let mut clients: BTreeMap<(Use, ClientName), SeenClient> = BTreeMap::new();
         for seen in self.sightings(&BTreeSet::from([queue.id]), calls, now) {
             let who = ClientName { application: Arc::default(), ..seen.who.clone() };
-            let entry = clients.entry((seen.what, who)).or_default();
-            *entry = (entry.0 || seen.connected, entry.1.max(seen.last_ms));
+            let build = (seen.what.clone(), who);
+            let client = clients.entry(build).or_insert_with_key(|build| {
+                SeenClient::new(registry, queue, build.clone(), (false, 0))
+            });
+            client.connected |= seen.connected;
+            client.is_stopped &= seen.is_stopped(now);
+            client.last_ms = client.last_ms.max(seen.last_ms);
         }
 
-        let mut clients: Vec<_> = clients
-            .into_iter()
-            .map(|(client, seen)| SeenClient::new(registry, queue, client, seen))
-            .collect();
+        let mut clients: Vec<_> = clients.into_values().collect();
         clients.sort_by(|a, b| (&a.client, &a.what).cmp(&(&b.client, &b.what)));
         clients
     }
@@ -320,6 +363,7 @@ pub(in crate::shard) struct SeenClient {
     /// The version that it declares, or 0 if it declares none or an unknown one.
     pub(in crate::shard) version: u32,
     pub(in crate::shard) connected: bool,
+    is_stopped: bool,
     pub(in crate::shard) last_ms: Millis,
 }
 
@@ -332,7 +376,7 @@ impl SeenClient {
     ) -> SeenClient {
         let record = what.contract.and_then(|contract| version_with(registry, queue, &contract));
         let version = record.map_or(0, |record| record.version);
-        SeenClient { client, what, version, connected, last_ms }
+        SeenClient { client, what, version, connected, is_stopped: !connected, last_ms }
     }
 
     pub(in crate::shard) fn on_wire(self, clock: &Clock) -> wire::SchemaClient {
@@ -349,12 +393,18 @@ impl SeenClient {
                 .map(|contract| Bytes::copy_from_slice(&contract))
                 .unwrap_or_default(),
             connected: self.connected,
+            stopped: self.is_stopped,
             last_seen_ms: clock.wall_at(self.last_ms),
         }
     }
 }
 
 impl Use {
+    /// Whether it consumes for a group that the queue no longer has.
+    pub(in crate::shard) fn has_lost_group(&self, queue: &Queue) -> bool {
+        matches!(&self.role, Role::Consume(group) if !group.is_empty() && queue.group(group).is_none())
+    }
+
     /// A connected publisher was last seen at its last publish, and any other role now.
     pub(super) fn last_seen(&self, last: Millis, now: Millis) -> Millis {
         if self.role == Role::Publish { last } else { now }

@@ -70,6 +70,8 @@ struct ClientRow {
     tokens: Vec<TokenRow>,
     #[prost(string, tag = "10")]
     application: String,
+    #[prost(bool, tag = "11")]
+    is_subscriber: bool,
 }
 
 impl ClientRow {
@@ -91,6 +93,7 @@ impl ClientRow {
             last,
             tokens: Vec::new(),
             application: who.application.to_string(),
+            is_subscriber: false,
         }
     }
 
@@ -117,10 +120,11 @@ impl ClientRow {
     }
 
     /// The key that this row gets if it is free. It depends on everything but
-    /// the time and the tokens.
+    /// the time, the tokens and the way of consuming.
     fn preferred_key(&self) -> ClientKey {
         let hash = Sha256::digest(
-            ClientRow { last: 0, tokens: Vec::new(), ..self.clone() }.encode_to_vec(),
+            ClientRow { last: 0, tokens: Vec::new(), is_subscriber: false, ..self.clone() }
+                .encode_to_vec(),
         );
         hash[..16].try_into().expect("a hash has 32 bytes")
     }
@@ -160,6 +164,7 @@ impl Records {
         let (what, who) = build;
         let row = ClientRow {
             tokens: record.tokens.to_rows(),
+            is_subscriber: record.is_subscriber,
             ..ClientRow::new(what, who, record.last_ms)
         };
 
@@ -191,6 +196,7 @@ impl Clients {
             let record = Record {
                 last_ms: facts.last,
                 is_connected: false,
+                is_subscriber: facts.is_subscriber,
                 gone_ms: state.queue(QueueId(facts.queue)).map(|_| facts.last),
                 tokens: TokenNames::from_rows(std::mem::take(&mut facts.tokens)),
                 key: Some(*key),
@@ -335,7 +341,7 @@ mod tests {
     fn left(shard: &mut Shard, what: &Use, name: &str, version: &str, at: Millis) {
         let who =
             ClientName { name: name.into(), application: "shop".into(), version: version.into() };
-        let seen = Seen { at, token: None, is_connected: false };
+        let seen = Seen { at, token: None, is_connected: false, is_subscriber: false };
         shard.leader.clients.records.saw((what.clone(), who), seen, at);
     }
 

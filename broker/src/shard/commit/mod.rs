@@ -53,9 +53,11 @@ impl Shard {
             Proposal::Settle { group, seq, ending: Ending::Expired } => {
                 self.deps.metrics.expired.add(1);
                 self.note_expiry(now, *group, *seq);
+                self.activities.of(group.queue).add_expired(1, now);
             }
-            Proposal::Remove { ending: Ending::Expired, seqs, .. } => {
-                self.deps.metrics.expired.add(seqs.len() as u64)
+            Proposal::Remove { queue, seqs, ending: Ending::Expired } => {
+                self.deps.metrics.expired.add(seqs.len() as u64);
+                self.activities.of(*queue).add_expired(seqs.len() as u64, now);
             }
             Proposal::Floor { queue, to } => self.note_eviction(now, *queue, 0..*to),
             Proposal::Remove { queue, seqs, ending: Ending::MadeRoom } => {
@@ -64,7 +66,8 @@ impl Shard {
                 }
             }
             Proposal::DeadLetter(dead_letter) if dead_letter.reason == Reason::Expired => {
-                self.deps.metrics.expired.add(1)
+                self.deps.metrics.expired.add(1);
+                self.activities.of(dead_letter.queue).add_expired(1, now);
             }
             Proposal::DeadLetter(dead_letter) if dead_letter.reason == Reason::Unmatched => {
                 self.activities.of(dead_letter.queue).unmatched_kept += 1;
@@ -251,7 +254,7 @@ impl Shard {
         self.leader.agenda.applied(&self.state, applied);
         self.leader.failed_attempts.applied(&self.state, applied);
         self.leader.recent_outcomes.applied(&self.state, applied);
-        self.leader.filters.groups.applied(&self.state, applied);
+        self.leader.filters.groups.applied(&self.state, applied, self.clock.now());
     }
 
     /// Caches the ids of a publish that is about to be applied, so that MESSAGE_STATUS need not

@@ -167,6 +167,7 @@ impl Shard {
 
         let declared =
             DeclaredContract { contract: &consume.contract, reads: consume.reads.as_ref() };
+        self.leader.clients.subscribes(key.session);
         self.leader.clients.consumed(key.session, queue.id, &ack.group, declared, self.clock.now());
 
         self.subscribe(key, group, ack.visibility_timeout_ms, consume)?;

@@ -54,6 +54,7 @@ impl Shard {
         let end_offset = Some(queue.next_seq());
         let declared =
             DeclaredContract { contract: &consume.contract, reads: consume.reads.as_ref() };
+        self.leader.clients.subscribes(key.session);
         self.leader.clients.consumed(key.session, id, "", declared, self.clock.now());
 
         let ack = self.begin_reading(key, id, start, consume);

@@ -32,6 +32,8 @@ pub(in crate::shard) struct EffectCount {
     queue: Option<QueueId>,
     /// The new limits, if they are stricter.
     limits: Option<QueueOptions>,
+    /// The new `max_message_bytes`, if it is lower.
+    size_max: Option<u32>,
     /// `None` if no filters are tried.
     filters: Option<Filters>,
     next: Seq,
@@ -103,6 +105,20 @@ impl<'a> Groups<'a> {
             .is_none_or(|matcher| matcher.lets_pass(stored))
     }
 
+    /// Removes the groups whose new filter matches an event from `starved`, and counts the event for
+    /// the others if their old filter matches it.
+    fn count_starved(
+        &mut self,
+        change: &Change,
+        stored: &[u8],
+        starved: &mut BTreeMap<String, u64>,
+    ) {
+        starved.retain(|group, matched| {
+            *matched += u64::from(self.lets_pass(change.before.filter_of(group), stored));
+            !self.lets_pass(change.after.filter_of(group), stored)
+        });
+    }
+
     /// The groups that would lose a message, and whether it would be left without a group.
     fn judge(
         &mut self,
@@ -113,7 +129,7 @@ impl<'a> Groups<'a> {
     ) -> (Vec<&'a Group>, bool) {
         let queue = self.queue;
         let mut losers = Vec::new();
-        let mut has_group = queue.options.mode == Mode::Stream || state.is_handled(queue.id, seq);
+        let mut has_group = keeps_unmatched(queue) || state.is_handled(queue.id, seq);
         for group in queue.groups().values().filter(|group| !group.is_settled(seq)) {
             match self
                 .changed
@@ -150,7 +166,7 @@ impl<'a> Groups<'a> {
     fn judge_delayed(&mut self, stored: &[u8]) -> (Vec<&'a Group>, bool) {
         let queue = self.queue;
         let mut losers = Vec::new();
-        let mut has_group = queue.options.mode == Mode::Stream;
+        let mut has_group = keeps_unmatched(queue);
         for group in queue.groups().values() {
             let current = group.filter().map_or("", |filter| &*filter.expression);
             let next = self.changed.get(group.name.as_str()).copied().unwrap_or(current);
@@ -167,6 +183,11 @@ impl<'a> Groups<'a> {
         let had_group = !losers.is_empty() || queue.groups().is_empty();
         (losers, had_group && !has_group)
     }
+}
+
+/// Whether a message that no group matches stays where it is.
+fn keeps_unmatched(queue: &Queue) -> bool {
+    queue.options.mode == Mode::Stream || queue.is_dlq()
 }
 
 /// Adds how full a stream would be, if `options` stop it from dropping its oldest events and leave
@@ -210,7 +231,14 @@ impl Shard {
         let limits = change.lowers_limits().then(|| change.new_limits());
         if let Some(limits) = &limits {
             add_fill_after_switch(&mut usage.effect, queue, limits);
+            // A dead letter queue refuses nothing.
+            if !queue.is_dlq() {
+                usage.counted =
+                    if limits.evicts_settled() { queue.never_settled() } else { Held::by(queue) };
+            }
         }
+        let size_max = Some(change.after.options.max_message_bytes);
+        let size_max = size_max.filter(|max| *max < queue.options.max_message_bytes);
 
         let filters = screen.and_then(|screen| {
             let mut requested = BTreeMap::new();
@@ -225,9 +253,16 @@ impl Shard {
         *denial = filters.as_ref().err().cloned();
         usage.has_untried_filters =
             denial.is_some() && change.sets_filter() && usage.info.depth + usage.info.delayed > 0;
+        if filters.is_ok() && queue.options.mode == Mode::Stream {
+            let changed = change.rerouted_groups().filter(|(name, group)| {
+                !group.filter.is_empty() && change.before.groups.contains_key(*name)
+            });
+            usage.starved = changed.map(|(name, _)| (name.clone(), 0)).collect();
+        }
         EffectCount {
             queue: Some(queue.id),
             limits,
+            size_max,
             filters: filters.ok().filter(|_| change.sets_filter()),
             end: queue.next_seq(),
             held: Held::by(queue),
@@ -246,6 +281,7 @@ impl Shard {
         let Some(queue) = count.queue.and_then(|id| self.state.queue(id)) else { return Ok(true) };
         if count.filters.take_if(|filters| runtime::since(filters.began) > FILTERS_TIME).is_some() {
             usage.has_untried_filters = true;
+            usage.starved.clear();
         }
         let effect = &mut usage.effect;
         let mut groups = count
@@ -256,6 +292,7 @@ impl Shard {
 
         while let Some(seq) = queue.messages().next_at(count.next).filter(|seq| *seq < count.end) {
             let facts = queue.messages().get(seq).expect("a stored message has facts");
+            usage.oversized += u64::from(count.size_max.is_some_and(|max| facts.size > max));
             let evicts_settled =
                 count.limits.as_ref().is_some_and(|it| count.held.evicts_settled(it));
             if count.limits.as_ref().is_some_and(|limits| count.held.evicts(limits, facts, now))
@@ -268,11 +305,13 @@ impl Shard {
                 }
                 meter.count(0);
             } else if let Some(groups) = &mut groups {
-                let judge =
-                    |stored: &[u8]| groups.judge(&self.state, &self.leader.dispatch, seq, stored);
+                let judge = |stored: &[u8]| {
+                    groups.count_starved(change, stored, &mut usage.starved);
+                    groups.judge(&self.state, &self.leader.dispatch, seq, stored)
+                };
                 add_verdict(&mut count.losses, effect, self.payloads.with(queue.id, seq, judge)?);
                 meter.count(facts.size as usize);
-            } else if evicts_settled {
+            } else if evicts_settled || count.size_max.is_some() {
                 meter.count(0);
             } else {
                 break;

@@ -7,11 +7,12 @@
 
 use qwerq_contracts::Fingerprint;
 use qwerq_core::dispatch::{GroupKey, Verdict};
-use qwerq_core::{Applied, Group, Queue, State};
+use qwerq_core::{Applied, Group, Millis, Queue, State};
 use qwerq_proto::wire;
 use rustc_hash::FxHashMap;
 
 use super::matcher::{Matcher, contract_owner, version_for};
+use super::trials::Trials;
 use super::worker::Cost;
 use crate::shard::{Fault, Shard, ShardDeps};
 
@@ -22,23 +23,34 @@ struct Compiled {
     /// An error if the filter does not compile, in which case the group's messages wait.
     matcher: Result<Matcher, wire::Error>,
     unevaluated: u64,
+    has_matched: bool,
     cost: Cost,
 }
 
 /// The filters of groups. Each is compiled on first use.
 #[derive(Default)]
-pub(in crate::shard) struct GroupFilters(FxHashMap<GroupKey, Compiled>);
+pub(in crate::shard) struct GroupFilters {
+    compiled: FxHashMap<GroupKey, Compiled>,
+    pub(in crate::shard) trials: Trials,
+}
 
 impl GroupFilters {
     /// Forgets the filters that a durable change has replaced or removed.
     #[inline]
-    pub(in crate::shard) fn applied(&mut self, state: &State, applied: &Applied) {
+    pub(in crate::shard) fn applied(&mut self, state: &State, applied: &Applied, now: Millis) {
+        let end_of = |queue| state.queue(queue).map_or(0, Queue::next_seq);
         match *applied {
-            Applied::FilterSet(queue, group) | Applied::Group(queue, group) => {
-                self.0.remove(&GroupKey { queue, group });
+            Applied::FilterSet(queue, group) => {
+                let key = GroupKey { queue, group };
+                let has_matched = self.compiled.remove(&key).map(|old| old.has_matched);
+                self.trials.filter_changed(key, end_of(queue), has_matched, now);
+            }
+            Applied::Group(queue, group) => {
+                self.compiled.remove(&GroupKey { queue, group });
+                self.trials.group_changed(GroupKey { queue, group }, end_of(queue));
             }
             Applied::Queue(queue) if state.queue(queue).is_none() => {
-                self.0.retain(|key, _| key.queue != queue)
+                self.compiled.retain(|key, _| key.queue != queue)
             }
             _ => {}
         }
@@ -47,7 +59,7 @@ impl GroupFilters {
     /// Returns the number of messages that a filter could not evaluate, and its compile error, if
     /// any.
     pub(in crate::shard) fn problem(&self, key: GroupKey) -> (u64, Option<&wire::Error>) {
-        self.0
+        self.compiled
             .get(&key)
             .map_or((0, None), |compiled| (compiled.unevaluated, compiled.matcher.as_ref().err()))
     }
@@ -97,7 +109,7 @@ impl GroupFilters {
             .queue_named(contract_owner(&queue.name))
             .and_then(|owner| owner.schemas().active());
         let fingerprint = active.map(|record| record.fingerprint);
-        if self.0.get(&key).is_none_or(|compiled| compiled.fingerprint != fingerprint) {
+        if self.compiled.get(&key).is_none_or(|compiled| compiled.fingerprint != fingerprint) {
             if version_for(&deps.registry, &queue.name)
                 .map(|version| *version.contract.fingerprint())
                 != fingerprint
@@ -117,10 +129,13 @@ impl GroupFilters {
             }
 
             let (unevaluated, _) = self.problem(key);
-            self.0
-                .insert(key, Compiled { fingerprint, matcher, unevaluated, cost: Cost::default() });
+            let has_matched = self.compiled.get(&key).is_some_and(|old| old.has_matched);
+            self.compiled.insert(
+                key,
+                Compiled { fingerprint, matcher, unevaluated, has_matched, cost: Cost::default() },
+            );
         }
-        self.0.get_mut(&key)
+        self.compiled.get_mut(&key)
     }
 }
 
@@ -150,6 +165,8 @@ impl Shard {
             let payloads = &mut self.payloads;
             let mut fault = None;
             let mut unevaluated = 0;
+            let mut has_matched = false;
+            let mut rejected = 0;
             let mut is_first = true;
             self.leader.dispatch.filter(&self.state, now, key, &mut |seq| {
                 if !std::mem::take(&mut is_first) && meter.is_spent() {
@@ -178,6 +195,8 @@ impl Shard {
                     Ok(Some((bytes, Some(matches)))) => {
                         meter.count(bytes);
                         unevaluated += u64::from(matches.is_err());
+                        has_matched |= matches!(matches, Ok(true));
+                        rejected += u64::from(matches!(matches, Ok(false)));
                         match matches {
                             Ok(true) => Verdict::Deliver,
                             Ok(false) => Verdict::Settle,
@@ -193,11 +212,13 @@ impl Shard {
                 }
             });
             fault.map_or(Ok(()), Err)?;
+            compiled.has_matched |= has_matched;
             if unevaluated > 0 {
                 compiled.unevaluated += unevaluated;
                 self.deps.metrics.unevaluated.add(unevaluated);
                 self.activities.of(key.queue).unevaluated.add(unevaluated, now);
             }
+            self.leader.filters.groups.trials.count(key, has_matched, rejected);
         }
         self.leader.filters.of_groups.charge(&meter);
         Ok(())

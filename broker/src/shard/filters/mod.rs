@@ -11,6 +11,7 @@ pub(crate) mod matcher;
 mod other_versions;
 pub(super) mod search;
 mod tails;
+pub(super) mod trials;
 mod worker;
 
 use groups::GroupFilters;

@@ -35,6 +35,9 @@ impl View<'_> {
             existed: true,
             compatibility: queue.options.compatibility.to_string(),
             schema_mode: self.deps.policies.mode(&queue.name).to_string(),
+            removed_fields: (self.deps.registry.get(&queue.name))
+                .map(|it| it.removed_fields(record.version))
+                .unwrap_or_default(),
             ..wire::SchemaResponse::default()
         })
     }

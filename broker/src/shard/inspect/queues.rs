@@ -153,6 +153,7 @@ impl View<'_> {
             records: self.records_info(queue),
             owner: owners::owner_of(queue).to_owned(),
             origin: queue.options.origin.clone(),
+            is_placeholder: queue.options.is_placeholder,
         }
     }
 
@@ -239,6 +240,7 @@ fn declarations_on_wire(queue: &Queue) -> Option<wire::QueueDeclarations> {
             slot: slot.to_owned(),
             content: bytes::Bytes::from_owner(Arc::clone(&declaration.content)),
             rpc_removed: declaration.is_rpc_removed,
+            undone_groups: declaration.undone_groups.clone(),
         })
         .collect();
     let queue = queue.name.to_string();

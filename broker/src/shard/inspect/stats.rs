@@ -11,6 +11,7 @@ use crate::metrics::{
     FailingGroup, Failures, GroupGap, GroupStats, GroupsOf, Occurrences, QueueStats, Stats,
 };
 use crate::problems::LATELY_MS;
+use crate::shard::filters::trials::Trial;
 use crate::shard::monitoring::recent_outcomes::FAILING_MIN;
 use crate::shard::schedules::{overdue_schedule, schedules_ahead};
 
@@ -99,6 +100,7 @@ impl View<'_> {
         stats.records_evicted_lately = stats.activity.records_evicted.if_recent(now);
         stats.unmatched_lately = stats.activity.unmatched_dropped.if_recent(now);
         stats.unevaluated_lately = stats.activity.unevaluated.if_recent(now);
+        stats.mostly_expired = stats.activity.mostly_expired(now);
 
         let largest_lag = self.add_group_stats(&mut stats, queue, now, groups, routers);
         if queue.groups().is_empty() {
@@ -145,6 +147,11 @@ impl View<'_> {
             let has_recent_loss = gap.as_ref().is_some_and(|gap| gap.is_recent_loss);
             stats.gaps.extend(gap);
             stats.has_filters |= of_group.filtered.is_some();
+            if of_group.filtered.is_some() {
+                stats
+                    .starved_groups
+                    .extend(self.starvation(queue, group, now).map(|it| (group.id, it.rejected)));
+            }
             stats.in_flight += of_group.in_flight;
             stats.backing_off += of_group.backing_off;
             stats.blocked_keys += of_group.blocked_keys;
@@ -258,6 +265,16 @@ impl View<'_> {
                 .min(),
         };
         since.map(|since| now.saturating_sub(since))
+    }
+
+    /// Returns the trial of a changed filter that keeps all messages from a group's consumers.
+    pub(super) fn starvation(&self, queue: &Queue, group: &Group, now: Millis) -> Option<Trial> {
+        let key = GroupKey { queue: queue.id, group: group.id };
+        let has_consumers = || {
+            self.dispatch.group_stats(key).consumers > 0
+                || self.dispatch.last_consumer(key).is_some()
+        };
+        self.filters.groups.trials.failed(key, now).filter(|_| has_consumers())
     }
 
     /// Computes a group's statistics, without its name, its failures and its losses.

@@ -212,6 +212,9 @@ impl Shard {
 
         self.check_disk_for_publish()?;
         if let Some(queue) = self.state.queue_named(queue) {
+            if queue.options.is_placeholder && command.is_typed() {
+                return Err(new_queues::not_declared(&queue.name));
+            }
             return Ok(Some(queue.id));
         }
         if command.may_create {

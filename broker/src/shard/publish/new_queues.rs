@@ -142,3 +142,13 @@ impl Shard {
         Ok(())
     }
 }
+
+/// Returns the error for a typed publish to a placeholder. Clients treat it like a missing queue.
+#[cold]
+pub(super) fn not_declared(queue: &str) -> wire::Error {
+    let text = format!(
+        "queue `{queue}` has only the groups of its consumers, and is not declared yet; run \
+         `qwer-q apply` in the repository that has its contract"
+    );
+    ErrorCode::QueueNotFound.with(text).detail("queue", queue).detail("needs_contract", "true")
+}

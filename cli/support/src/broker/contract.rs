@@ -20,6 +20,7 @@ pub struct JsonContract {
     message: MessageDescriptor,
     /// How its queue treats unknown fields.
     unknown: Unknown,
+    removed_fields: Vec<qwerq_proto::wire::RemovedField>,
     /// It is built for the first JSON that is encoded.
     transcoder: Arc<OnceLock<Transcoder>>,
 }
@@ -55,7 +56,7 @@ impl JsonContract {
         let unknown =
             if schema.schema_mode == "strict" { Unknown::Refuse } else { Unknown::Accept };
         let contract = JsonContract::new(&schema.descriptor_set, &schema.version.message_type)?;
-        Ok(JsonContract { unknown, ..contract })
+        Ok(JsonContract { unknown, removed_fields: schema.removed_fields.clone(), ..contract })
     }
 
     /// Returns a type that refuses every unknown key, also a reserved one.
@@ -72,7 +73,12 @@ impl JsonContract {
         let message = pool
             .get_message_by_name(message_type)
             .ok_or_else(|| PoolError::NoMessage(message_type.to_owned()).to_string())?;
-        Ok(JsonContract { message, unknown: Unknown::Refuse, transcoder: Arc::default() })
+        Ok(JsonContract {
+            message,
+            unknown: Unknown::Refuse,
+            removed_fields: Vec::new(),
+            transcoder: Arc::default(),
+        })
     }
 
     pub fn descriptor(&self) -> &MessageDescriptor {
@@ -91,7 +97,8 @@ impl JsonContract {
         if let Some(payload) = transcoder.try_decode(text.as_bytes()) {
             return Ok(payload.into());
         }
-        let payload = json::decode_for(&self.message, text.as_bytes(), self.unknown);
+        let removed = || self.removed_fields.clone();
+        let payload = json::decode_for(&self.message, text.as_bytes(), self.unknown, &removed);
         payload.map(Vec::from).map_err(|error| format!("not a {}: {error}", self.message_type()))
     }
 

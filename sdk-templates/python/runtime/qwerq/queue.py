@@ -125,16 +125,17 @@ class BaseQueue(Generic[T, Group, Body, Records]):  # noqa: UP046
         return type(self)(self._client, queue)
 
     @watched
-    async def create_named(self, name: str) -> None:
-        """Creates queue `name` with the options and the contract that this queue has on the broker.
+    async def create_named(self, name: str, *, groups: bool = True) -> None:
+        """Creates queue `name` with the options, contract and groups of this queue on the broker.
 
-        Groups and schedules are not copied. It is safe to call this at every startup: an existing
-        queue keeps its options, and gets this queue's active contract version.
+        With `groups=False` it gets no groups. Schedules are not copied. It is safe to call this at
+        every startup: an existing queue keeps its options and groups, and gets this queue's active
+        contract version.
 
         Raises `RefusedError` if the queue exists with another mode (`queue-exists`), or if the
         version would break its contract (`schema-incompatible`).
         """
-        await create_named(self._client.admin, self.name, name)
+        await create_named(self._client.admin, self.name, name, groups=groups)
 
     @watched
     async def publish(

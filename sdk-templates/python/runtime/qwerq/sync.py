@@ -277,9 +277,9 @@ class BaseSyncQueue(Generic[T, Group, Body, Records]):  # noqa: UP046
         queue = name if isinstance(self._queue, str) else self._queue.named(name)
         return type(self)(self._client, queue)
 
-    def create_named(self, name: str) -> None:
-        """Creates queue `name` with this queue's options and contract; see `Queue.create_named`."""
-        self._client.run(lambda client: self._on(client).create_named(name))
+    def create_named(self, name: str, *, groups: bool = True) -> None:
+        """Creates queue `name` like this queue; see `Queue.create_named`."""
+        self._client.run(lambda client: self._on(client).create_named(name, groups=groups))
 
     def publish(
         self, message: T, *, timeout: Duration | None = None, **options: Unpack[PublishOptions]

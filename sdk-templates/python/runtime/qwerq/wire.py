@@ -418,6 +418,7 @@ class QueueCreate:
 class QueueCopy:
     name: str = ""
     origin: str = ""
+    without_groups: bool = False
 
 
 @dataclass

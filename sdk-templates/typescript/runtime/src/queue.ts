@@ -89,13 +89,14 @@ export class Queue<D extends DescMessage, Result = unknown> {
   }
 
   /**
-   * Creates the queue called `name` with the options and the contract that `declared` has on the broker. Groups and schedules are not copied.
+   * Creates the queue called `name` with the options, contract and groups that `declared` has on the broker. With `groups: false` it
+   * gets no groups. Schedules are not copied.
    *
-   * It is safe to call at every startup. An existing queue keeps its options, and gets the active contract version. Throws RefusedError
-   * if it has another mode (`queue-exists`), or if the version would break its contract (`schema-incompatible`).
+   * It is safe to call at every startup. An existing queue keeps its options and groups, and gets the active contract version. Throws
+   * RefusedError if it has another mode (`queue-exists`), or if the version would break its contract (`schema-incompatible`).
    */
-  static async createNamed(declared: DeclaredQueue, name: string): Promise<void> {
-    await createNamed(realQueue(declared).#client, declared.contract.queue, name);
+  static async createNamed(declared: DeclaredQueue, name: string, options: { groups?: boolean } = {}): Promise<void> {
+    await createNamed(realQueue(declared).#client, declared.contract.queue, name, options.groups);
   }
 
   /** Publishes one message and resolves when it is durable. Waits for room in the client's window. */

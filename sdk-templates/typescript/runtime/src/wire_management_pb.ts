@@ -20,7 +20,7 @@ export const file_qwerq_v1_wire: GenFile = /*@__PURE__*/
 PublishItem payloadL headersK*.Header orderingKeyI ttlMsD7? laneI9 priorityM?
 Done droppedD? removedD? repeatedD?
 QueueOptions modeI? visibilityTimeoutMsD? maxDeliveriesM? onFailureI? retryBackoffFirstMsD? retryBackoffMaxMsD? schemaModeI? onInvalidI? compatibilityI? maxMessagesD? maxBytesD? maxAgeMsD? onFullI? dedupWindowMsD? dedupMaxKeysD? messageTtlMsD? onExpiryI? delayMsD? maxMessageBytesD? groupExpiryMsD? maxUnsettledD? laneByI? laneMaxMessagesD? maxInFlightD? rateI? laneMaxInFlightD? laneRateI? rulesI? groupsI? deadLetterQueueI? onUnmatchedI? keepFinishedMsD? keepFinishedBytesD? findByI? burstM? laneBurstM? onIncompatibleI38? uniqueUntilI?
-QueueCopy nameI originI
+QueueCopy nameI originI withoutGroupsH
 QueueName nameI
 QueueInfo optionsK2.QueueOptions depthD readyD5 delayedD backingOffD inFlightD
 Control queueI groupI laneI? pauseK.PauseFor|change resumeH|change
@@ -342,6 +342,11 @@ export type QueueCopy = Message<"qwerq.v1.QueueCopy"> & {
    * @generated from field: string origin = 2;
    */
   origin: string;
+
+  /**
+   * @generated from field: bool without_groups = 3;
+   */
+  withoutGroups: boolean;
 };
 
 /**

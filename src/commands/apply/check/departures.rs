@@ -13,13 +13,18 @@ use super::Check;
 use super::harm::{Harm, Origin};
 use crate::broker::setup::{Setup, pipelined};
 use crate::commands::apply::history::{Departure, Subject};
-use crate::commands::apply::plan::Plan;
+use crate::commands::apply::plan::{Action, Kind, Plan};
 use crate::commands::apply::record::Setting;
 use crate::commands::apply::wanted;
 use crate::commands::r#gen::removed_rpcs;
 
-/// Follows the advice, because the broker cannot tell two similar files of one owner apart.
-const OTHER_FILE: &str = "if another file declares it, give each file its own `owner`";
+/// Returns the advice for a harm. A second file with the same owner looks like an edit that drops
+/// the queues of the first, and `otherwise` would then harm that one.
+fn advice(otherwise: &str) -> String {
+    format!(
+        "if another file declares it, give this file an `owner` of its own; otherwise {otherwise}"
+    )
+}
 
 impl Check<'_> {
     /// `plans` has one for each departure, and receives the warnings.
@@ -44,7 +49,7 @@ impl Check<'_> {
                 // With `drop-settled`, a stream keeps its groups' messages as a queue does.
                 let is_harmless =
                     setup.options.mode() == "stream" && setup.options.on_full() != "drop-settled";
-                (!departure.is_guess && !is_harmless).then(|| {
+                (!is_harmless).then(|| {
                     format!(
                         "group {group} has left the file, but collects the messages of {queue} \
                          until you run `qwer-q group delete {group} -q {queue}`"
@@ -58,10 +63,6 @@ impl Check<'_> {
                 self.add_copies(&mut harm, &known.copies, subject).await?;
                 let active = setup.schedules.iter().filter(|(_, schedule)| !schedule.is_paused);
                 harm.found.schedules = active.map(|(name, _)| name.clone()).collect();
-                if departure.is_guess {
-                    harms.extend(similar_file_harm(departure, &harm.found.schedules, place));
-                    harm.found.schedules.clear();
-                }
                 harms.extend(harm.affects_anything().then_some(harm));
                 (known.unlisted_copies > 0).then(|| {
                     let copies = counted(known.unlisted_copies, "copy", "copies");
@@ -76,6 +77,35 @@ impl Check<'_> {
             }
         }
         Ok(harms)
+    }
+
+    /// Finds the tables that would remove settings of their queue, although they may only refer to it.
+    /// `plans` starts with those of the file's queues.
+    pub(super) fn reduced_table_harms(&self, plans: &[Plan]) -> Vec<Harm> {
+        let mut harms = Vec::new();
+        for (queue, plan) in self.queues.iter().zip(plans).filter(|_| !self.run.prunes) {
+            let changes = |kind| plan.changes.iter().any(|change| change.kind == kind);
+            let is_removed = |setting: &Setting| match setting {
+                Setting::Schedule(_) | Setting::ScheduleKey { .. } => changes(Kind::Schedule),
+                // A queue keeps its mode.
+                Setting::Option { name, .. } if name == "mode" => false,
+                _ => changes(Kind::Queue),
+            };
+            if !self.history.lost_with_declaration(&queue.name).iter().any(is_removed) {
+                continue;
+            }
+
+            let what = "the table no longer declares the queue or its contract, and would remove its settings";
+            let mode = plan.options().mode;
+            let instead =
+                advice(&format!("keep its `message`, or `mode = \"{mode}\"` if it has none"));
+            let cause = harm::new("settings-removed", &queue.name, what, instead);
+            let mut harm = Harm::new(Origin::Queue, &queue.name, &queue.place, cause);
+            harm.found.schedules =
+                plan.schedules(Action::Delete).map(|it| it.name.clone()).collect();
+            harms.push(harm);
+        }
+        harms
     }
 
     /// Adds the users of the copies of a departing queue to its harm.
@@ -127,10 +157,15 @@ impl Check<'_> {
             ),
             None => format!("group {name} was removed or renamed, but is still in use"),
         };
-        let instead = format!(
-            "keep its name, or stop its consumers and run `qwer-q group delete {name} -q {queue}`; \
-             {OTHER_FILE}"
-        );
+        // Deleting the old group would forget which messages it has handled.
+        let mut listed = table.into_iter().flat_map(|table| &table.groups);
+        let instead = if successor.is_some()
+            || listed.any(|it| !setup.groups.contains_key(&it.name))
+        {
+            advice("keep its name, because a new group does not continue where it has stopped")
+        } else {
+            advice(&format!("stop its consumers, and run `qwer-q group delete {name} -q {queue}`"))
+        };
 
         let cause = harm::new("group-removed", queue, what, instead);
         let mut harm =
@@ -141,33 +176,11 @@ impl Check<'_> {
     }
 }
 
-/// Asks what should become of the `active` schedules that a similar file has declared.
-fn similar_file_harm(departure: &Departure, active: &[String], place: &Place) -> Option<Harm> {
-    let queue = &departure.queue;
-    let declared = departure.schedules.iter().filter(|name| active.contains(name));
-    let schedules: Vec<String> = declared.cloned().collect();
-    let first = schedules.first()?;
-    let cause = harm::new(
-        "similar-file",
-        queue,
-        "the file may have renamed this queue, whose schedule would keep running",
-        format!(
-            "if it is another file's queue, give each file its own `owner`, and pass `--take-over \
-             QUEUE` if one changes; if you have renamed it, first run `qwer-q schedule delete \
-             {first} -q {queue}`"
-        ),
-    );
-
-    let mut harm = Harm::new(Origin::SimilarFile, queue, place, cause);
-    harm.found.schedules = schedules;
-    Some(harm)
-}
-
 fn queue_cause(info: &wire::QueueInfo, subject: &Subject) -> wire::Harm {
     if *subject == Subject::Rpc {
         return rpc_cause(info);
     }
-    let instead = format!("keep it until it is empty and has no clients; {OTHER_FILE}");
+    let instead = advice("keep it until it is empty, and has no clients or schedules");
     harm::new(
         "queue-removed",
         &info.name,
@@ -186,7 +199,10 @@ fn add_users(
     // The responders and workers of an rpc do not count, because the deployment replaces them.
     let counts = |client: &&wire::SchemaClient| match subject {
         Subject::Rpc => matches!(client.role.as_str(), "call" | "publish"),
-        _ => is_service(client),
+        _ => {
+            is_service(client)
+                && (!client.stopped || matches!(client.role.as_str(), "call" | "publish"))
+        }
     };
     harm.add_users(
         &info.name,
@@ -196,19 +212,15 @@ fn add_users(
     );
 }
 
-/// Whether the run creates the group `new` at a position that the stream's group `old` may have
-/// passed.
-pub(super) fn replays(setup: &Setup, old: &wire::GroupInfo, new: &wanted::Group) -> bool {
+/// Whether the run creates the group `new` at a position that the group `old` may have passed.
+fn replays(setup: &Setup, old: &wire::GroupInfo, new: &wanted::Group) -> bool {
     let starts_earlier = match new.from {
         None | Some((StartAt::Beginning, _)) => true,
         Some((StartAt::Offset(offset), _)) => offset < old.ack_floor,
         Some((StartAt::Time(time), _)) => time < SystemTime::now(),
         Some((StartAt::End, _)) => false,
     };
-    setup.options.mode() == "stream"
-        && old.ack_floor > setup.info.first_seq
-        && !setup.groups.contains_key(&new.name)
-        && starts_earlier
+    old.ack_floor > setup.info.first_seq && !setup.groups.contains_key(&new.name) && starts_earlier
 }
 
 fn rpc_cause(info: &wire::QueueInfo) -> wire::Harm {
@@ -218,6 +230,6 @@ fn rpc_cause(info: &wire::QueueInfo) -> wire::Harm {
     } else {
         ("nobody runs its jobs", "keep the rpc until nobody publishes it, and its queue is empty")
     };
-    let finding = removed_rpcs::finding(&info.name, effect, &format!("{instead}; {OTHER_FILE}"));
+    let finding = removed_rpcs::finding(&info.name, effect, &advice(instead));
     harm::new(&finding.rule, &finding.path, finding.what, finding.instead)
 }

@@ -15,15 +15,10 @@ use crate::commands::contract::now_ms;
 pub(in crate::commands::apply) enum Origin {
     Contract,
     Setting(Loss),
-    /// The removal of a queue or an rpc.
+    /// The removal of a queue or an rpc, or of its declaration.
     Queue,
     /// The removal of a group.
     Group,
-    /// The removal of what another file may have declared.
-    OtherFile,
-    /// A running schedule of a file that this one only resembles. `--force` does not accept it,
-    /// because it cannot tell whether to delete that schedule or to keep it.
-    SimilarFile,
     /// The removal of a paused schedule, beside a new one that would run.
     Pause,
 }
@@ -36,8 +31,10 @@ pub(in crate::commands::apply) enum Loss {
     Filters,
     /// `group_expiry` deletes a group with its backlog.
     Groups,
-    /// `on_full` no longer drops the backlog that fills a stream.
+    /// The stored messages would fill the queue, or are larger than it accepts.
     Publishes,
+    /// Messages wait for longer than `message_ttl`.
+    Expiry,
 }
 
 impl Loss {
@@ -48,7 +45,8 @@ impl Loss {
             Loss::Records => &["keep_finished_ms", "keep_finished_bytes"],
             Loss::Filters => &[],
             Loss::Groups => &["group_expiry_ms"],
-            Loss::Publishes => &["on_full"],
+            Loss::Publishes => &["on_full", "max_messages", "max_bytes", "max_message_bytes"],
+            Loss::Expiry => &["message_ttl_ms"],
         }
     }
 }
@@ -74,9 +72,11 @@ impl Harm {
         let loss = match found.rule.as_str() {
             harm::LIMIT_RULE => Loss::Limits,
             harm::RECORDS_RULE => Loss::Records,
-            harm::FILTER_SKIPS_RULE => Loss::Filters,
+            harm::FILTER_SKIPS_RULE | harm::STARVES_RULE => Loss::Filters,
             harm::EXPIRY_RULE => Loss::Groups,
             harm::FILLS_RULE => Loss::Publishes,
+            harm::REFUSES_RULE => Loss::Publishes,
+            harm::TTL_RULE => Loss::Expiry,
             _ => return Harm::new(Origin::Contract, &queue.name, queue.place_of_contract(), found),
         };
         let place = loss.options().iter().find_map(|name| queue.place_of(name));
@@ -84,7 +84,10 @@ impl Harm {
     }
 
     pub(super) fn deletes_messages(&self) -> bool {
-        matches!(self.origin, Origin::Setting(Loss::Limits | Loss::Filters | Loss::Groups))
+        matches!(
+            self.origin,
+            Origin::Setting(Loss::Limits | Loss::Filters | Loss::Groups | Loss::Expiry)
+        )
     }
 
     /// Whether it is a consequence of this break of the compatibility rule.

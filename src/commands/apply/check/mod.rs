@@ -1,12 +1,11 @@
 //! The check that precedes every change: whether the file can be applied and its code deployed,
 //! without harm to the clients and messages that the broker knows. `apply --check` stops after it.
 //!
-//! The broker judges the change of each queue. `departures`, `pauses` and `lookalikes` add the harms
-//! of what has left the file, which only its history shows.
+//! The broker judges the change of each queue. `departures` and `pauses` add the harms of what has
+//! left the file, which only its history shows.
 
 mod departures;
 pub(super) mod harm;
-mod lookalikes;
 mod pauses;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -52,14 +51,7 @@ impl Check<'_> {
             return Ok(Some(Review::default()));
         };
         let add_departures = |plans: &mut Vec<Plan>| {
-            plan::departures::plan(
-                self.history,
-                departures,
-                self.found,
-                self.run.forced,
-                place,
-                plans,
-            );
+            plan::departures::plan(self.history, departures, self.found, place, plans);
         };
         let Some(mut plans) = self.run.plan_all(self.queues, self.found, add_departures).await?
         else {
@@ -68,9 +60,8 @@ impl Check<'_> {
 
         let mut harms: Vec<Harm> = plans.iter_mut().flat_map(|plan| plan.harms.drain(..)).collect();
         harms.sort_by_key(|harm| harm.origin != Origin::Contract);
-        harms.extend(self.lookalike_harms(&mut plans));
+        harms.extend(self.reduced_table_harms(&plans));
         harms.extend(self.departure_harms(departures, place, &mut plans).await?);
-        harms.extend(self.foreign_rpcs(departures, place));
         harms.extend(self.pause_harms(departures, &plans));
         Ok(Some(self.judge(plans, harms)))
     }
@@ -83,14 +74,12 @@ impl Check<'_> {
         for harm in harms {
             let plan = by_queue[harm.queue.as_str()];
             let is_approved = plan.approved_breaks.iter().any(|it| harm.follows_from(it));
-            let stops_rollback = match harm.origin {
-                Origin::OtherFile | Origin::Pause | Origin::Setting(Loss::Publishes) => true,
-                Origin::Queue => {
-                    !harm.found.schedules.is_empty() && !self.history.undoes_addition()
-                }
-                _ => false,
-            };
-            if harm.origin == Origin::SimilarFile && !self.run.is_development {
+            let stops_rollback =
+                matches!(harm.origin, Origin::Pause | Origin::Setting(Loss::Publishes));
+            // Neither a wildcard nor every rollback may delete the schedules of another file, and
+            // they must not keep running beside those of a renamed queue either.
+            let has_schedules = harm.origin == Origin::Queue && !harm.found.schedules.is_empty();
+            if has_schedules && !self.history.strips(&harm.queue) {
                 review.refused.push(harm);
             } else if self.history.is_undone_by(plan) && !harm.deletes_messages() && !stops_rollback
             {
@@ -140,14 +129,10 @@ impl Check<'_> {
             let breaks = counted(review.refused.len() as u64, "break", "breaks");
             let ending = if run.is_check { String::new() } else { format!("; {consequence}") };
             let failure = Failure::failed(format!("this is not safe to deploy: {breaks}{ending}"));
-            let forceable = review.refused.iter().filter(|it| it.origin != Origin::SimilarFile);
-            let queues: BTreeSet<_> = forceable.map(|harm| &harm.queue).collect();
-            let force = if queues.is_empty() {
-                String::new()
-            } else {
-                format!(", or accept the breaks with `{}`", run.forced.flags_with(queues))
-            };
-            return Err(failure.next_step(format!("follow the `instead` suggestion{force}")));
+            let flags = run.forced.flags_with(review.refused.iter().map(|it| &it.queue).collect());
+            return Err(failure.next_step(format!(
+                "follow the `instead` suggestion, or accept the breaks with `{flags}`"
+            )));
         }
         Ok(Some(review))
     }

@@ -20,11 +20,10 @@ impl Check<'_> {
             }
         }
 
-        // The schedules of a renamed queue reappear under their own names.
+        // The schedules of a renamed queue reappear in another one.
         for departure in departures {
             for name in &departure.schedules {
-                let namesakes = own.iter().flat_map(created).filter(|(new, _)| new.name == *name);
-                harms.extend(self.pause_harm(&departure.queue, name, namesakes));
+                harms.extend(self.pause_harm(&departure.queue, name, own.iter().flat_map(created)));
             }
         }
         harms

@@ -15,9 +15,8 @@ pub(in crate::commands::apply) struct Departure {
     pub(in crate::commands::apply) subject: Subject,
     /// The schedules that leave with the queue.
     pub(in crate::commands::apply) schedules: Vec<String>,
-    /// Whether it has left a file that only resembles this one. That can stop the run, but changes
-    /// nothing.
-    pub(in crate::commands::apply) is_guess: bool,
+    /// Whether the run takes its rpc away, so that `gen verify` fails for the rpc's callers.
+    pub(in crate::commands::apply) loses_rpc: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -32,8 +31,7 @@ impl<'a> History<'a> {
     /// Returns the queues, rpcs and groups that have left the file since its last run.
     pub(in crate::commands::apply) fn departures(&self) -> Vec<Departure> {
         let mut departures = self.unrecorded_job_types();
-        for (queue, record) in named(&self.records).chain(named(&self.similar)) {
-            let is_guess = record.file != self.file;
+        for (queue, record) in named(&self.records).chain(self.forced_leftovers()) {
             let Some(setup) = self.found.any(queue) else { continue };
             if self.is_at_start && record.at_start.is_none() {
                 continue;
@@ -54,11 +52,13 @@ impl<'a> History<'a> {
                     !is_named && setup.schedules.get(*name).is_some_and(|it| !it.is_from_code)
                 });
                 let schedules = schedules.cloned().collect();
+                let loses_rpc =
+                    subject == Subject::Rpc && (self.has_service_of(setup) || self.strips(queue));
                 departures.push(Departure {
                     queue: queue.to_owned(),
                     subject,
                     schedules,
-                    is_guess,
+                    loses_rpc,
                 });
                 continue;
             }
@@ -69,11 +69,39 @@ impl<'a> History<'a> {
                 if !is_kept && self.is_own_group(setup, group, &record.file) {
                     let subject = Subject::Group(group.clone());
                     let queue = queue.to_owned();
-                    departures.push(Departure { queue, subject, schedules: Vec::new(), is_guess });
+                    departures.push(Departure {
+                        queue,
+                        subject,
+                        schedules: Vec::new(),
+                        loses_rpc: false,
+                    });
                 }
             }
         }
         departures
+    }
+
+    /// Returns the queues that have left the file in an earlier run, that `--force` names, and that
+    /// still have a schedule or an rpc of the file.
+    fn forced_leftovers(&self) -> impl Iterator<Item = (&str, &Record)> {
+        let records = self.records.iter().map(|(queue, record)| (queue.as_str(), record));
+        records.filter(|(queue, record)| {
+            let Some(setup) = self.found.others.get(*queue) else { return false };
+            let mut schedules = record::schedules(&record.table.settings);
+            let has_rest = record.table.is_rpc && !record.is_rpc_removed
+                || schedules.any(|name| setup.schedules.contains_key(name));
+            record.is_removed && record.is_main && has_rest && self.run.forced.names(queue)
+        })
+    }
+
+    /// Whether the file still declares the service that a queue is an rpc of.
+    fn has_service_of(&self, queue: &Setup) -> bool {
+        let prefix = |name| router::split(name).map(|(prefix, _)| prefix);
+        self.queues.iter().any(|other| {
+            other.is_rpc
+                && prefix(&other.name) == prefix(&queue.info.name)
+                && other.router.as_ref() == queue.labels.get(router::LABEL)
+        })
     }
 
     /// Returns the job types without a record whose label names a router of the file that lacks
@@ -95,15 +123,14 @@ impl<'a> History<'a> {
             queue: setup.info.name.clone(),
             subject: Subject::Rpc,
             schedules: Vec::new(),
-            is_guess: false,
+            loses_rpc: true,
         };
         self.found.all().filter(has_left).map(departure).collect()
     }
 
     /// Returns the queues that the file once had, or that its owner has and no file declares.
     pub(in crate::commands::apply) fn former_queues(&self) -> impl Iterator<Item = &'a Setup> {
-        let record_of = |queue: &str| self.records.get(queue).or_else(|| self.similar.get(queue));
-        self.found.others.values().filter(move |setup| match record_of(&setup.info.name) {
+        self.found.others.values().filter(move |setup| match self.records.get(&setup.info.name) {
             Some(record) => record.is_main && record.has_queue(),
             None => {
                 !self.owner.is_empty() && setup.info.owner == self.owner && !has_main_record(setup)

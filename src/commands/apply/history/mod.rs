@@ -2,22 +2,19 @@
 //! whether it is a rollback. `departures` lists what has left it, and `recording` updates the
 //! records after the run.
 //!
-//! Without records, as on a broker that was just upgraded, nothing counts as removed but a job type
-//! that still has its router's label. docs/adr/operations/0054 explains how a file is recognized.
+//! A file is identified by its `owner`, and all files without one count as the same file. Without
+//! records, nothing counts as removed but a job type that still has its router's label.
 
 mod departures;
-mod recognition;
+mod older_records;
 mod recording;
 
-use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::path::Path;
 
 use qwerq_proto::wire;
 
 pub(super) use self::departures::{Departure, Subject};
-use self::recognition::DeadLetterQueues;
-use super::plan::{Plan, is_another_owner};
+use super::plan::{Plan, Run, is_another_owner};
 use super::record::{self, Record, Setting, Settings, Table};
 use super::wanted::Queue;
 use crate::broker::setup::{Found, Setup};
@@ -29,21 +26,16 @@ type Records = BTreeMap<String, Record>;
 type Tables<'a> = BTreeMap<&'a str, Table>;
 
 pub(super) struct History<'a> {
+    run: &'a Run<'a>,
     queues: &'a [Queue],
     found: &'a Found,
     tables: Tables<'a>,
     owner: &'a str,
-    /// The id of the file.
+    /// The id of the file, which follows from its owner.
     file: String,
-    file_name: String,
     records: Records,
     /// The main records that the file's tables take over from another file of their declarer.
     inherited: Records,
-    /// The records of the files that this one resembles, but does not continue.
-    similar: Records,
-    /// The records of the owner's other files, by id.
-    others: BTreeMap<String, Records>,
-    dead: DeadLetterQueues<'a>,
     /// Whether the run is that of `serve --apply`.
     is_at_start: bool,
     /// Whether the file declares exactly what stood before the last run that changed something.
@@ -52,9 +44,9 @@ pub(super) struct History<'a> {
 
 impl<'a> History<'a> {
     pub(super) fn read(
+        run: &'a Run<'a>,
         queues: &'a [Queue],
         found: &'a Found,
-        path: &Path,
         is_at_start: bool,
     ) -> History<'a> {
         let owner = queues.first().and_then(|queue| queue.owner.as_deref()).unwrap_or_default();
@@ -74,54 +66,33 @@ impl<'a> History<'a> {
             }
         }
 
-        let dead = recognition::dead_letter_queues(queues, found);
-        let shared = |records: &Records| recognition::shared(records, &tables, &dead);
-        let closest = files
-            .iter()
-            .map(|(file, records)| (shared(records), Reverse(live(records).count()), file))
-            .filter(|(shared, ..)| *shared > 0)
-            .max();
-        let undone = || files.iter().find(|(_, records)| before(records) == digest);
-        let known = closest.map(|(.., file)| file).or_else(|| undone().map(|(file, _)| file));
-        let is_similar = |records: &Records| {
-            known.is_none() && recognition::is_renamed(records, &tables, &dead, found, owner)
-                || recognition::repeats_schedule(records, &tables, &dead, found, owner)
-        };
-        let others = files.iter().filter(|(file, _)| known != Some(*file));
-        let renamed = others.map(|(_, records)| records).filter(|records| is_similar(records));
-        let similar = renamed.flat_map(Records::clone).collect();
+        let file = record::digest(["owner", owner]);
+        let mut records = files.remove(&file).unwrap_or_default();
+        let older = files.into_values().filter(|it| older_records::are_own(it, &tables, found));
+        for (queue, record) in older.flatten() {
+            if records.get(&queue).is_none_or(|known| record.is_main && !known.is_main) {
+                records.insert(queue, record);
+            }
+        }
 
-        // Two first runs of one file must choose the same id.
-        let file = known.cloned().unwrap_or_else(|| {
-            let mut ids = (0..).map(|it: u32| record::digest([owner, &digest, &it.to_string()]));
-            ids.find(|id| !files.contains_key(id)).expect("the number of files is finite")
-        });
-        let records = files.remove(&file).unwrap_or_default();
         let is_rollback = before(&records) == digest && recorded_digest(&records) != digest;
         let inherited = tables.iter().filter_map(|(queue, table)| {
             let main = main_record_for(table, found.any(queue)?, owner)?;
-            (main.file != file).then(|| ((*queue).to_owned(), main))
+            (records.get(*queue) != Some(&main)).then(|| ((*queue).to_owned(), main))
         });
+        let inherited = inherited.collect();
         History {
-            inherited: inherited.collect(),
+            run,
             queues,
             found,
             tables,
             owner,
             file,
-            file_name: path.file_name().unwrap_or_default().to_string_lossy().into_owned(),
             records,
-            similar,
-            others: files,
-            dead,
+            inherited,
             is_at_start,
             is_rollback,
         }
-    }
-
-    /// Whether the file resembles a recorded one that it does not continue.
-    pub(super) fn has_similar(&self) -> bool {
-        !self.similar.is_empty()
     }
 
     /// Returns the record that the file's table for a queue replaces.
@@ -157,68 +128,40 @@ impl<'a> History<'a> {
         record.at_start.iter().flatten().filter(is_withdrawn).cloned().collect()
     }
 
-    /// Returns the name of the file that last declared the queue, if it is not this file's name.
-    /// `serve --apply` removes only what it has declared itself, so its name does not matter.
-    pub(super) fn other_file_name(&self, queue: &str) -> Option<&str> {
-        let name = &self.previous(queue)?.file_name;
-        (!self.is_at_start && !name.is_empty() && *name != self.file_name).then_some(name)
-    }
-
-    /// Returns the recorded settings of a queue that the file's table lacks, without their values.
-    pub(super) fn lacking(&self, queue: &str) -> Settings {
-        let declared = self.tables.get(queue).into_iter().flat_map(|table| &table.settings);
-        let declared: Settings = declared.map(Setting::without_value).collect();
-        let recorded: Settings = self.recorded(queue).iter().map(Setting::without_value).collect();
-        &recorded - &declared
-    }
-
-    /// Whether a table looks less like an edit of the recorded one, which has no owner, than like
-    /// another team's: it keeps none of the settings, and brings a group, an option or an owner.
-    pub(super) fn is_stranger(&self, queue: &Queue) -> bool {
-        let Some(old) = self.previous(&queue.name).filter(|it| it.owner.is_empty()) else {
-            return false;
+    /// Returns the recorded settings of the queue itself that its table lacks, if that table no longer
+    /// declares the queue or its contract. A table that only refers to the queue looks the same.
+    pub(super) fn lost_with_declaration(&self, queue: &str) -> Settings {
+        let none = Table::default();
+        let new = self.tables.get(queue).unwrap_or(&none);
+        let is_reduced = |old: &Record| {
+            let loses_contract = old.table.message_type.is_some() && new.message_type.is_none();
+            !old.table.is_rpc && (!new.is_whole || loses_contract)
         };
-        let settings = &old.table.settings;
-        let keeps_any = record::options(settings).any(|name| queue.place_of(name).is_some())
-            || queue.groups.iter().any(|it| settings.contains(&Setting::Group(it.name.clone())))
-            || record::schedules(settings)
-                .any(|name| queue.schedules.iter().any(|it| it.name == *name));
-        // `mode` is the key that keeps a table whole when its last setting goes.
-        let has_options = queue.options.iter().any(|(option, _)| option.name != "mode");
-        let replaces_schedules =
-            queue.schedules.is_empty() && (has_options || queue.owner.is_some());
-        !keeps_any && (!queue.groups.is_empty() || replaces_schedules)
+        if !self.previous(queue).is_some_and(is_reduced) {
+            return Settings::new();
+        }
+        let declared: Settings = new.settings.iter().map(Setting::without_value).collect();
+        let mut lost: Settings = self.recorded(queue).iter().map(Setting::without_value).collect();
+        lost.retain(|setting| !setting.is_of_group() && !declared.contains(setting));
+        lost
     }
 
-    /// Whether the file is the rollback of a run that has removed no queue. Two files that take
-    /// turns look like rollbacks too, but each of them lacks a queue of the other.
-    pub(super) fn undoes_addition(&self) -> bool {
-        let is_kept = |queue: &&str| self.records.get(*queue).is_some_and(|it| !it.is_removed);
-        self.is_rollback
-            && live(&self.records).all(|(queue, _)| self.other_file_name(queue).is_none())
-            && self.tables.keys().all(is_kept)
-            && self.tables.keys().any(|queue| !self.dead.contains(queue))
+    /// Whether a queue outside the file loses its schedules and its rpc.
+    pub(super) fn strips(&self, queue: &str) -> bool {
+        self.run.is_development || self.run.forced.names(queue) || self.undoes_addition()
     }
 
-    /// Whether the file may be a recorded one of its owner, with only names and groups left.
-    pub(super) fn may_be_emptied(&self) -> bool {
-        let is_emptied = |records: &Records| {
-            live(records).all(|(_, record)| record.table.message_type.is_none())
-                && recognition::has_same_names(records, self.queues)
+    /// Whether the file is the rollback of a run that has dropped no queue or group. Two files that
+    /// take turns look like rollbacks too, but each of them drops something of the other.
+    fn undoes_addition(&self) -> bool {
+        let is_kept = |(queue, table): (&&str, &Table)| {
+            self.records.get(*queue).is_some_and(|record| {
+                !record.is_removed
+                    && (record.table.is_whole || !table.is_whole)
+                    && record::groups(&table.settings).all(|group| record.has_group(group))
+            })
         };
-        !self.owner.is_empty()
-            && self.tables.values().all(|table| !table.is_whole)
-            && self.others.values().any(is_emptied)
-    }
-
-    /// For a new file without an owner, returns the groups that other such consumers declare on a
-    /// queue. The file may be one of those after a rename.
-    pub(super) fn groups_of_lookalikes(&self, queue: &str) -> impl Iterator<Item = &String> {
-        let is_unknown = self.owner.is_empty() && self.records.is_empty();
-        let is_consumer = |records: &&Records| live(records).all(|(_, it)| !it.table.is_whole);
-        let files = self.others.values().filter(move |_| is_unknown).filter(is_consumer);
-        let records = files.filter_map(move |it| it.get(queue)).filter(|it| !it.is_removed);
-        records.flat_map(|record| record::groups(&record.table.settings))
+        self.is_rollback && self.tables.iter().all(is_kept)
     }
 
     /// Whether the file's table for the queue differs from the recorded one.

@@ -139,7 +139,8 @@ impl Planner<'_> {
             .ok()
     }
 
-    /// Plans another active version. `known` is its number if it is registered already.
+    /// Plans to replace the active version by the file's. `known` is the number that this one has if it
+    /// is registered already.
     async fn plan_version(
         &mut self,
         run: &Run<'_>,

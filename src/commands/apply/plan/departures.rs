@@ -1,13 +1,11 @@
-//! Plans what happens to a queue or rpc that has left the file. It leaves its router, but keeps
-//! its messages, groups and options. Only `--force`, or the rollback of its addition, deletes the
-//! file's schedules on it.
+//! Plans what happens to a queue or rpc that has left the file. It keeps its messages, groups and
+//! options. [`History::strips`] decides whether it loses the file's schedules.
 
 use qwerq_codegen::diagnostic::Place;
 use qwerq_proto::router::LABEL;
 
 use super::{Action, Change, Kind, Plan};
 use crate::broker::setup::Found;
-use crate::commands::apply::force::Force;
 use crate::commands::apply::history::{Departure, History, Subject};
 
 /// Extends `plans` by the departures, and by the file's earlier queues, which the report lists.
@@ -16,7 +14,6 @@ pub(in crate::commands::apply) fn plan(
     history: &History<'_>,
     departures: &[Departure],
     found: &Found,
-    forced: Force<'_>,
     place: &Place,
     plans: &mut Vec<Plan>,
 ) {
@@ -28,26 +25,29 @@ pub(in crate::commands::apply) fn plan(
         plans.push(Plan { leftover, ..Plan::of(&former.info.name) });
     }
 
-    for Departure { queue, subject, schedules, is_guess } in departures {
+    for Departure { queue, subject, schedules, loses_rpc } in departures {
         let at = plans.iter().position(|plan| plan.queue == *queue).unwrap_or_else(|| {
             plans.push(Plan::of(queue));
             plans.len() - 1
         });
         let plan = &mut plans[at];
         match subject {
-            _ if *is_guess => continue,
             Subject::Group(_) => continue,
             Subject::Queue => plan.note_on_queue(place, "it has left the file"),
-            Subject::Rpc => plan.note_on_queue(place, "its rpc has left the file"),
+            Subject::Rpc if *loses_rpc => plan.note_on_queue(place, "its rpc has left the file"),
+            Subject::Rpc => plan.note_on_queue(
+                place,
+                "its service has left the file; the rpc stays until `--force` names the queue",
+            ),
         }
 
-        let may_delete = forced.includes(queue) || history.undoes_addition();
-        for name in schedules.iter().filter(|_| may_delete) {
+        for name in schedules.iter().filter(|_| history.strips(queue)) {
             let change = Change::new(false, Kind::Schedule, name, place, Vec::new());
             plan.changes.push(Change { action: Action::Delete, ..change });
             plan.edit.removed_schedules.push(name.clone());
         }
-        if let Some(service) = found.any(queue).and_then(|setup| setup.labels.get(LABEL)) {
+        let service = found.any(queue).and_then(|setup| setup.labels.get(LABEL));
+        if let Some(service) = service.filter(|_| *loses_rpc) {
             plan.leave_router(place, service);
         }
     }

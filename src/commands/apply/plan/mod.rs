@@ -168,6 +168,8 @@ pub(super) struct Plan {
     pub(super) schedule_bytes: usize,
     /// For a rollback, the active version and the older version that replaces it.
     pub(super) rolls_back: Option<(u32, u32)>,
+    /// Whether the queue has another owner, which is then the only mistake to report.
+    is_foreign: bool,
     /// Whether its new contract is a version that is registered already.
     is_known_version: bool,
     /// The queue's final options, or `None` if the file does not declare the queue.

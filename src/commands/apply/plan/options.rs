@@ -7,6 +7,7 @@ use qwerq_proto::queue_option::{QUEUE_OPTIONS, given};
 use qwerq_proto::{queue_update, wire};
 
 use super::{Change, Kind, Planner, differences};
+use crate::commands::apply::wanted::Extent;
 use crate::commands::toml_keys;
 
 /// The option `groups` of a queue that `apply` creates. Its other defaults are the broker's.
@@ -101,6 +102,9 @@ impl Planner<'_> {
 
         if let Some(found) = self.found {
             if changes == wire::QueueOptions::default() {
+                // Even an option with its default value declares a placeholder.
+                let is_declared = found.info.is_placeholder && self.wanted.extent == Extent::Queue;
+                self.plan.edit.options = is_declared.then_some(changes);
                 return;
             }
             let after =
@@ -108,6 +112,7 @@ impl Planner<'_> {
             change.notes.extend(queue_update::notes(&changes, &after));
         } else {
             self.plan.edit.creates = true;
+            self.plan.edit.is_placeholder = self.wanted.extent != Extent::Queue;
             changes.groups.get_or_insert_with(|| DEFAULT_GROUPS.to_owned());
         }
         self.plan.edit.options = Some(changes);

@@ -10,7 +10,7 @@ use qwerq_proto::wire::{self, DefinitionPart};
 use qwerq_proto::{ErrorCode, excerpt, router};
 use toml::Value;
 
-use super::{Change, Difference, Kind, Plan, Planner};
+use super::{Change, Difference, Kind, Planner};
 use crate::broker::setup::Setup;
 use crate::commands::apply::mistakes::Mistakes;
 use crate::commands::apply::wanted::{self, Extent};
@@ -150,7 +150,7 @@ impl Planner<'_> {
                 if subject.group.is_none() {
                     // The advice for other mistakes, such as deleting the queue, would mislead.
                     self.plan.mistakes = Mistakes::default();
-                    self.plan.edit = Plan::of(queue).edit;
+                    self.plan.is_foreign = true;
                 }
                 let name = named(queue, group, None);
                 self.plan.mistakes.note(

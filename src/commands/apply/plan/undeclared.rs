@@ -162,6 +162,8 @@ impl Planner<'_> {
             return;
         }
 
+        // A guest does not even remove what its owner's last run has declared.
+        let wanted = &wanted::Queue { recorded: Settings::new(), ..wanted.clone() };
         let mut spared = options(&mut wanted.clone(), found, defaults, false);
         spared.retain(|it| it.key.as_ref().is_none_or(|(key, _)| key != "mode"));
         spared.extend(undeclared_in_sqs(wanted, found));

@@ -25,6 +25,12 @@ impl Plan {
     ) -> Result<Vec<Objection>, qwerq::Error> {
         let wire::QueueVerdict { mut mistakes, harms, findings, notes, warnings, digest } = verdict;
         self.edit.digest = digest;
+        if self.is_foreign {
+            if let Some(change) = self.changes.iter_mut().find(|it| it.kind == Kind::Contract) {
+                change.findings = findings;
+            }
+            return Ok(Vec::new());
+        }
         self.edit.force = !harms.is_empty()
             || findings.iter().any(is_break)
             || mistakes.iter().any(|it| it.can_be_forced);

@@ -71,7 +71,7 @@ pub(super) fn compare<'a>(writer: &'a Tables, reader: &'a Tables, root: Pair<'a>
     if reading.always_misread.is_some() || !reading.may_misread() {
         reading.checks = PayloadChecks::default();
     }
-    if !reading.lacks_members() {
+    if !reading.lacks_members() && reading.gained_presence.is_empty() {
         reading.member_checks = PayloadChecks::default();
     }
     reading
@@ -327,6 +327,8 @@ impl<'a> Comparison<'a> {
         let (written, read) = declarations();
         let difference = Difference { effect, path, written, read };
         if effect == Effect::Unset {
+            let check = (field.info.number, self.reading.gained_presence.len());
+            self.reading.presence_checks.entry(self.current).or_default().push(check);
             self.reading.gained_presence.push(difference);
             return None;
         }

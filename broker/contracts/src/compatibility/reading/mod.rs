@@ -7,7 +7,8 @@
 //! `compare.rs` compares the types, and `narrowing.rs` quickly rules out single payloads.
 //! `changes.rs` compares a payload's values, and `convert.rs` re-encodes them for the reader.
 //! `additions.rs` compares three versions, to find reused numbers. `choices.rs` finds the
-//! payloads that have a removed oneof member or enum value.
+//! payloads that have a removed oneof member or enum value, and `presence.rs` those with a zero that
+//! reads as unset.
 
 mod additions;
 mod changes;
@@ -17,7 +18,9 @@ mod convert;
 mod decoded;
 mod narrowing;
 mod pair;
+mod presence;
 
+use std::collections::HashMap;
 use std::fmt;
 
 use super::reads::Part;
@@ -35,6 +38,8 @@ pub struct Reading {
     differences: Vec<Difference>,
     /// The fields with the effect [`Effect::Unset`], which are not among the `differences`.
     gained_presence: Vec<Difference>,
+    /// For each pair of types, the numbers of those fields, and their indexes in `gained_presence`.
+    presence_checks: HashMap<usize, Vec<(u32, usize)>>,
     /// The index of a difference that affects every payload.
     always_misread: Option<usize>,
     checks: PayloadChecks,

@@ -17,6 +17,7 @@ impl Planner<'_> {
         let mut stored: Vec<(&Queue, &SchemaRecord)> = Vec::new();
         for queue in self.view.state.queues() {
             self.view.deps.policies.set(&queue.name, Some(&queue.options));
+            self.view.deps.registry.set_origin(&queue.name, &queue.options.origin);
             stored.extend(queue.schemas().versions().iter().map(|record| (queue, &**record)));
         }
 

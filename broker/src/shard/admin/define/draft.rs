@@ -328,7 +328,7 @@ impl Planner<'_> {
         })
     }
 
-    /// Encodes the stored bodies of schedules again, where a new contract would misread them.
+    /// Converts the message of each schedule to the new contract, if that would misread its bytes.
     fn follow_bodies(
         &self,
         queue: &Queue,
@@ -403,7 +403,7 @@ impl Planner<'_> {
 }
 
 /// Returns the settings of a group, without its owner.
-fn settings_of(queue: &Queue, group: &qwerq_core::Group) -> Group {
+pub(in crate::shard::admin) fn settings_of(queue: &Queue, group: &qwerq_core::Group) -> Group {
     let options =
         queue.controls(Some(group.id)).map(|controls| controls.options).unwrap_or_default();
     let has_filtered = group.filter().is_some_and(|filter| filter.filtered > 0);

@@ -205,15 +205,19 @@ fn demands<'a>(
     let mut demands = Vec::new();
 
     // A consumer may be deployed before the queue's owner, and a registration creates its queue too.
-    let plain = QueueOptions { groups: Groups::Declared, ..before.options.clone() };
-    if *is_new && (after.options == plain || after.options == before.options) {
+    let mut unchanged = before.options.clone();
+    if *is_new || edit.contract.is_some() {
+        unchanged.is_placeholder = after.options.is_placeholder;
+    }
+    let plain = QueueOptions { groups: Groups::Declared, ..unchanged.clone() };
+    if *is_new && (after.options == plain || after.options == unchanged) {
         let registers = after.contract.is_some() && principal.may(Right::Contract, queue);
         demands.push((
             DefinitionPart::Queue,
             "",
             if registers { Ok(()) } else { principal.demand_manager(queue, None) },
         ));
-    } else if after.options != before.options {
+    } else if after.options != unchanged {
         demands.push((DefinitionPart::Queue, "", manage()));
     }
     let target = &after.options.dead_letter_queue;

@@ -14,11 +14,13 @@ impl Planner<'_> {
     /// Fills the parts of the usage that the change of a case can affect.
     pub(super) fn fill_usage(&self, case: &mut Case, review: &Review) {
         let asks = case.asks();
+        case.hides_counts = !self.may(review, Right::Check, &case.change.after.name);
         let Case { change, usage, .. } = case;
         let view = self.view;
         let Some(queue) = view.state.queue_named(&change.after.name) else { return };
         if asks && (change.before.options != change.after.options || change.sets_filter()) {
             usage.info = view.queue_info(&queue.name).unwrap_or_default();
+            usage.longest_wait_ms = view.oldest_wait_ms(queue, view.clock.now()).unwrap_or(0);
         }
         let Some(new) = change.after.contract.as_ref().filter(|_| change.changes_contract()) else {
             if change.before.options.group_expiry_ms != change.after.options.group_expiry_ms {
@@ -41,12 +43,14 @@ impl Planner<'_> {
                 usage.copies.push(self.contract_usage(copy, false));
             }
         }
+        usage.drop_replaced_clients();
     }
 
     /// Without `has_all_files`, it has only the files of the versions that clients use.
     fn contract_usage(&self, queue: &Queue, has_all_files: bool) -> ContractUsage {
         let view = self.view;
-        let seen = view.clients_of(queue, view.clock.now());
+        let mut seen = view.clients_of(queue, view.clock.now());
+        seen.retain(|client| client.connected || !client.what.has_lost_group(queue));
         let mut usage = ContractUsage {
             queue: queue.name.to_string(),
             versions: view.deps.registry.get(&queue.name).unwrap_or_default(),

@@ -1,5 +1,5 @@
-//! QUEUE_COPY: creates a queue with the options and the contract of another one, its *origin*, or
-//! gives an existing copy the origin's active version.
+//! QUEUE_COPY: creates a queue with the options, contract and groups of another one, its
+//! *origin*, or gives an existing copy the origin's active version.
 //!
 //! The shard runs it as one command, so any number of replicas may send it at once. The options
 //! `origin` and `is_copied` link the two queues, for the checks of a new contract and for `status`.
@@ -11,7 +11,7 @@ use qwerq_core::options::Groups;
 use qwerq_core::wire_options::{merged, options_on_wire};
 use qwerq_core::{Body, Queue, QueueId, QueueOptions, SchemaRecord};
 use qwerq_definition::rule::Protected;
-use qwerq_definition::{Change, Version, entries};
+use qwerq_definition::{Change, Definition, Version, entries};
 use qwerq_proto::{ErrorCode, wire};
 
 use crate::change::version::version_of;
@@ -20,7 +20,7 @@ use crate::shard::Fault;
 use crate::shard::admin::Planner;
 use crate::shard::admin::committer::Committer;
 use crate::shard::admin::contracts::register::check_contract;
-use crate::shard::admin::define::draft::ContractChange;
+use crate::shard::admin::define::draft::{ContractChange, settings_of};
 use crate::shard::change::Review;
 use crate::shard::connections::reply::Handled;
 use crate::shard::lookup::{check_new_queue, queue_of, version_with};
@@ -65,7 +65,7 @@ impl Committer<'_> {
     ) -> Handled<wire::Done> {
         // The batch may create one of the two queues.
         self.commit()?;
-        let wire::QueueCopy { name, origin } = request;
+        let wire::QueueCopy { name, origin, without_groups } = request;
         let active = self.deps().registry.get(origin).and_then(|it| it.active().cloned());
         check_new_queue(name)?;
         let planner = self.planner();
@@ -74,6 +74,8 @@ impl Committer<'_> {
         planner.demand_for_copy(requester, name, origin)?;
         let mut options = planner.options_of_copy(name, copy, origin)?;
         let change = active.and_then(|it| planner.contract_change(requester, copy, origin, it));
+
+        options.is_placeholder &= change.is_none();
 
         let mut judged = None;
         if let Some((copy, change)) = copy.zip(change.as_ref()) {
@@ -84,17 +86,28 @@ impl Committer<'_> {
             judged = Some(case.change);
         }
         let marked_origin = planner.link(name, &mut options, origin);
-        let (id, body) = match copy {
-            Some(copy) if copy.options == options => (copy.id, None),
-            Some(copy) => (copy.id, Some(Body::QueueUpdated { queue: copy.id, options })),
+        let (id, new) = match copy {
+            Some(copy) => (copy.id, None),
             None => {
-                let body = self.state().create_queue(name, options);
-                let Body::QueueCreated { queue, .. } = body else { unreachable!("it creates one") };
-                (queue, Some(body))
+                let mut after = Definition::new(name, options.clone());
+                let before = after.clone();
+                if !without_groups {
+                    for group in origin.groups().values() {
+                        after.groups.insert(group.name.clone(), settings_of(origin, group));
+                    }
+                }
+                (self.state().next_ids().0, Some(Change { before, after, is_new: true }))
             }
         };
-        for body in marked_origin.into_iter().chain(body) {
+        let update = copy
+            .filter(|copy| copy.options != options)
+            .map(|copy| Body::QueueUpdated { queue: copy.id, options });
+        for body in marked_origin.into_iter().chain(update) {
             self.push_change(body);
+        }
+        if let Some(new) = new {
+            let bodies = entries(std::slice::from_ref(&new), self.state()).concat();
+            self.push_definition(&new, bodies);
         }
         match change {
             Some(change) => self.commit_contract(id, name, change, judged)?,
@@ -186,7 +199,7 @@ impl Planner<'_> {
                 };
                 let options = merged(&base, &given, true)?;
                 self.check_new_link(name, &options)?;
-                // Groups are not copied, so consumers must be able to create theirs.
+                // No file declares the groups of a copy, so consumers must be able to add theirs.
                 Ok(QueueOptions { groups: Groups::Auto, ..options })
             }
         }

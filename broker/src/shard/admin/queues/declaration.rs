@@ -1,6 +1,8 @@
 //! Stores what `qwer-q apply` has declared of a queue. QUEUE_LIST returns these records.
 
-use qwerq_core::{Body, Declaration, Queue};
+use std::collections::BTreeSet;
+
+use qwerq_core::{Body, Declaration, Format, Queue};
 use qwerq_proto::{ErrorCode, size, wire};
 
 use crate::limits::DECLARATION_BYTES_MAX;
@@ -21,7 +23,7 @@ impl Committer<'_> {
         request: &wire::Control,
         declaration: &wire::Declaration,
     ) -> Handled<wire::Controlled> {
-        let wire::Declaration { slot, content, rpc_removed } = declaration;
+        let wire::Declaration { slot, content, rpc_removed, undone_groups } = declaration;
         let principal = self.view().principal(requester)?;
         if !slot.is_empty() {
             check_name("slot", slot)?;
@@ -35,7 +37,15 @@ impl Committer<'_> {
         check_request(request)?;
         check_size(queue, declaration)?;
 
-        let declaration = Declaration { is_rpc_removed: *rpc_removed, content: content[..].into() };
+        // The names only explain a problem, so a cluster before its gate does without them.
+        let may_store = self.state().format() >= Format::DEFINITIONS;
+        let named: BTreeSet<_> =
+            undone_groups.iter().filter(|it| may_store && queue.group(it).is_some()).collect();
+        let declaration = Declaration {
+            is_rpc_removed: *rpc_removed,
+            undone_groups: named.into_iter().cloned().collect(),
+            content: content[..].into(),
+        };
         self.push(Body::Declared { queue: queue.id, slot: slot.clone(), declaration });
         self.commit()?;
         Ok(wire::Controlled::default())
@@ -53,11 +63,12 @@ fn check_request(request: &wire::Control) -> Result<(), wire::Error> {
 }
 
 fn check_size(queue: &Queue, new: &wire::Declaration) -> Result<(), wire::Error> {
-    let mut bytes = new.content.len();
+    let mut bytes = new.content.len() + new.undone_groups.iter().map(String::len).sum::<usize>();
     if !new.slot.is_empty() && bytes > 0 {
         for (slot, other) in queue.declarations() {
             if !slot.is_empty() && slot != new.slot {
                 bytes += OVERHEAD_BYTES + slot.len() + other.content.len();
+                bytes += other.undone_groups.iter().map(String::len).sum::<usize>();
             }
         }
     }

@@ -67,6 +67,7 @@ impl Committer<'_> {
         self.deps().calls.forget_misreads(name);
         self.deps().registry.remove(name);
         self.deps().policies.set(name, None);
+        self.deps().registry.set_origin(name, "");
         self.end_subscriptions();
         Ok(wire::Done::default())
     }
@@ -123,6 +124,7 @@ impl Planner<'_> {
         if let Some(queue) = self.view.state.queue_named(name) {
             self.view.deps.policies.set(name, Some(&queue.options));
             self.view.deps.registry.set_rules(name, queue.options.rules);
+            self.view.deps.registry.set_origin(name, &queue.options.origin);
         }
     }
 

@@ -89,6 +89,8 @@ pub struct Schema {
     pub notes: Vec<String>,
     /// The queue's effective `schema_mode`. Set only by a lookup.
     pub schema_mode: String,
+    /// The removed fields that had a `json_name` or were in a oneof. Only a lookup returns them.
+    pub removed_fields: Vec<wire::RemovedField>,
 }
 
 impl Schema {
@@ -111,6 +113,7 @@ impl Schema {
             rule_warnings: response.rule_warnings,
             notes: response.notes,
             schema_mode: response.schema_mode,
+            removed_fields: response.removed_fields,
         })
     }
 }

@@ -23,17 +23,27 @@ impl<M> Queue<M> {
         Queue { publisher: publisher.described_by(self.contract.descriptors), ..*self }
     }
 
-    /// Creates the queue called `name` with the options and the contract that this queue has on the
-    /// broker. Groups and schedules are not copied.
+    /// Creates the queue called `name` with the options, contract and groups that this queue has on
+    /// the broker. Schedules are not copied.
     ///
-    /// It is safe to call at every startup. An existing queue keeps its options, and gets this
-    /// queue's active contract version.
+    /// It is safe to call at every startup. An existing queue keeps its options and groups, and gets
+    /// this queue's active contract version.
     ///
     /// # Errors
     /// Fails with `queue-exists` if the queue exists with another mode, and with
     /// `schema-incompatible` if the version would break its contract.
     pub async fn create_named(&self, name: &str) -> Result<(), Error> {
         create_named(self.publisher.client(), self.queue_name(), name).await
+    }
+
+    /// Like [`Queue::create_named`], but a new queue gets no groups.
+    ///
+    /// # Errors
+    /// See [`Queue::create_named`].
+    pub async fn create_named_without_groups(&self, name: &str) -> Result<(), Error> {
+        let origin = self.queue_name().to_owned();
+        let request = wire::QueueCopy { name: name.to_owned(), origin, without_groups: true };
+        self.publisher.client().ask(op::QueueCopy, &request).await.map(drop)
     }
 
     /// Returns the queue that this handle uses, which may not be the one in its contract.
@@ -44,6 +54,10 @@ impl<M> Queue<M> {
 
 /// Creates queue `name` like queue `declared`; see [`Queue::create_named`].
 pub(crate) async fn create_named(client: &Client, declared: &str, name: &str) -> Result<(), Error> {
-    let request = wire::QueueCopy { name: name.to_owned(), origin: declared.to_owned() };
+    let request = wire::QueueCopy {
+        name: name.to_owned(),
+        origin: declared.to_owned(),
+        without_groups: false,
+    };
     client.ask(op::QueueCopy, &request).await.map(drop)
 }

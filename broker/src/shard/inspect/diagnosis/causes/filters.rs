@@ -1,9 +1,9 @@
-//! Explains problems with filters: messages that match no group, and messages that a filter cannot
-//! evaluate.
+//! Explains problems with filters: messages that match no group, a filter that matches no message,
+//! and messages that a filter cannot evaluate.
 
-use qwerq_core::Queue;
 use qwerq_core::dispatch::GroupKey;
 use qwerq_core::options::OnUnmatched;
+use qwerq_core::{GroupId, Queue};
 
 use crate::problems::{Report, remedy};
 use crate::quantity::{age, counted};
@@ -27,6 +27,18 @@ impl View<'_> {
             OnUnmatched::Dlq => report.text(" Such messages are now dead-lettered."),
         };
         report.remedy(remedy::filters(&queue.name));
+    }
+
+    /// Returns `None` if the filter has matched a message meanwhile, or its group is gone.
+    pub(super) fn starved(&self, report: &mut Report, queue: &Queue, group: GroupId) -> Option<()> {
+        let group = queue.groups().get(&group)?;
+        let trial = self.starvation(queue, group, self.clock.now())?;
+        report.since(self.clock.wall_at(trial.began)).detail("rejected", trial.rejected);
+        report.in_group(&group.name, true).text(" gets nothing since its filter was changed");
+        report.end_title(": ").text("the filter has matched none of ");
+        report.highlight(counted(trial.rejected, "message", "messages"));
+        report.text(". Check it for a typing error.").remedy(remedy::filters(&queue.name));
+        Some(())
     }
 
     pub(super) fn unevaluated(&self, report: &mut Report, queue: &Queue) {

@@ -13,6 +13,10 @@ use crate::shard::clients::seen::Role;
 use crate::shard::inspect::{Reader, View};
 use crate::shard::monitoring::recent_outcomes::is_failing;
 
+/// Says where a group comes from that no file declares any more.
+pub(super) const UNDONE: &str =
+    "The group was added by a deployment that `apply` has rolled back; delete it.";
+
 impl Reader<'_> {
     pub(super) fn symptom(
         &mut self,
@@ -144,6 +148,7 @@ impl View<'_> {
         }
 
         match self.last_consumer(queue, group) {
+            _ if queue.is_undone(&group.name) => report.text(format!(". {UNDONE}")),
             Some((last, true)) => report
                 .text(". The last consumer was ")
                 .client(last)

@@ -2,11 +2,13 @@
 //! lease holders and last errors.
 //!
 //! The work per problem is bounded. `groups.rs`, `failures.rs` and `lateness.rs` cover groups,
-//! `filters.rs` filters, `sets.rs` fan-in sets, `handlers.rs` dead letter handlers, and `queues.rs`
+//! `filters.rs` filters, `sets.rs` fan-in sets, `handlers.rs` dead letter handlers, `expiry.rs`
+//! expired messages, and `queues.rs`
 //! the rest. `next_step.rs` adds them to EXPLAIN. `common.rs` finds the causes by which problems
 //! are merged.
 
 mod common;
+mod expiry;
 mod failures;
 mod filters;
 mod groups;
@@ -60,6 +62,11 @@ impl Reader<'_> {
             | Problem::InvalidMessages(_) => self.view.publishers(&mut report, queue, problem),
             Problem::Unmatched(_) => self.view.unmatched(&mut report, queue),
             Problem::Unevaluated(_) => self.view.unevaluated(&mut report, queue),
+            Problem::Starved(group, _) => {
+                let described = self.view.starved(&mut report, queue, group);
+                return Ok(described.map(|()| report.finish()));
+            }
+            Problem::Expiring(expired) => self.view.expiring(&mut report, queue, expired),
             Problem::AllFailing(failing) => {
                 let described = self.view.most_fail(&mut report, queue, failing);
                 return Ok(described.map(|()| report.finish()));

@@ -11,6 +11,7 @@ use qwerq_proto::error_kind::Tally;
 use qwerq_proto::wire;
 
 use super::arrival;
+use super::groups::UNDONE;
 use crate::dead_letter::{REASON, SOURCE_QUEUE};
 use crate::problems::{Problem, Report, describe_publishers, remedy};
 use crate::quantity::{age, bytes, count, counted};
@@ -101,6 +102,11 @@ impl View<'_> {
         }
 
         report.text(".");
+        if let Some(group) = group.filter(|group| queue.is_undone(&group.name)) {
+            report
+                .text(format!(" {UNDONE}"))
+                .remedy(remedy::delete_group(&queue.name, &group.name));
+        }
         if let others @ 1.. = group.map_or(0, |_| groups.count() as u64) {
             report.text(format!(
                 " {} also paused.",
