@@ -111,7 +111,7 @@ fn first_conflict(
         Origin::Setting(loss) => {
             loss.options().iter().filter_map(|name| queue.place_of(name)).cloned().collect()
         }
-        Origin::Queue => Vec::new(),
+        Origin::Queue | Origin::Table => Vec::new(),
         Origin::Pause => plan.schedules(Action::Create).map(|it| it.place.clone()).collect(),
         // A new group may be the old one under another name.
         Origin::Group => {

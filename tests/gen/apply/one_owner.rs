@@ -95,6 +95,15 @@ fn a_table_that_only_refers_to_a_queue_removes_none_of_its_settings() {
 }
 
 #[test]
+fn a_consumers_turn_is_no_rollback_of_the_file_that_declares_the_queue() {
+    let broker = Broker::start(&[]);
+    let consumer = shop(&untyped("orders", BILLING));
+    apply(&broker, &consumer, &[]);
+    apply(&broker, &shop(&(typed("orders") + "max_deliveries = 3\n")), &[]);
+    contains_all(&exits_with(1, &broker, &consumer, &["apply"]), &["[settings-removed]"]);
+}
+
+#[test]
 fn the_refusal_of_a_renamed_group_advises_no_deletion() {
     for mode in ["stream", "queue"] {
         let broker = Broker::start(&[]);

@@ -95,12 +95,13 @@ impl Check<'_> {
                 continue;
             }
 
-            let what = "the table no longer declares the queue or its contract, and would remove its settings";
+            let what = "the table no longer declares the queue or its contract, and would remove \
+                its settings";
             let mode = plan.options().mode;
             let instead =
                 advice(&format!("keep its `message`, or `mode = \"{mode}\"` if it has none"));
             let cause = harm::new("settings-removed", &queue.name, what, instead);
-            let mut harm = Harm::new(Origin::Queue, &queue.name, &queue.place, cause);
+            let mut harm = Harm::new(Origin::Table, &queue.name, &queue.place, cause);
             harm.found.schedules =
                 plan.schedules(Action::Delete).map(|it| it.name.clone()).collect();
             harms.push(harm);

@@ -15,8 +15,10 @@ use crate::commands::contract::now_ms;
 pub(in crate::commands::apply) enum Origin {
     Contract,
     Setting(Loss),
-    /// The removal of a queue or an rpc, or of its declaration.
+    /// The removal of a queue or an rpc.
     Queue,
+    /// A table that no longer declares its queue, or its contract.
+    Table,
     /// The removal of a group.
     Group,
     /// The removal of a paused schedule, beside a new one that would run.
@@ -74,8 +76,7 @@ impl Harm {
             harm::RECORDS_RULE => Loss::Records,
             harm::FILTER_SKIPS_RULE | harm::STARVES_RULE => Loss::Filters,
             harm::EXPIRY_RULE => Loss::Groups,
-            harm::FILLS_RULE => Loss::Publishes,
-            harm::REFUSES_RULE => Loss::Publishes,
+            harm::FILLS_RULE | harm::REFUSES_RULE => Loss::Publishes,
             harm::TTL_RULE => Loss::Expiry,
             _ => return Harm::new(Origin::Contract, &queue.name, queue.place_of_contract(), found),
         };

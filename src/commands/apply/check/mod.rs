@@ -74,12 +74,16 @@ impl Check<'_> {
         for harm in harms {
             let plan = by_queue[harm.queue.as_str()];
             let is_approved = plan.approved_breaks.iter().any(|it| harm.follows_from(it));
-            let stops_rollback =
-                matches!(harm.origin, Origin::Pause | Origin::Setting(Loss::Publishes));
+            let strips = || self.history.strips(&harm.queue);
+            let stops_rollback = match harm.origin {
+                Origin::Pause | Origin::Setting(Loss::Publishes) => true,
+                Origin::Table => !strips(),
+                _ => false,
+            };
             // Neither a wildcard nor every rollback may delete the schedules of another file, and
             // they must not keep running beside those of a renamed queue either.
-            let has_schedules = harm.origin == Origin::Queue && !harm.found.schedules.is_empty();
-            if has_schedules && !self.history.strips(&harm.queue) {
+            let is_dropped = matches!(harm.origin, Origin::Queue | Origin::Table);
+            if is_dropped && !harm.found.schedules.is_empty() && !strips() {
                 review.refused.push(harm);
             } else if self.history.is_undone_by(plan) && !harm.deletes_messages() && !stops_rollback
             {

@@ -114,7 +114,7 @@ impl History<'_> {
             let Some(record) = records.get_mut(queue) else { continue };
             record.is_rpc_removed |= loses_rpc;
             if let Subject::Group(group) = subject
-                && self.is_rollback
+                && self.undoes_addition()
             {
                 record.undone_groups.insert(group.clone());
             }
