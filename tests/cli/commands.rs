@@ -269,7 +269,7 @@ fn usage_errors_exit_with_2_before_connecting() {
         (&["publish"][..], "--queue"),
         (&["publish", "-q", "../etc", "--body", "x"], "a name must be 1 to 251"),
         (&["publish", "-q", "a", "--body", "x", "--hex", "00"], "cannot be used with"),
-        (&["publish", "-q", "a", "--hex", "0"], "each byte needs two"),
+        (&["publish", "-q", "a", "--hex", "0"], "each byte as two hexadecimal digits"),
         (&["publish", "-q", "a", "-H", "no-value"], "NAME=VALUE"),
         (&["consume", "-q", "a", "--wait", "soon"], "soon"),
         (&["consume", "-q", "a", "-n", "-1"], "-1"),

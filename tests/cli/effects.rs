@@ -214,7 +214,8 @@ fn an_option_update_notes_its_effect_on_stored_messages() {
     );
     let update =
         |flags: &[&str]| run_ok(&broker, &[&["queue", "update", "orders"], flags].concat());
-    assert_eq!(update(&["--delay", "1h", "--max-messages", "2"]), "queue orders is updated\n");
+    assert_eq!(update(&["--delay", "1h", "--max-messages", "4"]), "queue orders is updated\n");
+    update(&["--max-messages", "2", "--yes"]);
     for (flags, note) in [
         (
             ["--message-ttl", "0s"],

@@ -288,6 +288,7 @@ fn grouped(
         ignore(&mut key);
         key.client = key.client.map(|client| wire::SchemaClient {
             connected: false,
+            stopped: false,
             last_seen_ms: 0,
             ..client
         });

@@ -45,7 +45,8 @@ fn a_seek_a_deletion_and_an_update_report_their_effect_on_messages() {
     post(&broker, "/api/v1/queues/q/messages", &json!(vec![json!({"payload_text": "x"}); 5])).ok();
     send(&broker, "PUT", "/api/v1/queues/q/groups/billing", &json!({})).ok();
     send(&broker, "PUT", "/api/v1/queues/q/groups/mail", &json!({"from": "offset=3"})).ok();
-    let updated = send(&broker, "PATCH", "/api/v1/queues/q", &json!({"message_ttl_ms": 1})).ok();
+    let updated =
+        send(&broker, "PATCH", "/api/v1/queues/q?force=true", &json!({"message_ttl_ms": 1})).ok();
     assert_eq!(
         updated["notes"],
         json!(["5 messages are stored: the new time to live applies to new messages only"])

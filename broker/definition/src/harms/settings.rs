@@ -3,7 +3,7 @@
 use qwerq_core::dispatch::Held;
 use qwerq_core::options::OnFull;
 use qwerq_proto::{change_effect, duration, size, wire};
-use qwerq_text::quantity::{age, counted};
+use qwerq_text::quantity::counted;
 
 use crate::definition::is_lower;
 use crate::harm::{
@@ -133,8 +133,7 @@ fn expiring_messages(change: &Change, usage: &Usage) -> Option<String> {
     let is_shorter = is_lower(change.before.options.message_ttl_ms, ttl_ms);
     (is_shorter && usage.longest_wait_ms > ttl_ms).then(|| {
         format!(
-            "messages wait for {} today, so new ones would expire after message_ttl = {}",
-            age(usage.longest_wait_ms),
+            "messages wait for longer than message_ttl = {} today, so new ones would expire",
             duration::format_ms(ttl_ms)
         )
     })
