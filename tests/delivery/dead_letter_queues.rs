@@ -328,7 +328,7 @@ fn a_missing_stream_dlq_or_cyclic_target_is_refused() {
     run(&broker, "queue create events --mode stream");
     run(&broker, "queue create first --dead-letter-queue orders");
     for (target, says) in [
-        ("nowhere", "no queue `nowhere`"),
+        ("nowhere", "`qwer-q queue create nowhere`"),
         ("events", "stream"),
         ("a.dlq", "belongs to one queue"),
         ("failed", "circle"),
@@ -418,7 +418,7 @@ fn the_contract_of_a_named_dead_letter_queue_must_match_its_sources() {
     for queue in ["refunds", "plain"] {
         contains_all(
             &refused(&broker, &format!("queue update {queue} --dead-letter-queue failed")),
-            &["another contract"],
+            &["a different contract"],
         );
     }
 }
@@ -430,8 +430,9 @@ fn a_typed_dead_letter_queue_uses_its_own_version_numbers_and_gets_no_invalid_me
     register(&broker, "orders", "", &[]);
     raw.publish_payloads("orders", &[b"\xffirst"]);
     assert_eq!(raw.info("failed").depth, 1);
-    for queue in ["orders", "mails", "failed"] {
-        register(&broker, queue, "  bool paid = 2;\n", &[]);
+    // The invalid letter is a harm of the first contract of `failed`.
+    for (queue, flags) in [("orders", &[][..]), ("mails", &[]), ("failed", &["--force"])] {
+        register(&broker, queue, "  bool paid = 2;\n", flags);
     }
     make_dead_letters(&mut raw, "orders", &[b"\xffsecond", b"\x10\x01"]);
     assert_eq!((raw.info("failed").depth, raw.info("orders.dlq").depth), (2, 1));

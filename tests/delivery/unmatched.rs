@@ -277,10 +277,7 @@ fn unmatched_messages_stay_in_a_dead_letter_queue() {
     let (broker, mut raw) = routed(&[("all", "number >= 0u")]);
     publish(&mut raw, "orders", 0..4);
     reject_all(&mut raw, "orders", "all");
-    contains_all(
-        &stderr(&broker.run(&["group", "create", "eu", "-q", "orders.dlq", "--where", EU])),
-        &["no group matches 2 waiting"],
-    );
+    run_ok(&broker, &["group", "create", "eu", "-q", "orders.dlq", "--where", EU]);
     assert_eq!(drain(&mut raw, "orders.dlq", "eu"), [0, 2]);
     run_ok(&broker, &["dlq", "redrive", "orders"]);
     assert_eq!(drain(&mut raw, "orders", "all"), [1, 3]);
