@@ -39,7 +39,7 @@ fn a_broker_that_has_required_a_token_opens_only_on_purpose() {
 }
 
 #[test]
-fn a_restored_backup_of_a_protected_broker_needs_a_token() {
+fn a_restored_backup_of_a_protected_broker_needs_a_token_until_it_is_opened_once() {
     let folder = tempfile::tempdir().expect("a folder");
     let broker = start("export QWERQ_AUTH_TOKEN=s3cret", &folder.path().join("data"));
     for line in ["publish orders hello", "backup --to copy", "restore --from copy --data-dir new"] {
@@ -47,7 +47,14 @@ fn a_restored_backup_of_a_protected_broker_needs_a_token() {
         let output = command.current_dir(&folder).env("QWERQ_AUTH_TOKEN", "s3cret").finish();
         assert!(output.status.success(), "{output:?}");
     }
-    contains_all(&refusal(&folder.path().join("new")), &["has required a token"]);
+    let restored = folder.path().join("new");
+    contains_all(&refusal(&restored), &["has required a token"]);
+
+    // No client changes anything in between.
+    start("export QWERQ_AUTH_TOKEN=another", &restored).kill();
+    start("set -- \"$@\" --allow-open", &restored).kill();
+    start("true", &restored).kill();
+    contains_all(&run_ok(&start("true", &restored), &["audit"]), &["broker.open"]);
 }
 
 #[test]

@@ -338,6 +338,7 @@ impl Shard {
         self.deps.metrics.forget_refusals_of_deleted(created_at);
         self.view().await_responders();
         self.begin_history("this node began to lead");
+        self.record_opening();
         let in_cluster = self.in_cluster.as_mut().expect("only a shard of a cluster comes here");
         in_cluster.leadership.begin(term);
         in_cluster.link.set_serving(Some(term));

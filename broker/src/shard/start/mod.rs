@@ -191,6 +191,7 @@ impl Shard {
         shard.log.push(shard.clock.now(), Body::Epoch { epoch });
         shard.log.push(shard.clock.now(), Body::ClientsWatched);
         shard.propose_broker_id(shard.clock.now());
+        shard.record_opening();
         shard.commit()?;
         shard.announce_broker_id();
         shard.leader.begin(&shard.state, Dispatch::new(&shard.state, runtime::random()));

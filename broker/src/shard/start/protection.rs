@@ -1,7 +1,8 @@
 //! Refuses a start that would open a protected broker.
 //!
 //! Stored tokens are part of the data. The admin token and declared tokens are settings, which a
-//! restart can lose, so the empty file `needs-token` records that the broker had some.
+//! restart can lose, so the empty file `needs-token` records that the broker had some. A backup
+//! has no such file, so its audit trail decides, and also records that it was opened on purpose.
 
 use std::fs::{self, File};
 use std::io;
@@ -13,6 +14,8 @@ use qwerq_proto::wire;
 use qwerq_storage::system::private;
 
 use crate::config::{Config, OPEN_CLUSTER_PORT};
+use crate::shard::Shard;
+use crate::shard::context::RequestContext;
 use crate::token::Principal;
 use crate::token_mark::TokenMark;
 
@@ -20,6 +23,9 @@ const MARKER: &str = "needs-token";
 
 /// The audit action with which a restore ends.
 const RESTORE: &str = "backup.restore";
+
+/// The audit action that records that `--allow-open` has opened a restored broker.
+const OPEN: &str = "broker.open";
 
 /// The number of audit records in which to look for the last client of an earlier release.
 const RECORDS_EXAMINED_MAX: usize = 1_000;
@@ -56,8 +62,7 @@ pub(crate) fn check_markers(config: &Config) -> Result<(), Unprotected> {
 /// Checks the settings against the stored data, before that is upgraded.
 pub(super) fn check_state(config: &Config, state: &State) -> Result<(), Unprotected> {
     let has_stored = state.tokens().next().is_some() || TokenMark::is_in(&config.data_dir);
-    let is_restored = changes(state).next().is_some_and(|record| record.action == RESTORE);
-    let lacks_marker = is_restored || state.format() < Format::PROTECTION_MARKER;
+    let lacks_marker = is_restored(state) || state.format() < Format::PROTECTION_MARKER;
     let was_closed = lacks_marker && last_client_had_token(state);
     check(config, has_stored, was_closed)
 }
@@ -73,6 +78,20 @@ pub(super) fn record(config: &Config) -> Result<(), Unprotected> {
     changed
         .and_then(|()| File::open(&config.data_dir)?.sync_all())
         .map_err(|source| Unprotected::Marker { path, source })
+}
+
+impl Shard {
+    /// Adds an audit record to the batch if `--allow-open` has opened a restored broker. The restore
+    /// is then no longer the last change, so the next start needs no flag.
+    pub(in crate::shard) fn record_opening(&mut self) {
+        let config = &self.deps.config;
+        let has_tokens = has_configured_tokens(config) || self.state.tokens().next().is_some();
+        let was_closed = || is_restored(&self.state) && last_client_had_token(&self.state);
+        if config.allow_open && !has_tokens && was_closed() {
+            let record = wire::AuditRecord { action: OPEN.to_owned(), ..Default::default() };
+            self.audit_log(RequestContext::BROKER).push_record(record);
+        }
+    }
 }
 
 fn check(config: &Config, has_stored: bool, was_closed: bool) -> Result<(), Unprotected> {
@@ -95,6 +114,11 @@ fn changes(state: &State) -> impl Iterator<Item = wire::AuditRecord> {
     let records = state.audited_before(u64::MAX).take(RECORDS_EXAMINED_MAX);
     let changes = records.filter(|(_, what, _)| *what == Audited::Change);
     changes.filter_map(|(.., record)| wire::AuditRecord::decode(record).ok())
+}
+
+/// Whether nothing has changed since a restore.
+fn is_restored(state: &State) -> bool {
+    changes(state).next().is_some_and(|record| record.action == RESTORE)
 }
 
 /// Backups and earlier releases have no marker, but their audit trail shows whether the last client
