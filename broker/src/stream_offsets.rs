@@ -1,4 +1,4 @@
-//! Chooses the offset at which a stream continues after a restore, or after `cluster recover`.
+//! Chooses the offset at which a stream continues after a restore, a repair or `cluster recover`.
 //!
 //! Nobody knows which offsets were assigned after a backup, by its broker or by earlier restores.
 //! So the offset follows the clock, at a rate that no stream sustains. It then lies beyond them all,

@@ -68,8 +68,9 @@ pub(crate) fn run(args: DoctorArgs) -> Result<(), Failure> {
         output.json(&report)?;
     } else {
         let groups = group_similar(&report.findings);
+        let has_loss = report.findings.iter().any(|finding| finding.lost.is_some());
         for group in groups.iter().take(LINES_MAX) {
-            output.line(line(group))?;
+            output.line(line(group, has_loss))?;
         }
         if groups.len() > LINES_MAX {
             output.line(format!(
@@ -109,8 +110,9 @@ fn group_similar(findings: &[Finding]) -> Vec<Vec<&Finding>> {
     groups
 }
 
-/// Formats a group of findings as their location, the damage, and the data lost.
-fn line(group: &[&Finding]) -> String {
+/// Formats a group of findings as their location, the damage, and the data lost. `has_loss` is
+/// true if the report has lost data, which may be the effect of a finding that names none itself.
+fn line(group: &[&Finding], has_loss: bool) -> String {
     let first = group[0];
     let mut parts = Vec::new();
     if let Some(file) = &first.file {
@@ -130,6 +132,7 @@ fn line(group: &[&Finding]) -> String {
 
     parts.push(first.what.clone());
     let lost = match &first.lost {
+        None if has_loss => "no loss beyond the above".to_owned(),
         None => "nothing is lost".to_owned(),
         Some(lost) if group.len() > 1 && first.message.is_some() => {
             format!("lost in each case: {lost}")

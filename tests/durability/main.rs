@@ -45,6 +45,8 @@ mod records;
 mod repair;
 // Repairs that lose due times or fan-in sets.
 mod repair_delays;
+// The offsets of streams after a repair.
+mod repair_offsets;
 // Schedules after kills, in a backup, and after a repair.
 mod schedules;
 // SIGTERM during recovery, on a full disk, and with clients that stay connected.

@@ -39,6 +39,8 @@ pub(super) struct Examination {
     pub(super) delay_losses: DelayLosses,
     /// The delayed messages that were made due at once, by queue and number.
     pub(super) lost_due_times: BTreeSet<(QueueId, u64)>,
+    /// The streams that continue at a higher offset.
+    pub(super) moved_streams: BTreeSet<QueueId>,
     /// The Raft state in the store of a cluster node, or `None` for a single broker.
     pub(super) applied_state: Option<AppliedState>,
     pub(super) progress: Progress,
@@ -150,6 +152,7 @@ impl Examination {
             damages: BTreeMap::new(),
             delay_losses: DelayLosses::new(),
             lost_due_times: BTreeSet::new(),
+            moved_streams: BTreeSet::new(),
             applied_state: None,
             progress: Progress::default(),
             may_lack_tokens: false,
@@ -161,6 +164,7 @@ impl Examination {
             examination.note_missing_store(&data_dir.join("store").join(FILE));
         }
         examination.find_losses(data_dir, &stored)?;
+        examination.move_streams_after_loss();
         Ok(examination)
     }
 

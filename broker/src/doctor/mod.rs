@@ -7,6 +7,7 @@
 mod delays;
 mod examination;
 mod losses;
+mod offsets;
 mod rebuild;
 mod replay;
 mod report;

@@ -27,6 +27,8 @@ use crate::replay::apply::apply_entry;
 pub(super) struct Progress {
     /// Positions are uncertain, so only additions are applied.
     pub(super) only_adds: bool,
+    /// Records are missing between the last applied entry and the next one.
+    is_after_gap: bool,
     /// The number of missing records.
     pub(super) lost_records: u64,
     /// The journal has the first record that the broker ever wrote.
@@ -49,6 +51,7 @@ pub(super) struct Progress {
 impl Progress {
     fn begin_gap(&mut self) {
         self.only_adds = true;
+        self.is_after_gap = true;
         if self.gaps.last().is_none_or(|(_, end)| end.is_some()) {
             self.gaps.push((self.last_time, None));
         }
@@ -296,6 +299,9 @@ impl Examination {
                 return self.progress.cannot_decode();
             }
         };
+        if std::mem::take(&mut self.progress.is_after_gap) {
+            self.move_streams_ahead();
+        }
         // The entries of `cluster recover` have no time.
         if is_sound && now > 0 {
             self.progress.reach(self.wall(now));

@@ -16,7 +16,7 @@ impl State {
     }
 
     /// Makes `next_seq` the offset of a stream's next event, unless the stream has passed it. A
-    /// restore calls this without an entry, because it writes the store directly.
+    /// restore or a repair calls this without an entry, because it writes the store directly.
     pub fn continue_stream_at(&mut self, id: QueueId, next_seq: Seq) {
         let Some(stream) = self.queues.get_mut(&id) else { return };
         stream.continue_at(next_seq);
