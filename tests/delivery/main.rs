@@ -35,6 +35,8 @@ mod flow;
 mod frames;
 // Front end requests: labels, attachments, receipts and moves.
 mod front_ends;
+// What a full queue names as its cause.
+mod full_queues;
 // How a message gets its lane and priority, and when a lane is full.
 mod lane_options;
 // The memory limit: which publishes are refused, and what keeps working.

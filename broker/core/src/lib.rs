@@ -28,7 +28,7 @@ mod state;
 
 pub use admit::rejection::{Obstacle, Rejection};
 pub use admit::{
-    Admission, Holder, KeyMemory, KnownPart, NewMessage, PartConflict, PartVerdict, Pending,
+    Admission, Holder, KeyMemory, KnownPart, Limit, NewMessage, PartConflict, PartVerdict, Pending,
     SetRetries,
 };
 pub use calls::{CallId, Caller, Calls};

@@ -3,11 +3,13 @@
 
 mod delay_keys;
 mod key_memory;
+mod obstacle;
 mod parts;
 pub(crate) mod rejection;
 mod relations;
 mod set_retries;
 
+use std::cell::RefCell;
 use std::collections::VecDeque;
 
 use rustc_hash::FxHashMap;
@@ -20,12 +22,13 @@ use crate::dispatch::Held;
 use crate::ids::{MessageId, Millis, QueueId, Seq};
 use crate::messages::properties::Properties;
 use crate::messages::unique_keys::UniqueKey;
-use crate::options::{Mode, OnFull, QueueOptions};
+use crate::options::{OnFull, QueueOptions};
 use crate::queue::Queue;
 use crate::queue::lane_counts::LaneCounts;
 use crate::stored::key_hash;
 
 pub use key_memory::KeyMemory;
+pub use obstacle::Limit;
 pub use parts::{KnownPart, PartVerdict};
 pub use relations::Holder;
 pub use set_retries::{PartConflict, SetRetries};
@@ -76,6 +79,9 @@ pub struct Pending {
     pub messages: u64,
     /// The memory left for idempotency keys. The caller updates it before each publish.
     pub key_memory: KeyMemory,
+    /// The cause of the last refusal, until the next batch is applied. Finding it takes a pass over
+    /// the groups, and a publish may have thousands of messages.
+    obstacle: RefCell<Option<(QueueId, Limit, Obstacle)>>,
 }
 
 type PendingQueues = FxHashMap<QueueId, PendingQueue>;
@@ -128,6 +134,7 @@ impl Pending {
         self.total_messages = 0;
         self.total_bytes = 0;
         self.messages = 0;
+        self.obstacle.take();
     }
 
     /// Closes the open batch, whose commit now starts, and opens the next. Returns the number of
@@ -139,6 +146,7 @@ impl Pending {
 
     /// Drops the oldest closed batch. Call it when that batch has been applied.
     pub fn batch_applied(&mut self) {
+        self.obstacle.take();
         let applied = self.committing.pop_front().unwrap_or_default();
         self.total_messages -= applied.values().map(|queue| queue.messages).sum::<u64>();
         self.total_bytes -= applied.values().map(|queue| queue.bytes).sum::<u64>();
@@ -182,6 +190,15 @@ impl Pending {
         }
         add(&self.queues);
         (messages.saturating_sub(freed_messages), bytes.saturating_sub(freed_bytes))
+    }
+
+    /// Returns the reason why a publish exceeds a limit of a queue.
+    #[cold]
+    fn obstacle(&self, queue: &Queue, limit: Limit) -> Obstacle {
+        let mut known = self.obstacle.borrow_mut();
+        known.take_if(|(id, reached, _)| (*id, *reached) != (queue.id, limit));
+        let (.., obstacle) = known.get_or_insert_with(|| (queue.id, limit, queue.obstacle(limit)));
+        obstacle.clone()
     }
 
     /// Records the unique key of an admitted message, and its properties unless it is delayed.
@@ -342,7 +359,7 @@ impl Queue {
         if options.on_full != OnFull::DropOldest && !pending.leaves_ample_room(self, message.size) {
             let (messages, bytes) = pending.stored_after(self);
             if options.max_messages != 0 && replaced.is_none() && messages >= options.max_messages {
-                return Err(self.full("max_messages", options.max_messages, self.obstacle()));
+                return Err(self.full(Limit::Messages, pending.obstacle(self, Limit::Messages)));
             }
             let more =
                 message.size.saturating_sub(replaced.map_or(0, |replaced| replaced.size.into()));
@@ -351,9 +368,12 @@ impl Queue {
                 && bytes + more > options.max_bytes
             {
                 let is_too_large = message.size > options.max_bytes;
-                let obstacle =
-                    if is_too_large { Obstacle::Message(message.size) } else { self.obstacle() };
-                return Err(self.full("max_bytes", options.max_bytes, obstacle));
+                let obstacle = if is_too_large {
+                    Obstacle::Message(message.size)
+                } else {
+                    pending.obstacle(self, Limit::Bytes)
+                };
+                return Err(self.full(Limit::Bytes, obstacle));
             }
         }
         Ok(())
@@ -383,23 +403,12 @@ impl Queue {
     }
 
     /// Builds the rejection for a queue that has reached a limit.
-    fn full(&self, limit: &'static str, value: u64, obstacle: Obstacle) -> Rejection {
-        Rejection::QueueFull { queue: self.name.to_string(), limit, value, obstacle }
-    }
-
-    /// Returns the reason why the queue cannot shrink, for the error message.
-    fn obstacle(&self) -> Obstacle {
-        let is_stream = self.options.mode == Mode::Stream;
-        // If no group has a backlog, the pending events are the oldest ones of all groups.
-        let first_group = self.groups.values().next().map(|group| group.name.as_str());
-        match self.slowest_group() {
-            _ if is_stream && !self.options.evicts_settled() => Obstacle::Stream,
-            Some(group) => Obstacle::Group(group.to_owned()),
-            None if is_stream && self.delayed.count() > 0 => Obstacle::Delayed,
-            None if is_stream => {
-                first_group.map_or(Obstacle::NoGroup, |group| Obstacle::Group(group.to_owned()))
-            }
-            None => Obstacle::NoGroup,
+    fn full(&self, limit: Limit, obstacle: Obstacle) -> Rejection {
+        Rejection::QueueFull {
+            queue: self.name.to_string(),
+            limit: limit.option(),
+            value: limit.value(&self.options),
+            obstacle,
         }
     }
 }

@@ -87,7 +87,7 @@ fn lane_in_words(lane: &str) -> String {
 /// The reason why a full queue cannot accept a message.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Obstacle {
-    /// This group has the most unsettled messages.
+    /// This group has the largest backlog, which takes at least half of the queue.
     #[error("group `{0}` has the largest backlog")]
     Group(String),
     /// The queue has no group, so nothing is ever settled.
@@ -98,9 +98,15 @@ pub enum Obstacle {
         "a stream keeps consumed messages until max_age or on_full = drop-settled removes them"
     )]
     Stream,
-    /// No group of a stream has a backlog, but its delayed messages cannot be deleted.
-    #[error("its messages are delayed")]
+    /// Delayed messages take at least half of the queue.
+    #[error("delayed messages take most of it")]
     Delayed,
+    /// The stored messages take less than half of the limit, and new ones the rest.
+    #[error("the messages that are being published take most of it")]
+    Burst,
+    /// Neither one group's backlog nor another cause takes half of the queue.
+    #[error("no single group's backlog takes most of it")]
+    Mixed,
     /// The message, of this size in bytes, would not fit even if the queue were empty.
     #[error("this message alone has {0} bytes")]
     Message(u64),

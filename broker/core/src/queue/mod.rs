@@ -16,7 +16,6 @@ mod stored_options;
 mod unused_offsets;
 pub mod wire_options;
 
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
@@ -294,18 +293,6 @@ impl Queue {
     #[must_use]
     pub fn lag(&self, group: &Group) -> u64 {
         group.lag(self.next_seq)
-    }
-
-    /// Returns the name of the group with the largest backlog, if any group has one.
-    ///
-    /// That need not be the group with the oldest message: a group that retries one message for
-    /// hours has settled the later ones, so it does not fill the queue.
-    #[must_use]
-    pub fn slowest_group(&self) -> Option<&str> {
-        let behind = self.groups.values().filter(|group| group.floor < self.next_seq);
-        behind
-            .min_by_key(|group| (Reverse(self.lag(group)), group.floor))
-            .map(|group| group.name.as_str())
     }
 
     /// Returns whether every group has settled a position, and a range from there on with the same

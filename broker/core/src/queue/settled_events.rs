@@ -214,6 +214,11 @@ impl Queue {
         self.settled_events.once.is_some()
     }
 
+    /// Returns the events that were settled once, if a group waits for some of them.
+    pub(crate) fn replayed_events(&self) -> Option<&IntervalSet> {
+        self.settled_events.once.as_ref().map(|once| &once.seqs)
+    }
+
     /// Encodes the events that were settled once. The row stays true as it ages, so it is written
     /// only when a replay may have begun.
     pub(crate) fn encode_replayed_events(&self, out: &mut Vec<u8>) {

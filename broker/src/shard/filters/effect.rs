@@ -9,7 +9,9 @@ use qwerq_contracts::registry::Registry;
 use qwerq_core::dispatch::{GroupKey, Held};
 use qwerq_core::options::{Mode, OnFull};
 use qwerq_core::stored::Fields;
-use qwerq_core::{DelayedKey, Dispatch, Group, Queue, QueueId, QueueOptions, Seq, Space, State};
+use qwerq_core::{
+    DelayedKey, Dispatch, Group, Limit, Obstacle, Queue, QueueId, QueueOptions, Seq, Space, State,
+};
 use qwerq_definition::Change;
 use qwerq_proto::wire;
 
@@ -179,19 +181,15 @@ fn add_fill_after_switch(effect: &mut wire::ChangeEffect, queue: &Queue, options
     let held = queue.never_settled();
     let by_count = percent(held.messages, options.max_messages);
     let by_size = percent(held.bytes, options.max_bytes);
-    let (fill, all, delayed) = if by_size > by_count {
-        (by_size, held.bytes, queue.delayed().bytes())
-    } else {
-        (by_count, held.messages, queue.delayed().count())
-    };
+    let (fill, limit) =
+        if by_size > by_count { (by_size, Limit::Bytes) } else { (by_count, Limit::Messages) };
     if fill < NEAR_FULL_PERCENT {
         return;
     }
 
     effect.fill_percent = fill;
-    // No group is to blame for delayed events.
-    if all > 2 * delayed {
-        effect.slowest_group = queue.slowest_group().unwrap_or_default().to_owned();
+    if let Obstacle::Group(group) = queue.largest_share(limit) {
+        effect.slowest_group = group;
     }
 }
 

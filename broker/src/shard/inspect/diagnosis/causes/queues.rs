@@ -6,7 +6,7 @@ use std::sync::Arc;
 use qwerq_core::controls::Pause;
 use qwerq_core::dispatch::Reason;
 use qwerq_core::stored::Fields;
-use qwerq_core::{Queue, QueueId, Space};
+use qwerq_core::{Limit, Obstacle, Queue, QueueId, Space};
 use qwerq_proto::error_kind::Tally;
 use qwerq_proto::wire;
 
@@ -115,29 +115,38 @@ impl View<'_> {
         } else {
             format!("{percent}% full")
         });
-        let (option, limit) = nearest_limit(queue);
+        let limit = nearest_limit(queue);
         let is_stream = queue.options.evicts_settled();
         let held = queue.counted();
-        let (amount, max) = match option {
-            "max_bytes" => (bytes(held.bytes), bytes(limit)),
-            _ => (counted(held.messages, "message", "messages"), count(limit)),
+        let value = limit.value(&queue.options);
+        let (amount, max) = match limit {
+            Limit::Bytes => (bytes(held.bytes), bytes(value)),
+            Limit::Messages => (counted(held.messages, "message", "messages"), count(value)),
         };
         let unsettled = if is_stream { " unsettled" } else { "" };
         report
             .end_title(": ")
             .text(format!("it has {amount}{unsettled}, and refuses publishes at {max}."));
 
-        let slowest = queue.slowest_group().and_then(|name| queue.group(name));
-        if let Some(group) = slowest.filter(|_| is_stream) {
-            report
-                .text(format!(" The slowest group is {}", group.name))
-                .detail("group", &group.name);
-            if let Some(oldest) = arrival(queue, group.ack_floor()) {
-                report.text(format!(", whose oldest message is {} old", age(self.ago_ms(oldest))));
+        match queue.largest_share(limit) {
+            Obstacle::Group(name) if is_stream => {
+                report.text(format!(" The slowest group is {name}")).detail("group", &name);
+                let floor = queue.group(&name).map_or(0, qwerq_core::Group::ack_floor);
+                if let Some(oldest) = arrival(queue, floor) {
+                    let oldest = age(self.ago_ms(oldest));
+                    report.text(format!(", whose oldest message is {oldest} old"));
+                }
+                report.text(".");
             }
-            report.text(".");
-        } else if let Some(oldest) = arrival(queue, 0).filter(|_| !is_stream) {
-            report.text(format!(" The oldest message is {} old.", age(self.ago_ms(oldest))));
+            Obstacle::Delayed => {
+                report.text(" Delayed messages take most of it.");
+            }
+            _ => {
+                if let Some(oldest) = arrival(queue, 0).filter(|_| !is_stream) {
+                    let oldest = age(self.ago_ms(oldest));
+                    report.text(format!(" The oldest message is {oldest} old."));
+                }
+            }
         }
 
         if let Some(newest) =
@@ -372,23 +381,16 @@ fn suggest_redrive(report: &mut Report, queue: &str, errors: &[wire::DeadLetterK
 
 /// Returns the remedy for a full queue. A limit that was lowered can be far below the backlog.
 fn raise_limit(queue: &Queue) -> wire::Remedy {
-    let (option, limit) = nearest_limit(queue);
-    let held = queue.counted();
-    let used = if option == "max_bytes" { held.bytes } else { held.messages };
-    remedy::raise(&queue.name, option, limit.max(used))
+    let limit = nearest_limit(queue);
+    let used = limit.of(queue.counted());
+    remedy::raise(&queue.name, limit.option(), limit.value(&queue.options).max(used))
 }
 
-/// Returns the size limit that the queue is closest to, and its value.
-fn nearest_limit(queue: &Queue) -> (&'static str, u64) {
-    let share = |value: u64, limit: u64| {
-        (u128::from(value) * 10_000).checked_div(limit.into()).unwrap_or(0)
+/// Returns the size limit that the queue is closest to.
+fn nearest_limit(queue: &Queue) -> Limit {
+    let share = |limit: Limit| {
+        let used = u128::from(limit.of(queue.counted()));
+        (used * 10_000).checked_div(limit.value(&queue.options).into()).unwrap_or(0)
     };
-    let max_messages = queue.options.max_messages;
-    let max_bytes = queue.options.max_bytes;
-    let held = queue.counted();
-    if share(held.bytes, max_bytes) > share(held.messages, max_messages) {
-        ("max_bytes", max_bytes)
-    } else {
-        ("max_messages", max_messages)
-    }
+    if share(Limit::Bytes) > share(Limit::Messages) { Limit::Bytes } else { Limit::Messages }
 }

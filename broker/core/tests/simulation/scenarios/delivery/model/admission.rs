@@ -4,9 +4,10 @@
 use std::cmp::Reverse;
 
 use qwerq_core::options::{Mode, OnFull};
-use qwerq_core::{Admission, MessageId, Millis, NewMessage, Obstacle, QueueId, Rejection};
+use qwerq_core::{Admission, MessageId, Millis, NewMessage, Obstacle, QueueId, Rejection, Seq};
 
 use super::Model;
+use super::queue::{Queue, Stored};
 
 /// A message that was admitted and is not durable yet.
 pub(crate) struct PendingItem {
@@ -53,20 +54,6 @@ impl Model {
         }
 
         if options.on_full != OnFull::DropOldest {
-            // The largest backlog counts, and among equal ones the oldest message.
-            let behind = queue.groups.values().filter_map(|group| {
-                let oldest = queue.unsettled(group).next()?.0;
-                Some(((Reverse(queue.unsettled(group).count()), oldest), &group.name))
-            });
-            let holder = behind.min_by_key(|(rank, _)| *rank).map(|(_, name)| name.clone());
-            let is_stream = options.mode == Mode::Stream;
-            let first_group = queue.groups.values().next().map(|group| group.name.clone());
-            let obstacle = match holder {
-                _ if is_stream && options.on_full == OnFull::Reject => Obstacle::Stream,
-                None if is_stream && !queue.delayed.is_empty() => Obstacle::Delayed,
-                None if is_stream => first_group.map_or(Obstacle::NoGroup, Obstacle::Group),
-                holder => holder.map_or(Obstacle::NoGroup, Obstacle::Group),
-            };
             let awaited = queue.stored.iter().filter(|(seq, _)| queue.counts(**seq));
             let (mut messages, mut bytes) = queue.held(awaited.map(|(_, stored)| stored));
             if !queue.spares_unsettled() || !queue.groups.is_empty() {
@@ -79,13 +66,38 @@ impl Model {
                 ("max_bytes", options.max_bytes, bytes > options.max_bytes),
             ] {
                 if value != 0 && is_hit {
-                    let is_too_large = limit == "max_bytes" && message.size > value;
-                    let obstacle =
-                        if is_too_large { Obstacle::Message(message.size) } else { obstacle };
+                    let obstacle = match limit {
+                        "max_messages" => obstacle(queue, value, |_| 1),
+                        _ if message.size > value => Obstacle::Message(message.size),
+                        _ => obstacle(queue, value, u64::from),
+                    };
                     return Err(Rejection::QueueFull { queue: name, limit, value, obstacle });
                 }
             }
         }
         Ok(Admission::New)
+    }
+}
+
+/// Returns what fills a queue, where a message of some size counts as `amount` toward `limit`.
+fn obstacle(queue: &Queue, limit: u64, amount: impl Fn(u32) -> u64) -> Obstacle {
+    let counted = |(seq, stored): (Seq, Stored)| queue.counts(seq).then(|| amount(stored.size));
+    let delayed: u64 = queue.delayed.values().map(|delayed| amount(delayed.size)).sum();
+    let stored = queue.stored.iter().map(|(seq, stored)| (*seq, *stored));
+    let total = delayed + stored.filter_map(counted).sum::<u64>();
+
+    // The largest backlog counts, and among equal ones the oldest message.
+    let backlogs = queue.groups.values().filter_map(|group| {
+        let oldest = queue.unsettled(group).next()?.0;
+        let backlog: u64 = queue.unsettled(group).filter_map(counted).sum();
+        Some((Reverse(backlog), oldest, &group.name))
+    });
+    match backlogs.min_by_key(|(backlog, oldest, _)| (*backlog, *oldest)) {
+        _ if queue.options.mode == Mode::Stream && !queue.spares_unsettled() => Obstacle::Stream,
+        _ if 2 * total < limit => Obstacle::Burst,
+        _ if 2 * delayed >= total => Obstacle::Delayed,
+        _ if queue.groups.is_empty() => Obstacle::NoGroup,
+        Some((Reverse(backlog), _, name)) if 2 * backlog >= total => Obstacle::Group(name.clone()),
+        _ => Obstacle::Mixed,
     }
 }
