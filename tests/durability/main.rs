@@ -29,6 +29,8 @@ mod dead_letter_handlers;
 mod dead_letter_queues;
 // Declared groups and tokens for one group in stored data.
 mod groups;
+// Unmatched messages that have no room as dead letters.
+mod held_back;
 // kill -9 at random moments under load.
 mod kill;
 // Messages that stay in the journal: large ones, and those published in bulk.

@@ -309,6 +309,10 @@ impl Examination {
             (_, Some((_, 11))) => "the counters and pending runs of a schedule",
             (_, Some((_, 12))) => "the max_delay of a message, or its role in a fan-in",
             (_, Some((_, 13))) => "the record that a fan-in part was published",
+            (_, Some((_, 20))) => {
+                "which unmatched messages were held back; they stay until you seek a group back to \
+                 them, or purge them"
+            }
             _ => "a row whose key cannot be read",
         };
         (part_of(key).map(|(id, _)| self.name_of(id)), what.to_owned())
@@ -334,7 +338,7 @@ fn relation_owner(key: &[u8]) -> Option<(QueueId, u64)> {
 fn gives_positions(key: &[u8]) -> bool {
     !matches!(
         (key.first(), part_of(key)),
-        (Some(b'A' | b'F' | b'T'), _) | (_, Some((_, 1 | 4 | 6 | 7 | 14 | 30)))
+        (Some(b'A' | b'F' | b'T'), _) | (_, Some((_, 1 | 4 | 6 | 7 | 14 | 20 | 30)))
     )
 }
 

@@ -286,6 +286,8 @@ pub struct QueueStats {
     /// Messages that were dropped because they matched no group. 0 if none was dropped in the last
     /// ten minutes.
     pub unmatched_lately: u64,
+    /// Unmatched messages that have no room as dead letters. 0 while they are moving there.
+    pub held_back: u64,
     /// Messages that its filters could not evaluate. 0 if there were none in the last ten minutes.
     pub unevaluated_lately: u64,
     /// One of its groups has a filter.

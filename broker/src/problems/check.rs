@@ -79,6 +79,7 @@ pub(crate) fn check_queue(
         (queue.is_paused || queue.paused_groups > 0)
             .then_some(Problem::Paused((!queue.is_paused).then_some(queue.paused_groups))),
         (queue.unmatched_lately > 0).then_some(Problem::Unmatched(queue.unmatched_lately)),
+        (queue.held_back > 0).then_some(Problem::HeldBack(queue.held_back)),
         (queue.unevaluated_lately > 0).then_some(Problem::Unevaluated(queue.unevaluated_lately)),
         // A stream that drops its oldest is meant to be full.
         (queue.refuses && fill_percent >= NEAR_FULL_PERCENT)

@@ -42,6 +42,8 @@ pub enum Problem {
     InvalidMessages(u64),
     /// It has dropped this many messages that match no group.
     Unmatched(u64),
+    /// It keeps this many unmatched messages, because they have no room as dead letters.
+    HeldBack(u64),
     /// The filters of its groups could not evaluate this many messages.
     Unevaluated(u64),
     /// Something is wrong with one of its groups.
@@ -79,6 +81,7 @@ impl Problem {
             Problem::UnregisteredContract(_) => "unregistered-contract",
             Problem::InvalidMessages(_) => "invalid-messages",
             Problem::Unmatched(_) => "unmatched",
+            Problem::HeldBack(_) => "held-back",
             Problem::Unevaluated(_) => "unevaluated",
             Problem::Group(_, symptom) => match symptom.kind {
                 SymptomKind::NoConsumer { .. } => "no-consumer",
@@ -129,6 +132,7 @@ impl Problem {
                 counted(messages, "invalid message", "invalid messages")
             }
             Problem::Unmatched(messages) => format!("{} unmatched and dropped", count(messages)),
+            Problem::HeldBack(messages) => format!("{} unmatched and held back", count(messages)),
             Problem::Unevaluated(messages) => format!("{} not evaluated", count(messages)),
             Problem::Group(_, Symptom { kind, age_ms, .. }) => match kind {
                 SymptomKind::NoConsumer { waiting } => {
@@ -178,6 +182,7 @@ impl Problem {
             Problem::ClockSetBack(ms) if ms >= LONG_WAIT_MS => (BAD_LEVEL, ms),
             // The first of the warnings, because it may be the cause of the others.
             Problem::Paused(_) => (8, 0),
+            Problem::HeldBack(messages) => (7, messages),
             Problem::Skipped(_, messages) | Problem::Misread(_, messages) => (7, messages),
             Problem::LongBackoff(backoff) => (6, backoff.waiting),
             Problem::Handler(backlog) => (6, backlog.waiting),

@@ -127,6 +127,7 @@ const TIMERS: &[Timer] = &[
     Timer {
         due: |shard| shard.leader.dispatch.next_deadline().map(Due::At),
         action: Action::Batch(|shard, now| {
+            shard.leader.dispatch.set_disk_nearly_full(shard.space.is_nearly_low());
             for proposal in shard.leader.dispatch.tick(&shard.state, now) {
                 shard.note_failure(&proposal, FailureReport::TIMEOUT);
                 shard.propose_with(now, proposal, SettleDetails::error("the lease ran out"));

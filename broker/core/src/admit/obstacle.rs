@@ -78,6 +78,9 @@ impl Queue {
         if is_most(limit.of(delayed)) {
             return Obstacle::Delayed;
         }
+        if is_most(limit.of(self.held_back())) {
+            return Obstacle::HeldBack;
+        }
 
         // Among equal backlogs, the group with the oldest message is the slowest.
         let backlogs = self.groups.values().map(|group| (self.backlog(group, limit), group));

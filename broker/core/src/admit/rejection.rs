@@ -101,6 +101,12 @@ pub enum Obstacle {
     /// Delayed messages take at least half of the queue.
     #[error("delayed messages take most of it")]
     Delayed,
+    /// Unmatched messages that are held back take at least half of the queue.
+    #[error(
+        "messages that match no group take most of it, and wait for room in the dead letter queue \
+         or on the disk; see `qwer-q status`"
+    )]
+    HeldBack,
     /// The stored messages take less than half of the limit, and new ones the rest.
     #[error("the messages that are being published take most of it")]
     Burst,

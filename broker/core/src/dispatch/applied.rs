@@ -6,7 +6,7 @@ use crate::dispatch::select::meter::InitialRates;
 use crate::dispatch::select::suspects::Isolation;
 use crate::dispatch::table::notices::NoticeKind;
 use crate::dispatch::{Dispatch, GroupKey};
-use crate::entry::{Applied, Origin, Rerouted};
+use crate::entry::{Applied, Origin, Reopened, Rerouted};
 use crate::ids::{GroupId, Millis, QueueId, Seq};
 use crate::state::State;
 
@@ -15,6 +15,7 @@ impl Dispatch {
     pub fn applied(&mut self, state: &State, now: Millis, applied: &Applied) {
         self.leases.applied_at = now;
         self.routing.applied(state, applied);
+        self.overflow.applied(state, applied);
         match applied {
             Applied::Published { queue, first, expiry, .. } => {
                 self.messages_arrived(state, *queue, *first, *expiry)
@@ -64,7 +65,15 @@ impl Dispatch {
                 self.retention.messages_ended(state, *queue);
                 self.filter_changed(state, now, key);
             }
-            Applied::FilterSet(queue, group) => {
+            Applied::FilterSet(queue, group, Reopened { seqs, groups }) => {
+                for group in groups {
+                    let key = GroupKey { queue: *queue, group: *group };
+                    self.reopen(state, now, key, seqs);
+                    // Newer messages may have taken their unique keys meanwhile.
+                    if let Some(context) = Context::of(state, key, now) {
+                        self.groups[&key].restore_copies(context);
+                    }
+                }
                 let key = GroupKey { queue: *queue, group: *group };
                 self.filter_replaced(state, now, key);
                 self.recall_prefetched(key);

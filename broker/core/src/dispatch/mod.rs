@@ -50,6 +50,8 @@ use context::Context;
 use expiry::Sweeps;
 use filter::Filters;
 pub use filter::Verdict;
+pub use filter::overflow::NoRoom;
+use filter::overflow::Overflow;
 use filter::unmatched::Routing;
 pub use inspect::explain::Head;
 pub use inspect::explain_flow::AHEAD_COUNTED_MAX;
@@ -193,6 +195,7 @@ pub struct Dispatch {
     steps: StepScheduler,
     filters: Filters,
     routing: Routing,
+    overflow: Overflow,
     sweeps: Sweeps,
     retention: Retention,
     readers: Readers,
@@ -233,6 +236,7 @@ impl Dispatch {
             steps: StepScheduler::default(),
             filters: Filters::default(),
             routing: Routing::beginning_with(state),
+            overflow: Overflow::beginning_with(state),
             sweeps: Sweeps::default(),
             retention: Retention::default(),
             readers: Readers::default(),
@@ -302,6 +306,7 @@ impl Dispatch {
         self.end_skips(now);
         let mut proposals = Vec::new();
         self.expire_leases(state, now, &mut proposals);
+        self.overflow.release(state, now, &mut proposals);
         self.propose_filtered(state, now, &mut proposals);
         self.expire(state, now, &mut proposals);
         self.apply_retention(state, now, &mut proposals);
@@ -335,6 +340,7 @@ impl Dispatch {
             self.steps.next_deadline(),
             self.sweeps.next_deadline(),
             self.retention.next_deadline(),
+            self.overflow.next_deadline(),
         ];
         others.into_iter().flatten().chain(self.filters.next_deadline()).min()
     }

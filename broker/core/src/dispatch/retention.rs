@@ -244,7 +244,8 @@ impl Held {
         drops_oldest(options) && self.is_over(options, times)
     }
 
-    fn is_over(self, options: &QueueOptions, times: u64) -> bool {
+    /// Whether it exceeds a limit multiplied by `times`.
+    pub(crate) fn is_over(self, options: &QueueOptions, times: u64) -> bool {
         let over = |held: u64, max: u64| max != 0 && held > max.saturating_mul(times);
         over(self.messages, options.max_messages) || over(self.bytes, options.max_bytes)
     }

@@ -109,6 +109,7 @@ impl Dispatch {
     fn is_unfinished(&self, queue: &Queue, now: Millis, seq: Seq) -> bool {
         let is_leased = || self.groups.of(queue).any(|live| live.leased.contains_key(&seq));
         queue.messages().get(seq).is_some_and(|meta| !meta.is_expired(now) || is_leased())
+            && !queue.is_held_back(seq)
     }
 
     /// Whether a group is settling a message, and that is not durable yet. A dead letter may wait

@@ -30,6 +30,7 @@
 //! | `Q` queue `15` block | tombstones for a block of 1,024 delayed messages |
 //! | `Q` queue `15` block slot | delayed messages of that block, starting with the one in this slot |
 //! | `Q` queue `16` | the positions of a stream's redriven copies |
+//! | `Q` queue `20` | the positions of the unmatched messages that are held back |
 //! | `Q` queue `160` | the offsets that a stream has left out after a restore or a recovery; optional |
 //! | `Q` queue `161` | the events of a stream that were settled before a replay began; optional |
 //! | `T` name | a token: its format, a hash of its secret, and what it may do |
@@ -96,6 +97,7 @@ stored_kinds! {
         KeyBlock = 14,
         DelayedBlock = 15,
         HiddenCopies = 16,
+        HeldBack = 20,
         SchemaMarks = 30,
         UnusedOffsets = 160,
         ReplayedEvents = 161,
@@ -200,6 +202,15 @@ pub(crate) fn hidden_copies(queue: &Queue) -> RowChange {
         RowChange::Delete { key }
     } else {
         put(key, |out| queue.encode_hidden_copies(out))
+    }
+}
+
+pub(crate) fn held_back(queue: &Queue) -> RowChange {
+    let key = queue_key(queue.id, QueueRow::HeldBack);
+    if queue.held_back().messages == 0 {
+        RowChange::Delete { key }
+    } else {
+        put(key, |out| queue.encode_held_back(out))
     }
 }
 
@@ -479,6 +490,7 @@ impl State {
             queue.dedup.loaded(queue.next_seq);
             queue.stored_lanes = queue.count_lanes(0);
             queue.recount_settled_events();
+            queue.recount_held_back();
             self.keys_changed(id);
         }
 
@@ -523,6 +535,7 @@ fn load_part(
         }
         QueueRow::SchemaMarks => queue.schemas.decode_marks(from)?,
         QueueRow::HiddenCopies => queue.decode_hidden_copies(from)?,
+        QueueRow::HeldBack => queue.decode_held_back(from)?,
         QueueRow::UnusedOffsets => queue.decode_unused_offsets(from)?,
         QueueRow::ReplayedEvents => queue.decode_replayed_events(from)?,
         QueueRow::Delayed => {

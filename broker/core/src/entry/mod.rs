@@ -31,7 +31,7 @@ pub use item::{Item, ItemHead, ItemKey, ItemWriter};
 pub use key_text::KeyText;
 pub use kind::{EntryKind, MOVED_KIND, PUBLISH_KIND};
 pub use moved::{Moved, Origin};
-pub use rerouted::Rerouted;
+pub use rerouted::{Reopened, Rerouted};
 
 /// The maximum number of messages that one entry refers to.
 pub const MESSAGES_PER_ENTRY_MAX: usize = 1_000;
@@ -498,7 +498,7 @@ pub enum Applied {
     /// The controls of a group changed, or those of its queue.
     Controlled(QueueId, Option<GroupId>),
     /// A group's filter was set, replaced or removed.
-    FilterSet(QueueId, GroupId),
+    FilterSet(QueueId, GroupId, Reopened),
     /// A schedule was created, changed or deleted.
     Schedule(schedule::Key),
     /// A contract changed.

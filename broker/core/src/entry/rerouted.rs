@@ -4,7 +4,7 @@
 use super::Settle;
 use super::encoding::{group, queue, seqs};
 use crate::encoding::codec::{DecodeError, Decoder, put_varint};
-use crate::ids::GroupId;
+use crate::ids::{GroupId, Seq};
 
 /// Settles messages that do not match a group's filter, but keeps them in their queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -12,7 +12,7 @@ pub struct Rerouted {
     /// The group, and the messages in ascending order.
     pub from: Settle,
     /// The groups for which they are reopened. If it is empty, they are dead letters that wait for
-    /// an operator.
+    /// an operator, or from format 15 on unmatched messages that are held back.
     pub to: Vec<GroupId>,
 }
 
@@ -34,4 +34,13 @@ impl Rerouted {
             to: (0..bytes.count("groups")?).map(|_| group(bytes)).collect::<Result<_, _>>()?,
         })
     }
+}
+
+/// The held-back messages that a change of a filter has given back to the groups.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Reopened {
+    /// Their positions, in ascending order.
+    pub seqs: Vec<Seq>,
+    /// The groups that evaluate them again.
+    pub groups: Vec<GroupId>,
 }

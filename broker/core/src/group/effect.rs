@@ -50,7 +50,7 @@ impl Queue {
     }
 
     /// Counts the stored messages below `end` that all other groups have settled. A stream removes
-    /// none of them.
+    /// none of them, and a queue keeps those that are held back.
     fn removable_without(&self, group: &Group, end: Seq) -> u64 {
         if self.options.mode == Mode::Stream {
             return 0;
@@ -64,6 +64,7 @@ impl Queue {
         let scattered = above
             .take_while(|seq| *seq < end)
             .filter(|seq| others().all(|other| other.is_settled(*seq)));
-        self.messages.count_in(0..below_all_floors) + scattered.count() as u64
+        let held_back: u64 = self.held_back_seqs().within(0..end).map(|it| it.end - it.start).sum();
+        self.messages.count_in(0..below_all_floors) + scattered.count() as u64 - held_back
     }
 }

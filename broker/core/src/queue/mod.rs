@@ -4,6 +4,7 @@
 pub(crate) mod declaration;
 pub(crate) mod handled;
 pub(crate) mod handler;
+mod held_back;
 pub(crate) mod lane_census;
 pub(crate) mod lane_counts;
 pub(crate) mod memory;
@@ -37,7 +38,7 @@ use crate::queue::declaration::Declaration;
 use crate::queue::handler::Handler;
 use crate::queue::lane_counts::LaneCounts;
 use crate::queue::schema::Schemas;
-use crate::queue::settled_events::SettledEvents;
+use crate::queue::settled_events::{Events, SettledEvents};
 
 const VERSION: u8 = 1;
 
@@ -70,6 +71,8 @@ pub struct Queue {
     pub(crate) unused_offsets: IntervalSet,
     /// Every settlement or removal of a stream's event must update this set.
     settled_events: SettledEvents,
+    /// The unmatched messages that wait for room as dead letters. Every removal must update it.
+    held_back: Events,
     /// The number that the next delayed message gets.
     pub(crate) next_delayed: u64,
     pub(crate) delayed: Delayed,
@@ -106,6 +109,7 @@ impl Queue {
             hidden_copies: IntervalSet::default(),
             unused_offsets: IntervalSet::default(),
             settled_events: SettledEvents::default(),
+            held_back: Events::default(),
             next_delayed: 0,
             delayed: Delayed::default(),
             relations: Relations::default(),
@@ -364,6 +368,11 @@ impl Queue {
         assert!(
             self.are_settled_events_exact(),
             "stream `{}`: its settled events differ from those of its groups",
+            self.name
+        );
+        assert!(
+            self.is_held_back_exact(),
+            "queue `{}`: a held-back message is gone, or a group waits for it",
             self.name
         );
         assert_eq!(

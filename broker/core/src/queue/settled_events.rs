@@ -22,15 +22,15 @@ use crate::queue::Queue;
 
 /// Stored events, and their total size.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-struct Events {
-    seqs: IntervalSet,
-    bytes: u64,
+pub(super) struct Events {
+    pub(super) seqs: IntervalSet,
+    pub(super) bytes: u64,
 }
 
 impl Events {
     /// Adds an event, if it is stored.
     #[inline]
-    fn add(&mut self, messages: &Messages, seq: Seq) {
+    pub(super) fn add(&mut self, messages: &Messages, seq: Seq) {
         if let Some(meta) = messages.get(seq).filter(|_| !self.seqs.contains(seq)) {
             self.seqs.insert(seq..seq + 1);
             self.bytes += u64::from(meta.size);
@@ -38,7 +38,7 @@ impl Events {
     }
 
     /// Adds the stored events in `seqs`.
-    fn add_all(&mut self, messages: &Messages, mut seqs: Range<Seq>) {
+    pub(super) fn add_all(&mut self, messages: &Messages, mut seqs: Range<Seq>) {
         while !seqs.is_empty() {
             if let Some(known) = self.seqs.find(seqs.start) {
                 seqs.start = known.end;
@@ -55,13 +55,13 @@ impl Events {
     }
 
     #[inline]
-    fn remove(&mut self, messages: &Messages, seq: Seq) {
+    pub(super) fn remove(&mut self, messages: &Messages, seq: Seq) {
         if self.seqs.remove(seq) {
             self.bytes -= u64::from(messages.get(seq).expect("the event is stored").size);
         }
     }
 
-    fn remove_below(&mut self, messages: &Messages, to: Seq) {
+    pub(super) fn remove_below(&mut self, messages: &Messages, to: Seq) {
         self.bytes -= self.seqs.within(0..to).map(|run| messages.bytes_in(run)).sum::<u64>();
         self.seqs.remove_below(to);
     }

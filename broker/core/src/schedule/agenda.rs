@@ -249,8 +249,11 @@ impl Agenda {
                 | Origin::Reported { .. } => {}
             },
             Applied::Floored { queue, to, .. } => self.wake(state, *queue, 0..=*to),
-            Applied::Sought(queue, _) | Applied::Group(queue, _) | Applied::FilterSet(queue, _) => {
-                self.wake(state, *queue, 0..=Seq::MAX)
+            Applied::Sought(queue, _)
+            | Applied::Group(queue, _)
+            | Applied::FilterSet(queue, ..) => self.wake(state, *queue, 0..=Seq::MAX),
+            Applied::Rerouted(rerouted) => {
+                self.wake_among(state, rerouted.from.queue, &rerouted.from.seqs)
             }
             // Only streams have offsets, and they wait for no group.
             Applied::SettledThrough(..) => {}
@@ -258,7 +261,6 @@ impl Agenda {
             | Applied::AttemptEnded(_)
             | Applied::Queue(_)
             | Applied::Controlled(..)
-            | Applied::Rerouted(_)
             | Applied::Schema(_)
             | Applied::Cancelled { .. }
             | Applied::Released(..)
@@ -348,7 +350,8 @@ impl Agenda {
 }
 
 /// Whether a message is stored, and no matching group has settled it. Being filtered out does not
-/// finish a run. A stream never waits for a group.
+/// finish a run, until the message is a dead letter or is held back as one. A stream never waits for
+/// a group.
 fn is_unsettled(
     state: &State,
     queue: QueueId,
@@ -358,6 +361,7 @@ fn is_unsettled(
     state.queue(queue).is_some_and(|queue| {
         queue.options.mode == Mode::Queue
             && queue.messages().get(seq).is_some()
+            && !queue.is_held_back(seq)
             && !queue
                 .groups()
                 .values()

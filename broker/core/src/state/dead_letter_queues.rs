@@ -20,6 +20,13 @@ impl State {
             .filter(|target| target.options.mode == Mode::Queue)
     }
 
+    /// Returns the queue that receives the dead letters of `source`, unless that is a `.dlq` which
+    /// does not exist yet.
+    #[must_use]
+    pub fn dead_letter_queue(&self, source: &Queue) -> Option<&Queue> {
+        self.named_dead_letter_queue(source).or_else(|| self.queue_named(&source.dlq_name()))
+    }
+
     /// Returns the queues that name `target` as their dead letter queue, sorted by name.
     pub fn dead_letter_sources<'a>(&'a self, target: &'a str) -> impl Iterator<Item = &'a Queue> {
         let listed = (!self.dead_letter_sources.is_empty())

@@ -7,7 +7,8 @@
 use std::ops::Bound;
 
 use super::State;
-use crate::entry::{Applied, Rerouted, Settle};
+use crate::encoding::format::Format;
+use crate::entry::{Applied, Reopened, Rerouted, Settle};
 use crate::group::GroupFilter;
 use crate::ids::{GroupId, QueueId, Seq};
 
@@ -22,7 +23,12 @@ impl State {
         found.filter = (!expression.is_empty())
             .then(|| GroupFilter { expression: expression.into(), filtered });
         self.dirty.groups.insert((id, group));
-        Applied::FilterSet(id, group)
+
+        let queue = self.queues.get_mut(&id).expect("it has the group");
+        let (seqs, groups) = queue.reopen_held_back(group);
+        self.dirty.held_back.extend((!seqs.is_empty()).then_some(id));
+        self.dirty.groups.extend(groups.iter().map(|group| (id, *group)));
+        Applied::FilterSet(id, group, Reopened { seqs, groups })
     }
 
     /// Settles messages that do not match a group's filter. Unlike an ack, this does not
@@ -48,9 +54,15 @@ impl State {
 
     /// Settles messages for one group, and reopens them for others. They are kept even if all
     /// groups have then settled them. A message that an earlier entry removed is not restored.
+    ///
+    /// With no other group to go to, they are held back, unless they are dead letters already.
     pub(super) fn rerouted(&mut self, Rerouted { from, mut to }: Rerouted) -> Applied {
         let seqs = self.settle_by_filter(&from).unwrap_or_default();
         let Some(queue) = self.queues.get_mut(&from.queue) else { return Applied::Nothing };
+        if to.is_empty() && !queue.is_dlq() && self.format >= Format::HELD_BACK {
+            queue.hold_back(&seqs);
+            self.dirty.held_back.insert(from.queue);
+        }
         to.retain(|id| queue.groups.contains_key(id));
         for id in &to {
             let group = queue.groups.get_mut(id).expect("just found");

@@ -111,6 +111,7 @@ struct Dirty {
     schema_marks: BTreeSet<QueueId>,
     declarations: BTreeSet<(QueueId, String)>,
     hidden_copies: BTreeSet<QueueId>,
+    held_back: BTreeSet<QueueId>,
     unused_offsets: BTreeSet<QueueId>,
     replayed_events: BTreeSet<QueueId>,
     schedules: BTreeSet<schedule::Key>,
@@ -487,8 +488,8 @@ impl State {
         Applied::Settled(settle)
     }
 
-    /// Removes the messages in `seqs` that every group of the queue has settled. A stream keeps
-    /// them as settled events.
+    /// Removes the messages in `seqs` that every group of the queue has settled, unless they are
+    /// held back. A stream keeps them as settled events.
     fn remove_settled(&mut self, id: QueueId, seqs: impl Iterator<Item = Seq>) {
         let queue = self.queues.get_mut(&id).expect("the caller has just used it");
         if queue.groups.is_empty() {
@@ -503,7 +504,10 @@ impl State {
             }
             if is_settled && queue.options.mode == Mode::Stream {
                 queue.add_settled_event(seq);
-            } else if is_settled && queue.stored_lanes.take(&mut queue.messages, seq) {
+            } else if is_settled
+                && !queue.is_held_back(seq)
+                && queue.stored_lanes.take(&mut queue.messages, seq)
+            {
                 removal.push(seq, &mut self.dirty);
             }
         }
@@ -579,6 +583,7 @@ impl State {
         let before = queue.messages.count();
         queue.uncount_lanes_below(to);
         queue.forget_settled_events_below(to);
+        self.dirty.held_back.extend(queue.forget_held_back_below(to).then_some(id));
         queue.messages.remove_below(to, |seqs| self.dirty.gone.insert(id, seqs));
         Applied::Floored {
             queue: id,
@@ -700,6 +705,7 @@ impl State {
         queue.settle_events_without_groups();
         queue.groups.insert(group, new);
         queue.recount_settled_events();
+        self.dirty.held_back.extend(queue.recount_held_back().then_some(id));
         self.dirty.replayed_events.extend(queue.is_replayed().then_some(id));
         self.dirty.groups.insert((id, group));
         Applied::Group(id, group)
@@ -859,6 +865,7 @@ impl State {
             rows.extend(queue(id).map(|queue| row::declaration(queue, &slot)));
         }
         rows.extend(dirty.hidden_copies.into_iter().filter_map(queue).map(row::hidden_copies));
+        rows.extend(dirty.held_back.into_iter().filter_map(queue).map(row::held_back));
         rows.extend(dirty.unused_offsets.into_iter().filter_map(queue).map(row::unused_offsets));
         rows.extend(dirty.replayed_events.into_iter().filter_map(queue).map(row::replayed_events));
         rows.extend(

@@ -174,6 +174,7 @@ impl State {
         let mut taken = Vec::with_capacity(seqs.len());
         for (at, seq) in seqs.iter().enumerate() {
             queue.forget_settled_event(*seq);
+            self.dirty.held_back.extend(queue.forget_held_back(*seq).then_some(id));
             if !queue.stored_lanes.take(&mut queue.messages, *seq) {
                 continue;
             }
@@ -280,6 +281,7 @@ impl State {
         let floor = moving.floor;
         queue.groups.insert(group, moving);
         queue.recount_settled_events();
+        self.dirty.held_back.extend(queue.recount_held_back().then_some(id));
         self.dirty.replayed_events.extend(queue.is_replayed().then_some(id));
         self.dirty.groups.insert((id, group));
         if queue.options.mode == Mode::Queue && queue.groups.len() == 1 {

@@ -34,6 +34,7 @@ mod claims;
 mod filters;
 mod fleet;
 mod flow;
+mod held_back;
 mod interventions;
 mod packed_rows;
 mod poison;

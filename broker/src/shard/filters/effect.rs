@@ -115,7 +115,10 @@ impl<'a> Groups<'a> {
     ) -> (Vec<&'a Group>, bool) {
         let queue = self.queue;
         let mut losers = Vec::new();
-        let mut has_group = queue.options.mode == Mode::Stream || state.is_handled(queue.id, seq);
+        // A held-back message is unmatched already, so the change cannot harm it.
+        let mut has_group = queue.options.mode == Mode::Stream
+            || state.is_handled(queue.id, seq)
+            || queue.is_held_back(seq);
         for group in queue.groups().values().filter(|group| !group.is_settled(seq)) {
             match self
                 .changed

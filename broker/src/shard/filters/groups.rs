@@ -34,7 +34,7 @@ impl GroupFilters {
     #[inline]
     pub(in crate::shard) fn applied(&mut self, state: &State, applied: &Applied) {
         match *applied {
-            Applied::FilterSet(queue, group) | Applied::Group(queue, group) => {
+            Applied::FilterSet(queue, group, _) | Applied::Group(queue, group) => {
                 self.0.remove(&GroupKey { queue, group });
             }
             Applied::Queue(queue) if state.queue(queue).is_none() => {

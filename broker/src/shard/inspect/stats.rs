@@ -99,6 +99,10 @@ impl View<'_> {
         stats.records_evicted_lately = stats.activity.records_evicted.if_recent(now);
         stats.unmatched_lately = stats.activity.unmatched_dropped.if_recent(now);
         stats.unevaluated_lately = stats.activity.unevaluated.if_recent(now);
+        let held_back = queue.held_back().messages;
+        if held_back > 0 && self.dispatch.lack_of_room(self.state, queue).is_some() {
+            stats.held_back = held_back;
+        }
 
         let largest_lag = self.add_group_stats(&mut stats, queue, now, groups, routers);
         if queue.groups().is_empty() {

@@ -298,11 +298,12 @@ impl Shard {
     }
 
     /// Returns the time until the next free space check, if anything waits for space. Blocked
-    /// publishes wait for a checkpoint, which may need space. Dead letters, delayed messages and
-    /// the other nodes of a cluster wait for it too.
+    /// publishes wait for a checkpoint, which may need space. Dead letters, held-back and delayed
+    /// messages, and the other nodes of a cluster wait for it too.
     pub(in crate::shard) fn until_space_check(&self) -> Option<Duration> {
-        let is_awaited =
-            self.leader.waiting.has(Reason::Checkpoint) || self.leader.eviction.is_active();
+        let is_awaited = self.leader.waiting.has(Reason::Checkpoint)
+            || self.leader.eviction.is_active()
+            || self.space.is_nearly_low();
         (is_awaited || !self.has_room_for(Write::Publish)).then(|| self.space.until_check())
     }
 
@@ -332,6 +333,7 @@ impl Shard {
             }
 
             self.space.note(room, shortage);
+            self.leader.dispatch.set_disk_nearly_full(self.space.is_nearly_low());
             self.plan_eviction();
             if low {
                 // The checkpoint will not end soon, so the held publishes are refused and clients

@@ -51,6 +51,12 @@ impl FreeSpace {
         self.shortage.stops(Write::Publish)
     }
 
+    /// Whether the disk was nearly full at the last check, or publishes were refused for the sake of
+    /// other nodes.
+    pub(in crate::shard) fn is_nearly_low(&self) -> bool {
+        self.is_low() || self.room.is_nearly_low()
+    }
+
     /// Counts a batch that was written to the journal.
     pub(in crate::shard) fn grew(&mut self, bytes: usize) {
         self.grown += bytes as u64;

@@ -4,8 +4,9 @@
 //! messages, so the others never affect a lane, an ordering key or a limit. The shard evaluates the
 //! expression, supplies each [`Verdict`], and limits their number per turn. Only settlements are
 //! durable, so waiting messages are evaluated again after a restart. `unmatched.rs` handles
-//! messages that no group accepts.
+//! messages that no group accepts, and `overflow.rs` holds them back while they have no room.
 
+pub(super) mod overflow;
 pub(super) mod unmatched;
 
 use std::collections::BTreeSet;

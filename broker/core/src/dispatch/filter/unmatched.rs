@@ -7,6 +7,8 @@
 //! | it is older than a change of a filter or of the contract, or was a dead letter | It becomes a dead letter. In a `.dlq` it stays. |
 //! | any other | The option `on_unmatched` decides. |
 //!
+//! `overflow.rs` may hold a dead letter back.
+//!
 //! The state knows which messages a group has handled. If it is in doubt, the dead letter belongs
 //! to the last group alone, so that a redrive cannot repeat another group's work. Filter changes
 //! are not stored, so no message from before a restart is dropped or handed over.
@@ -17,7 +19,8 @@ use rustc_hash::FxHashMap;
 
 use crate::collections::interval::IntervalSet;
 use crate::dispatch::context::Context;
-use crate::dispatch::proposal::{DeadLetter, Proposal, Reason};
+use crate::dispatch::filter::overflow;
+use crate::dispatch::proposal::{DeadLetter, Proposal};
 use crate::dispatch::select::filtering::Filtering;
 use crate::dispatch::{Dispatch, GroupKey};
 use crate::entry::{Applied, Origin, Rerouted, Settle};
@@ -258,9 +261,15 @@ impl Dispatch {
             if !former_filter_groups.is_empty() || queue.is_dlq() {
                 rerouted.entry(former_filter_groups).or_default().push(seq);
             } else if is_kept || queue.options.on_unmatched == OnUnmatched::Dlq {
-                proposals.push(Proposal::DeadLetter(Box::new(unmatched_dead_letter(
-                    state, context, seq,
-                ))));
+                // A held-back message no longer knows its last group.
+                if state.is_possibly_handled(queue.id, seq) {
+                    let dead_letter = dead_letter_of_last_group(context, seq);
+                    proposals.push(Proposal::DeadLetter(Box::new(dead_letter)));
+                } else if let Some(proposal) = self.overflow.admit(state, context, seq) {
+                    proposals.push(proposal);
+                } else {
+                    rerouted.entry(Vec::new()).or_default().push(seq);
+                }
             } else {
                 dropped += 1;
                 continue;
@@ -337,29 +346,14 @@ impl Dispatch {
     }
 }
 
-/// Builds the dead letter for a message that the filter of its last group has rejected.
-fn unmatched_dead_letter(
-    state: &State,
-    Context { queue, group, now }: Context<'_>,
-    seq: Seq,
-) -> DeadLetter {
-    let (group, error) = if state.is_possibly_handled(queue.id, seq) {
-        (
-            Some(group.id),
-            "it does not match the filter of its group, and other groups may have acknowledged it",
-        )
-    } else {
-        (None, "it matches the filter of no group")
-    };
-    let error = error.to_owned();
+/// Builds the dead letter for a message that the filter of its last group has rejected, and that
+/// another group may have handled.
+fn dead_letter_of_last_group(Context { queue, group, now }: Context<'_>, seq: Seq) -> DeadLetter {
+    let error =
+        "it does not match the filter of its group, and other groups may have acknowledged it";
     DeadLetter {
-        queue: queue.id,
-        group,
-        seq,
-        reason: Reason::Unmatched,
-        error,
-        stack: String::new(),
-        attempts: 0,
-        first_at: now,
+        group: Some(group.id),
+        error: error.to_owned(),
+        ..overflow::dead_letter(queue.id, seq, now)
     }
 }

@@ -4,7 +4,7 @@
 //! The shard keeps the dead letters. After a restart it has none, and their messages are delivered
 //! or expire again.
 
-use crate::dispatch::proposal::DeadLetter;
+use crate::dispatch::proposal::{DeadLetter, Reason};
 use crate::dispatch::{Dispatch, GroupKey};
 
 impl Dispatch {
@@ -32,6 +32,9 @@ impl Dispatch {
     /// have made it obsolete.
     #[must_use]
     pub fn is_postponed(&self, dead_letter: &DeadLetter) -> bool {
+        if dead_letter.reason == Reason::Unmatched && dead_letter.group.is_none() {
+            return self.overflow.is_moving(dead_letter.queue, dead_letter.seq);
+        }
         let live = |group| self.groups.get(&GroupKey { queue: dead_letter.queue, group });
         dead_letter.settling_group().is_none_or(|group| {
             live(group).is_some_and(|live| live.leaving.contains(&dead_letter.seq))

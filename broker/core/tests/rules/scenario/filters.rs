@@ -1,7 +1,8 @@
 //! The filter steps of a scenario. `rules/filters.rs` lists them.
 
 use qwerq_core::dispatch::Verdict;
-use qwerq_core::{Body, SessionId};
+use qwerq_core::options::OnFull;
+use qwerq_core::{Body, Format, QueueOptions, SessionId};
 
 use super::{Lease, QUEUE, Scenario};
 
@@ -53,6 +54,28 @@ impl Scenario {
             self.run_timers();
             // A handover may have created work for another filter.
             self.judge_up_to(left);
+        }
+    }
+
+    /// Takes a step of `rules/held_back.rs`.
+    pub(super) fn overflow_step(&mut self, words: &[&str]) {
+        match words {
+            ["gate"] => self.commit(Body::FormatRaised { format: Format::NEWEST }),
+            ["room", "disk", room] => self.dispatch.set_disk_nearly_full(*room == "no"),
+            ["room", messages, on_full @ ..] => {
+                let dlq = self.queue("q.dlq").expect("a dead letter has created it");
+                let options = QueueOptions {
+                    max_messages: messages.parse().expect("a number"),
+                    on_full: if on_full.is_empty() { OnFull::Reject } else { OnFull::DropOldest },
+                    ..dlq.options.clone()
+                };
+                self.commit(Body::QueueUpdated { queue: dlq.id, options });
+            }
+            ["held-back"] => {
+                let queue = self.queue("q").expect("created first");
+                self.seen.push(format!("{} held back", queue.held_back().messages));
+            }
+            _ => panic!("no step is called {words:?}"),
         }
     }
 

@@ -317,6 +317,7 @@ impl Scenario {
             }
             ["version"] => self.commit(Body::SchemaActive { queue: QUEUE, version: 0 }),
             ["dropped"] => self.seen.push(format!("dropped {}", self.dropped)),
+            ["gate" | "room" | "held-back", ..] => self.overflow_step(words),
             ["downgrade"] => self.downgrade(),
             ["upgrade"] => self.upgrade(),
             ["verdicts", count] => self.verdicts = count.parse().expect("a number"),

@@ -34,6 +34,11 @@ fn assert_same_queue(left: &Queue, right: &Queue, what: &str) {
     };
     assert_eq!(messages(left), messages(right), "{what}: messages of {name}");
 
+    let held_back = |queue: &Queue| {
+        Vec::from_iter(messages(queue).into_iter().filter(|(seq, ..)| queue.is_held_back(*seq)))
+    };
+    assert_eq!(held_back(left), held_back(right), "{what}: held-back messages of {name}");
+
     let delayed = |queue: &Queue| Vec::from_iter(queue.delayed().iter());
     assert_eq!(delayed(left), delayed(right), "{what}: delayed messages of {name}");
 

@@ -273,6 +273,9 @@ impl<'a> Explainer<'a> {
                      that needs no consumer"
                 )
             }
+            Obstacle::Settled if self.queue.is_held_back(seq) => format!(
+                "message {seq} matches the filter of no group, and waits for room as a dead letter"
+            ),
             Obstacle::Settled => format!(
                 "message {seq} is settled for group `{group}`: acknowledged, dropped, expired or \
                  purged"

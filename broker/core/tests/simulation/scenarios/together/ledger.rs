@@ -213,7 +213,7 @@ impl Ledger {
             self.check_dropped(work, &lost, meaning);
         }
 
-        self.note("a handover", matches!(applied, Applied::Rerouted(_)));
+        self.note("a handover", matches!(applied, Applied::Rerouted(it) if !it.to.is_empty()));
         let is_unmatched =
             matches!(applied, Applied::Moved { origin: Origin::Failed { group: None, .. }, .. });
         self.note(

@@ -6,6 +6,7 @@
 
 mod acks;
 mod ledger;
+mod overflow;
 mod shard;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -18,9 +19,9 @@ use qwerq_core::entry::{Cancelled, ItemHead, ItemWriter, Origin, PUBLISH_KIND};
 use qwerq_core::options::{OnExpiry, OnFailure, OnFull, OnUnmatched};
 use qwerq_core::stored::key_hash;
 use qwerq_core::{
-    Body, DelayedMessage, Delivery, Dispatch, GroupId, Holder, MessageId, Millis, NewRelation,
-    Part, Priority, Properties, Queue, QueueId, QueueOptions, Rate, Seq, SessionId, Set, State,
-    SubscriptionKey, Uniqueness,
+    Body, DelayedMessage, Delivery, Dispatch, Format, GroupId, Holder, MessageId, Millis,
+    NewRelation, Part, Priority, Properties, Queue, QueueId, QueueOptions, Rate, Seq, SessionId,
+    Set, State, SubscriptionKey, Uniqueness,
 };
 
 use super::unique_keys::{key_of, newest_with_key};
@@ -30,7 +31,9 @@ use acks::Acks;
 use ledger::{Ledger, Meaning, Name, Published, stored};
 use shard::Written;
 
-const SEEDS: u64 = 400;
+const SEEDS: u64 = 600;
+/// From this seed on, unmatched messages sometimes have no room as dead letters.
+const FIRST_CROWDED_SEED: u64 = 400;
 const STEPS: u64 = 300;
 const WORK: QueueId = QueueId(0);
 const FAILED: QueueId = QueueId(1);
@@ -48,6 +51,7 @@ struct World {
     acks: Acks,
     log: Log<Written>,
     has_room: bool,
+    is_nearly_full: bool,
     postponed: VecDeque<DeadLetter>,
     /// By unique key: the last message since the start, until a group gets it, ends it or passes it
     /// over.
@@ -76,6 +80,9 @@ impl World {
     fn run(seed: u64) -> BTreeSet<&'static str> {
         let mut world = World::new(seed);
         for _ in 0..STEPS {
+            if seed >= FIRST_CROWDED_SEED && world.dice.one_in(12) {
+                world.change_room();
+            }
             match world.dice.below(100) {
                 0..18 => world.publish(),
                 18..36 => world.pull(),
@@ -107,6 +114,7 @@ impl World {
             acks: Acks::default(),
             log: Log::default(),
             has_room: true,
+            is_nearly_full: false,
             postponed: VecDeque::new(),
             untouched: BTreeMap::new(),
             inherited: BTreeSet::new(),
@@ -541,6 +549,11 @@ impl World {
     /// and no relation is left.
     fn drain(&mut self) {
         self.has_room = true;
+        self.is_nearly_full = false;
+        if self.state.format() == Format::NEWEST {
+            self.commit();
+            self.limit_dead_letters(0);
+        }
         for _ in 0..1_000 {
             self.now += 40;
             self.catch_up();
@@ -572,5 +585,5 @@ impl World {
 
 #[test]
 fn with_all_features_no_message_record_or_last_step_is_lost_or_doubled() {
-    seeds::run("the features together", SEEDS, 12, World::run);
+    seeds::run("the features together", SEEDS, 15, World::run);
 }

@@ -103,6 +103,7 @@ impl World {
             }
             Proposal::DeadLetter(dead_letter) => {
                 self.touch(dead_letter.queue, dead_letter.seq);
+                self.check_room_for(&dead_letter);
                 if self.has_room {
                     return self.write_dead_letter(&dead_letter);
                 }
@@ -198,6 +199,7 @@ impl World {
         {
             self.dispatch.free_index(&self.state, self.now, group);
         }
+        self.dispatch.set_disk_nearly_full(self.is_nearly_full || !self.has_room);
         self.judge(verdicts);
         if self.dispatch.next_deadline().is_some_and(|at| at <= self.now) {
             for proposal in self.dispatch.tick(&self.state, self.now) {
@@ -271,6 +273,7 @@ impl World {
         }
         if self.has_room {
             self.ledger.check_nothing_is_overdue(self.now);
+            self.check_nothing_waits_with_room();
         }
     }
 }
@@ -300,7 +303,9 @@ impl Scenario for World {
 
     fn apply(&mut self, entry: Entry, Written { meaning, .. }: Written) {
         self.ledger.before(&self.state, &meaning);
+        let held_back = self.held_back();
         let applied = self.state.apply(entry);
+        self.check_held_back(&held_back, &applied);
         self.dispatch.applied(&self.state, self.now, &applied);
 
         self.ledger.after(&self.state, &meaning, &applied);

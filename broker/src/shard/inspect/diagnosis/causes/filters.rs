@@ -2,9 +2,10 @@
 //! evaluate.
 
 use qwerq_core::Queue;
-use qwerq_core::dispatch::GroupKey;
+use qwerq_core::dispatch::{GroupKey, NoRoom};
 use qwerq_core::options::OnUnmatched;
 
+use super::queues::raise_limit;
 use crate::problems::{Report, remedy};
 use crate::quantity::{age, counted};
 use crate::shard::filters::matcher::Matcher;
@@ -27,6 +28,31 @@ impl View<'_> {
             OnUnmatched::Dlq => report.text(" Such messages are now dead-lettered."),
         };
         report.remedy(remedy::filters(&queue.name));
+    }
+
+    pub(super) fn held_back(&self, report: &mut Report, queue: &Queue, messages: u64) {
+        report
+            .text(" holds back ")
+            .highlight(counted(messages, "unmatched message", "unmatched messages"))
+            .detail("held_back", messages)
+            .end_title(": ")
+            .remedy(remedy::filters(&queue.name));
+        let lack = self.dispatch.lack_of_room(self.state, queue);
+        let advice = match self.state.dead_letter_queue(queue) {
+            Some(target) if lack == Some(NoRoom::DeadLetterQueue) => {
+                report.name(&target.name).text(" is over its limit");
+                report.detail("dead_letter_queue", &target.name).remedy(raise_limit(target));
+                "purge or consume the dead letters, or raise that limit"
+            }
+            _ => {
+                report.text("the disk is nearly full");
+                "or free disk space"
+            }
+        };
+        report.text(format!(
+            ", so they cannot become dead letters. They count toward the limits of this queue, which \
+             refuses publishes when it is full. Correct the filters, {advice}."
+        ));
     }
 
     pub(super) fn unevaluated(&self, report: &mut Report, queue: &Queue) {

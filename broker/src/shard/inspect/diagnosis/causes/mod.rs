@@ -59,6 +59,7 @@ impl Reader<'_> {
             | Problem::UnregisteredContract(_)
             | Problem::InvalidMessages(_) => self.view.publishers(&mut report, queue, problem),
             Problem::Unmatched(_) => self.view.unmatched(&mut report, queue),
+            Problem::HeldBack(messages) => self.view.held_back(&mut report, queue, messages),
             Problem::Unevaluated(_) => self.view.unevaluated(&mut report, queue),
             Problem::AllFailing(failing) => {
                 let described = self.view.most_fail(&mut report, queue, failing);

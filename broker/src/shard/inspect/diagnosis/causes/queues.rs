@@ -141,6 +141,9 @@ impl View<'_> {
             Obstacle::Delayed => {
                 report.text(" Delayed messages take most of it.");
             }
+            Obstacle::HeldBack => {
+                report.text(" Messages that match no group take most of it.");
+            }
             _ => {
                 if let Some(oldest) = arrival(queue, 0).filter(|_| !is_stream) {
                     let oldest = age(self.ago_ms(oldest));
@@ -380,7 +383,7 @@ fn suggest_redrive(report: &mut Report, queue: &str, errors: &[wire::DeadLetterK
 }
 
 /// Returns the remedy for a full queue. A limit that was lowered can be far below the backlog.
-fn raise_limit(queue: &Queue) -> wire::Remedy {
+pub(super) fn raise_limit(queue: &Queue) -> wire::Remedy {
     let limit = nearest_limit(queue);
     let used = limit.of(queue.counted());
     remedy::raise(&queue.name, limit.option(), limit.value(&queue.options).max(used))
