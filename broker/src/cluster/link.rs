@@ -49,6 +49,8 @@ pub(crate) struct NodeFlags {
     pub(crate) yielding: AtomicBool,
     /// Its disk is low.
     pub(crate) low: AtomicBool,
+    /// Its disk is short of space, so it keeps little of its log.
+    pub(crate) short: AtomicBool,
     /// The [`Shortage`] of its disk, as a number.
     pub(crate) shortage: AtomicU8,
     /// The bytes that its disk needs for the leader's entries or snapshot, or 0.
@@ -249,6 +251,12 @@ impl<F: Files> Link<F> {
         Shortage::find(|write| {
             own.stops(write) || self.lease.lacks_space(write, false, Moment::now())
         })
+    }
+
+    /// Records whether this node's disk is short of space.
+    pub(crate) fn set_short(&self, is_short: bool) {
+        self.flags.short.store(is_short, Ordering::Release);
+        self.log.set_low(is_short || self.flags.low.load(Ordering::Acquire));
     }
 
     /// Records the term in which the shard serves.

@@ -56,8 +56,9 @@ impl<F: Files> Watch<F> {
 
                 // The last entry that a new checkpoint covers.
                 let covered = (now.snapshot > snapshot).then_some(now.snapshot).flatten();
-                // On a low disk, purging messages must free their disk space.
-                let segments = if self.flags.low.load(Ordering::Acquire) {
+                // When space is short, purging or copying messages must free their disk space.
+                let is_short = self.flags.short.load(Ordering::Acquire);
+                let segments = if is_short || self.flags.low.load(Ordering::Acquire) {
                     self.segments_kept.min(1)
                 } else {
                     self.segments_kept

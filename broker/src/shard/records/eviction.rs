@@ -8,7 +8,7 @@
 use std::time::{Duration, Instant};
 
 use qwerq_core::Body;
-use qwerq_storage::store::{Capacity, Write};
+use qwerq_storage::store::Write;
 
 use crate::limits::SEGMENT_BYTES;
 use crate::runtime;
@@ -82,10 +82,9 @@ impl Shard {
         }
 
         let room = self.space.room;
-        let disk_free = room.disk_free + self.store.releasable_bytes(&room);
         let followers_are_full =
             self.space.is_low() && room.takes(Write::Publish, self.checkpoints.unstored_bytes());
-        let (wanted, round) = match (Capacity { disk_free, ..room }).missing_headroom(0) {
+        let (wanted, round) = match self.expected_room().missing_headroom(0) {
             0 if followers_are_full => (ROUND_BYTES_FOR_FOLLOWERS, FOLLOWER_ROUND),
             0 => (0, LEADER_ROUND),
             missing => (missing.max(ROUND_BYTES_MIN), LEADER_ROUND),
@@ -95,9 +94,9 @@ impl Shard {
         }
     }
 
-    /// Whether records should be evicted. A cluster node drops its old Raft log only when its disk
-    /// is low, and that must happen before records are evicted. So a cluster starts only then, and
-    /// continues until it has evicted once or has headroom again.
+    /// Whether records should be evicted. A cluster node must drop its old Raft log first, which
+    /// takes a while. So a cluster starts only when its disk is low, and continues until it has
+    /// evicted once or has headroom again.
     fn is_short_of_space(&self) -> bool {
         let wants_headroom = self.in_cluster.is_none() || self.leader.eviction.is_probing;
         self.space.is_low()

@@ -1,6 +1,6 @@
 //! Decides when to take a checkpoint, and which commands wait for it. A generation is the part of
 //! the journal between two checkpoints. It ends at 64 MiB or after a few seconds: later if it has
-//! few messages, and earlier if it has many delayed ones or memory is short.
+//! few messages, and earlier if it has many delayed ones, or if memory or disk space is short.
 //!
 //! One checkpoint runs at a time. If the next generation fills before it ends, publishes wait, but
 //! acks do not. Connections that publish little are blocked much later than those that filled the
@@ -12,7 +12,8 @@ use std::time::{Duration, Instant};
 use qwerq_core::QueueId;
 use qwerq_storage::journal::{Journal, Synced, Syncer};
 use qwerq_storage::store::{
-    Capacity, Checkpoint, Checkpointed, Checkpointer, MessageKey, MessageRange, Shortage, Write,
+    Applied, Capacity, Checkpoint, Checkpointed, Checkpointer, MessageKey, MessageRange, Shortage,
+    SparseSegments, Write,
 };
 
 use crate::config::Durability;
@@ -33,6 +34,13 @@ pub(in crate::shard) const GENERATION_AGE: Duration = Duration::from_secs(10);
 
 /// A generation with few messages may take the disk size divided by this value.
 const DISK_SHARE_DIVISOR: u64 = 32;
+
+/// A generation may take this fraction of the space above the reserve. Two generations are in the
+/// journal at a time, and publishes are refused unless their copies fit too.
+const SLACK_DIVISOR: u64 = 5;
+
+/// The size at which a generation ends on a disk that is almost full.
+const GENERATION_BYTES_MIN: usize = 4 << 20;
 
 /// The memory that locates a message in the journal, including the checkpoint's copy.
 const LOCATION_BYTES: u64 = 48;
@@ -63,6 +71,8 @@ pub(in crate::shard) struct Checkpoints {
     memory_max: u64,
     /// The size limit of a generation with few messages.
     bytes_max: usize,
+    /// The size limit of any generation that follows from the free disk space.
+    fitting_bytes: usize,
     /// Journal bytes that the running checkpoint covers.
     writing: usize,
     since: Instant,
@@ -72,6 +82,12 @@ pub(in crate::shard) struct Checkpoints {
     /// Whether a backup or the eviction of records waits for the next checkpoint, so that it should
     /// begin as soon as possible.
     pub(super) is_wanted: bool,
+    /// The last entry that the last checkpoint since startup has included.
+    last: Option<Applied>,
+    /// The segments that it has left partly unused.
+    pub(super) sparse: SparseSegments,
+    /// Whether the next checkpoint should begin even with an empty generation, to copy some of them.
+    reclaims: bool,
 }
 
 /// Returns the size limit of a generation with few messages on this disk.
@@ -99,11 +115,15 @@ impl Checkpoints {
             memory: 0,
             memory_max: u64::MAX,
             bytes_max,
+            fitting_bytes: usize::MAX,
             writing: 0,
             since: now,
             running: false,
             staging: None,
             is_wanted: false,
+            last: None,
+            sparse: SparseSegments::default(),
+            reclaims: false,
         }
     }
 
@@ -133,7 +153,7 @@ impl Checkpoints {
 
     /// How long until the next checkpoint should begin, if nothing more is written.
     pub(in crate::shard) fn until_due(&self) -> Option<Duration> {
-        (self.bytes > 0 && !self.running).then(|| self.until_old())
+        ((self.bytes > 0 || self.reclaims) && !self.running).then(|| self.until_old())
     }
 
     /// Lets the next checkpoint begin as soon as it can, if there is anything to write.
@@ -143,11 +163,11 @@ impl Checkpoints {
 
     /// Whether a checkpoint is running or was requested.
     pub(in crate::shard) fn is_pending(&self) -> bool {
-        self.running || self.is_wanted
+        self.running || self.is_wanted || self.reclaims
     }
 
     fn until_old(&self) -> Duration {
-        if self.is_wanted || self.staging.is_some() {
+        if self.is_wanted || self.reclaims || self.staging.is_some() {
             Duration::ZERO
         } else {
             self.age.saturating_sub(runtime::since(self.since))
@@ -161,13 +181,22 @@ impl Checkpoints {
 
     /// Returns the size at which the current generation is full.
     fn full_at(&self) -> usize {
-        if self.messages < GENERATION_MESSAGES { self.bytes_max } else { GENERATION_BYTES }
+        let bytes =
+            if self.messages < GENERATION_MESSAGES { self.bytes_max } else { GENERATION_BYTES };
+        bytes.min(self.fitting_bytes)
+    }
+
+    /// Shrinks the generations with the free space, so that publishes wait for a checkpoint instead
+    /// of being refused.
+    fn fit_into(&mut self, room: &Capacity) {
+        let bytes = usize::try_from(room.slack() / SLACK_DIVISOR).unwrap_or(usize::MAX);
+        self.fitting_bytes = bytes.max(GENERATION_BYTES_MIN);
     }
 
     /// Whether the next checkpoint should begin.
     pub(in crate::shard) fn is_due(&self) -> bool {
         !self.running
-            && self.bytes > 0
+            && (self.bytes > 0 || self.reclaims)
             && (self.bytes >= self.full_at()
                 || self.delayed >= GENERATION_DELAYED
                 || self.memory >= self.memory_max
@@ -253,6 +282,7 @@ impl Shard {
     /// Preallocates the journal's next segment on another thread, unless there is a spare one.
     pub(in crate::shard) fn prepare_spare_segment(&mut self) -> Result<(), Fault> {
         if !self.space.is_low()
+            && !self.space.is_short()
             && !self.leader.eviction.is_active()
             && let Some(job) = self.log.journal().and_then(Journal::wants_spare)
         {
@@ -303,20 +333,21 @@ impl Shard {
     pub(in crate::shard) fn until_space_check(&self) -> Option<Duration> {
         let is_awaited = self.leader.waiting.has(Reason::Checkpoint)
             || self.leader.eviction.is_active()
-            || self.space.is_nearly_low();
+            || self.space.is_short();
         (is_awaited || !self.has_room_for(Write::Publish)).then(|| self.space.until_check())
     }
 
     pub(in crate::shard) fn check_space_if_due(&mut self) -> Result<(), Fault> {
         if self.space.begins_check(self.checkpoints.unstored_bytes()) {
-            // Release spare segments before evicting any record.
-            if self.leader.eviction.is_active()
+            // Release spare segments before anything is copied or evicted.
+            let mut room = self.store.room()?;
+            if (self.leader.eviction.is_active() || room.missing_room() > 0)
                 && let Some(journal) = self.log.journal()
             {
                 journal.delete_spares();
+                room = self.store.room()?;
             }
 
-            let room = self.store.room()?;
             let is_stuck = self.checkpoints.checkpointer.waits_for_room();
             let own = if is_stuck {
                 Shortage::of(Write::Move)
@@ -334,6 +365,7 @@ impl Shard {
 
             self.space.note(room, shortage);
             self.leader.dispatch.set_disk_nearly_full(self.space.is_nearly_low());
+            self.follow_room();
             self.plan_eviction();
             if low {
                 // The checkpoint will not end soon, so the held publishes are refused and clients
@@ -344,8 +376,26 @@ impl Shard {
         Ok(())
     }
 
+    /// Adapts the checkpoints to a new measurement of the free space.
+    fn follow_room(&mut self) {
+        self.checkpoints.fit_into(&self.space.room);
+        if let Some(in_cluster) = &self.in_cluster {
+            in_cluster.link.set_short(self.space.is_short());
+        }
+
+        // A running checkpoint has its own plan, and another check follows its end.
+        self.checkpoints.reclaims = !self.checkpoints.running && self.can_reclaim();
+        if self.space.is_short() && self.checkpoints.last.is_none() && !self.checkpoints.running {
+            // Only a checkpoint finds out which segments are sparse.
+            self.checkpoints.request();
+        }
+    }
+
     fn begin_checkpoint(&mut self) -> Result<(), Fault> {
+        let unchanged = self.checkpoints.last.filter(|_| self.checkpoints.bytes == 0);
         let applied = match &self.in_cluster {
+            // The log may no longer have that entry.
+            Some(_) if let Some(last) = unchanged => last,
             Some(in_cluster) => self.payloads.applied(in_cluster.link.applied())?,
             None => self.log.journal().expect("a single broker has its journal").last(),
         };
@@ -356,6 +406,7 @@ impl Shard {
         checkpoint.open_segment =
             in_cluster.or_else(|| self.log.journal().map(|journal| journal.segment()));
         checkpoint.bulk_queues = self.bulk_queues(&checkpoint.messages);
+        self.plan_reclaim(&mut checkpoint);
         self.checkpoints.writing = std::mem::take(&mut self.checkpoints.bytes);
         self.checkpoints.batches = 0;
         self.checkpoints.messages = 0;
@@ -364,6 +415,7 @@ impl Shard {
         self.checkpoints.running = true;
         self.checkpoints.staging = None;
         self.checkpoints.is_wanted = false;
+        self.checkpoints.reclaims = false;
         self.backup_checkpoint_begins();
 
         // The store must never be ahead of what is synced in the journal.
@@ -435,6 +487,8 @@ impl Shard {
         tracing::debug!(messages = done.messages, bytes = done.bytes, commits = done.commits, ?done.duration, "checkpoint");
         self.checkpoints.running = false;
         self.checkpoints.writing = 0;
+        self.checkpoints.last = Some(done.applied);
+        self.checkpoints.sparse = std::mem::take(&mut done.sparse);
         self.memory.checkpoint_ended();
         self.payloads.locations.thaw();
         self.leader.id_cache.prune(&self.state);
@@ -444,6 +498,11 @@ impl Shard {
             (Some(journal), _) => journal.recycle_through(done.applied.index, &done.kept),
             (None, Some(in_cluster)) => in_cluster.link.checkpointed(done.applied.index, done.kept),
             (None, None) => unreachable!("a single broker has its journal"),
+        }
+        if self.space.is_short() {
+            // The waiting publishes and the next checkpoint depend on what this one has freed.
+            self.space.expire();
+            self.check_space_if_due()?;
         }
         self.resume(Reason::Checkpoint)
     }

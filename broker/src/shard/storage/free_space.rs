@@ -32,6 +32,8 @@ pub(in crate::shard) struct FreeSpace {
     unstored_bytes: u64,
     /// The bytes written to the journal since the last check.
     grown: u64,
+    /// Whether a checkpoint has freed space since the last check.
+    is_stale: bool,
 }
 
 impl FreeSpace {
@@ -43,6 +45,7 @@ impl FreeSpace {
             checked_at: runtime::now(),
             unstored_bytes,
             grown: 0,
+            is_stale: false,
         }
     }
 
@@ -57,6 +60,16 @@ impl FreeSpace {
         self.is_low() || self.room.is_nearly_low()
     }
 
+    /// Whether the disk was close enough to nearly full at the last check that space is to be freed.
+    pub(in crate::shard) fn is_short(&self) -> bool {
+        self.room.missing_room() > 0
+    }
+
+    /// Makes the next check due at once.
+    pub(super) fn expire(&mut self) {
+        self.is_stale = true;
+    }
+
     /// Counts a batch that was written to the journal.
     pub(in crate::shard) fn grew(&mut self, bytes: usize) {
         self.grown += bytes as u64;
@@ -64,6 +77,9 @@ impl FreeSpace {
 
     /// How long until the next check.
     pub(super) fn until_check(&self) -> Duration {
+        if self.is_stale {
+            return Duration::ZERO;
+        }
         INTERVAL.saturating_sub(runtime::since(self.checked_at))
     }
 
@@ -76,6 +92,7 @@ impl FreeSpace {
             self.checked_at = runtime::now();
             self.unstored_bytes = unstored_bytes;
             self.grown = 0;
+            self.is_stale = false;
         }
         is_due
     }

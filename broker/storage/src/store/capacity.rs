@@ -143,12 +143,29 @@ impl Capacity {
     /// and at most one generation.
     #[must_use]
     pub fn missing_headroom(&self, coming: u64) -> u64 {
-        let missing = |whole: u64, free: u64| {
-            let headroom = (reserve(whole) / 2).min(GENERATION_BYTES as u64);
-            (reserve(whole) + headroom).saturating_add(coming).saturating_sub(free)
-        };
-        missing(self.map_bytes, self.map_bytes.saturating_sub(self.map_used))
-            .max(missing(self.disk_bytes, self.disk_free))
+        self.missing(|reserve| (reserve + headroom(reserve)).saturating_add(coming))
+    }
+
+    /// The bytes to free so that the same headroom is left before the disk is
+    /// [nearly full](Capacity::is_nearly_low). While any are missing, space is *short*.
+    #[must_use]
+    pub fn missing_room(&self) -> u64 {
+        self.missing(|reserve| 2 * reserve + headroom(reserve))
+    }
+
+    /// The bytes that are free above the reserve.
+    #[must_use]
+    pub fn slack(&self) -> u64 {
+        let in_map = self.map_bytes.saturating_sub(self.map_used);
+        let on_disk = self.disk_free.saturating_sub(reserve(self.disk_bytes));
+        in_map.saturating_sub(reserve(self.map_bytes)).min(on_disk)
+    }
+
+    /// The bytes that the map or the disk lacks. `wanted` returns the free bytes for a reserve.
+    fn missing(&self, wanted: impl Fn(u64) -> u64) -> u64 {
+        let in_map = self.map_bytes.saturating_sub(self.map_used);
+        let on_disk = wanted(reserve(self.disk_bytes)).saturating_sub(self.disk_free);
+        wanted(reserve(self.map_bytes)).saturating_sub(in_map).max(on_disk)
     }
 
     /// Whether less than twice the reserve is left.
@@ -157,6 +174,11 @@ impl Capacity {
         self.map_bytes.saturating_sub(self.map_used) < 2 * reserve(self.map_bytes)
             || self.disk_free < 2 * reserve(self.disk_bytes)
     }
+}
+
+/// Returns how far from a threshold the broker tries to stay.
+fn headroom(reserve: u64) -> u64 {
+    (reserve / 2).min(GENERATION_BYTES as u64)
 }
 
 /// Returns the reserve for a disk or map of size `whole`: 5% of it, at least two generations and at

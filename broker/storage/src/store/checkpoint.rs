@@ -16,7 +16,7 @@ use qwerq_core::RowChange;
 use super::block::BlockBuilder;
 use super::environment::{Environment, Table, put_sealed};
 use super::payloads::{Payloads, SpanReader};
-use super::pinned::PinPlan;
+use super::pinned::{PinPlan, Reclaim, SparseSegments};
 use super::removal::Removal;
 use super::{Applied, Location, MessageKey, StoreError};
 use crate::system::WRITES_THROUGH;
@@ -61,6 +61,10 @@ pub struct Checkpoint {
     /// The queues whose small messages may stay in the journal too, because they were written in
     /// large batches and will be read in order.
     pub bulk_queues: BTreeSet<u32>,
+    /// Whether no new message stays in the journal, unless the disk has no space for its copy.
+    pub copies_all: bool,
+    /// The disk space to free by copying the messages of sparse segments.
+    pub reclaim: Option<Reclaim>,
 }
 
 /// The result of a checkpoint.
@@ -78,6 +82,9 @@ pub struct Checkpointed {
     pub duration: Duration,
     /// The numbers of the pinned journal segments.
     pub kept: BTreeSet<u32>,
+    /// Those that a later checkpoint could copy to free disk space. It is empty if this one has had
+    /// no space for its copies.
+    pub sparse: SparseSegments,
 }
 
 /// Writes a checkpoint durably. With `is_full`, all messages stay in the journal instead of being
@@ -124,15 +131,17 @@ pub(super) fn write(
     environment.put_applied(&mut txn, checkpoint.applied)?;
     environment.follow_format_row(&mut txn)?;
     environment.commit(txn)?;
-    match environment.unpin_sparse(
-        checkpoint.open_segment.unwrap_or_default(),
-        payloads,
-        chunk_bytes,
-    ) {
+
+    let open = checkpoint.open_segment.unwrap_or_default();
+    let unpinned = environment.unpin_sparse(open, payloads, chunk_bytes).and_then(|()| {
+        let reclaim = |reclaim| environment.reclaim(reclaim, open, payloads, chunk_bytes);
+        checkpoint.reclaim.map_or(Ok(()), reclaim)
+    });
+    let has_room = match unpinned {
         // The messages stay in the journal, and the next checkpoint tries again.
-        Err(StoreError::Full { .. }) => {}
-        given_back => given_back?,
-    }
+        Err(StoreError::Full { .. }) => false,
+        unpinned => unpinned.map(|()| true)?,
+    };
 
     // LMDB writes the page that makes a commit valid with `O_DSYNC`. The journal's segments are
     // free for reuse once it is on the disk.
@@ -142,8 +151,12 @@ pub(super) fn write(
 
     done.applied = checkpoint.applied;
     let txn = environment.read()?;
-    done.kept = environment.pinned_segments(&txn)?.into_keys().collect();
+    let pinned = environment.pinned_segments(&txn)?;
     drop(txn);
+    if has_room {
+        done.sparse = SparseSegments::among(&pinned, open, environment.segment_bytes);
+    }
+    done.kept = pinned.into_keys().collect();
     done.commits += 1;
     done.duration = start.elapsed();
     Ok(done)

@@ -207,12 +207,13 @@ fn next_job(inbox: &Receiver<Job>, store: &Store, free_pages: &mut FreePages) ->
 /// Creates the throttle for a checkpoint. It must finish before the next generation is full,
 /// because publishes then have to wait.
 fn begin(background: &Arc<Background>, checkpoint: &Checkpoint) -> Pace {
-    let mut bytes = 0;
+    let mut bytes = checkpoint.reclaim.map_or(0, |reclaim| reclaim.copied_bytes_max);
     for range in &checkpoint.messages {
         let candidates = candidates(range, &checkpoint.bulk_queues);
         for (location, candidate) in range.locations.iter().zip(candidates) {
             // A candidate will probably stay in the journal.
-            let stays = candidate.len > 0 && checkpoint.open_segment.is_some();
+            let stays =
+                candidate.len > 0 && checkpoint.open_segment.is_some() && !checkpoint.copies_all;
             bytes += if stays { Location::BYTES as u64 } else { location.len.into() };
         }
     }

@@ -44,7 +44,7 @@ impl FreePages {
         let Ok(room) = Capacity::measure(environment) else { return };
         let free = allocated(environment).saturating_sub(room.map_used);
         self.left = self.left.min(free);
-        let worth = if room.is_low(GENERATION_BYTES_MAX as u64) {
+        let worth = if room.is_low(GENERATION_BYTES_MAX as u64) || room.missing_room() > 0 {
             2 * CUSHION_BYTES
         } else {
             WORKING_BYTES.max(room.map_used)

@@ -66,6 +66,7 @@ pub use self::message_reader::MessageReader;
 pub use self::options::StoreOptions;
 pub use self::pages::{Commit, Defect};
 pub use self::payloads::Payloads;
+pub use self::pinned::{Reclaim, SparseSegments};
 pub use self::reader::{NoJournal, StoreReader};
 pub use self::replacement::{Purpose, Replacement, begin_journal};
 pub use self::salvage::{About, Piece, StoreFlaw, StoreHead, StoreSalvage};

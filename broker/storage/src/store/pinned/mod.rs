@@ -4,9 +4,11 @@
 //! `candidates.rs` selects large messages and long runs of small ones. They stay when they fill
 //! most of a segment, so each is written only once. When a segment becomes sparse, its remaining
 //! messages are copied into the store, and the journal may reuse it. The table `kept` counts the
-//! live bytes of each segment. The blocks have the locations.
+//! live bytes of each segment. The blocks have the locations. When the disk is short of space,
+//! `sparse.rs` chooses further segments to copy.
 
 mod candidates;
+mod sparse;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,6 +23,7 @@ use super::payloads::SpanReader;
 use super::removal::is_removed;
 use super::{Checkpoint, Location, MessageKey, MessageRange, Payloads, StoreError};
 pub(super) use candidates::candidates;
+pub use sparse::{Reclaim, SparseSegments};
 
 /// A segment is unpinned when less than `1 / SPARSE` of its bytes are still in use.
 const SPARSE: u64 = 4;
@@ -106,7 +109,9 @@ impl PinPlan {
         kept: &BTreeMap<u32, u64>,
         segment_bytes: u32,
     ) -> PinPlan {
-        let Some(open) = checkpoint.open_segment else { return PinPlan::default() };
+        let Some(open) = checkpoint.open_segment.filter(|_| !checkpoint.copies_all) else {
+            return PinPlan::default();
+        };
         // Bytes of candidates, and where they begin and end.
         let mut found: BTreeMap<u32, (u64, u64, u64)> = BTreeMap::new();
         for location in checkpoint
@@ -300,6 +305,20 @@ impl Environment {
         let sparse: Vec<u32> =
             kept.into_iter().filter(is_sparse).map(|(segment, _)| segment).collect();
         self.unpin(&sparse, payloads, chunk_bytes)
+    }
+
+    /// Unpins the emptiest closed segments after copying their remaining messages.
+    pub(super) fn reclaim(
+        &self,
+        reclaim: Reclaim,
+        open: u32,
+        payloads: &dyn Payloads,
+        chunk_bytes: usize,
+    ) -> Result<(), StoreError> {
+        let pinned = self.pinned_segments(&*self.read()?)?;
+        let sparse = SparseSegments::among(&pinned, open, self.segment_bytes);
+        let segments: Vec<u32> = sparse.choose(reclaim).map(|(segment, _)| segment).collect();
+        self.unpin(&segments, payloads, chunk_bytes)
     }
 
     /// Copies the remaining messages of these segments into the store, and unpins the segments.
