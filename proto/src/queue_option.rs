@@ -7,6 +7,13 @@
 use crate::wire::QueueOptions;
 use crate::{duration, size};
 
+/// The limit that a size of `auto` sets.
+pub const AUTO_SIZE_LIMIT: u64 = 1 << 30;
+
+/// The number that stands for `auto` in a field of the kind [`ValueKind::SizeOrAuto`]. A program that
+/// takes it for a size reads almost the limit that `auto` sets.
+pub const AUTO_SIZE: u64 = AUTO_SIZE_LIMIT + 1;
+
 /// The number that stands for `auto` in a field of the kind [`ValueKind::CountOrAuto`].
 pub const AUTO_COUNT: u64 = 1_000_000;
 
@@ -83,6 +90,8 @@ pub enum ValueKind {
     Backoff,
     /// A size in bytes.
     Size,
+    /// A size, or `auto`, which is [`AUTO_SIZE`] in the field.
+    SizeOrAuto,
     /// The path of a field of the contract, or `none`.
     FieldPath,
     /// The name of a queue, or `none`.
@@ -242,9 +251,10 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         number: 11,
         name: "max_bytes",
         flag: Some("max-bytes"),
-        kind: ValueKind::Size,
-        default: "1GiB",
-        sentence: "Maximum total size of the messages in the queue, or 0 for no limit.",
+        kind: ValueKind::SizeOrAuto,
+        default: "1GiB, auto for a stream",
+        sentence: "Maximum total size of the messages in the queue, or 0 for no limit. auto is \
+            1GiB, but a stream with --max-age also keeps settled messages while the disk has room.",
         field: Field::U64(|options| &mut options.max_bytes),
         scope: Scope::Queue,
     },
@@ -526,6 +536,7 @@ impl ValueKind {
             }
             ValueKind::Backoff => "FIRST[..MAX]",
             ValueKind::Size => "SIZE",
+            ValueKind::SizeOrAuto => "auto|SIZE",
             ValueKind::FieldPath => "FIELD",
             ValueKind::QueueName => "QUEUE",
             ValueKind::Rate => "RATE",
@@ -554,7 +565,8 @@ impl ValueKind {
                 Value::Number(ms),
             ) => duration::format_ms(*ms),
             (ValueKind::CountOrAuto, Value::Number(AUTO_COUNT)) => "auto".to_owned(),
-            (ValueKind::Size, Value::Number(bytes)) => size::format(*bytes),
+            (ValueKind::SizeOrAuto, Value::Number(AUTO_SIZE)) => "auto".to_owned(),
+            (ValueKind::Size | ValueKind::SizeOrAuto, Value::Number(bytes)) => size::format(*bytes),
             (_, Value::Number(number)) => number.to_string(),
         }
     }
@@ -580,6 +592,7 @@ impl QueueOption {
                 words.replacen('|', "`, `", words.matches('|').count() - 1).replace('|', "` or `")
             }
             ValueKind::Compatibility => self.kind.placeholder().to_owned(),
+            ValueKind::SizeOrAuto => return format!("{sentence} {AUTO_SIZE} means `auto`."),
             ValueKind::CountOrNone | ValueKind::DurationOrNone => {
                 return format!("{}; 0: none.", sentence.trim_end_matches('.'));
             }
@@ -617,6 +630,19 @@ impl QueueOption {
 #[must_use]
 pub fn dead_letter_queue(options: &QueueOptions) -> Option<&str> {
     options.dead_letter_queue.as_deref().filter(|name| !matches!(*name, "" | "none"))
+}
+
+/// Returns the most bytes that a queue with these options stores, or 0 if only the disk limits them.
+#[must_use]
+pub fn stored_bytes_max(options: &QueueOptions) -> u64 {
+    let keeps_history = options.mode() == "stream"
+        && options.on_full() == "drop-settled"
+        && options.max_age_ms() != 0;
+    match options.max_bytes() {
+        AUTO_SIZE if keeps_history => 0,
+        AUTO_SIZE => AUTO_SIZE_LIMIT,
+        bytes => bytes,
+    }
 }
 
 /// Returns the options that are set and their values, in table order.

@@ -4,6 +4,7 @@
 //! It needs only the request and the reply of QUEUE_UPDATE, so it works with brokers of every
 //! version. The options are in [`queue_option`](crate::queue_option).
 
+use crate::queue_option::stored_bytes_max;
 use crate::wire::{Controls, QueueInfo, QueueOptions};
 
 /// Returns a note for each of `changes` that does not apply to stored messages or that deletes
@@ -12,8 +13,8 @@ use crate::wire::{Controls, QueueInfo, QueueOptions};
 pub fn notes(changes: &QueueOptions, queue: &QueueInfo) -> Vec<String> {
     let options = queue.options.clone().unwrap_or_default();
     let exceeds = |held: u64, max: u64| max != 0 && held > max;
-    let is_over =
-        exceeds(queue.depth, options.max_messages()) || exceeds(queue.bytes, options.max_bytes());
+    let is_over = exceeds(queue.depth, options.max_messages())
+        || exceeds(queue.bytes, stored_bytes_max(&options));
     let has_new_limit =
         changes.max_messages.is_some() || changes.max_bytes.is_some() || changes.on_full.is_some();
     let drops_settled = options.on_full() == "drop-settled" && options.mode() == "stream";

@@ -51,6 +51,8 @@ mod repair_delays;
 mod repair_offsets;
 // Schedules after kills, in a backup, and after a repair.
 mod schedules;
+// How much of a small disk messages can use, and what goes first when it is short.
+mod small_disk;
 // SIGTERM during recovery, on a full disk, and with clients that stay connected.
 mod stops;
 // Compatibility of stored data with released versions.

@@ -88,12 +88,17 @@ pub struct SmallDisk {
 impl SmallDisk {
     /// Mounts the disk. If this user may not, reports the test as skipped and returns `None`.
     pub fn mount() -> Option<SmallDisk> {
+        SmallDisk::of_size(SIZE)
+    }
+
+    /// Like [`SmallDisk::mount`], with this size in bytes.
+    pub fn of_size(bytes: u64) -> Option<SmallDisk> {
         if !tool::are_installed(MOUNTING) {
             return None;
         }
         let directory = tempfile::tempdir().expect("a temporary directory");
         let mount = Mount::new(
-            &["-t", "tmpfs", "-o", &format!("size={SIZE}"), "qwer-q-test"],
+            &["-t", "tmpfs", "-o", &format!("size={bytes}"), "qwer-q-test"],
             directory.path(),
         );
         if mount.is_none() {

@@ -51,6 +51,7 @@ pub use history::audit::Audited;
 pub use history::eviction::OldestRecords;
 pub use history::record;
 pub use history::seen_clients::ClientKey;
+pub use history::settled::OldestEvents;
 pub use ids::{
     GroupId, MessageId, MessageIds, Millis, NoMessageId, QueueId, Seq, SessionId, SubscriptionKey,
 };

@@ -325,7 +325,11 @@ async fn show(
             .collect(),
         history,
         stored: format_with_limit(queue.depth, options.max_messages, count),
-        size: format_with_limit(queue.bytes, options.max_bytes, bytes),
+        size: format_with_limit(
+            queue.bytes,
+            Some(qwerq_proto::queue_option::stored_bytes_max(&options)),
+            bytes,
+        ),
         records_since: Time::at(queue.records.map_or(0, |records| records.oldest_ms())),
         frame: visit.frame(name, if head.is_stream { Section::Streams } else { Section::Queues }),
         head: &head,

@@ -101,7 +101,7 @@ fn kept(options: &wire::QueueOptions) -> String {
     let set = |value: Option<u64>| value.filter(|value| *value > 0);
     let limits = [
         set(options.max_age_ms).map(duration::format_ms),
-        set(options.max_bytes).map(bytes),
+        set(Some(qwerq_proto::queue_option::stored_bytes_max(options))).map(bytes),
         set(options.max_messages).map(|messages| counted(messages, "message", "messages")),
     ];
     limits.into_iter().flatten().collect::<Vec<_>>().join(", ")

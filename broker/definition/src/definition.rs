@@ -181,15 +181,17 @@ impl Change {
             || is_lower(before.max_messages, after.max_messages)
             || is_lower(before.max_bytes, after.max_bytes)
             || before.on_full != after.on_full
+            || (before.keeps_history() && !after.keeps_history())
     }
 
     /// Returns the options by which to count the messages that the new limits remove.
     #[must_use]
     pub fn new_limits(&self) -> QueueOptions {
         let mut limits = self.after.options.clone();
-        // The events that reach the old age at this moment are no loss of the change.
-        if !is_lower(self.before.options.max_age_ms, limits.max_age_ms) {
-            limits.max_age_ms = 0;
+        // The events that reach the old age at this moment are no loss of the change. The age
+        // must not become 0, because a stream without one does not keep its history.
+        if limits.max_age_ms != 0 && !is_lower(self.before.options.max_age_ms, limits.max_age_ms) {
+            limits.max_age_ms = u64::MAX;
         }
         limits
     }

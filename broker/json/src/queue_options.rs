@@ -87,9 +87,13 @@ impl<'de> Visitor<'de> for Object {
             seen.push(option.name);
             match option.field {
                 Field::Text(field) => *field(&mut options) = fields.next_value()?,
+                Field::U64(field) if option.kind == ValueKind::SizeOrAuto => {
+                    *field(&mut options) =
+                        number_or_auto(fields.next_value()?, queue_option::AUTO_SIZE)?;
+                }
                 Field::U32(field) => *field(&mut options) = fields.next_value()?,
                 Field::U64(field) if option.kind == ValueKind::CountOrAuto => {
-                    *field(&mut options) = count_or_auto(fields.next_value()?)?;
+                    *field(&mut options) = number_or_auto(fields.next_value()?, AUTO_COUNT)?;
                 }
                 Field::U64(field) => *field(&mut options) = fields.next_value()?,
             }
@@ -98,13 +102,9 @@ impl<'de> Visitor<'de> for Object {
     }
 }
 
-/// Reads a count, or the string `auto`.
-fn count_or_auto<E: Error>(value: serde_json::Value) -> Result<Option<u64>, E> {
-    if value == "auto" {
-        Ok(Some(AUTO_COUNT))
-    } else {
-        Option::deserialize(value).map_err(E::custom)
-    }
+/// Reads a number, or the string `auto`, which stands for the number `auto`.
+fn number_or_auto<E: Error>(value: serde_json::Value, auto: u64) -> Result<Option<u64>, E> {
+    if value == "auto" { Ok(Some(auto)) } else { Option::deserialize(value).map_err(E::custom) }
 }
 
 impl ToSchema for QueueOptions {}

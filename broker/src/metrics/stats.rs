@@ -296,6 +296,9 @@ pub struct QueueStats {
     pub record_bytes: u64,
     /// Its evicted records, or 0 if the last eviction was more than ten minutes ago.
     pub records_evicted_lately: u64,
+    /// The age of its oldest event, if it has lost history before its `max_age` in the last ten
+    /// minutes.
+    pub shortened_history_ms: Option<u64>,
     /// How many groups it has.
     pub group_count: u64,
     /// The sum of its groups' backlogs.
@@ -359,6 +362,8 @@ pub struct Activity {
     pub records_missed: u64,
     /// Their records were deleted early to free disk space.
     pub records_evicted: Occurrences,
+    /// Settled events that were deleted before their `max_age`, to free disk space or memory.
+    pub history_evicted: Occurrences,
     /// Published by its schedules.
     pub schedule_runs: u64,
     /// Runs that its schedules have missed.

@@ -5,6 +5,7 @@ use qwerq_core::dispatch::GRACE_MS;
 use qwerq_proto::wire;
 
 use super::clock_skew::clock_problems;
+use super::history::history_problem;
 use super::memory::memory_problem;
 use super::notes::NOTE;
 use super::{Report, remedy};
@@ -31,6 +32,7 @@ pub(crate) fn of_broker(
         cluster.map(|cluster| cluster_problems(cluster, stats.at_ms)).unwrap_or_default();
     problems.extend(disk_problem(stats));
     problems.extend(memory_problem(stats));
+    problems.extend(history_problem(stats));
     problems.extend(eviction_problem(stats));
     for (at, peers) in PEERS.into_iter().enumerate() {
         problems.extend(certificate_problem(peers, validity(metrics, at), stats.at_ms));

@@ -11,6 +11,7 @@ mod check;
 mod clock_skew;
 mod disk_health;
 mod failing_calls;
+mod history;
 mod memory;
 mod notes;
 mod problem;

@@ -36,6 +36,7 @@ use super::records::eviction::Eviction;
 use super::schedules::encodings::Encodings;
 use super::screen::reveals::Reveals;
 use super::storage::backup::Backups;
+use super::storage::history_eviction::HistoryEviction;
 use super::waiting::Waiting;
 use crate::config::Commits;
 
@@ -75,6 +76,7 @@ pub(super) struct Leader {
     pub(super) id_cache: IdCache,
     pub(super) backups: Backups,
     pub(super) eviction: Eviction,
+    pub(super) history_eviction: HistoryEviction,
     pub(super) clients: Clients,
     pub(super) holders: Holders,
     pub(super) failed_attempts: FailedAttempts,
@@ -121,6 +123,7 @@ impl Leader {
             id_cache: IdCache::default(),
             backups: Backups::default(),
             eviction: Eviction::default(),
+            history_eviction: HistoryEviction::default(),
             clients: Clients::default(),
             holders: Holders::default(),
             failed_attempts: FailedAttempts::default(),

@@ -95,6 +95,11 @@ const TIMERS: &[Timer] = &[
         due: |shard| (!shard.leader.jobs.is_empty()).then_some(Due::Now),
         action: Action::Start(Shard::run_jobs),
     },
+    // The history of streams is to be evicted.
+    Timer {
+        due: |shard| shard.leader.history_eviction.has_work().then_some(Due::Now),
+        action: Action::Start(Shard::evict_history),
+    },
     // Records are to be evicted.
     Timer {
         due: |shard| shard.leader.eviction.has_work().then_some(Due::Now),

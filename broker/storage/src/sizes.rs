@@ -7,6 +7,9 @@ pub const SEGMENT_BYTES: u32 = 20 << 20;
 /// The journal bytes between two checkpoints, unless they hold only a few messages.
 pub const GENERATION_BYTES: usize = 64 << 20;
 
+/// The journal bytes between two checkpoints on a disk that is almost full.
+pub const GENERATION_BYTES_MIN: usize = 4 << 20;
+
 /// Journal bytes between two checkpoints at most. Large messages that are consumed before the next
 /// one are written once.
 pub const GENERATION_BYTES_MAX: usize = 256 << 20;

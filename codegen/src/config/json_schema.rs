@@ -192,6 +192,7 @@ fn values(option: &QueueOption) -> Value {
         ValueKind::DurationOrNone => duration(&format!("none|0|{SPAN}")),
         ValueKind::Backoff => duration(&format!("none|(0|{SPAN})(\\.\\.(0|{SPAN}))?")),
         ValueKind::Size => number_or(0, "[0-9]+(KiB|MiB|GiB|TiB)?"),
+        ValueKind::SizeOrAuto => number_or(0, "auto|[0-9]+(KiB|MiB|GiB|TiB)?"),
         ValueKind::FieldPath => text("[A-Za-z0-9_]+(\\.[A-Za-z0-9_]+)*"),
         ValueKind::QueueName => text("[A-Za-z0-9][A-Za-z0-9._-]{0,250}"),
         ValueKind::Rate => text(&format!("none|[0-9]+ */ *(ms|s|m|h|d|{SPAN})")),

@@ -229,6 +229,7 @@ fn config(settings: Settings, log_lines_dropped: Arc<AtomicU64>) -> Result<Confi
     let mut of_new_queues = QueueOptions::for_new_queues();
     if settings.queue_defaults.mode() == Mode::Stream.word() {
         of_new_queues.on_full = OnFull::DropSettled;
+        of_new_queues.has_auto_size = true;
     }
     let defaults = with_settings(of_new_queues);
     let sqs_defaults = with_settings(QueueOptions::frozen());

@@ -70,6 +70,7 @@ pub use memory::Indexes;
 pub use proposal::{DeadLetter, Ending, Proposal, Reason};
 pub use retention::Held;
 use retention::Retention;
+pub(crate) use retention::propose_removal;
 use select::group_dispatch::GroupDispatch;
 use select::groups::Groups;
 use select::history::Histories;

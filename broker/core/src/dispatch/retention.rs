@@ -6,6 +6,7 @@
 //! limits or the message is older than twice `max_age`.
 //!
 //! With `on_full = drop-settled`, a stream's limits remove only events that no group waits for.
+//! `max_bytes` removes none if the stream keeps its history; see `history/settled.rs`.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -177,6 +178,25 @@ impl Retention {
     }
 }
 
+/// Proposes to remove stored messages to make room. `gone` must be in ascending order.
+pub(crate) fn propose_removal(queue: &Queue, gone: &[Seq], proposals: &mut Vec<Proposal>) {
+    let stored =
+        std::iter::successors(Some(queue.first_seq()), |seq| queue.messages().next_at(seq + 1));
+    let leading = gone.iter().zip(stored).take_while(|(gone, stored)| *gone == stored).count();
+    let (below, between) = gone.split_at(leading);
+    if let Some(last) = below.last() {
+        proposals.push(Proposal::Floor { queue: queue.id, to: last + 1 });
+    }
+
+    for seqs in between.chunks(MESSAGES_PER_ENTRY_MAX) {
+        proposals.push(Proposal::Remove {
+            queue: queue.id,
+            seqs: seqs.to_vec(),
+            ending: Ending::MadeRoom,
+        });
+    }
+}
+
 /// Whether a group is in use. Leases count too, because a worker that fetches has no subscription
 /// while it handles its messages.
 fn is_used(live: &GroupDispatch) -> bool {
@@ -236,7 +256,8 @@ impl Held {
     /// Whether a stream with this usage and these options removes its oldest settled event.
     #[must_use]
     pub fn evicts_settled(self, options: &QueueOptions) -> bool {
-        options.evicts_settled() && self.is_over(options, 1)
+        let bytes = if options.keeps_history() { 0 } else { self.bytes };
+        options.evicts_settled() && Held { bytes, ..self }.is_over(options, 1)
     }
 
     /// Whether a queue that drops its oldest messages exceeds its limits multiplied by `times`.
@@ -315,21 +336,7 @@ impl Dispatch {
         self.note_losses(queue, &gone, now);
 
         // The queue is checked again when these removals are applied.
-        let stored =
-            std::iter::successors(Some(queue.first_seq()), |seq| queue.messages().next_at(seq + 1));
-        let leading = gone.iter().zip(stored).take_while(|(gone, stored)| *gone == stored).count();
-        let (below, between) = gone.split_at(leading);
-        if let Some(last) = below.last() {
-            proposals.push(Proposal::Floor { queue: queue.id, to: last + 1 });
-        }
-
-        for seqs in between.chunks(MESSAGES_PER_ENTRY_MAX) {
-            proposals.push(Proposal::Remove {
-                queue: queue.id,
-                seqs: seqs.to_vec(),
-                ending: Ending::MadeRoom,
-            });
-        }
+        propose_removal(queue, &gone, proposals);
     }
 
     /// Marks the groups of a stream that have not settled one of `gone`, unless `drop-oldest` asks

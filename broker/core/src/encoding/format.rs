@@ -94,6 +94,9 @@ impl Format {
     /// Adds the file that marks a directory whose broker has required a token.
     pub const PROTECTION_MARKER: Format = Format(14);
 
+    /// Adds `max_bytes = "auto"`.
+    pub(crate) const AUTO_SIZE: Format = Format(15);
+
     /// Adds the unmatched messages that are held back in their queue.
     pub(crate) const HELD_BACK: Format = Format(15);
 

@@ -30,6 +30,12 @@ impl Queue {
             + self.attempt_count() * ATTEMPT_BYTES
     }
 
+    /// Returns the part of [`Queue::memory_bytes`] that deleting its queued messages would free.
+    #[must_use]
+    pub fn message_memory_bytes(&self) -> u64 {
+        self.messages.memory_bytes() + self.messages.count() * CACHED_ID_BYTES
+    }
+
     /// Returns the memory that a checkpoint needs for the groups' retry state, which it writes
     /// whole.
     #[must_use]

@@ -54,6 +54,9 @@ pub struct QueueOptions {
     pub max_messages: u64,
     /// The maximum stored bytes of payloads and headers.
     pub max_bytes: u64,
+    /// Whether `max_bytes` is `auto`, so that a stream may [keep more](QueueOptions::keeps_history).
+    /// It needs the newest format.
+    pub has_auto_size: bool,
     /// For a stream, the age at which messages are deleted, or 0 for no limit.
     pub max_age_ms: u64,
     /// What happens to a publish into a full queue.
@@ -158,6 +161,7 @@ impl QueueOptions {
             },
             max_messages: 1_000_000,
             max_bytes: 1 << 30,
+            has_auto_size: false,
             max_age_ms: 0,
             on_full: OnFull::Reject,
             dedup_window_ms: 5 * 60_000,

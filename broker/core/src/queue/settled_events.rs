@@ -98,6 +98,14 @@ impl QueueOptions {
     pub fn evicts_settled(&self) -> bool {
         self.mode == Mode::Stream && self.on_full == OnFull::DropSettled
     }
+
+    /// Whether settled events stay beyond `max_bytes`, until `max_age` or until the broker needs
+    /// their space.
+    #[must_use]
+    #[inline]
+    pub fn keeps_history(&self) -> bool {
+        self.has_auto_size && self.max_age_ms != 0 && self.evicts_settled()
+    }
 }
 
 impl Queue {
@@ -122,6 +130,11 @@ impl Queue {
             messages: stored.messages - settled.seqs.count(),
             bytes: stored.bytes - settled.bytes,
         }
+    }
+
+    /// Returns the total size of the events that no group of a stream waits for.
+    pub(crate) fn settled_bytes(&self) -> u64 {
+        if self.groups.is_empty() { self.messages.bytes() } else { self.settled_events.now.bytes }
     }
 
     /// Returns the first stored event at or after `from` that no group of a stream waits for.

@@ -38,6 +38,7 @@ fn layout(options: &mut QueueOptions, codec: &mut Codec<'_, '_>) -> Result<(), D
     codec.field(Format::FIRST, &mut options.compatibility.against)?;
     codec.field(Format::FIRST, &mut options.max_messages)?;
     codec.field(Format::FIRST, &mut options.max_bytes)?;
+    codec.field(Format::AUTO_SIZE, &mut options.has_auto_size)?;
     codec.field(Format::FIRST, &mut options.max_age_ms)?;
     codec.field(Format::FIRST, &mut options.on_full)?;
     codec.field(Format::FIRST, &mut options.dedup_window_ms)?;
@@ -83,7 +84,9 @@ fn layout(options: &mut QueueOptions, codec: &mut Codec<'_, '_>) -> Result<(), D
 
 impl QueueOptions {
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
-        let format = Format::PREVIOUS;
+        // Only options that a cluster refuses before its gate need the newest format.
+        let needs_newest = self.has_auto_size;
+        let format = if needs_newest { Format::NEWEST } else { Format::PREVIOUS };
         out.push(format.0);
         layout(&mut self.clone(), &mut Codec::Write(format, out)).expect("only reading fails");
     }
@@ -235,7 +238,8 @@ mod tests {
             let copy = QueueOptions { origin: "orders".to_owned(), ..full.clone() };
             let origin = QueueOptions { is_copied: true, ..full.clone() };
             let unique = QueueOptions { unique_until: UniqueUntil::Finished, ..full.clone() };
-            let settled = QueueOptions { on_full: OnFull::DropSettled, ..full.clone() };
+            let settled =
+                QueueOptions { on_full: OnFull::DropSettled, has_auto_size: true, ..full.clone() };
             let plain = QueueOptions { rules, ..QueueOptions::frozen() };
             for options in [plain, full, copy, origin, unique, settled] {
                 let mut bytes = vec![0xff];

@@ -4,6 +4,7 @@
 use std::fmt::Display;
 use std::str::FromStr;
 
+use qwerq_proto::queue_option::{AUTO_SIZE, AUTO_SIZE_LIMIT};
 use qwerq_proto::{
     ErrorCode, FRAME_OVERHEAD_BYTES, LANE_BY_BYTES_MAX, MAX_FRAME_BYTES, duration, excerpt, name,
     queue_option, rate, wire,
@@ -11,7 +12,7 @@ use qwerq_proto::{
 
 use crate::controls::GroupOptions;
 use crate::options::{Mode, OnFull, SchemaMode, UnknownWord};
-use crate::{QueueOptions, Rate};
+use crate::{Format, QueueOptions, Rate};
 
 /// The largest `max_message_bytes` of a queue: the payload and headers that fit into one frame.
 pub const MESSAGE_BYTES_MAX: u32 = MAX_FRAME_BYTES - FRAME_OVERHEAD_BYTES;
@@ -84,7 +85,6 @@ fields! {
     rules,
     compatibility,
     max_messages,
-    max_bytes,
     max_age_ms,
     on_full,
     dedup_window_ms,
@@ -108,8 +108,8 @@ fields! {
 }
 
 /// Returns `base`, overridden by the options in `given`. By default, a new stream has no message
-/// limit, and drops its settled messages where a queue would reject a publish. It does not inherit
-/// the lane options and `keep_finished` from `base`.
+/// limit, has the size limit `auto`, and drops its settled messages where a queue would reject a
+/// publish. It does not inherit the lane options and `keep_finished` from `base`.
 ///
 /// # Errors
 /// `invalid-argument`, naming the option and its valid values.
@@ -131,6 +131,11 @@ pub fn merged(
         if given.on_full.is_none() && (base.mode, base.on_full) == (Mode::Queue, OnFull::Reject) {
             options.on_full = OnFull::DropSettled;
         }
+        options.has_auto_size |= (base.mode, base.max_bytes) == (Mode::Queue, AUTO_SIZE_LIMIT);
+    }
+    if let Some(bytes) = given.max_bytes {
+        options.has_auto_size = bytes == AUTO_SIZE;
+        options.max_bytes = if options.has_auto_size { AUTO_SIZE_LIMIT } else { bytes };
     }
 
     if let Some(text) = &given.schema_mode {
@@ -185,6 +190,27 @@ pub fn merged(
         return Err(ErrorCode::WrongMode.with(text));
     }
     Ok(options)
+}
+
+/// Replaces the size limit `auto` by the size that it sets, if data in `format` cannot hold it.
+///
+/// # Errors
+/// `unsupported`, if `given` asks for it.
+pub fn fit_auto_size(
+    options: &mut QueueOptions,
+    given: Option<&wire::QueueOptions>,
+    format: Format,
+) -> Result<(), wire::Error> {
+    if format >= Format::AUTO_SIZE {
+        return Ok(());
+    }
+    options.has_auto_size = false;
+    if given.is_some_and(|given| given.max_bytes() == AUTO_SIZE) {
+        let text = "max_bytes cannot be `auto` until all nodes of the cluster are upgraded; finish \
+            the upgrade, or set a size";
+        return Err(ErrorCode::Unsupported.with(text).detail("field", "max_bytes"));
+    }
+    Ok(())
 }
 
 /// Refuses 0 for the limits that cannot be turned off, because it would stop the queue.
@@ -279,6 +305,7 @@ pub fn options_on_wire(options: &QueueOptions, schema_mode: SchemaMode) -> wire:
         ),
         rate: Some(rate_on_wire(options.rate)),
         lane_rate: Some(rate_on_wire(options.lane_rate)),
+        max_bytes: Some(if options.has_auto_size { AUTO_SIZE } else { options.max_bytes }),
         ..write(options)
     }
 }

@@ -274,7 +274,8 @@ impl State {
 
     /// Returns the entry that creates a queue.
     #[must_use]
-    pub fn create_queue(&self, name: &str, options: QueueOptions) -> Body {
+    pub fn create_queue(&self, name: &str, mut options: QueueOptions) -> Body {
+        options.has_auto_size &= self.format >= Format::AUTO_SIZE;
         Body::QueueCreated { queue: QueueId(self.next_queue), name: name.to_owned(), options }
     }
 

@@ -97,6 +97,10 @@ impl View<'_> {
             stats.misreads.extend(self.deps.calls.misreads_of(&queue.name));
         }
         stats.records_evicted_lately = stats.activity.records_evicted.if_recent(now);
+        if stats.activity.history_evicted.if_recent(now) > 0 {
+            let oldest = queue.messages().get(queue.first_seq());
+            stats.shortened_history_ms = Some(oldest.map_or(0, |it| now.saturating_sub(it.at)));
+        }
         stats.unmatched_lately = stats.activity.unmatched_dropped.if_recent(now);
         stats.unevaluated_lately = stats.activity.unevaluated.if_recent(now);
         let held_back = queue.held_back().messages;

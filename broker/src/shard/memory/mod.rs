@@ -237,6 +237,9 @@ impl Shard {
         self.memory.credit = tight_bytes.saturating_sub(used) / CREDIT_DIVISOR;
         self.memory.measured_at = runtime::now();
         self.share_headroom(used, limit);
+        if level > Level::Ample {
+            self.plan_history_eviction_for_memory(limit);
+        }
 
         // All outboxes share one pool, so any of them knows whether it is full.
         let outbox = || self.sessions.iter().next().map(|(_, session)| &session.outbox);

@@ -24,14 +24,14 @@ const SPARED_BYTES: u64 = 4 << 20;
 const ROUND_BYTES_MIN: u64 = 4 << 20;
 
 /// The bytes that one round evicts for other nodes, which do not report how much space they lack.
-const ROUND_BYTES_FOR_FOLLOWERS: u64 = 2 * SEGMENT_BYTES as u64;
+pub(in crate::shard) const ROUND_BYTES_FOR_FOLLOWERS: u64 = 2 * SEGMENT_BYTES as u64;
 
 /// The time that a cluster's leader needs to trim its Raft log after a checkpoint.
-const LEADER_ROUND: Duration = Duration::from_secs(2);
+pub(in crate::shard) const LEADER_ROUND: Duration = Duration::from_secs(2);
 
 /// The time in which the followers take a checkpoint of their own, trim their logs, and report
 /// their space.
-const FOLLOWER_ROUND: Duration = GENERATION_AGE.saturating_add(LEADER_ROUND);
+pub(in crate::shard) const FOLLOWER_ROUND: Duration = GENERATION_AGE.saturating_add(LEADER_ROUND);
 
 /// The maximum number of records that one turn evicts.
 const RECORDS_PER_TURN_MAX: usize = 16_384;

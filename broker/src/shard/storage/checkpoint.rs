@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use qwerq_core::QueueId;
 use qwerq_storage::journal::{Journal, Synced, Syncer};
+use qwerq_storage::sizes::GENERATION_BYTES_MIN;
 use qwerq_storage::store::{
     Applied, Capacity, Checkpoint, Checkpointed, Checkpointer, MessageKey, MessageRange, Shortage,
     SparseSegments, Write,
@@ -38,9 +39,6 @@ const DISK_SHARE_DIVISOR: u64 = 32;
 /// A generation may take this fraction of the space above the reserve. Two generations are in the
 /// journal at a time, and publishes are refused unless their copies fit too.
 const SLACK_DIVISOR: u64 = 5;
-
-/// The size at which a generation ends on a disk that is almost full.
-const GENERATION_BYTES_MIN: usize = 4 << 20;
 
 /// The memory that locates a message in the journal, including the checkpoint's copy.
 const LOCATION_BYTES: u64 = 48;
@@ -159,6 +157,11 @@ impl Checkpoints {
     /// Lets the next checkpoint begin as soon as it can, if there is anything to write.
     pub(in crate::shard) fn request(&mut self) {
         self.is_wanted |= self.bytes > 0;
+    }
+
+    /// Whether a checkpoint has ended since startup.
+    pub(super) fn has_ended_once(&self) -> bool {
+        self.last.is_some()
     }
 
     /// Whether a checkpoint is running or was requested.
@@ -366,6 +369,7 @@ impl Shard {
             self.space.note(room, shortage);
             self.leader.dispatch.set_disk_nearly_full(self.space.is_nearly_low());
             self.follow_room();
+            self.plan_history_eviction();
             self.plan_eviction();
             if low {
                 // The checkpoint will not end soon, so the held publishes are refused and clients
@@ -417,6 +421,7 @@ impl Shard {
         self.checkpoints.is_wanted = false;
         self.checkpoints.reclaims = false;
         self.backup_checkpoint_begins();
+        self.leader.history_eviction.checkpoint_begins();
 
         // The store must never be ahead of what is synced in the journal.
         self.sync_deferred()?;
@@ -490,6 +495,7 @@ impl Shard {
         self.checkpoints.last = Some(done.applied);
         self.checkpoints.sparse = std::mem::take(&mut done.sparse);
         self.memory.checkpoint_ended();
+        self.leader.history_eviction.checkpoint_ended(self.in_cluster.is_some());
         self.payloads.locations.thaw();
         self.leader.id_cache.prune(&self.state);
         self.backup_checkpoint_ended(&done.kept);

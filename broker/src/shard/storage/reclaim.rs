@@ -36,14 +36,16 @@ impl Shard {
         self.reclaim().is_some_and(|reclaim| sparse.freeable_bytes(reclaim.copied_bytes_max) > 0)
     }
 
-    /// Returns the free space that the next few checkpoints restore without any eviction.
+    /// Returns the free space that the next few checkpoints restore without a further eviction.
     pub(in crate::shard) fn expected_room(&self) -> Capacity {
         let room = self.space.room;
         let in_segments = self.reclaim().map_or(0, |reclaim| {
             self.checkpoints.sparse.freeable_bytes(SLACK_DIVISOR * reclaim.copied_bytes_max)
         });
-        let disk_free = room.disk_free + self.store.releasable_bytes(&room) + in_segments;
-        Capacity { disk_free, ..room }
+        let evicted = self.leader.history_eviction.coming_bytes();
+        let disk_free = room.disk_free + self.store.releasable_bytes(&room) + in_segments + evicted;
+        let map_used = room.map_used.saturating_sub(evicted);
+        Capacity { map_used, disk_free, ..room }
     }
 
     fn reclaim(&self) -> Option<Reclaim> {

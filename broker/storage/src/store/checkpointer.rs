@@ -12,7 +12,7 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use crate::journal::{Background, BackgroundWork, Pace};
-use crate::sizes::GENERATION_BYTES;
+use crate::sizes::{GENERATION_BYTES, GENERATION_BYTES_MIN};
 use crate::system::set_time_slice;
 
 use super::free_pages::FreePages;
@@ -217,7 +217,9 @@ fn begin(background: &Arc<Background>, checkpoint: &Checkpoint) -> Pace {
             bytes += if stays { Location::BYTES as u64 } else { location.len.into() };
         }
     }
-    background.begin(BackgroundWork::Checkpoint, bytes, GENERATION_BYTES as u64 / 2)
+    let generation =
+        if checkpoint.reclaim.is_some() { GENERATION_BYTES_MIN } else { GENERATION_BYTES };
+    background.begin(BackgroundWork::Checkpoint, bytes, generation as u64 / 2)
 }
 
 /// Writes a checkpoint. On a full disk, it first leaves the messages in the journal, then uses the

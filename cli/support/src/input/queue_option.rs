@@ -76,7 +76,8 @@ fn number(kind: ValueKind, text: &str) -> Result<u64, String> {
         ValueKind::Duration | ValueKind::DurationAboveZero | ValueKind::DurationOrNone => {
             duration::parse_ms(text)
         }
-        ValueKind::Size => size::parse(text),
+        ValueKind::SizeOrAuto if text == "auto" => Ok(qwerq_proto::queue_option::AUTO_SIZE),
+        ValueKind::Size | ValueKind::SizeOrAuto => size::parse(text),
         ValueKind::CountOrAuto if text == "auto" => Ok(AUTO_COUNT),
         ValueKind::CountOrAuto => {
             count(text).map_err(|why| format!("{why}; `auto` is allowed too"))

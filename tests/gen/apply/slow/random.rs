@@ -62,6 +62,7 @@ impl Writer {
                     vec!["'none'", "'2s'", "'5m'", "'0..5s'", "'1s..60s'", "'100ms..2h'"]
                 }
                 ValueKind::Size => vec!["5000", "'1024KiB'", "'2MiB'"],
+                ValueKind::SizeOrAuto => vec!["5000", "'1024KiB'", "'auto'"],
                 ValueKind::Rate => vec!["'none'", "'100/1s'", "'5/m'", "'3/10s'"],
                 ValueKind::FieldPath | ValueKind::QueueName => vec!["'none'"],
             };

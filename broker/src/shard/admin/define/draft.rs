@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use qwerq_contracts::compatibility::Conversion;
 use qwerq_core::schedule::{self, Skip};
+use qwerq_core::wire_options::fit_auto_size;
 use qwerq_core::{Queue, QueueOptions};
 use qwerq_definition::rule::Protected;
 use qwerq_definition::{
@@ -75,6 +76,10 @@ impl Planner<'_> {
             mistakes.extend(self.check_has_no_mask(&edit.queue, set));
             self.place_schedule(stored, &set.name, &mut change.after);
         }
+        let (options, format) = (&mut change.after.options, self.view.state.format());
+        let refusal = fit_auto_size(options, edit.options.as_ref(), format).err();
+        mistakes
+            .extend(refusal.map(|it| Mistake::new(DefinitionPart::Queue, "", it).key("max_bytes")));
         if let Some(queue) = stored {
             self.read_dependents(queue, &mut change);
             for wire::GroupEdit { group, create_at, .. } in &edit.groups {

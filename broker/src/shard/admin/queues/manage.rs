@@ -1,6 +1,7 @@
 //! Creates, updates and deletes queues.
 
 use qwerq_core::options::Mode;
+use qwerq_core::wire_options::fit_auto_size;
 use qwerq_core::{Body, Queue};
 use qwerq_proto::{ErrorCode, wire};
 
@@ -81,8 +82,10 @@ impl Planner<'_> {
         let given = create.options.clone().unwrap_or_default();
         match self.view.state.queue_named(&create.name) {
             None => {
-                let options = edit::options(&self.view.deps.config.queue_defaults, &given, true)?;
+                let mut options =
+                    edit::options(&self.view.deps.config.queue_defaults, &given, true)?;
                 self.check_new_link(&create.name, &options)?;
+                fit_auto_size(&mut options, Some(&given), self.view.state.format())?;
                 Ok(Some(self.view.state.create_queue(&create.name, options)))
             }
             Some(queue) if edit::options(&queue.options, &given, false)? == queue.options => {
