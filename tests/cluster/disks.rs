@@ -13,9 +13,13 @@ const LEFT: u64 = 24 << 20;
 /// Forms a three-node cluster led by node 1, with the nodes in `small` on small disks. Returns
 /// `None` if this user may not mount them.
 fn formed(small: &[u64]) -> Option<Nodes> {
+    formed_on(small, SmallDisk::mount)
+}
+
+fn formed_on(small: &[u64], mount: fn() -> Option<SmallDisk>) -> Option<Nodes> {
     let mut nodes = Nodes::new(3, 3);
     for id in small {
-        nodes.place(*id, SmallDisk::mount()?);
+        nodes.place(*id, mount()?);
     }
     nodes.start(2);
     nodes.start(3);
@@ -73,6 +77,34 @@ fn publishes_are_refused_while_a_majority_is_out_of_disk_space() {
         nodes.disk(id).empty();
     }
     nodes.until("there is room again", |nodes| publish(nodes, 1).is_ok());
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn the_history_of_a_stream_gives_way_on_every_node_and_no_publish_is_refused() {
+        let Some(nodes) = formed_on(&[1, 2, 3], || SmallDisk::of_size(512 << 20)) else { return };
+        let create = ["queue", "create", "log", "--mode", "stream", "--max-age", "30d"];
+        nodes.until("the cluster has passed its gate", |nodes| {
+            nodes.run(1, &[&create[..], &["--max-bytes", "auto"]].concat()).status.success()
+        });
+
+        let mut session = Session::open(nodes.client(1), &[]).expect("it leads");
+        let item =
+            wire::PublishItem { payload: vec![b'.'; 512 << 10].into(), ..Default::default() };
+        for (queue, mebibytes) in [("log", 700), ("jobs", 100)] {
+            for _ in 0..2 * mebibytes {
+                session.publish(queue, item.clone()).expect("the history makes room");
+            }
+        }
+        let status = String::from_utf8_lossy(&nodes.run(1, &["status"]).stdout).into_owned();
+        assert!(status.contains("shortened the history of log"), "{status}");
+        nodes.until("all nodes have caught up", |nodes| {
+            let status = nodes.status_anywhere();
+            status.is_some_and(|it| it.members.iter().all(|member| member.lag.unwrap_or(0) == 0))
+        });
+    }
 }
 
 mod release {

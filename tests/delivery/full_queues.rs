@@ -22,7 +22,7 @@ fn refusal(raw: &mut Raw, item: wire::PublishItem) -> wire::Error {
 fn near_full(broker: &Broker) -> String {
     let status: serde_json::Value =
         serde_json::from_str(&stdout(&broker.run(&["status", "--json"]))).expect("JSON");
-    let mut problems = status["problems"].as_array().expect("a list").iter();
+    let mut problems = status["troubles"].as_array().expect("a list").iter();
     problems.find(|problem| problem["kind"] == "near-full").expect("it is full").to_string()
 }
 

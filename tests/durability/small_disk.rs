@@ -153,7 +153,7 @@ fn a_stream_with_max_age_keeps_more_than_a_gibibyte_of_settled_events() {
     run_ok(&broker, &words("queue update log --max-messages 9000"));
     for flag in ["--max-bytes 1GiB", "--max-age none"] {
         let line = format!("queue update log {flag}");
-        contains_all(&fails(&broker, 1, &words(&line)), &["14 "]);
+        contains_all(&fails(&broker, 2, &words(&line)), &["remove 14 stored messages"]);
     }
     run_ok(&broker, &words("queue update log --max-bytes 1GiB --yes"));
     until("the oldest events are deleted", || raw.info("log").first_seq == 14);

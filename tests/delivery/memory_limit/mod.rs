@@ -145,3 +145,29 @@ fn dedup_max_keys_accepts_auto() {
     let options = Raw::hello(broker.address).info("orders").options.expect("it has options");
     assert_eq!(options.dedup_max_keys, Some(qwerq_proto::queue_option::AUTO_COUNT));
 }
+
+mod slow {
+    use super::*;
+    use crate::support::cli::{contains_all, run_ok, stdout, words};
+
+    #[test]
+    fn the_history_of_a_stream_gives_way_before_memory_is_full() {
+        let broker = Broker::start(&["--memory-limit", &LIMIT.to_string(), "--durability", "none"]);
+        run_ok(&broker, &words("queue create log --mode stream --max-age 30d"));
+        let event = wire::PublishItem {
+            payload: vec![b'.'; 32].into(),
+            ordering_key: "ada".to_owned(),
+            ttl_ms: Some(86_400_000),
+            ..wire::PublishItem::default()
+        };
+
+        // Each event takes more than 16 bytes of memory.
+        let mut client = Raw::hello(broker.address);
+        for batch in 0..LIMIT / 16 / 1_000 {
+            let results = publish(&mut client, "log", vec![event.clone(); 1_000]);
+            assert_eq!(results.iter().find_map(|result| result.error.as_ref()), None, "{batch}");
+        }
+        assert!(client.info("log").first_seq > 0);
+        contains_all(&stdout(&broker.run(&["status"])), &["shortened the history of log"]);
+    }
+}

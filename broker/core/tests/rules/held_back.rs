@@ -57,7 +57,7 @@ fn a_nearly_full_disk_holds_unmatched_messages_back() {
 
 #[test]
 fn a_held_back_message_blocks_no_key_and_is_in_no_backlog() {
-    check("publish a/k b/k; filtered; lease 30s", "3 filtered, lag 1; b");
+    check("publish a/k b/k; filtered; lease 30s", "1 filtered, lag 1; b");
     check("publish b1/k b2/k; filter g c; publish c/k; crash; lease 30s", "c");
     check("publish a; +600s; symptoms", "well");
 }

@@ -56,7 +56,8 @@ struct World {
     /// By unique key: the last message since the start, until a group gets it, ends it or passes it
     /// over.
     untouched: BTreeMap<u64, Name>,
-    /// The messages of `work` from before the start that no group has started.
+    /// The messages of `work` from before the start, or that were held back and then reopened, which
+    /// no group has started.
     inherited: BTreeSet<Seq>,
     /// The messages of `failed` that were redriven from its own dead letter queue. They no longer
     /// record `work` as their source.

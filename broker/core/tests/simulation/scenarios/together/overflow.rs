@@ -8,6 +8,7 @@ use qwerq_core::{Applied, Body, Format, QueueOptions, Seq};
 
 use super::ledger::stored;
 use super::{WORK, World};
+use crate::harness::Scenario;
 
 impl World {
     /// Changes how much room unmatched messages have, or passes the gate of a cluster.

@@ -9,7 +9,7 @@ use qwerq_core::entry::{
 };
 use qwerq_core::record::Outcome;
 use qwerq_core::{
-    Body, Dispatch, Entry, GroupId, Millis, Properties, Proposal, QueueId, Seq, State,
+    Applied, Body, Dispatch, Entry, GroupId, Millis, Properties, Proposal, QueueId, Seq, State,
 };
 
 use super::ledger::{Meaning, Name, stored, takes};
@@ -306,6 +306,11 @@ impl Scenario for World {
         let held_back = self.held_back();
         let applied = self.state.apply(entry);
         self.check_held_back(&held_back, &applied);
+        if let Applied::FilterSet(_, _, reopened) = &applied {
+            let work = self.queue(WORK);
+            let seqs = reopened.seqs.iter().filter(|seq| is_untouched_after_crash(work, **seq));
+            self.inherited.extend(Vec::from_iter(seqs.copied()));
+        }
         self.dispatch.applied(&self.state, self.now, &applied);
 
         self.ledger.after(&self.state, &meaning, &applied);
