@@ -119,7 +119,7 @@ fn the_largest_history_goes_before_a_queue_is_refused_and_unsettled_events_stay(
     }
     run_ok(&broker, &words("group create g -q unread"));
     let mut raw = Raw::hello(broker.address);
-    for (queue, count) in [("quiet", 8), ("unread", 20), ("busy", 600), ("jobs", 60)] {
+    for (queue, count) in [("quiet", 8), ("unread", 12), ("busy", 600), ("jobs", 30)] {
         let publish = mebibyte(queue, 64 << 10);
         for _ in 0..count {
             assert_eq!(refusal(&mut raw, &publish), None, "{queue}");
@@ -127,7 +127,7 @@ fn the_largest_history_goes_before_a_queue_is_refused_and_unsettled_events_stay(
     }
 
     let kept = ["quiet", "unread", "jobs"].map(|queue| raw.info(queue).bytes / MIB);
-    assert_eq!(kept, [8, 20, 60]);
+    assert_eq!(kept, [8, 12, 30]);
     assert!(raw.info("busy").first_seq > 0);
     contains_all(&status(&broker), &["shortened the history of busy:", "before their max_age"]);
 }

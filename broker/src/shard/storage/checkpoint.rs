@@ -159,9 +159,9 @@ impl Checkpoints {
         self.is_wanted |= self.bytes > 0;
     }
 
-    /// Whether a checkpoint has ended since startup.
-    pub(super) fn has_ended_once(&self) -> bool {
-        self.last.is_some()
+    /// Whether a checkpoint has ended since startup, and the next one has not begun.
+    pub(super) fn is_between_two(&self) -> bool {
+        self.last.is_some() && !self.running
     }
 
     /// Whether a checkpoint is running or was requested.

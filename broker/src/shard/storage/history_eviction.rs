@@ -76,8 +76,9 @@ impl Shard {
         if !is_short || self.is_follower() || self.leader.backups.is_running() {
             return;
         }
-        // Only a checkpoint finds out what can be freed without a loss.
-        if !self.checkpoints.has_ended_once() || self.state.largest_history().is_none() {
+        // Only a checkpoint finds out what can be freed without a loss. While one runs, its
+        // messages take their space twice.
+        if !self.checkpoints.is_between_two() || self.state.largest_history().is_none() {
             return;
         }
 
