@@ -29,6 +29,8 @@ mod dead_letter_handlers;
 mod dead_letter_queues;
 // Declared groups and tokens for one group in stored data.
 mod groups;
+// Unmatched messages that have no room as dead letters.
+mod held_back;
 // kill -9 at random moments under load.
 mod kill;
 // Messages that stay in the journal: large ones, and those published in bulk.
@@ -45,8 +47,12 @@ mod records;
 mod repair;
 // Repairs that lose due times or fan-in sets.
 mod repair_delays;
+// The offsets of streams after a repair.
+mod repair_offsets;
 // Schedules after kills, in a backup, and after a repair.
 mod schedules;
+// How much of a small disk messages can use, and what goes first when it is short.
+mod small_disk;
 // SIGTERM during recovery, on a full disk, and with clients that stay connected.
 mod stops;
 // Compatibility of stored data with released versions.

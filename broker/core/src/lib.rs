@@ -28,7 +28,7 @@ mod state;
 
 pub use admit::rejection::{Obstacle, Rejection};
 pub use admit::{
-    Admission, Holder, KeyMemory, KnownPart, NewMessage, PartConflict, PartVerdict, Pending,
+    Admission, Holder, KeyMemory, KnownPart, Limit, NewMessage, PartConflict, PartVerdict, Pending,
     SetRetries,
 };
 pub use calls::{CallId, Caller, Calls};
@@ -51,6 +51,7 @@ pub use history::audit::Audited;
 pub use history::eviction::OldestRecords;
 pub use history::record;
 pub use history::seen_clients::ClientKey;
+pub use history::settled::OldestEvents;
 pub use ids::{
     GroupId, MessageId, MessageIds, Millis, NoMessageId, QueueId, Seq, SessionId, SubscriptionKey,
 };

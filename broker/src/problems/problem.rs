@@ -42,6 +42,8 @@ pub enum Problem {
     InvalidMessages(u64),
     /// It has dropped this many messages that match no group.
     Unmatched(u64),
+    /// It keeps this many unmatched messages, because they have no room as dead letters.
+    HeldBack(u64),
     /// The filters of its groups could not evaluate this many messages.
     Unevaluated(u64),
     /// The changed filter of a group has rejected this many messages, and matched none.
@@ -83,6 +85,7 @@ impl Problem {
             Problem::UnregisteredContract(_) => "unregistered-contract",
             Problem::InvalidMessages(_) => "invalid-messages",
             Problem::Unmatched(_) => "unmatched",
+            Problem::HeldBack(_) => "held-back",
             Problem::Unevaluated(_) => "unevaluated",
             Problem::Starved(..) => "filter-matches-nothing",
             Problem::Expiring(_) => "expiring",
@@ -135,6 +138,7 @@ impl Problem {
                 counted(messages, "invalid message", "invalid messages")
             }
             Problem::Unmatched(messages) => format!("{} unmatched and dropped", count(messages)),
+            Problem::HeldBack(messages) => format!("{} unmatched and held back", count(messages)),
             Problem::Unevaluated(messages) => format!("{} not evaluated", count(messages)),
             Problem::Starved(_, messages) => format!("filter matched 0 of {}", count(messages)),
             Problem::Expiring(messages) => format!("{} expired", count(messages)),
@@ -189,6 +193,7 @@ impl Problem {
             Problem::Skipped(_, messages)
             | Problem::Misread(_, messages)
             | Problem::Starved(_, messages)
+            | Problem::HeldBack(messages)
             | Problem::Expiring(messages) => (7, messages),
             Problem::LongBackoff(backoff) => (6, backoff.waiting),
             Problem::Handler(backlog) => (6, backlog.waiting),

@@ -95,6 +95,11 @@ const TIMERS: &[Timer] = &[
         due: |shard| (!shard.leader.jobs.is_empty()).then_some(Due::Now),
         action: Action::Start(Shard::run_jobs),
     },
+    // The history of streams is to be evicted.
+    Timer {
+        due: |shard| shard.leader.history_eviction.has_work().then_some(Due::Now),
+        action: Action::Start(Shard::evict_history),
+    },
     // Records are to be evicted.
     Timer {
         due: |shard| shard.leader.eviction.has_work().then_some(Due::Now),
@@ -127,6 +132,7 @@ const TIMERS: &[Timer] = &[
     Timer {
         due: |shard| shard.leader.dispatch.next_deadline().map(Due::At),
         action: Action::Batch(|shard, now| {
+            shard.leader.dispatch.set_disk_nearly_full(shard.space.is_nearly_low());
             for proposal in shard.leader.dispatch.tick(&shard.state, now) {
                 shard.note_failure(&proposal, FailureReport::TIMEOUT);
                 shard.propose_with(now, proposal, SettleDetails::error("the lease ran out"));

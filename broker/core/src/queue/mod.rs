@@ -4,6 +4,7 @@
 pub(crate) mod declaration;
 pub(crate) mod handled;
 pub(crate) mod handler;
+mod held_back;
 pub(crate) mod lane_census;
 pub(crate) mod lane_counts;
 pub(crate) mod memory;
@@ -16,7 +17,6 @@ mod stored_options;
 mod unused_offsets;
 pub mod wire_options;
 
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
@@ -38,7 +38,7 @@ use crate::queue::declaration::Declaration;
 use crate::queue::handler::Handler;
 use crate::queue::lane_counts::LaneCounts;
 use crate::queue::schema::Schemas;
-use crate::queue::settled_events::SettledEvents;
+use crate::queue::settled_events::{Events, SettledEvents};
 
 const VERSION: u8 = 1;
 
@@ -71,6 +71,8 @@ pub struct Queue {
     pub(crate) unused_offsets: IntervalSet,
     /// Every settlement or removal of a stream's event must update this set.
     settled_events: SettledEvents,
+    /// The unmatched messages that wait for room as dead letters. Every removal must update it.
+    held_back: Events,
     /// The number that the next delayed message gets.
     pub(crate) next_delayed: u64,
     pub(crate) delayed: Delayed,
@@ -107,6 +109,7 @@ impl Queue {
             hidden_copies: IntervalSet::default(),
             unused_offsets: IntervalSet::default(),
             settled_events: SettledEvents::default(),
+            held_back: Events::default(),
             next_delayed: 0,
             delayed: Delayed::default(),
             relations: Relations::default(),
@@ -296,18 +299,6 @@ impl Queue {
         group.lag(self.next_seq)
     }
 
-    /// Returns the name of the group with the largest backlog, if any group has one.
-    ///
-    /// That need not be the group with the oldest message: a group that retries one message for
-    /// hours has settled the later ones, so it does not fill the queue.
-    #[must_use]
-    pub fn slowest_group(&self) -> Option<&str> {
-        let behind = self.groups.values().filter(|group| group.floor < self.next_seq);
-        behind
-            .min_by_key(|group| (Reverse(self.lag(group)), group.floor))
-            .map(|group| group.name.as_str())
-    }
-
     /// Returns whether every group has settled a position, and a range from there on with the same
     /// answer.
     pub(crate) fn is_settled_by_all(&self, seq: Seq) -> (bool, Range<Seq>) {
@@ -377,6 +368,11 @@ impl Queue {
         assert!(
             self.are_settled_events_exact(),
             "stream `{}`: its settled events differ from those of its groups",
+            self.name
+        );
+        assert!(
+            self.is_held_back_exact(),
+            "queue `{}`: a held-back message is gone, or a group waits for it",
             self.name
         );
         assert_eq!(

@@ -22,15 +22,15 @@ use crate::queue::Queue;
 
 /// Stored events, and their total size.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-struct Events {
-    seqs: IntervalSet,
-    bytes: u64,
+pub(super) struct Events {
+    pub(super) seqs: IntervalSet,
+    pub(super) bytes: u64,
 }
 
 impl Events {
     /// Adds an event, if it is stored.
     #[inline]
-    fn add(&mut self, messages: &Messages, seq: Seq) {
+    pub(super) fn add(&mut self, messages: &Messages, seq: Seq) {
         if let Some(meta) = messages.get(seq).filter(|_| !self.seqs.contains(seq)) {
             self.seqs.insert(seq..seq + 1);
             self.bytes += u64::from(meta.size);
@@ -38,7 +38,7 @@ impl Events {
     }
 
     /// Adds the stored events in `seqs`.
-    fn add_all(&mut self, messages: &Messages, mut seqs: Range<Seq>) {
+    pub(super) fn add_all(&mut self, messages: &Messages, mut seqs: Range<Seq>) {
         while !seqs.is_empty() {
             if let Some(known) = self.seqs.find(seqs.start) {
                 seqs.start = known.end;
@@ -55,13 +55,13 @@ impl Events {
     }
 
     #[inline]
-    fn remove(&mut self, messages: &Messages, seq: Seq) {
+    pub(super) fn remove(&mut self, messages: &Messages, seq: Seq) {
         if self.seqs.remove(seq) {
             self.bytes -= u64::from(messages.get(seq).expect("the event is stored").size);
         }
     }
 
-    fn remove_below(&mut self, messages: &Messages, to: Seq) {
+    pub(super) fn remove_below(&mut self, messages: &Messages, to: Seq) {
         self.bytes -= self.seqs.within(0..to).map(|run| messages.bytes_in(run)).sum::<u64>();
         self.seqs.remove_below(to);
     }
@@ -98,6 +98,14 @@ impl QueueOptions {
     pub fn evicts_settled(&self) -> bool {
         self.mode == Mode::Stream && self.on_full == OnFull::DropSettled
     }
+
+    /// Whether settled events stay beyond `max_bytes`, until `max_age` or until the broker needs
+    /// their space.
+    #[must_use]
+    #[inline]
+    pub fn keeps_history(&self) -> bool {
+        self.has_auto_size && self.max_age_ms != 0 && self.evicts_settled()
+    }
 }
 
 impl Queue {
@@ -122,6 +130,11 @@ impl Queue {
             messages: stored.messages - settled.seqs.count(),
             bytes: stored.bytes - settled.bytes,
         }
+    }
+
+    /// Returns the total size of the events that no group of a stream waits for.
+    pub(crate) fn settled_bytes(&self) -> u64 {
+        if self.groups.is_empty() { self.messages.bytes() } else { self.settled_events.now.bytes }
     }
 
     /// Returns the first stored event at or after `from` that no group of a stream waits for.
@@ -212,6 +225,11 @@ impl Queue {
     /// Whether a group waits for events that were settled once.
     pub(crate) fn is_replayed(&self) -> bool {
         self.settled_events.once.is_some()
+    }
+
+    /// Returns the events that were settled once, if a group waits for some of them.
+    pub(crate) fn replayed_events(&self) -> Option<&IntervalSet> {
+        self.settled_events.once.as_ref().map(|once| &once.seqs)
     }
 
     /// Encodes the events that were settled once. The row stays true as it ages, so it is written

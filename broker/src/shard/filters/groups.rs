@@ -40,7 +40,7 @@ impl GroupFilters {
     pub(in crate::shard) fn applied(&mut self, state: &State, applied: &Applied, now: Millis) {
         let end_of = |queue| state.queue(queue).map_or(0, Queue::next_seq);
         match *applied {
-            Applied::FilterSet(queue, group) => {
+            Applied::FilterSet(queue, group, _) => {
                 let key = GroupKey { queue, group };
                 let has_matched = self.compiled.remove(&key).map(|old| old.has_matched);
                 self.trials.filter_changed(key, end_of(queue), has_matched, now);

@@ -8,7 +8,7 @@
 use std::time::{Duration, Instant};
 
 use qwerq_core::Body;
-use qwerq_storage::store::{Capacity, Write};
+use qwerq_storage::store::Write;
 
 use crate::limits::SEGMENT_BYTES;
 use crate::runtime;
@@ -24,14 +24,14 @@ const SPARED_BYTES: u64 = 4 << 20;
 const ROUND_BYTES_MIN: u64 = 4 << 20;
 
 /// The bytes that one round evicts for other nodes, which do not report how much space they lack.
-const ROUND_BYTES_FOR_FOLLOWERS: u64 = 2 * SEGMENT_BYTES as u64;
+pub(in crate::shard) const ROUND_BYTES_FOR_FOLLOWERS: u64 = 2 * SEGMENT_BYTES as u64;
 
 /// The time that a cluster's leader needs to trim its Raft log after a checkpoint.
-const LEADER_ROUND: Duration = Duration::from_secs(2);
+pub(in crate::shard) const LEADER_ROUND: Duration = Duration::from_secs(2);
 
 /// The time in which the followers take a checkpoint of their own, trim their logs, and report
 /// their space.
-const FOLLOWER_ROUND: Duration = GENERATION_AGE.saturating_add(LEADER_ROUND);
+pub(in crate::shard) const FOLLOWER_ROUND: Duration = GENERATION_AGE.saturating_add(LEADER_ROUND);
 
 /// The maximum number of records that one turn evicts.
 const RECORDS_PER_TURN_MAX: usize = 16_384;
@@ -82,10 +82,9 @@ impl Shard {
         }
 
         let room = self.space.room;
-        let disk_free = room.disk_free + self.store.releasable_bytes(&room);
         let followers_are_full =
             self.space.is_low() && room.takes(Write::Publish, self.checkpoints.unstored_bytes());
-        let (wanted, round) = match (Capacity { disk_free, ..room }).missing_headroom(0) {
+        let (wanted, round) = match self.expected_room().missing_headroom(0) {
             0 if followers_are_full => (ROUND_BYTES_FOR_FOLLOWERS, FOLLOWER_ROUND),
             0 => (0, LEADER_ROUND),
             missing => (missing.max(ROUND_BYTES_MIN), LEADER_ROUND),
@@ -95,9 +94,9 @@ impl Shard {
         }
     }
 
-    /// Whether records should be evicted. A cluster node drops its old Raft log only when its disk
-    /// is low, and that must happen before records are evicted. So a cluster starts only then, and
-    /// continues until it has evicted once or has headroom again.
+    /// Whether records should be evicted. A cluster node must drop its old Raft log first, which
+    /// takes a while. So a cluster starts only when its disk is low, and continues until it has
+    /// evicted once or has headroom again.
     fn is_short_of_space(&self) -> bool {
         let wants_headroom = self.in_cluster.is_none() || self.leader.eviction.is_probing;
         self.space.is_low()

@@ -12,7 +12,7 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use crate::journal::{Background, BackgroundWork, Pace};
-use crate::sizes::GENERATION_BYTES;
+use crate::sizes::{GENERATION_BYTES, GENERATION_BYTES_MIN};
 use crate::system::set_time_slice;
 
 use super::free_pages::FreePages;
@@ -207,16 +207,19 @@ fn next_job(inbox: &Receiver<Job>, store: &Store, free_pages: &mut FreePages) ->
 /// Creates the throttle for a checkpoint. It must finish before the next generation is full,
 /// because publishes then have to wait.
 fn begin(background: &Arc<Background>, checkpoint: &Checkpoint) -> Pace {
-    let mut bytes = 0;
+    let mut bytes = checkpoint.reclaim.map_or(0, |reclaim| reclaim.copied_bytes_max);
     for range in &checkpoint.messages {
         let candidates = candidates(range, &checkpoint.bulk_queues);
         for (location, candidate) in range.locations.iter().zip(candidates) {
             // A candidate will probably stay in the journal.
-            let stays = candidate.len > 0 && checkpoint.open_segment.is_some();
+            let stays =
+                candidate.len > 0 && checkpoint.open_segment.is_some() && !checkpoint.copies_all;
             bytes += if stays { Location::BYTES as u64 } else { location.len.into() };
         }
     }
-    background.begin(BackgroundWork::Checkpoint, bytes, GENERATION_BYTES as u64 / 2)
+    let generation =
+        if checkpoint.reclaim.is_some() { GENERATION_BYTES_MIN } else { GENERATION_BYTES };
+    background.begin(BackgroundWork::Checkpoint, bytes, generation as u64 / 2)
 }
 
 /// Writes a checkpoint. On a full disk, it first leaves the messages in the journal, then uses the

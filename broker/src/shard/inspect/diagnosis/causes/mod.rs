@@ -61,6 +61,7 @@ impl Reader<'_> {
             | Problem::UnregisteredContract(_)
             | Problem::InvalidMessages(_) => self.view.publishers(&mut report, queue, problem),
             Problem::Unmatched(_) => self.view.unmatched(&mut report, queue),
+            Problem::HeldBack(messages) => self.view.held_back(&mut report, queue, messages),
             Problem::Unevaluated(_) => self.view.unevaluated(&mut report, queue),
             Problem::Starved(group, _) => {
                 let described = self.view.starved(&mut report, queue, group);
