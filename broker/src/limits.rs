@@ -327,6 +327,12 @@ pub(crate) const MEMORY_FULL_PERCENT: u64 = 92;
 /// No publish may take the broker above this percentage. The rest is left for deliveries.
 pub(crate) const MEMORY_CEILING_PERCENT: u64 = 95;
 
+/// The share of the memory limit for the idempotency keys that have outlasted their window.
+pub(crate) const OLD_KEYS_PERCENT: u64 = 5;
+
+/// The memory for those keys if there is no limit.
+pub(crate) const OLD_KEYS_BYTES: u64 = 64 << 20;
+
 const _: () = assert!(MEMORY_TIGHT_PERCENT < MEMORY_WARNING_PERCENT);
 const _: () = assert!(MEMORY_WARNING_PERCENT < MEMORY_LOW_PERCENT);
 const _: () = assert!(MEMORY_LOW_PERCENT < MEMORY_SHORT_PERCENT);

@@ -72,7 +72,15 @@ const UNUSED_FIELDS: &[(&str, &[&str])] = &[
     ("QueueUpdate", &["labels", "removed_labels", "changes_mode"]),
     (
         "QueueInfo",
-        &["unmatched", "unmatched_dropped", "records", "owner", "origin", "next_delayed"],
+        &[
+            "unmatched",
+            "unmatched_dropped",
+            "records",
+            "owner",
+            "origin",
+            "next_delayed",
+            "keys_last_ms",
+        ],
     ),
     ("GroupInfo", &["owner"]),
     ("Consume", &["filter"]),

@@ -10,6 +10,10 @@ use crate::{duration, size};
 /// The number that stands for `auto` in a field of the kind [`ValueKind::CountOrAuto`].
 pub const AUTO_COUNT: u64 = 1_000_000;
 
+/// The number that stands for `auto` in a field of the kind [`ValueKind::DurationOrAuto`]. A program
+/// that takes it for a duration reads the time that `auto` guarantees.
+pub const AUTO_DURATION_MS: u64 = 300_001;
+
 /// One option of a queue.
 #[derive(Debug, Clone, Copy)]
 pub struct QueueOption {
@@ -78,6 +82,8 @@ pub enum ValueKind {
     DurationAboveZero,
     /// A duration, or `none`, which is 0 in the field.
     DurationOrNone,
+    /// A duration, or `auto`, which is [`AUTO_DURATION_MS`] in the field.
+    DurationOrAuto,
     /// The initial and maximum delay of an exponential backoff, as `FIRST[..MAX]`. The next row
     /// stores the maximum.
     Backoff,
@@ -273,8 +279,8 @@ pub const QUEUE_OPTIONS: &[QueueOption] = &[
         number: 14,
         name: "dedup_window_ms",
         flag: Some("dedup-window"),
-        kind: ValueKind::Duration,
-        default: "5m",
+        kind: ValueKind::DurationOrAuto,
+        default: "auto, from 5m to 1d as memory allows",
         sentence: "How long an idempotency key is remembered.",
         field: Field::U64(|options| &mut options.dedup_window_ms),
         scope: Scope::Queue,
@@ -524,6 +530,7 @@ impl ValueKind {
             ValueKind::Duration | ValueKind::DurationAboveZero | ValueKind::DurationOrNone => {
                 "DURATION"
             }
+            ValueKind::DurationOrAuto => "auto|DURATION",
             ValueKind::Backoff => "FIRST[..MAX]",
             ValueKind::Size => "SIZE",
             ValueKind::FieldPath => "FIELD",
@@ -546,8 +553,10 @@ impl ValueKind {
             (ValueKind::CountOrNone | ValueKind::DurationOrNone, Value::Number(0)) => {
                 "none".to_owned()
             }
+            (ValueKind::DurationOrAuto, Value::Number(AUTO_DURATION_MS)) => "auto".to_owned(),
             (
                 ValueKind::Duration
+                | ValueKind::DurationOrAuto
                 | ValueKind::DurationAboveZero
                 | ValueKind::DurationOrNone
                 | ValueKind::Backoff,
@@ -585,6 +594,12 @@ impl QueueOption {
             }
             ValueKind::CountOrAuto => {
                 return format!("{sentence} {AUTO_COUNT} means `auto`: as many as memory allows.");
+            }
+            ValueKind::DurationOrAuto => {
+                return format!(
+                    "{sentence} {AUTO_DURATION_MS} means `auto`: from 5 minutes to a day, as memory \
+                     allows."
+                );
             }
             _ => return sentence,
         };

@@ -1528,6 +1528,10 @@ pub struct QueueInfo {
     /// The number that the next delayed message gets.
     #[prost(uint64, tag = "20")]
     pub next_delayed: u64,
+    /// The age up to which the queue remembers idempotency keys now. Absent unless its `dedup_window`
+    /// is `auto`.
+    #[prost(uint64, optional, tag = "21")]
+    pub keys_last_ms: ::core::option::Option<u64>,
 }
 /// A consumer group's statistics.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -40,6 +40,24 @@ fn a_repeated_idempotency_key_is_reported_as_a_duplicate_and_not_stored() {
 }
 
 #[test]
+fn queue_info_shows_how_long_keys_last_while_the_window_is_auto() {
+    let broker = Broker::start(&[]);
+    run_ok(&broker, &["publish", "q", "a", "--idempotency-key", "k"]);
+    contains_all(&run_ok(&broker, &["queue", "info", "q"]), &["keys_last", "24 h"]);
+    assert_eq!(info(&broker, "q")["keys_last_ms"], 86_400_000);
+
+    run_ok(&broker, &["queue", "update", "q", "--dedup-window", "5m"]);
+    assert_eq!(info(&broker, "q").get("keys_last_ms"), None);
+
+    // It has none of the older keys.
+    run_ok(&broker, &["queue", "update", "q", "--dedup-window", "auto"]);
+    let keys_last_ms = info(&broker, "q")["keys_last_ms"].as_u64().expect("a duration");
+    assert!((300_000..3_600_000).contains(&keys_last_ms), "{keys_last_ms}");
+    let repeated = run_ok(&broker, &["publish", "q", "b", "--idempotency-key", "k"]);
+    contains_all(&repeated, &["was published before"]);
+}
+
+#[test]
 fn an_import_with_one_idempotency_key_stores_each_line_once() {
     let broker = Broker::start(&[]);
     for (queue, flags) in [("lines", &[][..]), ("atomic", &["--atomic"])] {

@@ -158,7 +158,7 @@ fn an_idempotency_key_takes_at_most_60_bytes_and_none_once_it_has_expired() {
     let queue = state.queue(QUEUE).unwrap();
     assert!((0..COUNT).all(|number| queue.remembered(&format!("{number:036}")) == Some(number)));
 
-    while state.evict_keys(1 + QueueOptions::for_new_queues().dedup_window_ms) {}
+    while state.evict_keys(1 + QueueOptions::for_new_queues().dedup_window.max_ms()) {}
     drop(state.take_changes());
     assert!(HELD.get().wrapping_sub(before) / COUNT <= 2, "only the messages are left");
 }

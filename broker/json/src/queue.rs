@@ -48,6 +48,10 @@ pub struct Queue {
     pub next_seq: u64,
     /// The number that the next delayed message will get.
     pub next_delayed: u64,
+    /// The age up to which it remembers idempotency keys now. Absent unless its `dedup_window` is
+    /// `auto`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keys_last_ms: Option<u64>,
     /// When it was created.
     #[schema(format = DateTime)]
     pub created_at: String,
@@ -92,6 +96,7 @@ impl Queue {
             first_seq: queue.first_seq,
             next_seq: queue.next_seq,
             next_delayed: queue.next_delayed,
+            keys_last_ms: queue.keys_last_ms,
             created_at: format_ms(queue.created_at_ms),
             contract: queue.contract.map(SchemaVersion::from),
             options: queue.options.unwrap_or_default().into(),

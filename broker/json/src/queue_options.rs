@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 use qwerq_core::options::SchemaMode;
 use qwerq_core::wire_options::options_on_wire;
 use qwerq_proto::queue_option::{
-    self, AUTO_COUNT, Field, QUEUE_OPTIONS, QueueOption, Value, ValueKind, given,
+    self, AUTO_COUNT, AUTO_DURATION_MS, Field, QUEUE_OPTIONS, QueueOption, Value, ValueKind, given,
 };
 use qwerq_proto::wire;
 use serde::de::{Error, MapAccess, Visitor};
@@ -89,7 +89,10 @@ impl<'de> Visitor<'de> for Object {
                 Field::Text(field) => *field(&mut options) = fields.next_value()?,
                 Field::U32(field) => *field(&mut options) = fields.next_value()?,
                 Field::U64(field) if option.kind == ValueKind::CountOrAuto => {
-                    *field(&mut options) = count_or_auto(fields.next_value()?)?;
+                    *field(&mut options) = number_or_auto(fields.next_value()?, AUTO_COUNT)?;
+                }
+                Field::U64(field) if option.kind == ValueKind::DurationOrAuto => {
+                    *field(&mut options) = number_or_auto(fields.next_value()?, AUTO_DURATION_MS)?;
                 }
                 Field::U64(field) => *field(&mut options) = fields.next_value()?,
             }
@@ -98,13 +101,9 @@ impl<'de> Visitor<'de> for Object {
     }
 }
 
-/// Reads a count, or the string `auto`.
-fn count_or_auto<E: Error>(value: serde_json::Value) -> Result<Option<u64>, E> {
-    if value == "auto" {
-        Ok(Some(AUTO_COUNT))
-    } else {
-        Option::deserialize(value).map_err(E::custom)
-    }
+/// Reads a number, or the string `auto`, which stands for the number `auto`.
+fn number_or_auto<E: Error>(value: serde_json::Value, auto: u64) -> Result<Option<u64>, E> {
+    if value == "auto" { Ok(Some(auto)) } else { Option::deserialize(value).map_err(E::custom) }
 }
 
 impl ToSchema for QueueOptions {}

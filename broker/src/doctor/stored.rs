@@ -302,6 +302,7 @@ impl Examination {
             (_, Some((_, 15))) => {
                 "the delays and delay keys of up to 1,024 messages, or which of them are gone"
             }
+            (_, Some((_, 17))) => "how long idempotency keys last, which is a day again",
             (_, Some((_, 7))) => {
                 "a pause, the own options of a group, or exceptions for lanes; set them again"
             }

@@ -2,10 +2,13 @@
 //! gate: an entry that the leader proposes once every member reads that format. Until then it
 //! writes only what the last release reads, so that a node can still be rolled back.
 
-use qwerq_core::{Body, Format, Millis, State};
+use qwerq_core::options::DedupWindow;
+use qwerq_core::{Body, Format, Millis, QueueOptions, State};
+use qwerq_proto::{ErrorCode, wire};
 use qwerq_storage::store::{Store, StoreError};
 
 use super::Shard;
+use super::inspect::View;
 
 /// How often a leader checks whether it may pass the gate, in milliseconds.
 const CHECK_INTERVAL_MS: Millis = 200;
@@ -36,6 +39,27 @@ pub(super) fn mark_newest(store: &Store) -> Result<(), StoreError> {
         );
     }
     Ok(())
+}
+
+impl View<'_> {
+    /// Returns the options of a new queue, as far as the data format has them.
+    pub(super) fn queue_defaults(&self) -> QueueOptions {
+        let mut options = self.deps.config.queue_defaults.clone();
+        if self.state.format() < Format::OLD_KEYS {
+            options.dedup_window = DedupWindow::Fixed(options.dedup_window.min_ms());
+        }
+        options
+    }
+
+    /// Refuses options that a cluster cannot store before its gate.
+    pub(super) fn check_format_has(&self, options: &QueueOptions) -> Result<(), wire::Error> {
+        if options.dedup_window == DedupWindow::Auto && self.state.format() < Format::OLD_KEYS {
+            let text = "dedup_window cannot be `auto` until all nodes of the cluster are upgraded; \
+                        finish the upgrade, or set a duration";
+            return Err(ErrorCode::Unsupported.with(text).detail("field", "dedup_window_ms"));
+        }
+        Ok(())
+    }
 }
 
 impl Shard {

@@ -70,6 +70,8 @@ pub(super) struct Leader {
     pub(super) more_due: bool,
     /// When to check whether the data format can be raised, or `None` once that is proposed.
     pub(super) next_gate_check: Option<Millis>,
+    /// The earliest time of the next check of the old idempotency keys.
+    pub(super) next_key_check: Millis,
     pub(super) rule_time: RuleTime,
     pub(super) cursors: Cursors,
     pub(super) id_cache: IdCache,
@@ -116,6 +118,7 @@ impl Leader {
             postponed: Postponed::default(),
             more_due: false,
             next_gate_check: Some(0),
+            next_key_check: 0,
             rule_time: RuleTime::default(),
             cursors: Cursors::default(),
             id_cache: IdCache::default(),

@@ -192,6 +192,11 @@ const TIMERS: &[Timer] = &[
         due: |shard| shard.next_schedule().map(Due::At),
         action: Action::Batch(|shard, _| Ok(shard.run_schedules())),
     },
+    // Old idempotency keys may exceed their budget.
+    Timer {
+        due: |shard| shard.key_check_due().map(Due::At),
+        action: Action::Batch(|shard, now| Ok(shard.evict_old_keys(now))),
+    },
     // The leader checks whether every member reads the newest data format.
     Timer {
         due: |shard| shard.gate_check_due().map(Due::At),

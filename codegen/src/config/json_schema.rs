@@ -190,6 +190,7 @@ fn values(option: &QueueOption) -> Value {
         ValueKind::Duration => duration(&format!("0|{SPAN}")),
         ValueKind::DurationAboveZero => text(SPAN),
         ValueKind::DurationOrNone => duration(&format!("none|0|{SPAN}")),
+        ValueKind::DurationOrAuto => duration(&format!("auto|0|{SPAN}")),
         ValueKind::Backoff => duration(&format!("none|(0|{SPAN})(\\.\\.(0|{SPAN}))?")),
         ValueKind::Size => number_or(0, "[0-9]+(KiB|MiB|GiB|TiB)?"),
         ValueKind::FieldPath => text("[A-Za-z0-9_]+(\\.[A-Za-z0-9_]+)*"),

@@ -115,6 +115,7 @@ pub(crate) fn print(
     if is_stream(queue) {
         facts.insert(5, ("stored", queue.depth.to_string()));
     }
+    facts.extend(queue.keys_last_ms.map(|ms| ("keys_last", age(ms))));
     if !queue.owner.is_empty() {
         facts.insert(1, ("owner", queue.owner.clone()));
     }

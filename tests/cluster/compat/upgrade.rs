@@ -117,10 +117,19 @@ fn a_rolling_upgrade_and_a_rollback_lose_nothing() {
     rollout.nodes.kill(second);
     rollout.publish_and_check();
     assert_eq!((rollout.formats(), rollout.has_declared_queue()), (vec![14, 14], false));
+    let create = |rollout: &Rollout, args: &[&str]| {
+        rollout.nodes.run_anywhere(&[&["queue", "create"], args].concat());
+        let info = stdout(&rollout.nodes.run_anywhere(&["queue", "info", args[0], "--json"]));
+        let info = serde_json::from_str::<serde_json::Value>(&info).ok()?;
+        info["options"]["dedup_window_ms"].as_u64()
+    };
+    assert_eq!(create(&rollout, &["before"]), Some(300_000));
+    assert_eq!(create(&rollout, &["refused", "--dedup-window", "auto"]), None);
 
     rollout.start_with(second, binary(), &apply);
     until("all nodes have passed the gate", || rollout.formats() == [15, 15, 15]);
     until("a node has applied its file", || rollout.has_declared_queue());
+    assert_eq!(create(&rollout, &["after"]), Some(qwerq_proto::queue_option::AUTO_DURATION_MS));
 
     rollout.nodes.kill(second);
     rollout.nodes.use_binary(second, &older);

@@ -15,7 +15,7 @@ use super::fixture::Fixture;
 use crate::support::tool;
 
 /// The kinds that no release has written yet. The next release's fixtures empty this list.
-const UNRELEASED: &[Kind] = &[];
+const UNRELEASED: &[Kind] = &[Kind::Entry(EntryKind::KeysEvicted.byte()), Kind::QueueRow(17)];
 
 /// The kinds of a cluster's journal records: the start of a term, a membership, and a turn.
 const RAFT_RECORDS: [u8; 3] = [64, 65, TURN];

@@ -19,10 +19,11 @@ pub enum KeyMemory {
 }
 
 impl State {
-    /// Compares the memory of all idempotency keys with a budget in bytes.
+    /// Compares the memory of all idempotency keys, except the old ones, with a budget in bytes.
     #[must_use]
     pub fn key_memory(&self, budget: u64) -> KeyMemory {
-        if self.key_bytes() < budget { KeyMemory::Ample } else { KeyMemory::Low }
+        let bytes = self.key_bytes() - self.old_key_bytes();
+        if bytes < budget { KeyMemory::Ample } else { KeyMemory::Low }
     }
 }
 

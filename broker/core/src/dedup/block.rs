@@ -89,6 +89,10 @@ pub(super) struct Block {
     pub(super) live: usize,
     /// No key expires before this time.
     pub(super) first_expiry: Millis,
+    /// The number of its keys that are counted as old.
+    pub(super) old: usize,
+    /// None of its other keys becomes old before this time. `None` if it has no others.
+    pub(super) next_old: Option<Millis>,
     /// A range that contains the positions of all its messages.
     pub(super) seqs: Range<Seq>,
     /// The changes that its packed rows do not have yet.
@@ -164,9 +168,29 @@ impl Block {
 
     /// Returns the slots whose keys have expired at `now`.
     pub(super) fn expired(&self, now: Millis) -> impl Iterator<Item = usize> {
-        let end = now.saturating_add(1).saturating_sub(self.base.until);
-        let end = u32::try_from(end).unwrap_or(NONE);
-        self.untils.iter().enumerate().filter(move |(_, until)| **until < end).map(|(slot, _)| slot)
+        self.slots_within(0..self.offset_after(now))
+    }
+
+    /// Returns the slots whose keys have expired at `now`, and had not at `before`.
+    pub(super) fn expired_since(&self, before: Millis, now: Millis) -> impl Iterator<Item = usize> {
+        self.slots_within(self.offset_after(before)..self.offset_after(now))
+    }
+
+    /// Returns the first expiry after `now`.
+    pub(super) fn expiry_after(&self, now: Millis) -> Option<Millis> {
+        let later = self.offset_after(now)..NONE;
+        let until = self.untils.iter().copied().filter(|until| later.contains(until)).min()?;
+        Some(self.base.until.saturating_add(until.into()))
+    }
+
+    fn slots_within(&self, offsets: Range<u32>) -> impl Iterator<Item = usize> {
+        let untils = self.untils.iter().enumerate();
+        untils.filter(move |(_, until)| offsets.contains(until)).map(|(slot, _)| slot)
+    }
+
+    /// Returns the lowest expiry offset of a key that has not expired at `now`.
+    fn offset_after(&self, now: Millis) -> u32 {
+        u32::try_from(now.saturating_add(1).saturating_sub(self.base.until)).unwrap_or(NONE)
     }
 
     /// Returns the exact time at which the next key expires.

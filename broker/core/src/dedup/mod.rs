@@ -3,8 +3,12 @@
 //! Memory holds a keyed 128-bit hash of each key, in blocks in order of arrival (`block.rs`), and
 //! a [`TagIndex`] into those blocks. The store holds the text (`rows.rs`). Hashes never leave
 //! the process, so the secret changes at each startup. See docs/adr/storage/0080.
+//!
+//! A key may outlast its window. `lifetime.rs` has that rule, and `old_keys.rs` counts such keys.
 
 pub(crate) mod block;
+pub(crate) mod lifetime;
+pub(crate) mod old_keys;
 pub(crate) mod retries;
 mod rows;
 
@@ -17,6 +21,8 @@ use crate::collections::tag_index::{self, TagIndex};
 use crate::encoding::packed_rows::BLOCK_SLOTS;
 use crate::ids::{MessageId, Millis, Seq};
 use block::{Base, Block, Relative};
+use lifetime::Lifetime;
+use old_keys::OldKeys;
 
 /// The maximum memory of a slot, including its index entry.
 const SLOT_BYTES: u64 = 56;
@@ -34,16 +40,21 @@ pub(crate) struct Remembered {
     pub id: MessageId,
     /// Its position, or `None` while it is delayed.
     pub seq: Option<Seq>,
-    /// When the key expires.
+    /// When its window ends. The queue's [`Lifetime`] may keep it longer.
     pub until: Millis,
 }
 
 /// A queue's share of the totals that the state keeps for all keys.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Usage {
+    /// The number of keys that are not counted as old.
     pub keys: u64,
+    /// The memory of all keys.
     pub bytes: u64,
-    pub first_expiry: Option<Millis>,
+    /// The part of `bytes` that old keys take.
+    pub old_bytes: u64,
+    /// When a key next becomes old, or is gone.
+    pub next_change: Option<Millis>,
 }
 
 /// An index into [`Dedup::blocks`], and a slot of that block.
@@ -77,6 +88,8 @@ pub(crate) struct Dedup {
     pub(crate) secret: [u8; 16],
     /// The usage that the state's totals include.
     pub(crate) counted: Usage,
+    pub(crate) lifetime: Lifetime,
+    old: OldKeys,
     index: TagIndex<Address>,
     /// A slab. An empty block is reused after the checkpoint that deletes its rows.
     blocks: Vec<Block>,
@@ -105,7 +118,12 @@ impl Dedup {
     }
 
     pub(crate) fn get(&self, hash: KeyHash, now: Millis) -> Option<Remembered> {
-        self.at(self.find(hash)?).filter(|remembered| remembered.until > now)
+        self.stored(hash).filter(|remembered| remembered.until > self.lifetime.cutoff(now))
+    }
+
+    /// Like [`Dedup::get`], but also finds a key that is gone and not freed yet.
+    pub(crate) fn stored(&self, hash: KeyHash) -> Option<Remembered> {
+        self.at(self.find(hash)?)
     }
 
     /// Loads the index entries of these keys into the CPU cache.
@@ -123,10 +141,13 @@ impl Dedup {
     }
 
     pub(crate) fn usage(&self) -> Usage {
+        let next_old = self.old.next.first().map(|(at, _)| *at);
+        let next_gone = self.expiries.first().map(|(at, _)| self.lifetime.end_of(*at));
         Usage {
-            keys: self.index.len() as u64,
+            keys: self.index.len() as u64 - self.old.keys,
             bytes: self.bytes,
-            first_expiry: self.expiries.first().map(|(at, _)| *at),
+            old_bytes: self.old.bytes,
+            next_change: next_old.into_iter().chain(next_gone).min(),
         }
     }
 
@@ -134,20 +155,6 @@ impl Dedup {
     /// due. An old slot is freed only with its whole block.
     pub(crate) fn due_bytes(&self) -> u64 {
         self.delayed.len() as u64 * SLOT_BYTES
-    }
-
-    /// Whether the unexpired keys and `more` others reach the limit `max`.
-    pub(crate) fn is_full(&self, now: Millis, more: u64, max: u64) -> bool {
-        let known = self.index.len() as u64 + more;
-        if known < max {
-            return false;
-        }
-
-        let blocks = self.expiries.range(..=(now, usize::MAX));
-        let expired = blocks.flat_map(|(_, block)| self.blocks[*block].expired(now));
-        // It is enough to find one more expired key than the excess.
-        let enough = usize::try_from(known - max).unwrap_or(usize::MAX).saturating_add(1);
-        expired.take(enough).count() < enough
     }
 
     /// Adds or replaces a key. `next_seq` is the queue's next position.
@@ -182,7 +189,7 @@ impl Dedup {
 
     /// Stores the position of a delayed message that has fallen due, if it still owns its key.
     pub(crate) fn fell_due(&mut self, key: &str, id: MessageId, seq: Seq) {
-        let known = self.get(self.hash(key), 0);
+        let known = self.stored(self.hash(key));
         if let Some(known) = known.filter(|known| known.id == id && known.seq.is_none()) {
             self.record(key, Remembered { seq: Some(seq), ..known }, seq);
         }
@@ -214,11 +221,14 @@ impl Dedup {
         }
     }
 
-    /// Evicts the expired keys of the block that expires first, and returns how many there were.
+    /// Frees the keys that are gone at `now` in the block that expires first, and returns how many
+    /// there were.
     pub(crate) fn evict(&mut self, now: Millis) -> usize {
-        let Some(&(_, block)) = self.expiries.first() else { return 0 };
-        let expired: Vec<_> = self.blocks[block].expired(now).collect();
-        // Packed rows need no tombstones for these keys, because they load as expired.
+        let cutoff = self.lifetime.cutoff(now);
+        let first = self.expiries.first().filter(|(at, _)| *at <= cutoff);
+        let Some(&(_, block)) = first else { return 0 };
+        let expired: Vec<_> = self.blocks[block].expired(cutoff).collect();
+        // Packed rows need no tombstones for these keys, because they are still gone when they load.
         for slot in &expired {
             self.remove(Address::new(block, *slot));
         }
@@ -266,6 +276,7 @@ impl Dedup {
 
     /// Adds a key that is not remembered yet.
     fn insert(&mut self, address: Address, key: &str, hash: KeyHash, relative: Relative) {
+        self.old.bytes -= self.old_slot_bytes(address.block());
         let block = &mut self.blocks[address.block()];
         let remembered = block.base.absolute(relative);
         self.bytes += (address.slot() + 1 - block.len()) as u64 * SLOT_BYTES;
@@ -279,6 +290,16 @@ impl Dedup {
             self.bytes += DELAYED_BYTES + key.len() as u64;
             self.delayed.insert((remembered.id, address), key.into());
         }
+
+        let block = &mut self.blocks[address.block()];
+        if remembered.until <= self.old.through {
+            block.old += 1;
+            self.old.keys += 1;
+            self.old.bytes += self.delayed_bytes(address);
+        } else if block.next_old.is_none_or(|at| remembered.until < at) {
+            self.set_next_old(address.block(), Some(remembered.until));
+        }
+        self.old.bytes += self.old_slot_bytes(address.block());
     }
 
     /// Removes a key from memory, and from the store with the next checkpoint.
@@ -290,6 +311,12 @@ impl Dedup {
 
     fn remove(&mut self, address: Address) {
         let remembered = self.at(address).expect("only remembered keys are removed");
+        self.old.bytes -= self.old_slot_bytes(address.block());
+        if remembered.until <= self.old.through {
+            self.blocks[address.block()].old -= 1;
+            self.old.keys -= 1;
+            self.old.bytes -= self.delayed_bytes(address);
+        }
         if remembered.seq.is_none()
             && let Some(key) = self.delayed.remove(&(remembered.id, address))
         {
@@ -304,6 +331,10 @@ impl Dedup {
             self.open.take_if(|open| *open == address.block());
         }
         block.remove(address.slot());
+        if block.live == 0 {
+            self.set_next_old(address.block(), None);
+        }
+        self.old.bytes += self.old_slot_bytes(address.block());
     }
 
     fn set_first_expiry(&mut self, block: usize, at: Millis) {

@@ -97,6 +97,9 @@ impl Format {
     /// Adds no entry. From here on, every node that may lead a cluster serves DEFINE.
     pub const DEFINITIONS: Format = Format(15);
 
+    /// Adds `dedup_window = "auto"`, and the entry and the row for the eviction of old keys.
+    pub const OLD_KEYS: Format = Format(15);
+
     /// The newest format that the last release reads. A cluster writes it during a rolling upgrade.
     pub const PREVIOUS: Format = Format(14);
 

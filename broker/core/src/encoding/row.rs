@@ -30,6 +30,7 @@
 //! | `Q` queue `15` block | tombstones for a block of 1,024 delayed messages |
 //! | `Q` queue `15` block slot | delayed messages of that block, starting with the one in this slot |
 //! | `Q` queue `16` | the positions of a stream's redriven copies |
+//! | `Q` queue `17` | which old idempotency keys are gone; from format 15 on |
 //! | `Q` queue `160` | the offsets that a stream has left out after a restore or a recovery; optional |
 //! | `Q` queue `161` | the events of a stream that were settled before a replay began; optional |
 //! | `T` name | a token: its format, a hash of its secret, and what it may do |
@@ -96,6 +97,7 @@ stored_kinds! {
         KeyBlock = 14,
         DelayedBlock = 15,
         HiddenCopies = 16,
+        KeyLifetime = 17,
         SchemaMarks = 30,
         UnusedOffsets = 160,
         ReplayedEvents = 161,
@@ -201,6 +203,10 @@ pub(crate) fn hidden_copies(queue: &Queue) -> RowChange {
     } else {
         put(key, |out| queue.encode_hidden_copies(out))
     }
+}
+
+pub(crate) fn key_lifetime(queue: &Queue) -> RowChange {
+    put(queue_key(queue.id, QueueRow::KeyLifetime), |out| queue.dedup.lifetime.encode(out))
 }
 
 pub(crate) fn unused_offsets(queue: &Queue) -> RowChange {
@@ -523,6 +529,7 @@ fn load_part(
         }
         QueueRow::SchemaMarks => queue.schemas.decode_marks(from)?,
         QueueRow::HiddenCopies => queue.decode_hidden_copies(from)?,
+        QueueRow::KeyLifetime => queue.dedup.lifetime.decode(from)?,
         QueueRow::UnusedOffsets => queue.decode_unused_offsets(from)?,
         QueueRow::ReplayedEvents => queue.decode_replayed_events(from)?,
         QueueRow::Delayed => {

@@ -126,6 +126,10 @@ impl Entry {
                 put_varint(out, *seq);
                 put_varint(out, *expires_at);
             }
+            Body::KeysEvicted { queue, through } => {
+                put_varint(out, u64::from(queue.0));
+                put_varint(out, *through);
+            }
             Body::TtlExtended { queue, ttl_ms } => {
                 put_varint(out, u64::from(queue.0));
                 put_varint(out, *ttl_ms);
@@ -293,6 +297,9 @@ impl Body {
                 seq: from.varint()?,
                 expires_at: from.varint()?,
             },
+            EntryKind::KeysEvicted => {
+                Body::KeysEvicted { queue: queue(from)?, through: from.varint()? }
+            }
             EntryKind::TtlExtended => {
                 Body::TtlExtended { queue: queue(from)?, ttl_ms: from.varint()? }
             }
@@ -501,6 +508,7 @@ mod tests {
             }),
             Body::DelayedKeysForgotten { queue: QueueId(1), ids: vec![crate::MessageId([7; 16])] },
             Body::TtlExtended { queue: QueueId(1), ttl_ms: 60_000 },
+            Body::KeysEvicted { queue: QueueId(1), through: 60_000 },
             Body::FormatRaised { format: Format::NEWEST },
             Body::RowsPacked,
             Body::OffsetsRaised { next_seq: 1 << 50 },

@@ -95,6 +95,13 @@ pub enum Body {
         /// The id of the hidden queue that is created for its reports.
         reports: QueueId,
     },
+    /// Evicts the oldest of a queue's old idempotency keys. It needs [`Format::OLD_KEYS`].
+    KeysEvicted {
+        /// The queue.
+        queue: QueueId,
+        /// The keys that had become old by this time are evicted.
+        through: Millis,
+    },
     /// Postpones the expiry of one stored message.
     ExpiryPostponed {
         /// The queue.

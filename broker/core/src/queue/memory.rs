@@ -30,6 +30,12 @@ impl Queue {
             + self.attempt_count() * ATTEMPT_BYTES
     }
 
+    /// Returns the part of [`Queue::memory_bytes`] that old idempotency keys take.
+    #[must_use]
+    pub fn old_key_bytes(&self) -> u64 {
+        self.dedup.usage().old_bytes
+    }
+
     /// Returns the memory that a checkpoint needs for the groups' retry state, which it writes
     /// whole.
     #[must_use]

@@ -33,7 +33,7 @@ use crate::fan_in::roster::Rosters;
 use crate::group::Group;
 use crate::ids::{GroupId, MessageId, Millis, QueueId, Seq};
 use crate::messages::Messages;
-use crate::options::{OnFailure, QueueOptions};
+use crate::options::{DedupWindow, OnFailure, QueueOptions};
 use crate::queue::declaration::Declaration;
 use crate::queue::handler::Handler;
 use crate::queue::lane_counts::LaneCounts;
@@ -47,6 +47,9 @@ const HANDLER_VERSION: u8 = Format::HANDLERS.0;
 
 /// The suffix of the name of a queue's own dead letter queue.
 const DLQ_SUFFIX: &str = ".dlq";
+
+/// The suffix of the name of a FIFO queue of SQS.
+const FIFO_SUFFIX: &str = ".fifo";
 
 /// The invariant check recounts at most this many lanes. It runs at startup, where a second copy of
 /// the counts may not fit into memory.
@@ -230,6 +233,24 @@ impl Queue {
         })
     }
 
+    /// Returns the window that applies to its idempotency keys. In a FIFO queue of SQS, `auto` means
+    /// five minutes, because its clients expect that an equal message is stored again after that.
+    #[must_use]
+    pub fn dedup_window(&self) -> DedupWindow {
+        match self.options.dedup_window {
+            DedupWindow::Auto if self.name.ends_with(FIFO_SUFFIX) => {
+                DedupWindow::Fixed(DedupWindow::AUTO_MIN_MS)
+            }
+            window => window,
+        }
+    }
+
+    /// Returns the age up to which it remembers idempotency keys at `now`, in milliseconds.
+    #[must_use]
+    pub fn keys_last_ms(&self, now: Millis) -> u64 {
+        self.dedup.lifetime.current_ms(now)
+    }
+
     /// Whether it remembers any idempotency key.
     #[must_use]
     pub fn remembers_keys(&self) -> bool {
@@ -279,7 +300,7 @@ impl Queue {
     pub fn remembered(&self, key: &str) -> Option<Seq> {
         match RetryKey::parse(key) {
             Some(key) => self.retries.get(&key, 0)?.1,
-            None => self.dedup.get(self.dedup.hash(key), 0)?.seq,
+            None => self.dedup.stored(self.dedup.hash(key))?.seq,
         }
     }
 
@@ -383,6 +404,11 @@ impl Queue {
             self.dedup.counted,
             self.dedup.usage(),
             "queue `{}`: the totals of idempotency keys are out of date",
+            self.name
+        );
+        assert!(
+            self.dedup.are_old_keys_counted(),
+            "queue `{}`: the counts of old idempotency keys differ from its keys",
             self.name
         );
         assert!(

@@ -25,6 +25,43 @@ pub enum RedriveScope {
     Group,
 }
 
+/// How long a queue remembers an idempotency key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DedupWindow {
+    /// For [`DedupWindow::AUTO_MIN_MS`], and then as an *old key* until the leader evicts it or
+    /// [`DedupWindow::AUTO_MAX_MS`] has passed. It needs [`Format::OLD_KEYS`](crate::Format).
+    Auto,
+    /// For this many milliseconds.
+    Fixed(u64),
+}
+
+impl DedupWindow {
+    /// The shortest life of a key under `Auto`. It is part of the data format.
+    pub const AUTO_MIN_MS: u64 = 5 * 60_000;
+
+    /// The longest life of a key under `Auto`, which outlasts the default retries. It is part of the
+    /// data format.
+    pub const AUTO_MAX_MS: u64 = 24 * 3_600_000;
+
+    /// Returns how long a key lasts in any case.
+    #[must_use]
+    pub fn min_ms(self) -> u64 {
+        match self {
+            DedupWindow::Auto => DedupWindow::AUTO_MIN_MS,
+            DedupWindow::Fixed(ms) => ms,
+        }
+    }
+
+    /// Returns how long a key may last.
+    #[must_use]
+    pub fn max_ms(self) -> u64 {
+        match self {
+            DedupWindow::Auto => DedupWindow::AUTO_MAX_MS,
+            DedupWindow::Fixed(ms) => ms,
+        }
+    }
+}
+
 /// All options of a queue. Durations are in milliseconds, and sizes in bytes.
 ///
 /// There is no `Default`: a caller chooses between [`frozen`](QueueOptions::frozen) and
@@ -59,8 +96,8 @@ pub struct QueueOptions {
     /// What happens to a publish into a full queue.
     pub on_full: OnFull,
     /// How long an idempotency key is remembered.
-    pub dedup_window_ms: u64,
-    /// The maximum number of remembered idempotency keys.
+    pub dedup_window: DedupWindow,
+    /// The maximum number of remembered idempotency keys, not counting old ones.
     pub dedup_max_keys: u64,
     /// How long a message holds its unique key. `Finished` needs the newest format.
     pub unique_until: UniqueUntil,
@@ -160,7 +197,7 @@ impl QueueOptions {
             max_bytes: 1 << 30,
             max_age_ms: 0,
             on_full: OnFull::Reject,
-            dedup_window_ms: 5 * 60_000,
+            dedup_window: DedupWindow::Fixed(5 * 60_000),
             dedup_max_keys: DEDUP_MAX_KEYS,
             unique_until: UniqueUntil::Started,
             message_ttl_ms: 0,
@@ -201,6 +238,7 @@ impl QueueOptions {
             // With this backoff, the retries outlast an outage of 12 hours.
             max_deliveries: 30,
             retry_backoff_max_ms: 3_600_000,
+            dedup_window: DedupWindow::Auto,
             rules: Rules::Enforce,
             on_unmatched: OnUnmatched::Dlq,
             on_incompatible: OnIncompatible::Dlq,

@@ -4,8 +4,9 @@
 use std::mem;
 
 use super::options::{
-    Against, Direction, Groups, Level, Mode, OnExpiry, OnFailure, OnFull, OnIncompatible,
-    OnInvalid, OnUnmatched, QueueOptions, RedriveScope, Rules, SchemaMode, UniqueUntil,
+    Against, DedupWindow, Direction, Groups, Level, Mode, OnExpiry, OnFailure, OnFull,
+    OnIncompatible, OnInvalid, OnUnmatched, QueueOptions, RedriveScope, Rules, SchemaMode,
+    UniqueUntil,
 };
 use super::rate::Rate;
 use crate::encoding::codec::{DecodeError, Decoder, put_varint};
@@ -19,6 +20,8 @@ use crate::encoding::format::{self, Format};
 fn layout(options: &mut QueueOptions, codec: &mut Codec<'_, '_>) -> Result<(), DecodeError> {
     let mut mode = MarkedMode { mode: options.mode, warns: options.rules == Rules::Warn };
     let mut rules = if mode.warns { Rules::Off } else { options.rules };
+    let mut dedup_window_ms = options.dedup_window.min_ms();
+    let mut keeps_old_keys = options.dedup_window == DedupWindow::Auto;
     let mut has_dead_letter_queue = !options.dead_letter_queue.is_empty();
     let mut has_receipt_key = options.receipt_key.is_some();
     let mut has_find_by = !options.find_by.is_empty();
@@ -40,7 +43,7 @@ fn layout(options: &mut QueueOptions, codec: &mut Codec<'_, '_>) -> Result<(), D
     codec.field(Format::FIRST, &mut options.max_bytes)?;
     codec.field(Format::FIRST, &mut options.max_age_ms)?;
     codec.field(Format::FIRST, &mut options.on_full)?;
-    codec.field(Format::FIRST, &mut options.dedup_window_ms)?;
+    codec.field(Format::FIRST, &mut dedup_window_ms)?;
     codec.field(Format::FIRST, &mut options.dedup_max_keys)?;
     codec.field(Format::FIRST, &mut options.message_ttl_ms)?;
     codec.field(Format::FIRST, &mut options.on_expiry)?;
@@ -74,16 +77,21 @@ fn layout(options: &mut QueueOptions, codec: &mut Codec<'_, '_>) -> Result<(), D
     codec.field(Format::COPIES, &mut options.origin)?;
     codec.field(Format::COPIES, &mut options.is_copied)?;
     codec.field(Format::UNIQUE_KEYS, &mut options.unique_until)?;
+    codec.field(Format::OLD_KEYS, &mut keeps_old_keys)?;
 
     options.mode = mode.mode;
     options.rules = if rules == Rules::Off && mode.warns { Rules::Warn } else { rules };
+    options.dedup_window =
+        if keeps_old_keys { DedupWindow::Auto } else { DedupWindow::Fixed(dedup_window_ms) };
     options.labels = labels.into_iter().collect();
     Ok(())
 }
 
 impl QueueOptions {
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
-        let format = Format::PREVIOUS;
+        // Only options that a cluster refuses before its gate need the newest format.
+        let needs_newest = self.dedup_window == DedupWindow::Auto;
+        let format = if needs_newest { Format::NEWEST } else { Format::PREVIOUS };
         out.push(format.0);
         layout(&mut self.clone(), &mut Codec::Write(format, out)).expect("only reading fails");
     }
@@ -237,7 +245,8 @@ mod tests {
             let unique = QueueOptions { unique_until: UniqueUntil::Finished, ..full.clone() };
             let settled = QueueOptions { on_full: OnFull::DropSettled, ..full.clone() };
             let plain = QueueOptions { rules, ..QueueOptions::frozen() };
-            for options in [plain, full, copy, origin, unique, settled] {
+            let auto = QueueOptions { dedup_window: DedupWindow::Auto, ..full.clone() };
+            for options in [plain, full, copy, origin, unique, settled, auto] {
                 let mut bytes = vec![0xff];
                 options.encode(&mut bytes);
                 let mut from = Decoder::new(&bytes[1..]);

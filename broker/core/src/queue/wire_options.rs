@@ -10,7 +10,7 @@ use qwerq_proto::{
 };
 
 use crate::controls::GroupOptions;
-use crate::options::{Mode, OnFull, SchemaMode, UnknownWord};
+use crate::options::{DedupWindow, Mode, OnFull, SchemaMode, UnknownWord};
 use crate::{QueueOptions, Rate};
 
 /// The largest `max_message_bytes` of a queue: the payload and headers that fit into one frame.
@@ -87,7 +87,6 @@ fields! {
     max_bytes,
     max_age_ms,
     on_full,
-    dedup_window_ms,
     dedup_max_keys,
     unique_until,
     message_ttl_ms,
@@ -135,6 +134,11 @@ pub fn merged(
 
     if let Some(text) = &given.schema_mode {
         options.schema_mode = Some(text.parse::<SchemaMode>().map_err(word)?);
+    }
+    match given.dedup_window_ms {
+        Some(queue_option::AUTO_DURATION_MS) => options.dedup_window = DedupWindow::Auto,
+        Some(ms) => options.dedup_window = DedupWindow::Fixed(ms),
+        None => {}
     }
     if let Some(bytes) = given.max_message_bytes {
         options.max_message_bytes = u32::try_from(bytes)
@@ -270,6 +274,10 @@ fn read_dead_letter_queue(target: &str) -> Result<String, wire::Error> {
 pub fn options_on_wire(options: &QueueOptions, schema_mode: SchemaMode) -> wire::QueueOptions {
     wire::QueueOptions {
         schema_mode: Some(options.schema_mode.unwrap_or(schema_mode).to_string()),
+        dedup_window_ms: Some(match options.dedup_window {
+            DedupWindow::Auto => queue_option::AUTO_DURATION_MS,
+            DedupWindow::Fixed(ms) => ms,
+        }),
         max_message_bytes: Some(u64::from(options.max_message_bytes)),
         lane_by: Some(if options.lane_by.is_empty() { NONE } else { &options.lane_by }.to_owned()),
         find_by: Some(if options.find_by.is_empty() { NONE } else { &options.find_by }.to_owned()),

@@ -28,6 +28,8 @@ impl State {
                 queue.dedup.take_packed_rows(*id, rows);
             }
         }
+        let changed = dirty.key_lifetimes.iter().filter_map(|id| self.queues.get(id));
+        rows.extend(changed.map(row::key_lifetime));
     }
 
     /// Appends the changed rows of delayed messages, in the current layout.

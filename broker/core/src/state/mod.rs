@@ -34,6 +34,7 @@ use rustc_hash::FxHashMap;
 use crate::collections::interval::IntervalSet;
 use crate::collections::removed_seqs::RemovedSeqs;
 use crate::controls::Controls;
+use crate::dedup::lifetime::Lifetime;
 use crate::dedup::retries::ClientId;
 use crate::dedup::{Remembered, Usage};
 use crate::delayed::DelayedKey;
@@ -106,6 +107,7 @@ struct Dirty {
     controls: BTreeSet<(QueueId, Option<GroupId>)>,
     chunks: BTreeSet<(QueueId, u64)>,
     dedup: BTreeSet<QueueId>,
+    key_lifetimes: BTreeSet<QueueId>,
     retries: BTreeSet<(QueueId, ClientId)>,
     schemas: BTreeSet<(QueueId, u32)>,
     schema_marks: BTreeSet<QueueId>,
@@ -360,6 +362,7 @@ impl State {
             }
             Body::DelayedKeysForgotten { queue, ids } => self.delayed_keys_forgotten(queue, ids),
             Body::KeysForgotten { queue, seqs } => self.keys_forgotten(queue, seqs),
+            Body::KeysEvicted { queue, through } => self.keys_evicted(now, queue, through),
             Body::FormatRaised { format } => {
                 self.format = self.format.max(format);
                 Applied::Nothing
@@ -441,7 +444,7 @@ impl State {
                     self.dirty.retries.insert((id, key.client));
                 }
             } else if let Some(ItemKey::Own(key, message)) = &item.dedup {
-                let until = now.saturating_add(queue.options.dedup_window_ms);
+                let until = now.saturating_add(queue.options.dedup_window.min_ms());
                 queue.dedup.record(key.as_str(), Remembered { id: *message, seq, until }, first);
             }
         }
@@ -614,6 +617,7 @@ impl State {
     /// Adds a queue to the table, and sets the secret with which it indexes keys.
     pub(crate) fn insert_queue(&mut self, mut queue: Queue) {
         queue.dedup.secret = self.secret;
+        queue.dedup.lifetime = Lifetime::new(queue.dedup_window());
         queue.messages.unique_keys.secret = self.secret;
         queue.delayed.unique_keys.secret = self.secret;
         self.queues.insert(queue.id, queue);
@@ -632,6 +636,7 @@ impl State {
             queue.hidden_copies = IntervalSet::default();
             self.dirty.hidden_copies.insert(id);
         }
+        self.follow_dedup_window(now, id);
         self.list_dead_letter_source(id);
         self.follow_record_options(now, id);
         self.dirty.queues.insert(id);

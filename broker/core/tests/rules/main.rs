@@ -51,7 +51,7 @@ mod unmatched;
 mod workers;
 
 use qwerq_core::QueueOptions;
-use qwerq_core::options::{Mode, OnExpiry, OnFailure, OnFull};
+use qwerq_core::options::{DedupWindow, Mode, OnExpiry, OnFailure, OnFull};
 
 use scenario::Scenario;
 
@@ -233,8 +233,14 @@ fn fresh_and_redelivered_messages_alternate() {
 
 #[test]
 fn an_idempotency_key_is_remembered_for_its_window_and_across_a_crash() {
-    check(
+    let dedup_window = DedupWindow::Fixed(300_000);
+    check_with(
+        QueueOptions { dedup_window, ..QueueOptions::for_new_queues() },
         "publish a!i; publish b!i; +299s; crash; publish c!i; +1s; publish d!i; depth",
+        "duplicate of a; duplicate of a; depth 2",
+    );
+    check(
+        "publish a!i; publish b!i; +86399s; crash; publish c!i; +1s; publish d!i; depth",
         "duplicate of a; duplicate of a; depth 2",
     );
     check("publish a!i b!i; depth", "duplicate of a; depth 1");

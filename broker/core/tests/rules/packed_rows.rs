@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use qwerq_core::entry::{Cancelled, Item, ItemKey, Moved, Origin, Publish};
+use qwerq_core::options::DedupWindow;
 use qwerq_core::{
     Admission, Body, DelayedKey, Entry, KeyMemory, MessageId, Millis, NewMessage, Pending,
     Properties, Queue, QueueId, QueueOptions, Rejection, RowChange, Seq, State,
@@ -40,6 +41,10 @@ fn item(due: Millis, key: Option<(String, MessageId)>) -> Item {
     }
 }
 
+fn with_window(ms: u64) -> QueueOptions {
+    QueueOptions { dedup_window: DedupWindow::Fixed(ms), ..QueueOptions::for_new_queues() }
+}
+
 fn encode_varint(mut number: u64, out: &mut Vec<u8>) {
     while number >= 0x80 {
         out.push(number.to_le_bytes()[0] | 0x80);
@@ -51,7 +56,7 @@ fn encode_varint(mut number: u64, out: &mut Vec<u8>) {
 impl World {
     fn new() -> World {
         let mut world = World { now: 1_800_000_000_000, ..World::default() };
-        world.apply(world.state.create_queue("payments", QueueOptions::for_new_queues()));
+        world.apply(world.state.create_queue("payments", with_window(300_000)));
         world
     }
 
@@ -92,7 +97,7 @@ impl World {
         let due = delay.map_or(0, |delay| self.now + delay);
 
         let seq = delay.is_none().then(|| self.queue().next_seq());
-        let until = self.now.saturating_add(self.queue().options.dedup_window_ms);
+        let until = self.now.saturating_add(self.queue().options.dedup_window.min_ms());
         self.keys.insert(key.clone(), (id, seq, until));
         if delay.is_some() {
             let number = self.queue().next_delayed();
@@ -203,9 +208,7 @@ fn keys_and_delays_survive_restarts_and_migrations() {
                 7 => world.cancel(|_| !dice.one_in(5)),
                 8 => world.forget(&mut dice),
                 9 => {
-                    let dedup_window_ms = *dice.pick(&[1_000, 300_000, u64::MAX]).unwrap();
-                    let options =
-                        QueueOptions { dedup_window_ms, ..QueueOptions::for_new_queues() };
+                    let options = with_window(*dice.pick(&[1_000, 300_000, u64::MAX]).unwrap());
                     world.apply(Body::QueueUpdated { queue: QUEUE, options });
                 }
                 10..16 => {

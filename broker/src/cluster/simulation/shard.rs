@@ -68,7 +68,7 @@ pub(super) fn deps(
         on_failure: OnFailure::RetryForever,
         retry_backoff_first_ms: 50,
         retry_backoff_max_ms: 200,
-        dedup_window_ms: 3_600_000,
+        dedup_window: qwerq_core::options::DedupWindow::Fixed(3_600_000),
         ..QueueOptions::for_new_queues()
     };
     let queue_defaults = if has_limits { limited(queue_defaults) } else { queue_defaults };

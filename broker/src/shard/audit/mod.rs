@@ -185,7 +185,7 @@ impl AuditLog<'_> {
         let config = &self.view.deps.config;
         match body {
             Body::QueueCreated { name, options, .. } => {
-                let mut values = changed(&config.queue_defaults, options, config.schema_mode);
+                let mut values = changed(&self.view.queue_defaults(), options, config.schema_mode);
                 for value in &mut values {
                     value.before.clear();
                 }
@@ -286,6 +286,7 @@ impl AuditLog<'_> {
             | Body::Cancelled { .. }
             | Body::SettledThrough { .. }
             | Body::KeysForgotten { .. }
+            | Body::KeysEvicted { .. }
             | Body::DelayedKeysForgotten { .. }
             | Body::Leased(_)
             | Body::Claimable(_)

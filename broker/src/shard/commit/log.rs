@@ -363,6 +363,7 @@ impl Log {
                     | Body::Leased(_)
                     | Body::Claimable(_)
                     | Body::ExpiryPostponed { .. }
+                    | Body::KeysEvicted { .. }
                     | Body::FilteredOut(_)
                     | Body::ClientSeen { .. }
                     | Body::WallClock { .. }

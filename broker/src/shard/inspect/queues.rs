@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use prost::Message;
 use qwerq_core::dispatch::GroupKey;
-use qwerq_core::options::{Mode, UnknownWord};
+use qwerq_core::options::{DedupWindow, Mode, UnknownWord};
 use qwerq_core::wire_options::options_on_wire;
 use qwerq_core::{Millis, Obstacle, Queue, Rejection};
 use qwerq_definition::owners;
@@ -66,7 +66,7 @@ impl View<'_> {
         let mut routers = RouterFailures::default();
         let config = &self.deps.config;
         let defaults =
-            list.with_setup.then(|| options_on_wire(&config.queue_defaults, config.schema_mode));
+            list.with_setup.then(|| options_on_wire(&self.queue_defaults(), config.schema_mode));
         let bytes_max = if list.limit == 0 && list.after.is_empty() {
             LISTED_WHOLE_BYTES_MAX
         } else {
@@ -153,6 +153,8 @@ impl View<'_> {
             records: self.records_info(queue),
             owner: owners::owner_of(queue).to_owned(),
             origin: queue.options.origin.clone(),
+            keys_last_ms: (queue.options.dedup_window == DedupWindow::Auto)
+                .then(|| queue.keys_last_ms(self.clock.now())),
         }
     }
 

@@ -146,7 +146,7 @@ impl Shard {
     fn memory_with_dead_letters(&self, queue: &Queue) -> u64 {
         let view = self.view();
         let dead_letters = self.state.queue_named(&queue.dlq_name());
-        view.memory_of(queue) + dead_letters.map_or(0, |queue| view.memory_of(queue))
+        view.needed_memory_of(queue) + dead_letters.map_or(0, |queue| view.needed_memory_of(queue))
     }
 
     /// Builds the error. It names the largest queue, if the publisher is allowed to know it.

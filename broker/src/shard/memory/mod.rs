@@ -2,11 +2,12 @@
 //!
 //! The shard measures the anonymous memory of the whole process, and everything else follows from
 //! that one number: which publishes are refused (`admission.rs`), how early a checkpoint begins,
-//! and how far groups look ahead (`reclaim.rs`). `account.rs` has the rules, and
-//! docs/adr/broker/0087-memory-limit.md the reasons.
+//! how far groups look ahead (`reclaim.rs`), and how long idempotency keys last (`old_keys.rs`).
+//! `account.rs` has the rules, and docs/adr/broker/0087-memory-limit.md the reasons.
 
 mod account;
 mod admission;
+mod old_keys;
 mod reclaim;
 
 use std::time::{Duration, Instant};
@@ -283,7 +284,7 @@ impl Shard {
     fn survey_queues(&mut self) {
         let Some(began) = self.memory.surveys.begin() else { return };
         let view = self.view();
-        let sizes = self.state.queues().map(|queue| (queue.id, view.memory_of(queue)));
+        let sizes = self.state.queues().map(|queue| (queue.id, view.needed_memory_of(queue)));
         let messages = self
             .state
             .stored_queues()
@@ -309,6 +310,11 @@ impl View<'_> {
             + reports.sum::<u64>()
             + self.state.records(queue).map_or(0, Queue::memory_bytes)
             + self.dispatch.memory_bytes(queue)
+    }
+
+    /// Like [`View::memory_of`], without the old idempotency keys, which give way.
+    fn needed_memory_of(&self, queue: &Queue) -> u64 {
+        self.memory_of(queue) - queue.old_key_bytes()
     }
 }
 

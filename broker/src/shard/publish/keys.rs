@@ -48,7 +48,7 @@ mod tests {
         assert_eq!(refusal(&mut stepped, "payments").await, None);
         assert_eq!(stepped.shard.leader.pending.key_memory, KeyMemory::Low);
 
-        // Expired keys are freed although their queues are idle.
+        // Old keys stop counting although their queues are idle.
         stepped.shard.clock.skip(300_000);
         assert_eq!(refusal(&mut stepped, "orders").await, None);
         assert_eq!(stepped.shard.leader.pending.key_memory, KeyMemory::Ample);

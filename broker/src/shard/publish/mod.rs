@@ -106,7 +106,7 @@ impl Shard {
     /// Adds the target queue of a publish to the batch. The publish runs again after the commit.
     fn create_queue_and_retry(&mut self, command: PublishCommand) -> Result<(), Fault> {
         let name = command.publish.queue.clone();
-        let body = self.state.create_queue(&name, self.deps.config.queue_defaults.clone());
+        let body = self.state.create_queue(&name, self.view().queue_defaults());
         self.wait_for_queue(Command::Publish(Box::new(command)), &name, body)
     }
 

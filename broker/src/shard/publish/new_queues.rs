@@ -96,10 +96,7 @@ impl Shard {
     /// Adds the queue that a waiting command will create to the batch, if there is one.
     pub(in crate::shard) fn create_queue_for(&mut self, command: &Command) {
         let with_defaults = |name: &str| {
-            (
-                name.to_owned(),
-                self.state.create_queue(name, self.deps.config.queue_defaults.clone()),
-            )
+            (name.to_owned(), self.state.create_queue(name, self.view().queue_defaults()))
         };
         let wanted = match command {
             Command::Publish(publish) if matches!(self.publish_target(publish), Ok(None)) => {

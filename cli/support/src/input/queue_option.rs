@@ -6,7 +6,7 @@
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 use qwerq_proto::duration;
 use qwerq_proto::queue_option::{
-    AUTO_COUNT, Field, QUEUE_OPTIONS, QueueOption, Value, ValueKind, given,
+    AUTO_COUNT, AUTO_DURATION_MS, Field, QUEUE_OPTIONS, QueueOption, Value, ValueKind, given,
 };
 use qwerq_proto::wire::QueueOptions;
 use qwerq_proto::{rate, size};
@@ -75,6 +75,10 @@ fn number(kind: ValueKind, text: &str) -> Result<u64, String> {
         }
         ValueKind::Duration | ValueKind::DurationAboveZero | ValueKind::DurationOrNone => {
             duration::parse_ms(text)
+        }
+        ValueKind::DurationOrAuto if text == "auto" => Ok(AUTO_DURATION_MS),
+        ValueKind::DurationOrAuto => {
+            duration::parse_ms(text).map_err(|why| format!("{why}; `auto` is allowed too"))
         }
         ValueKind::Size => size::parse(text),
         ValueKind::CountOrAuto if text == "auto" => Ok(AUTO_COUNT),
@@ -213,6 +217,8 @@ mod tests {
             ("max-age", "7d"),
             ("on-full", "drop-oldest"),
             ("dedup-window", "0"),
+            ("dedup-window", "5m"),
+            ("dedup-window", "auto"),
             ("dedup-max-keys", "1"),
             ("message-ttl", "none"),
             ("on-expiry", "dlq"),

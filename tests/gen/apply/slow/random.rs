@@ -56,6 +56,7 @@ impl Writer {
                 ValueKind::CountOrNone => vec!["1", "1000000", "'none'"],
                 ValueKind::CountOrAuto => vec!["5", "1000000", "'auto'"],
                 ValueKind::Duration => vec!["0", "'300s'", "'2h'"],
+                ValueKind::DurationOrAuto => vec!["0", "'300s'", "'auto'"],
                 ValueKind::DurationAboveZero => vec!["'1500ms'", "'60s'", "'24h'"],
                 ValueKind::DurationOrNone => vec!["0", "'none'", "'600s'", "'7d'"],
                 ValueKind::Backoff => {

@@ -126,7 +126,7 @@ impl World {
         let options = QueueOptions {
             max_messages: MESSAGES_MAX,
             max_bytes: BYTES_MAX,
-            dedup_window_ms: 1 << 40,
+            dedup_window: qwerq_core::options::DedupWindow::Fixed(1 << 40),
             ..QueueOptions::for_new_queues()
         };
         world.enter(world.state.create_queue("reminders", options), Vec::new());

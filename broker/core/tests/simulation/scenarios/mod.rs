@@ -7,6 +7,7 @@ mod delay_keys;
 mod delivery;
 mod fleet;
 mod handlers;
+mod old_keys;
 mod receipts;
 mod records;
 mod relations;

@@ -6,6 +6,7 @@
 //! two; `inspect/dead_letters.rs` joins them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::iter::successors;
 use std::time::Duration;
 
 use prost::Message;
@@ -261,18 +262,25 @@ impl Admin<'_> {
             return Ok(());
         }
         let name = source.name.to_string();
-        let since = self.view.clock.now().saturating_sub(source.options.dedup_window_ms);
-        let mut next = dead_letters.messages().first_since(since);
+        let now = self.view.clock.now();
+        let first_within = |ms| dead_letters.messages().first_since(now.saturating_sub(ms));
+        let recent = first_within(source.options.dedup_window.min_ms()).unwrap_or(end).min(end);
+        let oldest = first_within(source.keys_last_ms(now)).unwrap_or(end);
+
+        // The letters with old keys must not use up the reads of the recent ones.
         let mut messages = BTreeSet::new();
-        for _ in 0..KEYS_FORGOTTEN_MAX {
-            let Some(seq) = next.filter(|seq| *seq < end) else { break };
-            next = self.view.state.queue(dlq).expect("just looked up").messages().next_at(seq + 1);
-            let source = |stored: &[u8]| {
-                source_of(
-                    &wire::Delivered::decode(stored).expect("what is stored was encoded by us"),
-                )
-            };
-            messages.extend(self.reader.read_message((dlq, Space::Live), seq, source)?.flatten());
+        for seqs in [recent..end, oldest..recent] {
+            let stored = dead_letters.messages();
+            let letters = successors(stored.next_at(seqs.start), |seq| stored.next_at(seq + 1));
+            for seq in letters.take_while(|seq| *seq < seqs.end).take(KEYS_FORGOTTEN_MAX) {
+                let source = |stored: &[u8]| {
+                    source_of(
+                        &wire::Delivered::decode(stored).expect("what is stored was encoded by us"),
+                    )
+                };
+                messages
+                    .extend(self.reader.read_message((dlq, Space::Live), seq, source)?.flatten());
+            }
         }
         self.forget_keys(&name, &messages);
         Ok(())

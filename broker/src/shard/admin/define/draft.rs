@@ -57,7 +57,7 @@ impl Planner<'_> {
         };
         let mut before = match stored {
             Some(queue) => self.definition(queue),
-            None => Definition::new(&edit.queue, self.view.deps.config.queue_defaults.clone()),
+            None => Definition::new(&edit.queue, self.view.queue_defaults()),
         };
         if let Some(queue) = stored {
             self.read_named(queue, edit, &mut before);
@@ -70,6 +70,9 @@ impl Planner<'_> {
             ContractChange::Delete => change.after.contract = None,
         }
         let mut mistakes = edit::apply(&mut change, edit, self.view.clock.wall())?;
+        if let Err(refusal) = self.view.check_format_has(&change.after.options) {
+            mistakes.push(Mistake::new(DefinitionPart::Queue, "", refusal).key("dedup_window"));
+        }
         let sets = || edit.schedules.iter().filter_map(|schedule| schedule.set.as_ref());
         for set in sets() {
             mistakes.extend(self.check_has_no_mask(&edit.queue, set));

@@ -182,7 +182,7 @@ impl Planner<'_> {
                 let base = QueueOptions {
                     retry_backoff_first_ms: origin.options.retry_backoff_first_ms,
                     retry_backoff_max_ms: origin.options.retry_backoff_max_ms,
-                    ..config.queue_defaults.clone()
+                    ..self.view.queue_defaults()
                 };
                 let options = merged(&base, &given, true)?;
                 self.check_new_link(name, &options)?;

@@ -81,7 +81,8 @@ impl Planner<'_> {
         let given = create.options.clone().unwrap_or_default();
         match self.view.state.queue_named(&create.name) {
             None => {
-                let options = edit::options(&self.view.deps.config.queue_defaults, &given, true)?;
+                let options = edit::options(&self.view.queue_defaults(), &given, true)?;
+                self.view.check_format_has(&options)?;
                 self.check_new_link(&create.name, &options)?;
                 Ok(Some(self.view.state.create_queue(&create.name, options)))
             }

@@ -41,7 +41,7 @@ impl World {
             },
             on_full,
             on_expiry: if dice.one_in(2) { OnExpiry::Dlq } else { OnExpiry::Drop },
-            dedup_window_ms: dice.within(1, 6_000),
+            dedup_window: qwerq_core::options::DedupWindow::Fixed(dice.within(1, 6_000)),
             dedup_max_keys: many(dice, 5),
             max_message_bytes: 64,
             group_expiry_ms: if dice.one_in(4) { dice.within(1_000, 9_000) } else { 0 },

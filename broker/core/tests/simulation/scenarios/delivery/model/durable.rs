@@ -115,6 +115,7 @@ impl Model {
             Body::DelayedKeysForgotten { .. } => {
                 unreachable!("`tests/cli/purges.rs` has the purge that writes it")
             }
+            Body::KeysEvicted { .. } => unreachable!("its queues have fixed windows"),
             Body::ExpiryPostponed { .. } => {
                 unreachable!("no message of this model has a unique key")
             }
@@ -150,7 +151,7 @@ impl Model {
             };
             if let Some((key, id)) = item.dedup.as_ref().and_then(qwerq_core::entry::ItemKey::own) {
                 queue.keys.retain(|known| known.key != key);
-                let until = self.clock + queue.options.dedup_window_ms;
+                let until = self.clock + queue.options.dedup_window.min_ms();
                 queue.keys.push(Remembered { key: key.to_owned(), id, seq, until });
             }
         }
