@@ -70,14 +70,17 @@ fn an_import_with_one_idempotency_key_stores_each_line_once() {
             import("k", "a\r\nb\r\nc\r\nd"),
             "published 4 messages, 3 of them known by the idempotency key\n"
         );
-        // The clients use the same keys for a batch.
-        let third = run_ok(&broker, &["publish", queue, "c", "--idempotency-key", "k#2"]);
-        contains_all(&third, &["was published before (position 2"]);
+        assert_eq!(import("k", "e\ne\n"), "published 2 messages\n");
+        assert_eq!(
+            import("k", "e\nc\ne\ne\n"),
+            "published 4 messages, 3 of them known by the idempotency key\n"
+        );
+        assert_eq!(import("other", "a\n"), "published 1 message\n");
         for _ in 0..2 {
             assert_eq!(import("", "x\ny\n"), "published 2 messages\n");
         }
         let stored = texts(&json_lines(&broker, &["peek", queue]));
-        assert_eq!(stored, ["a", "b", "c", "d", "x", "y", "x", "y"]);
+        assert_eq!(stored, ["a", "b", "c", "d", "e", "e", "e", "a", "x", "y", "x", "y"]);
     }
 }
 
@@ -85,7 +88,7 @@ fn an_import_with_one_idempotency_key_stores_each_line_once() {
 fn a_repeated_import_adds_only_the_line_that_was_corrected() {
     let broker = Broker::start(&[]);
     crate::support::project::register(&broker, "orders", "", &[]);
-    for (second, exit) in [("nonsense", 1), (r#"{"id": "b"}"#, 0)] {
+    for (second, exit) in [("nonsense", 1), ("", 0), (r#"{"id": "b"}"#, 0)] {
         let input = format!("{{\"id\": \"a\"}}\n{second}\n{{\"id\": \"c\"}}\n");
         let import = with_stdin(&broker, &["publish", "orders", "--idempotency-key", "k"], &input);
         assert_eq!(import.status.code(), Some(exit), "{}", stderr(&import));

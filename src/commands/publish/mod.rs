@@ -6,6 +6,7 @@
 
 mod call_queue;
 mod envelopes;
+mod keys;
 mod receipt;
 mod refusals;
 mod relations;
@@ -20,7 +21,7 @@ use qwerq::{
     Client, ConnectionState, Error, ErrorCode, Message, PublishOptions, Published, Publisher,
     Receipt, Reconnect,
 };
-use qwerq_proto::{MAX_FRAME_BYTES, PUBLISH_ITEMS_MAX, duration, numbered_key, size};
+use qwerq_proto::{MAX_FRAME_BYTES, PUBLISH_ITEMS_MAX, duration, size};
 use tokio::sync::mpsc;
 
 use crate::broker::contract::JsonContract;
@@ -36,6 +37,7 @@ use crate::input::text;
 use crate::input::time;
 use crate::output::{self, Output, progress};
 use envelopes::{Detector, Guard, Kind};
+use keys::LineKeys;
 use receipt::{Tally, words};
 use refusals::{Ranges, Refusals};
 use relations::RelationArgs;
@@ -95,8 +97,8 @@ pub(crate) struct PublishArgs {
     #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = parse_priority)]
     priority: Option<u8>,
     /// Idempotency key. If the queue has had a message with this key within its dedup window, the
-    /// message is not stored again. Messages from stdin get KEY, KEY#1, KEY#2 and so on, so the same
-    /// input can be repeated. Other input, such as a restarted pipe, needs a new key
+    /// message is not stored again. Each line of stdin gets a key from KEY and its text, so repeated
+    /// input adds nothing, and other lines are stored
     #[arg(long, value_name = "KEY")]
     idempotency_key: Option<String>,
     /// Deliver after this time
@@ -129,6 +131,11 @@ pub(crate) struct PublishArgs {
 }
 
 impl PublishArgs {
+    /// The client refuses an empty key, which the command treats as no key.
+    fn idempotency_key(&self) -> Option<&str> {
+        self.idempotency_key.as_deref().filter(|key| !key.is_empty())
+    }
+
     fn known_by(&self) -> &'static str {
         self.relations.known_by(self.idempotency_key.is_some())
     }
@@ -208,7 +215,7 @@ async fn publish(args: PublishArgs) -> Result<(), Failure> {
 async fn publish_one(client: &Client, args: &PublishArgs, payload: Vec<u8>) -> Result<(), Failure> {
     let published = client
         .publisher(&args.target.queue)
-        .publish(message(args, payload, 0))
+        .publish(message(args, payload, args.idempotency_key().map(str::to_owned), 0))
         .await
         .map_err(|error| broker::failure(error, Some(&args.target.queue)))?;
     let mut output = Output::stdout();
@@ -279,17 +286,19 @@ async fn send_lines(
 ) {
     let mut index = 0_u64;
     let mut detector = Detector::default();
+    let mut keys = LineKeys::new(args.idempotency_key());
     while let Some(Line { number, text, permit }) = lines.recv().await {
+        let key = text.as_ref().ok().and_then(|text| keys.next(text));
         let (payload, kind) = encoder.line(text, &mut detector);
         let submitted = match payload {
             Ok(payload) => publisher
-                .submit(message(args, payload, index))
+                .submit(message(args, payload, key, index))
                 .await
                 .map_or_else(Submitted::Refused, Submitted::Sent),
             Err(failure) => Submitted::Invalid(failure),
         };
-        // A refused line still uses up its index, so that the idempotency keys and part indexes stay
-        // the same once that line is corrected.
+        // A refused line still uses up its index, so that the part indexes stay the same once that
+        // line is corrected.
         index += 1;
         if attempts.send(Attempt { line: number, kind, submitted, permit }).await.is_err() {
             // Reporting stopped early, so stop publishing.
@@ -473,7 +482,9 @@ async fn publish_all_or_none(client: &Client, args: &PublishArgs) -> Result<(), 
     let mut bytes = 0;
     let mut detector = Detector::default();
     let mut guard = Guard::default();
+    let mut keys = LineKeys::new(args.idempotency_key());
     while let Some(Line { number, text, .. }) = lines.recv().await {
+        let key = text.as_ref().ok().and_then(|text| keys.next(text));
         let (payload, kind) = encoder.line(text, &mut detector);
         match payload {
             Ok(payload) => {
@@ -502,7 +513,7 @@ async fn publish_all_or_none(client: &Client, args: &PublishArgs) -> Result<(), 
                 }
 
                 places.push(number);
-                messages.push(message(args, payload, messages.len() as u64));
+                messages.push(message(args, payload, key, messages.len() as u64));
             }
             Err(failure) => {
                 if let Some(report) = refusals.add(number, &failure) {
@@ -630,13 +641,16 @@ impl Encoder {
 }
 
 /// Builds the message at `index` in the input.
-fn message(args: &PublishArgs, payload: Vec<u8>, index: u64) -> Message {
-    // The client refuses an empty key, which the command treats as no key.
-    let idempotency_key = args.idempotency_key.as_deref().filter(|key| !key.is_empty());
+fn message(
+    args: &PublishArgs,
+    payload: Vec<u8>,
+    idempotency_key: Option<String>,
+    index: u64,
+) -> Message {
     let mut options = PublishOptions {
         headers: args.headers.iter().map(|(name, value)| (name, value)).collect(),
         ordering_key: args.key.clone(),
-        idempotency_key: idempotency_key.map(|key| numbered_key(key, index)),
+        idempotency_key,
         delay: args.delay,
         deliver_at: args.deliver_at,
         ttl: args.ttl,
