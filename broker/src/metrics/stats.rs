@@ -145,7 +145,7 @@ impl Stats {
     }
 }
 
-/// A group that fails most of the messages that it has tried recently.
+/// A group that fails most of the messages that it has tried recently, or has had only failures.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FailingGroup {
     /// The group.

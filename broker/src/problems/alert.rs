@@ -154,8 +154,7 @@ impl Finding<'_> {
     /// reject or drop them would mislead an operator then.
     pub(crate) fn is_part_of_outage(&self) -> bool {
         let Problem::Group(group, Symptom { kind, .. }) = self.problem else { return false };
-        matches!(kind, SymptomKind::BlockedKeys { .. } | SymptomKind::Failing { .. })
-            && self.queue.failing_groups.iter().any(|failing| failing.group == group)
+        kind.is_failure() && self.queue.failing_groups.iter().any(|failing| failing.group == group)
     }
 
     /// Returns the number of messages that the problem affects.
@@ -184,6 +183,7 @@ fn predicate(problem: Problem, messages: u64) -> String {
             SymptomKind::Hanging { .. } => "have hanging handlers",
             SymptomKind::Late => "are falling behind",
         },
+        Problem::AllFailing(failing) if !failing.is_outage => "have had only failures",
         Problem::AllFailing(_) => "are failing most of their messages",
         Problem::LongBackoff(_) => {
             return format!("have {} failed messages in backoff", count(messages));

@@ -18,7 +18,7 @@ const BAD_LEVEL: u8 = 10;
 /// A problem of a queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Problem {
-    /// One of its groups fails many messages, and most of its recent ones.
+    /// One of its groups fails many messages, and most of its recent ones, or has had only failures.
     AllFailing(FailingGroup),
     /// Many failed messages of one of its groups have a long wait for their next attempt.
     LongBackoff(LongBackoff),
@@ -109,6 +109,9 @@ impl Problem {
     #[must_use]
     pub fn text(self) -> String {
         match self {
+            Problem::AllFailing(failing) if !failing.is_outage => {
+                format!("only failures for {}", age(failing.age_ms))
+            }
             Problem::AllFailing(failing) => format!("most failing for {}", age(failing.age_ms)),
             Problem::LongBackoff(backoff) => format!("{} in backoff", count(backoff.waiting)),
             Problem::Skipped(_, messages) => format!("{} missed", count(messages)),
@@ -162,7 +165,8 @@ impl Problem {
     /// Returns the sort key: the level, then the magnitude. A larger weight is a worse problem.
     pub(crate) fn weight(self) -> (u8, u64) {
         match self {
-            Problem::AllFailing(failing) => (18, failing.age_ms),
+            Problem::AllFailing(failing) if failing.is_outage => (18, failing.age_ms),
+            Problem::AllFailing(failing) => (7, failing.age_ms),
             Problem::DeadLetters { recent, .. } if recent > 0 => (17, recent),
             Problem::Refused(messages) => (16, messages),
             Problem::Group(_, Symptom { kind, age_ms, .. }) => match kind {

@@ -34,7 +34,7 @@ const FAMILIES: [(&str, &str, OfGroup, Sum); 10] = [
         "qwerq_group_all_failing",
         "1: at least 10, and most, of the group's recent messages are failing or were dropped.",
         |group| Some(u8::from(group.failures == Some(Failures::Outage)).to_string()),
-        Some(|queue| queue.failing_groups.len() as u64),
+        Some(|queue| queue.failing_groups.iter().filter(|it| it.is_outage).count() as u64),
     ),
     (
         "qwerq_group_long_backoff",

@@ -199,6 +199,18 @@ impl View<'_> {
                 Some(Failures::Outage)
             }
             _ => {
+                // These symptoms show the error already.
+                let is_reported = stats
+                    .symptoms
+                    .iter()
+                    .rev()
+                    .take_while(|(of, _)| *of == group.id)
+                    .any(|(_, symptom)| symptom.kind.is_failure());
+                if !is_reported {
+                    let failing = self.recent_outcomes.unbroken_failures(queue, group, now);
+                    stats.failing_groups.extend(failing);
+                }
+
                 let waits = self.long_waits(queue, group, now);
                 if waits == 0 || (waits < FAILING_MIN && of_router().long_waits < FAILING_MIN) {
                     return None;

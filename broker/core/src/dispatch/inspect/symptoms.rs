@@ -76,6 +76,14 @@ pub enum SymptomKind {
     AtLimit,
 }
 
+impl SymptomKind {
+    /// Whether it is about a message that has failed.
+    #[must_use]
+    pub fn is_failure(self) -> bool {
+        matches!(self, SymptomKind::BlockedKeys { .. } | SymptomKind::Failing { .. })
+    }
+}
+
 impl Dispatch {
     /// Returns the symptoms of a group at `now`.
     #[must_use]

@@ -5,7 +5,10 @@
 //! group's stored attempts show whether the sampled messages still fail. Counting an ack takes one
 //! map lookup, which is skipped while no group has failures.
 //!
-//! `inspect/diagnosis/causes/failures.rs` turns the counts into the texts of `status`.
+//! `streak.rs` covers a group with too few messages for that. `inspect/diagnosis/causes/failures.rs`
+//! turns the counts into the texts of `status`.
+
+mod streak;
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -16,8 +19,9 @@ use qwerq_proto::wire;
 use rustc_hash::FxHashMap;
 
 use crate::metrics::{FailingGroup, Occurrences};
+use streak::Streak;
 
-/// How many different messages must be failing. Fewer may simply be bad messages.
+/// How many different messages must be failing for an outage. Fewer may simply be bad messages.
 pub(in crate::shard) const FAILING_MIN: u64 = 10;
 
 /// The outcomes of this period always count. Older ones count only if these decide nothing.
@@ -51,6 +55,7 @@ pub(in crate::shard) struct Outcomes {
     since: Option<Millis>,
     failed_at: Millis,
     acked_at: Millis,
+    streak: Streak,
     /// The most recent failure. In a large backlog, `FailedAttempts` keeps only the oldest messages.
     pub(in crate::shard) last: wire::FailedAttempt,
 }
@@ -132,13 +137,25 @@ impl RecentOutcomes {
                 if step.sample.len() < SAMPLED_MAX {
                     step.sample.push(seq);
                 }
+                // Later messages may have succeeded while this attempt ran, as before a timeout.
+                if now < tried_at + STEP_MS || overtaken_by(group, seq) == 0 {
+                    outcomes.streak.begin(group, now, seq);
+                }
             }
             Fate::FailsAgain => {
                 if let Some(index) = outcomes.step_of(group, seq) {
                     outcomes.steps[index].failed_again_at = Some(now);
                 }
+                outcomes.streak.fail_again(seq);
             }
-            Fate::Dropped => outcomes.lose(group, now, seq).dropped += 1,
+            Fate::Dropped => {
+                if group.attempts().get(&seq).is_some_and(is_failing) {
+                    outcomes.streak.fail_again(seq);
+                } else if overtaken_by(group, seq) == 0 {
+                    outcomes.streak.begin(group, now, seq);
+                }
+                outcomes.lose(group, now, seq).dropped += 1;
+            }
         }
         if let Some(step) = outcomes.steps.back_mut().filter(|step| step.includes(now)) {
             step.acked_before = queue_acks / queue.groups().len() as u64;
@@ -181,6 +198,7 @@ impl RecentOutcomes {
                 {
                     outcomes.steps[index].evicted += 1;
                     outcomes.steps[index].lost_at = now;
+                    outcomes.streak.lose(now, seq);
                 }
             }
         }
@@ -188,8 +206,9 @@ impl RecentOutcomes {
 
     /// Stops counting a message whose last attempt was no unexpected failure.
     pub(in crate::shard) fn excuse(&mut self, key: GroupKey, seq: Seq) {
-        let steps = self.0.get_mut(&key).into_iter().flat_map(|it| &mut it.steps);
-        for step in steps.rev() {
+        let Some(outcomes) = self.0.get_mut(&key) else { return };
+        outcomes.streak.remove(seq);
+        for step in outcomes.steps.iter_mut().rev() {
             if let Some(at) = step.sample.iter().position(|known| *known == seq) {
                 // It stands for its share of the messages that the sample omits.
                 step.failed -= step.failed / step.sample.len() as u64;
@@ -207,6 +226,7 @@ impl RecentOutcomes {
         }
         let Some(outcomes) = self.0.get_mut(&key) else { return };
         outcomes.acked_at = now;
+        outcomes.streak.end();
         match outcomes.steps.back_mut().filter(|step| step.includes(now)) {
             Some(step) => step.acked += 1,
             None => self.ack_in_new_step(state, now, key),
@@ -255,15 +275,21 @@ impl RecentOutcomes {
         let (outcomes, tally) = self.current(queue, group, now)?;
         let first = tally.since.filter(|_| tally.is_mostly_failing())?;
         let since = outcomes.since.map_or(first, |since| since.min(first));
-        Some(FailingGroup {
-            group: group.id,
-            since,
-            age_ms: now.saturating_sub(since),
-            is_outage: tally.is_outage(now),
-            dropped: tally.dropped,
-            expired: tally.expired,
-            evicted: tally.evicted,
-        })
+        Some(FailingGroup { is_outage: tally.is_outage(now), ..tally.of_group(group, since, now) })
+    }
+
+    /// Returns the failures of a group that has failed repeatedly without any success, however few
+    /// its messages are.
+    pub(in crate::shard) fn unbroken_failures(
+        &self,
+        queue: &Queue,
+        group: &Group,
+        now: Millis,
+    ) -> Option<FailingGroup> {
+        let outcomes = self.of(GroupKey { queue: queue.id, group: group.id })?;
+        let since = outcomes.streak.lasts_since(group, now)?;
+        let (_, tally) = self.current(queue, group, now)?;
+        Some(tally.of_group(group, since, now))
     }
 
     /// Whether these groups have an outage when their outcomes are summed.
@@ -332,6 +358,7 @@ impl Outcomes {
     /// Returns the step that counts the loss of a message: that of its first failure, if it is
     /// still kept.
     fn lose(&mut self, group: &Group, now: Millis, seq: Seq) -> &mut Step {
+        self.streak.lose(now, seq);
         let step = match self.step_of(group, seq) {
             Some(index) => &mut self.steps[index],
             None => self.step(group, now),
@@ -394,6 +421,19 @@ impl Tally {
             self.since = Some(step.at);
             self.acked_before = step.acked_before;
             self.tried_at = earlier(self.tried_at, step.tried_at);
+        }
+    }
+
+    /// Returns the figures for a problem that is no outage.
+    fn of_group(&self, group: &Group, since: Millis, now: Millis) -> FailingGroup {
+        FailingGroup {
+            group: group.id,
+            since,
+            age_ms: now.saturating_sub(since),
+            is_outage: false,
+            dropped: self.dropped,
+            expired: self.expired,
+            evicted: self.evicted,
         }
     }
 

@@ -141,7 +141,7 @@ impl Scene {
         let id = queue.id;
         let stats = view.queue_stats(queue, true);
         let found = problems::check_queue(&stats, None, &Surroundings::default()).problems;
-        let is_outage = found.iter().any(|it| it.kind() == "all-failing");
+        let is_outage = found.iter().any(|it| it.kind() == "all-failing" && it.severity() == "bad");
         assert_eq!(stats.groups[0].failures == Some(Failures::Outage), is_outage);
 
         let problem = found.into_iter().find(|it| it.kind() == kind)?;
@@ -202,11 +202,67 @@ async fn a_deploy_that_fails_most_messages_is_a_problem_within_a_minute() {
 }
 
 #[tokio::test]
+async fn fewer_than_ten_failing_messages_are_a_warning_after_30_s_until_one_succeeds() {
+    let plain = wire::QueueOptions::default;
+    let drops = |attempts| wire::QueueOptions {
+        on_failure: Some("drop".to_owned()),
+        max_deliveries: Some(attempts),
+        ..plain()
+    };
+    for (messages, options) in
+        [(1, plain()), (9, plain()), (2, backoff_of(8)), (1, drops(3)), (2, drops(1))]
+    {
+        let case = format!("{messages} with {options:?}");
+        let mut scene = Scene::new(options, subscription()).await;
+        scene.traffic(3, 1, |_| acks()).await;
+        scene.publish(messages, 0).await;
+        scene.run(20, |_| throws("bug")).await;
+        scene.assert_healthy(&case);
+
+        scene.run(11, |_| throws("bug")).await;
+        let text = scene.problem().unwrap_or_else(|| panic!("{case}: no problem"));
+        assert!(text.starts_with("warn: jobs has had only failures for "), "{text}");
+        assert!(text.contains("\"bug\""), "{text}");
+
+        // The failed messages go on failing, but they began before that success.
+        let success = 3 + u64::from(messages);
+        scene.publish(1, 0).await;
+        scene.run(130, |seq| if seq == success { acks() } else { throws("bug") }).await;
+        scene.assert_healthy(&case);
+    }
+}
+
+#[tokio::test]
+async fn a_daily_job_is_reported_although_it_succeeded_the_day_before() {
+    let mut scene = Scene::plain().await;
+    scene.traffic(1, 1, |_| throws("a timeout")).await;
+    scene.run(3, |_| acks()).await;
+    scene.stepped.shard.clock.skip(86_400_000);
+
+    scene.publish(1, 0).await;
+    scene.run(31, |_| throws("bug")).await;
+    assert!(scene.problem().is_some());
+
+    scene.stepped.shard.clock.skip(600_000);
+    scene.run(1, |_| throws("bug")).await;
+    assert!(scene.of_kind("keeps-failing").is_some());
+    assert_eq!(scene.problem(), None, "it is reported once");
+}
+
+#[tokio::test]
 async fn few_failures_and_those_that_a_retry_mends_are_no_problem() {
-    let mut few = Scene::plain().await;
-    few.publish(9, 0).await;
-    few.run(60, |_| throws("bug")).await;
-    few.assert_healthy("nine messages");
+    let mut once = Scene::new(backoff_of(8), subscription()).await;
+    once.publish(1, 0).await;
+    once.run(60, |_| throws("bug")).await;
+    once.assert_healthy("one failure");
+
+    let long = wire::Consume { visibility_timeout_ms: 600_000, ..subscription() };
+    let mut running = Scene::new(wire::QueueOptions::default(), long).await;
+    running.publish(2, 0).await;
+    let seen = std::cell::RefCell::new(std::collections::HashSet::new());
+    running.run(1, |seq| throws("a blip").filter(|_| seen.borrow_mut().insert(seq))).await;
+    running.run(45, |_| None).await;
+    running.assert_healthy("the retries of long jobs are running");
 
     let mut batch = Scene::plain().await;
     batch.publish(600, 0).await;

@@ -37,11 +37,16 @@ impl<'a> View<'a> {
         let failure = self.typical_failure(key, self.recent_outcomes.of(key)?);
         let attempts = group.attempts().values().take(COUNTED_MAX);
         let retried = attempts.filter(|attempt| is_failing(attempt)).count() as u64;
+        let condition = if failing.is_outage {
+            " has been failing most of its messages for "
+        } else {
+            " has had only failures for "
+        };
 
         report
             .in_group(&group.name, queue.groups().len() > 1)
             .since(self.clock.wall_at(failing.since))
-            .text(" has been failing most of its messages for ")
+            .text(condition)
             .highlight(age(failing.age_ms))
             .end_title(": ")
             .text(fates(failing, retried, group.attempts().len() > COUNTED_MAX))
