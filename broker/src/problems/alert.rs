@@ -181,6 +181,7 @@ fn predicate(problem: Problem, messages: u64) -> String {
             SymptomKind::BlockedKeys { .. } => "have ordering keys blocked by the same error",
             SymptomKind::AtLimit => "are held back by their limits",
             SymptomKind::Hanging { .. } => "have hanging handlers",
+            SymptomKind::Poison { .. } => "have poison messages",
             SymptomKind::Late => "are falling behind",
         },
         Problem::AllFailing(failing) if !failing.is_outage => "have had only failures",

@@ -85,6 +85,7 @@ impl Problem {
                 SymptomKind::Hanging { .. } => "handler-hangs",
                 SymptomKind::BlockedKeys { .. } => "stuck-keys",
                 SymptomKind::Failing { .. } => "keeps-failing",
+                SymptomKind::Poison { .. } => "poison-message",
                 SymptomKind::Late => "behind",
                 SymptomKind::AtLimit => "at-limit",
             },
@@ -142,6 +143,7 @@ impl Problem {
                     counted(keys, "blocked ordering key", "blocked ordering keys")
                 }
                 SymptomKind::Failing { .. } => format!("retrying for {}", age(age_ms)),
+                SymptomKind::Poison { .. } => format!("poison message for {}", age(age_ms)),
                 SymptomKind::Late => format!("backlog of {}", age(age_ms)),
                 SymptomKind::AtLimit => format!("at its limit, backlog of {}", age(age_ms)),
             },
@@ -175,6 +177,7 @@ impl Problem {
                 SymptomKind::NoConsumer { waiting } => (13, waiting),
                 SymptomKind::Late if age_ms >= LONG_WAIT_MS => (11, age_ms),
                 SymptomKind::Late | SymptomKind::AtLimit => (7, age_ms),
+                SymptomKind::Poison { .. } => (7, age_ms),
                 SymptomKind::Failing { .. } => (6, age_ms),
             },
             Problem::NoResponder => (12, 0),

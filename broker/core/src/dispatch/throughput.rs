@@ -91,6 +91,7 @@ impl Throughput {
 pub(crate) struct GroupThroughput {
     pub(crate) throughput: Throughput,
     pub(crate) count: u64,
+    pub(crate) acks: u64,
     pub(crate) held_ms: u64,
     pub(crate) worked_ms: u64,
     /// The longest time to an ack since `longest_since`, and in the period before.
@@ -109,6 +110,7 @@ impl GroupThroughput {
         self.count += 1;
         self.held_ms += held_ms;
         if is_acked {
+            self.acks += 1;
             if now >= self.longest_since + LONGEST_KEPT_MS {
                 self.longest_ms = [0, self.longest_ms[0]];
                 self.longest_since = now;

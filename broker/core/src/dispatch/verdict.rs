@@ -14,6 +14,7 @@
 //! | a crash of a sequential consumer, if running | used | none | kept | successor |
 //! | a crash of a concurrent consumer | if running | none | forfeited | successor, for the oldest |
 //! | the fourth timeout or crash in a row, or a later one | used | backoff | none | an idle one, alone |
+//! | the fifth crash alone, with successes in between | used | as after the last attempt | none | none |
 //!
 //! [`Place`] and [`Recipient`] define the terms of the last two columns, and `deliver/isolation.rs`
 //! delivers a message alone, unless it is cleared (`select/suspects.rs`). If the last attempt is
@@ -39,6 +40,10 @@ pub(crate) const FAILED_ATTEMPTS_MAX: u32 = 3;
 /// and is delivered alone. Fewer are retried at once, because a deploy or a failed machine is the
 /// more likely cause.
 pub(crate) const LOST_ATTEMPTS_MAX: u32 = 3;
+
+/// A message is given up at this many crashes while it was delivered alone, if other messages have
+/// succeeded in between. Without a success, an outage may be the cause.
+pub(crate) const CRASHES_ALONE_MAX: u32 = 5;
 
 /// How often a group's oldest message may be released before released messages lose their place.
 ///
@@ -175,6 +180,8 @@ pub(crate) struct Facts {
     pub(crate) has_receipt: bool,
     /// How many attempts in a row its message has [lost](Verdict::is_lost) before this one.
     pub(crate) lost_attempts: u32,
+    /// It was delivered alone, and a crash would reach [`CRASHES_ALONE_MAX`].
+    pub(crate) is_last_crash: bool,
     /// How often the group's oldest message has been released, including this end.
     pub(crate) releases: u32,
     /// Its attempt number has reached `max_deliveries`.
@@ -368,6 +375,8 @@ fn lost_attempt(cause: Cause, is_in_split_batch: bool, facts: Facts) -> Verdict 
     // The parts of a batch find its bad message, and a backoff would reorder the good ones.
     let backs_off = facts.lost_attempts >= LOST_ATTEMPTS_MAX && !is_in_split_batch;
     let delay_ms = if backs_off { None } else { Some(0) };
+    let is_poison = facts.is_last_crash && cause == Cause::Disconnected;
+    let facts = Facts { is_last_attempt: facts.is_last_attempt || is_poison, ..facts };
     Verdict { is_lost: true, ..failure(delay_ms, Isolate::LastAttempt(cause), facts) }
 }
 

@@ -3,6 +3,7 @@
 use qwerq_core::QueueOptions;
 use qwerq_core::options::{Mode, OnFailure};
 
+use crate::scenario::Scenario;
 use crate::streams::check_after;
 
 const CRASH: &str = "; lease 30s x2; drop";
@@ -140,4 +141,54 @@ fn a_message_that_has_crashed_alone_lets_others_go_first_for_one_visibility_time
 fn suspects_take_turns() {
     let setup = after("a b", "; lease 30s x2 concurrent; drop", 4);
     check_after(relentless(), &setup, &CRASH.repeat(4)[2..], "a #5; b #5; a #6; b #6");
+}
+
+/// Lets `a` lose `times` attempts alone by `ending`, each after a success if `has_successes`.
+fn lost_alone(options: QueueOptions, ending: &str, times: usize, has_successes: bool) -> Scenario {
+    let mut scenario = Scenario::new(options);
+    scenario.take(&after("a", CRASH, 4));
+    for number in 0..times {
+        if has_successes {
+            scenario.take(&format!("publish b{number}; lease 30s; ack b{number}; close"));
+        }
+        scenario.take(&format!("+10s{ending}"));
+    }
+    scenario
+}
+
+/// Returns the number of messages in the queue and in its dead letter queue.
+fn depths(scenario: &mut Scenario) -> String {
+    scenario.seen();
+    scenario.take("depth; depth q.dlq");
+    scenario.seen().join(", ")
+}
+
+#[test]
+fn a_message_is_named_after_two_crashes_or_timeouts_alone() {
+    for ending in [CRASH, TIMEOUT] {
+        let is_named = |scenario: &Scenario| scenario.symptoms().contains("a is poison");
+        assert!(!is_named(&lost_alone(patient(), ending, 1, true)));
+
+        let mut scenario = lost_alone(patient(), ending, 2, true);
+        assert!(is_named(&scenario));
+        scenario.take("+10s; lease 30s; nack a");
+        assert!(!is_named(&scenario), "its handler has survived it");
+    }
+}
+
+#[test]
+fn the_fifth_crash_alone_is_the_last_if_other_messages_succeed_in_between() {
+    let drops = QueueOptions { on_failure: OnFailure::Drop, ..patient() };
+    let forever = QueueOptions { on_failure: OnFailure::RetryForever, ..patient() };
+    for (options, ending, times, has_successes, expected) in [
+        (patient(), CRASH, 4, true, "depth 1, depth 0"),
+        (patient(), CRASH, 5, true, "depth 0, depth 1"),
+        (drops, CRASH, 5, true, "depth 0, depth 0"),
+        (forever, CRASH, 9, true, "depth 1, depth 0"),
+        (patient(), CRASH, 20, false, "depth 1, depth 0"),
+        (patient(), TIMEOUT, 9, true, "depth 1, depth 0"),
+    ] {
+        let mut scenario = lost_alone(options, ending, times, has_successes);
+        assert_eq!(depths(&mut scenario), expected, "{times} times{ending}");
+    }
 }

@@ -1,5 +1,5 @@
 //! Detects problems in a group: no consumers, a hung handler, a blocked key, a repeatedly failing
-//! message, or late messages.
+//! or poison message, or late messages.
 //!
 //! Each of these states is normal for a moment, so each has a minimum duration. A symptom ends with
 //! its cause. Only the time at which a group fell behind is remembered from one check to the next.
@@ -27,6 +27,9 @@ pub const LATE_MS: Millis = 60_000;
 
 /// A message counts as repeatedly failing if its first attempt failed this long ago.
 const FAILING_MS: Millis = 10 * 60_000;
+
+/// A message counts as poison after this many timeouts or crashes while it was delivered alone.
+const LOST_ALONE_MIN: u32 = 2;
 
 /// The maximum number of failed messages, and of new messages, that one check of a group examines.
 const EXAMINED_MAX: usize = 1_000;
@@ -70,6 +73,13 @@ pub enum SymptomKind {
         /// The first such message.
         seq: Seq,
     },
+    /// A message crashes or hangs its consumers, also when it is delivered alone.
+    Poison {
+        /// The first such message.
+        seq: Seq,
+        /// How many attempts it has lost alone.
+        attempts: u32,
+    },
     /// The consumers do not keep up.
     Late,
     /// Messages are late because of a limit, or the pause of a lane.
@@ -80,7 +90,12 @@ impl SymptomKind {
     /// Whether it is about a message that has failed.
     #[must_use]
     pub fn is_failure(self) -> bool {
-        matches!(self, SymptomKind::BlockedKeys { .. } | SymptomKind::Failing { .. })
+        matches!(
+            self,
+            SymptomKind::BlockedKeys { .. }
+                | SymptomKind::Failing { .. }
+                | SymptomKind::Poison { .. }
+        )
     }
 }
 
@@ -102,7 +117,11 @@ impl Dispatch {
         if !context.rules().pause().holds(now) {
             let unattended = live.unattended(context);
             let blocked = live.blocked(context);
-            found.extend(unattended.into_iter().chain(blocked.or_else(|| failing(context))));
+            let poison = live.poison(group);
+            found.extend(unattended.into_iter().chain(blocked).chain(poison));
+            if blocked.is_none() && poison.is_none() {
+                found.extend(failing(context));
+            }
             // Lateness that is caused by another symptom is not reported separately.
             let stands_still =
                 hanging.is_some() && live.settled.throughput.last_at + LATE_MS <= now;
@@ -201,6 +220,15 @@ impl GroupDispatch {
         }
         let since = self.idle_since?.max(self.settled.throughput.last_at);
         (since.max(oldest) + GRACE_MS <= now).then_some((kind, since))
+    }
+
+    /// Detects a message that keeps losing its attempts alone, unless it has been cleared since.
+    fn poison(&self, group: &Group) -> Option<(SymptomKind, Millis)> {
+        let mut lost_alone = self.histories.lost_alone.iter().take(EXAMINED_MAX);
+        let (&seq, lost) = lost_alone
+            .find(|(seq, lost)| lost.attempts >= LOST_ALONE_MIN && self.keeps_crashing(**seq))?;
+        let kind = SymptomKind::Poison { seq, attempts: lost.attempts };
+        Some((kind, group.attempts().get(&seq)?.first_at))
     }
 
     /// Detects ordering keys that are blocked by a failed message.

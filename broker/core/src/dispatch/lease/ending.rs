@@ -7,13 +7,16 @@ use crate::dispatch::proposal::{DeadLetter, Ending, Proposal};
 use crate::dispatch::select::group_dispatch::GroupDispatch;
 use crate::dispatch::table::record::{Claiming, Holder, Lease, Stage};
 use crate::dispatch::verdict::{
-    ConsumerState, Cost, End, Facts, Isolate, Next, Recipient, Verdict, decide,
+    CRASHES_ALONE_MAX, ConsumerState, Cost, End, Facts, Isolate, Next, Recipient, Verdict, decide,
 };
 use crate::dispatch::{Dispatch, GroupKey};
 use crate::entry::{AttemptEnded, Cause, Ended};
 use crate::ids::Millis;
 use crate::options::OnFailure;
 use crate::state::State;
+
+/// The error of a dead letter that has reached [`CRASHES_ALONE_MAX`].
+const POISON: &str = "it keeps crashing its consumers, also when it is delivered alone";
 
 impl Dispatch {
     /// Ends a running lease, and returns the proposal to write, if any. `error` is the consumer's
@@ -28,14 +31,21 @@ impl Dispatch {
     ) -> Option<Proposal> {
         let lease = &self.leases[counter];
         let context = Context::of(state, lease.group, now).expect("a lease's group exists");
+        let is_crash = matches!(end, End::Disconnect(..));
+        let lost_alone = self.groups[&lease.group].after_loss(counter, lease.seq, is_crash);
         let facts = Facts {
+            is_last_crash: lost_alone.is_some_and(|lost| lost.crashes >= CRASHES_ALONE_MAX),
             is_last_attempt: lease.attempt >= context.rules().max_deliveries(),
             on_failure: context.queue.on_failure(),
             ..self.facts(lease, end)
         };
 
         let verdict = decide(end, facts);
-        let proposal = proposal(context, lease, verdict, error);
+        let is_poison = facts.is_last_crash && is_crash && verdict.is_lost;
+        let proposal = proposal(context, lease, verdict, if is_poison { POISON } else { error });
+        if let Some(lost) = lost_alone.filter(|_| verdict.is_lost) {
+            self.groups[&lease.group].histories.lost_alone.insert(lease.seq, lost);
+        }
         self.carry_out(now, counter, verdict);
         proposal
     }
@@ -69,6 +79,7 @@ impl Dispatch {
                 End::Release => returns.after_release(lease.seq).1,
                 _ => returns.releases(),
             },
+            is_last_crash: false,
             is_last_attempt: false,
             on_failure: OnFailure::RetryForever,
         }
@@ -87,6 +98,9 @@ impl Dispatch {
         }
         if verdict.is_retry() {
             live.histories.update(seq, |it| it.count_retry(verdict.is_lost));
+            if !verdict.is_lost {
+                live.histories.lost_alone.remove(&seq);
+            }
         }
         if verdict.recipient == Recipient::Successor {
             live.histories.update(seq, |it| it.cut_off_by = NonZeroU64::new(serial));

@@ -50,6 +50,29 @@ impl History {
     }
 }
 
+/// The attempts in a row that a message has lost while it was delivered alone.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct LostAlone {
+    /// The number of timeouts and crashes.
+    pub(crate) attempts: u32,
+    /// The number of crashes, without those that no success separates from the previous one.
+    pub(crate) crashes: u32,
+    /// The group's count of acks at the last of those crashes.
+    acks_at_crash: u64,
+}
+
+impl LostAlone {
+    /// Returns the counts after another lost attempt. `acks` is the group's count of acks.
+    pub(crate) fn after(mut self, is_crash: bool, acks: u64) -> LostAlone {
+        self.attempts = self.attempts.saturating_add(1);
+        if is_crash && (self.crashes == 0 || acks > self.acks_at_crash) {
+            self.crashes = self.crashes.saturating_add(1);
+            self.acks_at_crash = acks;
+        }
+        self
+    }
+}
+
 /// The histories of a group's messages. Most messages have none.
 #[derive(Debug, Default)]
 pub(crate) struct Histories {
@@ -58,6 +81,8 @@ pub(crate) struct Histories {
     /// The connection that last failed or snoozed each message, or kept it waiting. After an outage
     /// millions of messages have one and no other history, so it is not in their records.
     pub(crate) avoided: BTreeMap<Seq, SessionId>,
+    /// Few messages have these counts, and `status` lists them.
+    pub(crate) lost_alone: BTreeMap<Seq, LostAlone>,
 }
 
 impl Histories {
@@ -71,7 +96,7 @@ impl Histories {
         let attempts = group.attempts().iter();
         let records = attempts.filter_map(|(seq, it)| Some((*seq, History::restore(it, now)?)));
         // Collecting fills the nodes of a tree, where inserting leaves them half empty.
-        Histories { records: records.collect(), avoided: BTreeMap::new() }
+        Histories { records: records.collect(), ..Histories::default() }
     }
 
     /// Whether no message has a history.
@@ -110,11 +135,15 @@ impl Histories {
         if !self.avoided.is_empty() {
             self.avoided.remove(&seq);
         }
+        if !self.lost_alone.is_empty() {
+            self.lost_alone.remove(&seq);
+        }
     }
 
     /// Drops the histories of the messages below `to`, which are settled.
     pub(crate) fn forget_below(&mut self, to: Seq) {
         self.records = self.records.split_off(&to);
         self.avoided = self.avoided.split_off(&to);
+        self.lost_alone = self.lost_alone.split_off(&to);
     }
 }

@@ -5,9 +5,13 @@
 //! that have crashed no more often are *cleared*: they are delivered normally again. If one of them
 //! or another suspect then crashes, all are suspects once more. A message that really causes
 //! crashes soon has the highest count, so it stays a suspect.
+//!
+//! A suspect that also crashes alone is a *poison message*. `status` names it, and `verdict.rs` gives
+//! it up early.
 
 use crate::dispatch::context::Context;
 use crate::dispatch::select::group_dispatch::GroupDispatch;
+use crate::dispatch::select::history::LostAlone;
 use crate::dispatch::select::lanes::Slot;
 use crate::dispatch::verdict::LOST_ATTEMPTS_MAX;
 use crate::group::Group;
@@ -91,6 +95,16 @@ impl GroupDispatch {
     /// Whether a message has lost another attempt after it [kept crashing](Self::keeps_crashing).
     pub(crate) fn has_crashed_again(&self, seq: Seq) -> bool {
         u32::from(self.histories.get(seq).lost_attempts) > LOST_ATTEMPTS_MAX + 1
+    }
+
+    /// Returns the counts that a message would have after losing this lease, or `None` if it was not
+    /// delivered alone.
+    pub(crate) fn after_loss(&self, counter: u64, seq: Seq, is_crash: bool) -> Option<LostAlone> {
+        if self.isolation != Some(Isolation::Running { counter }) || self.is_delivering_part() {
+            return None;
+        }
+        let before = self.histories.lost_alone.get(&seq).copied().unwrap_or_default();
+        Some(before.after(is_crash, self.settled.acks))
     }
 
     /// Whether a consumer holds a part of a crashed batch.

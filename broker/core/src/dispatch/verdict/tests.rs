@@ -9,6 +9,7 @@ const FACTS: Facts = Facts {
     has_zero_length: false,
     has_receipt: false,
     lost_attempts: LOST_ATTEMPTS_MAX - 1,
+    is_last_crash: false,
     releases: 1,
     is_last_attempt: false,
     on_failure: OnFailure::Dlq,
@@ -49,6 +50,9 @@ fn verdicts_for(event: &str) -> Vec<Verdict> {
         let crash = |is_concurrent| hang_up(BROKEN, true, is_concurrent, Activity::Running);
         let facts = Facts { lost_attempts: 3, ..FACTS };
         [TIMEOUT, crash(false), crash(true)].map(|end| decide(end, facts)).to_vec()
+    } else if has("fifth time alone") {
+        let crash = |is_concurrent| hang_up(BROKEN, true, is_concurrent, Activity::Running);
+        [false, true].map(|it| decide(crash(it), Facts { is_last_crash: true, ..FACTS })).to_vec()
     } else if has("lease expires") {
         one(TIMEOUT, FACTS)
     } else if has("consume loop") {
@@ -88,7 +92,7 @@ fn the_guide_says_when_an_attempt_is_used() {
     let page = std::fs::read_to_string(path).unwrap();
     let section = page.split("\n## ").find(|it| it.starts_with("When an attempt is used")).unwrap();
     let rows = Vec::from_iter(section.lines().filter(|line| line.starts_with("| ")).skip(1));
-    assert_eq!(rows.len(), 17, "each case has a row");
+    assert_eq!(rows.len(), 18, "each case has a row");
 
     for row in rows {
         let [_, event, attempt, next, _] = Vec::from_iter(row.split('|').map(str::trim))[..] else {

@@ -144,6 +144,7 @@ impl Scenario {
                 SymptomKind::BlockedKeys { seq, behind, keys } => {
                     format!("{} blocks {behind}, {keys} keys", name(seq))
                 }
+                SymptomKind::Poison { seq, .. } => format!("{} is poison", name(seq)),
                 SymptomKind::Failing { seq } => format!("{} fails", name(seq)),
                 SymptomKind::Late => "late".to_owned(),
                 SymptomKind::AtLimit => "at limit".to_owned(),

@@ -58,7 +58,7 @@ impl Reader<'_> {
                         let last = self.view.failed_attempts.of(key, seq).last();
                         last.and_then(|failed| error_cause(router, &failed.error))
                     }
-                    SymptomKind::Hanging { .. } => None,
+                    SymptomKind::Hanging { .. } | SymptomKind::Poison { .. } => None,
                 }
             }
             // One deploy breaks all job types, although their errors may differ.

@@ -1,5 +1,5 @@
 //! Explains a group's problems: no consumer, a hanging handler, a blocked key, a message that keeps
-//! failing, or a limit.
+//! failing or crashing, or a limit.
 
 use qwerq_core::dispatch::{GroupKey, Obstacle, Scope, Symptom, SymptomKind};
 use qwerq_core::{Group, GroupId, Queue, QueueId, Seq, Space};
@@ -78,6 +78,16 @@ impl Reader<'_> {
                     ));
                     report.remedy(remedy::messages("retrying", &queue.name, &group.name));
                 }
+            }
+            SymptomKind::Poison { seq, attempts } => {
+                report.text(" has a ").highlight("poison message").end_title(": ");
+                self.view.failure(report, queue, group, seq);
+                report
+                    .text(format!(
+                        " It has crashed or hung its consumer {attempts} times while it was \
+                         delivered alone. Reject it, or fix its handler."
+                    ))
+                    .detail("alone", attempts);
             }
             SymptomKind::Late => self.view.late(report, queue, group, age_ms),
             SymptomKind::AtLimit => {

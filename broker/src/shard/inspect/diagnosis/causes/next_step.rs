@@ -149,7 +149,9 @@ fn explains(problem: Problem, head: &Head) -> bool {
     match symptom.kind {
         SymptomKind::NoConsumer { .. } => *obstacle == Obstacle::NoConsumer,
         SymptomKind::Hanging { seq, .. } => of == Some(seq) || are_busy,
-        SymptomKind::BlockedKeys { seq, .. } | SymptomKind::Failing { seq } => of == Some(seq),
+        SymptomKind::BlockedKeys { seq, .. }
+        | SymptomKind::Failing { seq }
+        | SymptomKind::Poison { seq, .. } => of == Some(seq),
         SymptomKind::Late => are_busy,
         SymptomKind::AtLimit => is_set_by_operator(obstacle),
     }
