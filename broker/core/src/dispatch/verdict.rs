@@ -174,6 +174,8 @@ pub(crate) struct Facts {
     pub(crate) is_recalled: bool,
     /// It repeats a failed attempt in a full batch; see `select/failed_batches.rs`.
     pub(crate) is_shared_try: bool,
+    /// It was granted before its backoff had ended; see `lease/extra_tries.rs`.
+    pub(crate) is_extra_try: bool,
     /// It was granted for 0 ms, which is a way to ask for a nack.
     pub(crate) has_zero_length: bool,
     /// It has a receipt. Clients of SQS let such a lease time out to ask for a retry at that time.
@@ -382,6 +384,11 @@ fn lost_attempt(cause: Cause, is_in_split_batch: bool, facts: Facts) -> Verdict 
 
 /// Returns the verdict for a failed delivery: a retry, or `on_failure` after the last attempt.
 fn failure(delay_ms: Option<u64>, isolate: Isolate, facts: Facts) -> Verdict {
+    if facts.is_extra_try {
+        // Without a delay, a regular attempt would follow at once.
+        let delay_ms = delay_ms.filter(|delay_ms| *delay_ms > 0);
+        return Verdict { isolate, ..Verdict::retry(Cost::Nothing, delay_ms) };
+    }
     let cost = if facts.is_shared_try { Cost::SharedTry } else { Cost::Attempt };
     let retry = Verdict { isolate, ..Verdict::retry(cost, delay_ms) };
     if facts.is_last_attempt { retry.give_up(Reason::MaxDeliveries, facts) } else { retry }

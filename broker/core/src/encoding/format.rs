@@ -100,6 +100,9 @@ impl Format {
     /// Adds `dedup_window = "auto"`, and the entry and the row for the eviction of old keys.
     pub const OLD_KEYS: Format = Format(15);
 
+    /// Adds no entry. From here on, no node takes the end of an extra try for a snooze.
+    pub const EXTRA_TRIES: Format = Format(15);
+
     /// The newest format that the last release reads. A cluster writes it during a rolling upgrade.
     pub const PREVIOUS: Format = Format(14);
 

@@ -2,13 +2,14 @@
 //!
 //! Like dispatch, it exists only in the leader's memory. A schedule waits in one of three ordered
 //! sets: for a time, for the settlement of its previous message, or for another try at a queue that
-//! has refused it. So a schedule that waits costs nothing, and no step visits them all.
+//! has refused it. So a schedule that waits costs nothing, and no step visits them all. Only while its
+//! previous message is failing does it also wake at each of its times, to have that tried again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use super::{CATCH_UP_MAX, Key, Missed, Reason, Run, Times, entries_of_queue};
-use crate::entry::{Applied, Origin};
+use crate::entry::{Applied, AttemptEnded, Origin};
 use crate::group::Group;
 use crate::ids::{Millis, QueueId, Seq};
 use crate::options::Mode;
@@ -39,6 +40,9 @@ struct Slot {
     set: WaitSet,
     /// The most recent reason why the schedule was blocked since its last run.
     waiting: Option<Blocker>,
+    /// The wall-clock time from which a further run is due behind the previous message. It is 0
+    /// before the first such run, and `Millis::MAX` while that message has not failed.
+    next_overtaken: Millis,
 }
 
 /// The set in which a schedule waits.
@@ -48,7 +52,8 @@ enum WaitSet {
     #[default]
     Nowhere,
     Time(Millis),
-    Unsettled(Seq),
+    /// With the time of its next run, if it waits for that too.
+    Unsettled(Seq, Option<Millis>),
     Refused(u64),
 }
 
@@ -164,14 +169,13 @@ impl Agenda {
             .map(|run| run.seq)
             .filter(|_| due > 0 && missed == Missed::Last);
         if let Some(seq) = previous.filter(|seq| is_unsettled(state, key.0, *seq, takes)) {
-            self.put(key, WaitSet::Unsettled(seq)).waiting = Some(Blocker::Unsettled(seq));
+            self.put(key, WaitSet::Unsettled(seq, None)).waiting = Some(Blocker::Unsettled(seq));
             return runs;
         }
 
-        if due == 0
-            && let Some(slot) = self.slots.get_mut(key)
-        {
-            slot.waiting = None;
+        if let Some(slot) = self.slots.get_mut(key) {
+            slot.next_overtaken = 0;
+            slot.waiting.take_if(|_| due == 0);
         }
 
         let reason = self.waiting(key).map_or(Reason::Down, Blocker::reason);
@@ -193,6 +197,28 @@ impl Agenda {
             skip = 0;
         }
         runs
+    }
+
+    /// Returns the failed message that a schedule waits for, if another run has just fallen due. Call
+    /// it after [`Agenda::plan`]. While that message fails, the schedule is due at each of its times.
+    pub fn overtaken_failure(
+        &mut self,
+        state: &State,
+        key: &Key,
+        times: &impl Times,
+        wall: Millis,
+    ) -> Option<Seq> {
+        let WaitSet::Unsettled(seq, _) = self.slots.get(key)?.set else { return None };
+        let groups = state.queue(key.0)?.groups().values();
+        let mut attempts = groups.filter_map(|group| group.attempts().get(&seq));
+        let has_failed = attempts.any(|attempt| attempt.ended > 0 && !attempt.snoozed);
+
+        let jitter = state.schedules().get(key)?.definition.jitter;
+        let next_run = || Some(jitter.due_at(times.next(jitter.due_through(wall), 0)?));
+        let next = if has_failed { next_run().map(|time| time.max(wall + 1)) } else { None };
+        let slot = self.put(key, WaitSet::Unsettled(seq, next));
+        let due_at = std::mem::replace(&mut slot.next_overtaken, next.unwrap_or(Millis::MAX));
+        (has_failed && due_at <= wall).then_some(seq)
     }
 
     /// Records that the queue refused a schedule's message with the error `why`. The schedule
@@ -254,8 +280,8 @@ impl Agenda {
             }
             // Only streams have offsets, and they wait for no group.
             Applied::SettledThrough(..) => {}
+            Applied::AttemptEnded(attempt) => self.watch_failures(attempt),
             Applied::Published { .. }
-            | Applied::AttemptEnded(_)
             | Applied::Queue(_)
             | Applied::Controlled(..)
             | Applied::Rerouted(_)
@@ -282,8 +308,18 @@ impl Agenda {
         }
         // If the schedule was planned while this run was being written, it waits for a message that
         // is no longer the previous one.
-        if self.slots.get(key).is_some_and(|slot| matches!(slot.set, WaitSet::Unsettled(_))) {
+        if self.slots.get(key).is_some_and(|slot| matches!(slot.set, WaitSet::Unsettled(..))) {
             self.make_due(key);
+        }
+    }
+
+    /// Plans the schedules again that wait for one of these messages, and not for a time yet.
+    fn watch_failures(&mut self, attempt: &AttemptEnded) {
+        for ended in &attempt.ended {
+            let Some(key) = self.unsettled.get(&(attempt.queue, ended.seq)) else { continue };
+            if matches!(self.slots[key].set, WaitSet::Unsettled(_, None)) {
+                self.make_due(&key.clone());
+            }
         }
     }
 
@@ -324,8 +360,11 @@ impl Agenda {
             WaitSet::Time(time) => {
                 self.times.remove(&(time, key.clone()));
             }
-            WaitSet::Unsettled(seq) => {
+            WaitSet::Unsettled(seq, time) => {
                 self.unsettled.remove(&(key.0, seq));
+                if let Some(time) = time {
+                    self.times.remove(&(time, key.clone()));
+                }
             }
             WaitSet::Refused(turn) => {
                 self.refused.remove(&turn);
@@ -336,8 +375,9 @@ impl Agenda {
             WaitSet::Time(time) => {
                 self.times.insert((time, key.clone()));
             }
-            WaitSet::Unsettled(seq) => {
+            WaitSet::Unsettled(seq, time) => {
                 self.unsettled.insert((key.0, seq), key.clone());
+                self.times.extend(time.map(|time| (time, key.clone())));
             }
             WaitSet::Refused(turn) => {
                 self.refused.insert(turn, key.clone());

@@ -524,8 +524,12 @@ impl State {
             group.leases.end(ended.seq);
             // A message that was only snoozed so far has not failed.
             let before = group.attempts.get(&ended.seq).filter(|before| before.ended > 0);
-            let snoozed =
-                ended.attempts == before.map_or(0, |before| before.ended) && ended.not_before > now;
+            // A failed extra try repeats the time of its backoff.
+            let is_unchanged =
+                before.is_some_and(|it| !it.snoozed && it.not_before == ended.not_before);
+            let snoozed = ended.attempts == before.map_or(0, |before| before.ended)
+                && ended.not_before > now
+                && !is_unchanged;
             let suspect = ended.cause != Cause::Nack || before.is_some_and(|before| before.suspect);
             let first_at = before
                 .map_or(if ended.began_at == 0 { now } else { ended.began_at }, |before| {

@@ -1,6 +1,7 @@
 //! Replaces `runtime.rs` in unit tests. A simulated thread gets the simulation's clocks, random
 //! numbers and waiting; other threads get the system's.
 
+use std::cell::Cell;
 use std::sync::mpsc::Receiver;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -13,6 +14,16 @@ use crate::system::STEADY;
 /// The shortest wait. Simulated time passes only while all tasks wait.
 const SHORTEST: Duration = Duration::from_micros(10);
 
+thread_local! {
+    /// How far [`skip`] has put this thread's clocks ahead of the system's.
+    static SKIPPED: Cell<Duration> = const { Cell::new(Duration::ZERO) };
+}
+
+/// Advances the steady clock and the wall clock of a thread that is not simulated.
+pub(crate) fn skip(duration: Duration) {
+    SKIPPED.set(SKIPPED.get() + duration);
+}
+
 pub(crate) fn now() -> Instant {
     simulation::now().unwrap_or_else(Instant::now)
 }
@@ -22,13 +33,15 @@ pub(crate) fn since(then: Instant) -> Duration {
 }
 
 pub(crate) fn steady() -> Duration {
-    simulation::shown()
-        .unwrap_or_else(|| Duration::try_from(clock_gettime(STEADY)).unwrap_or_default())
+    simulation::shown().unwrap_or_else(|| {
+        Duration::try_from(clock_gettime(STEADY)).unwrap_or_default() + SKIPPED.get()
+    })
 }
 
 pub(crate) fn wall() -> Duration {
-    simulation::shown_wall()
-        .unwrap_or_else(|| SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default())
+    simulation::shown_wall().unwrap_or_else(|| {
+        SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default() + SKIPPED.get()
+    })
 }
 
 pub(crate) fn random() -> u64 {

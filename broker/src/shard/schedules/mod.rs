@@ -4,17 +4,21 @@
 //! `publish/scheduled.rs` builds the message. `admin/schedules/` handles requests.
 
 pub(super) mod encodings;
+#[cfg(test)]
+mod failure_tests;
 mod overdue;
 #[cfg(test)]
 mod tests;
 
 use std::time::Duration;
 
-use qwerq_core::Millis;
+use qwerq_core::dispatch::GroupKey;
 use qwerq_core::schedule::{Key, Run};
+use qwerq_core::{Format, Millis, QueueId, Seq};
 use qwerq_proto::{Excerpt, wire};
 
 use super::Shard;
+use super::monitoring::recent_outcomes::is_failing;
 use crate::calendar::Calendar;
 use crate::limits::{MOVED_BYTES, SCHEDULED_BYTES_MAX};
 use crate::metrics::Outcome;
@@ -101,7 +105,12 @@ impl Shard {
                 let takes = |group: &_| {
                     self.leader.filters.groups.takes(&self.deps, &self.state, queue, group, payload)
                 };
-                self.leader.agenda.plan(&self.state, key, &calendar, wall, max, takes)
+                let agenda = &mut self.leader.agenda;
+                let runs = agenda.plan(&self.state, key, &calendar, wall, max, takes);
+                if let Some(seq) = agenda.overtaken_failure(&self.state, key, &calendar, wall) {
+                    self.try_again(key.0, seq);
+                }
+                runs
             }
             Err(why) => {
                 // Another version has stored the schedule. It counts as blocked, so that `status`
@@ -111,6 +120,21 @@ impl Shard {
                 }
                 self.leader.agenda.refuse(key, &why);
                 Vec::new()
+            }
+        }
+    }
+
+    /// Gives the failed message of a schedule an extra try, in each group whose backoff it waits for.
+    /// A wait that its handler has chosen stays.
+    fn try_again(&mut self, id: QueueId, seq: Seq) {
+        if self.state.format() < Format::EXTRA_TRIES {
+            return;
+        }
+        let queue = self.state.queue(id).expect("a schedule has its queue");
+        for group in queue.groups().values() {
+            let attempt = group.attempts().get(&seq).filter(|attempt| is_failing(attempt));
+            if attempt.is_some_and(|attempt| self.view().is_backoff(queue, group, seq, attempt)) {
+                self.leader.dispatch.try_early(GroupKey { queue: id, group: group.id }, seq);
             }
         }
     }

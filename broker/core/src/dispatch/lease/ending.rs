@@ -32,8 +32,11 @@ impl Dispatch {
         let lease = &self.leases[counter];
         let context = Context::of(state, lease.group, now).expect("a lease's group exists");
         let is_crash = matches!(end, End::Disconnect(..));
-        let lost_alone = self.groups[&lease.group].after_loss(counter, lease.seq, is_crash);
+        let live = &self.groups[&lease.group];
+        let lost_alone = live.after_loss(counter, lease.seq, is_crash);
+        let backoff_until = live.backoff_of_extra_try(context, lease.seq, lease.granted_at);
         let facts = Facts {
+            is_extra_try: backoff_until.is_some(),
             is_last_crash: lost_alone.is_some_and(|lost| lost.crashes >= CRASHES_ALONE_MAX),
             is_last_attempt: lease.attempt >= context.rules().max_deliveries(),
             on_failure: context.queue.on_failure(),
@@ -42,7 +45,8 @@ impl Dispatch {
 
         let verdict = decide(end, facts);
         let is_poison = facts.is_last_crash && is_crash && verdict.is_lost;
-        let proposal = proposal(context, lease, verdict, if is_poison { POISON } else { error });
+        let error = if is_poison { POISON } else { error };
+        let proposal = proposal(context, lease, verdict, error, backoff_until);
         if let Some(lost) = lost_alone.filter(|_| verdict.is_lost) {
             self.groups[&lease.group].histories.lost_alone.insert(lease.seq, lost);
         }
@@ -72,6 +76,7 @@ impl Dispatch {
             consumer,
             is_recalled: lease.is_recalled,
             is_shared_try: lease.is_shared_try,
+            is_extra_try: false,
             has_zero_length: lease.visibility_timeout_ms == 0,
             has_receipt: lease.holder == Holder::Receipt,
             lost_attempts: histories.get(lease.seq).lost_attempts.into(),
@@ -154,7 +159,10 @@ impl Dispatch {
                 live.set_place(seq, place);
                 live.renew_suspicion(seq);
             }
-            live.histories.update(seq, |history| history.bounces = 0);
+            live.histories.update(seq, |history| {
+                history.bounces = 0;
+                history.is_tried_early = false;
+            });
             live.returns.forget_releases(seq);
             if let Some(at) = live.backing_off.remove(&seq) {
                 self.retries.remove(&(at, key, seq));
@@ -185,12 +193,14 @@ impl Dispatch {
     }
 }
 
-/// Returns the proposal that makes a verdict durable, if it needs one.
+/// Returns the proposal that makes a verdict durable, if it needs one. After an extra try,
+/// `backoff_until` is the end of the backoff that continues.
 fn proposal(
     context: Context<'_>,
     lease: &Lease,
     verdict: Verdict,
     error: &str,
+    backoff_until: Option<Millis>,
 ) -> Option<Proposal> {
     let Lease { group, seq, .. } = *lease;
     let attempts = lease.attempts_after(verdict.cost);
@@ -203,7 +213,10 @@ fn proposal(
         Next::Requeue | Next::AwaitClaim { .. } => None,
         Next::Retry { delay_ms } => {
             let backoff_ms = || context.rules().backoff_ms(lease.attempt, jitter(lease));
-            let not_before = context.now.saturating_add(delay_ms.unwrap_or_else(backoff_ms));
+            let not_before = match (delay_ms, backoff_until) {
+                (None, Some(until)) => until,
+                _ => context.now.saturating_add(delay_ms.unwrap_or_else(backoff_ms)),
+            };
             let began_at = lease.first_receipt_at().filter(|_| verdict.cost != Cost::Nothing);
             let ended = Ended { seq, attempts, cause, not_before, began_at: began_at.unwrap_or(0) };
             Some(Proposal::AttemptEnded { group, ended })

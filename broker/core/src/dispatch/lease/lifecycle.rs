@@ -29,7 +29,8 @@ impl Leases {
         live.take(context, picked, subscription.room_in_batch());
         let is_shared_try = subscription.is_batcher
             && attempt == context.rules().max_deliveries()
-            && live.owes_shared_try(context, seq);
+            && live.owes_shared_try(context, seq)
+            && live.backoff_of_extra_try(context, seq, now).is_none();
         let attempt = if is_shared_try { attempt - 1 } else { attempt };
 
         let counter = self.next_number();
@@ -78,7 +79,8 @@ impl Leases {
             seq,
             attempt,
             is_last_attempt: attempt >= context.rules().max_deliveries()
-                && context.queue.on_failure() != OnFailure::RetryForever,
+                && context.queue.on_failure() != OnFailure::RetryForever
+                && live.backoff_of_extra_try(context, seq, now).is_none(),
             skipped: std::mem::take(&mut live.skipped),
             lease_ms: subscription.visibility_timeout_ms,
             at,

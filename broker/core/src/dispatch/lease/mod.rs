@@ -5,6 +5,7 @@ pub(super) mod claims;
 mod disconnect;
 pub(super) mod drain;
 mod ending;
+mod extra_tries;
 pub(super) mod grace;
 pub(super) mod intervention;
 pub(super) mod lifecycle;

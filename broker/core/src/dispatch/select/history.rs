@@ -26,6 +26,8 @@ pub(crate) struct History {
     pub(crate) was_in_crashed_batch: bool,
     /// Its shared try has failed.
     pub(crate) has_used_shared_try: bool,
+    /// It has left its backoff for an extra try (`lease/extra_tries.rs`).
+    pub(crate) is_tried_early: bool,
 }
 
 impl History {

@@ -6,6 +6,7 @@ const FACTS: Facts = Facts {
     consumer: ConsumerState::Subscribed,
     is_recalled: false,
     is_shared_try: false,
+    is_extra_try: false,
     has_zero_length: false,
     has_receipt: false,
     lost_attempts: LOST_ATTEMPTS_MAX - 1,
@@ -70,6 +71,10 @@ fn verdicts_for(event: &str) -> Vec<Verdict> {
         after(BROKEN, Activity::WaitingForSlot)
     } else if has("shared try") {
         one(NACK, Facts { is_shared_try: true, ..FACTS })
+    } else if has("extra try") {
+        let facts = Facts { is_extra_try: true, is_last_attempt: true, ..FACTS };
+        let crash = hang_up(BROKEN, true, false, Activity::Running);
+        [NACK, TIMEOUT, crash].map(|end| decide(end, facts)).to_vec()
     } else if has("key run") {
         let ends = [End::BehindFailure { is_nack: true }, End::Timeout { is_behind_in_run: true }];
         [ends.map(|end| decide(end, FACTS)).to_vec(), after(BROKEN, Activity::BehindInRun)].concat()
@@ -92,7 +97,7 @@ fn the_guide_says_when_an_attempt_is_used() {
     let page = std::fs::read_to_string(path).unwrap();
     let section = page.split("\n## ").find(|it| it.starts_with("When an attempt is used")).unwrap();
     let rows = Vec::from_iter(section.lines().filter(|line| line.starts_with("| ")).skip(1));
-    assert_eq!(rows.len(), 18, "each case has a row");
+    assert_eq!(rows.len(), 19, "each case has a row");
 
     for row in rows {
         let [_, event, attempt, next, _] = Vec::from_iter(row.split('|').map(str::trim))[..] else {

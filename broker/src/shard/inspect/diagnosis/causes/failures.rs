@@ -113,7 +113,13 @@ impl<'a> View<'a> {
 
     /// Whether the broker has set the wait of a message, and not its handler. A restart loses that
     /// fact, but the broker never waits longer than the group's backoff.
-    fn is_backoff(&self, queue: &Queue, group: &Group, seq: Seq, attempt: &Attempt) -> bool {
+    pub(in crate::shard) fn is_backoff(
+        &self,
+        queue: &Queue,
+        group: &Group,
+        seq: Seq,
+        attempt: &Attempt,
+    ) -> bool {
         let key = GroupKey { queue: queue.id, group: group.id };
         self.failed_attempts.was_unexpected(key, seq).unwrap_or_else(|| {
             attempt.not_before <= self.clock.now() + queue.rules(group).backoff_ms(attempt.ended, 0)
