@@ -421,6 +421,10 @@ pub struct Consume {
     /// if their callers have gone. Such a call then still counts for `prefetch`.
     #[prost(bool, tag = "27")]
     pub limits_handlers: bool,
+    /// The client's id for the worker that opens the subscription, or 0. A worker starts only when all
+    /// its queues exist, so its other subscriptions receive nothing while the broker holds this request.
+    #[prost(uint32, tag = "28")]
+    pub worker: u32,
 }
 /// The types of a client's contract, reduced to what determines how it decodes a payload.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -66,7 +66,8 @@ impl SubscriptionKey {
     }
 
     /// Returns the range of all keys of a connection.
-    pub(crate) fn all_of(session: SessionId) -> std::ops::RangeInclusive<SubscriptionKey> {
+    #[must_use]
+    pub fn all_of(session: SessionId) -> std::ops::RangeInclusive<SubscriptionKey> {
         SubscriptionKey { session, number: 0 }..=SubscriptionKey { session, number: u64::MAX }
     }
 

@@ -41,8 +41,9 @@ use refusals::Refusals;
 pub(crate) use refusals::field_of;
 pub use refusals::{Outcome, Refusal, Sender, Sent};
 pub use stats::{
-    Activity, Baseline, ClockStep, FailingGroup, Failures, GroupGap, GroupStats, GroupsOf,
-    HandlerBacklog, LongBackoff, MemoryStats, MisreadStats, Occurrences, QueueStats, Stats,
+    Activity, AwaitedQueue, Baseline, ClockStep, FailingGroup, Failures, GroupGap, GroupStats,
+    GroupsOf, HandlerBacklog, LongBackoff, MemoryStats, MisreadStats, Occurrences, QueueStats,
+    Stats,
 };
 pub use warnings::Warnings;
 

@@ -56,6 +56,17 @@ pub struct ClockStep {
     pub forward_ms: i64,
 }
 
+/// A queue that does not exist, and that consumers wait for.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AwaitedQueue {
+    /// Its name.
+    pub name: String,
+    /// The client that has waited longest.
+    pub client: String,
+    /// When that client began to wait, in milliseconds since 1970.
+    pub since_ms: u64,
+}
+
 /// The statistics of a shard.
 #[derive(Debug, Clone, Default)]
 pub struct Stats {
@@ -99,6 +110,8 @@ pub struct Stats {
     pub memory: MemoryStats,
     /// The last large step of a single broker's clock, if it is recent.
     pub clock_step: Option<ClockStep>,
+    /// The missing queues that consumers wait for.
+    pub awaited_queues: Vec<AwaitedQueue>,
     /// The shard's wall clock, in milliseconds since 1970.
     pub at_ms: u64,
     /// The total number of queues, including those that are not on this page.

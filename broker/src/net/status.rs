@@ -175,6 +175,8 @@ impl Shared {
                 &self.metrics,
                 is_seen,
             ));
+            let awaited = problems::of_awaited_queues(stats);
+            of_broker.extend(awaited.filter(|problem| is_seen(&problem.queue)));
         }
         of_broker
             .extend(self.skipped_at_start(|queue| caller.principal.may(Right::Monitor, queue)));

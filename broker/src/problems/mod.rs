@@ -6,6 +6,7 @@
 //! worst few, in `shard/inspect/diagnosis/causes/`. See `problem.rs`.
 
 mod alert;
+mod awaited_queues;
 mod broker;
 mod check;
 mod clock_skew;
@@ -22,6 +23,7 @@ mod summary;
 mod surroundings;
 
 pub(crate) use alert::{Alert, CommonCause, Finding};
+pub(crate) use awaited_queues::of_awaited_queues;
 pub(crate) use broker::{chain_notes, cluster_text, of_broker};
 pub use check::{Checked, check};
 pub(crate) use check::{LATELY_MS, NEAR_FULL_PERCENT, check_queue};

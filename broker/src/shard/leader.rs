@@ -27,6 +27,7 @@ use super::delivery::misreads::Misreads;
 use super::delivery::pauses::PauseDetector;
 use super::delivery::progress::Reports;
 use super::delivery::transit::Transits;
+use super::delivery::waiting_workers::Workers;
 use super::filters::Filters;
 use super::inspect::Cursors;
 use super::jobs::Jobs;
@@ -63,6 +64,7 @@ pub(super) struct Leader {
     pub(super) drain: Option<Drain>,
     pub(super) fetches: Fetches,
     pub(super) early: Early,
+    pub(super) workers: Workers,
     pub(super) misreads: Misreads,
     pub(super) filters: Filters,
     pub(super) postponed: Postponed,
@@ -113,6 +115,7 @@ impl Leader {
             drain: None,
             fetches: Fetches::default(),
             early: Early::default(),
+            workers: Workers::default(),
             misreads: Misreads::default(),
             filters: Filters::default(),
             postponed: Postponed::default(),

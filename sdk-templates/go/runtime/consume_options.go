@@ -39,6 +39,7 @@ type consumeOptions struct {
 	handlerPlace   string
 	returnsResults bool
 	deadLetters    bool
+	worker         uint32 // the ID of the Worker's run, if it belongs to one
 	// The concurrency before a shared limit capped it.
 	requestedConcurrency uint32
 	// Dead letter handlers only: the function's name, and the timeout of the job's handler.

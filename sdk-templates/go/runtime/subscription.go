@@ -397,7 +397,7 @@ func (s *Subscription) toWire() *wireConsume {
 	consume := &wireConsume{
 		Subscription: s.number, Queue: s.queue, Group: o.group, Prefetch: o.prefetch, PrefetchBytes: o.bytes, Concurrency: o.concurrency,
 		VisibilityTimeoutMS: milliseconds(o.visibility), StartAt: o.start.toWire(), Reads: o.reads, Adaptive: o.adaptive,
-		Contract: o.contract.fingerprint, Descriptors: o.contract.descriptors,
+		Contract: o.contract.fingerprint, Descriptors: o.contract.descriptors, Worker: o.worker,
 	}
 	switch {
 	case s.serve:

@@ -138,6 +138,7 @@ type wireConsume struct {
 	KeyRuns             bool         `wire:"22,key_runs"`
 	Descriptors         []byte       `wire:"26,descriptors"`
 	LimitsHandlers      bool         `wire:"27,limits_handlers"`
+	Worker              uint32       `wire:"28,worker"`
 }
 
 type wireDescriptors struct {
@@ -585,6 +586,7 @@ type wireQueueInfo struct {
 	Owner            string             `wire:"18,owner"`
 	Origin           string             `wire:"19,origin"`
 	NextDelayed      uint64             `wire:"20,next_delayed"`
+	KeysLastMS       *uint64            `wire:"21,keys_last_ms"`
 }
 
 type wireGroupInfo struct {

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -31,6 +32,9 @@ type Worker struct {
 	// shared limit.
 	Concurrency int
 }
+
+// The broker knows the subscriptions of one run of a Worker by its ID.
+var lastWorker atomic.Uint32
 
 // Handler binds a function to a queue, for a [Worker] to run. A panic in the function is recovered
 // and treated as an error.
@@ -66,12 +70,16 @@ func (w *Worker) Run(ctx context.Context) error {
 	defer stop()
 	errs := make([]error, len(w.Handlers))
 	runs := make([]func() error, len(w.Handlers))
+	id := lastWorker.Add(1)
 	for _, i := range w.openingOrder() {
 		handler, defaults := w.Handlers[i], Limit(limit)
 		if handler.handlesDeadLetters() {
 			defaults = w.deadLetterDefaults(handler)
 		}
-		subscription, run, err := handler.open(running, defaults)
+		subscription, run, err := handler.open(running, func(o *consumeOptions) {
+			defaults(o)
+			o.worker = id
+		})
 		if err != nil {
 			errs[i] = err
 			return w.ended(ctx, errs)
@@ -166,8 +174,8 @@ func (c *Client) CallHandler(queue string, handler func(context.Context, *Reques
 		defer recovered(&err)
 		return handler(ctx, request)
 	}
-	return Handler{queue, func(ctx context.Context, _ ConsumeOption) (*Subscription, func(context.Context) error, error) {
-		s, err := c.subscribeCalls(ctx, queue, options)
+	return Handler{queue, func(ctx context.Context, defaults ConsumeOption) (*Subscription, func(context.Context) error, error) {
+		s, err := c.subscribeCalls(ctx, queue, append([]ConsumeOption{defaults}, options...))
 		return s, func(ctx context.Context) error { return s.serveCalls(ctx, recovering) }, c.explainClosed(err)
 	}, nil}
 }

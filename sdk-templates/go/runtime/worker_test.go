@@ -98,10 +98,11 @@ func TestAWorkerIsReadyWhenAllSubscriptionsAreOpenAndHandlesNothingBefore(t *tes
 		},
 		OnReady: func() { order = append(order, "ready") },
 	})
-	p.deliver(p.opens("billing").Subscription, 60_000, 1)
+	orders := p.opens("billing")
+	p.deliver(orders.Subscription, 60_000, 1)
 	consume := p.opens("")
 	calls := consume.Subscription
-	if consume.Role != roleServe {
+	if consume.Role != roleServe || consume.Worker == 0 || consume.Worker != orders.Worker {
 		t.Errorf("%+v", consume)
 	}
 	<-handled

@@ -5,7 +5,8 @@ use qwerq_proto::{Opcode, wire};
 
 use super::{apply, queue, shop};
 use crate::support::broker::Broker;
-use crate::support::cli::{contains_all, fails, json_lines, run_ok, words};
+use crate::support::cli::{contains_all, fails, json_lines, run_ok, stdout, words};
+use crate::support::patience::until;
 use crate::support::raw::Raw;
 
 const FINGERPRINT: Bytes = Bytes::from_static(&[7; 32]);
@@ -150,6 +151,49 @@ fn an_early_worker_without_a_group_adds_none_to_the_declared_ones() {
     let refusal: wire::Error = worker.expect(Opcode::Error);
     contains_all(&refusal.message, &["billing"]);
     assert_eq!(groups(&broker), ["billing"]);
+}
+
+#[test]
+fn a_worker_that_waits_for_a_queue_holds_nothing_and_status_names_the_queue() {
+    let broker = Broker::start(&[]);
+    let mut worker = Raw::hello(broker.address);
+    let consume = |subscription, queue: &str, worker| wire::Consume {
+        subscription,
+        queue: queue.to_owned(),
+        follows_controls: true,
+        worker,
+        ..wire::Consume::default()
+    };
+    run_ok(&broker, &words("publish mails first"));
+    worker.consume_as(&consume(1, "mails", 7));
+    let early = worker.take_one();
+
+    let missing = wire::Consume { contract: FINGERPRINT, ..consume(2, "orders", 7) };
+    worker.send(Opcode::Consume, Some(2), &missing);
+    worker.expect_error("queue-not-found");
+    let recall: wire::Recall = worker.expect(Opcode::Recall);
+    assert_eq!(recall.lease_ids, [early.lease_id]);
+    let release = wire::Settle { lease_ids: recall.lease_ids, confirm: true, ..Default::default() };
+    let _: wire::Settled = worker.ask(Opcode::Release, &release, Opcode::Settled);
+
+    // A later subscription waits too, but another worker of that connection does not.
+    worker.consume_as(&consume(3, "texts", 7));
+    worker.consume_as(&consume(4, "pings", 8));
+    for queue in ["texts", "pings"] {
+        run_ok(&broker, &["publish", queue, queue]);
+    }
+    assert_eq!(worker.take_one().payload, "pings");
+    assert_eq!(["mails", "texts"].map(|queue| worker.info(queue).in_flight), [0, 0]);
+    let status = broker.run(&words("status --check"));
+    assert_eq!(status.status.code(), Some(4));
+    contains_all(&stdout(&status), &["orders does not exist", "qwer-q apply"]);
+
+    apply(&broker, &shop(&queue("orders", "shop.v1.Order")), &[]);
+    let mut other = Raw::hello(broker.address);
+    until("the worker receives both messages", || {
+        ["mails", "texts"].map(|queue| other.info(queue).in_flight) == [1, 1]
+    });
+    assert!(!run_ok(&broker, &["status"]).contains("does not exist"));
 }
 
 #[test]

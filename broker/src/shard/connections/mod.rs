@@ -142,6 +142,7 @@ impl Shard {
         self.client_gone(session, now);
         self.forget_fetches(session);
         self.leader.early.closed(session, now);
+        self.leader.workers.closed(session);
         self.leader.jobs.end(session);
         self.leader.backups.closed(session);
         self.leader.cursors.dumps.closed(session);

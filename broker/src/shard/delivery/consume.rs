@@ -19,7 +19,7 @@ use crate::shard::lookup::{check_name, group_of, queue_of};
 use crate::shard::{Fault, Shard};
 use crate::token::Right;
 
-pub(super) const PREFETCH_DEFAULT: u32 = 32;
+const PREFETCH_DEFAULT: u32 = 32;
 
 /// The maximum number of groups to list in an error.
 const GROUPS_NAMED_MAX: usize = 20;
@@ -183,7 +183,7 @@ impl Shard {
     ) -> Result<(), wire::Error> {
         let subscribe = Subscribe {
             group,
-            bounds: bounds(consume),
+            bounds: self.join_worker(key, consume),
             concurrency: or_default(consume.concurrency, 1),
             visibility_timeout_ms,
         };
@@ -291,6 +291,7 @@ impl Shard {
             messages: credit.prefetch.min(PREFETCH_MAX),
             bytes: or_default(credit.prefetch_bytes, PREFETCH_BYTES_DEFAULT),
         };
+        let bounds = self.leader.workers.credit(key, bounds);
         // Credit may arrive for a subscription that has just ended. That is no error.
         let _ = self.leader.dispatch.credit(key, bounds)
             || self.deps.calls.credit(key, bounds)
@@ -313,9 +314,11 @@ impl Shard {
             // An error would make the client report a failure, although it has only stopped.
             let ack = wire::ConsumeAck { subscription, ..wire::ConsumeAck::default() };
             self.leader.replies.push(reply::frame(consumer, Opcode::ConsumeAck, &ack));
+            self.follow_waiting_workers(requester.session);
         }
 
         self.mark_leaving_consumer(key);
+        self.leader.workers.ended(key);
         self.leader.filters.tails.ended(key);
         self.leader.misreads.ended(key);
         self.leader.replies.push(
@@ -353,6 +356,7 @@ impl Shard {
     /// Notifies a client that the broker has ended its subscription.
     fn end_subscription(&mut self, key: SubscriptionKey, reason: wire::Error) {
         self.send_deferred_ack(key);
+        self.leader.workers.ended(key);
         self.leader.filters.tails.ended(key);
         self.leader.misreads.ended(key);
         let ended =

@@ -15,6 +15,7 @@ use qwerq_proto::wire::{self, Role};
 use qwerq_proto::{ErrorCode, Opcode, encode_frame, name};
 
 use super::consume::{check_consume, check_filter_role};
+use crate::metrics::AwaitedQueue;
 use crate::session::Requester;
 use crate::shard::connections::reply;
 use crate::shard::lookup::check_name;
@@ -28,6 +29,9 @@ const SETUP_MS_MAX: Millis = 10_000;
 
 /// The memory that the held requests of one connection may use.
 const HELD_BYTES_MAX: usize = 4 << 20;
+
+/// The maximum number of missing queues that the statistics list.
+const AWAITED_MAX: usize = 100;
 
 /// Why a queue is not ready.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -48,9 +52,17 @@ struct Held {
     requester: Requester,
     request: Request,
     bytes: usize,
+    since: Millis,
 }
 
 impl Held {
+    fn queue(&self) -> &str {
+        match &self.request {
+            Request::Consume(consume, _) => &consume.queue,
+            Request::Fetch(fetch, _) => &fetch.queue,
+        }
+    }
+
     fn is_subscription(&self, number: u32) -> bool {
         matches!(&self.request, Request::Consume(consume, _) if consume.subscription == number)
     }
@@ -71,6 +83,15 @@ impl Early {
     pub(super) fn has_subscription(&self, session: SessionId, number: u64) -> bool {
         let Ok(number) = u32::try_from(number) else { return false };
         self.held.get(&session).into_iter().flatten().any(|held| held.is_subscription(number))
+    }
+
+    /// Returns the workers of a session that wait for a queue. One that resumes a subscription has
+    /// started already.
+    pub(super) fn waiting_workers(&self, session: SessionId) -> impl Iterator<Item = u32> {
+        self.held.get(&session).into_iter().flatten().filter_map(|held| match &held.request {
+            Request::Consume(consume, _) if !consume.resumes => Some(consume.worker),
+            _ => None,
+        })
     }
 
     /// Keeps a CREDIT until its subscription opens. Returns `false` if that is not held.
@@ -165,8 +186,11 @@ impl Shard {
         }
 
         let bytes = size_of::<wire::Consume>() + kept.encoded_len();
-        let held = Held { requester, request: Request::Consume(Box::new(kept), None), bytes };
-        self.hold(held, &consume.queue, delay)
+        let request = Request::Consume(Box::new(kept), None);
+        let held = Held { requester, request, bytes, since: self.clock.now() };
+        let is_held = self.hold(held, &consume.queue, delay);
+        self.follow_waiting_workers(requester.session);
+        is_held
     }
 
     /// Like [`Shard::hold_consume`], for a FETCH.
@@ -180,7 +204,8 @@ impl Shard {
             wire::Fetch { contract: Bytes::copy_from_slice(&fetch.contract), ..fetch.clone() };
         let until = self.clock.now().saturating_add(fetch.wait_ms);
         let bytes = size_of::<wire::Fetch>() + kept.encoded_len();
-        let held = Held { requester, request: Request::Fetch(Box::new(kept), until), bytes };
+        let request = Request::Fetch(Box::new(kept), until);
+        let held = Held { requester, request, bytes, since: self.clock.now() };
         self.leader.early.check_by(until.min(self.clock.now() + CHECK_INTERVAL_MS));
         self.hold(held, &fetch.queue, delay)
     }
@@ -224,6 +249,7 @@ impl Shard {
             if !kept.is_empty() {
                 self.leader.early.held.entry(session).or_default().extend(kept);
             }
+            self.follow_waiting_workers(session);
         }
 
         let early = &mut self.leader.early;
@@ -231,6 +257,24 @@ impl Shard {
             early.check_by(now + CHECK_INTERVAL_MS);
         }
         Ok(())
+    }
+
+    /// Returns the missing queues that consumers wait for, sorted by name.
+    pub(in crate::shard) fn awaited_queues(&self) -> Vec<AwaitedQueue> {
+        let mut longest = BTreeMap::<&str, &Held>::new();
+        for held in self.leader.early.held.values().flatten() {
+            if self.state.queue_named(held.queue()).is_none() {
+                let known = longest.entry(held.queue()).or_insert(held);
+                *known = std::cmp::min_by_key(*known, held, |held| held.since);
+            }
+        }
+
+        let describe = |(name, held): (&str, &Held)| AwaitedQueue {
+            name: name.to_owned(),
+            client: self.view().client_name(held.requester.session).unwrap_or_default().to_owned(),
+            since_ms: self.clock.wall_at(held.since),
+        };
+        longest.into_iter().take(AWAITED_MAX).map(describe).collect()
     }
 
     /// Runs or answers a held request, or returns it if it must go on waiting.

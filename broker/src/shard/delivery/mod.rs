@@ -30,6 +30,7 @@ mod serve;
 mod settle;
 mod stack_traces;
 pub(super) mod transit;
+pub(super) mod waiting_workers;
 
 use std::collections::BTreeMap;
 

@@ -5,10 +5,9 @@ use qwerq_core::SubscriptionKey;
 use qwerq_core::dispatch::Bounds;
 use qwerq_proto::wire;
 
-use crate::limits::PREFETCH_BYTES_DEFAULT;
 use crate::session::Requester;
 
-use super::consume::{PREFETCH_DEFAULT, check_filter_role, or_default};
+use super::consume::check_filter_role;
 use crate::shard::connections::reply;
 use crate::shard::{Fault, Shard};
 
@@ -32,10 +31,7 @@ impl Shard {
             return Ok(());
         }
 
-        let bounds = Bounds {
-            messages: or_default(consume.prefetch, PREFETCH_DEFAULT),
-            bytes: or_default(consume.prefetch_bytes, PREFETCH_BYTES_DEFAULT),
-        };
+        let bounds = self.join_worker(key, consume);
         let ack =
             wire::ConsumeAck { subscription: consume.subscription, ..wire::ConsumeAck::default() };
         self.ack_consume(requester, consume, ack);

@@ -28,6 +28,7 @@ impl Shard {
             storage_nearly_full: self.space.room.is_nearly_low(),
             memory: self.memory.stats(),
             clock_step: self.clock_step(),
+            awaited_queues: self.awaited_queues(),
             data_format: written_format(&self.state).0,
             at_ms: self.clock.wall(),
             all_queues: count,

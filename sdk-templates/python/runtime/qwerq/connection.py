@@ -4,7 +4,8 @@ import asyncio
 import atexit
 import os
 import random
-from collections.abc import Sequence
+from collections.abc import Generator, Sequence
+from contextlib import contextmanager
 from time import monotonic
 from weakref import WeakKeyDictionary
 
@@ -87,6 +88,9 @@ class Connection:
         self.grace = grace
         # Handler tasks to cancel when the grace period expires.
         self.handlers: set[asyncio.Task[None]] = set()
+        # The ID of the worker that is opening its subscriptions, or 0.
+        self.opening_worker = 0
+        self._workers = 0
         self._addresses = addresses
         self._greeting = greeting
         self._backoff = Backoff(reconnect)
@@ -156,6 +160,16 @@ class Connection:
                 "the client belongs to another event loop; connect one in this event loop, or "
                 "share a `SyncClient` among threads"
             )
+
+    @contextmanager
+    def as_worker(self) -> Generator[None]:
+        """Marks the subscriptions that the block creates as one worker's. It must not await."""
+        self._workers += 1
+        self.opening_worker = self._workers
+        try:
+            yield
+        finally:
+            self.opening_worker = 0
 
     def open(self, receiver: Receiver) -> None:
         """Opens a subscription or a responder, on this connection and on all later ones. Raises

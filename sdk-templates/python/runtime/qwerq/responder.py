@@ -91,6 +91,7 @@ class Responder:
         self.was_open = False
         self.queue = queue
         self._connection = connection
+        self._worker = connection.opening_worker
         self._contract = contract
         self._descriptors = descriptors
         self._concurrency = min(
@@ -181,6 +182,7 @@ class Responder:
             concurrency=self._concurrency,
             role=ROLE_SERVE,
             limits_handlers=True,
+            worker=self._worker,
             contract=self._contract,
             descriptors=self._descriptors,
         )

@@ -211,6 +211,7 @@ class Subscription[T]:
         self._descriptors = descriptors
         self._is_adaptive = adaptive
         self._shared_limit = shared_limit
+        self._worker = connection.opening_worker
         self._batching = batching
         self._options = checked(options)
         self._concurrency = min(options.get("concurrency") or 0, PREFETCH_MAX)
@@ -576,6 +577,7 @@ class Subscription[T]:
             shared_limit_id=self._shared_limit[0],
             shared_limit=min(self._shared_limit[1], PREFETCH_MAX),
             weight=self._shared_limit[2],
+            worker=self._worker,
             batch_size=0 if batching is None else min(batching.size, PREFETCH_MAX),
             key_runs=batching is not None and batching.key_runs,
             descriptors=self._descriptors,

@@ -238,6 +238,7 @@ class Consume:
     key_runs: bool = False
     descriptors: bytes = field(default=b"", metadata={"number": 26})
     limits_handlers: bool = False
+    worker: int = 0
 
 
 @dataclass

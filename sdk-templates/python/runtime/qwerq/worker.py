@@ -562,14 +562,15 @@ class Worker:
             self._client = await stack.enter_async_context(connect(self._address, **self._options))
         await stack.enter_async_context((self._lifespan or _nothing)(self._client))
         parts: list[Handling | Responder] = []
-        for begin in self._begins:
-            parts.append(begin(self._client))
-            stack.push_async_callback(parts[-1].stop)
-        handlings = [part for part in parts if isinstance(part, Handling)]
-        for begin_last in self._dead_letter_begins:
-            handlings.append(begin_last(self._client, handlings))
-            parts.append(handlings[-1])
-            stack.push_async_callback(parts[-1].stop)
+        with self._client._connection.as_worker():
+            for begin in self._begins:
+                parts.append(begin(self._client))
+                stack.push_async_callback(parts[-1].stop)
+            handlings = [part for part in parts if isinstance(part, Handling)]
+            for begin_last in self._dead_letter_begins:
+                handlings.append(begin_last(self._client, handlings))
+                parts.append(handlings[-1])
+                stack.push_async_callback(parts[-1].stop)
         for handling in handlings:
             handling.may_begin.clear()
         for part in parts:

@@ -631,6 +631,25 @@ def test_a_handler_that_blocks_the_event_loop_for_too_long_is_warned(
     assert "its lease had run out" in caplog.text
 
 
+def test_the_subscriptions_of_a_worker_have_its_id(tmp_path: Path) -> None:
+    steps: list[dict[str, Any]] = [
+        {"accept": {}},
+        {"expect": "CONSUME", "with": {"worker": {"at_least": 1}}, "as": "notes"},
+        {"answer": "CONSUME_ACK"},
+        {"expect": "CONSUME", "with": {"role": "ROLE_SERVE", "worker": "$notes.worker"}},
+        {"answer": "CONSUME_ACK"},
+    ]
+    with playing_broker(tmp_path, steps) as address:
+
+        def stop() -> None:
+            worker.stop()
+
+        worker = qwerq.Worker(address, on_ready=stop)
+        worker.handler("notes")(lambda message: None)
+        worker.call_handler("prices")(lambda request: b"")
+        worker.run()
+
+
 def test_a_worker_without_handlers_says_so(run: Run) -> None:
     async def main() -> None:
         with pytest.raises(RuntimeError, match="no handlers"):

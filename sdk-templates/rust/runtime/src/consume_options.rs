@@ -147,6 +147,7 @@ impl ConsumeOptions {
             key_runs: false,
             descriptors: Bytes::new(),
             limits_handlers: false,
+            worker: 0,
         }
     }
 }

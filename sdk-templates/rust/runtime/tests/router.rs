@@ -35,6 +35,14 @@ async fn subscriptions(add: impl FnOnce(App) -> App) -> [wire::Consume; 2] {
 }
 
 #[tokio::test]
+async fn the_subscriptions_of_an_app_have_its_own_id() {
+    let [erase, resize] = subscriptions(|app| app.jobs(busy())).await;
+    let [other, _] = subscriptions(|app| app.jobs(busy())).await;
+    assert_eq!(erase.worker, resize.worker);
+    assert!(erase.worker != 0 && erase.worker != other.worker);
+}
+
+#[tokio::test]
 async fn all_jobs_share_the_most_specific_limit() {
     let one = || JobOptions::new().concurrency(1);
     let gpu = || JobOptions::new().limit(&SharedLimit::new(8));

@@ -196,6 +196,7 @@ export class Client implements AsyncDisposable {
   readonly #isWorker: boolean;
   #ignoreSignals: () => void = () => {};
   #subscriptions = 0;
+  #lastWorker = 0;
 
   /** @internal Use `connectClient`. */
   constructor(addresses: readonly string[], options: ConnectOptions, identity: Identity) {
@@ -505,6 +506,17 @@ export class Client implements AsyncDisposable {
   serveAs<T>(queue: string, handler: Handler<T>, options: ServeOptions, contract: Uint8Array, decode: Decode<T>): Responder<T> {
     const hooked = this.hooks.reduceRight((next, hook) => hook.wrapServe(queue, next), handler);
     return new Responder(this.#connection, this.#nextSubscription(), queue, contract, options, decode, hooked);
+  }
+
+  /** @internal Marks the subscriptions that `open` creates synchronously as one worker's. */
+  asWorker(open: () => void): void {
+    this.#lastWorker += 1;
+    this.#connection.openingWorker = this.#lastWorker;
+    try {
+      open();
+    } finally {
+      this.#connection.openingWorker = 0;
+    }
   }
 
   /** @internal One request of any kind and its decoded reply. */

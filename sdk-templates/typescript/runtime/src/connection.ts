@@ -70,6 +70,8 @@ export class Connection {
   readonly work: Work;
   readonly unreported: UnreportedFailures = new UnreportedFailures();
   readonly turns: Turns = new Turns(() => this.#session?.catchUp());
+  /** The id of the worker that is opening its subscriptions, or 0. */
+  openingWorker = 0;
   readonly #options: ConnectionOptions;
   readonly #backoff: Backoff;
   /** Aborted when there will be no further connection, with the reason. */

@@ -68,6 +68,7 @@ export class Responder<I> implements AsyncDisposable {
   readonly closed: Promise<void>;
   readonly #connection: Connection;
   readonly #number: number;
+  readonly #worker: number;
   readonly #contract: Fingerprint;
   readonly #concurrency: number;
   readonly #decode: Decode<I>;
@@ -98,6 +99,7 @@ export class Responder<I> implements AsyncDisposable {
     this.queue = queue;
     this.#connection = connection;
     this.#number = number;
+    this.#worker = connection.openingWorker;
     this.#contract = contract;
     this.#concurrency = atOnce("concurrency", options.concurrency) || CONCURRENCY_DEFAULT;
     this.#decode = decode;
@@ -154,6 +156,7 @@ export class Responder<I> implements AsyncDisposable {
           concurrency: this.#concurrency,
           role: SERVE,
           limitsHandlers: true,
+          worker: this.#worker,
           contract: this.#contract,
           descriptors: this.#contract.descriptors,
         }),

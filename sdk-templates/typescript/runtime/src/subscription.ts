@@ -107,6 +107,7 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
   readonly ready: Promise<Opened>;
   readonly #connection: Connection;
   readonly #number: number;
+  readonly #worker: number;
   readonly #options: ConsumeOptions;
   readonly #contract: Fingerprint;
   readonly #decode: Decode<T>;
@@ -149,6 +150,7 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
     this.queue = queue;
     this.#connection = connection;
     this.#number = number;
+    this.#worker = connection.openingWorker;
     this.#options = options;
     this.#contract = contract;
     this.#decode = decode;
@@ -466,6 +468,7 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
       prefetchBytes: BigInt(this.#prefetchBytes),
       concurrency: this.#concurrency,
       ...this.#options.shared,
+      worker: this.#worker,
       adaptive: this.#isAdaptive,
       followsControls: tail !== true,
       claims,

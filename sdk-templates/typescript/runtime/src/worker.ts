@@ -331,10 +331,12 @@ export class Worker {
     let begin = (): void => {};
     const begun = new Promise<void>((resolve) => (begin = resolve));
     try {
-      for (const open of this.#parts) {
-        const part = open();
-        this.#open.push({ part, working: optional(begun.then(() => part.work())) });
-      }
+      this.#client.asWorker(() => {
+        for (const open of this.#parts) {
+          const part = open();
+          this.#open.push({ part, working: optional(begun.then(() => part.work())) });
+        }
+      });
       await Promise.all(this.#open.map(({ part }) => part.ready));
     } catch (error) {
       // No handler begins unless all queues are open.

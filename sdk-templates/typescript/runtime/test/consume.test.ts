@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import type { TestContext } from "node:test";
 
-import { DecodeError, RefusedError, makeQueue } from "../src/index.js";
+import { DecodeError, RefusedError, makeQueue, makeService } from "../src/index.js";
 import * as Opcode from "../src/opcode.js";
 import { TAIL } from "../src/subscription.js";
 import { DeliverSchema } from "../src/wire_broker_pb.js";
@@ -31,6 +31,17 @@ import { test } from "./support/patience.js";
 import { leaseId, scene } from "./support/scene.js";
 
 const text = (payload: Uint8Array): string => new TextDecoder().decode(payload);
+
+test("only_the_subscriptions_of_a_worker_have_its_id", async (t) => {
+  const { client, peer } = await scene(t);
+  const prices = makeService(client, HeaderSchema, HeaderSchema, { queue: "prices", version: 0, fingerprint: "" });
+  const worker = new Worker({ client }).handle("orders", () => {}).serve(prices, () => ({}));
+  void worker.run().catch(() => {});
+  client.consume("mails");
+
+  const next = async (): Promise<number> => (await peer.expect(Opcode.Consume, ConsumeSchema)).message.worker;
+  assert.deepEqual([await next(), await next(), await next()], [1, 1, 0]);
+});
 
 test("options_reach_the_broker_and_a_delivery_has_all_that_was_published", async (t) => {
   const { client, peer } = await scene(t);

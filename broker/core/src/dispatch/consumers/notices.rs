@@ -122,6 +122,13 @@ impl Dispatch {
     /// Recalls all prefetched messages of a group, for a new filter or a drain.
     pub(crate) fn recall_prefetched(&mut self, group: GroupKey) {
         for key in self.followers_of(group) {
+            self.recall_prefetched_of(key);
+        }
+    }
+
+    /// Recalls all prefetched messages of a subscription, if it follows controls.
+    pub fn recall_prefetched_of(&mut self, key: SubscriptionKey) {
+        if self.subscriptions.get(&key).is_some_and(|open| open.follows_controls) {
             for (counter, lease) in self.recallable(key) {
                 self.request_recall(counter, &lease);
             }

@@ -8,6 +8,7 @@ use std::fmt;
 use std::future::{Future, pending};
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use tokio::task::JoinSet;
@@ -350,6 +351,7 @@ impl App {
     async fn open(self, stop: &Stop) -> Result<Vec<Part>, AppError> {
         self.states.set_client(&self.client);
         let states = Arc::new(self.states);
+        let id = LAST_ID.fetch_add(1, Ordering::Relaxed) + 1;
         let mut parts: Vec<Part> = Vec::new();
         let (mut dead_letter_handlers, workers): (Vec<_>, Vec<_>) =
             self.workers.into_iter().partition(|worker| worker.handles_dead_letters);
@@ -374,8 +376,9 @@ impl App {
             let name = worker.name;
             let queue = worker.queue;
             let failed = move |source: Error| AppError::Worker { worker: name, queue, source };
-            let running =
-                Running::open(&self.client, worker, Arc::clone(&states)).await.map_err(failed)?;
+            let running = Running::open(&self.client, worker, Arc::clone(&states), id)
+                .await
+                .map_err(failed)?;
             let stop = stop.clone();
             parts.push(Box::pin(async move { running.run(stop).await.map_err(failed) }));
         }
@@ -385,7 +388,7 @@ impl App {
             let queue = method.queue();
             let failed = move |source: Error| AppError::Service { service, queue, source };
             let at_once = options.at_once();
-            let responder = method.open(&self.client, options).await.map_err(failed)?;
+            let responder = method.open(&self.client, options, id).await.map_err(failed)?;
             let stop = stop.clone();
             parts.push(Box::pin(async move {
                 serving::answer_calls(method, responder, at_once, stop).await.map_err(failed)
@@ -394,6 +397,9 @@ impl App {
         Ok(parts)
     }
 }
+
+/// The id of the app that started last. The broker knows an app's subscriptions by it.
+static LAST_ID: AtomicU32 = AtomicU32::new(0);
 
 /// The future of a running worker or service method.
 type Part = std::pin::Pin<Box<dyn Future<Output = Result<(), AppError>> + Send>>;

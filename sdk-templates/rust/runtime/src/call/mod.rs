@@ -187,8 +187,9 @@ impl Client {
 enum Served {
     /// A loop of the program, which may hold any number of calls.
     ByProgram,
-    /// This library, which runs at most [`ServeOptions::concurrency`] handlers.
-    ByHandlers,
+    /// This library, which runs at most [`ServeOptions::concurrency`] handlers. `app` is the id
+    /// of its app, or 0.
+    ByHandlers { app: u32 },
 }
 
 /// A stream of incoming calls on a queue, created by [`Client::serve`].
@@ -224,7 +225,10 @@ impl Responder {
         served: Served,
     ) -> Result<Responder, Error> {
         let mut buffer = SubscriptionBuffer::new(client.next_subscription(), queue.into());
-        buffer.limits_handlers = served == Served::ByHandlers;
+        if let Served::ByHandlers { app } = served {
+            buffer.limits_handlers = true;
+            buffer.app = app;
+        }
         let buffer = Arc::new(buffer);
         let mut responder = Responder {
             client: ConsumerHandle::new(client.clone(), buffer.number),

@@ -228,7 +228,7 @@ where
             async move { whole_reply(reply.await, omitted) }
         });
         method.named.clone_from(&self.named);
-        let responder = method.open(&self.client, options).await?;
+        let responder = method.open(&self.client, options, 0).await?;
         let (mut running, ended) = take_calls(&method, responder, at_once, stop).await;
         while running.join_next().await.is_some() {}
         ended

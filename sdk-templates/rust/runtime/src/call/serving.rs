@@ -108,9 +108,10 @@ impl Method {
         &self,
         client: &Client,
         options: ServeOptions,
+        app: u32,
     ) -> Result<Responder, Error> {
-        Responder::typed(client, self.queue_name(), &self.contract, options, Served::ByHandlers)
-            .await
+        let served = Served::ByHandlers { app };
+        Responder::typed(client, self.queue_name(), &self.contract, options, served).await
     }
 
     /// Answers one request, and logs panics, `internal` errors and relayed failures.

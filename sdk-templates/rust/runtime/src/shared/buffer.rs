@@ -30,6 +30,8 @@ pub(crate) struct SubscriptionBuffer<T> {
     pub(crate) handles_dead_letters: bool,
     /// Its responder runs a limited number of handlers, rather than the program's own loop.
     pub(crate) limits_handlers: bool,
+    /// The id of the app that opens it together with its other subscriptions, or 0.
+    pub(crate) app: u32,
     /// How its worker forms batches, if it does.
     pub(crate) batching: Option<Batching>,
     /// Leased messages of different priorities have come, so the holder must sort them.
@@ -83,6 +85,7 @@ impl<T> SubscriptionBuffer<T> {
             weight: 0,
             handles_dead_letters: false,
             limits_handlers: false,
+            app: 0,
             batching: None,
             has_priorities: AtomicBool::new(false),
             state: Unpoisoned::new(state),

@@ -349,10 +349,12 @@ impl Open {
                 shared_limit_id: buffer.limit_id,
                 shared_limit: buffer.limit_size,
                 weight: buffer.weight,
+                worker: buffer.app,
                 ..self.options.to_wire(buffer.number, &buffer.queue, false, buffer.position())
             },
             AnyBuffer::Calls(buffer) => wire::Consume {
                 limits_handlers: buffer.limits_handlers,
+                worker: buffer.app,
                 ..self.options.to_wire(buffer.number, &buffer.queue, true, None)
             },
         };

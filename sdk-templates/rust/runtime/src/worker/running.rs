@@ -39,11 +39,12 @@ pub(crate) struct Running {
 }
 
 impl Running {
-    /// Subscribes.
+    /// Subscribes for the app with the id `app`.
     pub(crate) async fn open(
         client: &Client,
         worker: Worker,
         states: Arc<States>,
+        app: u32,
     ) -> Result<Running, Error> {
         worker.warn_about_ignored_options(&client.shared().log);
         let declared = worker.contract.as_ref().map(Declared::of).unwrap_or_default();
@@ -57,6 +58,7 @@ impl Running {
             buffer.limit_size = limit.size;
         }
         buffer.weight = worker.weight;
+        buffer.app = app;
         buffer.handles_dead_letters = worker.handles_dead_letters;
         buffer.batching = worker.batching;
         let subscription = Subscription::open(
