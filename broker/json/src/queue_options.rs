@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 use qwerq_core::options::SchemaMode;
 use qwerq_core::wire_options::options_on_wire;
 use qwerq_proto::queue_option::{
-    self, AUTO_COUNT, Field, QUEUE_OPTIONS, QueueOption, Value, ValueKind, given,
+    self, AUTO_COUNT, AUTO_DURATION_MS, Field, QUEUE_OPTIONS, QueueOption, Value, ValueKind, given,
 };
 use qwerq_proto::wire;
 use serde::de::{Error, MapAccess, Visitor};
@@ -94,6 +94,9 @@ impl<'de> Visitor<'de> for Object {
                 Field::U32(field) => *field(&mut options) = fields.next_value()?,
                 Field::U64(field) if option.kind == ValueKind::CountOrAuto => {
                     *field(&mut options) = number_or_auto(fields.next_value()?, AUTO_COUNT)?;
+                }
+                Field::U64(field) if option.kind == ValueKind::DurationOrAuto => {
+                    *field(&mut options) = number_or_auto(fields.next_value()?, AUTO_DURATION_MS)?;
                 }
                 Field::U64(field) => *field(&mut options) = fields.next_value()?,
             }

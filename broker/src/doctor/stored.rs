@@ -302,6 +302,7 @@ impl Examination {
             (_, Some((_, 15))) => {
                 "the delays and delay keys of up to 1,024 messages, or which of them are gone"
             }
+            (_, Some((_, 17))) => "how long idempotency keys last, which is a day again",
             (_, Some((_, 7))) => {
                 "a pause, the own options of a group, or exceptions for lanes; set them again"
             }
@@ -309,7 +310,7 @@ impl Examination {
             (_, Some((_, 11))) => "the counters and pending runs of a schedule",
             (_, Some((_, 12))) => "the max_delay of a message, or its role in a fan-in",
             (_, Some((_, 13))) => "the record that a fan-in part was published",
-            (_, Some((_, 20))) => {
+            (_, Some((_, 18))) => {
                 "which unmatched messages were held back; they stay until you seek a group back to \
                  them, or purge them"
             }
@@ -338,7 +339,7 @@ fn relation_owner(key: &[u8]) -> Option<(QueueId, u64)> {
 fn gives_positions(key: &[u8]) -> bool {
     !matches!(
         (key.first(), part_of(key)),
-        (Some(b'A' | b'F' | b'T'), _) | (_, Some((_, 1 | 4 | 6 | 7 | 14 | 20 | 30)))
+        (Some(b'A' | b'F' | b'T'), _) | (_, Some((_, 1 | 4 | 6 | 7 | 14 | 18 | 30)))
     )
 }
 

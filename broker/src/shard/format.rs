@@ -2,10 +2,14 @@
 //! gate: an entry that the leader proposes once every member reads that format. Until then it
 //! writes only what the last release reads, so that a node can still be rolled back.
 
-use qwerq_core::{Body, Format, Millis, State};
+use qwerq_core::options::DedupWindow;
+use qwerq_core::{Body, Format, Millis, QueueOptions, State};
+use qwerq_proto::queue_option::AUTO_SIZE;
+use qwerq_proto::{ErrorCode, wire};
 use qwerq_storage::store::{Store, StoreError};
 
 use super::Shard;
+use super::inspect::View;
 
 /// How often a leader checks whether it may pass the gate, in milliseconds.
 const CHECK_INTERVAL_MS: Millis = 200;
@@ -36,6 +40,47 @@ pub(super) fn mark_newest(store: &Store) -> Result<(), StoreError> {
         );
     }
     Ok(())
+}
+
+impl View<'_> {
+    /// Returns the options of a new queue, as far as the data format has them.
+    pub(super) fn queue_defaults(&self) -> QueueOptions {
+        let mut options = self.deps.config.queue_defaults.clone();
+        if self.state.format() < Format::OLD_KEYS {
+            options.dedup_window = DedupWindow::Fixed(options.dedup_window.min_ms());
+        }
+        options
+    }
+
+    /// Fits the result of applying `given` to what a cluster can store before its gate. A new
+    /// stream then gets the size that `auto` stands for, unless `given` asks for `auto` itself.
+    ///
+    /// # Errors
+    /// The key of an option that has to wait for the gate, and the refusal.
+    pub(super) fn fit_to_format(
+        &self,
+        options: &mut QueueOptions,
+        given: Option<&wire::QueueOptions>,
+    ) -> Result<(), (&'static str, wire::Error)> {
+        let format = self.state.format();
+        let refuse = |key, field, other| {
+            let text = format!(
+                "{key} cannot be `auto` until all nodes of the cluster are upgraded; finish the \
+                 upgrade, or set {other}"
+            );
+            Err((key, ErrorCode::Unsupported.with(text).detail("field", field)))
+        };
+        if format < Format::AUTO_SIZE {
+            options.has_auto_size = false;
+            if given.is_some_and(|given| given.max_bytes() == AUTO_SIZE) {
+                return refuse("max_bytes", "max_bytes", "a size");
+            }
+        }
+        if format < Format::OLD_KEYS && options.dedup_window == DedupWindow::Auto {
+            return refuse("dedup_window", "dedup_window_ms", "a duration");
+        }
+        Ok(())
+    }
 }
 
 impl Shard {

@@ -27,6 +27,7 @@ use super::delivery::misreads::Misreads;
 use super::delivery::pauses::PauseDetector;
 use super::delivery::progress::Reports;
 use super::delivery::transit::Transits;
+use super::delivery::waiting_workers::Workers;
 use super::filters::Filters;
 use super::inspect::Cursors;
 use super::jobs::Jobs;
@@ -64,6 +65,7 @@ pub(super) struct Leader {
     pub(super) drain: Option<Drain>,
     pub(super) fetches: Fetches,
     pub(super) early: Early,
+    pub(super) workers: Workers,
     pub(super) misreads: Misreads,
     pub(super) filters: Filters,
     pub(super) postponed: Postponed,
@@ -71,6 +73,8 @@ pub(super) struct Leader {
     pub(super) more_due: bool,
     /// When to check whether the data format can be raised, or `None` once that is proposed.
     pub(super) next_gate_check: Option<Millis>,
+    /// The earliest time of the next check of the old idempotency keys.
+    pub(super) next_key_check: Millis,
     pub(super) rule_time: RuleTime,
     pub(super) cursors: Cursors,
     pub(super) id_cache: IdCache,
@@ -113,11 +117,13 @@ impl Leader {
             drain: None,
             fetches: Fetches::default(),
             early: Early::default(),
+            workers: Workers::default(),
             misreads: Misreads::default(),
             filters: Filters::default(),
             postponed: Postponed::default(),
             more_due: false,
             next_gate_check: Some(0),
+            next_key_check: 0,
             rule_time: RuleTime::default(),
             cursors: Cursors::default(),
             id_cache: IdCache::default(),

@@ -95,7 +95,7 @@ impl Format {
     pub const PROTECTION_MARKER: Format = Format(14);
 
     /// Adds `max_bytes = "auto"`.
-    pub(crate) const AUTO_SIZE: Format = Format(15);
+    pub const AUTO_SIZE: Format = Format(15);
 
     /// Adds the unmatched messages that are held back in their queue.
     pub(crate) const HELD_BACK: Format = Format(15);
@@ -103,6 +103,12 @@ impl Format {
     /// Adds placeholder queues, and the undone groups of a record of `apply`. From here on, every
     /// node that may lead a cluster serves DEFINE.
     pub const DEFINITIONS: Format = Format(15);
+
+    /// Adds `dedup_window = "auto"`, and the entry and the row for the eviction of old keys.
+    pub const OLD_KEYS: Format = Format(15);
+
+    /// Adds no entry. From here on, no node takes the end of an extra try for a snooze.
+    pub const EXTRA_TRIES: Format = Format(15);
 
     /// The newest format that the last release reads. A cluster writes it during a rolling upgrade.
     pub const PREVIOUS: Format = Format(14);

@@ -36,6 +36,12 @@ impl Queue {
         self.messages.memory_bytes() + self.messages.count() * CACHED_ID_BYTES
     }
 
+    /// Returns the part of [`Queue::memory_bytes`] that old idempotency keys take.
+    #[must_use]
+    pub fn old_key_bytes(&self) -> u64 {
+        self.dedup.usage().old_bytes
+    }
+
     /// Returns the memory that a checkpoint needs for the groups' retry state, which it writes
     /// whole.
     #[must_use]

@@ -11,8 +11,8 @@ use qwerq_proto::{
 };
 
 use crate::controls::GroupOptions;
-use crate::options::{Mode, OnFull, SchemaMode, UnknownWord};
-use crate::{Format, QueueOptions, Rate};
+use crate::options::{DedupWindow, Mode, OnFull, SchemaMode, UnknownWord};
+use crate::{QueueOptions, Rate};
 
 /// The largest `max_message_bytes` of a queue: the payload and headers that fit into one frame.
 pub const MESSAGE_BYTES_MAX: u32 = MAX_FRAME_BYTES - FRAME_OVERHEAD_BYTES;
@@ -87,7 +87,6 @@ fields! {
     max_messages,
     max_age_ms,
     on_full,
-    dedup_window_ms,
     dedup_max_keys,
     unique_until,
     message_ttl_ms,
@@ -141,6 +140,11 @@ pub fn merged(
     if let Some(text) = &given.schema_mode {
         options.schema_mode = Some(text.parse::<SchemaMode>().map_err(word)?);
     }
+    match given.dedup_window_ms {
+        Some(queue_option::AUTO_DURATION_MS) => options.dedup_window = DedupWindow::Auto,
+        Some(ms) => options.dedup_window = DedupWindow::Fixed(ms),
+        None => {}
+    }
     if let Some(bytes) = given.max_message_bytes {
         options.max_message_bytes = u32::try_from(bytes)
             .ok()
@@ -190,27 +194,6 @@ pub fn merged(
         return Err(ErrorCode::WrongMode.with(text));
     }
     Ok(options)
-}
-
-/// Replaces the size limit `auto` by the size that it sets, if data in `format` cannot hold it.
-///
-/// # Errors
-/// `unsupported`, if `given` asks for it.
-pub fn fit_auto_size(
-    options: &mut QueueOptions,
-    given: Option<&wire::QueueOptions>,
-    format: Format,
-) -> Result<(), wire::Error> {
-    if format >= Format::AUTO_SIZE {
-        return Ok(());
-    }
-    options.has_auto_size = false;
-    if given.is_some_and(|given| given.max_bytes() == AUTO_SIZE) {
-        let text = "max_bytes cannot be `auto` until all nodes of the cluster are upgraded; finish \
-            the upgrade, or set a size";
-        return Err(ErrorCode::Unsupported.with(text).detail("field", "max_bytes"));
-    }
-    Ok(())
 }
 
 /// Refuses 0 for the limits that cannot be turned off, because it would stop the queue.
@@ -296,6 +279,10 @@ fn read_dead_letter_queue(target: &str) -> Result<String, wire::Error> {
 pub fn options_on_wire(options: &QueueOptions, schema_mode: SchemaMode) -> wire::QueueOptions {
     wire::QueueOptions {
         schema_mode: Some(options.schema_mode.unwrap_or(schema_mode).to_string()),
+        dedup_window_ms: Some(match options.dedup_window {
+            DedupWindow::Auto => queue_option::AUTO_DURATION_MS,
+            DedupWindow::Fixed(ms) => ms,
+        }),
         max_message_bytes: Some(u64::from(options.max_message_bytes)),
         lane_by: Some(if options.lane_by.is_empty() { NONE } else { &options.lane_by }.to_owned()),
         find_by: Some(if options.find_by.is_empty() { NONE } else { &options.find_by }.to_owned()),

@@ -34,6 +34,7 @@ use rustc_hash::FxHashMap;
 use crate::collections::interval::IntervalSet;
 use crate::collections::removed_seqs::RemovedSeqs;
 use crate::controls::Controls;
+use crate::dedup::lifetime::Lifetime;
 use crate::dedup::retries::ClientId;
 use crate::dedup::{Remembered, Usage};
 use crate::delayed::DelayedKey;
@@ -106,6 +107,7 @@ struct Dirty {
     controls: BTreeSet<(QueueId, Option<GroupId>)>,
     chunks: BTreeSet<(QueueId, u64)>,
     dedup: BTreeSet<QueueId>,
+    key_lifetimes: BTreeSet<QueueId>,
     retries: BTreeSet<(QueueId, ClientId)>,
     schemas: BTreeSet<(QueueId, u32)>,
     schema_marks: BTreeSet<QueueId>,
@@ -362,6 +364,7 @@ impl State {
             }
             Body::DelayedKeysForgotten { queue, ids } => self.delayed_keys_forgotten(queue, ids),
             Body::KeysForgotten { queue, seqs } => self.keys_forgotten(queue, seqs),
+            Body::KeysEvicted { queue, through } => self.keys_evicted(now, queue, through),
             Body::FormatRaised { format } => {
                 self.format = self.format.max(format);
                 Applied::Nothing
@@ -443,7 +446,7 @@ impl State {
                     self.dirty.retries.insert((id, key.client));
                 }
             } else if let Some(ItemKey::Own(key, message)) = &item.dedup {
-                let until = now.saturating_add(queue.options.dedup_window_ms);
+                let until = now.saturating_add(queue.options.dedup_window.min_ms());
                 queue.dedup.record(key.as_str(), Remembered { id: *message, seq, until }, first);
             }
         }
@@ -526,8 +529,12 @@ impl State {
             group.leases.end(ended.seq);
             // A message that was only snoozed so far has not failed.
             let before = group.attempts.get(&ended.seq).filter(|before| before.ended > 0);
-            let snoozed =
-                ended.attempts == before.map_or(0, |before| before.ended) && ended.not_before > now;
+            // A failed extra try repeats the time of its backoff.
+            let is_unchanged =
+                before.is_some_and(|it| !it.snoozed && it.not_before == ended.not_before);
+            let snoozed = ended.attempts == before.map_or(0, |before| before.ended)
+                && ended.not_before > now
+                && !is_unchanged;
             let suspect = ended.cause != Cause::Nack || before.is_some_and(|before| before.suspect);
             let first_at = before
                 .map_or(if ended.began_at == 0 { now } else { ended.began_at }, |before| {
@@ -620,6 +627,7 @@ impl State {
     /// Adds a queue to the table, and sets the secret with which it indexes keys.
     pub(crate) fn insert_queue(&mut self, mut queue: Queue) {
         queue.dedup.secret = self.secret;
+        queue.dedup.lifetime = Lifetime::new(queue.dedup_window());
         queue.messages.unique_keys.secret = self.secret;
         queue.delayed.unique_keys.secret = self.secret;
         self.queues.insert(queue.id, queue);
@@ -638,6 +646,7 @@ impl State {
             queue.hidden_copies = IntervalSet::default();
             self.dirty.hidden_copies.insert(id);
         }
+        self.follow_dedup_window(now, id);
         self.list_dead_letter_source(id);
         self.follow_record_options(now, id);
         self.dirty.queues.insert(id);

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use qwerq_contracts::compatibility::Conversion;
 use qwerq_core::schedule::{self, Skip};
-use qwerq_core::wire_options::fit_auto_size;
 use qwerq_core::{Queue, QueueOptions};
 use qwerq_definition::rule::Protected;
 use qwerq_definition::{
@@ -58,7 +57,7 @@ impl Planner<'_> {
         };
         let mut before = match stored {
             Some(queue) => self.definition(queue),
-            None => Definition::new(&edit.queue, self.view.deps.config.queue_defaults.clone()),
+            None => Definition::new(&edit.queue, self.view.queue_defaults()),
         };
         if let Some(queue) = stored {
             self.read_named(queue, edit, &mut before);
@@ -71,15 +70,15 @@ impl Planner<'_> {
             ContractChange::Delete => change.after.contract = None,
         }
         let mut mistakes = edit::apply(&mut change, edit, self.view.clock.wall())?;
+        let fitted = self.view.fit_to_format(&mut change.after.options, edit.options.as_ref());
+        if let Err((key, refusal)) = fitted {
+            mistakes.push(Mistake::new(DefinitionPart::Queue, "", refusal).key(key));
+        }
         let sets = || edit.schedules.iter().filter_map(|schedule| schedule.set.as_ref());
         for set in sets() {
             mistakes.extend(self.check_has_no_mask(&edit.queue, set));
             self.place_schedule(stored, &set.name, &mut change.after);
         }
-        let (options, format) = (&mut change.after.options, self.view.state.format());
-        let refusal = fit_auto_size(options, edit.options.as_ref(), format).err();
-        mistakes
-            .extend(refusal.map(|it| Mistake::new(DefinitionPart::Queue, "", it).key("max_bytes")));
         if let Some(queue) = stored {
             self.read_dependents(queue, &mut change);
             for wire::GroupEdit { group, create_at, .. } in &edit.groups {

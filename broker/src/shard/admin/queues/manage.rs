@@ -1,7 +1,6 @@
 //! Creates, updates and deletes queues.
 
 use qwerq_core::options::Mode;
-use qwerq_core::wire_options::fit_auto_size;
 use qwerq_core::{Body, Queue};
 use qwerq_proto::{ErrorCode, wire};
 
@@ -83,10 +82,9 @@ impl Planner<'_> {
         let given = create.options.clone().unwrap_or_default();
         match self.view.state.queue_named(&create.name) {
             None => {
-                let mut options =
-                    edit::options(&self.view.deps.config.queue_defaults, &given, true)?;
+                let mut options = edit::options(&self.view.queue_defaults(), &given, true)?;
+                self.view.fit_to_format(&mut options, Some(&given)).map_err(|(_, why)| why)?;
                 self.check_new_link(&create.name, &options)?;
-                fit_auto_size(&mut options, Some(&given), self.view.state.format())?;
                 Ok(Some(self.view.state.create_queue(&create.name, options)))
             }
             Some(queue) if edit::options(&queue.options, &given, false)? == queue.options => {
