@@ -138,6 +138,7 @@ type wireConsume struct {
 	KeyRuns             bool         `wire:"22,key_runs"`
 	Descriptors         []byte       `wire:"26,descriptors"`
 	LimitsHandlers      bool         `wire:"27,limits_handlers"`
+	Worker              uint32       `wire:"28,worker"`
 }
 
 type wireDescriptors struct {
@@ -596,6 +597,7 @@ type wireQueueInfo struct {
 	Origin           string             `wire:"19,origin"`
 	NextDelayed      uint64             `wire:"20,next_delayed"`
 	IsPlaceholder    bool               `wire:"21,is_placeholder"`
+	KeysLastMS       *uint64            `wire:"22,keys_last_ms"`
 }
 
 type wireGroupInfo struct {
