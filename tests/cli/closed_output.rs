@@ -79,7 +79,7 @@ fn every_command_finishes_with_a_closed_stderr_too() {
 }
 
 #[test]
-fn publish_stops_with_a_closed_stdout_if_its_input_stays_open() {
+fn publish_fails_with_a_closed_stdout_if_its_input_stays_open() {
     let broker = Broker::start(&[]);
     let (reader, mut writer) = io::pipe().expect("a pipe");
     writer.write_all(b"line\n").expect("the pipe is open");
@@ -88,7 +88,7 @@ fn publish_stops_with_a_closed_stdout_if_its_input_stays_open() {
     command.stdin(reader).stdout(closed_pipe()).stderr(Stdio::piped());
     let output = command.spawn().expect("the binary starts").finish();
 
-    assert!(output.status.success(), "{output:?}");
+    assert_eq!(output.status.code(), Some(1), "{output:?}");
     contains_all(&stderr(&output), &["the input after line 1 may not be published"]);
 }
 
@@ -134,7 +134,7 @@ fn messages(shell: &mut Shell) {
     shell.run(0, "queue create jobs");
     shell.run(0, "group create work -q jobs");
     shell.leaves_depth("publish jobs --json", "jobs", 2000);
-    for reader in ["consume jobs -g work", "peek jobs", "queue dump jobs"] {
+    for reader in ["consume jobs -g work --ack", "peek jobs", "queue dump jobs"] {
         shell.leaves_depth(reader, "jobs", 2000);
     }
 

@@ -79,7 +79,7 @@ fn payloads_from_flags_files_and_stdin_arrive_unchanged() {
         "{first}"
     );
     assert_eq!(
-        run_ok(&broker, &["consume", "-q", "plain", "--wait", "1ms"]),
+        run_ok(&broker, &["consume", "-q", "plain", "--wait", "1ms", "--ack"]),
         "",
         "all were acknowledged; none is not an error"
     );
@@ -398,7 +398,7 @@ fn a_mistyped_command_or_flag_gets_a_suggestion() {
 fn a_closed_pipe_is_not_an_error() {
     let broker = Broker::start(&[]);
     run_ok(&broker, &["publish", "-q", "piped", "--body", "x"]);
-    for args in [&["consume", "-q", "piped"][..], &["queue", "list"]] {
+    for args in [&["consume", "-q", "piped", "--ack"][..], &["queue", "list"]] {
         let mut child = broker
             .command(args)
             .stdout(Stdio::piped())
@@ -615,7 +615,7 @@ fn each_of_two_groups_receives_every_message_once() {
     let mut consumers = Vec::new();
     for group in ["billing", "billing", "mail", "mail"] {
         let mut child = broker
-            .command(&["consume", "-q", "orders", "-g", group])
+            .command(&["consume", "-q", "orders", "-g", group, "--ack"])
             .stdout(Stdio::piped())
             .spawn()
             .expect("the binary starts");

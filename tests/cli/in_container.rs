@@ -80,7 +80,7 @@ fn as_process_one_a_command_keeps_its_graceful_shutdown() {
     let data = tempfile::tempdir().expect("a temporary directory");
     let serve = format!("serve --port 0 --metrics-port 0 --data-dir {}", data.path().display());
 
-    for command in ["consume orders", &serve] {
+    for command in ["consume orders --ack", &serve] {
         let mut running = start_as_process_one(&broker, command);
         let stdout = running.stdout.as_mut().expect("stdout is piped");
         BufReader::new(stdout).read_line(&mut String::new()).expect("it prints a line");

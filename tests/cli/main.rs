@@ -21,6 +21,8 @@ mod effects;
 mod envelopes;
 // Dead letters by their error, and redrives at a rate.
 mod error_kinds;
+// `consume --exec`.
+mod exec;
 // Data directories and keys that the broker cannot use.
 mod file_access;
 // Text encodings, malformed addresses and environment variables.

@@ -512,3 +512,25 @@ fn on_invalid_dlq_dead_letters_the_message_and_the_receipt_reports_it() {
     assert_eq!((&letter["reason"], &letter["group"]), (&json!("invalid"), &Value::Null));
     contains_all(letter["error"].as_str().expect("text"), &["id"]);
 }
+
+#[test]
+fn a_key_that_identifies_one_message_refuses_several_lines() {
+    let broker = Broker::start(&[]);
+    run_ok(&broker, &["queue", "create", "q"]);
+    let depth = || json_lines(&broker, &["queue", "info", "q", "--json"])[0]["depth"].clone();
+    let flags: [&[&str]; 3] = [
+        &["--unique-key", "a"],
+        &["--unique-key", "b", "--atomic"],
+        &["--delay-key", "c", "--delay", "1h"],
+    ];
+    for (stored, flags) in flags.into_iter().enumerate() {
+        let args = [&["publish", "q"], flags].concat();
+        let refused = with_stdin(&broker, &args, "one\ntwo\n");
+        assert_eq!(refused.status.code(), Some(2), "{refused:?}");
+        contains_all(&stderr(&refused), &[flags[0], "nothing was published"]);
+        assert_eq!(depth(), stored);
+
+        assert!(with_stdin(&broker, &args, "one\n\n").status.success());
+        assert_eq!(depth(), stored + 1);
+    }
+}

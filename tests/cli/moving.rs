@@ -271,9 +271,10 @@ fn dump_and_load_report_settled_dead_expired_and_invalid_messages() {
     run(&broker, "group create fast -q old");
     run(&broker, "consume old -g fast -n 1 --reject wrong");
     contains_all(
-        &expect_exit(&broker.run(&words("queue dump old")), 0),
-        &["the group fast has settled 1 message"],
+        &expect_exit(&broker.run(&words("queue dump old")), 1),
+        &["the group fast has settled 1 message", "--group fast", "--all"],
     );
+    assert_eq!(messages(&run(&broker, "queue dump old --all")), messages(&dump));
     assert_eq!(messages(&run(&broker, "queue dump old -g fast")), messages(&dump)[1..]);
 
     let dead = run(&broker, "queue dump old.dlq");

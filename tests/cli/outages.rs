@@ -170,7 +170,7 @@ fn a_publisher_reconnects_and_publishes_later_lines() {
 fn consumer_of_a_broker_that_hangs() -> (Broker, Child) {
     let broker = Broker::start(&[]);
     let mut consumer = broker
-        .command(&["consume", "-q", "q"])
+        .command(&["consume", "-q", "q", "--ack"])
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use crate::support::broker::Broker;
 use crate::support::child::Finish;
-use crate::support::cli::{contains_all, json_lines, run_ok, stderr, with_stdin};
+use crate::support::cli::{contains_all, fails, json_lines, run_ok, stderr, with_stdin, words};
 use crate::support::patience::{TimeoutReader, until};
 use crate::support::signal::signal;
 use rustix::io::ioctl_fionread;
@@ -49,7 +49,8 @@ fn depth_and_in_flight(broker: &Broker) -> (u64, u64) {
 }
 
 fn consumer(broker: &Broker, args: &[&str]) -> Child {
-    let mut command = broker.command(&[&["consume", "jobs"], args].concat());
+    let ack: &[&str] = if args.contains(&"--leave") { &[] } else { &["--ack"] };
+    let mut command = broker.command(&[&["consume", "jobs"], args, ack].concat());
     command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the binary starts")
 }
 
@@ -287,4 +288,21 @@ fn messages_stay_in_the_queue_when_stdout_is_a_full_disk() {
     contains_all(&stderr(&ended), &["error: cannot write to stdout: No space left on device"]);
     assert_eq!(depth_and_in_flight(&broker), (MESSAGES, 0));
     assert_eq!(run_ok(&broker, &["consume", "jobs", "-n", "100"]).lines().count(), 100);
+}
+
+#[test]
+fn a_group_is_not_consumed_into_a_pipe_without_a_count_or_a_flag() {
+    let broker = broker();
+    for line in ["consume jobs", "consume jobs --wait 1ms", "consume jobs -g work", "consume new"] {
+        contains_all(&fails(&broker, 2, &words(line)), &["--exec COMMAND", "-n N", "--ack"]);
+    }
+    let queue = json_lines(&broker, &words("queue info jobs --json")).remove(0);
+    assert_eq!(queue["groups"], serde_json::json!([]));
+    assert_eq!(depth_and_in_flight(&broker), (MESSAGES, 0));
+
+    run_ok(&broker, &words("queue create events --mode stream"));
+    run_ok(&broker, &words("publish events x"));
+    for line in ["consume events --wait 1ms", "consume jobs --tail --wait 1ms"] {
+        assert_eq!(run_ok(&broker, &words(line)), "", "{line}");
+    }
 }

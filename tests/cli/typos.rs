@@ -26,12 +26,12 @@ fn a_harmful_flag_or_command_is_not_suggested() {
 #[test]
 fn a_script_is_warned_once_about_a_misspelled_queue_or_group() {
     let broker = Broker::start(&[]);
-    run_ok(&broker, &words("consume orders -g billing --wait 1ms"));
+    run_ok(&broker, &words("consume orders -g billing --wait 1ms --ack"));
     for (line, meant) in [
-        ("consume ordres --wait 1ms", "orders"),
+        ("consume ordres --wait 1ms --ack", "orders"),
         ("schedule create daily -q orderss --every 1d --body x", "orders"),
         ("publish Orders x", "orders"),
-        ("consume orders -g bilting --wait 1ms", "billing"),
+        ("consume orders -g bilting --wait 1ms --ack", "billing"),
         ("consume orders -g billnig --wait 1ms --leave", "billing"),
     ] {
         let output = broker.run(&words(line));
@@ -47,6 +47,6 @@ fn deliberately_similar_names_get_no_warning() {
     let names = "shard1 shard2 shop.eu shop.es shop job.started job.stalled order.shipped \
         order.skipped workerA workerB";
     for name in words(names) {
-        run_ok(&broker, &["consume", name, "--wait", "1ms"]);
+        run_ok(&broker, &["consume", name, "--wait", "1ms", "--ack"]);
     }
 }

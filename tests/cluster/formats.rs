@@ -105,7 +105,10 @@ fn declared_groups_and_a_token_for_one_group_survive_a_snapshot() {
         ("mails", groups::MAILER, "only for the group `mailer`"),
     ] {
         contains_all(
-            &stderr(&nodes.run(2, &["consume", queue, "-g", "billing", "--auth-token", secret])),
+            &stderr(
+                &nodes
+                    .run(2, &["consume", queue, "-g", "billing", "--ack", "--auth-token", secret]),
+            ),
             &[said],
         );
     }

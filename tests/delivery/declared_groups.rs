@@ -55,7 +55,7 @@ fn an_undeclared_group_is_refused_with_a_hint_on_every_route() {
     ask(broker.http, "POST", "/api/v1/queues/orders/fetch", &json, br#"{"group": "biling"}"#)
         .problem(404, "group-not-declared");
     contains_all(
-        &fails(&broker, 1, &["consume", "orders", "-g", "biling"]),
+        &fails(&broker, 1, &["consume", "orders", "-g", "biling", "--ack"]),
         &["group-not-declared", "`billing`"],
     );
 

@@ -1,5 +1,5 @@
-//! Writes lines to stdout and tracks how many were read, so that `consume | head -1` consumes only
-//! one message.
+//! Writes lines to stdout and tracks how many were read, so that `consume --ack | head -1`
+//! consumes only one message.
 //!
 //! The pipe buffer is shrunk so that it is writable only after the reader has drained it, which
 //! prevents reading ahead. For files, terminals and pipes that cannot be resized, a line counts as
@@ -55,9 +55,7 @@ struct Pipe {
 
 impl Lines {
     pub(super) fn new() -> Lines {
-        let is_pipe = fstat(io::stdout())
-            .is_ok_and(|facts| FileType::from_raw_mode(facts.st_mode) == FileType::Fifo);
-        let pipe = if is_pipe { events_of_stdout() } else { None };
+        let pipe = if is_stdout_a_pipe() { events_of_stdout() } else { None };
         let pipe = pipe.map(|stdout| Pipe {
             stdout,
             original_size: size::make_small(),
@@ -180,6 +178,10 @@ async fn pause(waited: Duration) {
     } else {
         sleep(waited.min(POLL_INTERVAL)).await;
     }
+}
+
+pub(super) fn is_stdout_a_pipe() -> bool {
+    fstat(io::stdout()).is_ok_and(|facts| FileType::from_raw_mode(facts.st_mode) == FileType::Fifo)
 }
 
 fn events_of_stdout() -> Option<AsyncFd<io::Stdout>> {

@@ -2,8 +2,10 @@
 //! been read.
 //!
 //! `output/message_json.rs` formats messages, `settle.rs` selects the settle action, `printer.rs`
-//! prints and settles, `lines.rs` tracks the reader, and `notes.rs` reports side effects.
+//! prints and settles, `lines.rs` tracks the reader, and `notes.rs` reports side effects. With
+//! `--exec`, `exec.rs` passes each line to a command instead.
 
+mod exec;
 mod lines;
 mod notes;
 mod printer;
@@ -38,11 +40,13 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Text that `--help` prints after the flags.
 pub(super) const EXAMPLES: &str = "By default, each message is acknowledged once its line has \
-    been read. Messages that a reader such as `head -1` leaves unread are returned to the queue.
+    been read. A reader such as `jq` reads lines that it may never handle, so a group's messages go \
+    into a pipe only with -n or --ack. --exec acknowledges only what its command has handled.
 
 Examples:
   qwer-q consume orders -n 1
-  qwer-q consume orders -g billing --wait 5s | jq .body
+  qwer-q consume orders -g billing --exec ./bill.sh
+  qwer-q consume orders -g billing --wait 5s --ack | jq .body
   qwer-q consume orders               # until Ctrl-C
   qwer-q consume orders -n 1 --reject 'no such customer'
   qwer-q consume events --from time=2026-12-01T08:00:00Z --wait 1s
@@ -87,6 +91,14 @@ pub(crate) struct ConsumeArgs {
     reconnect: ReconnectArgs,
 }
 
+impl ConsumeArgs {
+    /// Returns whether a pipe's reader would decide how many messages are acknowledged, although no
+    /// flag asks for that. A filter such as `jq` reads on, even if nothing handles its output.
+    fn is_unbounded_pipe(&self) -> bool {
+        self.count.is_none() && !self.settle.is_chosen() && lines::is_stdout_a_pipe()
+    }
+}
+
 pub(crate) fn run(args: ConsumeArgs) -> Result<(), Failure> {
     if args.filter.is_some() && !args.tail {
         return Err(Failure::usage(
@@ -104,12 +116,20 @@ pub(crate) fn run(args: ConsumeArgs) -> Result<(), Failure> {
 
 async fn consume(args: ConsumeArgs) -> Result<(), Failure> {
     let client = args.broker.builder().reconnect(args.reconnect.policy()).connect().await?;
+    let before = PriorState::query(&client, &args).await;
+    if let Some(command) = &args.settle.exec {
+        return exec::run(&client, &args, &before, command).await;
+    }
+    let settle = args.settle.settle();
+    // Subscribing may create the group, so refuse before that if possible.
+    if let Some(group) = before.group(&args) {
+        check_group(&args, &settle, group)?;
+    }
+
     let interruption = Interruption::catch_within(
         SHUTDOWN_TIMEOUT,
         "interrupted; the messages that were printed last may be delivered again",
     );
-    let settle = args.settle.settle();
-    let before = PriorState::query(&client, &args).await;
     let outcome = match &settle {
         Settle::Settled(_) => subscribe(&client, &args, &settle, &before, &interruption).await,
         Settle::Left => fetch_and_leave(&client, &args, &settle, &before, &interruption).await,
@@ -117,6 +137,28 @@ async fn consume(args: ConsumeArgs) -> Result<(), Failure> {
     // If the connection is gone, the leases have ended with it.
     let _ = client.close().await;
     outcome
+}
+
+/// Checks that the command can settle the messages of `group`, which is empty for a reader.
+fn check_group(args: &ConsumeArgs, settle: &Settle, group: &str) -> Result<(), Failure> {
+    if group.is_empty() && *settle != Settle::Settled(Settlement::Ack) {
+        return Err(Failure::usage(format!(
+            "without a consumer group, a reader of {} has nothing to settle",
+            args.target.queue
+        ))
+        .next_step("specify a group with --group"));
+    }
+    if !group.is_empty() && args.is_unbounded_pipe() {
+        return Err(Failure::usage(
+            "stdout is a pipe, and its reader could take every message, even if it then fails or \
+             handles only some",
+        )
+        .next_step(
+            "use --exec COMMAND, which acknowledges a message only if the command succeeds; or \
+             add -n N to take that many, or --ack to acknowledge each line that is read",
+        ));
+    }
+    Ok(())
 }
 
 async fn subscribe(
@@ -140,22 +182,17 @@ async fn subscribe(
     let mut subscription =
         opened.map_err(|error| broker::failure(error, Some(&args.target.queue)))?;
     before.print_notes(client, args, subscription.group(), subscription.group_existed()).await;
-    let outcome =
-        match subscription.group().is_empty() && *settle != Settle::Settled(Settlement::Ack) {
-            true => Err(Failure::usage(format!(
-                "without a consumer group, a reader of {} has nothing to settle",
-                args.target.queue
-            ))
-            .next_step("specify a group with --group")),
-            false => {
-                let mut printer = Printer::new(client, settle);
-                let printed = print(&mut subscription, &mut printer, args, interruption).await;
-                // Prevent further deliveries while the remaining messages are settled.
-                let _ = subscription.set_prefetch(0, 0);
-                let ended = printer.end().await;
-                printed.and(ended)
-            }
-        };
+    let outcome = match check_group(args, settle, subscription.group()) {
+        Err(failure) => Err(failure),
+        Ok(()) => {
+            let mut printer = Printer::new(client, settle);
+            let printed = print(&mut subscription, &mut printer, args, interruption).await;
+            // Prevent further deliveries while the remaining messages are settled.
+            let _ = subscription.set_prefetch(0, 0);
+            let ended = printer.end().await;
+            printed.and(ended)
+        }
+    };
     output::search::note_unevaluated(&subscription.unevaluated());
 
     // Releases unsettled messages without using an attempt.

@@ -14,18 +14,25 @@ use crate::output;
 /// The state of the queue before subscribing.
 pub(super) struct PriorState {
     new_queue: Option<NewQueue>,
-    /// Queried only for `--leave`, because a fetch does not report whether its group existed.
+    /// Queried only if no subscription will tell the group in time, and the token may see it.
     queue: Option<QueueInfo>,
 }
 
 impl PriorState {
     pub(super) async fn query(client: &Client, args: &ConsumeArgs) -> PriorState {
         let name = &args.target.queue;
-        let queue = match args.settle.settle() {
-            Settle::Left => args.broker.visible_queue(client, name).await,
-            Settle::Settled(_) => None,
-        };
+        let is_needed = args.settle.settle() == Settle::Left
+            || args.settle.exec.is_some()
+            || args.is_unbounded_pipe();
+        let queue = if is_needed { args.broker.visible_queue(client, name).await } else { None };
         PriorState { new_queue: NewQueue::lookup(client, name).await, queue }
+    }
+
+    /// Returns the group that the command will join, as far as that is known before it subscribes.
+    pub(super) fn group<'a>(&self, args: &'a ConsumeArgs) -> Option<&'a str> {
+        let options = self.queue.as_ref().and_then(|queue| queue.options.as_ref());
+        let is_queue = options.is_some_and(|options| options.mode() != "stream");
+        args.target.group.as_deref().or((is_queue && !args.tail).then_some("default"))
     }
 
     pub(super) fn has_group(&self, name: &str) -> bool {

@@ -4,13 +4,14 @@
 use std::time::Duration;
 
 use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
 use qwerq::Settlement;
 use qwerq_proto::duration;
 
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "What to do with each message")]
 pub(crate) struct SettleArgs {
-    /// Acknowledge it; this is the default
+    /// Acknowledge it once its line has been read; this is the default
     #[arg(long, group = "settlement")]
     ack: bool,
     /// Fail this attempt; the queue retries it after its retry_backoff
@@ -27,6 +28,10 @@ pub(crate) struct SettleArgs {
     /// includes the lease_id
     #[arg(long, group = "settlement")]
     leave: bool,
+    /// Run this shell command with the message's line on its stdin. Exit code 0 acknowledges the
+    /// message, and any other fails the attempt
+    #[arg(long, value_name = "COMMAND", group = "settlement", value_parser = NonEmptyStringValueParser::new())]
+    pub(super) exec: Option<String>,
 }
 
 /// How to settle a message once it has been read.
@@ -39,6 +44,11 @@ pub(crate) enum Settle {
 }
 
 impl SettleArgs {
+    /// Returns whether a flag says what happens to the messages.
+    pub(super) fn is_chosen(&self) -> bool {
+        self.ack || self.nack || self.reject.is_some() || self.leave || self.exec.is_some()
+    }
+
     pub(crate) fn settle(&self) -> Settle {
         match (&self.reject, self.nack, self.leave) {
             (Some(reason), _, _) => Settle::Settled(Settlement::Reject { reason: reason.clone() }),

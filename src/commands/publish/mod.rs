@@ -136,6 +136,13 @@ impl PublishArgs {
         self.idempotency_key.as_deref().filter(|key| !key.is_empty())
     }
 
+    /// Returns a flag that is set, and that only one message can have.
+    fn identifying_flag(&self) -> Option<&'static str> {
+        let keys = [("--delay-key", &self.delay_key), ("--unique-key", &self.relations.unique_key)];
+        let is_set = |key: &Option<String>| key.as_ref().is_some_and(|key| !key.is_empty());
+        keys.into_iter().find(|(_, key)| is_set(key)).map(|(flag, _)| flag)
+    }
+
     fn known_by(&self) -> &'static str {
         self.relations.known_by(self.idempotency_key.is_some())
     }
@@ -240,6 +247,29 @@ async fn publish_one(client: &Client, args: &PublishArgs, payload: Vec<u8>) -> R
     Ok(())
 }
 
+/// Starts to read the messages of stdin.
+///
+/// # Errors
+/// Fails if there are several, although a flag identifies one. Only one of them would be stored.
+async fn read_lines(
+    encoder: &Encoder,
+    args: &PublishArgs,
+) -> Result<mpsc::Receiver<Line>, Failure> {
+    let mut lines = reading::texts(io::stdin(), encoder.form(), encoder.bytes_max());
+    let Some(flag) = args.identifying_flag() else { return Ok(lines) };
+    let Some(first) = lines.recv().await else { return Ok(lines) };
+    let first = first.without_permit();
+    if lines.recv().await.is_some() {
+        return Err(Failure::usage(format!(
+            "{flag} identifies one message, but the input has several; nothing was published"
+        ))
+        .next_step("publish each message with a key of its own"));
+    }
+    let (sender, only) = mpsc::channel(1);
+    sender.send(first).await.expect("the receiver is still here");
+    Ok(only)
+}
+
 /// Publishes the lines of stdin in three concurrent stages: a thread reads them, one future encodes
 /// and sends them, and another reports the results in order.
 async fn publish_lines(client: &Client, args: &PublishArgs) -> Result<(), Failure> {
@@ -249,7 +279,7 @@ async fn publish_lines(client: &Client, args: &PublishArgs) -> Result<(), Failur
     if io::stdin().is_terminal() {
         output::note("note: each line is a message; Ctrl-D ends the input");
     }
-    let lines = reading::texts(io::stdin(), encoder.form(), encoder.bytes_max());
+    let lines = read_lines(&encoder, args).await?;
     let sending = send_lines(lines, attempt_sender, &encoder, &publisher, args);
     let mut reporting = std::pin::pin!(report_attempts(attempts, client, args));
     // If reporting stops early, do not wait for the next line of input.
@@ -431,11 +461,10 @@ fn stop_if_unread(line: u64, progress: &ProgressBar) -> Result<(), Failure> {
     }
 
     progress.finish_and_clear();
-    output::note(format!(
-        "warning: stdout was closed, so the input after line {line} may not be published; to \
-         publish all of it, omit --json or redirect stdout to a file"
-    ));
-    Err(Failure::stdout(&io::Error::from(io::ErrorKind::BrokenPipe)))
+    Err(Failure::failed(format!(
+        "stdout was closed, so the input after line {line} may not be published"
+    ))
+    .next_step("omit --json, or redirect stdout to a file"))
 }
 
 /// Converts an error after which the client cannot send any more.
@@ -475,7 +504,7 @@ impl Unknown {
 /// match the contract.
 async fn publish_all_or_none(client: &Client, args: &PublishArgs) -> Result<(), Failure> {
     let encoder = Encoder::fetch(client, &args.target.queue).await?;
-    let mut lines = reading::texts(io::stdin(), encoder.form(), encoder.bytes_max());
+    let mut lines = read_lines(&encoder, args).await?;
     let mut places = Vec::new();
     let mut messages = Vec::new();
     let mut refusals = Refusals::new(1);

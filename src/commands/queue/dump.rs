@@ -5,7 +5,7 @@ use std::collections::HashSet;
 
 use clap::Args;
 use indicatif::ProgressBar;
-use qwerq::{Client, StoredMessage, StoredPage};
+use qwerq::{Client, QueueInfo, StoredMessage, StoredPage};
 use serde::Serialize;
 
 use super::dump_file::{End, Entry, Head, put_line};
@@ -37,6 +37,9 @@ pub(super) struct DumpArgs {
     /// Write each payload as a JSON `body`, decoded with the contract version that accepted it
     #[arg(long)]
     bodies: bool,
+    /// Also write the messages that some groups have settled. A load delivers them to all groups
+    #[arg(long, conflicts_with = "group")]
+    all: bool,
     #[command(flatten)]
     broker: BrokerArgs,
 }
@@ -46,7 +49,9 @@ pub(super) async fn run(args: DumpArgs) -> Result<(), Failure> {
     let queue = &*args.target.queue;
     let group = args.target.group.as_deref();
     let failure = |error| broker::failure(error, Some(queue));
-    let info = client.queue_info(queue).await.map_err(failure)?;
+    if group.is_none() && !args.all {
+        check_none_is_settled(&client.queue_info(queue).await.map_err(failure)?)?;
+    }
     let mut file = DumpFile {
         count: 0,
         payloads: Payloads::new(&client, queue, args.bodies),
@@ -57,25 +62,23 @@ pub(super) async fn run(args: DumpArgs) -> Result<(), Failure> {
     write_line(&End { end_of_dump: file.count, contracts: file.payloads.contracts() }).await?;
     warnings.extend(file.payloads.warnings());
     file.progress.finish_and_clear();
-    let is_stream = info.options.as_ref().is_some_and(|options| options.mode() == "stream");
-    let stored = info.depth - info.delayed;
-    if let Some(ahead) = info
-        .groups
-        .iter()
-        .find(|other| other.lag < stored)
-        .filter(|_| group.is_none() && !is_stream)
-    {
-        warnings.push(format!(
-            "the group {} has settled {} of the dump, and would receive them again after a load; \
-             --group omits the messages that a group has settled",
-            ahead.name,
-            messages(stored - ahead.lag)
-        ));
-    }
     for warning in &warnings {
         output::note(format!("warning: {warning}"));
     }
     Ok(())
+}
+
+/// Refuses a queue with messages that a group has settled, because a load would repeat them.
+fn check_none_is_settled(info: &QueueInfo) -> Result<(), Failure> {
+    let stored = info.depth - info.delayed;
+    let Some(ahead) = info.groups.iter().find(|group| group.lag < stored) else { return Ok(()) };
+    let group = &ahead.name;
+    Err(Failure::failed(format!(
+        "the group {group} has settled {} of `{}`, and would receive them again after a load",
+        messages(stored - ahead.lag),
+        info.name
+    ))
+    .next_step(format!("add --group {group} to leave them out, or --all to dump them too")))
 }
 
 /// Writes a dump to stdout.

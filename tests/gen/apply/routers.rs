@@ -273,7 +273,7 @@ fn a_router_in_place_of_a_queue_is_refused_with_its_job_queues() {
 
     contains_all(&stderr(&broker.run(&words("publish photo hello"))), &["Did you mean photos?"]);
     for command in [
-        "consume photos --wait 1ms",
+        "consume photos --wait 1ms --ack",
         "schedule create daily -q photos --every 1d --body x",
         "queue create photos",
     ] {

@@ -140,7 +140,7 @@ impl Trial<'_> {
     }
 
     fn has_all(&self, container: &Container, receipts: &HashSet<String>) -> Result<()> {
-        let arguments = ["consume", "-q", "load", "--wait", "2s"];
+        let arguments = ["consume", "-q", "load", "--wait", "2s", "--ack"];
         let consumed = output_of(&mut container.client(self.client, &arguments)?)?;
         let ids: HashSet<String> = consumed.lines().map(id).collect::<Result<_>>()?;
         let lost = receipts.difference(&ids).count();
@@ -150,7 +150,8 @@ impl Trial<'_> {
 
     fn has_kept(&self, container: &Container) -> Result<()> {
         let consumed = output_of(
-            &mut container.client(self.client, &["consume", "-q", "kept", "--wait", "2s"])?,
+            &mut container
+                .client(self.client, &["consume", "-q", "kept", "--wait", "2s", "--ack"])?,
         )?;
         ensure!(consumed.lines().count() == 1, "{consumed:?}");
         Ok(())

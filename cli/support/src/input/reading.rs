@@ -40,6 +40,14 @@ pub struct Line {
     pub permit: ReadAheadPermit,
 }
 
+impl Line {
+    /// Frees the line's share of the budget, so that the next line is read while this one is kept.
+    #[must_use]
+    pub fn without_permit(self) -> Line {
+        Line { permit: ReadAheadPermit { _bytes: None }, ..self }
+    }
+}
+
 /// A line's share of the read-ahead memory budget, released on drop.
 pub struct ReadAheadPermit {
     _bytes: Option<OwnedSemaphorePermit>,

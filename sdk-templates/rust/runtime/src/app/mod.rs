@@ -179,6 +179,13 @@ impl App {
         app
     }
 
+    /// Adds a worker that was built at run time, as `qwer-q consume --exec` does.
+    #[doc(hidden)]
+    pub fn built_worker(mut self, worker: Worker) -> App {
+        self.workers.push(worker);
+        self
+    }
+
     /// Adds a worker for each job type of a router, as in
     /// `app.jobs(PhotosRouter::implement(handlers))`.
     pub fn jobs<R>(mut self, jobs: Jobs<R>) -> App {

@@ -331,7 +331,9 @@ impl Ctx {
         why
     }
 
-    pub(crate) fn delivery(&self) -> &Delivery {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn delivery(&self) -> &Delivery {
         &self.attempt.delivery
     }
 
