@@ -13,7 +13,7 @@ use crate::timestamp;
 pub(crate) const ERROR: &str = "qwerq-error";
 
 /// The handler's stack trace, if its client sent one.
-const STACK: &str = "qwerq-stack";
+pub(crate) const STACK: &str = "qwerq-stack";
 
 /// The message's position in its source queue, if it had one.
 pub(crate) const SOURCE_SEQ: &str = "qwerq-source-seq";

@@ -438,6 +438,9 @@ pub struct Descriptors {
     /// The full name of the reply or result type. Empty if there is none.
     #[prost(string, tag = "3")]
     pub reply_type: ::prost::alloc::string::String,
+    /// Whether the message type can contain a field with `debug_redact`.
+    #[prost(bool, tag = "4")]
+    pub has_secrets: bool,
 }
 /// A message or an enum.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -165,6 +165,8 @@ pub struct QueueView {
     pub version: u32,
     /// The fingerprint in hexadecimal; empty where it is not known.
     pub fingerprint: String,
+    /// Whether the messages have fields with `debug_redact`.
+    pub has_secrets: bool,
     /// The fields that consumers read, quoted and comma-separated, or `None` for all fields.
     pub reads: Option<String>,
     /// The message's descriptor.

@@ -11,6 +11,8 @@ mod conversation;
 mod disturbances;
 // Contracts inferred from Rust, zod and pydantic types.
 mod existing_types;
+// A publisher that is deployed before its queue knows about a secret field.
+mod first_secret;
 // Go: the generated client.
 mod go;
 // TypeScript and Python: routers, and jobs that outlast a restart.

@@ -275,6 +275,33 @@ fn a_seek_names_the_dead_letters_of_its_group_that_it_replays() {
     }
 }
 
+#[test]
+fn status_advises_no_redrive_of_dead_letters_that_a_seek_has_replayed() {
+    let (mut broker, mut raw) = stream("");
+    run(&broker, &words("group create audit -q orders"));
+    publish(&mut raw, "orders", 0..4);
+    run(&broker, &words("consume orders -g audit -n 4"));
+    run(&broker, &words("consume orders -g mail -n 1 --reject never"));
+    run(&broker, &words("consume orders -g mail -n 3"));
+    let advises_redrive = |broker: &Broker| run(broker, &["status"]).contains("dlq redrive");
+
+    // Neither seek repeats the dead letter's message for its group.
+    run(&broker, &words("group seek orders -g audit --from beginning"));
+    run(&broker, &words("group seek orders -g mail --from offset=1"));
+    assert!(advises_redrive(&broker));
+
+    run(&broker, &words("group seek orders -g mail --from beginning"));
+    run(&broker, &words("consume orders -g mail -n 4"));
+    broker.kill();
+    broker.restart();
+    assert!(!advises_redrive(&broker));
+    contains_all(&run(&broker, &["status", "--json"]), &["A seek of the group"]);
+
+    run(&broker, &words("dlq purge orders --yes"));
+    run(&broker, &words("consume orders -g audit -n 1 --reject never"));
+    assert!(advises_redrive(&broker));
+}
+
 /// Publishes `count` events of 100 bytes, and returns the errors of those that are refused.
 fn refusals(raw: &mut Raw, count: usize) -> Vec<wire::Error> {
     let results = raw.publish_payloads("log", &vec![&[b'x'; 100][..]; count]);

@@ -43,6 +43,8 @@ pub struct Contract {
     predefined: Vec<(String, [u8; 32])>,
     /// These are not shared by fingerprint either, because it does not cover the types in an `Any`.
     marks: Option<Arc<Marks>>,
+    /// Whether a client has described it as a contract with marks. A description lacks their places.
+    pub(crate) is_described_with_marks: bool,
     /// Index of the reply or result type in the tables; the message type is 0.
     reply: Option<u32>,
     files: Vec<ContractFile>,
@@ -131,6 +133,7 @@ impl Contract {
             value_rules: ValueRules::of(schema, raw_files, &roots, &tables),
             predefined: stated_rules::predefined(schema, &roots),
             marks: Marks::of(schema, &roots, &tables).map(Arc::new),
+            is_described_with_marks: false,
             tables,
             reply: reply.map(|reply| u32::from(reply != message)),
             files: Vec::new(),
@@ -158,6 +161,7 @@ impl Contract {
             value_rules: Arc::default(),
             predefined: Vec::new(),
             marks: None,
+            is_described_with_marks: reduced::has_marks(encoded),
             tables,
             reply: reply.map(|reply| u32::from(reply != 0)),
             files: Vec::new(),

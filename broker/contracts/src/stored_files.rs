@@ -141,6 +141,13 @@ impl StoredFiles {
         Ok(reduced::encode(&self.schema, message, reply))
     }
 
+    /// Returns whether a message of this type can contain a field with `debug_redact`.
+    #[must_use]
+    pub fn has_secrets(&self, message_type: &str) -> bool {
+        let message = self.schema.find_message(message_type);
+        message.is_some_and(|it| crate::masks::has_marks(&self.schema, &self.schema.closure(&[it])))
+    }
+
     /// Returns the first protoc rule that the files violate.
     pub(crate) fn breach(&self) -> Result<Option<Arc<Breach>>, SchemaError> {
         let check = || {

@@ -87,7 +87,8 @@ impl Checker {
                 || version.contract.sorted_fingerprint() == declared
         });
         if !declared.is_empty() && !is_declared {
-            self.metrics.note_unknown_contract(self.sent(sender, queue), payload, 1);
+            // Nothing tells which fields of an unknown contract are secret.
+            self.metrics.note_unknown_contract(self.sent(sender, queue), &[], 1);
         }
         Ok(version.map_or(0, |version| version.version))
     }

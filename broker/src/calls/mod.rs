@@ -390,6 +390,12 @@ impl Calls {
             }
             other => other,
         };
+        // The request is gone, so nothing tells which of its secrets the handler's error quotes.
+        let masked = error
+            .filter(|_| outcome == CallOutcome::Failed)
+            .filter(|_| self.check.registry.with_masks(queue).is_some())
+            .map(|_| ErrorCode::Internal.with(qwerq_proto::mask::MASK));
+        let error = masked.as_ref().or(error);
         let duration_ms = Some(now - timing.arrived_at);
         self.count_by_queue(EndedCall { queue, outcome, duration_ms, error });
     }

@@ -57,7 +57,8 @@ impl NewContract {
                 record.fingerprint = stored.fingerprint;
                 record.files.clone_from(&stored.files);
             }
-            // The marks inside an `Any` are not part of the fingerprint. A rollback must not lift them.
+            // The marks inside an `Any` or on an option's enum are not part of the fingerprint. A
+            // rollback must not lift them.
             if !contract.has_marks_of(&same.contract) {
                 record = SchemaRecord::clone(stored);
             }

@@ -184,6 +184,11 @@ impl QueueContract {
         Some(&self.fingerprint).filter(|fingerprint| **fingerprint != UNKNOWN_FINGERPRINT)
     }
 
+    /// Whether its publishers must tell the broker about secret fields. Calls are not stored.
+    pub(crate) fn publishes_secrets(&self) -> bool {
+        self.description.has_secrets && self.reply_type.is_none()
+    }
+
     /// Returns the fingerprint in hexadecimal, if known.
     pub(crate) fn fingerprint_hex(&self) -> Option<String> {
         self.known_fingerprint().map(hex::encode)

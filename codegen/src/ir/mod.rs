@@ -82,9 +82,7 @@ pub(crate) struct QueueContract {
     pub(crate) reads: Option<Vec<String>>,
     /// Whether its messages have value rules that the generated code checks.
     pub(crate) checks_rules: bool,
-    /// The encoded descriptors that its consumers send. Only Rust needs them, because the other
-    /// clients read them from their message types.
-    pub(crate) descriptors: Vec<u8>,
+    pub(crate) description: client_descriptors::Description,
     /// The service RPC that this queue implements, if any.
     pub(crate) rpc: Option<Rpc>,
 }
@@ -114,10 +112,8 @@ impl Model {
         }
 
         let mut methods = rpc::Methods::default();
-        let mut descriptors = match request.language {
-            Language::Rust => client_descriptors::by_queue(&contracts),
-            _ => BTreeMap::new(),
-        };
+        let is_rust = request.language == Language::Rust;
+        let mut descriptions = client_descriptors::by_queue(&contracts, is_rust);
         let contracts = contracts
             .into_iter()
             .map(|source| QueueContract {
@@ -129,7 +125,7 @@ impl Model {
                 result_type: source.result_type.clone(),
                 reads: None,
                 checks_rules: false,
-                descriptors: descriptors.remove(source.queue.as_str()).unwrap_or_default(),
+                description: descriptions.remove(source.queue.as_str()).unwrap_or_default(),
                 rpc: methods.find(source),
             })
             .collect();

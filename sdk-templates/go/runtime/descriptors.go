@@ -22,11 +22,20 @@ type declaredContract struct {
 	descriptors []byte
 }
 
-// The encoded descriptors of each pair of a message type and its reply type.
+// describedKey identifies the descriptors of a contract. reply is nil if it has none.
+type describedKey struct {
+	message, reply protoreflect.MessageDescriptor
+	hasSecrets     bool
+}
+
+// The encoded descriptors, by describedKey.
 var describedTypes sync.Map
 
 // A nil pointer of each contract's message type, by fingerprint.
 var declaredMessages sync.Map
+
+// The fingerprints of the contracts that have secret fields.
+var secretContracts sync.Map
 
 // publishedDescriptors returns the descriptors of the messages that are published to a destination,
 // or nil if it has no typed handle.
@@ -42,21 +51,22 @@ func declareContract(to destination, message, reply proto.Message) declaredContr
 	if to.contract == "" || message == nil {
 		return declaredContract{fingerprint: []byte(to.contract)}
 	}
-	roots := [2]protoreflect.MessageDescriptor{message.ProtoReflect().Descriptor()}
+	key := describedKey{message: message.ProtoReflect().Descriptor()}
 	if reply != nil {
-		roots[1] = reply.ProtoReflect().Descriptor()
+		key.reply = reply.ProtoReflect().Descriptor()
 	}
-	encoded, ok := describedTypes.Load(roots)
+	_, key.hasSecrets = secretContracts.Load(to.contract)
+	encoded, ok := describedTypes.Load(key)
 	if !ok {
-		encoded, _ = describedTypes.LoadOrStore(roots, describe(roots[0], roots[1]))
+		encoded, _ = describedTypes.LoadOrStore(key, describe(key.message, key.reply, key.hasSecrets))
 	}
 	return declaredContract{[]byte(to.contract), encoded.([]byte)}
 }
 
 // describe encodes the types that message and reply can contain. It returns nil if they are too
 // large.
-func describe(message, reply protoreflect.MessageDescriptor) []byte {
-	var described wireDescriptors
+func describe(message, reply protoreflect.MessageDescriptor, hasSecrets bool) []byte {
+	described := wireDescriptors{HasSecrets: hasSecrets}
 	reached := []protoreflect.Descriptor{message}
 	if reply != nil {
 		described.ReplyType = string(reply.FullName())

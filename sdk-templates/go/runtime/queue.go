@@ -33,6 +33,8 @@ type Contract struct {
 	// Groups lists the only groups that consumers may name. Nil allows any group. It is set by
 	// `strict = true`.
 	Groups []string
+	// HasSecrets is whether the messages have fields with `debug_redact`.
+	HasSecrets bool
 }
 
 func (k *Contract) fingerprint() []byte {
@@ -58,6 +60,9 @@ type Queue[M proto.Message] struct {
 func NewQueue[M proto.Message](client *Client, contract *Contract) *Queue[M] {
 	to := destination{contract.Queue, string(contract.fingerprint())}
 	q := &Queue[M]{client: client, contract: contract, to: to}
+	if contract.HasSecrets {
+		secretContracts.Store(to.contract, true)
+	}
 	if _, ok := declaredMessages.Load(to.contract); !ok && to.contract != "" {
 		declaredMessages.Store(to.contract, q.prototype)
 	}

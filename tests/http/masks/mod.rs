@@ -1,5 +1,7 @@
 //! Fields with `debug_redact`: who sees their values, and which ways around a mask must fail.
 
+mod errors;
+mod marks;
 mod scene;
 mod sweep;
 

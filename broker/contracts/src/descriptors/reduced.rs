@@ -13,6 +13,7 @@ use super::schema::{
     Enum, EnumValue, Field, FieldType, Label, LinkedFile, LinkedFiles, Message, Oneof,
 };
 use crate::editions::Syntax;
+use crate::masks;
 
 const NAME_BYTES_MAX: usize = 1_024;
 const FIELD_NUMBER_MAX: u32 = (1 << 29) - 1;
@@ -33,6 +34,7 @@ pub(crate) fn encode(schema: &LinkedFiles, message: u32, reply: Option<u32>) -> 
     let closure = schema.closure(&roots);
     let mut descriptors = wire::Descriptors {
         reply_type: reply.map(|reply| schema.message(reply).full_name.clone()).unwrap_or_default(),
+        has_secrets: masks::has_marks(schema, &schema.closure(&[message])),
         ..wire::Descriptors::default()
     };
     for message in closure.messages.iter().map(|index| schema.message(*index)) {
@@ -116,6 +118,11 @@ pub(crate) fn link(encoded: &[u8]) -> Option<(LinkedFiles, Option<u32>)> {
         options: Bytes::new(),
     };
     Some((LinkedFiles { files: vec![file], messages, enums, symbols: HashMap::new() }, reply))
+}
+
+/// Returns whether encoded descriptors say that their contract has a secret field.
+pub(crate) fn has_marks(encoded: &[u8]) -> bool {
+    wire::Descriptors::decode(encoded).is_ok_and(|described| described.has_secrets)
 }
 
 /// Names appear in warnings, so they may not contain arbitrary text.

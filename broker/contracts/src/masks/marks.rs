@@ -1,15 +1,22 @@
-//! The fields that one contract version marks with `debug_redact`.
+//! The fields that one contract version marks with `debug_redact`. The mark is on the field, or on
+//! an enum value that one of the field's custom options has.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use crate::descriptors::schema::{Field, LinkedFiles};
-use crate::raw_fields::flag;
+use crate::descriptors::schema::{Closure, Field, FieldType, LinkedFiles};
+use crate::raw_fields::{RawField, RawFields, RawValue, flag, take_varint};
 use crate::validator::tables::Tables;
 use crate::values::declarations::WellKnown;
 
 /// The number of `debug_redact` in `google.protobuf.FieldOptions`.
 const DEBUG_REDACT: u32 = 16;
+
+/// Its number in `google.protobuf.EnumValueOptions`.
+const VALUE_DEBUG_REDACT: u32 = 3;
+
+/// The maximum nesting of messages in an option.
+const OPTION_DEPTH_MAX: u32 = 100;
 
 /// The marks of a contract that has some.
 #[derive(Debug)]
@@ -33,9 +40,10 @@ impl Marks {
             roots.extend((0..).take(schema.messages.len()));
         }
 
+        let is_marked = |field: &Field| is_marked(schema, field);
         let closure = schema.closure(&roots);
         let messages = || closure.messages.iter().map(|index| schema.message(*index));
-        if !messages().any(|message| message.all_fields().any(is_marked)) {
+        if !has_marks(schema, &closure) {
             return None;
         }
 
@@ -64,8 +72,50 @@ impl Marks {
     }
 }
 
-fn is_marked(field: &Field) -> bool {
+/// Returns whether one of these messages has a marked field.
+pub(crate) fn has_marks(schema: &LinkedFiles, types: &Closure) -> bool {
+    let mut fields = types.messages.iter().flat_map(|index| schema.message(*index).all_fields());
+    fields.any(|field| is_marked(schema, field))
+}
+
+fn is_marked(schema: &LinkedFiles, field: &Field) -> bool {
+    if field.options.is_empty() {
+        return false;
+    }
     flag(&field.options, DEBUG_REDACT)
+        || schema
+            .find_message("google.protobuf.FieldOptions")
+            .is_some_and(|options| has_marked_value(schema, options, &field.options, 0))
+}
+
+/// Returns whether an encoded message of the type `message` has a marked enum value at any depth.
+fn has_marked_value(schema: &LinkedFiles, message: u32, encoded: &[u8], depth: u32) -> bool {
+    let message = schema.message(message);
+    RawFields::new(encoded).any(|RawField { number, value }| {
+        let Some(field) = message.all_fields().find(|field| field.number == number) else {
+            return false;
+        };
+        match (field.kind, value) {
+            (FieldType::Enum(index), RawValue::Varint(value)) => {
+                is_marked_value(schema, index, value)
+            }
+            (FieldType::Enum(index), RawValue::Bytes(mut packed)) => {
+                std::iter::from_fn(|| take_varint(&mut packed))
+                    .any(|value| is_marked_value(schema, index, value))
+            }
+            (
+                FieldType::Message(inner) | FieldType::Group(inner),
+                RawValue::Bytes(encoded) | RawValue::Group(encoded),
+            ) => depth < OPTION_DEPTH_MAX && has_marked_value(schema, inner, encoded, depth + 1),
+            _ => false,
+        }
+    })
+}
+
+fn is_marked_value(schema: &LinkedFiles, enumeration: u32, number: u64) -> bool {
+    schema.enumeration(enumeration).values.iter().any(|value| {
+        i64::from(value.number) == number.cast_signed() && flag(&value.options, VALUE_DEBUG_REDACT)
+    })
 }
 
 pub(super) fn is_any(tables: &Tables, message: u32) -> bool {

@@ -2,8 +2,9 @@
 //!
 //! A payload is masked by the marks of several versions at once. [`Masks`] follows each field
 //! through all of them, by its number, its name and the name of its message, so that a rename or a
-//! new number uncovers nothing. `payload.rs` rewrites payloads, `expression.rs` finds the filters
-//! that read a secret, `listed.rs` reads the masked form, and `removed.rs` finds lost marks.
+//! new number uncovers nothing. `payload.rs` rewrites payloads, `text.rs` hides their secrets in
+//! errors, `expression.rs` finds the filters that read a secret, `listed.rs` reads the masked form,
+//! and `removed.rs` finds lost marks.
 //!
 //! This module knows neither queues nor permissions.
 
@@ -12,12 +13,13 @@ mod listed;
 mod marks;
 mod payload;
 mod removed;
+mod text;
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 pub(crate) use listed::listed_numbers;
-pub(crate) use marks::Marks;
+pub(crate) use marks::{Marks, has_marks};
 pub use payload::Masked;
 
 use crate::descriptors::schema::Label;
@@ -88,7 +90,7 @@ impl Contract {
     }
 
     /// Returns whether this contract marks every field that `other` marks. Two contracts with the
-    /// same fingerprint can differ in the types that only an `Any` holds.
+    /// same fingerprint can differ in the types that only an `Any` or an option holds.
     #[must_use]
     pub fn has_marks_of(&self, other: &Contract) -> bool {
         let own: BTreeSet<_> = self.marks().into_iter().flat_map(Marks::fields).collect();

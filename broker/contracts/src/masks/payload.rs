@@ -25,10 +25,10 @@ const DEPTH_MAX: u32 = 128;
 const SECRETS_MAX: usize = 1_000;
 
 /// How much of a value is compared with keys. No key is longer.
-const SECRET_BYTES_MAX: usize = 1_024;
+pub(super) const SECRET_BYTES_MAX: usize = 1_024;
 
 /// A shorter value would appear in unrelated keys by chance, so it masks only an equal key.
-const CONTAINED_BYTES_MIN: usize = 3;
+pub(super) const CONTAINED_BYTES_MIN: usize = 3;
 
 /// The field numbers of `google.protobuf.Any`.
 const TYPE_URL: u32 = 1;
@@ -40,12 +40,12 @@ pub struct Masked {
     /// The payload to show, or `None` if the original has nothing to hide.
     pub payload: Option<Vec<u8>>,
     /// The hidden values as text.
-    secrets: Vec<String>,
+    pub(super) secrets: Vec<String>,
     /// Whether there are hidden values that `secrets` lacks.
-    has_unknown_secrets: bool,
+    pub(super) has_unknown_secrets: bool,
     /// Whether a secret has no single form as text, as an enum, a float or bytes. Then any key may
     /// come from it.
-    has_varying_text: bool,
+    pub(super) has_varying_text: bool,
     /// The masked fields that were set.
     set_fields: BTreeSet<(PlaceId, u32)>,
     /// Whether a masked field of the input held the text [`MASK`], as it does in a payload that was

@@ -1,4 +1,5 @@
-//! Chooses the versions of a queue's contract whose marks apply, and refuses masks as values.
+//! Chooses the versions of a queue's contract whose marks apply. Refuses masks as values, and
+//! secrets that the queue could not mask.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -24,6 +25,34 @@ impl Registry {
             return None;
         }
         self.get(queue).or_else(|| self.of_origin(queue)).filter(|contract| contract.has_masks)
+    }
+
+    /// Refuses the payloads of a client whose contract has secret fields that `queue` would show:
+    /// the contract is not registered, and the active one has no mark.
+    ///
+    /// # Errors
+    /// `contract-unknown`.
+    pub fn check_can_mask(
+        &self,
+        connection: u64,
+        queue: &str,
+        declared: &[u8],
+    ) -> Result<(), wire::Error> {
+        let own = self.declared_version(connection, queue, declared);
+        if !own.is_some_and(|own| own.contract.is_described_with_marks) {
+            return Ok(());
+        }
+        let contract = self.with_masks(queue);
+        if contract.is_some_and(|it| it.active().is_some_and(|active| active.contract.has_masks()))
+        {
+            return Ok(());
+        }
+        let text = format!(
+            "the client's contract has secret fields, which queue `{queue}` would show because it \
+             does not know that contract; register it with `qwer-q apply` before you deploy the \
+             publisher"
+        );
+        Err(ErrorCode::ContractUnknown.with(text).detail("queue", queue))
     }
 }
 

@@ -1,6 +1,9 @@
 //! Keeps the recent failed attempts of unsettled messages in the leader's memory: time, consumer,
 //! cause and error, and the stack trace of the last one.
 //!
+//! Many requests quote these texts, so the secret values of a message are hidden before they are
+//! kept. Only MESSAGE_GET can reveal those of the last attempt.
+//!
 //! At the memory limit, the queue that uses the most memory drops the attempts of its newest
 //! messages, because the oldest messages are the ones that block others. A queue without failures
 //! costs one lookup per entry. `inspect/messages.rs` reports the attempts.
@@ -8,8 +11,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use qwerq_contracts::Masked;
 use qwerq_core::dispatch::{DeadLetter, Ending, GroupKey, Reason};
 use qwerq_core::entry::{Cause, Ended, Origin, Rerouted};
+use qwerq_core::stored::Fields;
 use qwerq_core::{Applied, Attempt, Group, GroupId, Millis, Proposal, QueueId, Seq, State};
 use qwerq_proto::{Excerpt, wire};
 
@@ -58,14 +63,25 @@ struct MessageAttempts {
     trace: Option<TraceId>,
     /// Whether that attempt was [`FailureReport::is_unexpected`].
     is_unexpected: bool,
+    /// The texts of that attempt as they were sent, if a secret was hidden in them.
+    unmasked: Option<Box<Unmasked>>,
 }
 
-/// Returns the approximate memory use of `attempts`.
-fn bytes_of(attempts: &[wire::FailedAttempt]) -> usize {
-    attempts
-        .iter()
-        .map(|attempt| ATTEMPT_BYTES + attempt.consumer.len() + attempt.error.len())
-        .sum()
+/// An error and a stack trace that may contain secrets.
+#[derive(Debug)]
+pub(in crate::shard) struct Unmasked {
+    pub(in crate::shard) error: String,
+    pub(in crate::shard) stack: String,
+}
+
+impl MessageAttempts {
+    /// Returns the approximate memory use, without the shared trace.
+    fn bytes(&self) -> usize {
+        let of_attempt =
+            |it: &wire::FailedAttempt| ATTEMPT_BYTES + it.consumer.len() + it.error.len();
+        let unmasked = self.unmasked.as_ref().map_or(0, |it| it.error.len() + it.stack.len());
+        self.attempts.iter().map(of_attempt).sum::<usize>() + unmasked
+    }
 }
 
 impl QueueAttempts {
@@ -81,20 +97,22 @@ impl QueueAttempts {
         attempt: wire::FailedAttempt,
         report: FailureReport<'_>,
     ) {
-        let MessageAttempts { attempts, trace, is_unexpected } =
-            self.messages.entry(message).or_default();
+        let kept = self.messages.entry(message).or_default();
+        self.message_bytes -= kept.bytes();
         if attempt.how != OPERATOR {
-            *trace = self.traces.add(report.stack);
-            *is_unexpected = report.is_unexpected;
+            kept.trace = self.traces.add(report.stack);
+            kept.is_unexpected = report.is_unexpected;
+            kept.unmasked = report.unmasked.map(|(error, stack)| {
+                Box::new(Unmasked { error: error.to_owned(), stack: stack.to_owned() })
+            });
         }
 
-        self.message_bytes -= bytes_of(attempts);
-        if attempts.len() == PER_MESSAGE_MAX {
-            attempts.remove(0);
+        if kept.attempts.len() == PER_MESSAGE_MAX {
+            kept.attempts.remove(0);
         }
-        attempts.reserve_exact(1);
-        attempts.push(attempt);
-        self.message_bytes += bytes_of(attempts);
+        kept.attempts.reserve_exact(1);
+        kept.attempts.push(attempt);
+        self.message_bytes += kept.bytes();
     }
 
     /// Drops the oldest trace or the newest message, so that neither crowds out the other.
@@ -102,7 +120,7 @@ impl QueueAttempts {
         if self.traces.bytes() > self.message_bytes {
             self.traces.drop_oldest();
         } else if let Some((_, newest)) = self.messages.pop_last() {
-            self.message_bytes -= bytes_of(&newest.attempts);
+            self.message_bytes -= newest.bytes();
         }
     }
 
@@ -110,7 +128,7 @@ impl QueueAttempts {
     fn forget(&mut self, first: Seq, last: Seq, has_ended: impl Fn(Seq, GroupId) -> bool) {
         let range = (first, GroupId(0))..=(last, GroupId(u32::MAX));
         let gone = self.messages.extract_if(range, |(seq, group), _| has_ended(*seq, *group));
-        self.message_bytes -= gone.map(|(_, gone)| bytes_of(&gone.attempts)).sum::<usize>();
+        self.message_bytes -= gone.map(|(_, gone)| gone.bytes()).sum::<usize>();
     }
 }
 
@@ -136,6 +154,11 @@ impl FailedAttempts {
     pub(in crate::shard) fn stack_of(&self, key: GroupKey, seq: Seq) -> Option<&str> {
         let queue = self.queues.get(&key.queue)?;
         queue.traces.get(queue.messages.get(&(seq, key.group))?.trace?)
+    }
+
+    /// Returns the real texts of that attempt, if a secret was hidden in them.
+    pub(in crate::shard) fn unmasked(&self, key: GroupKey, seq: Seq) -> Option<&Unmasked> {
+        self.queues.get(&key.queue)?.messages.get(&(seq, key.group))?.unmasked.as_deref()
     }
 
     /// Appends the error of the last failed attempt to that of an expired message's dead letter.
@@ -250,12 +273,14 @@ pub(in crate::shard) struct FailureReport<'a> {
     /// Whether the handler has just failed. It is `false` if the handler has decided what happens
     /// next, by a rejection or a delay of its own.
     pub(in crate::shard) is_unexpected: bool,
+    /// The consumer's own error and stack trace, if a secret was hidden in them.
+    pub(in crate::shard) unmasked: Option<(&'a str, &'a str)>,
 }
 
 impl FailureReport<'_> {
     /// The report of a lease that has run out.
     pub(in crate::shard) const TIMEOUT: FailureReport<'static> =
-        FailureReport { how: "timeout", error: "", stack: "", is_unexpected: true };
+        FailureReport { how: "timeout", error: "", stack: "", is_unexpected: true, unmasked: None };
 }
 
 impl Shard {
@@ -267,11 +292,47 @@ impl Shard {
         report: FailureReport<'_>,
     ) {
         match *proposal {
-            Proposal::AttemptEnded { group, ref ended } => self.note_retry(group, ended, report),
+            Proposal::AttemptEnded { group, ref ended } => {
+                self.without_secrets((group, ended.seq), report, |shard, report| {
+                    shard.note_retry(group, ended, report);
+                });
+            }
             Proposal::Settle { group, seq, ending: Ending::Dropped } if report.is_unexpected => {
-                self.note_drop(group, seq, report);
+                self.without_secrets((group, seq), report, |shard, report| {
+                    shard.note_drop(group, seq, report);
+                });
             }
             _ => {}
+        }
+    }
+
+    /// Calls `note` with a report whose texts lack the secret values of its message.
+    fn without_secrets(
+        &mut self,
+        (key, seq): (GroupKey, Seq),
+        report: FailureReport<'_>,
+        note: impl FnOnce(&mut Shard, FailureReport<'_>),
+    ) {
+        let has_text = !report.error.is_empty() || !report.stack.is_empty();
+        let Some(secrets) = has_text.then(|| self.secrets_of(key.queue, seq)).flatten() else {
+            return note(self, report);
+        };
+        let [mut error, mut stack] = [report.error, report.stack].map(str::to_owned);
+        secrets.hide_in(&mut error);
+        secrets.hide_in(&mut stack);
+        let unmasked = Some((report.error, report.stack)).filter(|it| *it != (&error, &stack));
+        note(self, FailureReport { error: &error, stack: &stack, unmasked, ..report });
+    }
+
+    /// Returns the secrets of a stored message, or `None` if it cannot have any.
+    fn secrets_of(&mut self, queue: QueueId, seq: Seq) -> Option<Masked> {
+        let queue = self.state.queue(queue).filter(|_| self.deps.registry.may_have_masks())?;
+        let screen = self.view().plain_screen(&queue.name);
+        let read = |stored: &[u8]| screen.secrets_of(&queue.name, Fields::of(stored));
+        match self.payloads.with(queue.id, seq, read) {
+            Ok(Some(secrets)) => secrets,
+            // The next delivery reads the message again, and handles the fault.
+            Ok(None) | Err(_) => Some(Masked::whole()),
         }
     }
 

@@ -53,7 +53,13 @@ impl<'a> Settlement<'a> {
     #[inline]
     fn failure_report(&self) -> FailureReport<'a> {
         let is_unexpected = self.opcode == Opcode::Nack && self.request.delay_ms.is_none();
-        FailureReport { how: "nack", error: self.reason, stack: self.stack, is_unexpected }
+        FailureReport {
+            how: "nack",
+            error: self.reason,
+            stack: self.stack,
+            is_unexpected,
+            unmasked: None,
+        }
     }
 }
 

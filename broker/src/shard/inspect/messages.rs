@@ -13,6 +13,7 @@ use super::{Reader, View};
 use crate::limits::{LISTED_BYTES_MAX, LISTED_MAX};
 use crate::shard::Fault;
 use crate::shard::connections::reply::Handled;
+use crate::shard::delivery::failed_attempts::OPERATOR;
 use crate::shard::lookup::{group_of, queue_of};
 use crate::shard::screen::Screen;
 
@@ -147,7 +148,7 @@ impl Reader<'_> {
             return Err(not_found(name).into());
         };
         let mut message = wire::Delivered { seq, ..message };
-        screen.message(&name.queue, &mut message);
+        let masked = screen.message(&name.queue, &mut message);
 
         let state = |group| wire::MessageState {
             id: message.id.clone(),
@@ -155,16 +156,27 @@ impl Reader<'_> {
             ..self.view.message_state(GroupKey { queue, group }, seq, usize::MAX)
         };
         let mut states: Vec<_> = groups.iter().copied().map(state).collect();
-        for failure in states.iter_mut().flat_map(|state| &mut state.failures) {
-            screen.failure(&mut failure.error);
+        let mut stacks = Vec::new();
+        for (&group, state) in groups.iter().zip(&mut states) {
+            let key = GroupKey { queue, group };
+            let mut stack = self.view.failed_attempts.stack_of(key, seq).map(str::to_owned);
+            let last = state.failures.iter_mut().rfind(|failure| failure.how != OPERATOR);
+            // The message is not masked, so the request reveals its secrets.
+            if masked.is_none()
+                && let Some(real) = self.view.failed_attempts.unmasked(key, seq)
+                && let Some(last) = last
+            {
+                last.error.clone_from(&real.error);
+                stack = stack.and(Some(real.stack.clone()));
+            }
+            for failure in &mut state.failures {
+                screen.failure(&mut failure.error);
+            }
+            stacks.extend(stack.map(|stack| (state.group.clone(), stack)));
         }
-        let stacks = groups.iter().zip(&states).filter_map(|(&group, state)| {
-            let stack = self.view.failed_attempts.stack_of(GroupKey { queue, group }, seq)?;
-            Some((state.group.clone(), stack.to_owned()))
-        });
         Ok(wire::MessageInfo {
             message: Some(message),
-            stacks: stacks.take(STACKS_MAX).collect(),
+            stacks: stacks.into_iter().take(STACKS_MAX).collect(),
             states,
             next_seq: None,
         })

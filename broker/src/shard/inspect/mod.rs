@@ -18,6 +18,7 @@ pub(super) mod listing;
 pub(super) mod messages;
 pub(super) mod queues;
 pub(super) mod records;
+mod replayed_letters;
 pub(super) mod retrying;
 pub(super) mod router_failures;
 pub(super) mod schedules;
@@ -25,6 +26,8 @@ mod seek_warnings;
 pub(super) mod stats;
 mod unique_keys;
 pub(super) mod version_counts;
+
+use std::cell::OnceCell;
 
 use qwerq_core::schedule::Agenda;
 use qwerq_core::{Dispatch, IdCache, QueueId, Space, State, StuckSets};
@@ -79,6 +82,8 @@ pub(super) struct Reader<'a> {
     payloads: &'a mut Payloads,
     id_cache: &'a mut IdCache,
     budget: &'a mut Budget,
+    /// The seeks in the audit trail, once a request has needed them.
+    seeks: OnceCell<Vec<replayed_letters::Seek>>,
 }
 
 /// The progress of listings that span several requests or jobs.
@@ -105,7 +110,7 @@ impl<'a> Reader<'a> {
         id_cache: &'a mut IdCache,
         budget: &'a mut Budget,
     ) -> Self {
-        Reader { view, payloads, id_cache, budget }
+        Reader { view, payloads, id_cache, budget, seeks: OnceCell::new() }
     }
 
     /// Passes a stored message to `read`. Returns `None` if the message is damaged.

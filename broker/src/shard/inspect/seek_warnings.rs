@@ -93,7 +93,7 @@ impl Reader<'_> {
 }
 
 /// Returns the offset of a dead letter's message. A redriven copy that failed again has two.
-fn original_offset(dead_letter: Fields<'_>) -> Option<Seq> {
+pub(super) fn original_offset(dead_letter: Fields<'_>) -> Option<Seq> {
     dead_letter.header(REDRIVE_OFFSET).or_else(|| dead_letter.header(SOURCE_SEQ))?.parse().ok()
 }
 

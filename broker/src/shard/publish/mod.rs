@@ -111,8 +111,8 @@ impl Shard {
     }
 
     /// Repeats the connection's checks where the queue's contract, value rules or `lane_by` have
-    /// changed since, refuses payloads that would be misread, assigns the lanes, and counts the
-    /// violations in the metrics.
+    /// changed since, refuses payloads that would be misread or shown unmasked, assigns the lanes,
+    /// and counts the violations in the metrics.
     fn finish_validation(
         &mut self,
         queue: QueueId,
@@ -120,6 +120,9 @@ impl Shard {
     ) -> Result<(), wire::Error> {
         let target = self.state.queue(queue).expect("just found or created");
         let had_contract = command.schema_version != 0;
+        if command.contract_unknown || !had_contract {
+            self.check_can_mask(command)?;
+        }
         self.validate_if_contract_is_new(queue, command)?;
         if command.contract_unknown || !had_contract && command.schema_version != 0 {
             refuse_misreads(&self.deps.registry, target, command);

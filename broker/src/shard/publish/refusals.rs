@@ -38,26 +38,31 @@ impl Shard {
         Sent { queue, exists: self.state.queue_named(queue).is_some(), sender }
     }
 
+    /// Refuses a publisher whose contract has secret fields that the queue would show.
+    pub(super) fn check_can_mask(&self, command: &PublishCommand) -> Result<(), wire::Error> {
+        let publish = &command.publish;
+        let connection = command.requester.session.0;
+        self.deps.registry.check_can_mask(connection, &publish.queue, &publish.contract)
+    }
+
     /// Records the items that were refused or dead-lettered. In an atomic publish, only the items
     /// that caused the refusal count.
     #[cold]
     pub(super) fn note_refusals(&self, command: &PublishCommand, replies: &[ItemReply]) {
-        let refusals = replies.iter().zip(command.publish.items.iter()).filter_map(
-            |(reply, item)| match reply {
-                ItemReply::Refused(error)
-                    if error.known_code() == Some(ErrorCode::AtomicRefused) =>
-                {
-                    None
-                }
-                ItemReply::Refused(error) => {
-                    Some(Refusal::of(Outcome::Refused, error, item.payload))
-                }
-                ItemReply::DeadLettered { error, .. } => {
-                    Some(Refusal::of(Outcome::DeadLettered, error, item.payload))
-                }
-                _ => None,
-            },
-        );
+        // Whatever the error is, the record must not show a secret that the queue cannot mask.
+        let is_shown = self.check_can_mask(command).is_ok();
+        let payloads =
+            command.publish.items.iter().map(|it| if is_shown { it.payload } else { &[] });
+        let refusals = replies.iter().zip(payloads).filter_map(|(reply, payload)| match reply {
+            ItemReply::Refused(error) if error.known_code() == Some(ErrorCode::AtomicRefused) => {
+                None
+            }
+            ItemReply::Refused(error) => Some(Refusal::of(Outcome::Refused, error, payload)),
+            ItemReply::DeadLettered { error, .. } => {
+                Some(Refusal::of(Outcome::DeadLettered, error, payload))
+            }
+            _ => None,
+        });
         self.deps.metrics.note_refusals(self.sender_and_queue(command), refusals);
     }
 

@@ -1,17 +1,18 @@
-//! Masks the broker's own error texts, which can quote a value or a map key of a payload.
+//! Masks error texts, which can quote a value or a map key of a payload.
 //!
-//! A text stays if its field has no secret. Otherwise only the field and the rule remain. The texts
-//! of handlers are not masked, because nothing tells what they contain.
+//! A text of the broker stays if its field has no secret. Otherwise only the field and the rule
+//! remain. In the texts of handlers, the secret values of their own message are replaced.
 
-use qwerq_contracts::PathSecrecy;
 use qwerq_contracts::registry::Side;
+use qwerq_contracts::{Masked, PathSecrecy};
 use qwerq_core::Queue;
 use qwerq_core::dispatch::Reason;
+use qwerq_core::stored::Fields;
 use qwerq_proto::mask::MASK;
 use qwerq_proto::{ErrorCode, wire};
 
 use super::reveals::Read;
-use super::{Protection, Screen};
+use super::{GROWTH_BYTES_MAX, Protection, Screen};
 use crate::dead_letter::{ERROR, REASON};
 use crate::metrics::field_of;
 use crate::written_version::Versioned;
@@ -42,17 +43,29 @@ impl Screen {
         &self,
         holder: &'a str,
         letter: impl Versioned<'a>,
+        payload: &[u8],
     ) -> String {
         let mut error = letter.header(ERROR).unwrap_or_default().to_owned();
         let reason = letter.header(REASON).unwrap_or_default();
         if let Some(protection) = self.protection(holder, letter) {
             if !protection.is_lifted {
-                self.replace_error(&protection, reason, &mut error);
-            } else if reason == Reason::Invalid.word() || error.starts_with(INVALID_RESULT) {
+                let masked = self.secrets(&protection, payload);
+                self.hide_in_error(&protection, &masked, reason, &mut error);
+            } else if reason == Reason::Invalid.word() || is_from_handler(reason) {
                 self.note(Read::Other("errors", "of dead letters".to_owned()));
             }
         }
         error
+    }
+
+    /// Returns the secrets of a message in `holder`, or `None` if the request may see them.
+    pub(in crate::shard) fn secrets_of(&self, holder: &str, message: Fields<'_>) -> Option<Masked> {
+        let protection = self.protection(holder, message).filter(|it| !it.is_lifted)?;
+        Some(self.secrets(&protection, message.payload().0))
+    }
+
+    fn secrets(&self, protection: &Protection, payload: &[u8]) -> Masked {
+        self.with_masks(protection, |masks| masks.mask(Side::Message, payload, GROWTH_BYTES_MAX))
     }
 
     /// Masks the error of a failed attempt at one of the queue's messages.
@@ -96,6 +109,21 @@ impl Screen {
         }
     }
 
+    /// Masks the error of a dead letter or a record whose payload has the secrets `masked`.
+    pub(super) fn hide_in_error(
+        &self,
+        protection: &Protection,
+        masked: &Masked,
+        reason: &str,
+        error: &mut String,
+    ) {
+        if is_from_handler(reason) && !error.starts_with(INVALID_RESULT) {
+            masked.hide_in(error);
+        } else {
+            self.replace_error(protection, reason, error);
+        }
+    }
+
     /// Masks the error of a dead letter or a record, if the broker wrote it about a payload.
     pub(super) fn replace_error(&self, protection: &Protection, reason: &str, error: &mut String) {
         if error.starts_with(INVALID_RESULT) {
@@ -119,6 +147,11 @@ impl Screen {
         });
         lengths.min().map(|length| path[..length].to_owned())
     }
+}
+
+/// Returns whether the error of a message that has ended for this reason can be its handler's.
+fn is_from_handler(reason: &str) -> bool {
+    [Reason::Rejected, Reason::MaxDeliveries].iter().any(|it| it.word() == reason)
 }
 
 /// Reads the path and the rule from the end of an `invalid` dead letter's error, which

@@ -12,7 +12,7 @@ use qwerq_proto::wire;
 
 use super::reveals::Read;
 use super::{GROWTH_BYTES_MAX, Protection, Screen};
-use crate::dead_letter::{ERROR, REASON};
+use crate::dead_letter::{ERROR, REASON, STACK};
 use crate::limits::LISTED_BYTES_MAX;
 use crate::written_version::Versioned as _;
 
@@ -40,8 +40,12 @@ impl Screen {
         let masked = self.replace(&protection, Side::Message, &mut message.payload);
         self.mask_keys(&masked, message);
         let reason = (&*message).header(REASON).unwrap_or_default().to_owned();
-        for header in message.headers.iter_mut().filter(|header| header.name == ERROR) {
-            self.replace_error(&protection, &reason, &mut header.value);
+        for header in &mut message.headers {
+            match header.name.as_str() {
+                ERROR => self.hide_in_error(&protection, &masked, &reason, &mut header.value),
+                STACK => masked.hide_in(&mut header.value),
+                _ => {}
+            }
         }
         Some(masked)
     }
@@ -156,17 +160,16 @@ impl Screen {
     pub(in crate::shard) fn record(&self, record: &mut wire::Tracked) {
         let Some(message) = &mut record.message else { return };
         let Some(protection) = self.protection(&self.queue, &*message) else { return };
-        if self.message(&self.queue, message).is_none() {
-            return;
-        }
+        let Some(mut masked) = self.message(&self.queue, message) else { return };
 
         if record.payload_left_out {
             message.payload = Bytes::new();
-            self.mask_keys(&Masked::whole(), message);
+            masked = Masked::whole();
+            self.mask_keys(&masked, message);
         } else {
             record.payload_bytes = message.payload.len() as u64;
         }
-        self.replace_error(&protection, &record.reason, &mut record.error);
+        self.hide_in_error(&protection, &masked, &record.reason, &mut record.error);
         for failure in &mut record.failures {
             self.replace_error(&protection, "", &mut failure.error);
         }

@@ -1,7 +1,7 @@
 //! [`Screen`]: decides what one request may see of the secrets in stored messages.
 //!
 //! Everything that an inspecting request takes from a message passes through it: payloads and keys
-//! (`messages.rs`), the broker's own error texts (`errors.rs`), and the results of filters. So
+//! (`messages.rs`), error texts (`errors.rs`), and the results of filters. So
 //! every front end and client gets masks, whatever its version. Deliveries never pass through it.
 //!
 //! `qwerq_contracts::Masks` knows the fields. This module adds queues, permissions and the audit

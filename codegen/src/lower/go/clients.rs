@@ -308,6 +308,9 @@ fn contract_fields(contract: &QueueContract, settings: &Settings) -> Vec<String>
     if let Some(hex) = contract.fingerprint_hex() {
         fields.push(("Fingerprint", names::quote(&hex)));
     }
+    if contract.publishes_secrets() {
+        fields.push(("HasSecrets", "true".to_owned()));
+    }
     if let Some(reads) = &contract.reads {
         fields.push(("Reads", string_slice(reads)));
     }

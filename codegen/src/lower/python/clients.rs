@@ -149,6 +149,9 @@ impl Clients<'_> {
         arguments.push(format!("version={}", contract.version));
         arguments
             .push(format!("fingerprint=\"{}\"", contract.fingerprint_hex().unwrap_or_default()));
+        if contract.publishes_secrets() {
+            arguments.push("has_secrets=True".to_owned());
+        }
         if let Some(reads) = &contract.reads {
             let fields: String = reads.iter().map(|field| format!("\"{field}\", ")).collect();
             arguments.push(format!("reads=({})", fields.trim_end()));

@@ -70,7 +70,7 @@ pub(super) fn view(
             version: contract.version,
             checks_rules: contract.checks_rules,
             fingerprint: contract.known_fingerprint().map(fingerprint_rows).unwrap_or_default(),
-            descriptors: byte_string_rows(&contract.descriptors),
+            descriptors: byte_string_rows(&contract.description.descriptors),
             reply_type: contract.reply_type.clone().unwrap_or_default(),
             reply_type_constant: contract
                 .reply_type

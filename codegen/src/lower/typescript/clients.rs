@@ -212,6 +212,7 @@ fn queue(context: &Context<'_>, member: &Member<'_>, imports: &mut Imports) -> Q
         queue: contract.queue.clone(),
         version: contract.version,
         fingerprint,
+        has_secrets: contract.publishes_secrets(),
         reads,
         schema,
         reply: response.clone().filter(|_| contract.reply_type.is_some()),

@@ -58,6 +58,7 @@ class BaseContract(Generic[M, Group, Body, Records]):  # noqa: UP046
         version: int = 0,
         fingerprint: str = "",
         reads: Sequence[str] | None = None,
+        has_secrets: bool = False,
     ) -> None:
         self.queue = queue
         """The queue's name."""
@@ -72,6 +73,7 @@ class BaseContract(Generic[M, Group, Body, Records]):  # noqa: UP046
         """
         self.reads = reads
         """The paths of the fields that consumers read, or None for all fields."""
+        self._has_secrets = has_secrets
 
     def named(self, name: str) -> Self:
         """Returns the same contract for the queue called `name`; see `Queue.create_named`."""
@@ -87,7 +89,7 @@ class BaseContract(Generic[M, Group, Body, Records]):  # noqa: UP046
     def _descriptors(self) -> bytes:
         """The encoded types, for a broker that does not know the fingerprint."""
         answer = getattr(self, "reply", None) or getattr(self, "result", None)
-        return describe(self.message, answer) if self.fingerprint else b""
+        return describe(self.message, answer, self._has_secrets) if self.fingerprint else b""
 
     def __repr__(self) -> str:
         return (
@@ -135,8 +137,16 @@ class BaseResultContract(
         version: int = 0,
         fingerprint: str = "",
         reads: Sequence[str] | None = None,
+        has_secrets: bool = False,
     ) -> None:
-        super().__init__(queue, message, version=version, fingerprint=fingerprint, reads=reads)
+        super().__init__(
+            queue,
+            message,
+            version=version,
+            fingerprint=fingerprint,
+            reads=reads,
+            has_secrets=has_secrets,
+        )
         self.result = result
         """The result class."""
 

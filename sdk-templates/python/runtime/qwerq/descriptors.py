@@ -33,7 +33,7 @@ def descriptors_of(fingerprint: bytes) -> bytes:
 
 
 @lru_cache(maxsize=1024)
-def describe(message: type[Any], reply: type[Any] | None) -> bytes:
+def describe(message: type[Any], reply: type[Any] | None, has_secrets: bool = False) -> bytes:
     """Returns the encoded descriptors of a message class and its reply or result class.
 
     They are empty if a class is not a protobuf message, or if they are too large.
@@ -58,7 +58,8 @@ def describe(message: type[Any], reply: type[Any] | None) -> bytes:
             elif field.enum_type is not None and field.enum_type.full_name not in enums:
                 enums[field.enum_type.full_name] = _enum(field.enum_type)
 
-    encoded = encode(Descriptors(list(messages.values()), list(enums.values()), reply_type))
+    described = Descriptors(list(messages.values()), list(enums.values()), reply_type, has_secrets)
+    encoded = encode(described)
     return encoded if len(encoded) <= _BYTES_MAX else b""
 
 

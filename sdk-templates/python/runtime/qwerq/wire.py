@@ -790,3 +790,4 @@ class Descriptors:
     messages: list[TypeDescriptor] = field(default_factory=list[TypeDescriptor])
     enums: list[TypeDescriptor] = field(default_factory=list[TypeDescriptor])
     reply_type: str = ""
+    has_secrets: bool = False

@@ -21,17 +21,22 @@ export function described(
   fingerprint: Uint8Array,
   message: DescMessage,
   reply?: DescMessage,
+  hasSecrets = false,
 ): Fingerprint {
   if (fingerprint.length === 0) {
     return fingerprint;
   }
   let encoded: Uint8Array | undefined;
-  const get = (): Uint8Array => (encoded ??= describe(message, reply));
+  const get = (): Uint8Array => (encoded ??= describe(message, reply, hasSecrets));
   return Object.defineProperty(fingerprint, "descriptors", { get });
 }
 
 /** Encodes a `qwerq.v1.Descriptors`. It is empty if it would be too large. */
-function describe(message: DescMessage, reply: DescMessage | undefined): Uint8Array {
+function describe(
+  message: DescMessage,
+  reply: DescMessage | undefined,
+  hasSecrets: boolean,
+): Uint8Array {
   const writer = new BinaryWriter();
   const reached = new Map<string, DescMessage | DescEnum>([[message.typeName, message]]);
   if (reply !== undefined) {
@@ -63,6 +68,9 @@ function describe(message: DescMessage, reply: DescMessage | undefined): Uint8Ar
     }
   }
 
+  if (hasSecrets) {
+    writer.tag(4, WireType.Varint).bool(true);
+  }
   const bytes = writer.finish();
   return bytes.length <= BYTES_MAX ? bytes : new Uint8Array(0);
 }

@@ -35,6 +35,8 @@ export interface ContractInfo {
   readonly version: number;
   /** SHA-256 of the contract, in hexadecimal; empty: not known, and the broker's active version judges. */
   readonly fingerprint: string;
+  /** Whether the messages have fields with `debug_redact`. */
+  readonly hasSecrets?: boolean;
   /** The fields that consumers read, see `ConsumeOptions`; absent: all. */
   readonly reads?: readonly string[];
   /** Whether the queue was generated with strict types. */
@@ -78,7 +80,7 @@ export class Queue<D extends DescMessage, Result = unknown> {
     this.#client = client;
     this.#schema = schema;
     this.#encode = encoder(schema);
-    this.#fingerprint = described(fingerprintBytes(contract), schema, result);
+    this.#fingerprint = described(fingerprintBytes(contract), schema, result, contract.hasSecrets);
   }
 
   // These two are static, because a new instance method would break users' fakes and subclasses.

@@ -213,7 +213,7 @@ impl Admin<'_> {
             let [reason, at] =
                 [REASON, FAILED_AT].map(|name| header(dead_letter, name).unwrap_or_default());
             let reason = reason.to_owned();
-            let error = screen.error_of(holder, dead_letter);
+            let error = screen.error_of(holder, dead_letter, &dead_letter.payload);
             let at_ms = timestamp::parse_ms(at).unwrap_or_default();
             tally.add(wire::DeadLetterKind {
                 reason,
@@ -504,7 +504,9 @@ impl Admin<'_> {
                 let is_its_own = !is_shared || header(&dead_letter, SOURCE_QUEUE) == Some(source);
                 let is_wanted = is_its_own
                     && matches(wanted, &dead_letter)
-                    && is_of_kind(kind.as_ref(), || screen.error_of(holder, &dead_letter));
+                    && is_of_kind(kind.as_ref(), || {
+                        screen.error_of(holder, &dead_letter, &dead_letter.payload)
+                    });
                 search
                     .as_mut()
                     .map_or(is_wanted, |search| search.takes(stored, is_wanted))

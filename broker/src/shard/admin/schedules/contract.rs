@@ -14,12 +14,15 @@ use crate::shard::schedules::encodings::Writer;
 
 impl Committer<'_> {
     /// Refuses the payload of a client whose contract is not registered, if the active version
-    /// would misread it.
+    /// would misread it or show its secrets.
     pub(super) fn check_unregistered_body(
         &self,
         set: &wire::ScheduleSet,
     ) -> Result<(), wire::Error> {
         let registry = &self.deps().registry;
+        if let Some(session) = self.session().filter(|_| set.payload.is_some()) {
+            registry.check_can_mask(session.0, &set.queue, &set.contract)?;
+        }
         if let Some(payload) = &set.payload
             && let Some(session) = self.session()
             && let Some(queue) = self.state().queue_named(&set.queue)

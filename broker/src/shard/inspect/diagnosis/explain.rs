@@ -457,7 +457,7 @@ impl Reader<'_> {
             {
                 let group = header(GROUP);
                 let reason = header(REASON).unwrap_or_default();
-                let error = search.screen.error_of(&queue, &delivered);
+                let error = search.screen.error_of(&queue, &delivered, &delivered.payload);
                 search.dead_letters.push(DeadLetter {
                     queue,
                     seq,

@@ -277,6 +277,7 @@ impl Reader<'_> {
             .filter(|own| own.stored_messages() > 0)
             .or(Some(queue));
         let mut errors = Vec::new();
+        let mut replaying = None;
         if let Some((dlq, oldest)) = dlq.and_then(|dlq| Some((dlq.id, arrival(dlq, 0)?))) {
             report.text(format!(
                 "{} {} old",
@@ -285,11 +286,20 @@ impl Reader<'_> {
             ));
             report.since(self.view.clock.wall_at(oldest));
             errors = self.newest_errors(dlq)?;
+            replaying = self.group_that_replays(dlq)?;
         }
 
         most_frequent_error(report, &errors, stored);
         report.text(".").remedy(remedy::dead_letters_by_error(&name));
-        suggest_redrive(report, &name, &errors);
+        match replaying {
+            Some(group) => {
+                report.text(" A seek of the group ").name(&group).text(
+                    " has replayed messages that have dead letters, so a redrive could deliver \
+                     them twice. Purge those instead.",
+                );
+            }
+            None => suggest_redrive(report, &name, &errors),
+        }
         Ok(())
     }
 
@@ -327,8 +337,9 @@ impl Reader<'_> {
         for seq in seqs.into_iter().rev() {
             self.read_message((id, Space::Live), seq, |stored| {
                 read_bytes += stored.len() as u64;
-                let reason = Fields::of(stored).header(REASON).unwrap_or_default().to_owned();
-                let example = screen.error_of(&dlq.name, Fields::of(stored));
+                let letter = Fields::of(stored);
+                let reason = letter.header(REASON).unwrap_or_default().to_owned();
+                let example = screen.error_of(&dlq.name, letter, letter.payload().0);
                 let error = example.clone();
                 errors.add(wire::DeadLetterKind {
                     reason,
