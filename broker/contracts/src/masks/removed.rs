@@ -29,7 +29,8 @@ impl Contract {
         // An `Any` can hold every type of the files. Without marks, the tables omit those types.
         let mut unmasked = BTreeSet::new();
         if (0..).take(new.messages.len()).any(|message| super::marks::is_any(new, message)) {
-            for (name, &before) in by_name {
+            // Sorted, because the search stops at a limit.
+            for (name, &before) in BTreeSet::from_iter(by_name) {
                 match self.marks().map(|marks| marks.by_name.get(name)) {
                     Some(after) => open.extend(after.map(|after| (before, *after))),
                     None => {
