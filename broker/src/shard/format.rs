@@ -56,19 +56,19 @@ impl View<'_> {
     /// stream then gets the size that `auto` stands for, unless `given` asks for `auto` itself.
     ///
     /// # Errors
-    /// The key of an option that has to wait for the gate, and the refusal.
+    /// `unsupported`, with the option that has to wait for the gate as its `field`.
     pub(super) fn fit_to_format(
         &self,
         options: &mut QueueOptions,
         given: Option<&wire::QueueOptions>,
-    ) -> Result<(), (&'static str, wire::Error)> {
+    ) -> Result<(), wire::Error> {
         let format = self.state.format();
         let refuse = |key, field, other| {
             let text = format!(
                 "{key} cannot be `auto` until all nodes of the cluster are upgraded; finish the \
                  upgrade, or set {other}"
             );
-            Err((key, ErrorCode::Unsupported.with(text).detail("field", field)))
+            Err(ErrorCode::Unsupported.with(text).detail("field", field))
         };
         if format < Format::AUTO_SIZE {
             options.has_auto_size = false;

@@ -470,7 +470,7 @@ mod tests {
         let mut failed = FailedAttempts::default();
         (1..=25).for_each(|number| failed.add(key(0), 7, attempt(number), traced("")));
         assert!(failed.of(key(0), 7).iter().map(|kept| kept.attempt).eq(16..=25));
-        assert_eq!(failed.bytes, bytes_of(failed.of(key(0), 7)));
+        assert_eq!(failed.bytes, failed.queues[&key(0).queue].messages[&(7, key(0).group)].bytes());
     }
 
     #[test]

@@ -71,7 +71,9 @@ impl Planner<'_> {
         }
         let mut mistakes = edit::apply(&mut change, edit, self.view.clock.wall())?;
         let fitted = self.view.fit_to_format(&mut change.after.options, edit.options.as_ref());
-        if let Err((key, refusal)) = fitted {
+        if let Err(refusal) = fitted {
+            let is_size = refusal.details.get("field").is_some_and(|field| field == "max_bytes");
+            let key = if is_size { "max_bytes" } else { "dedup_window" };
             mistakes.push(Mistake::new(DefinitionPart::Queue, "", refusal).key(key));
         }
         let sets = || edit.schedules.iter().filter_map(|schedule| schedule.set.as_ref());

@@ -83,7 +83,7 @@ impl Planner<'_> {
         match self.view.state.queue_named(&create.name) {
             None => {
                 let mut options = edit::options(&self.view.queue_defaults(), &given, true)?;
-                self.view.fit_to_format(&mut options, Some(&given)).map_err(|(_, why)| why)?;
+                self.view.fit_to_format(&mut options, Some(&given))?;
                 self.check_new_link(&create.name, &options)?;
                 Ok(Some(self.view.state.create_queue(&create.name, options)))
             }
