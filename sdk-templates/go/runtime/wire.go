@@ -142,9 +142,10 @@ type wireConsume struct {
 }
 
 type wireDescriptors struct {
-	Messages  []*wireTypeDescriptor `wire:"1,messages"`
-	Enums     []*wireTypeDescriptor `wire:"2,enums"`
-	ReplyType string                `wire:"3,reply_type"`
+	Messages   []*wireTypeDescriptor `wire:"1,messages"`
+	Enums      []*wireTypeDescriptor `wire:"2,enums"`
+	ReplyType  string                `wire:"3,reply_type"`
+	HasSecrets bool                  `wire:"4,has_secrets"`
 }
 
 type wireTypeDescriptor struct {
