@@ -76,7 +76,7 @@ pub(crate) fn written_version<'a>(
     registry.get(&owner.name)?.version(record.version).cloned()
 }
 
-/// Whether a payload would lose a value or a oneof member if it were given the reader's version.
+/// Whether a payload would lose a value or a member if it were given the reader's version.
 pub(crate) fn needs_own_version(reading: &Reading, payload: &[u8]) -> bool {
     changed_value(reading, payload).is_some() || reading.unknown_member(payload).is_some()
 }

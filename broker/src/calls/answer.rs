@@ -1,6 +1,7 @@
 //! Builds the errors for calls that end without a reply, and classifies each call's outcome for
 //! metrics.
 
+use qwerq_contracts::registry::Misread;
 use qwerq_core::calls::{End, NotTaken, RESEND_AFTER_MS};
 use qwerq_proto::{APPLICATION_ERROR, Class, ErrorCode, wire};
 
@@ -101,6 +102,14 @@ pub(super) fn invalid_reply(queue: &str, error: wire::Error) -> wire::Error {
         error.message
     );
     wire::Error { message, ..error }.detail("side", "reply").detail("queue", queue)
+}
+
+/// Builds the caller's error for a request with a member that its responder lacks.
+pub(super) fn unknown_member(queue: &str, misread: &Misread) -> wire::Error {
+    ErrorCode::SchemaIncompatible
+        .with(format!("the call to queue `{queue}` has not run: {}", misread.member_error()))
+        .detail("queue", queue)
+        .detail("path", &misread.difference.path)
 }
 
 /// Returns the metrics outcome of a call that ended without a reply. A call that is turned away has

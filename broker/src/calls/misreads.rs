@@ -1,15 +1,17 @@
 //! Checks requests and replies against the contract version of the client that receives them.
 //!
-//! A call cannot be dead-lettered, so a misread payload is passed on with a warning. If both sides
-//! have the same contract, the check is one comparison of their fingerprints.
+//! A call cannot be dead-lettered, so a misread payload is passed on with a warning. A request
+//! with a oneof member or a value of a closed enum that its responder lacks fails instead. If both
+//! sides have the same contract, the check is one comparison of their fingerprints.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message;
 use qwerq_contracts::registry::{Misread, Registry, Route};
-use qwerq_core::SessionId;
 use qwerq_core::calls::{CallerContract, Serving};
+use qwerq_core::{SessionId, SubscriptionKey};
 use qwerq_proto::wire;
 use rustc_hash::{FxHashMap, FxHashSet};
 
@@ -27,6 +29,8 @@ pub(super) struct Misreads {
     warned: FxHashMap<SessionId, Vec<Subject>>,
     /// The sessions of front ends, which decode each reply with its own version.
     pub(super) front_ends: FxHashSet<SessionId>,
+    /// The fields of each responder that reads only a subset.
+    pub(super) subsets: BTreeMap<SubscriptionKey, Arc<[String]>>,
     pub(super) recent: RecentMisreads<Arc<str>>,
 }
 
@@ -57,6 +61,7 @@ impl Misreads {
     pub(super) fn closed(&mut self, session: SessionId) {
         self.warned.remove(&session);
         self.front_ends.remove(&session);
+        self.subsets.retain(|key, _| key.session != session);
     }
 }
 
@@ -82,10 +87,11 @@ pub(super) fn caller_contract(
     }
 }
 
-/// Checks an encoded CALL for the responder that it is handed to.
+/// Checks an encoded CALL for the responder that it is handed to, which reads `fields`.
 pub(super) fn in_request(
     registry: &Registry,
     serving: Serving<'_>,
+    fields: Option<&Arc<[String]>>,
     call: &[u8],
 ) -> Option<Misread> {
     let written = serving.caller_contract.fingerprint?;
@@ -93,7 +99,7 @@ pub(super) fn in_request(
     let reader = registry.declared_version(serving.subscription.session.0, serving.queue, &read)?;
     let writer = registry.declared_version(serving.caller.0, serving.queue, &written)?;
     let payload = || wire::Call::decode(call).map_or_else(|_| Bytes::new(), |call| call.payload);
-    registry.misread(Route::Request, &reader, &writer, payload)
+    registry.misread(Route::Request, &reader, &writer, fields, payload)
 }
 
 /// Checks a reply, which `version` has accepted, for its caller.
@@ -114,5 +120,5 @@ pub(super) fn in_reply(
         }
         None => Arc::clone(registry.get(serving.queue)?.version(version)?),
     };
-    registry.misread(Route::Reply, &reader, &writer, || payload)
+    registry.misread(Route::Reply, &reader, &writer, None, || payload)
 }

@@ -447,6 +447,14 @@ impl Calls {
         });
     }
 
+    /// Records that a responder reads only these fields of its requests.
+    pub(crate) fn reads_subset(&self, key: SubscriptionKey, fields: Arc<[String]>) {
+        let mut state = self.lock();
+        if state.machine.has_responder(key) {
+            state.misreads.subsets.insert(key, fields);
+        }
+    }
+
     /// Lists the callers and responders of a queue.
     pub(crate) fn uses_of(&self, queue: &str) -> Vec<(SessionId, CallUse)> {
         self.lock().uses.of_queue(queue)
@@ -478,6 +486,7 @@ impl Calls {
     pub fn unsubscribe(&self, key: SubscriptionKey, keep_calls: bool) -> bool {
         self.with_state(|state, _| {
             let known = state.machine.unsubscribe(key, keep_calls);
+            state.misreads.subsets.remove(&key);
             self.send_events(state, None);
             known
         })
@@ -511,10 +520,17 @@ impl Calls {
             match event {
                 Event::Handed { to, call, request, remaining_ms } => {
                     let mut warning = String::new();
+                    let fields = state.misreads.subsets.get(&to);
                     if let Some(serving) = state.machine.serving(to.session, call)
                         && let Some(misread) =
-                            misreads::in_request(&self.check.registry, serving, &request)
+                            misreads::in_request(&self.check.registry, serving, fields, &request)
                     {
+                        if misread.is_unknown_member() {
+                            let queue = Arc::clone(serving.queue);
+                            let error = answer::unknown_member(&queue, &misread);
+                            self.fail_unsent(state, to.session, call, &queue, &error);
+                            continue;
+                        }
                         warning = state.misreads.note(to.session, serving.queue, misread);
                     }
                     state.put(to.session, |out| {
@@ -539,6 +555,23 @@ impl Calls {
                     self.refuse(state, caller.session, Some(caller.request_id), &error);
                 }
             }
+        }
+    }
+
+    /// Fails a call that was assigned to `responder`, instead of sending it.
+    fn fail_unsent(
+        &self,
+        state: &mut State,
+        responder: SessionId,
+        call: CallId,
+        queue: &str,
+        error: &wire::Error,
+    ) {
+        let timing = state.machine.timing(call);
+        let caller = state.machine.reply(state.now, responder, call);
+        if let (Some(caller), Some(timing)) = (caller, timing) {
+            self.count_end(state.now, queue, timing, CallOutcome::Failed, Some(error));
+            self.refuse(state, caller.session, Some(caller.request_id), error);
         }
     }
 

@@ -1,4 +1,4 @@
-//! Messages with a oneof member that their consumer lacks.
+//! Messages and calls with a oneof member or a value of a closed enum that their reader lacks.
 
 use qwerq_proto::{Opcode, wire};
 use serde_json::json;
@@ -6,7 +6,7 @@ use serde_json::json;
 use super::Bank;
 use crate::support::cli::contains_all;
 use crate::support::patience::until;
-use crate::support::raw::header;
+use crate::support::raw::{Raw, header};
 
 const OLD: &str = "string id = 1; oneof method { string card = 2; } \
     Payment parent = 5; repeated Payment parts = 6; map<string, Payment> fees = 7;";
@@ -157,4 +157,113 @@ fn a_worker_after_a_rollback_or_without_a_registered_version_is_denied_the_membe
     let letter = bank.raw().dead_letters("pay").remove(0);
     let error = header(&letter, "qwerq-error").expect("an error");
     contains_all(error, &["`Payment.wallet`", "an unregistered contract"]);
+}
+
+/// Returns a queue whose version 2 has added `REFUND` to an enum, and `wallet` to a oneof.
+fn bank_with_enum(syntax: &str, options: &str, register: &str) -> Bank {
+    let bank = Bank::new();
+    bank.run(&format!("queue create pay {options}"));
+    for (value, member) in [("", ""), ("REFUND = 2;", "string wallet = 7;")] {
+        let text = format!(
+            "syntax = '{syntax}'; enum Kind {{ CHARGE = 0; FEE = 1; {value} }} message Payment {{ \
+             optional Kind kind = 1; repeated Kind kinds = 2 [packed = true]; \
+             map<string, Kind> by_name = 3; optional Payment parent = 4; optional string id = 5; \
+             oneof method {{ string card = 6; {member} }} }}"
+        );
+        std::fs::write(bank.folder.path().join("bank.proto"), text).expect("it is writable");
+        bank.run(format!("contract register pay -p bank.proto -m Payment {register}").trim());
+    }
+    bank
+}
+
+const REFUND: &str = r#"{"kind":"REFUND"}"#;
+
+#[test]
+fn a_new_value_of_a_closed_enum_is_withheld_at_any_depth() {
+    let bank = bank_with_enum("proto2", "--max-deliveries 2 --retry-backoff 1ms..1ms", "");
+    for body in [
+        REFUND,
+        r#"{"kinds":["FEE","REFUND"]}"#,
+        r#"{"byName":{"k":"REFUND"}}"#,
+        r#"{"parent":{"kind":"REFUND"}}"#,
+        r#"{"kind":"FEE","kinds":["CHARGE"]}"#,
+        "{}",
+    ] {
+        bank.run(&format!("publish pay {body}"));
+    }
+
+    let mut old = bank.consumer(1, |_| ());
+    assert_eq!(seqs(&old.take(2)), [4, 5]);
+    await_dead_letters(&bank, 4);
+    for letter in bank.raw().dead_letters("pay") {
+        let error = header(&letter, "qwerq-error").expect("an error");
+        contains_all(error, &["`Kind.REFUND`", "deploy a consumer of contract version 2"]);
+    }
+}
+
+#[test]
+fn a_new_enum_value_reaches_an_open_enum_a_subset_without_it_and_a_stream() {
+    let delivered = |syntax, options, change: fn(&mut wire::Consume)| {
+        let bank = bank_with_enum(syntax, options, "");
+        bank.run("group create pay -g default");
+        bank.run(&format!("publish pay {REFUND}"));
+        bank.consumer(1, change).take_one()
+    };
+
+    assert_eq!(delivered("proto3", "--mode queue", |_| ()).warning, "");
+    let only_id = |consume: &mut wire::Consume| {
+        consume.reads = Some(wire::Reads { fields: vec!["id".into()] });
+    };
+    assert_eq!(delivered("proto2", "--mode queue", only_id).warning, "");
+    let event = delivered("proto2", "--mode stream", |consume| consume.group = "default".into());
+    contains_all(&event.warning, &["`Kind.REFUND`", "regenerate"]);
+}
+
+#[test]
+fn a_call_fails_if_its_responder_lacks_a_member_and_a_reply_with_one_is_warned_about() {
+    const KIND_REFUND: &[u8] = b"\x08\x02";
+    const KIND_FEE: &[u8] = b"\x08\x01";
+    let bank = bank_with_enum("proto2", "--mode queue", "--reply Payment");
+    let serve = |version, reads: Option<&str>| {
+        bank.consumer(version, |consume| {
+            consume.role = wire::Role::Serve.into();
+            consume.prefetch = 1;
+            consume.reads = reads.map(|field| wire::Reads { fields: vec![field.into()] });
+        })
+    };
+    let call = |version, payload: &'static [u8]| -> Raw {
+        let contract = bank.fingerprint(version);
+        let call = wire::Call {
+            queue: "pay".into(),
+            payload: payload.into(),
+            contract,
+            ..Default::default()
+        };
+        let mut caller = bank.raw();
+        caller.send(Opcode::Call, Some(1), &call);
+        caller
+    };
+
+    let mut old = serve(1, None);
+    for (payload, path) in [(KIND_REFUND, "Kind.REFUND"), (b"\x3a\x01w", "Payment.wallet")] {
+        let error: wire::Error = call(2, payload).expect(Opcode::Error);
+        assert_eq!((&*error.name, &*error.details["path"]), ("schema-incompatible", path));
+        contains_all(&error.message, &["has not run", "deploy a responder of contract version 2"]);
+    }
+    // The failed calls have not reached the responder, and have freed its only slot.
+    let _caller = call(2, KIND_FEE);
+    assert_eq!(old.expect::<wire::Call>(Opcode::Call).payload, KIND_FEE);
+
+    // From here on, each responder stays busy, so that the next one gets the next call.
+    let mut subset = serve(1, Some("id"));
+    let _caller = call(2, KIND_REFUND);
+    assert_eq!(subset.expect::<wire::Call>(Opcode::Call).payload, KIND_REFUND);
+
+    let mut new = serve(2, None);
+    let mut caller = call(1, KIND_FEE);
+    let call_id = new.expect::<wire::Call>(Opcode::Call).call_id;
+    let reply = wire::CallResponse { call_id, payload: KIND_REFUND.into(), ..Default::default() };
+    new.send(Opcode::CallResponse, None, &reply);
+    let reply: wire::CallResponse = caller.expect(Opcode::CallResponse);
+    contains_all(&reply.warning, &["`Kind.REFUND`"]);
 }

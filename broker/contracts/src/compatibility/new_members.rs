@@ -57,7 +57,7 @@ impl NewMembers {
             after: declaration.clone(),
             new_place: places.of(path).map(|place| place.to_string()).unwrap_or_default(),
             what: "A oneof has a new member. A queue retries such messages until a newer consumer \
-                takes them; other readers see the oneof as unset."
+                takes them, and a call fails; other readers see the oneof as unset."
                 .to_owned(),
             instead: "deploy these clients before anybody publishes the member, or use a job \
                 router"

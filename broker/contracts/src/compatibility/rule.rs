@@ -145,7 +145,8 @@ rules! {
         "Warning: the version with the narrower type truncates large values.",
         "stay within the smaller range until no client uses the narrower type";
     ClosedEnumValueAdded = "closed-enum-value-added",
-        "Warning: old readers treat the new value of a closed enum as unset.",
+        "Warning: old readers cannot read the new value of a closed enum. A queue retries such \
+         messages, a call fails, and a stream's readers see the field's default.",
         "bring the readers up to date before anybody writes the value";
     ValueRuleStricter = "value-rule-stricter",
         "A value rule is new or stricter, so it can refuse what publishers send today.",

@@ -210,7 +210,7 @@ fn link_message(
 }
 
 fn link_enum(described: &wire::TypeDescriptor) -> Option<Enum> {
-    described.fields.first()?;
+    let first = described.fields.first()?;
     let link_value = |value: &wire::FieldDescriptor| EnumValue {
         name: value.name.clone(),
         number: value.number.cast_signed(),
@@ -219,8 +219,8 @@ fn link_enum(described: &wire::TypeDescriptor) -> Option<Enum> {
     Some(Enum {
         full_name: described.name.clone(),
         file: 0,
-        // This makes the first value the default. In an open enum, that value is zero anyway.
-        closed: true,
+        // Only a closed enum can begin with another number, which is then its default.
+        closed: first.number != 0,
         values: described.fields.iter().map(link_value).collect(),
         reserved_ranges: Vec::new(),
         reserved_names: Vec::new(),

@@ -1,10 +1,12 @@
 //! The check of a payload against the contract version of the client that receives it, and the
 //! warning about a misread. Every route to a generated client uses both.
 
+use std::sync::Arc;
+
 use qwerq_proto::Excerpt;
 
 use super::{ContractVersion, Registry, Side};
-use crate::compatibility::Difference;
+use crate::compatibility::{Difference, Effect};
 
 /// The maximum size of a warning.
 pub const MISREAD_WARNING_BYTES_MAX: usize = 1_500;
@@ -67,13 +69,15 @@ pub struct Misread {
 }
 
 impl Registry {
-    /// Checks a payload for a client that reads all of its fields. `payload` is called only if the
-    /// versions differ in a way that can matter.
+    /// Checks a payload for a client that reads `fields`, or else all of them. A member that the
+    /// client lacks comes before any other difference. `payload` is called only if the versions
+    /// differ in a way that can matter.
     pub fn misread<P: AsRef<[u8]>>(
         &self,
         route: Route,
         reader: &ContractVersion,
         writer: &ContractVersion,
+        fields: Option<&Arc<[String]>>,
         payload: impl FnOnce() -> P,
     ) -> Option<Misread> {
         if reader.contract.fingerprint() == writer.contract.fingerprint() {
@@ -81,11 +85,14 @@ impl Registry {
         }
         let side =
             if matches!(route, Route::Reply | Route::Result) { Side::Reply } else { Side::Message };
-        let reading = self.reading_of(side, &reader.contract, &writer.contract, None);
-        if !reading.may_misread() {
+        let reading = self.reading_of(side, &reader.contract, &writer.contract, fields);
+        if !reading.may_misread() && !reading.lacks_members() {
             return None;
         }
-        let difference = reading.misread(payload().as_ref())?.clone();
+        let payload = payload();
+        let payload = payload.as_ref();
+        let difference = reading.unknown_member(payload).or_else(|| reading.misread(payload))?;
+        let difference = difference.clone();
         Some(Misread { route, written: writer.version, read: reader.version, difference })
     }
 }
@@ -102,28 +109,36 @@ impl Misread {
         )
     }
 
-    /// Returns the error of the failed attempt, if the difference is a oneof member that the consumer
-    /// lacks.
+    /// Whether the difference is a oneof member or a value of a closed enum that the reader lacks.
+    #[must_use]
+    pub fn is_unknown_member(&self) -> bool {
+        self.difference.effect == Effect::Dropped
+    }
+
+    /// Returns the error of the failed attempt or call, if the reader lacks a member.
     #[must_use]
     pub fn member_error(&self) -> String {
-        let Misread { written, read, difference, .. } = self;
-        let reader = Misread::version_text("version", *read);
+        let Misread { route, written, read, difference } = self;
+        let client = route.reader();
+        let [payload, _] = route.nouns();
+        let own = Misread::version_text("version", *read);
+        let theirs = Misread::version_text("contract version", *written);
         format!(
-            "the message has the oneof member `{}`, which a consumer of {reader} lacks; deploy a \
-             consumer of contract version {written}",
+            "the {payload} has the oneof member or enum value `{}`, which a {client} of {own} \
+             lacks; deploy a {client} of {theirs}",
             difference.path
         )
     }
 
-    /// Returns the warning for a consumer of a stream that lacks a oneof member.
+    /// Returns the warning for a consumer of a stream that lacks a member.
     #[must_use]
     pub fn member_warning(&self, stream: &str) -> String {
         let Misread { written, read, difference, .. } = self;
         let own = Misread::version_text("contract version", *read);
         let theirs = Misread::version_text("version", *written);
         let text = format!(
-            "this consumer of `{stream}` has {own}, and reads the oneof member `{}` of {theirs} as \
-             unset. To handle such events, regenerate and deploy it",
+            "this consumer of `{stream}` has {own}, and reads the oneof member or enum value `{}` \
+             of {theirs} as unset. To handle such events, regenerate and deploy it",
             difference.path
         );
         Excerpt::<MISREAD_WARNING_BYTES_MAX>::from(text).into()

@@ -1,9 +1,9 @@
 //! Checks each delivery against the contract version that its consumer was generated from.
 //!
 //! A message that the consumer would misread is dead-lettered, or delivered with a warning if the
-//! queue has `on_incompatible = "deliver"`. One with a oneof member that the consumer lacks is
-//! retried. A stream delivers it, and warns a group's consumer once. The check runs while the
-//! message is copied into its frame, so it needs no further read.
+//! queue has `on_incompatible = "deliver"`. One with a oneof member or a value of a closed enum
+//! that the consumer lacks is retried. A stream delivers it, and warns a group's consumer once. The
+//! check runs while the message is copied into its frame, so it needs no further read.
 //! docs/adr/contracts/0090 explains the design.
 
 use std::borrow::Cow;

@@ -8,6 +8,7 @@ use qwerq_proto::wire;
 use crate::session::Requester;
 
 use super::consume::check_filter_role;
+use crate::shard::clients::seen::DeclaredContract;
 use crate::shard::connections::reply;
 use crate::shard::{Fault, Shard};
 
@@ -41,6 +42,11 @@ impl Shard {
         // Calls must find the responder once it has its CONSUME_ACK, but none may overtake that
         // frame. So it opens without credit.
         self.deps.calls.serve(key, Bounds { messages: 0, ..bounds }, consume);
+        let declared =
+            DeclaredContract { contract: &consume.contract, reads: consume.reads.as_ref() };
+        if let Some(fields) = declared.fields() {
+            self.deps.calls.reads_subset(key, fields);
+        }
         self.commit_and_flush()?;
         self.deps.calls.credit(key, bounds);
         Ok(())

@@ -32,8 +32,8 @@ impl Contract {
     }
 
     /// Returns the reason why a payload of `writer` must not be stored as one of this version: a
-    /// value would change, or a oneof would look unset. A stream accepts the latter, because its
-    /// readers ignore event types on purpose. `reading` must cover all fields.
+    /// value would change, or a oneof or closed enum would look unset. A stream accepts the latter,
+    /// because its readers ignore event types on purpose. `reading` must cover all fields.
     #[must_use]
     pub fn first_loss<'r>(
         &self,

@@ -35,6 +35,8 @@ struct Comparison<'a> {
     containers: HashMap<usize, Vec<usize>>,
     /// The indexes of the reading's unknown members, by their full name.
     member_numbers: HashMap<String, usize>,
+    /// For each pair of closed enums, the indexes of its unknown members by their number.
+    unknown_values: HashMap<(u32, u32), HashMap<i128, usize>>,
     visits: usize,
     /// The number of differences for each effect.
     found: [usize; 5],
@@ -52,6 +54,7 @@ pub(super) fn compare<'a>(writer: &'a Tables, reader: &'a Tables, root: Pair<'a>
         misread_pairs: Vec::new(),
         containers: HashMap::new(),
         member_numbers: HashMap::new(),
+        unknown_values: HashMap::new(),
         visits: 0,
         found: [0; 5],
         reading: Reading::default(),
@@ -172,6 +175,43 @@ impl<'a> Comparison<'a> {
         }
     }
 
+    /// Records the values that the reader lacks in a closed enum. It would read the field's default
+    /// instead, which is another value.
+    fn find_unknown_values(&mut self, written: Field<'a>, read: Field<'a>) {
+        let written_enum = &self.writer.declarations.enums[written.info.target as usize];
+        let read_enum = &self.reader.declarations.enums[read.info.target as usize];
+        // A contract that is not registered does not state whether its enums are closed.
+        if !read_enum.closed && !written_enum.closed {
+            return;
+        }
+
+        let enums = (written.info.target, read.info.target);
+        let unknown = self.unknown_values.entry(enums).or_insert_with(|| {
+            let members = &mut self.reading.unknown_members;
+            let mut indexes = HashMap::new();
+            for (name, number) in written_enum.values() {
+                if self.reader.enum_has(read.info.target, number) {
+                    continue;
+                }
+                let name = excerpt(name);
+                indexes.insert(number.into(), members.len());
+                members.push(Difference {
+                    effect: Effect::Dropped,
+                    path: format!("{}.{name}", excerpt(&written_enum.full_name)),
+                    written: format!("{name} = {number}"),
+                    read: String::new(),
+                });
+            }
+            indexes
+        });
+
+        self.visits += unknown.len();
+        if !unknown.is_empty() && self.visits <= VISITS_MAX {
+            let field = (self.current, read.info.number);
+            self.reading.member_checks.0.insert(field, Check::Excluded(unknown.clone()));
+        }
+    }
+
     /// Decides which payloads the misread fields affect.
     ///
     /// A misread extends to the containing messages, because readers take default values even from
@@ -236,7 +276,11 @@ impl<'a> Comparison<'a> {
                 self.reading.member_checks.0.insert(field, Check::Message(inner));
                 Some(Check::Message(inner))
             }
-            (FieldKind::Enum, FieldKind::Enum) => return self.compare_enums(written, read),
+            (FieldKind::Enum, FieldKind::Enum) => {
+                self.compare_enums(written, read);
+                self.find_unknown_values(written, read);
+                None
+            }
             (FieldKind::Float, FieldKind::Float)
             | (FieldKind::Double, FieldKind::Double)
             | (FieldKind::String, FieldKind::String | FieldKind::Bytes)

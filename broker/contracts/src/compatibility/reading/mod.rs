@@ -43,7 +43,8 @@ pub struct Reading {
     /// The index of a difference that affects every payload.
     always_misread: Option<usize>,
     checks: PayloadChecks,
-    /// The writer's oneof members that the reader lacks, although it reads their oneof.
+    /// The writer's oneof members and values of closed enums that the reader lacks, although it
+    /// reads their oneof or enum.
     unknown_members: Vec<Difference>,
     member_checks: PayloadChecks,
     /// Whether the types were too large to compare completely.
@@ -104,6 +105,12 @@ impl Reading {
     pub(crate) fn memory_bytes(&self) -> usize {
         let checks = self.checks.0.capacity() + self.member_checks.0.capacity();
         let mut bytes = checks * size_of::<((usize, u32), narrowing::Check)>();
+        #[expect(clippy::iter_over_hash_type, reason = "a sum has no order")]
+        for check in self.member_checks.0.values() {
+            if let narrowing::Check::Excluded(numbers) = check {
+                bytes += numbers.capacity() * size_of::<(i128, usize)>();
+            }
+        }
         for Difference { path, written, read, .. } in
             self.differences.iter().chain(&self.gained_presence).chain(&self.unknown_members)
         {
@@ -144,8 +151,8 @@ impl Reading {
         !self.unknown_members.is_empty()
     }
 
-    /// Returns a oneof member, at any depth, that the payload has and the reader lacks. The reader
-    /// would see that oneof as unset.
+    /// Returns a oneof member or a value of a closed enum, at any depth, that the payload has and
+    /// the reader lacks. The reader would see that oneof or field as unset.
     #[must_use]
     pub fn unknown_member(&self, payload: &[u8]) -> Option<&Difference> {
         if !self.lacks_members() {

@@ -41,7 +41,8 @@ impl Admin<'_> {
             if let Some((reader, writer)) =
                 versions_to_compare(state, registry, client, holder, &*dead_letter)
                 && let Some(misread) =
-                    registry.misread(Route::DeadLetter, &reader, &writer, || &dead_letter.payload)
+                    registry
+                        .misread(Route::DeadLetter, &reader, &writer, None, || &dead_letter.payload)
                 && warned.admits(misread.written, dead_letter.encoded_len())
             {
                 dead_letter.warning = misread.warning(source);

@@ -75,7 +75,7 @@ impl View<'_> {
         let reader = registry.declared_version(requester.session.0, queue, &request.contract)?;
         let contract = registry.get(queue)?;
         let writer = contract.version(status.result_version)?;
-        Some(registry.misread(Route::Result, &reader, writer, || result)?.warning(queue))
+        Some(registry.misread(Route::Result, &reader, writer, None, || result)?.warning(queue))
     }
 
     fn note_for(&self, queue: &Queue, entry: &wire::Tracked) -> String {
