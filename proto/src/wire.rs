@@ -272,6 +272,10 @@ pub struct PublishResult {
     /// stored anyway.
     #[prost(bool, tag = "8")]
     pub late: bool,
+    /// Whether the duplicate was found by a retry key, so that the original is an earlier try of this
+    /// same publish. A client does not report that as a duplicate.
+    #[prost(bool, tag = "9")]
+    pub resent: bool,
 }
 /// ERROR: the reply to a request that failed, or the last frame before the broker closes the connection.
 #[derive(Clone, PartialEq, ::prost::Message)]

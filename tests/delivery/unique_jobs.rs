@@ -292,3 +292,32 @@ fn show_explain_find_and_the_dashboard_name_the_holder_of_a_key() {
     contains_all(&run(&broker, "explain jobs --unique-key other"), &[free]);
     contains_all(&fails(&broker, 1, &words("message show jobs --unique-key other")), &[free]);
 }
+
+#[test]
+fn a_duplicate_is_marked_as_resent_only_if_its_retry_key_matched() {
+    let (_broker, mut raw) = start("");
+    let mut send = |keys: &[(&str, &str)], priority| {
+        let item = |(idempotency_key, unique_key): &(&str, &str)| PublishItem {
+            idempotency_key: (*idempotency_key).to_owned(),
+            priority,
+            ..unique(unique_key)
+        };
+        let results = publish(&mut raw, "jobs", keys.iter().map(item).collect());
+        results.iter().map(|result| (result.duplicate, result.resent)).collect::<Vec<_>>()
+    };
+    let stored = ("\u{1}client-a1.0", "ada");
+    let discarded = ("\u{1}client-a2.1", "ada");
+    let own = ("order-7", "bob");
+
+    // The originals are pending in the first request, and committed in the later ones.
+    assert_eq!(
+        send(&[stored, stored, discarded, own], None),
+        [(false, false), (true, true), (true, false), (false, false)]
+    );
+    for priority in [None, Some(9)] {
+        assert_eq!(
+            send(&[stored, discarded, own], priority),
+            [(true, true), (true, false), (true, false)]
+        );
+    }
+}

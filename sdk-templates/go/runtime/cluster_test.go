@@ -172,7 +172,7 @@ func TestAPublishWhoseLeaderIsLostIsSentAgainUnderTheSameKey(t *testing.T) {
 			t.Errorf("%+v instead of %+v", again, want)
 		}
 		seq := uint64(4 + i)
-		p.send(opPublishAck, id, &wirePublishAck{Results: []*wirePublishResult{{ID: make([]byte, 16), Seq: &seq, Duplicate: duplicate}}})
+		p.send(opPublishAck, id, &wirePublishAck{Results: []*wirePublishResult{{ID: make([]byte, 16), Seq: &seq, Duplicate: duplicate, Resent: i == 0}}})
 	}
 	// The caller published it once; what its own key says is its own affair.
 	if got, err := plain.Wait(ctx); err != nil || got.Seq != 4 || got.Duplicate {

@@ -112,7 +112,7 @@ func (c *Client) handIn(ctx context.Context, to destination, message Outgoing, i
 		item, keyed, retry = c.withRetryKey(item)
 	}
 	receipt := l.push(item, keyed, retry, cost, c.frameRoom)
-	receipt.end, receipt.deduplicates = end, encoded.deduplicates
+	receipt.end = end
 	if is == unattended {
 		receipt.submittedTo = to.queue
 		receipt.client = c
@@ -194,7 +194,7 @@ func (c *Client) handInTogether(ctx context.Context, to destination, messages []
 	for i, encoded := range all {
 		item, keyed, retry := c.withKey(encoded.item, encoded.keyed)
 		receipt := b.append(item, keyed, retry, 0, 0)
-		receipt.end, receipt.deduplicates = ends[i], encoded.deduplicates
+		receipt.end = ends[i]
 	}
 	c.mu.Unlock()
 	if err := c.checkFrame(len(b.items)); err != nil {
@@ -260,9 +260,8 @@ func (c *Client) waitForAll(ctx context.Context, receipts []*Receipt) ([]Publish
 
 // encoded is an encoded PublishItem with the flags needed to send and retry it.
 type encoded struct {
-	item         []byte
-	keyed        bool
-	deduplicates bool
+	item  []byte
+	keyed bool
 }
 
 func (m *Outgoing) options() (o publishOptions) {
@@ -278,6 +277,5 @@ func (m *Outgoing) encode(to destination) (encoded, error) {
 		return encoded{}, err
 	}
 	item := appendItem(make([]byte, 0, len(m.Payload)+64), m.Payload, &o)
-	deduplicates := o.uniqueKey != "" || o.parts != nil || o.part != nil
-	return encoded{item, o.idempotencyKey != "", deduplicates}, nil
+	return encoded{item, o.idempotencyKey != ""}, nil
 }

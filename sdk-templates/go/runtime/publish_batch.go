@@ -67,13 +67,12 @@ type Receipt struct {
 	waiters   atomic.Int32 // the calls of Wait that are blocked, and so will return its error
 
 	// Guarded by the client's lock.
-	batch        *batch
-	isReported   bool         // the program has received its error, so Close does not return it
-	unread       bool         // nobody waits for the result any more
-	end          func(Result) // the hooks' result callback, or nil
-	generation   *generation
-	deduplicates bool   // a unique key or a set of parts may make it a duplicate
-	submittedTo  string // the queue, if the program may never ask for the result
+	batch       *batch
+	isReported  bool         // the program has received its error, so Close does not return it
+	unread      bool         // nobody waits for the result any more
+	end         func(Result) // the hooks' result callback, or nil
+	generation  *generation
+	submittedTo string // the queue, if the program may never ask for the result
 }
 
 // Wait blocks until the publish has succeeded or failed. If ctx is done first, it returns ctx.Err()
@@ -204,9 +203,6 @@ func (c *Client) resolve(b *batch, result func(position int) (Published, error))
 		}
 		e.receipt.published, e.receipt.err = result(position)
 		if e.retry != 0 {
-			// Hide duplicates caused by the client's own retries. A message sent only once can
-			// still be a duplicate because of its unique key or parts.
-			e.receipt.published.Duplicate = e.receipt.published.Duplicate && e.receipt.deduplicates && b.lostAt.IsZero()
 			c.retryKeys.settle(e.retry)
 		}
 		if r := e.receipt; r.err != nil && r.submittedTo != "" {

@@ -301,7 +301,7 @@ func (r *wirePublishResult) published(ack *wirePublishAck) (Published, error) {
 		return Published{}, r.Error.fromWire()
 	}
 	p := Published{
-		Delayed: r.Seq == nil, SchemaVersion: r.SchemaVersion, Duplicate: r.Duplicate, Replaced: r.Replaced, Late: r.Late,
+		Delayed: r.Seq == nil, SchemaVersion: r.SchemaVersion, Duplicate: r.Duplicate && !r.Resent, Replaced: r.Replaced, Late: r.Late,
 		ContractUnknown: ack.ContractUnknown, Durability: Durability(ack.Durability), DeadLettered: r.Error.fromWire(),
 	}
 	copy(p.ID[:], r.ID)

@@ -310,10 +310,11 @@ func (p *player) run(s *step) (any, error) {
 		for o.CheckWhen != "" && string(p.client.State()) != o.CheckWhen && ctx.Err() == nil {
 			time.Sleep(time.Millisecond)
 		}
-		if err == nil && !o.IgnoreReceipt {
-			_, err = receipt.Wait(ctx)
+		if err != nil || o.IgnoreReceipt {
+			return nil, err
 		}
-		return nil, err
+		published, err := receipt.Wait(ctx)
+		return map[bool]string{false: "published", true: "duplicate"}[published.Duplicate], err
 	case "seek":
 		return nil, p.client.Seek(ctx, o.Queue, o.Group, qwerq.Beginning())
 	case "cancel":

@@ -99,15 +99,14 @@ impl Shard {
     /// Appends the result of one item to a PUBLISH_ACK, and counts it if it is a refusal.
     #[inline]
     fn put_item_result(&self, results: &mut Vec<u8>, item: ItemReply, version: u32) {
-        const DUPLICATE: &[ResultFlag] = &[ResultFlag::Duplicate];
         let (id, seq, flags) = match item {
             ItemReply::Stored { id, entry, at, replaced, late } => {
                 let seq = self.leader.first_seqs[entry] + u64::from(at);
                 (id, Some(seq), ResultFlag::of(replaced, late))
             }
             ItemReply::Delayed { id, replaced, late } => (id, None, ResultFlag::of(replaced, late)),
-            ItemReply::Duplicate { id, seq } => (id, seq, DUPLICATE),
-            ItemReply::DuplicateOfPending { id, original } => {
+            ItemReply::Duplicate { id, seq, resent } => (id, seq, ResultFlag::of_duplicate(resent)),
+            ItemReply::DuplicateOfPending { id, original, resent } => {
                 let PendingOriginal { queue, key, unique } = *original;
                 let seq = self.state.queue(queue).and_then(|queue| {
                     let keys = queue.messages().unique_keys();
@@ -116,7 +115,7 @@ impl Shard {
                         .filter(|seq| keys.get(*seq).is_some_and(|original| original.id == id))
                         .or_else(|| queue.remembered(&key))
                 });
-                (id, seq, DUPLICATE)
+                (id, seq, ResultFlag::of_duplicate(resent))
             }
             ItemReply::Refused(error) => {
                 self.deps.metrics.refused(&error);

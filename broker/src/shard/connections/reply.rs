@@ -77,9 +77,10 @@ pub(in crate::shard) enum ItemReply {
     /// Dead-lettered because it violates the contract.
     DeadLettered { id: MessageId, error: Box<wire::Error> },
     /// A duplicate of a committed message. `seq` is `None` if the original had no position yet.
-    Duplicate { id: MessageId, seq: Option<Seq> },
+    /// `resent` means that the original has the item's retry key.
+    Duplicate { id: MessageId, seq: Option<Seq>, resent: bool },
     /// A duplicate of a message that is not committed yet.
-    DuplicateOfPending { id: MessageId, original: Box<PendingOriginal> },
+    DuplicateOfPending { id: MessageId, original: Box<PendingOriginal>, resent: bool },
     /// Not stored.
     Refused(Box<wire::Error>),
 }
@@ -174,6 +175,7 @@ pub(super) enum ResultFlag {
     Duplicate = 4,
     Replaced = 7,
     Late = 8,
+    Resent = 9,
 }
 
 impl ResultFlag {
@@ -186,6 +188,11 @@ impl ResultFlag {
             (false, true) => &[ResultFlag::Late],
             (true, true) => &[ResultFlag::Replaced, ResultFlag::Late],
         }
+    }
+
+    /// The flags of a duplicate.
+    pub(super) fn of_duplicate(resent: bool) -> &'static [ResultFlag] {
+        if resent { &[ResultFlag::Duplicate, ResultFlag::Resent] } else { &[ResultFlag::Duplicate] }
     }
 }
 

@@ -5,7 +5,7 @@
 
 use qwerq_core::entry::ItemHead;
 use qwerq_core::{
-    Admission, DelayedMessage, MessageId, Millis, Pending, Queue, QueueId, UniqueKey,
+    Admission, DelayedMessage, MessageId, Millis, Pending, Queue, QueueId, RetryKey, UniqueKey,
 };
 use qwerq_proto::ErrorCode;
 use qwerq_proto::wire;
@@ -158,4 +158,21 @@ pub(super) fn take_unique_key(
     let key = UniqueKey::of(&item.unique_key)?;
     pending.add_unique(queue, key, id, (head.due == 0).then_some(head.properties));
     Some(key)
+}
+
+/// Whether `original` is an earlier try of this item. An item with a retry key can also be the
+/// duplicate of another publish, by its unique key, set or part.
+#[cold]
+pub(super) fn is_resent(
+    pending: &Pending,
+    queue: &Queue,
+    item: Item<'_>,
+    now: Millis,
+    original: MessageId,
+) -> bool {
+    RetryKey::parse(item.idempotency_key).is_some()
+        && matches!(
+            queue.admit(pending, now, &new_message(item, message_size(item))),
+            Ok(Admission::Duplicate { id, .. } | Admission::DuplicateOfPending { id }) if id == original
+        )
 }

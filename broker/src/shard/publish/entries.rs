@@ -4,7 +4,7 @@
 use qwerq_core::entry::{ItemHead, ItemWriter, MESSAGES_PER_ENTRY_MAX};
 use qwerq_core::{Admission, MessageId, Millis, UniqueKey, Uniqueness, stored};
 
-use super::admission::{add_to_pending, take_unique_key};
+use super::admission::{add_to_pending, is_resent, take_unique_key};
 use super::invalid::InvalidItem;
 use super::relations::RelatedItem;
 use super::{PublishPlan, batch_bytes, content, extra_bytes, message_id};
@@ -141,15 +141,17 @@ impl Shard {
                     entry.write(plan, self.log.buffer(), message, replies);
                 }
                 Ok(Admission::Duplicate { id, seq }) => {
-                    replies.push(ItemReply::Duplicate { id, seq });
+                    let resent = is_resent(&self.leader.pending, queue, item, now, id);
+                    replies.push(ItemReply::Duplicate { id, seq, resent });
                 }
                 Ok(Admission::DuplicateOfPending { id }) => {
-                    let original = PendingOriginal {
+                    let resent = is_resent(&self.leader.pending, queue, item, now, id);
+                    let original = Box::new(PendingOriginal {
                         queue: queue.id,
                         key: item.idempotency_key.to_owned(),
                         unique: UniqueKey::of(&item.unique_key),
-                    };
-                    replies.push(ItemReply::DuplicateOfPending { id, original: original.into() });
+                    });
+                    replies.push(ItemReply::DuplicateOfPending { id, original, resent });
                 }
                 Err(error) => replies.push(ItemReply::Refused(Box::new(error))),
             }

@@ -52,9 +52,9 @@ fn is_significant(before: Properties, after: Properties, now: Millis) -> bool {
 
 /// Returns the reply to a duplicate whose original may move. Its position is looked up after the
 /// commit.
-fn reply_after_upgrade(queue: QueueId, key: UniqueKey, id: MessageId) -> ItemReply {
+fn reply_after_upgrade(queue: QueueId, key: UniqueKey, id: MessageId, resent: bool) -> ItemReply {
     let original = PendingOriginal { queue, key: String::new(), unique: Some(key) };
-    ItemReply::DuplicateOfPending { id, original: Box::new(original) }
+    ItemReply::DuplicateOfPending { id, original: Box::new(original), resent }
 }
 
 /// The combined effect of a request's duplicates on one message.
@@ -124,13 +124,13 @@ impl Shard {
         item: Item<'_>,
         reply: &mut ItemReply,
     ) -> Result<(), Fault> {
-        let ItemReply::Duplicate { id, .. } = *reply else { return Ok(()) };
+        let ItemReply::Duplicate { id, resent, .. } = *reply else { return Ok(()) };
         let Some(key) = UniqueKey::of(&item.unique_key) else { return Ok(()) };
         let original = self.original(queue, key).filter(|(original, ..)| original.id == id);
         let Some((original, ..)) = original else { return Ok(()) };
 
         let wanted = self.upgraded_by(queue, item, original.properties, now);
-        *reply = reply_after_upgrade(queue, key, id);
+        *reply = reply_after_upgrade(queue, key, id, resent);
         self.upgrade(now, queue, key, wanted)
     }
 
@@ -147,8 +147,8 @@ impl Shard {
         let mut upgrades = BTreeMap::<UniqueKey, Upgrade>::new();
         let mut is_urgent = false;
         for (index, (item, reply)) in items.iter().zip(replies).enumerate() {
-            let (ItemReply::Duplicate { id, .. } | ItemReply::DuplicateOfPending { id, .. }) =
-                *reply
+            let (ItemReply::Duplicate { id, resent, .. }
+            | ItemReply::DuplicateOfPending { id, resent, .. }) = *reply
             else {
                 continue;
             };
@@ -171,7 +171,7 @@ impl Shard {
                 is_urgent |= self.leader.pending.unique(queue, key).is_some()
                     || after.priority != before.priority
                     || before.expires_at < now + URGENT_MS;
-                *reply = reply_after_upgrade(queue, key, id);
+                *reply = reply_after_upgrade(queue, key, id, resent);
             }
         }
 

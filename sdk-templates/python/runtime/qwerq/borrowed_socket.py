@@ -205,8 +205,7 @@ class BorrowedSocket:
             result.contract_unknown and not flight.queue.is_warned
         ):
             return None
-        # A duplicate is rare, and the session knows when it counts as one.
-        return None if result.duplicate else result
+        return result
 
     def _call[T](self, call: Iterator[T], results: list[T]) -> None:
         """Makes the system call, unless the borrow is revoked. CPython runs no signal handler

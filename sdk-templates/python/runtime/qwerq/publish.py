@@ -265,7 +265,7 @@ def decode_publish_ack(data: bytes) -> list[Published | QwerqError]:
 def _read_result(data: bytes, at: int, end: int, ack: _Ack) -> Published | QwerqError:
     published = Published(b"", ack)
     error: QwerqError | None = None
-    dead_lettered = 0
+    dead_lettered = resent = 0
     while at < end:
         tag = data[at]
         at += 1
@@ -296,10 +296,14 @@ def _read_result(data: bytes, at: int, end: int, ack: _Ack) -> Published | Qwerq
         elif tag == 0x40:
             late, at = varint.read(data, at)
             published.late = late != 0
+        elif tag == 0x48:
+            resent, at = varint.read(data, at)
         else:
             tag, at = varint.read(data, at - 1)
             at = skip(data, at, tag)
     if error is not None and not dead_lettered:
         return error
+    if resent:
+        published.duplicate = False  # the caller has published it once
     published.dead_lettered = error
     return published

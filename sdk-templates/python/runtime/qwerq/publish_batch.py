@@ -59,7 +59,6 @@ class Receipt:
         "_waiter",
         "_when_resolved",
         "cost",
-        "deduplicates",
         "group",
         "is_unwanted",
         "item",
@@ -95,8 +94,6 @@ class Receipt:
         self.is_unwanted = False
         # An atomic batch, which goes as a whole.
         self.group: Sequence[Receipt] | None = None
-        # A unique key or a set of parts may make it a duplicate.
-        self.deduplicates = False
         self._generation = generation = queue.generation
         generation.count += 1
         self._result: Published | QwerqError | None = None

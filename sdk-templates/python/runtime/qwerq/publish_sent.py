@@ -185,10 +185,6 @@ def resolve(
             continue
         if entry.retry:
             retries.append(entry.retry)
-            if isinstance(result, Published) and (entry.maybe_stored or not entry.deduplicates):
-                # Hide duplicates caused by the client's own resend. A message sent only once can
-                # still be a real duplicate, by its unique key or parts.
-                result.duplicate = False
         entry.resolve(result)
         messages += entry.messages
         size += entry.cost

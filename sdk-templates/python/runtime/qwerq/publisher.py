@@ -321,16 +321,13 @@ class Publisher:
     def _noted(
         self, queue: PublishQueue, item: bytes, size: int, options: PublishOptions, retry: int
     ) -> Receipt:
-        receipt = Receipt(
+        return Receipt(
             queue,
             item,
             retry > 0 or bool(options and options.get("idempotency_key")),
             retry,
             self._window.cost(size),
         )
-        if options:
-            receipt.deduplicates = any(map(options.get, ("unique_key", "parts", "part")))
-        return receipt
 
     def _forgo(self, receipt: Receipt, error: BaseException) -> None:
         """Fails a message that was never queued."""

@@ -191,12 +191,13 @@ class Player:
         )
         return "replaced" if published.replaced else "published"
 
-    async def do_submit(self, o: dict[str, Any], _: dict[str, Any]) -> None:
+    async def do_submit(self, o: dict[str, Any], _: dict[str, Any]) -> str | None:
         receipt = await self.queue(o["queue"]).submit(o["payload"].encode())
         if "check_when" in o:
             await self.do_state(o["check_when"], {})
-        if not o.get("ignore_receipt"):
-            await receipt
+        if o.get("ignore_receipt"):
+            return None
+        return "duplicate" if (await receipt).duplicate else "published"
 
     async def do_seek(self, o: dict[str, Any], _: dict[str, Any]) -> None:
         await self.connected().admin.seek(o["queue"], o["group"], "beginning")

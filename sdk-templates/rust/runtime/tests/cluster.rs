@@ -149,7 +149,11 @@ async fn a_publish_whose_leader_is_lost_is_sent_again_under_the_same_key() {
     let (_, mut peer) = lead(&mut broker).await;
     let (id, again) = peer.publish().await;
     assert_eq!(again, first);
-    let stored = |seq, duplicate| wire::PublishResult { duplicate, ..crate::support::stored(seq) };
+    let stored = |seq, duplicate| wire::PublishResult {
+        duplicate,
+        resent: seq == 4,
+        ..crate::support::stored(seq)
+    };
     peer.send(
         Opcode::PublishAck,
         id,

@@ -199,7 +199,7 @@ impl Player {
         match verb.as_str() {
             "connect" => self.connect(what).await?,
             "publish" => return self.publish(what).await,
-            "submit" => self.submit(what).await.map_err(name_of)?,
+            "submit" => return self.submit(what).await.map_err(name_of),
             "seek" => self.seek(what).await.map_err(name_of)?,
             "cancel" => return self.cancel(what).await,
             "create_queue" => {
@@ -395,7 +395,7 @@ impl Player {
             .map_err(name_of)
     }
 
-    async fn submit(&self, what: &Value) -> Result<(), qwerq::Error> {
+    async fn submit(&self, what: &Value) -> Result<Value, qwerq::Error> {
         let message = Message::new(text(&what["payload"]));
         let receipt = self.client().submit(&text(&what["queue"]), message).await?;
         if what["check_when"] == "reconnecting" {
@@ -404,9 +404,9 @@ impl Player {
             }
         }
         if what["ignore_receipt"] == true {
-            return Ok(());
+            return Ok(Value::Null);
         }
-        receipt.await.map(drop)
+        Ok(if receipt.await?.duplicate { "duplicate" } else { "published" }.into())
     }
 
     async fn seek(&self, what: &Value) -> Result<(), qwerq::Error> {

@@ -80,8 +80,6 @@ export interface Item {
   readonly keyed: boolean;
   /** The number of the key, if it is one of the client's own; see `retry_key`. */
   readonly retry: number | undefined;
-  /** Whether the broker may report it as a duplicate by its unique key or its parts. */
-  readonly deduplicates: boolean;
 }
 
 // Field numbers times eight, plus 2: what has a length.
@@ -130,7 +128,7 @@ export function encodeItem(payload: Uint8Array, options: PublishOptions, key?: R
     bytes[keyAt + 1] = key.size;
     key.writeAtEnd(bytes);
   }
-  return { bytes, keyed: key !== undefined || hasKey(options), retry: key?.number, deduplicates: Boolean(options.uniqueKey || options.parts || options.part) };
+  return { bytes, keyed: key !== undefined || hasKey(options), retry: key?.number };
 }
 
 /** All of an item but its payload. */
@@ -221,6 +219,7 @@ interface Result {
 function readResult(reader: BinaryReader): Result {
   const result: Result = { id: NOTHING, seq: undefined, schemaVersion: 0, duplicate: false, replaced: false, error: undefined, deadLettered: false };
   const end = reader.uint32() + reader.pos;
+  let isResent = false;
   while (hasField(reader, end)) {
     const tag = reader.uint32();
     switch (tag) {
@@ -248,10 +247,15 @@ function readResult(reader: BinaryReader): Result {
       case 0x40:
         result.late = { late: reader.bool() };
         break;
+      case 0x48:
+        isResent = reader.bool();
+        break;
       default:
         reader.skip(tag & 7);
     }
   }
+  // The caller has published a resent message once.
+  result.duplicate &&= !isResent;
   return result;
 }
 

@@ -16,7 +16,7 @@ export const BATCH_BYTES_MAX: number = 256 * 1024;
 const CANCELLED_MIN = 64;
 
 /** What a cancelled entry keeps of its message. */
-const NO_ITEM: Item = { bytes: new Uint8Array(0), keyed: false, retry: undefined, deduplicates: false };
+const NO_ITEM: Item = { bytes: new Uint8Array(0), keyed: false, retry: undefined };
 
 /** One message on its way. */
 export interface Entry {

@@ -140,7 +140,8 @@ export class Publisher {
       const batcher = this.#batcher(queue, contract);
       const entries: Entry[] = items.map((item, at) =>
         entryOf(item, (result) => {
-          done[at] = this.#asAsked(item.retry, result, entries[at]);
+          this.#settle(item.retry);
+          done[at] = result;
           missing -= 1;
           if (missing === 0) {
             forget();
@@ -217,21 +218,14 @@ export class Publisher {
     }
   }
 
-  /** To its caller a message that the client sent twice was published once. One that left once is a duplicate by its unique key or its parts. */
-  #asAsked(retry: number | undefined, result: Published | QwerqError, entry: Entry | undefined): Published | QwerqError {
-    this.#settle(retry);
-    const isOwn = entry?.item.deduplicates && !entry.maybeStored;
-    return retry === undefined || result instanceof Error || !result.duplicate || isOwn ? result : { ...result, duplicate: false };
-  }
-
   #enter(batcher: Batcher, item: Item, cost: number, signal: AbortSignal | undefined, generation: Generation): Receipt {
     const result = new Promise<Published>((resolve, reject) => {
       const { retry } = item;
-      const entry: Entry = entryOf(item, (given) => {
+      const entry: Entry = entryOf(item, (result) => {
         forget?.();
         this.#window.give(1, cost);
         generation.end();
-        const result = this.#asAsked(retry, given, entry);
+        this.#settle(retry);
         if (result instanceof Error) {
           reject(result);
         } else {

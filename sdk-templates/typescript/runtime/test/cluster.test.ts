@@ -109,7 +109,7 @@ test("a_publish_whose_leader_is_lost_is_sent_again_under_the_same_key", async (t
   const { id, message: repeated } = await again.expect(Opcode.Publish, PublishSchema);
   assert.deepEqual(repeated, message);
   const stored = (seq: bigint): { id: Uint8Array; seq: bigint; duplicate: boolean } => ({ id: new Uint8Array(16), seq, duplicate: true });
-  again.send(Opcode.PublishAck, PublishAckSchema, { results: [stored(4n), stored(5n)] }, id);
+  again.send(Opcode.PublishAck, PublishAckSchema, { results: [{ ...stored(4n), resent: true }, stored(5n)] }, id);
   // The caller published it once; what its own key says is its own affair.
   assert.deepEqual((await Promise.all(published)).map(({ seq, duplicate }) => [seq, duplicate]), [[4n, false], [5n, true]]);
 });

@@ -239,7 +239,10 @@ class Player {
         while (options.check_when !== undefined && this.#ready.state !== options.check_when) {
           await new Promise((resolve) => setTimeout(resolve, 1));
         }
-        return options.ignore_receipt ? undefined : void (await { ...receipt }.result);
+        if (options.ignore_receipt) {
+          return undefined;
+        }
+        return (await { ...receipt }.result).duplicate ? "duplicate" : "published";
       }
       case "seek":
         return void (await this.#ready.admin.seek(options.queue ?? "", options.group ?? "", "beginning"));

@@ -28,12 +28,6 @@ pub struct FlowOptions {
 }
 
 impl FlowOptions {
-    /// Returns whether the broker may report a duplicate for a reason other than the idempotency
-    /// key.
-    pub(crate) fn deduplicates(&self) -> bool {
-        self.has_unique_key() || self.parts.is_some() || self.part.is_some()
-    }
-
     fn has_unique_key(&self) -> bool {
         self.unique_key.as_ref().is_some_and(|key| !key.is_empty())
     }

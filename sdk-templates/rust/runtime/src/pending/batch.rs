@@ -79,8 +79,6 @@ pub(crate) struct Entry {
     /// Payload bytes that it took from the window.
     pub(crate) window_bytes: u32,
     pub(crate) key: Key,
-    /// Whether a unique key or a set of parts may make it a duplicate.
-    pub(crate) deduplicates: bool,
 }
 
 /// The source of the idempotency key that makes a resend safe.
@@ -306,14 +304,7 @@ impl Batch {
             u32::try_from(self.entries.len()).expect("a batch holds far fewer than 4 G messages");
         item.encode(&mut self.items);
         let end = u32::try_from(self.items.len()).expect("a frame is far below 4 GiB");
-        self.entries.push(Entry {
-            end,
-            index,
-            window_messages: 1,
-            window_bytes,
-            key: item.key(),
-            deduplicates: item.deduplicates(),
-        });
+        self.entries.push(Entry { end, index, window_messages: 1, window_bytes, key: item.key() });
         index
     }
 

@@ -11,7 +11,6 @@ use crate::codec::fields::{Fields, Value, low_32, malformed};
 use crate::codec::wire_time::{epoch_millis, millis};
 use crate::error::{Error, Refusal};
 use crate::id::MessageId;
-use crate::message::flow_control::FlowOptions;
 use crate::message::{Durability, Message, Published};
 use crate::pending::batch::{Batch, Key, PublishQueue};
 use crate::pending::retry_key::{RetryKey, RetryKeys};
@@ -80,11 +79,6 @@ impl<'m> Item<'m> {
             None if text(&self.message.options.idempotency_key).is_empty() => Key::None,
             None => Key::Caller,
         }
-    }
-
-    /// See [`FlowOptions::deduplicates`].
-    pub(crate) fn deduplicates(&self) -> bool {
-        self.message.options.flow().is_some_and(FlowOptions::deduplicates)
     }
 
     fn idempotency_key(&self) -> &[u8] {
@@ -311,6 +305,7 @@ fn read_result(result: &[u8]) -> Result<Result<Published, Error>, Error> {
     };
     let mut error = None;
     let mut dead_lettered = false;
+    let mut resent = false;
     let mut fields = Fields::new(result);
     while let Some(field) = fields.next()? {
         match field {
@@ -324,9 +319,12 @@ fn read_result(result: &[u8]) -> Result<Result<Published, Error>, Error> {
             (6, Value::Varint(value)) => dead_lettered = value != 0,
             (7, Value::Varint(value)) => published.replaced = value != 0,
             (8, Value::Varint(value)) => published.late = value != 0,
+            (9, Value::Varint(value)) => resent = value != 0,
             _ => {}
         }
     }
+    // The caller has published a resent message once.
+    published.duplicate &= !resent;
 
     match error {
         Some(error) if !dead_lettered => return Ok(Err(error)),
@@ -348,6 +346,7 @@ mod tests {
 
     use super::*;
     use crate::message::PublishOptions;
+    use crate::message::flow_control::FlowOptions;
 
     fn message() -> impl Strategy<Value = Message> {
         let text = || prop::option::of("[a-z]{0,9}");

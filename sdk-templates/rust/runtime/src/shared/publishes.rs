@@ -3,7 +3,7 @@
 
 use crate::error::Error;
 use crate::message::Published;
-use crate::pending::batch::{Batch, Entry, Key, PublishQueue};
+use crate::pending::batch::{Batch, PublishQueue};
 use crate::shared::Shared;
 
 /// Fails a queue's pending publishes. Batches sent on any earlier connection are reported as
@@ -35,26 +35,12 @@ pub(crate) fn resolve(
         {
             submit.fail(&shared.log, error);
         }
-        (entry.index, as_asked(batch, entry, result))
+        (entry.index, result)
     }));
     if batch.retry_numbers().next().is_some() {
         shared.retry_keys.settle(batch.retry_numbers());
     }
     shared.window.give(messages, bytes);
-}
-
-/// Clears the `duplicate` flag if the client's own resend caused it.
-fn as_asked(
-    batch: &Batch,
-    entry: &Entry,
-    result: Result<Published, Error>,
-) -> Result<Published, Error> {
-    match entry.key {
-        // It was sent once, so its unique key or its set of parts makes it a duplicate.
-        Key::Client(_) if entry.deduplicates && batch.lost_at.is_none() => result,
-        Key::Client(_) => result.map(|published| Published { duplicate: false, ..published }),
-        Key::Caller | Key::None => result,
-    }
 }
 
 pub(crate) fn resolve_all(shared: &Shared, batch: &Batch, error: &Error) {
