@@ -607,6 +607,10 @@ pub struct Delivered {
     /// The unique key as published. The message may have released it since.
     #[prost(string, tag = "19")]
     pub unique_key: ::prost::alloc::string::String,
+    /// Only for a dead letter handler: its contract version would misread the payload, or lacks one of
+    /// its members. The client passes on the dead letter, but does not decode its payload.
+    #[prost(bool, tag = "20")]
+    pub unreadable: bool,
 }
 /// CREDIT: changes how much a subscription may hold.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

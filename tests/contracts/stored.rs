@@ -95,11 +95,35 @@ impl Bank {
         raw
     }
 
+    /// Returns for each of `count` dead letters whether it is unreadable for a dead letter handler
+    /// of `version`.
+    fn unreadable_for_handler(&self, version: u32, count: usize) -> Vec<bool> {
+        let mut handler = self.consumer(version, |consume| {
+            consume.role = wire::Role::DeadLetters.into();
+            consume.prefetch = 10;
+        });
+        let letters = handler.take(count);
+        assert!(letters.iter().all(|letter| !letter.payload.is_empty()));
+        letters.iter().map(|letter| letter.unreadable).collect()
+    }
+
     fn counts(&self) -> Vec<Value> {
         let history = json_lines(&self.broker, &["contract", "history", "pay", "--json"]);
         let numbers =
             |it: &Value| json!(["waiting", "delayed", "dead"].map(|key| &it["stored"][key]));
         history.iter().map(numbers).collect()
+    }
+}
+
+#[test]
+fn each_misread_dead_letter_is_unreadable_for_its_handler_unless_the_queue_delivers_misreads() {
+    for (bank, is_marked) in [(Bank::new(), true), (Bank::delivering(), false)] {
+        bank.register("pay", OLD);
+        bank.dead_letter();
+        bank.dead_letter();
+        bank.register("pay", NEW);
+        bank.dead_letter();
+        assert_eq!(bank.unreadable_for_handler(2, 3), [is_marked, is_marked, false]);
     }
 }
 

@@ -133,8 +133,8 @@ fn worker(
         quote!(#decode(&#ctx))
     } else {
         let decode =
-            quote_spanned!(message.span()=> <#message as ::qwerq::worker::Body>::from_payload);
-        quote!(#decode(::core::clone::Clone::clone(#ctx.payload())))
+            quote_spanned!(message.span()=> <#message as ::qwerq::worker::Body>::from_attempt);
+        quote!(#decode(&#ctx))
     };
     let options = &options.calls;
     let contract = &locked.call;

@@ -27,10 +27,14 @@ func (c *Client) DeadLetterHandler(queue string, handler func(context.Context, *
 }
 
 // DeadLetterHandler is like [Client.DeadLetterHandler] but decodes the dead letters. Those that
-// cannot be decoded are logged and skipped.
+// cannot be decoded are logged and skipped. One that this contract version would misread has a nil
+// Body; see [TypedDeadLetter.BodyErr].
 func (q *Queue[M]) DeadLetterHandler(handler func(context.Context, *TypedDeadLetter[M]) error, options ...ConsumeOption) Handler {
 	options, _ = q.declare(options)
 	untyped := func(ctx context.Context, letter *DeadLetter) error {
+		if letter.unreadable {
+			return handler(ctx, &TypedDeadLetter[M]{DeadLetter: letter})
+		}
 		body, err := decode[M](letter.Payload)
 		if err != nil {
 			why := fmt.Sprintf("the payload is not a %s: %v", q.contract.MessageType, err)
@@ -50,7 +54,7 @@ func (c *Client) deadLetterHandler(queue string, handler func(context.Context, *
 	report := func(ctx context.Context, d *Delivery) error {
 		letter := &DeadLetter{
 			ID: d.ID, Position: d.Seq, Headers: d.Headers, Payload: d.Payload, SchemaVersion: d.SchemaVersion,
-			Lane: d.Lane, Priority: d.Priority, DelayKey: d.DelayKey,
+			Lane: d.Lane, Priority: d.Priority, DelayKey: d.DelayKey, unreadable: d.unreadable,
 		}
 		letter.readFailure()
 		return handler(ctx, letter)

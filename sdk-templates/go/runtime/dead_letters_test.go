@@ -1,6 +1,7 @@
 package qwerq
 
 import (
+	"context"
 	"errors"
 	"testing"
 	"time"
@@ -61,5 +62,33 @@ func TestRedrivingGoesOnUntilAllIsDone(t *testing.T) {
 	p.send(opRedriven, p.expect(opRedrive, &second), &wireRedriven{Redriven: 3})
 	if err := <-redriving; err != nil || total.Redriven != 5 || total.Refused != 1 || !errors.Is(total.Refusal, ErrSchemaViolation) || second.Letters.FromSeq != 1000 {
 		t.Error(err, total)
+	}
+}
+
+func TestAnUnreadableDeadLetterReachesItsHandlerWithoutABody(t *testing.T) {
+	c, p := newScripted(t).dial()
+	queue := NewQueue[*wrapperspb.StringValue](c, &Contract{Queue: "names", MessageType: "google.protobuf.StringValue"})
+	letters := make(chan *TypedDeadLetter[*wrapperspb.StringValue], 2)
+	handler := queue.DeadLetterHandler(func(_ context.Context, letter *TypedDeadLetter[*wrapperspb.StringValue]) error {
+		letters <- letter
+		return nil
+	})
+	running, stop := context.WithCancel(ctx)
+	ended := in(func() error { return (&Worker{Handlers: []Handler{handler}}).Run(running) })
+
+	payload := []byte("\n\x03Ada")
+	p.send(opMessage, 0, &wireDeliver{Subscription: p.opens("default").Subscription, Messages: []*wireDelivered{
+		{LeaseID: leaseID(1), LeaseMS: 30_000, Payload: payload, Unreadable: true},
+		{LeaseID: leaseID(2), LeaseMS: 30_000, Payload: payload},
+	}})
+	if letter := <-letters; letter.Body != nil || !errors.Is(letter.BodyErr(), ErrSchemaIncompatible) || string(letter.Payload) != string(payload) {
+		t.Errorf("%+v %v", letter, letter.BodyErr())
+	}
+	if letter := <-letters; letter.Body.GetValue() != "Ada" || letter.BodyErr() != nil {
+		t.Errorf("%+v %v", letter, letter.BodyErr())
+	}
+	stop()
+	if err := <-ended; err != nil {
+		t.Error(err)
 	}
 }

@@ -47,6 +47,7 @@ type Delivery struct {
 	lease       *lease // nil for a reader without leases
 	cleanup     runtime.Cleanup
 	lastAttempt bool
+	unreadable  bool    // a dead letter that its handler's contract version would misread
 	follows     *uint64 // the Seq of the previous message in its key run
 }
 
@@ -55,6 +56,7 @@ func (c *Client) newDelivery(queue string, d *wireDelivered, l *lease) *Delivery
 		Queue: queue, Seq: d.Seq, Attempt: d.Attempt, PublishedAt: time.UnixMilli(int64(d.PublishedAtMS)), Headers: fromWireHeaders(d.Headers),
 		Payload: d.Payload, SchemaVersion: d.SchemaVersion, OrderingKey: d.OrderingKey, Skipped: d.Skipped, client: c, lease: l,
 		Lane: d.Lane, Priority: d.priority(), DelayKey: d.DelayKey, lastAttempt: d.LastAttempt, follows: d.Follows,
+		unreadable: d.Unreadable,
 	}
 	copy(delivery.ID[:], d.ID)
 	if l != nil {

@@ -94,6 +94,7 @@ type wirePublishResult struct {
 	DeadLettered  bool       `wire:"6,dead_lettered"`
 	Replaced      bool       `wire:"7,replaced"`
 	Late          bool       `wire:"8,late"`
+	Resent        bool       `wire:"9,resent"`
 }
 
 type wireError struct {
@@ -205,6 +206,7 @@ type wireDelivered struct {
 	Warning       string        `wire:"17,warning"`
 	Follows       *uint64       `wire:"18,follows"`
 	UniqueKey     string        `wire:"19,unique_key"`
+	Unreadable    bool          `wire:"20,unreadable"`
 }
 
 type wireCredit struct {

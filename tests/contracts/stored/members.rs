@@ -267,3 +267,13 @@ fn a_call_fails_if_its_responder_lacks_a_member_and_a_reply_with_one_is_warned_a
     let reply: wire::CallResponse = caller.expect(Opcode::CallResponse);
     contains_all(&reply.warning, &["`Kind.REFUND`"]);
 }
+
+#[test]
+fn a_dead_letter_with_a_new_member_is_unreadable_for_an_old_handler() {
+    let bank = bank("--max-deliveries 1");
+    for body in [WALLET, CARD] {
+        bank.run(&format!("publish pay {body}"));
+        bank.run("consume pay -n 1 --reject no");
+    }
+    assert_eq!(bank.unreadable_for_handler(1, 2), [true, false]);
+}

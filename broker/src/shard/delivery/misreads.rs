@@ -4,7 +4,7 @@
 //! queue has `on_incompatible = "deliver"`. One with a oneof member or a value of a closed enum
 //! that the consumer lacks is retried. A stream delivers it, and warns a group's consumer once. The
 //! check runs while the message is copied into its frame, so it needs no further read.
-//! docs/adr/contracts/0090 explains the design.
+//! A dead letter handler gets such messages marked as unreadable. docs/adr/contracts/0090 explains the design.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -99,9 +99,9 @@ pub(super) struct Surroundings<'a> {
 }
 
 impl Outgoing {
-    /// Whether it can become a dead letter of `queue`, which holds it.
+    /// Whether its body can be kept from the consumer. `queue` holds the message.
     fn can_withhold(self, queue: &Queue) -> bool {
-        self.lease.is_some() && !queue.is_dlq() && queue.handler().is_none()
+        self.lease.is_some() && (queue.handler().is_some() || !queue.is_dlq())
     }
 }
 
@@ -133,6 +133,9 @@ enum Action {
     /// Like `Warn`, but `status` does not report it, because readers of events ignore types on
     /// purpose.
     Mention,
+    /// Like `Warn`, but it is marked as unreadable. A dead letter handler must learn of every dead
+    /// letter, so nothing is withheld from it.
+    Mark,
     DeadLetter,
     /// Its attempt fails, so that another consumer can get it.
     Retry,
@@ -164,13 +167,14 @@ impl TypedConsumer {
         }
 
         let queue = state.queue(outgoing.queue)?;
-        let source = source_name(&public_queue(state, queue).name);
+        let public = public_queue(state, queue);
+        let source = source_name(&public.name);
         let client = (outgoing.to.session, source, &self.fingerprint);
         let (reader, writer) =
             versions_to_compare(state, registry, client, numbering_queue(state, queue), message)?;
 
         let reading = registry.reading(&reader.contract, &writer.contract, self.fields.as_ref());
-        let is_stream = public_queue(state, queue).options.mode == Mode::Stream;
+        let is_stream = public.options.mode == Mode::Stream;
         let awaits_mention = outgoing.lease.is_some() && !self.warned.0.contains(&writer.version);
         let may_lack_member = reading.lacks_members() && (!is_stream || awaits_mention);
         if let Some(version) = own_version
@@ -185,14 +189,15 @@ impl TypedConsumer {
         let mut misread = reading.misread(payload);
         let mut is_dead_letter = misread.is_some()
             && can_withhold
-            && queue.options.on_incompatible == OnIncompatible::Dlq;
+            && public.options.on_incompatible == OnIncompatible::Dlq;
         if is_dead_letter && reader.version == 0 {
             // Nobody has approved this break, so only a proven change keeps a message from its
             // handler. A publisher with the same contract may store its messages under the active
             // version, although this consumer reads them correctly.
             let fields = self.fields.as_deref();
             let change = reader.contract.first_change(&writer.contract, &reading, fields, payload);
-            is_dead_letter = change.is_some() && !clients.has_publisher(queue.id, self.fingerprint);
+            is_dead_letter =
+                change.is_some() && !clients.has_publisher(public.id, self.fingerprint);
             misread = change.or(misread);
         }
 
@@ -202,6 +207,10 @@ impl TypedConsumer {
             Some(member) if is_stream && misread.is_none() => (Action::Mention, member),
             Some(member) if can_withhold && !is_stream => (Action::Retry, member),
             _ => (Action::Warn, misread.or(member)?),
+        };
+        let action = match action {
+            Action::DeadLetter | Action::Retry if queue.handler().is_some() => Action::Mark,
+            other => other,
         };
         let misread = Misread {
             route: Route::Message,
@@ -313,23 +322,27 @@ impl Misreads {
             self.retried.insert((message.to, message.seq), self.found.len());
         }
 
-        let bytes = if !matches!(found.action, Action::Warn | Action::Mention) {
-            None
-        } else if consumer.warned.admits(found.misread.written, stored.len()) {
+        if matches!(found.action, Action::DeadLetter | Action::Retry) {
+            self.found.push(found);
+            return None;
+        }
+
+        let mut fields =
+            wire::Delivered { unreadable: found.action == Action::Mark, ..Default::default() };
+        if consumer.warned.admits(found.misread.written, stored.len()) {
             let queue = around.state.queue(message.queue).expect("a message comes from a queue");
             let name = &public_queue(around.state, queue).name;
-            let warning = if found.action == Action::Mention {
+            fields.warning = if found.action == Action::Mention {
                 found.misread.member_warning(name)
             } else {
                 found.misread.warning(name)
             };
-            let field = wire::Delivered { warning, ..wire::Delivered::default() };
-            Some(Cow::Owned([stored, &field.encode_to_vec()].concat()))
-        } else {
-            unchanged
-        };
+        }
         self.found.push(found);
-        bytes
+        if fields.encoded_len() == 0 {
+            return unchanged;
+        }
+        Some(Cow::Owned([stored, &fields.encode_to_vec()].concat()))
     }
 }
 

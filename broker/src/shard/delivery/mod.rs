@@ -559,6 +559,7 @@ mod tests {
             warning: String::new(),
             follows: Some(200),
             unique_key: "u".to_owned(),
+            unreadable: false,
         };
         let read = wire::Delivered {
             lease_id: Bytes::new(),

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, TypedDict
+from typing import Any, NoReturn, TypedDict
 
 from . import opcode
 from .admin import Admin
@@ -163,18 +163,29 @@ def reporting(
     call: Callable[[Any], Awaitable[Any]], source: Source
 ) -> Callable[[Message[Any]], Awaitable[None]]:
     """Wraps a dead letter handler, so that it gets each delivery as a decoded `DeadLetter`."""
+    unreadable = Source(source.queue, _refuse_to_decode, source.message_type)
 
     async def report(message: Message[Any]) -> None:
         letter = DeadLetter[Any](source)
         vars(letter).update(vars(message), _source=source, _body=None, _lease=None)
-        try:
-            _ = letter.body
-        except DecodeError as error:
-            warn(f"dead letter {letter.id} is skipped: {error}", queue=letter.queue)
-            return
+        if message._is_unreadable:
+            letter._source = unreadable
+        else:
+            try:
+                _ = letter.body
+            except DecodeError as error:
+                warn(f"dead letter {letter.id} is skipped: {error}", queue=letter.queue)
+                return
         raise_if_verdict(await call(letter))
 
     return report
+
+
+def _refuse_to_decode(_: bytes) -> NoReturn:
+    raise ValueError(
+        "it has another contract version, which this one would misread; read `payload` instead, "
+        "or use a handler of that version"
+    )
 
 
 def warning_if_overdue(

@@ -91,6 +91,8 @@ class StoredMessage[T]:
     _lease_id: bytes = b""
     _lease_ms: int = 0
     _warning: str = ""
+    _is_unreadable: bool = False
+    """Whether this is a dead letter that its handler's contract version would misread."""
     _follows: int | None = None
     """The sequence number of the previous message in its key run."""
     _body: Any = None

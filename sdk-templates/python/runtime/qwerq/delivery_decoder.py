@@ -146,6 +146,9 @@ def read_message(message: StoredMessage[Any], data: bytes, at: int, end: int) ->
             at += size
         elif tag == 0x90 and data[at] == 0x01:
             message._follows, at = varint.read(data, at + 1)
+        elif tag == 0xA0 and data[at] == 0x01:
+            is_unreadable, at = varint.read(data, at + 1)
+            message._is_unreadable = is_unreadable != 0
         else:
             tag, at = varint.read(data, at - 1)
             at = skip(data, at, tag)

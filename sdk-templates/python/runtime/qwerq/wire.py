@@ -190,6 +190,7 @@ class PublishResult:
     dead_lettered: bool = False
     replaced: bool = False
     late: bool = False
+    resent: bool = False
 
 
 @dataclass

@@ -1,10 +1,12 @@
 """Dead letter handlers on the fake broker. The cases in sdk-templates/suite cover the protocol."""
 
 from collections.abc import Callable, Coroutine
+from pathlib import Path
 from typing import Any
 
 import pytest
 from google.protobuf.wrappers_pb2 import StringValue
+from support import broker as playing_broker
 from support import until
 
 import qwerq
@@ -84,3 +86,27 @@ def test_a_call_that_exceeds_the_jobs_timeout_is_logged_and_not_cancelled(
         with pytest.raises(testing.DrainError):
             broker.drain(worker)
     assert finished == [1]
+
+
+def test_an_unreadable_dead_letter_has_its_payload_and_no_body(run: Run, tmp_path: Path) -> None:
+    payload = "\n\x03Ada"
+    steps: list[dict[str, Any]] = [
+        {"accept": {}},
+        {"expect": "CONSUME"},
+        {"answer": "CONSUME_ACK"},
+        {"deliver": [{"payload": payload, "unreadable": True}]},
+        {"settles": {payload: "acked"}},
+    ]
+    letters: list[qwerq.DeadLetter[StringValue]] = []
+
+    async def main(address: str) -> None:
+        async with qwerq.connect(address) as client:
+            handling = client.queue(EXPORTS).handle_dead_letters(letters.append)
+            await until("the handler is called", lambda: letters)
+            await handling.stop()
+
+    with playing_broker(tmp_path, steps) as address:
+        run(main(address))
+    assert letters[0].payload == payload.encode()
+    with pytest.raises(qwerq.DecodeError, match="would misread"):
+        _ = letters[0].body

@@ -2,9 +2,10 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
+use crate::shop::{Order, order};
 use crate::support::{Peer, bytes_of, connected, delivered};
 use qwerq::proto::{ErrorCode, Opcode, wire};
-use qwerq::{ConsumeOptions, Contract, DeadLetterFilter, MessageId, RedriveTo};
+use qwerq::{ConsumeOptions, Contract, DeadLetterFilter, Failure, MessageId, RedriveTo};
 
 fn leaseless(seq: u64) -> wire::Delivered {
     wire::Delivered { lease_id: qwerq::Bytes::new(), lease_ms: 0, ..delivered(seq) }
@@ -207,4 +208,35 @@ async fn dead_letters_are_typed_and_carry_their_failure_details() {
         ("q.dlq", "repair", 32)
     );
     drop(letters.unwrap());
+}
+
+#[qwerq::consumer("orders.created", group = "billing", dead_letters, schema = "tests/contracts")]
+async fn typed(_order: Order) -> Result<(), Failure> {
+    Ok(())
+}
+
+#[qwerq::consumer("orders.created", group = "billing", dead_letters, schema = "tests/contracts")]
+async fn raw(payload: qwerq::Raw) -> Result<(), Failure> {
+    assert_eq!(payload.0, bytes_of(&order("o-1")));
+    Ok(())
+}
+
+#[tokio::test]
+async fn an_unreadable_dead_letter_fails_a_typed_handler_and_reaches_a_raw_one() {
+    for (is_typed, outcome) in [(true, Opcode::Reject), (false, Opcode::Ack)] {
+        let (client, mut peer, _broker) = connected().await;
+        let app = qwerq::App::new(client);
+        let app = if is_typed { app.worker(typed) } else { app.worker(raw) };
+        let app = tokio::spawn(app.run_until(std::future::pending()));
+        let subscription = peer.consume_ack().await.subscription;
+
+        let payload = bytes_of(&order("o-1"));
+        let messages = vec![wire::Delivered { payload, unreadable: true, ..delivered(1) }];
+        let deliver = wire::Deliver { subscription, messages, ..wire::Deliver::default() };
+        peer.send(Opcode::Message, None, &deliver).await;
+
+        let (_, settle) = peer.expect::<wire::Settle>(outcome).await;
+        assert_eq!(settle.reason.contains("would misread"), is_typed, "{}", settle.reason);
+        app.abort();
+    }
 }

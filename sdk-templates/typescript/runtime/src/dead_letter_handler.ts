@@ -29,11 +29,11 @@ export function deadLetterOptions(job: ConsumeOptions): ConsumeOptions {
   };
 }
 
-/** Returns the dead letter that a delivery reports. If its body cannot be decoded, logs that. */
+/** Returns the dead letter that a delivery reports. If its payload is malformed, logs that. */
 export function decodedLetter<Body>(report: Delivery<Body>): DeadLetter<Body> | undefined {
   const letter = report.as(DeadLetter<Body>);
   try {
-    return letter.body === undefined ? undefined : letter;
+    return letter.isUnreadable || letter.body !== undefined ? letter : undefined;
   } catch (error) {
     report.warn("a dead letter is skipped", reasonOf(error));
     return undefined;

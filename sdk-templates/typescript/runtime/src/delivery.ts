@@ -2,7 +2,7 @@
 
 import type { Arrival } from "./delivery_decoder.js";
 import { checkMillis, delay } from "./encode.js";
-import { invalid } from "./errors.js";
+import { DecodeError, invalid } from "./errors.js";
 import { reasonOf } from "./failure.js";
 import { PRIORITY_DEFAULT } from "./flow_control.js";
 import type { Handlers, Run } from "./handlers.js";
@@ -51,8 +51,17 @@ export class StoredMessage<T> {
 
   /** The message. Throws a DecodeError when the payload is not what the contract says. */
   get body(): T {
+    if (this.isUnreadable) {
+      const why = "it would be misread; read `payload` instead, or use a handler of its version";
+      throw new DecodeError(`the payload (queue ${this.queue}, seq ${this.seq})`, "message of this contract version", why);
+    }
     this.#body ??= { value: this.#decode(this.payload, `the payload (queue ${this.queue}, seq ${this.seq})`, this) };
     return this.#body.value;
+  }
+
+  /** @internal Whether this is a dead letter that its handler's contract version would misread. */
+  get isUnreadable(): boolean {
+    return this.#arrival.unreadable === true;
   }
 
   /** The payload, byte for byte as it was published: a view into what was read together with it. */

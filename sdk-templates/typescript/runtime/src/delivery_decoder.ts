@@ -23,6 +23,7 @@ export interface Arrival {
   lastAttempt?: boolean;
   warning?: string;
   follows?: bigint | undefined;
+  unreadable?: boolean;
   /** Of its frame: the broker wants to hear when the program takes the message. */
   reportBegun?: boolean;
 }
@@ -155,6 +156,9 @@ function readArrival(reader: BinaryReader): Arrival {
         break;
       case 0x90:
         arrival.follows = reader.uint64() as bigint;
+        break;
+      case 0xa0:
+        arrival.unreadable = reader.bool();
         break;
       default:
         reader.skip(tag & 7);

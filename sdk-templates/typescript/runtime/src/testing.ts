@@ -403,7 +403,7 @@ class Line implements Transport {
     this.#leases.set(leaseId.join(), held);
     const { message, failures } = Object.assign(held.job, { isBegun: true, held: {} });
     const delivery = { leaseId, attempt: failures.length + 1, skipped: 0n, leaseMs: BigInt(LEASE_MS), schemaVersion: 0 };
-    return { $typeName: "qwerq.v1.Delivered", ...message, ...delivery, warning: "", lastAttempt: held.queue.isLastAttempt(held.job) };
+    return { $typeName: "qwerq.v1.Delivered", ...message, ...delivery, warning: "", unreadable: false, lastAttempt: held.queue.isLastAttempt(held.job) };
   }
 
   #fetch(requestId: number, { queue: name, group, max }: Fetch, isLast: boolean): void {

@@ -18,10 +18,10 @@ import { wireFile } from "./wire_file.js";
 export const file_qwerq_v1_wire: GenFile = /*@__PURE__*/
   wireFile(`Header nameI valueI
 PublishAck resultsK*.PublishResult durabilityM contractUnknownH
-PublishResult idL seqD? schemaVersionM duplicateH errorK.Error deadLetteredH replacedH lateH
+PublishResult idL seqD? schemaVersionM duplicateH errorK.Error deadLetteredH replacedH lateH resentH
 Error codeM nameI messageI detailsK% retryAfterMsD subscriptionM? callNotStartedH
 Deliver subscriptionM messagesK*.Delivered searchedK.Searched reportBegunH
-Delivered leaseIdL seqD attemptM skippedD leaseMsD idL publishedAtMsD schemaVersionM headersK*.Header orderingKeyI laneI priorityM? delayKeyI payloadL15 lastAttemptH warningI followsD?
+Delivered leaseIdL seqD attemptM skippedD leaseMsD idL publishedAtMsD schemaVersionM headersK*.Header orderingKeyI laneI priorityM? delayKeyI payloadL15 lastAttemptH warningI followsD? unreadableH20
 Searched readD unevaluatedD reasonI leftD
 Progress leaseIdL confirmH percentM textI`);
 
@@ -117,6 +117,11 @@ export type PublishResult = Message<"qwerq.v1.PublishResult"> & {
    * @generated from field: bool late = 8;
    */
   late: boolean;
+
+  /**
+   * @generated from field: bool resent = 9;
+   */
+  resent: boolean;
 };
 
 /**
@@ -293,6 +298,11 @@ export type Delivered = Message<"qwerq.v1.Delivered"> & {
    * @generated from field: optional uint64 follows = 18;
    */
   follows?: bigint | undefined;
+
+  /**
+   * @generated from field: bool unreadable = 20;
+   */
+  unreadable: boolean;
 };
 
 /**

@@ -47,6 +47,7 @@ pub(crate) struct Arrival {
     pub(crate) payload: Bytes,
     pub(crate) warning: String,
     pub(crate) follows: Option<u64>,
+    pub(crate) unreadable: bool,
     /// The `report_begun` flag of the enclosing frame.
     pub(crate) report_begun: bool,
 }
@@ -144,6 +145,7 @@ impl Arrival {
                 (17, Value::Bytes(warning)) => arrival.warning = text(warning)?,
                 (18, Value::Varint(seq)) => arrival.follows = Some(seq),
                 (19, Value::Bytes(key)) => arrival.unique_key = Some(text(key)?.into()),
+                (20, Value::Varint(flag)) => arrival.unreadable = flag != 0,
                 _ => {}
             }
         }
@@ -177,6 +179,7 @@ mod tests {
             payload: message.payload,
             warning: message.warning,
             follows: message.follows,
+            unreadable: message.unreadable,
             report_begun: false,
         }
     }
@@ -214,6 +217,7 @@ mod tests {
                 warning: "w".repeat(small[1] as usize % 3),
                 unique_key: "u".repeat(small[0] as usize % 3),
                 follows: numbers[0].checked_sub(numbers[1]),
+                unreadable: small[1] % 2 == 0,
             },
         )
     }

@@ -62,6 +62,8 @@ pub struct Delivery {
     pub skipped: u64,
     /// The position of the previous message in its key run.
     pub(crate) follows: Option<u64>,
+    /// Whether it is a dead letter that its handler's contract version would misread.
+    pub(crate) is_unreadable: bool,
     last_attempt: bool,
     queue: Arc<str>,
     lease: Option<Lease>,
@@ -84,6 +86,7 @@ impl Delivery {
             delay_key: arrival.delay_key,
             skipped: arrival.skipped,
             follows: arrival.follows,
+            is_unreadable: arrival.unreadable,
             queue,
             lease,
         }

@@ -8,8 +8,8 @@ use crate::contract::any::{AnyContract, AnyResultContract};
 use crate::handler::ctx::Ctx;
 use crate::handler::failure::Failure;
 use crate::lease::ack_result::AckResult;
-use crate::payload::Payload;
 use crate::router::jobs::Jobs;
+use crate::worker::body::Body;
 use crate::worker::{Attempting, Outcome, Worker};
 
 /// A method of `H` that handles a message `M` and returns `T`.
@@ -65,7 +65,7 @@ impl<H: Send + Sync + 'static> JobsBuilder<H> {
         let attempt = move |ctx: Ctx| -> Attempting {
             let handlers = Arc::clone(&handlers);
             Box::pin(async move {
-                let job = match C::Body::decode_payload(ctx.payload().clone()) {
+                let job = match <C::Body as Body>::from_attempt(&ctx) {
                     Ok(job) => job,
                     Err(error) => return Outcome::Undecodable(error),
                 };

@@ -214,6 +214,7 @@ impl Parcel {
             payload: self.payload,
             follows: self.follows,
             report_begun: false,
+            unreadable: false,
             warning: String::new(),
         };
         Ctx::new(Delivery::new(queue.into(), arrival, None), group.into(), states, stop)

@@ -181,7 +181,10 @@ pub(crate) async fn settle(
     let no_hooks = HookList::default();
     let hooks = if worker.handles_dead_letters { &no_hooks } else { &shared.settings.hooks };
     let ended = match run(&worker, hooks, &ctx).await {
-        (End::Undecodable, Err(failure)) if worker.handles_dead_letters => {
+        // An unreadable dead letter is intact, so it is retried until a handler can read it.
+        (End::Undecodable, Err(failure))
+            if worker.handles_dead_letters && !ctx.delivery().is_unreadable =>
+        {
             shared.log.warn(format_args!(
                 "dead letter {} of queue {} is skipped: {}",
                 ctx.id(),

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use crate::handler::ctx::Ctx;
 use crate::payload::Payload;
 
 /// A type that a consumer can take as its first argument, decoded from the payload.
@@ -17,6 +18,12 @@ pub trait Body: Sized + Send + 'static {
     /// # Errors
     /// Fails if the bytes are not a valid encoding of the expected type.
     fn from_payload(payload: Bytes) -> Result<Self, prost::DecodeError>;
+
+    /// Decodes the message of an attempt.
+    #[doc(hidden)]
+    fn from_attempt(ctx: &Ctx) -> Result<Self, prost::DecodeError> {
+        Self::from_payload(ctx.payload().clone())
+    }
 }
 
 // Listing the implementors of prost's trait would obscure the note above.
@@ -24,6 +31,17 @@ pub trait Body: Sized + Send + 'static {
 impl<M: Payload + 'static> Body for M {
     fn from_payload(payload: Bytes) -> Result<M, prost::DecodeError> {
         M::decode_payload(payload)
+    }
+
+    #[expect(deprecated, reason = "the error has no other constructor")]
+    fn from_attempt(ctx: &Ctx) -> Result<M, prost::DecodeError> {
+        if ctx.delivery().is_unreadable {
+            return Err(prost::DecodeError::new(
+                "it has another contract version, which this one would misread; take `qwerq::Raw` \
+                 instead, or use a handler of that version",
+            ));
+        }
+        M::decode_payload(ctx.payload().clone())
     }
 }
 
