@@ -463,6 +463,7 @@ pub const RUNTIME: &[(&str, &str)] = &[
     ("reads.go", include_str!("../go/runtime/reads.go")),
     ("recall.go", include_str!("../go/runtime/recall.go")),
     ("receive.go", include_str!("../go/runtime/receive.go")),
+    ("replay.go", include_str!("../go/runtime/replay.go")),
     ("request.go", include_str!("../go/runtime/request.go")),
     ("resend.go", include_str!("../go/runtime/resend.go")),
     ("responder.go", include_str!("../go/runtime/responder.go")),

@@ -352,6 +352,7 @@ const RUNTIME: &[(&str, &str)] = &[
     ("reads.ts", include_str!("../typescript/runtime/src/reads.ts")),
     ("real_timers.ts", include_str!("../typescript/runtime/src/real_timers.ts")),
     ("recent_settlements.ts", include_str!("../typescript/runtime/src/recent_settlements.ts")),
+    ("replay.ts", include_str!("../typescript/runtime/src/replay.ts")),
     ("request.ts", include_str!("../typescript/runtime/src/request.ts")),
     ("responder.ts", include_str!("../typescript/runtime/src/responder.ts")),
     ("results.ts", include_str!("../typescript/runtime/src/results.ts")),

@@ -49,6 +49,9 @@ type Delivery struct {
 	lastAttempt bool
 	unreadable  bool    // a dead letter that its handler's contract version would misread
 	follows     *uint64 // the Seq of the previous message in its key run
+	// Whether a handler has taken it without a group, and how it was settled. See replay.go.
+	isReplayed bool
+	outcome    *leaseAction // guarded by Client.mu
 }
 
 func (c *Client) newDelivery(queue string, d *wireDelivered, l *lease) *Delivery {
@@ -195,7 +198,7 @@ func (d *Delivery) awaitTurn(ctx context.Context) {
 
 func (d *Delivery) settle(action leaseAction) error {
 	if d.lease == nil {
-		d.warnIfDropped(action)
+		d.settleWithoutLease(action)
 		return nil
 	}
 	d.cleanup.Stop()
@@ -205,7 +208,7 @@ func (d *Delivery) settle(action leaseAction) error {
 
 func (d *Delivery) settleConfirmed(ctx context.Context, action leaseAction) error {
 	if d.lease == nil {
-		d.warnIfDropped(action)
+		d.settleWithoutLease(action)
 		return nil
 	}
 	d.cleanup.Stop()
@@ -216,10 +219,12 @@ func (d *Delivery) settleConfirmed(ctx context.Context, action leaseAction) erro
 	return await(ctx, waiter)
 }
 
-// warnIfDropped warns that failing a message without a lease has no effect. A Delivery that the
-// application has built for a test has no client.
-func (d *Delivery) warnIfDropped(action leaseAction) {
-	if d.client != nil && (action.op == opNack || action.op == opReject) {
+// settleWithoutLease records the outcome in a replay. Otherwise it warns that failing the message
+// has no effect. A Delivery that the application has built for a test has no client.
+func (d *Delivery) settleWithoutLease(action leaseAction) {
+	if d.isReplayed {
+		d.recordOutcome(action)
+	} else if d.client != nil && (action.op == opNack || action.op == opReject) {
 		const event = "a consumer without a group drops failed and snoozed messages"
 		d.client.log.report(line{event: event, queue: d.Queue, why: "name a group to get retries and dead letters", once: true})
 	}

@@ -70,10 +70,14 @@ func (h *handling) run(ctx context.Context, s *Subscription) error {
 			return h.take(ctx, s)
 		},
 		work: func(deliveries []*Delivery, leave func(), title string) bool {
-			return h.settle(ctx, graceful, &run{subscription: s, deliveries: deliveries, leave: leave, goroutine: title})
+			counts := h.settle(ctx, graceful, &run{subscription: s, deliveries: deliveries, leave: leave, goroutine: title})
+			if counts {
+				s.repeatSnoozed(deliveries)
+			}
+			return counts
 		},
 	}
-	return workers.run(s.options.concurrency)
+	return s.orReplayErr(workers.run(s.options.concurrency))
 }
 
 // settle calls the handler and settles its messages. It returns false if the call was cancelled.
@@ -143,6 +147,7 @@ func (r *run) conclude(ctx, graceful context.Context, err error) {
 		r.notifyObserver(ctx, what.reason, err)
 		r.fail(what, err)
 	}
+	r.stopIfFailed(err)
 	r.subscription.work.end()
 }
 

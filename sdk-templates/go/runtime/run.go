@@ -85,6 +85,7 @@ func (r *run) cancel(reason error) {
 	}
 	s := r.subscription
 	r.settle(leaseAction{op: opNack, reason: reason.Error(), stack: r.whereItHangs()})
+	r.stopIfFailed(reason)
 	r.stop(reason)
 	r.limitOrphanWait()
 	event := "a handler is cancelled"
@@ -126,7 +127,7 @@ func (r *run) fail(action leaseAction, err error) {
 	action.stack = stackOfFailure(err, s.options.handlerPlace)
 	r.settle(action)
 	failed := failure(r.line("", action.reason), err)
-	if r.deliveries[0].lease == nil {
+	if first := r.deliveries[0]; first.lease == nil && !first.isReplayed {
 		failed.event = "a handler failed, and its message is dropped"
 	} else if s.options.deadLetters {
 		failed.event = "a dead letter handler failed, and is retried until it returns nil"

@@ -56,6 +56,7 @@ type Subscription struct {
 	ending     bool
 	over       bool
 	err        error
+	replayErr  *replayFailure
 	position   *wireStartAt // where a reader without a group resumes
 	takenCount uint32       // by a reader without leases, since its last CREDIT
 	takenBytes uint64
@@ -221,7 +222,11 @@ func (s *Subscription) takeNext() (*Delivery, bool) {
 		d := s.items[at]
 		s.removeItem(at)
 		if d.lease == nil {
-			s.taken(d)
+			// An event that was snoozed has already earned its credit.
+			if !d.isReplayed {
+				d.isReplayed = s.options.isReplay()
+				s.taken(d)
+			}
 			return d, true
 		}
 		if d.lease.held {

@@ -691,6 +691,15 @@ func (p *player) handleDeadLetter(ctx context.Context, letter *qwerq.DeadLetter)
 
 // handle does as a payload says.
 func (p *player) handle(ctx context.Context, payload string) error {
+	if strings.HasPrefix(payload, "twice") {
+		select {
+		case <-p.gate(p.begun, payload):
+			payload = "hold " + payload
+		default:
+			close(p.gate(p.begun, payload))
+			return qwerq.Snooze(100 * time.Millisecond)
+		}
+	}
 	close(p.gate(p.begun, payload))
 	switch {
 	case strings.HasPrefix(payload, "hold"):

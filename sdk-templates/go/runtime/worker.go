@@ -136,7 +136,9 @@ func (w *Worker) ended(ctx context.Context, errs []error) error {
 		if errors.Is(err, errLate) {
 			return fmt.Errorf("the handler of queue %s %w", w.Handlers[i].queue, err)
 		}
-		if err != nil && !stopped && !errors.Is(err, ErrEnded) {
+		// A handler's own error may wrap the errors that otherwise mean a shutdown.
+		_, hasFailed := errors.AsType[*replayFailure](err)
+		if hasFailed || err != nil && !stopped && !errors.Is(err, ErrEnded) {
 			return fmt.Errorf("the handler of queue %s has ended: %w", w.Handlers[i].queue, err)
 		}
 	}

@@ -156,6 +156,8 @@ async def attempt(
         for message in messages:
             if message._source.errors is not None:
                 message._source.errors[message._id, action.reason] = error
+            if message._source.is_replay:
+                message._failure = error
             message._settle(action)
         raise_if_fatal(error)
     else:
@@ -248,7 +250,8 @@ def log_failure(
     if name := source.dead_letter_handler:
         outcome = f"dead letter handler {name} failed, and is retried until it returns"
     else:
-        outcome = "not handled, and is dropped" if source.is_leaseless else "not handled"
+        is_dropped = source.is_leaseless and not source.is_replay
+        outcome = "not handled, and is dropped" if is_dropped else "not handled"
     warn(
         f"{describe(messages)}: {outcome}: {reason}",
         queue=messages[0].queue,

@@ -41,6 +41,7 @@ class Source:
         "decode",
         "errors",
         "is_leaseless",
+        "is_replay",
         "message_type",
         "queue",
     )
@@ -51,6 +52,8 @@ class Source:
         self.message_type = message_type
         # Whether the subscription has no group, so that nothing is retried.
         self.is_leaseless = False
+        # Whether a handler reads it without a group, and must not drop events. See `replay`.
+        self.is_replay = False
         # The name of the function that handles these messages, if they are dead letters.
         self.dead_letter_handler = ""
         # Where a test broker collects the exceptions of handlers.
@@ -168,6 +171,10 @@ class Message[T](StoredMessage[T]):
     _lease: Lease | None = None
     _ack: LeaseAction = ACK
     """The settlement to send when the handler returns."""
+    _outcome: LeaseAction | None = None
+    """In a replay, how the attempt has settled the message."""
+    _failure: BaseException | None = None
+    """In a replay, what the handler has raised."""
 
     @property
     def lease_id(self) -> bytes | None:
@@ -256,7 +263,7 @@ class Message[T](StoredMessage[T]):
     def _settle(self, action: LeaseAction) -> None:
         lease = self._lease
         if lease is None:
-            self._warn_if_dropped(action)
+            self._settle_without_lease(action)
             return
         leases = lease.grant.leases
         if leases.thread != get_ident():
@@ -268,8 +275,14 @@ class Message[T](StoredMessage[T]):
             self._log_too_late(lease)
         leases.settle(lease, action)
 
-    def _warn_if_dropped(self, action: LeaseAction) -> None:
-        if self._source.is_leaseless and action.opcode in (opcode.NACK, opcode.REJECT):
+    def _settle_without_lease(self, action: LeaseAction) -> None:
+        if self._source.is_replay:
+            # The first settlement counts, except that a failure ends a snooze.
+            earlier = self._outcome
+            is_waiting = earlier is not None and (earlier.snooze or earlier is RELEASE)
+            if earlier is None or (is_waiting and action.is_failure):
+                self._outcome = action
+        elif self._source.is_leaseless and action.opcode in (opcode.NACK, opcode.REJECT):
             warn_once(
                 "a consumer without a group drops failed and snoozed messages; name a group to get "
                 "retries and dead letters",
@@ -327,7 +340,7 @@ class Message[T](StoredMessage[T]):
     def _settle_confirmed(self, action: LeaseAction) -> Awaitable[None]:
         lease = self._lease
         if lease is None:
-            self._warn_if_dropped(action)
+            self._settle_without_lease(action)
             return DONE
         leases = lease.grant.leases
         return confirmed(leases.loop, lambda: leases.settle_confirmed(lease, action))

@@ -29,6 +29,7 @@ from .hooks import Hooks
 from .key_overlap import RunningKeys
 from .lease import MAX_LEASE_OVER, SETTLED, LeaseAction
 from .process_starter import Starter
+from .replay import failure_of, repeat_snoozed
 from .report import warn
 from .results import Around
 from .shared_limit import Share, SharedLimit
@@ -311,6 +312,9 @@ class Handling:
                     self._free_slot(task, messages)
                 if task in self._orphans:
                     self._after_thread(messages, self._orphans.pop(task))
+            if lease is None and not self._stop_if_failed(messages) and task in tasks:
+                tasks[task] = None  # the wait has no time limit
+                await repeat_snoozed(subscription, messages)
             # Drop the references before waiting for more messages.
             del messages
             if (
@@ -322,6 +326,16 @@ class Handling:
             tasks[task] = None
         task.remove_done_callback(self._failed)
         self._replace(task)
+
+    def _stop_if_failed(self, messages: Sequence[Message[Any]]) -> bool:
+        """Ends a replay in which one of these messages has failed, and returns whether it has."""
+        error = failure_of(messages)
+        if error is None:
+            return False
+        self._error = self._error or error
+        self._subscription.halt()
+        self._subscription.leave()
+        return True
 
     async def _confirm(self, argument: Any, stored: Callable[[], Awaitable[None]]) -> None:
         """Delays the ack of a handler's messages until `stored` has confirmed its publishes."""
@@ -533,6 +547,7 @@ class Handling:
         action = LeaseAction(opcode.NACK, limited(reason), delay_ms, stack=stack_of_task(task))
         for message in messages:
             message._settle(action)
+        self._stop_if_failed(messages)
         task.cancel(reason)
         if self._runs_in_loop:
             self._free_slot(task)

@@ -82,6 +82,11 @@ class LeaseAction(NamedTuple):
         """Whether the operation ends its leases."""
         return self.opcode not in (opcode.EXTEND_VISIBILITY, opcode.PROGRESS)
 
+    @property
+    def is_failure(self) -> bool:
+        """Whether this is a reject, or a nack that is no snooze."""
+        return self.opcode in (opcode.NACK, opcode.REJECT) and not self.snooze
+
 
 def snoozed(delay_ms: int) -> LeaseAction:
     """Returns the settlement that snoozes a message."""

@@ -407,6 +407,13 @@ class Subscription[T]:
             return message
         return None
 
+    def _put_back(self, messages: list[Message[T]]) -> None:
+        """Makes messages without leases the next ones again. They earn no second credit."""
+        self._items.extendleft(reversed(messages))
+        self._taken -= len(messages)
+        self._taken_bytes -= sum(len(message.payload) for message in messages)
+        self._wake_all()
+
     def _upcoming(self) -> deque[Message[T]] | None:
         """Returns the buffer, beginning with the message that `take` returns next, if any."""
         items = self._items
@@ -535,7 +542,7 @@ class Subscription[T]:
         This happens once half the credit is used, or any of it if the reader is about to wait: the
         broker may be holding back a message that did not fit.
         """
-        if not self._is_leaseless or self._taken == 0 or self._prefetch == 0:
+        if not self._is_leaseless or self._taken <= 0 or self._prefetch == 0:
             return
         is_half = 2 * self._taken >= self._prefetch or 2 * self._taken_bytes >= self._prefetch_bytes
         if (
@@ -592,6 +599,8 @@ class Subscription[T]:
         self.group = ack.group
         self._is_leaseless = bool(self._options.get("tail")) or not ack.group
         self._source.is_leaseless = self._is_leaseless
+        may_drop = self._options.get("broadcast") or self._options.get("tail")
+        self._source.is_replay = self._is_leaseless and self._has_handler and not may_drop
         if self._is_leaseless:
             self._position = resume_position(self.queue, self._position or self._start_at, ack)
         self._taken = self._taken_bytes = 0

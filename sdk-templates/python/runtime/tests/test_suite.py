@@ -338,7 +338,12 @@ class Player:
         limit = self.limits[o["shared"]] if "shared" in o else None
         if o.get("batches"):
             handling = self.queue(o["queue"]).handle_batches(
-                self.on_batch, size=3, wait=3600, key_runs=o.get("key_runs", False), limit=limit
+                self.on_batch,
+                size=3,
+                wait=3600,
+                key_runs=o.get("key_runs", False),
+                limit=limit,
+                start_at="beginning" if o.get("from_beginning") else None,
             )
         else:
             handling = self.queue(o["queue"]).handle(
@@ -386,6 +391,11 @@ class Player:
 
     async def handle(self, payload: str) -> None:
         """Does as a payload says."""
+        if payload.startswith("twice"):
+            if not self.begun[payload].is_set():
+                self.begun[payload].set()
+                raise qwerq.Snooze(0.1)
+            payload = f"hold {payload}"
         self.begun[payload].set()
         if payload.startswith("hold"):
             await self.finish[payload].wait()

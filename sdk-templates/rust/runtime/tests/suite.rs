@@ -557,7 +557,7 @@ impl Player {
                 app.worker_limited(obey_runs, limit)
             }
             ("orders", None) if what["key_runs"] == true => app.worker(obey_runs),
-            ("orders", None) if what["batches"] == true => app.worker(obey_batch),
+            ("orders", None) if what["batches"] == true => app.worker_with(obey_batch, options),
             ("orders", Some(limit)) if what["weight"] == 10 => {
                 app.worker_limited_with(obey_urgently, limit, options)
             }
@@ -659,6 +659,18 @@ impl Gates {
         self.gate(kind, payload).acquire().await.unwrap().forget();
     }
 
+    /// Snoozes a payload that starts with `twice` once. Returns the payload to obey.
+    fn repeated(&self, payload: &str) -> Result<String, Failure> {
+        if !payload.starts_with("twice") {
+            return Ok(payload.to_owned());
+        }
+        if self.gate("begun", payload).available_permits() > 0 {
+            return Ok(format!("hold {payload}"));
+        }
+        self.open("begun", payload);
+        Err(Failure::snooze(Duration::from_millis(100)))
+    }
+
     /// Does as a payload says.
     async fn obey(&self, payload: &str) -> Result<(), NoInvoice> {
         self.open("begun", payload);
@@ -700,7 +712,7 @@ struct Wrapper(#[source] Verdict);
 
 #[qwerq::consumer("orders")]
 async fn obey(Raw(payload): Raw, ctx: Ctx, State(gates): State<Gates>) -> Result<(), Failure> {
-    gates.obey(&String::from_utf8_lossy(&payload)).await?;
+    gates.obey(&gates.repeated(&String::from_utf8_lossy(&payload))?).await?;
     if payload.starts_with(b"final") && !ctx.is_last_attempt() {
         return Err(Failure::retry("not the last attempt"));
     }
@@ -727,7 +739,7 @@ async fn obey_urgently(order: Raw, ctx: Ctx, gates: State<Gates>) -> Result<(), 
 #[qwerq::consumer("orders", batch = 3, batch_wait = "1h")]
 async fn obey_batch(batch: Batch<Raw>, State(gates): State<Gates>) -> Result<(), Failure> {
     let payloads: Vec<_> = batch.iter().map(|it| String::from_utf8_lossy(&it.body.0)).collect();
-    gates.obey(&payloads.join(" ")).await?;
+    gates.obey(&gates.repeated(&payloads.join(" "))?).await?;
     Ok(())
 }
 

@@ -11,6 +11,7 @@ import type { Log } from "./log.js";
 import { formatId } from "./message_id.js";
 import * as Opcode from "./opcode.js";
 import { type PartCounts, partCounts } from "./parts.js";
+import { isFailure, isWait } from "./replay.js";
 import type { Loop } from "./shutdown.js";
 
 /** A smaller body is cheaper to keep than its delivery is to copy. */
@@ -148,6 +149,8 @@ export class Delivery<T> extends StoredMessage<T> {
   readonly #log: Log | undefined;
   /** The ack with the handler's result. */
   #returned: Say | undefined;
+  #isReplayed = false;
+  #outcome: Say | undefined;
 
   constructor(queue: string, arrival: Arrival, decode: Decode<T>, lease: Lease | undefined, log?: Log) {
     super(queue, arrival, decode);
@@ -214,6 +217,8 @@ export class Delivery<T> extends StoredMessage<T> {
     if (this.#lease !== undefined) {
       this.#lease.holder = "handler";
       this.#lease.handlers = handlers;
+    } else {
+      this.#isReplayed = handlers.replay !== undefined;
     }
   }
 
@@ -342,19 +347,39 @@ export class Delivery<T> extends StoredMessage<T> {
     this.warn("a result is not confirmed", why);
   }
 
-  #warnIfDropped({ opcode }: Say): void {
-    if (this.#lease === undefined && (opcode === Opcode.Nack || opcode === Opcode.Reject)) {
+  /** @internal Whether a handler has taken it without a group, and must not drop it. */
+  get isReplayed(): boolean {
+    return this.#isReplayed;
+  }
+
+  /** @internal In a replay, how the attempt has settled the message. */
+  get outcome(): Say | undefined {
+    return this.#outcome;
+  }
+
+  /** @internal Begins another attempt of a replay. */
+  forgetOutcome(): void {
+    this.#outcome = undefined;
+  }
+
+  #settleWithoutLease(say: Say): void {
+    if (this.#isReplayed) {
+      // The first settlement counts, except that a failure ends a snooze.
+      if (this.#outcome === undefined || (isWait(this.#outcome) && isFailure(say))) {
+        this.#outcome = say;
+      }
+    } else if (this.#lease === undefined && (say.opcode === Opcode.Nack || say.opcode === Opcode.Reject)) {
       this.#log?.warnDistinct("a consumer without a group drops failed and snoozed messages", this.queue, "name a group to get retries and dead letters");
     }
   }
 
   #settle(say: Say): void {
-    this.#warnIfDropped(say);
+    this.#settleWithoutLease(say);
     this.#lease?.leases.settle(this.#lease, say);
   }
 
   #settleConfirmed(say: Say): Promise<void> {
-    this.#warnIfDropped(say);
+    this.#settleWithoutLease(say);
     return this.#lease === undefined ? Promise.resolve() : optional(this.#lease.leases.settleConfirmed(this.#lease, say));
   }
 }

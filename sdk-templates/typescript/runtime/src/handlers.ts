@@ -12,6 +12,7 @@ import { CONSUMER_ENDED, RAN_OUT } from "./lease.js";
 import type { About } from "./log.js";
 import { Outbox } from "./outbox.js";
 import { refusalOf } from "./publisher.js";
+import { type Replay, isWait } from "./replay.js";
 import { type Scope, scopes } from "./scope.js";
 import type { Gate } from "./shared_limit.js";
 import { background } from "./shutdown.js";
@@ -55,6 +56,8 @@ export class Handlers {
   slots: SlotWaits;
   /** For a dead letter handler, the event that is logged when a call fails. */
   failureEvent: string | undefined;
+  /** Set unless the handler may drop the messages that have no lease. */
+  replay: Replay | undefined;
   readonly queue: string;
   readonly #queueAndGroup: string;
   readonly #connection: Connection;
@@ -128,6 +131,12 @@ export class Handlers {
     while (turns.due) {
       await turns.next();
     }
+    if (this.replay?.error !== undefined) {
+      // This batch was collected before the failure.
+      this.#running -= 1;
+      done();
+      return;
+    }
     // Those whose leases have ended come again.
     const messages = given.some(isStale) ? given.filter((message) => !message.stale) : given;
     const run = new Run(messages, stop.signal, (reason) => {
@@ -139,6 +148,7 @@ export class Handlers {
     if (this.#timeoutMs !== Infinity) {
       run.cancelIn(this.#timeoutMs, `the handler did not finish within its timeout of ${this.#timeoutMs} ms`);
     }
+    let thrown: unknown;
     try {
       for (const message of messages) {
         message.begun(run);
@@ -155,6 +165,7 @@ export class Handlers {
         }
       }
     } catch (error) {
+      thrown = error;
       if (!run.isCancelled) {
         this.#fail(messages, error);
       }
@@ -164,8 +175,20 @@ export class Handlers {
     if (run.isCancelled) {
       this.#abandoned -= 1;
       this.changed();
+      return;
+    }
+
+    let again: Messages<T> = [];
+    if (this.replay !== undefined && messages[0]?.isReplayed === true) {
+      this.replay.stopIfFailed(messages, thrown);
+      if (messages.some(({ outcome }) => isWait(outcome))) {
+        again = await this.replay.awaitSnoozed(messages);
+      }
+    }
+    this.#running -= 1;
+    if (again.length > 0) {
+      void this.run(again, handler, done);
     } else {
-      this.#running -= 1;
       done();
     }
   }
@@ -196,6 +219,7 @@ export class Handlers {
       run.messages.forEach((message) => message.ack());
     } catch (error) {
       this.#fail(run.messages, error);
+      this.replay?.stopIfFailed(run.messages, error);
     }
     this.#confirming -= 1;
     running.end();
@@ -228,7 +252,8 @@ export class Handlers {
       return;
     }
     const [why, stack] = [reasonOf(thrown), stackOf(thrown)];
-    const event = messages[0]?.leaseId === undefined ? "a handler failed, and its message is dropped" : this.failureEvent;
+    const isDropped = messages[0]?.leaseId === undefined && messages[0]?.isReplayed !== true;
+    const event = isDropped ? "a handler failed, and its message is dropped" : this.failureEvent;
     let reason = why;
     if (verdict instanceof RetryError) {
       messages.forEach((message) => message.failed({ reason: why, delayMs: verdict.delayMs }, stack));
@@ -249,6 +274,7 @@ export class Handlers {
     const about = this.#about(messages);
     // A message that a shutdown interrupts skips the backoff, so that later ones do not overtake it.
     messages.forEach((message) => message.nack(reason === CONSUMER_ENDED ? { reason, delayMs: 0 } : { reason }));
+    this.replay?.stopIfFailed(messages, undefined);
     // The handler may never return.
     run.unlessEnded(this.#timeoutMs === Infinity ? leases.maxLeaseMs : Math.max(this.#timeoutMs, OVERLAP_WAIT_MS_MIN), () => survivors.remove(run));
     log.warn(this.failureEvent ?? "a handler is cancelled", { ...about, why: reason });

@@ -8,6 +8,7 @@ import { ClosedError, type QwerqError, RefusedError, invalid } from "./errors.js
 import { type Cancellation, type HandlerLimit, Handlers, type Returned, checkLimit } from "./handlers.js";
 import { type Leases, type Lease, leaveLoop } from "./lease.js";
 import { microtask } from "./real_timers.js";
+import { Replay } from "./replay.js";
 import type { Fingerprint, Receiver } from "./request.js";
 import type { Gate } from "./shared_limit.js";
 import { Loop } from "./shutdown.js";
@@ -270,6 +271,9 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
     // A dead letter does not wait for a survivor among the jobs.
     const group = `${this.#options.group || "default"}${this.#options.isDeadLetterHandler ? ":dead-letters" : ""}`;
     this.#handlers = new Handlers(this.#connection, this.queue, group, concurrency, this.#options.timeoutMs);
+    if (!this.#options.broadcast && !this.#options.tail) {
+      this.#handlers.replay = new Replay(this.#connection.work.log, (error) => void optional(this.#leave(true, error)));
+    }
     this.#endIfGroupless();
     return this.#handlers;
   }
@@ -317,6 +321,10 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
     }
     while (busy > 0 || handlers.isConfirming) {
       await change();
+    }
+    // A handler may have failed while the subscription was ending.
+    if (handlers.replay?.error !== undefined) {
+      throw handlers.replay.error;
     }
   }
 
@@ -559,6 +567,7 @@ export class Subscription<T> implements AsyncIterableIterator<Delivery<T>>, Asyn
     }
     this.#over = true;
     this.#forget();
+    this.#handlers?.replay?.end();
     this.#changed();
     this.#readyDone?.reject(error ?? new ClosedError());
     if (!this.#leaseless || error === undefined) {

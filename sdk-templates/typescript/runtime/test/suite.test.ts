@@ -447,6 +447,13 @@ class Player {
 
   /** What handlers do: as the payload says. */
   async #work(payload: string, signal: AbortSignal, isLastAttempt = false): Promise<void> {
+    if (payload.startsWith("twice")) {
+      if (this.#begun.has(payload)) {
+        return this.#work(`hold ${payload}`, signal);
+      }
+      gate(this.#begun, payload).open();
+      throw new SnoozeError(100);
+    }
     gate(this.#begun, payload).open();
     if (payload.startsWith("hold")) {
       const cancelled = new Promise((_, reject) => signal.addEventListener("abort", () => reject(signal.reason), { once: true }));

@@ -17,6 +17,8 @@ pub(crate) struct Credit {
     bytes: AtomicU64,
     taken: u32,
     taken_bytes: u64,
+    /// The number of counted deliveries that will be consumed again.
+    repeats: u32,
 }
 
 impl Credit {
@@ -27,6 +29,7 @@ impl Credit {
             bytes: bytes_or_default(bytes).into(),
             taken: 0,
             taken_bytes: 0,
+            repeats: 0,
         }
     }
 
@@ -38,11 +41,18 @@ impl Credit {
 
     /// Counts a consumed delivery. Leased deliveries return credit when they are settled instead.
     pub(crate) fn take(&mut self, delivery: &Delivery) {
-        if delivery.lease_id().is_none() {
+        if self.repeats > 0 {
+            self.repeats -= 1;
+        } else if delivery.lease_id().is_none() {
             self.taken += 1;
             self.taken_bytes +=
                 u64::try_from(delivery.payload.len()).expect("a payload fits a frame");
         }
+    }
+
+    /// Notes that a consumed delivery is the next one again. It earns no second credit.
+    pub(crate) fn put_back(&mut self, delivery: &Delivery) {
+        self.repeats += u32::from(delivery.lease_id().is_none());
     }
 
     /// Returns new credit once half of the last grant is used. If the consumer is about to wait,

@@ -211,6 +211,7 @@ impl Subscription {
 
     /// Makes a waiting message the next one again.
     pub(crate) fn put_back(&mut self, delivery: Delivery) {
+        self.credit.put_back(&delivery);
         self.ready.push_front(delivery);
     }
 

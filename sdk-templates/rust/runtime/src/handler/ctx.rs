@@ -58,6 +58,8 @@ struct Attempt {
     members: Box<[Ctx]>,
     /// The outcome of one message of a batch, which overrides that of the handler.
     own_outcome: OnceLock<Box<Outcome>>,
+    /// Without a group, the settlement of a message that has failed or was snoozed.
+    unsent: Unpoisoned<Option<Box<Settlement>>>,
 }
 
 impl Ctx {
@@ -103,6 +105,7 @@ impl Ctx {
             stop,
             members,
             own_outcome: OnceLock::new(),
+            unsent: Unpoisoned::new(None),
         };
         Ctx { attempt: Arc::new(attempt) }
     }
@@ -433,8 +436,16 @@ impl Ctx {
         if let Some(lease) = lease {
             // If the lease has ended, the connection's task has logged why.
             lease.settle_with(action);
+        } else if self.group().is_empty() {
+            let unsent = action.settlement().filter(|it| !matches!(it, Settlement::Ack));
+            *self.attempt.unsent.lock() = unsent.cloned().map(Box::new);
         }
         true
+    }
+
+    /// Takes the settlement of a message without a group, unless that was an ack.
+    pub(crate) fn take_unsent(&self) -> Option<Settlement> {
+        self.attempt.unsent.lock().take().map(|settlement| *settlement)
     }
 }
 

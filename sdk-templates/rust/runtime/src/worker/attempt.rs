@@ -257,7 +257,7 @@ fn conclude(worker: &Worker, shared: &Shared, ctx: &Ctx, ended: Result<(), Failu
 fn fail(worker: &Worker, shared: &Shared, ctx: &Ctx, failure: &Failure) {
     if ctx.settle(failure.clone().into_action(worker.origin())) {
         match failure.snoozes() {
-            Some(_) => shared.log.warn_if_dropped(ctx),
+            Some(_) => shared.log.warn_if_dropped(worker, ctx),
             None => shared.log.failed(worker, ctx, failure.reason()),
         }
     }

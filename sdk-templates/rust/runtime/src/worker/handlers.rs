@@ -29,6 +29,7 @@ use crate::sync::wake_up::WakeUp;
 use crate::worker::attempt::Confirming;
 use crate::worker::key_overlap::RunningKeys;
 use crate::worker::limit::Slot;
+use crate::worker::replay::Replay;
 use crate::worker::{Worker, attempt};
 
 /// A handler that still runs this long after its cancellation is stuck.
@@ -62,6 +63,7 @@ pub(crate) struct Handlers {
     disconnects: usize,
     /// Set if several handlers may run at once.
     running_keys: Option<RunningKeys>,
+    pub(super) replay: Replay,
 }
 
 struct Handler {
@@ -112,11 +114,13 @@ impl Handlers {
             orphans: HashMap::new(),
             given_up_at: HashMap::new(),
             disconnects: 0,
+            replay: Replay::default(),
         }
     }
 
     pub(crate) fn has_room(&self) -> bool {
-        self.running.len() < self.worker.at_once() as usize
+        self.running.len() + self.replay.waiting() < self.worker.at_once() as usize
+            && !self.replay.has_failed()
     }
 
     /// Whether all handlers have ended or were cancelled, and no ack waits.
@@ -179,6 +183,9 @@ impl Handlers {
         self.report_overdue(now);
         self.report_stuck(now);
         self.give_up_on_orphans(now);
+        if let Some(due) = self.replay.next_due().filter(|due| *due > now) {
+            self.wake_by(due);
+        }
     }
 
     /// The task has caught the handler's panic, and has settled its message unless that must wait.
@@ -187,9 +194,16 @@ impl Handlers {
         if !self.orphans.is_empty() {
             self.orphans.remove(&id);
         }
-        if self.running.remove(&id).is_none() && !self.confirming.remove(&id) {
-            self.cancelled.remove(&id);
+        let mut handler = self.running.remove(&id);
+        if handler.is_none() && !self.confirming.remove(&id) {
+            handler = self.cancelled.remove(&id).map(|(handler, _)| handler);
             self.given_up_at.remove(&id);
+        }
+        if let Some(handler) = handler {
+            self.replay.conclude(&self.worker, &handler.ctx);
+        }
+        if let Some(due) = self.replay.next_due() {
+            self.wake_by(due);
         }
         if let Some(rest) = rest {
             let task = self.tasks.spawn(async {
@@ -265,6 +279,7 @@ impl Handlers {
             None => self.shared.settings.max_lease,
         };
         for (id, handler) in late {
+            self.replay.conclude(worker, &handler.ctx);
             self.cancelled.insert(id, (Handler { _slot: None, ..handler }, now + STUCK_AFTER));
             self.given_up_at.insert(id, now + overlap_wait);
         }

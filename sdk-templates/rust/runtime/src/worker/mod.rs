@@ -29,6 +29,7 @@ pub(crate) mod handlers;
 pub(crate) mod handling;
 mod key_overlap;
 pub(crate) mod limit;
+mod replay;
 pub(crate) mod running;
 mod warnings;
 

@@ -114,8 +114,9 @@ impl Running {
         if stop.is_abandoned() {
             handlers.abort();
         }
+        let replayed = std::mem::take(&mut handlers.replay).finish(&self.shared.log);
         wait_briefly(handlers.into_tasks()).await;
-        ended
+        replayed.and(ended)
     }
 
     /// Starts handlers. `held_back` keeps the messages that conflict with a running handler.
@@ -130,6 +131,9 @@ impl Running {
         let share = limit.map(|limit| limit.join(self.worker.weight, self.worker.at_once()));
         let share = share.as_ref();
         loop {
+            if handlers.replay.has_failed() {
+                return Ok(());
+            }
             self.put_back(held_back, handlers);
             let has_room = handlers.has_room();
             let mut next = tokio::select! {
@@ -172,6 +176,9 @@ impl Running {
         let share = limit.map(|limit| limit.join(self.worker.weight, self.worker.at_once()));
         let share = share.as_ref();
         loop {
+            if handlers.replay.has_failed() {
+                return Ok(());
+            }
             self.put_back(held_back, handlers);
             let has_room = handlers.has_room();
             if has_room {
@@ -212,8 +219,12 @@ impl Running {
         }
     }
 
-    /// Returns the messages to the subscription that no longer conflict with a running handler.
+    /// Returns the messages to the subscription that no longer conflict with a running handler, or
+    /// whose snooze is over.
     fn put_back(&mut self, held_back: &mut Vec<Delivery>, handlers: &mut Handlers) {
+        for delivery in handlers.replay.take_due().into_iter().rev() {
+            self.subscription.put_back(delivery);
+        }
         held_back.retain(|delivery| !delivery.is_stale());
         for delivery in held_back.extract_if(.., |delivery| !handlers.conflicts_with(delivery)) {
             self.subscription.put_back(delivery);

@@ -8,8 +8,8 @@ use crate::worker::Worker;
 
 impl Log {
     /// Warns once per queue if a message that failed or was snoozed will not be redelivered.
-    pub(crate) fn warn_if_dropped(&self, ctx: &Ctx) {
-        if ctx.group().is_empty() {
+    pub(crate) fn warn_if_dropped(&self, worker: &Worker, ctx: &Ctx) {
+        if ctx.group().is_empty() && worker.may_drop() {
             self.warn_once(format_args!(
                 "queue {}: a consumer without a group drops failed and snoozed messages; name a \
                  group to get retries and dead letters",
@@ -20,10 +20,10 @@ impl Log {
 
     /// Logs a failed attempt. The same reason for another message counts as a repeat.
     pub(crate) fn failed(&self, worker: &Worker, ctx: &Ctx, reason: &str) {
-        self.warn_if_dropped(ctx);
+        self.warn_if_dropped(worker, ctx);
         let effect = if worker.handles_dead_letters {
             ", and is retried until it returns `Ok`"
-        } else if ctx.group().is_empty() {
+        } else if ctx.group().is_empty() && worker.may_drop() {
             ", and its message is dropped"
         } else {
             ""
