@@ -391,7 +391,12 @@ class Connection:
     async def close(self) -> None:
         """Implements `Client.close`. Running handlers can publish and call until they finish."""
         self.check_loop()
-        await asyncio.shield(self.begin_close())
+        closing = self.begin_close()
+        try:
+            await asyncio.shield(closing)
+        finally:
+            if closing.done() and not closing.cancelled():
+                self.work.unreported.closed()
 
     def begin_close(self) -> asyncio.Task[None]:
         """`close` without waiting."""

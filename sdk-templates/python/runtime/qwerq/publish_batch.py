@@ -119,8 +119,10 @@ class Receipt:
             if self.unreported is not None and isinstance(result, QwerqError):
                 self.unreported.add(result)
                 warn(f"a submitted message has failed: {result}", queue=self.queue.name)
-            elif self._attempt is not None:
-                del self._attempt[self]
+            elif self.unreported is not None:
+                self.unreported.settled()
+                if self._attempt is not None:
+                    del self._attempt[self]
             self._attempt = None
             generation = self._generation
             generation.count -= 1

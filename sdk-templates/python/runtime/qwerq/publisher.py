@@ -157,6 +157,7 @@ class Publisher:
             raise
         if is_submitted:
             receipt.unreported = self._work.unreported
+            receipt.unreported.submitted()
             calls = current_calls.get()
             if calls is not None and not calls.is_over:
                 receipt.join(calls.submits())

@@ -7,6 +7,7 @@ and `ByteSize`, so that consumers which only read a subset do not notice it.
 
 from collections.abc import Callable
 from functools import cache
+from importlib import import_module
 from types import MethodDescriptorType
 from typing import Any
 
@@ -24,9 +25,10 @@ MARKED_SERIALIZERS: dict[type[Any], Callable[[Any], bytes]] = {}
 
 def hide_mark(descriptor: Any, parts: Parts) -> None:
     """Hides the mark in each message class that `parts` can strip."""
-    if (kind := getattr(descriptor, "_concrete_class", None)) is not None:
-        _wrap_equality(kind)
-        _wrap_serialization(kind)
+    # The rest of the runtime works without protobuf.
+    kind = import_module("google.protobuf.message_factory").GetMessageClass(descriptor)
+    _wrap_equality(kind)
+    _wrap_serialization(kind)
     for number, below in parts.items():
         if below is not None:
             hide_mark(descriptor.fields_by_number[number].message_type, below)

@@ -31,8 +31,17 @@ class TaskPublish:
     @property
     def is_unread(self) -> bool:
         """Whether the publish has failed, and its task has ended with an exception nobody read."""
+        if self.task is None:
+            return False
         # asyncio has no public name for the flag behind "Task exception was never retrieved".
-        return getattr(self.task, "_log_traceback", False)
+        is_unread: bool | None = getattr(self.task, "_log_traceback", None)
+        if is_unread is None:
+            raise RuntimeError(
+                "this event loop's tasks have no `_log_traceback`, so the client cannot tell "
+                "whether the handler has seen a failed publish; use asyncio's tasks, or upgrade "
+                "the client"
+            )
+        return is_unread
 
     async def wait(self) -> None:
         """Waits until the publish has ended."""

@@ -10,6 +10,7 @@ import pytest
 from support import broker
 
 import qwerq
+from qwerq.task_publishes import TaskPublish
 
 Run = Callable[[Coroutine[Any, Any, Any]], Any]
 Publish = Callable[[], Coroutine[Any, Any, Any]]
@@ -96,3 +97,16 @@ def test_a_refused_publish_fails_the_attempt_unless_its_failure_is_read(
 
     with broker(tmp_path, steps) as playing:
         run(main(playing, playing.told))
+
+
+def test_a_task_without_the_private_flag_fails_loudly(
+    run: Run, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def main() -> None:
+        publish = TaskPublish({})
+        assert not publish.is_unread
+        monkeypatch.setattr(publish, "task", object())
+        with pytest.raises(RuntimeError, match="_log_traceback"):
+            _ = publish.is_unread
+
+    run(main())
