@@ -9,6 +9,7 @@ import json
 import math
 import struct
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from functools import lru_cache
 from importlib import import_module
 from typing import Any
@@ -46,12 +47,18 @@ def from_pydantic[Message](model: object, message_type: type[Message]) -> Messag
     # protobuf wants infinity and NaN as strings.
     document = json.loads(text, parse_constant=str)
     json_format = _json_format()
-    try:
+    with suppress(json_format.Error):
         # The constructor of a strict message would need every field.
         message: Message = json_format.ParseDict(document, kind.FromString(b""))
+        return message
+
+    # protobuf's errors quote values, so the reason comes from a document without secrets.
+    reason = "a masked field has a value that its type cannot hold"
+    try:
+        json_format.ParseDict(_without_secrets(document, kind.DESCRIPTOR), kind.FromString(b""))
     except json_format.Error as error:
-        raise ValueError(f"{name} does not fit {kind.DESCRIPTOR.full_name}: {error}") from None
-    return message
+        reason = str(error)
+    raise ValueError(f"{name} does not fit {kind.DESCRIPTOR.full_name}: {reason}")
 
 
 def to_pydantic[Model](message: object, model_type: type[Model]) -> Model:
@@ -59,13 +66,29 @@ def to_pydantic[Model](message: object, model_type: type[Model]) -> Model:
 
     An absent field gets the model's default, or None if it has none and allows it.
 
-    Raises pydantic's ValidationError if the model refuses the message.
+    Raises pydantic's ValidationError if the model refuses the message. The error omits the input,
+    which may contain secrets.
     """
     kind: Any = model_type
     document = _as_input(_read_message(message), Schema.of(model_type))
-    # A strict model accepts a date or a UUID as text only in JSON.
-    model: Model = kind.model_validate_json(json.dumps(document))
-    return model
+    core = import_module("pydantic_core")
+    try:
+        # A strict model accepts a date or a UUID as text only in JSON.
+        model: Model = kind.model_validate_json(json.dumps(document))
+        return model
+    except core.ValidationError as error:
+        title, details = error.title, error.errors()
+
+    # Raised out here, so that the original error is not its context.
+    without_inputs = [
+        {
+            "type": core.PydanticCustomError(detail["type"], detail["msg"], detail.get("ctx")),
+            "loc": detail["loc"],
+            "input": None,
+        }
+        for detail in details
+    ]
+    raise core.ValidationError.from_exception_data(title, without_inputs, "json", hide_input=True)
 
 
 def _json_format() -> Any:
@@ -81,15 +104,33 @@ def _with_secrets(original: Any, serialized: Any, descriptor: Any, is_masked: bo
         result: dict[str, Any] = {}
         for value, (key, item) in zip(original.values(), serialized.items()):
             field = _field_for_key(descriptor, key)
-            is_marked = field is not None and getattr(field.GetOptions(), "debug_redact", False)
             inner = field.message_type if field is not None else None
-            result[key] = _with_secrets(value, item, inner, is_masked or is_marked)
+            result[key] = _with_secrets(value, item, inner, is_masked or _is_marked(field))
         return result
 
     if is_masked and hasattr(original, "get_secret_value") and serialized == _PYDANTIC_MASK:
         secret = original.get_secret_value()
         return secret if isinstance(secret, str) else serialized
     return serialized
+
+
+def _without_secrets(document: Any, descriptor: Any) -> Any:
+    """Returns a message's JSON without the fields that the broker masks."""
+    if is_array(document):
+        return [_without_secrets(item, descriptor) for item in document]
+    if not is_object(document):
+        return document
+
+    result: dict[str, Any] = {}
+    for key, value in document.items():
+        field = _field_for_key(descriptor, key)
+        if not _is_marked(field):
+            result[key] = _without_secrets(value, None if field is None else field.message_type)
+    return result
+
+
+def _is_marked(field: Any) -> bool:
+    return field is not None and bool(field.GetOptions().debug_redact)
 
 
 def _field_for_key(descriptor: Any, key: str) -> Any:

@@ -82,7 +82,8 @@ def _wrap_constructor(kind: Any, descriptor: Any) -> None:
                 try:
                     construct(kind(), **{name: value})
                 except _REFUSALS as error:
-                    raise _located(f"{descriptor.name}.{name}", error) from None
+                    reason = _without_secret(descriptor.fields_by_name.get(name), error)
+                    raise _located(f"{descriptor.name}.{name}", reason) from None
             kind.Clear(self)
             construct(self, **values)
 
@@ -116,6 +117,14 @@ def _with_uuids_as_text(value: Any) -> Any:
     if isinstance(value, Mapping) and not isinstance(value, Message):
         return {_with_uuids_as_text(key): _with_uuids_as_text(value[key]) for key in value}
     return str(value) if isinstance(value, UUID) else value
+
+
+def _without_secret(field: Any, error: Exception) -> Exception:
+    """Replaces protobuf's error about a masked field, because it may quote the value."""
+    if field is None or not field.GetOptions().debug_redact:
+        return error
+    text = "the value does not fit this masked field"
+    return (ValueError if isinstance(error, ValueError) else TypeError)(text)
 
 
 def _located(step: str, error: Exception) -> Exception:
