@@ -272,6 +272,10 @@ pub struct PublishResult {
     /// stored anyway.
     #[prost(bool, tag = "8")]
     pub late: bool,
+    /// Whether the duplicate was found by a retry key, so that the original is an earlier try of this
+    /// same publish. A client does not report that as a duplicate.
+    #[prost(bool, tag = "9")]
+    pub resent: bool,
 }
 /// ERROR: the reply to a request that failed, or the last frame before the broker closes the connection.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -603,6 +607,10 @@ pub struct Delivered {
     /// The unique key as published. The message may have released it since.
     #[prost(string, tag = "19")]
     pub unique_key: ::prost::alloc::string::String,
+    /// Only for a dead letter handler: its contract version would misread the payload, or lacks one of
+    /// its members. The client passes on the dead letter, but does not decode its payload.
+    #[prost(bool, tag = "20")]
+    pub unreadable: bool,
 }
 /// CREDIT: changes how much a subscription may hold.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

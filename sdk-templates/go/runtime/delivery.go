@@ -47,7 +47,11 @@ type Delivery struct {
 	lease       *lease // nil for a reader without leases
 	cleanup     runtime.Cleanup
 	lastAttempt bool
+	unreadable  bool    // a dead letter that its handler's contract version would misread
 	follows     *uint64 // the Seq of the previous message in its key run
+	// Whether a handler has taken it without a group, and how it was settled. See replay.go.
+	isReplayed bool
+	outcome    *leaseAction // guarded by Client.mu
 }
 
 func (c *Client) newDelivery(queue string, d *wireDelivered, l *lease) *Delivery {
@@ -55,6 +59,7 @@ func (c *Client) newDelivery(queue string, d *wireDelivered, l *lease) *Delivery
 		Queue: queue, Seq: d.Seq, Attempt: d.Attempt, PublishedAt: time.UnixMilli(int64(d.PublishedAtMS)), Headers: fromWireHeaders(d.Headers),
 		Payload: d.Payload, SchemaVersion: d.SchemaVersion, OrderingKey: d.OrderingKey, Skipped: d.Skipped, client: c, lease: l,
 		Lane: d.Lane, Priority: d.priority(), DelayKey: d.DelayKey, lastAttempt: d.LastAttempt, follows: d.Follows,
+		unreadable: d.Unreadable,
 	}
 	copy(delivery.ID[:], d.ID)
 	if l != nil {
@@ -193,7 +198,7 @@ func (d *Delivery) awaitTurn(ctx context.Context) {
 
 func (d *Delivery) settle(action leaseAction) error {
 	if d.lease == nil {
-		d.warnIfDropped(action)
+		d.settleWithoutLease(action)
 		return nil
 	}
 	d.cleanup.Stop()
@@ -203,7 +208,7 @@ func (d *Delivery) settle(action leaseAction) error {
 
 func (d *Delivery) settleConfirmed(ctx context.Context, action leaseAction) error {
 	if d.lease == nil {
-		d.warnIfDropped(action)
+		d.settleWithoutLease(action)
 		return nil
 	}
 	d.cleanup.Stop()
@@ -214,10 +219,12 @@ func (d *Delivery) settleConfirmed(ctx context.Context, action leaseAction) erro
 	return await(ctx, waiter)
 }
 
-// warnIfDropped warns that failing a message without a lease has no effect. A Delivery that the
-// application has built for a test has no client.
-func (d *Delivery) warnIfDropped(action leaseAction) {
-	if d.client != nil && (action.op == opNack || action.op == opReject) {
+// settleWithoutLease records the outcome in a replay. Otherwise it warns that failing the message
+// has no effect. A Delivery that the application has built for a test has no client.
+func (d *Delivery) settleWithoutLease(action leaseAction) {
+	if d.isReplayed {
+		d.recordOutcome(action)
+	} else if d.client != nil && (action.op == opNack || action.op == opReject) {
 		const event = "a consumer without a group drops failed and snoozed messages"
 		d.client.log.report(line{event: event, queue: d.Queue, why: "name a group to get retries and dead letters", once: true})
 	}

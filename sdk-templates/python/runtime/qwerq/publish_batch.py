@@ -59,7 +59,6 @@ class Receipt:
         "_waiter",
         "_when_resolved",
         "cost",
-        "deduplicates",
         "group",
         "is_unwanted",
         "item",
@@ -95,8 +94,6 @@ class Receipt:
         self.is_unwanted = False
         # An atomic batch, which goes as a whole.
         self.group: Sequence[Receipt] | None = None
-        # A unique key or a set of parts may make it a duplicate.
-        self.deduplicates = False
         self._generation = generation = queue.generation
         generation.count += 1
         self._result: Published | QwerqError | None = None
@@ -122,8 +119,10 @@ class Receipt:
             if self.unreported is not None and isinstance(result, QwerqError):
                 self.unreported.add(result)
                 warn(f"a submitted message has failed: {result}", queue=self.queue.name)
-            elif self._attempt is not None:
-                del self._attempt[self]
+            elif self.unreported is not None:
+                self.unreported.settled()
+                if self._attempt is not None:
+                    del self._attempt[self]
             self._attempt = None
             generation = self._generation
             generation.count -= 1

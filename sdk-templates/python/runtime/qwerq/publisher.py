@@ -157,6 +157,7 @@ class Publisher:
             raise
         if is_submitted:
             receipt.unreported = self._work.unreported
+            receipt.unreported.submitted()
             calls = current_calls.get()
             if calls is not None and not calls.is_over:
                 receipt.join(calls.submits())
@@ -321,16 +322,13 @@ class Publisher:
     def _noted(
         self, queue: PublishQueue, item: bytes, size: int, options: PublishOptions, retry: int
     ) -> Receipt:
-        receipt = Receipt(
+        return Receipt(
             queue,
             item,
             retry > 0 or bool(options and options.get("idempotency_key")),
             retry,
             self._window.cost(size),
         )
-        if options:
-            receipt.deduplicates = any(map(options.get, ("unique_key", "parts", "part")))
-        return receipt
 
     def _forgo(self, receipt: Receipt, error: BaseException) -> None:
         """Fails a message that was never queued."""

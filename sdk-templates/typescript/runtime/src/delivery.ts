@@ -2,7 +2,7 @@
 
 import type { Arrival } from "./delivery_decoder.js";
 import { checkMillis, delay } from "./encode.js";
-import { invalid } from "./errors.js";
+import { DecodeError, invalid } from "./errors.js";
 import { reasonOf } from "./failure.js";
 import { PRIORITY_DEFAULT } from "./flow_control.js";
 import type { Handlers, Run } from "./handlers.js";
@@ -11,6 +11,7 @@ import type { Log } from "./log.js";
 import { formatId } from "./message_id.js";
 import * as Opcode from "./opcode.js";
 import { type PartCounts, partCounts } from "./parts.js";
+import { isFailure, isWait } from "./replay.js";
 import type { Loop } from "./shutdown.js";
 
 /** A smaller body is cheaper to keep than its delivery is to copy. */
@@ -51,8 +52,17 @@ export class StoredMessage<T> {
 
   /** The message. Throws a DecodeError when the payload is not what the contract says. */
   get body(): T {
+    if (this.isUnreadable) {
+      const why = "it would be misread; read `payload` instead, or use a handler of its version";
+      throw new DecodeError(`the payload (queue ${this.queue}, seq ${this.seq})`, "message of this contract version", why);
+    }
     this.#body ??= { value: this.#decode(this.payload, `the payload (queue ${this.queue}, seq ${this.seq})`, this) };
     return this.#body.value;
+  }
+
+  /** @internal Whether this is a dead letter that its handler's contract version would misread. */
+  get isUnreadable(): boolean {
+    return this.#arrival.unreadable === true;
   }
 
   /** The payload, byte for byte as it was published: a view into what was read together with it. */
@@ -139,6 +149,8 @@ export class Delivery<T> extends StoredMessage<T> {
   readonly #log: Log | undefined;
   /** The ack with the handler's result. */
   #returned: Say | undefined;
+  #isReplayed = false;
+  #outcome: Say | undefined;
 
   constructor(queue: string, arrival: Arrival, decode: Decode<T>, lease: Lease | undefined, log?: Log) {
     super(queue, arrival, decode);
@@ -205,6 +217,8 @@ export class Delivery<T> extends StoredMessage<T> {
     if (this.#lease !== undefined) {
       this.#lease.holder = "handler";
       this.#lease.handlers = handlers;
+    } else {
+      this.#isReplayed = handlers.replay !== undefined;
     }
   }
 
@@ -333,19 +347,39 @@ export class Delivery<T> extends StoredMessage<T> {
     this.warn("a result is not confirmed", why);
   }
 
-  #warnIfDropped({ opcode }: Say): void {
-    if (this.#lease === undefined && (opcode === Opcode.Nack || opcode === Opcode.Reject)) {
+  /** @internal Whether a handler has taken it without a group, and must not drop it. */
+  get isReplayed(): boolean {
+    return this.#isReplayed;
+  }
+
+  /** @internal In a replay, how the attempt has settled the message. */
+  get outcome(): Say | undefined {
+    return this.#outcome;
+  }
+
+  /** @internal Begins another attempt of a replay. */
+  forgetOutcome(): void {
+    this.#outcome = undefined;
+  }
+
+  #settleWithoutLease(say: Say): void {
+    if (this.#isReplayed) {
+      // The first settlement counts, except that a failure ends a snooze.
+      if (this.#outcome === undefined || (isWait(this.#outcome) && isFailure(say))) {
+        this.#outcome = say;
+      }
+    } else if (this.#lease === undefined && (say.opcode === Opcode.Nack || say.opcode === Opcode.Reject)) {
       this.#log?.warnDistinct("a consumer without a group drops failed and snoozed messages", this.queue, "name a group to get retries and dead letters");
     }
   }
 
   #settle(say: Say): void {
-    this.#warnIfDropped(say);
+    this.#settleWithoutLease(say);
     this.#lease?.leases.settle(this.#lease, say);
   }
 
   #settleConfirmed(say: Say): Promise<void> {
-    this.#warnIfDropped(say);
+    this.#settleWithoutLease(say);
     return this.#lease === undefined ? Promise.resolve() : optional(this.#lease.leases.settleConfirmed(this.#lease, say));
   }
 }

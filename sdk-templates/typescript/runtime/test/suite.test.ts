@@ -239,7 +239,10 @@ class Player {
         while (options.check_when !== undefined && this.#ready.state !== options.check_when) {
           await new Promise((resolve) => setTimeout(resolve, 1));
         }
-        return options.ignore_receipt ? undefined : void (await { ...receipt }.result);
+        if (options.ignore_receipt) {
+          return undefined;
+        }
+        return (await { ...receipt }.result).duplicate ? "duplicate" : "published";
       }
       case "seek":
         return void (await this.#ready.admin.seek(options.queue ?? "", options.group ?? "", "beginning"));
@@ -444,6 +447,13 @@ class Player {
 
   /** What handlers do: as the payload says. */
   async #work(payload: string, signal: AbortSignal, isLastAttempt = false): Promise<void> {
+    if (payload.startsWith("twice")) {
+      if (this.#begun.has(payload)) {
+        return this.#work(`hold ${payload}`, signal);
+      }
+      gate(this.#begun, payload).open();
+      throw new SnoozeError(100);
+    }
     gate(this.#begun, payload).open();
     if (payload.startsWith("hold")) {
       const cancelled = new Promise((_, reject) => signal.addEventListener("abort", () => reject(signal.reason), { once: true }));

@@ -181,7 +181,10 @@ pub(crate) async fn settle(
     let no_hooks = HookList::default();
     let hooks = if worker.handles_dead_letters { &no_hooks } else { &shared.settings.hooks };
     let ended = match run(&worker, hooks, &ctx).await {
-        (End::Undecodable, Err(failure)) if worker.handles_dead_letters => {
+        // An unreadable dead letter is intact, so it is retried until a handler can read it.
+        (End::Undecodable, Err(failure))
+            if worker.handles_dead_letters && !ctx.delivery().is_unreadable =>
+        {
             shared.log.warn(format_args!(
                 "dead letter {} of queue {} is skipped: {}",
                 ctx.id(),
@@ -254,7 +257,7 @@ fn conclude(worker: &Worker, shared: &Shared, ctx: &Ctx, ended: Result<(), Failu
 fn fail(worker: &Worker, shared: &Shared, ctx: &Ctx, failure: &Failure) {
     if ctx.settle(failure.clone().into_action(worker.origin())) {
         match failure.snoozes() {
-            Some(_) => shared.log.warn_if_dropped(ctx),
+            Some(_) => shared.log.warn_if_dropped(worker, ctx),
             None => shared.log.failed(worker, ctx, failure.reason()),
         }
     }
