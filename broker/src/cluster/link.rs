@@ -246,7 +246,7 @@ impl<F: Files> Link<F> {
         let is_low = own.stops(Write::Publish);
         self.flags.shortage.store(own.0, Ordering::Release);
         if self.flags.low.swap(is_low, Ordering::AcqRel) != is_low {
-            self.log.set_low(is_low);
+            self.tell_log_of_space();
         }
         Shortage::find(|write| {
             own.stops(write) || self.lease.lacks_space(write, false, Moment::now())
@@ -255,8 +255,15 @@ impl<F: Files> Link<F> {
 
     /// Records whether this node's disk is short of space.
     pub(crate) fn set_short(&self, is_short: bool) {
-        self.flags.short.store(is_short, Ordering::Release);
-        self.log.set_low(is_short || self.flags.low.load(Ordering::Acquire));
+        if self.flags.short.swap(is_short, Ordering::AcqRel) != is_short {
+            self.tell_log_of_space();
+        }
+    }
+
+    /// Call it only after a change, because it adds a job that later appends wait for.
+    fn tell_log_of_space(&self) {
+        let NodeFlags { low, short, .. } = &*self.flags;
+        self.log.set_low(low.load(Ordering::Acquire) || short.load(Ordering::Acquire));
     }
 
     /// Records the term in which the shard serves.
