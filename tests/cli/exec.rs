@@ -67,7 +67,7 @@ fn a_signal_lets_the_running_command_finish() {
     let script = "touch begun; until [ -e go ]; do sleep 0.05; done; cat";
     let mut command = broker.command(&["consume", "jobs", "--exec", script]);
     let command = command.current_dir(&folder).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let consumer = command.spawn().expect("the binary starts");
+    let mut consumer = command.spawn().expect("the binary starts");
 
     until("the command runs", || folder.path().join("begun").exists());
     signal(&consumer, Signal::TERM);

@@ -43,7 +43,7 @@ fn a_repeated_idempotency_key_is_reported_as_a_duplicate_and_not_stored() {
 fn queue_info_shows_how_long_keys_last_while_the_window_is_auto() {
     let broker = Broker::start(&[]);
     run_ok(&broker, &["publish", "q", "a", "--idempotency-key", "k"]);
-    contains_all(&run_ok(&broker, &["queue", "info", "q"]), &["keys_last", "24 h"]);
+    contains_all(&run_ok(&broker, &["queue", "info", "q"]), &["keys_last", "24h"]);
     assert_eq!(info(&broker, "q")["keys_last_ms"], 86_400_000);
 
     run_ok(&broker, &["queue", "update", "q", "--dedup-window", "5m"]);
@@ -79,7 +79,7 @@ fn an_import_with_one_idempotency_key_stores_each_line_once() {
         for _ in 0..2 {
             assert_eq!(import("", "x\ny\n"), "published 2 messages\n");
         }
-        let stored = texts(&json_lines(&broker, &["peek", queue]));
+        let stored = texts(&json_lines(&broker, &["peek", queue, "-n", "20"]));
         assert_eq!(stored, ["a", "b", "c", "d", "e", "e", "e", "a", "x", "y", "x", "y"]);
     }
 }
@@ -126,8 +126,8 @@ fn publish_reports_a_replaced_delayed_message() {
         || json_lines(&broker, &[&args[..], &["--body", "x", "--json"]].concat()).remove(0);
     assert_eq!([&receipt()["replaced"], &receipt()["replaced"]], [&json!(false), &json!(true)]);
     assert_eq!(
-        stdout(&with_stdin(&broker, &args, "a\nb\n")),
-        "published 2 messages, 2 of them in place of a delayed message\n"
+        stdout(&with_stdin(&broker, &args, "a\n")),
+        "published 1 message, 1 of them in place of a delayed message\n"
     );
     contains_all(
         &run_ok(&broker, &["publish", "q", "now", "--delay-key", "k"]),

@@ -41,7 +41,7 @@ fn inspections(scene: &Scene) -> String {
         "status --json",
     ];
     let mut texts = commands.map(|line| scene.run_ok(&scene.viewer, line)).to_vec();
-    for path in ["/queues/orders/groups/default/messages/0", "/queues/orders/records"] {
+    for path in ["/queues/orders/groups/default/messages/0", "/queues/orders/finished"] {
         let answer = scene.ask(&scene.viewer, "GET", path, Value::Null);
         assert_eq!(answer.status, 200, "{path}: {}", answer.text());
         texts.push(answer.json().to_string());
