@@ -8,7 +8,8 @@ use serde_json::Value;
 use crate::support::broker::Broker;
 use crate::support::child::Finish;
 use crate::support::cli::{
-    contains_all, fails, json_lines, payload, run_ok, stderr, stdout, with_stdin, words,
+    closed_pipe, contains_all, fails, json_lines, payload, run_ok, stderr, stdout, with_stdin,
+    words,
 };
 use crate::support::patience::until;
 use crate::support::signal::signal;
@@ -48,7 +49,7 @@ fn a_failed_command_fails_its_attempt_and_the_run() {
     let ended = broker.run(&["consume", "jobs", "-n", "3", "--exec", "! grep -q Yg== || exit 7"]);
 
     assert_eq!(ended.status.code(), Some(1), "{ended:?}");
-    contains_all(&stderr(&ended), &["failed 1 of 3 times"]);
+    contains_all(&stderr(&ended), &["position 1 failed", "failed 1 of 3 times"]);
     assert_eq!(backlog(&broker), ["b"]);
     contains_all(&run_ok(&broker, &words("message show jobs --seq 1")), &["exit status: 7"]);
 }
@@ -78,6 +79,14 @@ fn a_signal_lets_the_running_command_finish() {
     let handled = stdout(&ended).lines().count();
     assert!(handled >= 1, "{ended:?}");
     assert_eq!(backlog(&broker), ["a", "b"][handled..]);
+}
+
+#[test]
+fn a_closed_stdout_fails_one_message_at_most() {
+    let broker = broker("--max-deliveries 1", "a\nb\nc\n");
+    let mut command = broker.command(&words("consume jobs --exec cat"));
+    command.stdout(closed_pipe()).stderr(Stdio::piped()).spawn().expect("it starts").finish();
+    assert_eq!(backlog(&broker), ["b", "c"]);
 }
 
 #[test]

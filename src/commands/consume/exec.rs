@@ -1,6 +1,6 @@
 //! `consume --exec`: runs a shell command for each message, as the handler of the client's worker.
 //!
-//! The worker renews the lease, settles the message and logs failures. Its handler only passes the
+//! The worker renews the lease and settles the message. Its handler only passes the
 //! message to [`Runner`], which counts the messages and runs one command at a time.
 
 use std::io;
@@ -17,6 +17,7 @@ use super::notes::PriorState;
 use crate::broker;
 use crate::failure::{self, Failure};
 use crate::input::interruption::Interruption;
+use crate::output;
 use crate::output::message_json::MessageLines;
 
 /// A message that the worker has started, and the way to report its outcome.
@@ -136,7 +137,11 @@ impl Runner<'_> {
 
             self.done += 1;
             self.failed += u64::from(!matches!(ended, Outcome::Done));
-            if self.error.is_some() || self.args.count == Some(self.done) {
+            // Without a reader of its output, the command might fail for every message.
+            if self.error.is_some()
+                || self.args.count == Some(self.done)
+                || output::is_stdout_closed()
+            {
                 // The worker must not start the message that follows this one.
                 self.stop.notify_one();
                 message.stopping().await;
@@ -161,12 +166,17 @@ impl Runner<'_> {
         let status = run_shell(self.command, line + "\n").await.map_err(|error| {
             Failure::failed(format!("cannot run the command with `sh`: {error}"))
         })?;
+        if status.success() {
+            return Ok(Outcome::Done);
+        }
+
         // The reason does not quote the command, which may contain a password.
-        Ok(if status.success() {
-            Outcome::Done
-        } else {
-            failed(format!("the command ended with {status}"))
-        })
+        let reason = format!("the command ended with {status}");
+        let (attempt, seq) = (message.attempt(), message.seq());
+        output::note(format!(
+            "warning: attempt {attempt} at the message at position {seq} failed: {reason}"
+        ));
+        Ok(failed(reason))
     }
 
     /// A script that takes a bounded number of messages learns whether all were handled. A service
