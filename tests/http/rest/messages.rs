@@ -311,7 +311,10 @@ fn a_request_with_an_idempotency_key_header_is_stored_once() {
 
     let own = publish(json, "new", r#"{"payload_text": "a", "idempotency_key": "many#2"}"#);
     assert_eq!(own.ok()["duplicate"], true);
-    assert_eq!(publish(json, "", r#"{"payload_text": "a"}"#).status, 400);
+    assert_eq!(publish(json, r#""one""#, r#"{"payload_text": "a"}"#).ok()["duplicate"], true);
+    for empty in ["", r#""""#] {
+        assert_eq!(publish(json, empty, r#"{"payload_text": "a"}"#).status, 400);
+    }
     assert_eq!(depth(), 5);
 }
 

@@ -11,11 +11,12 @@ const HEADER: &str = "idempotency-key";
 pub(super) struct IdempotencyKey<'a>(Option<&'a str>);
 
 impl IdempotencyKey<'_> {
-    /// Reads the header. An empty one is refused, because it would protect nothing.
+    /// Reads the header, with or without the quotes that its IETF draft requires. An empty key is
+    /// refused, because it would protect nothing.
     pub(super) fn of(headers: &HeaderMap) -> Result<IdempotencyKey<'_>, Problem> {
         let mut values = headers.get_all(HEADER).iter();
         let Some(value) = values.next() else { return Ok(IdempotencyKey(None)) };
-        match str::from_utf8(value.as_bytes()) {
+        match str::from_utf8(value.as_bytes()).map(unquoted) {
             Ok(key) if !key.is_empty() && values.next().is_none() => Ok(IdempotencyKey(Some(key))),
             _ => Err(Problem::new(
                 ErrorCode::InvalidArgument,
@@ -45,4 +46,9 @@ impl IdempotencyKey<'_> {
             item.idempotency_key = numbered_key(key, index as u64);
         }
     }
+}
+
+/// Removes a pair of double quotes. Escapes stay, since a key is only compared with others.
+fn unquoted(value: &str) -> &str {
+    value.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).unwrap_or(value)
 }
