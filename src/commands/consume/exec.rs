@@ -1,7 +1,7 @@
 //! `consume --exec`: runs a shell command for each message, as the handler of the client's worker.
 //!
-//! The worker renews the lease and settles the message. Its handler only passes the
-//! message to [`Runner`], which counts the messages and runs one command at a time.
+//! The worker renews the lease and settles the message. Its handler only passes the message to
+//! [`Runner`], which counts the messages and runs one command at a time.
 
 use std::io;
 use std::process::{ExitStatus, Stdio};

@@ -4,7 +4,8 @@
 //! queue has `on_incompatible = "deliver"`. One with a oneof member or a value of a closed enum
 //! that the consumer lacks is retried. A stream delivers it, and warns a group's consumer once. The
 //! check runs while the message is copied into its frame, so it needs no further read.
-//! A dead letter handler gets such messages marked as unreadable. docs/adr/contracts/0090 explains the design.
+//! A dead letter handler gets such messages marked as unreadable.
+//! docs/adr/contracts/0090 explains the design.
 
 use std::borrow::Cow;
 use std::sync::Arc;
