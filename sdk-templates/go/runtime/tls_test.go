@@ -1,8 +1,10 @@
 package qwerq
 
 import (
+	"bufio"
 	"crypto/tls"
 	"encoding/pem"
+	"io"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
@@ -28,18 +30,31 @@ func (b *scripted) overTLS() string {
 func TestAnAddressForTLSHasTheClientSpeakIt(t *testing.T) {
 	b := newScripted(t)
 	t.Setenv("QWERQ_TLS_CA", b.overTLS())
+	go b.greetAll()
 	for _, address := range []string{"qwerqs://" + b.address(), "qwerqs://" + b.address() + "/," + b.address()} {
-		done := in(func() error {
-			c, err := Dial(ctx, address)
-			if err == nil {
-				c.kill()
-			}
-			return err
-		})
-		b.accept()
-		if err := <-done; err != nil {
-			t.Errorf("%s: %v", address, err)
+		c, err := Dial(ctx, address)
+		if err != nil {
+			t.Fatalf("%s: %v", address, err)
 		}
+		c.kill()
+	}
+}
+
+// greetAll answers the HELLO of every connection. A client with several addresses gives up a slow
+// handshake, and connects again.
+func (b *scripted) greetAll() {
+	for {
+		conn, err := b.listener.Accept()
+		if err != nil {
+			return
+		}
+		go func() {
+			defer conn.Close()
+			if _, err := readFrame(bufio.NewReader(conn), maxFrameBytesDefault); err == nil {
+				conn.Write(appendFrame(nil, opHelloAck, 0, marshal(&b.ack)))
+				io.Copy(io.Discard, conn)
+			}
+		}()
 	}
 }
 
