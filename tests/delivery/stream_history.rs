@@ -70,7 +70,7 @@ fn only_its_group_reads_a_redriven_copy() {
     for command in ["peek orders -n 9", "peek orders -n 9 --where total_cents>=0"] {
         assert_eq!(seqs(&json_lines(&broker, &words(command))), [0, 1, 4], "{command}");
     }
-    contains_all(&run(&broker, &words("queue dump orders")), &["\"end_of_dump\":3"]);
+    contains_all(&run(&broker, &words("queue dump orders --all")), &["\"end_of_dump\":3"]);
     let page = get(&broker, "/api/v1/streams/orders/messages");
     assert_eq!(seqs(page["messages"].as_array().unwrap()), [0, 1, 4]);
     let mut raw = Raw::hello(broker.address);

@@ -36,7 +36,7 @@ fn a_dead_letter_queue_over_its_limit_stops_only_the_publishers_of_its_source() 
         let mut raw = orders(&broker, &format!("--max-messages 4 --dead-letter-queue {named}"));
         publish_items(&mut raw, "orders", vec![order(1), order(3)]);
         until("they are dead letters", || raw.info("orders").depth == 0);
-        run_ok(&broker, &["queue", "update", dlq, "--max-messages", "1"]);
+        run_ok(&broker, &["queue", "update", dlq, "--max-messages", "1", "--yes"]);
 
         publish_items(&mut raw, "orders", [5, 7, 9, 11].map(order).into());
         until("they are held back", || status(&broker).contains("holds back 4 unmatched"));

@@ -2,6 +2,7 @@
 
 use axum::Json;
 use axum::extract::State;
+use prost_reflect::prost::Message as _;
 use qwerq_json::{Purged, Records, Searched, TrackedMessage};
 use qwerq_proto::{op, wire};
 use serde::{Deserialize, Serialize};
@@ -15,6 +16,9 @@ use crate::problem::Problem;
 use super::message::decode_tracked;
 use super::peek::{STEPS_MAX, time};
 use super::searched;
+
+/// A page takes no further reply of the broker once its records have this size.
+const PAGE_BYTES: usize = 64 << 10;
 
 pub(super) fn routes() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new().routes(routes!(list_finished)).routes(routes!(purge_finished))
@@ -86,11 +90,13 @@ pub(crate) async fn list_finished(
     };
     let mut page = FinishedPage { messages: Vec::new(), next: None, records: None, searched: None };
 
-    // Stop at the first reply that has a record, so that the size limit of a reply also bounds the
-    // page.
+    // The broker ends a reply when its turn is over, so a page may need several.
+    let mut bytes = 0;
     for _ in 0..STEPS_MAX {
         let step = session.ask(op::RecordList, &list).await?;
         for record in &step.records {
+            bytes += record.encoded_len();
+            list.max -= 1;
             page.messages
                 .push(decode_tracked(&mut session, &state.contracts, &list.queue, record).await);
         }
@@ -98,7 +104,7 @@ pub(crate) async fn list_finished(
         page.next = step.next;
         page.records = step.info.map(Records::from);
         list.before = step.next;
-        if page.next.is_none() || !page.messages.is_empty() {
+        if page.next.is_none() || list.max == 0 || bytes >= PAGE_BYTES {
             break;
         }
     }
