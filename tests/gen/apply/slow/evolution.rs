@@ -61,8 +61,8 @@ impl Revision {
         let [created, closed] = ["Created", "Closed"]
             .map(|name| queue(&format!("{team}.{name}"), &format!("{team}.{name}")));
         let group = if self.keys.contains(GROUP) { "" } else { GROUP };
-        let project =
-            Project::new(&format!("{created}{}\n{group}{closed}{}", self.keys, all_outputs()));
+        let queues = format!("{created}{}\n{group}{closed}", self.keys);
+        let project = Project::new(&format!("owner = '{team}'\n{queues}{}", all_outputs()));
         let mut events = format!("syntax = 'proto3'; package {team}; import 'money.proto';\n");
         for (at, name) in MESSAGES.iter().enumerate() {
             let first = if at == 0 { "Detail detail" } else { "common.Money total" };
