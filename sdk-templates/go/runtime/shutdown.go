@@ -252,6 +252,8 @@ func (c *Client) leave(ctx context.Context) error {
 
 // cut aborts the client immediately, interrupting any blocked write.
 func (c *Client) cut() {
+	// The abort ends the session before it reaches closingContext, so the client could reconnect.
+	c.startClosing()
 	c.abort()
 	c.mu.Lock()
 	defer c.mu.Unlock()
