@@ -468,7 +468,10 @@ mod slow {
         let jobs = fetch_new(&mut worker, "photos.job0", 61);
         fail(&mut worker, &jobs[..1], "bug");
         settle(&mut worker, Opcode::Ack, &jobs[1..], wire::Settle::default());
-        assert_eq!(problems(), 0);
+        assert_eq!(broker.metric(gauge), 0.0);
+
+        // Nothing succeeds in the other job types, so each is still worth a warning.
+        until("only those have the problem", || problems() == 5);
     }
 
     #[test]
