@@ -470,8 +470,8 @@ mod slow {
         settle(&mut worker, Opcode::Ack, &jobs[1..], wire::Settle::default());
         assert_eq!(broker.metric(gauge), 0.0);
 
-        // Nothing succeeds in the other job types, so each is still worth a warning.
-        until("only those have the problem", || problems() == 5);
+        // The other five job types have had only failures, so `status` still warns about each.
+        until("five job types have the problem", || problems() == 5);
     }
 
     #[test]

@@ -252,7 +252,8 @@ func (c *Client) leave(ctx context.Context) error {
 
 // cut aborts the client immediately, interrupting any blocked write.
 func (c *Client) cut() {
-	// The abort ends the session before it reaches closingContext, so the client could reconnect.
+	// Stop reconnecting first. abort does that too, but only after it has begun to close the
+	// connection, and the client could dial again in between.
 	c.startClosing()
 	c.abort()
 	c.mu.Lock()

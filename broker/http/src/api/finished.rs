@@ -17,7 +17,7 @@ use super::message::decode_tracked;
 use super::peek::{STEPS_MAX, time};
 use super::searched;
 
-/// A page takes no further reply of the broker once its records have this size.
+/// A page stops requesting more records once it holds this many bytes. One reply can be larger.
 const PAGE_BYTES: usize = 64 << 10;
 
 pub(super) fn routes() -> OpenApiRouter<HttpState> {
@@ -90,7 +90,8 @@ pub(crate) async fn list_finished(
     };
     let mut page = FinishedPage { messages: Vec::new(), next: None, records: None, searched: None };
 
-    // The broker ends a reply when its turn is over, so a page may need several.
+    // The broker reads records for only a few milliseconds per request, so that it can serve other
+    // clients. Filling a page may therefore take several requests.
     let mut bytes = 0;
     for _ in 0..STEPS_MAX {
         let step = session.ask(op::RecordList, &list).await?;
