@@ -47,6 +47,7 @@ mod pattern;
 pub mod proto_text;
 mod raw_fields;
 pub mod registry;
+pub mod rpc;
 mod sorted_maps;
 mod stated_rules;
 mod stored_files;
