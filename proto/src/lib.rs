@@ -90,6 +90,9 @@ pub const OWN_DLQ_BASE: u64 = 1_000_000_000_000_000;
 /// from an operator's action, so it must not change.
 pub const CLAIM_REFUSED: &str = "the lease ended while the client was disconnected";
 
+/// The `claim` with which a client renews a fetched message, which has no subscription.
+pub const FETCH_CLAIM: u32 = u32::MAX;
+
 /// The queue label that holds the queue's owner, and the prefix of the other labels about owners.
 pub const OWNER_LABEL: &str = "owner";
 

@@ -666,7 +666,8 @@ pub struct Settle {
     pub contract: ::prost::bytes::Bytes,
     /// Present if the leases were granted on an earlier connection. They first move to this
     /// connection's subscription with this number, which may be opened later or never. A settlement
-    /// sends 0. If an EXTEND_VISIBILITY cannot claim a lease, the broker sends RECALL with `cancel`.
+    /// sends 0, and the renewal of a fetched message 4294967295. If an EXTEND_VISIBILITY cannot claim
+    /// a lease, the broker sends RECALL with `cancel`.
     #[prost(uint32, optional, tag = "11")]
     pub claim: ::core::option::Option<u32>,
 }
@@ -723,8 +724,8 @@ pub struct Fetch {
     /// How long the leases last. Defaults to the queue's visibility timeout if 0.
     #[prost(uint64, tag = "5")]
     pub visibility_timeout_ms: u64,
-    /// The leases do not end with the connection. Any client that has the permission and knows the
-    /// lease id can settle them.
+    /// The leases do not end with the connection, and those of long jobs survive a restart. Any client
+    /// that has the permission and knows the lease id can settle them.
     #[prost(bool, tag = "6")]
     pub detached: bool,
     /// See the field of the same name in `Consume`.
@@ -739,6 +740,9 @@ pub struct Fetch {
     /// See the field of the same name in `Consume`.
     #[prost(bytes = "bytes", tag = "10")]
     pub descriptors: ::prost::bytes::Bytes,
+    /// See the field of the same name in `Consume`. Detached leases need no claim.
+    #[prost(bool, tag = "11")]
+    pub claims: bool,
 }
 /// FETCHED: the reply to FETCH, PEEK and DEAD_LETTERS.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1100,6 +1104,9 @@ pub struct FindingClient {
     /// The time since the broker last saw the client.
     #[prost(uint64, tag = "8")]
     pub unseen_ms: u64,
+    /// See the field of the same name in `SchemaClient`.
+    #[prost(string, repeated, tag = "9")]
+    pub tokens: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// SCHEMA_ACTIVATE makes a version active after the compatibility check, also a retired one. SCHEMA_RETIRE makes the broker refuse the
 /// publishers of a version with `version-retired`. The active version cannot be retired.
@@ -1170,6 +1177,10 @@ pub struct SchemaClient {
     /// a day without a request.
     #[prost(bool, tag = "10")]
     pub stopped: bool,
+    /// In a harm or a finding that an admin has asked for: the names of the tokens that the client has
+    /// used. They tell apart the services that are named after the same HTTP library.
+    #[prost(string, repeated, tag = "11")]
+    pub tokens: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// CLIENT_LIST: lists the clients of all queues that the token may look at, or of one queue.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

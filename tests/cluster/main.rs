@@ -86,6 +86,8 @@ mod release {
 }
 
 mod slow {
+    // The manual's REST worker through failovers.
+    mod rest_worker;
     // Slow and stalled disks.
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     mod slow_disks;

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use qwerq_contracts::compatibility::{ago, group_suffix};
+use qwerq_contracts::compatibility::{ago, group_suffix, token_suffix};
 use qwerq_proto::{ErrorCode, printable, wire};
 
 /// The id of the harm that new limits delete stored messages.
@@ -99,7 +99,8 @@ fn describe_client(client: &wire::SchemaClient, queue: &str, now_ms: u64) -> Str
     };
     let name = format!("`{}` {}", client.client, client.client_version);
     let group = group_suffix(&client.client, &client.group);
-    format!("client: {} {verb} {queue}{group} ({contract}, {seen})", name.trim_end())
+    let tokens = token_suffix(&client.tokens);
+    format!("client: {} {verb} {queue}{group}{tokens} ({contract}, {seen})", name.trim_end())
 }
 
 fn describe_messages(messages: &wire::HarmedMessages) -> String {

@@ -142,6 +142,9 @@ pub struct FindingClient {
     pub role: String,
     /// The consumer group.
     pub group: Option<String>,
+    /// The names of the tokens that it has used. Only admins see them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub tokens: Vec<String>,
     /// Whether the change breaks this client.
     pub breaks: bool,
     /// The changed field that the client reads.
@@ -159,6 +162,7 @@ impl From<wire::FindingClient> for FindingClient {
             client_version: non_empty(client.client_version),
             role: client.role,
             group: non_empty(client.group),
+            tokens: client.tokens,
             breaks: client.breaks,
             reads: non_empty(client.reads),
             connected: client.connected,

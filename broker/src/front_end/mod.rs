@@ -12,6 +12,7 @@ mod local;
 mod local_requests;
 mod stand_in;
 mod threads;
+mod trace;
 
 use std::sync::Arc;
 
@@ -41,6 +42,7 @@ pub use qwerq_core::dispatch::{Redeemed, Redemption};
 pub use qwerq_core::options::Labels;
 pub use stand_in::StandIn;
 pub(crate) use threads::Threads;
+pub use trace::RequestTrace;
 
 /// The name of the front end that serves REST. The nodes of a cluster tell each other its port, so
 /// that they can redirect to the leader.

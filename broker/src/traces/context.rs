@@ -14,6 +14,16 @@ impl Context {
     /// Parses a `traceparent` header. Returns `None` if it is invalid, or if its trace is not
     /// sampled.
     pub(crate) fn sampled(traceparent: &str) -> Option<Context> {
+        Context::parse(traceparent).and_then(|(context, is_sampled)| is_sampled.then_some(context))
+    }
+
+    /// Whether a `traceparent` header is valid.
+    pub(crate) fn is_valid(traceparent: &str) -> bool {
+        Context::parse(traceparent).is_some()
+    }
+
+    /// Returns the context of a valid header, and whether its trace is sampled.
+    fn parse(traceparent: &str) -> Option<(Context, bool)> {
         let mut parts = traceparent.trim().split('-');
         let version: [u8; 1] = lower_hex(parts.next()?)?;
         let context =
@@ -22,7 +32,7 @@ impl Context {
         let is_whole = parts.next().is_none() || version != [0];
         let is_valid =
             version != [0xff] && context.trace_id != [0; 16] && context.span_id != [0; 8];
-        (is_whole && is_valid && flags[0] & 1 == 1).then_some(context)
+        (is_whole && is_valid).then_some((context, flags[0] & 1 == 1))
     }
 }
 

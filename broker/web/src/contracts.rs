@@ -119,6 +119,28 @@ impl TypeCache {
         }
     }
 
+    /// Returns the version of a queue's contract that has this fingerprint, if there is one.
+    ///
+    /// # Errors
+    /// See [`TypeCache::active`].
+    pub async fn declared(
+        &self,
+        session: &mut LocalSession,
+        needed_for: Opcode,
+        queue: &str,
+        fingerprint: &[u8],
+    ) -> Result<Option<Typed>, wire::Error> {
+        if fingerprint.is_empty() {
+            return Ok(None);
+        }
+        session.demand_any(needed_for, queue)?;
+        let Some(contract) = session.broker().contracts().get(queue) else { return Ok(None) };
+        match contract.by_fingerprint(fingerprint) {
+            Some(version) => self.typed(session, queue, &contract, version).await.map(Some),
+            None => Ok(None),
+        }
+    }
+
     /// Returns a version of a queue's contract. Returns `None` if it does not exist, if the caller
     /// may not know the queue, or if its types cannot be built.
     pub async fn version(

@@ -8,6 +8,7 @@ package qwerq
 
 import (
 	"cmp"
+	"math"
 	"slices"
 	"time"
 )
@@ -22,8 +23,8 @@ const (
 // offlineWait is how long into an outage confirmed settlements and extensions wait for a connection.
 const offlineWait = 10 * time.Second
 
-// isClaimable reports whether the lease can outlive its connection.
-func (l *lease) isClaimable() bool { return l.subscription != 0 }
+// fetchClaim stands for the subscription in the claim of a fetched message.
+const fetchClaim = math.MaxUint32
 
 // leaseHolder returns the session that tracks the client's leases, or nil.
 func (c *Client) leaseHolder() *session { return cmp.Or(c.session, c.suspended) }
@@ -41,7 +42,7 @@ func (s *session) suspend() {
 		switch {
 		case l.waits():
 			s.client.release(l)
-		case l.isClaimable() && l.renew:
+		case l.renew:
 			s.carry(l)
 		default:
 			s.strand(l, connectionEnded)
@@ -130,7 +131,7 @@ func (s *session) resume(now time.Time) {
 	s.reports, old.reports = old.reports, s.reports
 	for _, l := range oldestFirst(s.leases) {
 		l.session, l.renewedAt = s, now
-		action := leaseAction{op: opExtendVisibility, lengthMS: milliseconds(l.length), claims: true, subscription: l.subscription}
+		action := leaseAction{op: opExtendVisibility, lengthMS: milliseconds(l.length), claims: true, subscription: cmp.Or(l.subscription, fetchClaim)}
 		s.write(action, l.id, false)
 		s.sweepBy(now.Add(part(l.length)))
 	}

@@ -18,7 +18,7 @@ func (c *Client) Fetch(ctx context.Context, queue string, limit int, options ...
 	fetch := &wireFetch{
 		Queue: queue, Group: o.group, Max: uint32(max(limit, 1)), WaitMS: milliseconds(o.wait), VisibilityTimeoutMS: milliseconds(o.visibility),
 		Detached: o.detached, StartAt: o.start.toWire(), Reads: o.reads,
-		Contract: o.contract.fingerprint, Descriptors: o.contract.descriptors,
+		Contract: o.contract.fingerprint, Descriptors: o.contract.descriptors, Claims: true,
 	}
 	a, err := c.ask(ctx, opFetch, fetch, false)
 	if err != nil {

@@ -282,16 +282,18 @@ func (s *session) done(now time.Time) bool {
 	case s.draining && s.deposed:
 		return !s.awaitsCall() || !now.Before(s.drainUntil)
 	case s.draining:
-		settled := s.client.closing || !s.hasUnclaimableLeases() && s.calls == 0
+		settled := s.client.closing || !s.hasDetachedLeases() && s.calls == 0
 		return len(s.sent) == 0 && settled || !now.Before(s.drainUntil)
 	default:
 		return false
 	}
 }
 
-func (s *session) hasUnclaimableLeases() bool {
+// hasDetachedLeases reports whether there are deliveries that only this session can settle. Later
+// sessions settle their leases by ID.
+func (s *session) hasDetachedLeases() bool {
 	for l := range s.leases {
-		if !l.isClaimable() {
+		if l.detached {
 			return true
 		}
 	}
@@ -330,10 +332,6 @@ func (s *session) tick(now time.Time) error {
 	}
 	s.sweep(now)
 	s.sendReports(now)
-	if s.draining && !s.deposed && !now.Before(s.drainUntil) {
-		// A broker shutdown must not use up attempts.
-		s.giveBack(false)
-	}
 	waiting := s.later
 	s.later = nil
 	for _, l := range waiting {

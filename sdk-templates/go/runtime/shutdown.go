@@ -215,7 +215,7 @@ func (c *Client) hasWork() bool {
 func (c *Client) leave(ctx context.Context) error {
 	c.mu.Lock()
 	if holder := c.leaseHolder(); holder != nil {
-		holder.giveBack(true)
+		holder.giveBack()
 	}
 	c.beginClosing()
 	c.cancelWaiting(opFetch, opCall)
@@ -318,25 +318,20 @@ func (s *session) nackUnsettled(l *lease) leaseAction {
 	return leaseAction{op: opNack, hasDelay: skipsBackoff, reason: closedUnsettled}
 }
 
-// giveBack returns all leases except detached ones. If counts is true, messages in progress use up
-// an attempt. Of a fetch, only the oldest does, because fetched messages are assumed to be
-// processed in order. If counts is false, claimable leases are kept for the next connection.
-func (s *session) giveBack(counts bool) {
+// giveBack returns all leases except detached ones. Messages in progress use up an attempt. Of a
+// fetch, only the oldest does, because fetched messages are assumed to be processed in order.
+func (s *session) giveBack() {
 	failed := map[uint64]bool{}
 	for _, l := range oldestFirst(s.leases) {
 		switch {
-		case l.detached, !counts && l.isClaimable():
+		case l.detached:
 			continue
-		case counts && l.taken && !failed[l.fetch]:
+		case l.taken && !failed[l.fetch]:
 			failed[l.fetch] = l.fetch != 0
 			s.write(s.nackUnsettled(l), l.id, false)
 		default:
 			s.write(leaseAction{op: opRelease}, l.id, false)
 		}
-		if counts {
-			s.drop(l)
-		} else {
-			s.strand(l, "the broker is going away")
-		}
+		s.drop(l)
 	}
 }

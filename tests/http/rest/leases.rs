@@ -250,3 +250,26 @@ fn waiting_fetches_do_not_block_large_publishes() {
     assert!(published.iter().all(|result| result.error.is_none()));
     drop(waiting);
 }
+
+#[test]
+fn a_lease_survives_a_stop_and_a_kill_with_its_key_its_queue_and_its_extension() {
+    let mut broker = Broker::start(&[]);
+    let event = json!({"body": 1, "ordering_key": "k"});
+    post(&broker, "/api/v1/queues/q/messages", &json!([event, event])).ok();
+    post(&broker, "/api/v1/queues/other/messages", &event).ok();
+    let job = fetch(&broker, &json!({"visibility_timeout_ms": 60_000})).remove(0);
+    assert!(broker.terminate().success());
+    broker.restart();
+
+    let hour = json!({"lease_ids": [job["lease_id"]], "visibility_timeout_ms": 3_600_000});
+    post(&broker, "/api/v1/queues/q/extend", &hour).ok();
+    broker.kill();
+    broker.restart();
+
+    assert_eq!(fetch(&broker, &json!({})), [] as [Value; 0]);
+    let explained = get(&broker, "/api/v1/queues/q/explain?seq=0").ok().to_string();
+    assert!(explained.contains(r#""remaining_ms":"35"#), "{explained}");
+    post(&broker, "/api/v1/queues/other/ack", &lease(&job)).problem(409, "stale-lease");
+    post(&broker, "/api/v1/queues/q/ack", &lease(&job)).ok();
+    assert_eq!(fetch(&broker, &json!({}))[0]["seq"], 1);
+}

@@ -59,7 +59,18 @@ fn broken(client: &wire::FindingClient, with_reads: bool) -> String {
     };
     let details = if with_reads { format!("{reads}, {seen}") } else { seen };
     let group = group_suffix(&client.client, &client.group);
-    format!("`{}`{version}{group} ({details})", client.client)
+    let tokens = token_suffix(&client.tokens);
+    format!("`{}`{version}{group}{tokens} ({details})", client.client)
+}
+
+/// Returns a text such as ` with the token billing`, or an empty one if there are no tokens.
+#[must_use]
+pub fn token_suffix(tokens: &[String]) -> String {
+    match tokens {
+        [] => String::new(),
+        [token] => format!(" with the token {token}"),
+        _ => format!(" with the tokens {}", listed(tokens)),
+    }
 }
 
 /// Returns a text such as ` in group billing`, if the group says more than the client's name. That

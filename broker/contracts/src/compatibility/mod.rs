@@ -39,7 +39,7 @@ use bytes::Bytes;
 
 pub use self::{
     change::{Breaks, Change, Layer},
-    clients::{ago, group_suffix},
+    clients::{ago, group_suffix, token_suffix},
     inherited::ALREADY_BROKEN_RULE,
     known_readers::{MISREAD_RULE, ReaderVersions, json_level},
     reading::{Additions, Conversion, Difference, Effect, Reading, RemovedChoices},

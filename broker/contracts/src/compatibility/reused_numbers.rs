@@ -107,6 +107,7 @@ impl ReusedNumber {
             client_version: client.client_version.clone(),
             role: client.role.clone(),
             group: client.group.clone(),
+            tokens: client.tokens.clone(),
             breaks: true,
             reads: String::new(),
             connected: client.connected,

@@ -110,6 +110,9 @@ impl Format {
     /// Adds no entry. From here on, no node takes the end of an extra try for a snooze.
     pub const EXTRA_TRIES: Format = Format(15);
 
+    /// Adds stored leases that are detached, as those of REST are.
+    pub const DETACHED_LEASES: Format = Format(15);
+
     /// The newest format that the last release reads. A cluster writes it during a rolling upgrade.
     pub const PREVIOUS: Format = Format(14);
 

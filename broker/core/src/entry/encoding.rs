@@ -501,7 +501,11 @@ mod tests {
                         attempt: 2,
                         granted_at: 50,
                         deadline: 77,
-                        claim: Some(crate::Claim { secret: u64::MAX, length_ms: 27 }),
+                        claim: Some(crate::Claim {
+                            secret: u64::MAX,
+                            length_ms: 27,
+                            detached_ms: Some(9),
+                        }),
                     },
                 )],
                 released: vec![8, 3],

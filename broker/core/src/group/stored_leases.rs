@@ -1,5 +1,5 @@
-//! The leases that survive a restart: those of deliveries with receipts, and those that a client
-//! can claim. A group stores them in its row.
+//! The leases that survive a restart: those of deliveries with receipts, and those of long jobs. A
+//! group stores them in its row.
 //!
 //! All other leases live in dispatch alone. `dispatch/lease/restore.rs` reactivates the stored
 //! ones.
@@ -17,6 +17,11 @@ const DEAD_LETTERED_KEPT_MS: Millis = 12 * 60 * 60 * 1_000;
 /// The maximum number of dead letters that a group remembers.
 const DEAD_LETTERED_MAX: usize = 10_000;
 
+/// The stored kinds of leases.
+const WITH_RECEIPT: u8 = 0;
+const CLAIMABLE: u8 = 1;
+const DETACHED: u8 = 2;
+
 /// A lease that survives a restart.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StoredLease {
@@ -32,13 +37,40 @@ pub struct StoredLease {
     pub claim: Option<Claim>,
 }
 
-/// The data that lets a client claim a stored lease.
+/// The data that lets a client keep a stored lease by its id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Claim {
     /// The secret in the lease id.
     pub secret: u64,
     /// The lease's duration when it was granted.
     pub length_ms: u64,
+    /// The duration of a detached lease at its grant or last extension. Such a lease needs no
+    /// claim, and is restored for this long. It needs [`Format::DETACHED_LEASES`].
+    pub detached_ms: Option<u64>,
+}
+
+impl Claim {
+    fn encode(claim: Option<Claim>, out: &mut Vec<u8>) {
+        let Some(Claim { secret, length_ms, detached_ms }) = claim else {
+            return out.push(WITH_RECEIPT);
+        };
+        out.push(if detached_ms.is_some() { DETACHED } else { CLAIMABLE });
+        for number in [secret, length_ms].into_iter().chain(detached_ms) {
+            put_varint(out, number);
+        }
+    }
+
+    fn decode(from: &mut Decoder<'_>) -> Result<Option<Claim>, DecodeError> {
+        let kind = from.version("kind of lease", DETACHED)?;
+        if kind == WITH_RECEIPT {
+            return Ok(None);
+        }
+        Ok(Some(Claim {
+            secret: from.varint()?,
+            length_ms: from.varint()?,
+            detached_ms: if kind == DETACHED { Some(from.varint()?) } else { None },
+        }))
+    }
 }
 
 /// A message whose last delivery had a receipt, and that is a dead letter now. That receipt may
@@ -74,11 +106,7 @@ impl StoredLease {
                 put_varint(out, number);
             }
             if format >= Format::CLAIMS {
-                out.push(u8::from(claim.is_some()));
-                if let Some(Claim { secret, length_ms }) = claim {
-                    put_varint(out, secret);
-                    put_varint(out, length_ms);
-                }
+                Claim::encode(claim, out);
             }
         }
     }
@@ -98,11 +126,7 @@ impl StoredLease {
                     attempt: from.u32("attempt")?,
                     granted_at: from.varint()?,
                     deadline: from.varint()?,
-                    claim: if format >= Format::CLAIMS && from.byte()? != 0 {
-                        Some(Claim { secret: from.varint()?, length_ms: from.varint()? })
-                    } else {
-                        None
-                    },
+                    claim: if format >= Format::CLAIMS { Claim::decode(from)? } else { None },
                 },
             ))
         };

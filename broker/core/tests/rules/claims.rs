@@ -89,6 +89,27 @@ impl Leader {
         self.deliver()
     }
 
+    /// Fetches messages on a new connection, with leases that are stored once they are long.
+    fn fetch(&mut self, messages: u32, detached: bool) -> Vec<Delivery> {
+        let key = SubscriptionKey::pull(self.connect().session, 1);
+        let subscribe = Subscribe {
+            group: self.group,
+            bounds: Bounds { messages, bytes: u64::MAX },
+            concurrency: 1,
+            visibility_timeout_ms: 30_000,
+        };
+        self.dispatch.open_pull(key, &subscribe, detached);
+        self.dispatch.allow_claims(self.now, key);
+        let jobs = std::iter::from_fn(|| self.dispatch.pull(&self.state, self.now, key)).collect();
+        self.dispatch.close_pull(key);
+        self.dispatch.check_invariants(&self.state);
+        jobs
+    }
+
+    fn extend(&mut self, job: &Delivery, length_ms: u64) -> bool {
+        self.dispatch.extend(self.now, SessionId(0), job.lease_id, length_ms).is_ok()
+    }
+
     fn deliver(&mut self) -> Vec<Delivery> {
         self.dispatch.check_invariants(&self.state);
         std::iter::from_fn(|| self.dispatch.next_delivery(&self.state, self.now, &mut |_, _| true))
@@ -227,10 +248,90 @@ fn a_claim_takes_a_lease_from_an_earlier_connection_only() {
     assert!(leader.ack(later, &job));
 }
 
+#[test]
+fn a_detached_lease_costs_a_write_only_when_it_gets_long_or_changes_its_length() {
+    let mut leader = Leader::new(&[0, 0], 0);
+    let [short, long] = leader.fetch(2, true)[..] else { panic!("two are ready") };
+    assert!(leader.extend(&short, 90_000));
+    leader.pass(999);
+    assert!(leader.ack(short.subscription, &short));
+    assert_eq!(leader.claimable_entries, 0);
+
+    for (length_ms, entries) in [(0, 1), (0, 1), (30_000, 1), (5_000, 2), (5_000, 2), (0, 3)] {
+        assert!(leader.extend(&long, length_ms));
+        leader.pass(1_000);
+        assert_eq!(leader.claimable_entries, entries, "after an extension by {length_ms}");
+    }
+    assert_eq!(leader.dispatch.claimable_due(), None);
+}
+
+#[test]
+fn a_detached_lease_is_restored_for_its_full_length_and_keeps_its_key() {
+    let mut leader = Leader::new(&[7, 7], 0);
+    let job = leader.fetch(2, true)[0];
+    leader.pass(1_000);
+    for length_ms in [30_000, 120_000, 2_000] {
+        assert!(leader.extend(&job, length_ms));
+        leader.pass(0);
+        leader.now += 10 * length_ms;
+        leader.restart();
+        leader.pass(length_ms - 1);
+        assert_eq!(leader.fetch(2, true), []);
+    }
+
+    // Without a duration, an extension still uses that of the fetch.
+    assert!(leader.extend(&job, 0));
+    leader.pass(29_999);
+    assert_eq!(leader.fetch(2, true), []);
+    leader.pass(1);
+    assert_eq!(seqs_and_attempts(&leader.fetch(2, true)), [(0, 2)]);
+    leader.restart();
+    assert!(!leader.ack(job.subscription, &job));
+}
+
+#[test]
+fn a_drain_stores_fetched_leases_instead_of_waiting_for_their_jobs() {
+    for detached in [false, true] {
+        let mut leader = Leader::new(&[0, 0], 0);
+        let jobs = leader.fetch(2, detached);
+        leader.dispatch.begin_drain(leader.now);
+        assert!(!leader.dispatch.is_drained() && !leader.dispatch.waits_for_handlers());
+        leader.pass(250);
+        assert!(leader.dispatch.is_drained());
+
+        leader.restart();
+        let fetches = SubscriptionKey::pull(leader.connect().session, 0);
+        assert!(jobs.iter().all(|job| leader.claim(fetches, job)));
+        leader.pass(20_000);
+        assert_eq!(leader.start_worker(None), []);
+        leader.dispatch.begin_drain(leader.now);
+        assert!(leader.dispatch.is_drained());
+        assert!(jobs.iter().all(|job| leader.ack(fetches, job)));
+    }
+}
+
+#[test]
+fn a_fetch_of_many_short_jobs_is_stored_and_a_later_crash_costs_only_its_oldest_an_attempt() {
+    let mut leader = Leader::new(&[0; 4], 0);
+    let jobs = leader.fetch(4, false);
+    for job in &jobs[..2] {
+        leader.pass(600);
+        assert!(leader.ack(job.subscription, job));
+    }
+    leader.pass(0);
+
+    leader.restart();
+    let fetches = SubscriptionKey::pull(leader.connect().session, 0);
+    assert!(jobs[2..].iter().all(|job| leader.claim(fetches, job)));
+    leader.disconnect(fetches);
+    leader.pass(0);
+    assert_eq!(seqs_and_attempts(&leader.fetch(4, false)), [(2, 2), (3, 1)]);
+}
+
 proptest::proptest! {
     #[test]
     fn only_the_latest_delivery_can_be_claimed_and_no_message_gets_stuck(
-        steps in proptest::collection::vec((0_u8..20, 0_usize..3, 0_usize..12), 0..150),
+        steps in proptest::collection::vec((0_u8..24, 0_usize..3, 0_usize..12), 0..150),
     ) {
         check_steps(&steps);
     }
@@ -266,6 +367,12 @@ fn check_steps(steps: &[(u8, usize, usize)]) {
                 leader.pass(0);
             }
             12..=16 => assert!(!leader.claim(worker, &job) || is_latest),
+            17 => jobs.extend(leader.fetch(2, true)),
+            18 => jobs.extend(leader.fetch(2, false)),
+            19 => assert!(!leader.extend(&job, 1_000 * (job.seq % 3)) || is_latest),
+            20 => {
+                assert!(!leader.claim(SubscriptionKey::pull(worker.session, 0), &job) || is_latest)
+            }
             _ => assert!(!leader.ack(worker, &job) || is_latest),
         }
         jobs.extend(leader.deliver());
@@ -275,7 +382,9 @@ fn check_steps(steps: &[(u8, usize, usize)]) {
     for worker in workers {
         leader.disconnect(worker);
     }
-    // After four crashes in a row, a message waits for its backoff of up to an hour.
+    // Fetched leases time out. After four lost attempts in a row, a message waits for its backoff of
+    // up to an hour.
+    leader.pass(30_000);
     leader.pass(2 * 3_600_000);
     let mut jobs = leader.start_worker(None);
     let mut finished = BTreeSet::new();

@@ -284,6 +284,7 @@ fn on_wire(
         client_version: client.client_version.clone(),
         role: client.role.clone(),
         group: client.group.clone(),
+        tokens: client.tokens.clone(),
         breaks,
         reads: if breaks && is_field { field.to_owned() } else { String::new() },
         connected: client.connected,

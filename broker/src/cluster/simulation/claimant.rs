@@ -1,28 +1,74 @@
-//! A simulated worker with long jobs. It claims its lease on each new connection, sometimes too
-//! late. The ledger checks that it never settles another worker's delivery.
+//! A simulated worker with long jobs. It claims its lease on each new connection, or presents a
+//! detached one, sometimes too late. The ledger checks that it never settles another worker's
+//! delivery.
 
 use std::time::Duration;
 
 use prost::Message;
-use qwerq_proto::{Opcode, wire};
+use qwerq_proto::{FETCH_CLAIM, Opcode, wire};
 
 use super::clients::{Clients, subscription};
-use super::connection::Connection;
-use super::runtime::{sleep, up_to};
+use super::connection::{Connection, delivered};
+use super::runtime::{dice, sleep, up_to};
 use super::shard::number_of;
 use crate::shard::Command;
 
+/// How long the leases of long jobs last.
+pub(super) const LONG_LEASE_MS: u64 = 8_000;
+
+/// How a worker takes its jobs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Taking {
+    Subscribe,
+    Fetch,
+    /// As over REST.
+    Detach,
+}
+
 /// A message and the connection that holds it.
 pub(super) struct Job {
+    taking: Taking,
     connection: Connection,
     message: wire::Delivered,
+}
+
+impl Taking {
+    pub(super) const ALL: [Taking; 3] = [Taking::Subscribe, Taking::Fetch, Taking::Detach];
+
+    /// Asks for one message, and waits briefly for it.
+    async fn take(self, connection: &mut Connection) -> Option<wire::Delivered> {
+        let consume = wire::Consume {
+            prefetch: 1,
+            visibility_timeout_ms: LONG_LEASE_MS,
+            follows_controls: true,
+            claims: true,
+            ..subscription()
+        };
+        if self == Taking::Subscribe {
+            connection.ask(|requester| Command::Consume(requester, Box::new(consume))).await?;
+            return connection.next(Duration::from_secs(2)).await;
+        }
+
+        let fetch = wire::Fetch {
+            queue: consume.queue,
+            group: consume.group,
+            start_at: consume.start_at,
+            wait_ms: 800,
+            visibility_timeout_ms: LONG_LEASE_MS,
+            detached: self == Taking::Detach,
+            claims: self == Taking::Fetch,
+            ..wire::Fetch::default()
+        };
+        let reply = connection.ask(|requester| Command::Fetch(requester, Box::new(fetch))).await?;
+        delivered(&reply).pop()
+    }
 }
 
 impl Clients {
     /// Runs one job after another until the run ends.
     pub(super) async fn run_long_jobs(self) {
         loop {
-            let mut job = self.take_job(true).await;
+            let mut job = self.take_job(dice(|rng| rng.pick(&Taking::ALL))).await;
             while self.misbehaves(85) {
                 let misses_window = self.misbehaves(5);
                 sleep(if misses_window { up_to(9_000, 15_000) } else { up_to(300, 900) }).await;
@@ -33,21 +79,11 @@ impl Clients {
     }
 
     /// Waits for one message on a new connection.
-    pub(super) async fn take_job(&self, claims: bool) -> Job {
+    pub(super) async fn take_job(&self, taking: Taking) -> Job {
         loop {
             let mut connection = self.connect().await;
-            let consume = wire::Consume {
-                prefetch: 1,
-                visibility_timeout_ms: 8_000,
-                follows_controls: true,
-                claims,
-                ..subscription()
-            };
-            let request = |requester| Command::Consume(requester, Box::new(consume));
-            if connection.ask(request).await.is_some()
-                && let Some(message) = connection.next(Duration::from_secs(2)).await
-            {
-                return Job { connection, message };
+            if let Some(message) = taking.take(&mut connection).await {
+                return Job { taking, connection, message };
             }
             sleep(up_to(5, 150)).await;
         }
@@ -64,13 +100,17 @@ impl Clients {
         is_settled
     }
 
-    /// Sends a request with `claim` until a leader answers. Returns whether it was accepted.
-    async fn claim(&self, job: &mut Job, opcode: Opcode) -> bool {
+    /// Sends a request about a job's lease until a leader answers. Returns whether it was accepted.
+    pub(super) async fn claim(&self, job: &mut Job, opcode: Opcode) -> bool {
         let first_session = job.connection.session;
         let settle = wire::Settle {
             lease_ids: vec![job.message.lease_id.clone()],
             confirm: true,
-            claim: Some(1),
+            claim: match job.taking {
+                Taking::Subscribe => Some(1),
+                Taking::Fetch => Some(FETCH_CLAIM),
+                Taking::Detach => None,
+            },
             ..wire::Settle::default()
         };
         let answer = loop {

@@ -163,8 +163,11 @@ impl Connection {
     }
 }
 
-/// The messages of a MESSAGE frame.
+/// The messages of a MESSAGE or FETCHED frame.
 pub(super) fn delivered(frame: &Frame) -> Vec<wire::Delivered> {
+    if frame.opcode == Opcode::Fetched as u8 {
+        return wire::Fetched::decode(frame.payload.clone()).expect("a FETCHED").messages;
+    }
     wire::Deliver::decode(frame.payload.clone()).expect("a MESSAGE").messages
 }
 

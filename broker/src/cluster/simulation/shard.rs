@@ -187,7 +187,7 @@ impl Watched {
             if is_from_the_state(frame) {
                 self.ledger.serves(self.node);
             }
-            if frame.opcode == Opcode::Message as u8 {
+            if [Opcode::Message as u8, Opcode::Fetched as u8].contains(&frame.opcode) {
                 for message in delivered(frame) {
                     let number = number_of(&message.payload);
                     self.ledger.note(

@@ -8,7 +8,6 @@ use qwerq_core::{Millis, Queue, QueueId};
 use qwerq_proto::{ErrorCode, wire};
 use rustc_hash::FxHashMap;
 
-use super::records::is_expired;
 use super::seen::{ClientName, SeenClient, Sighting, Use};
 use crate::limits::LISTED_BYTES_MAX;
 use crate::session::Requester;
@@ -89,16 +88,14 @@ impl View<'_> {
 
         let mut of_queue: FxHashMap<QueueId, Entries<'_>> = FxHashMap::default();
         for sighting in self.clients.sightings(&ids.values().copied().collect(), calls, now) {
-            let Sighting { what, who, token, connected, last_ms, .. } = sighting;
             let mut tokens = Vec::new();
-            if by_token && !connected {
-                let record = self.clients.records.all.get(&(what.clone(), who.clone()));
-                let remembered = record.into_iter().flat_map(|record| record.tokens.iter());
-                let recent = remembered.filter(|(_, last)| !is_expired(*last, now));
-                tokens.extend(recent.map(|(token, last)| (Some(token), last)));
+            if by_token {
+                let used = self.clients.tokens_of(&sighting, now);
+                tokens.extend(used.map(|(token, last)| (Some(token), last)));
             }
+            let Sighting { what, who, connected, last_ms, .. } = sighting;
             if tokens.is_empty() {
-                tokens.push((token.filter(|_| by_token), last_ms));
+                tokens.push((None, last_ms));
             }
 
             let entries = of_queue.entry(what.queue).or_default();

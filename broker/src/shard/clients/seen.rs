@@ -322,6 +322,19 @@ impl Clients {
             .max_by_key(|(_, gone_ms)| *gone_ms)
     }
 
+    /// Returns the tokens of a sighting, each with the time when it was last seen.
+    pub(super) fn tokens_of<'a>(
+        &'a self,
+        seen: &Sighting<'a>,
+        now: Millis,
+    ) -> impl Iterator<Item = (&'a Arc<str>, Millis)> + use<'a> {
+        let build = (!seen.connected).then(|| (seen.what.clone(), seen.who.clone()));
+        let record = build.and_then(|build| self.records.all.get(&build));
+        let remembered = record.into_iter().flat_map(|record| record.tokens.iter());
+        let current = seen.token.map(|token| (token, seen.last_ms));
+        remembered.filter(move |(_, last)| !is_expired(*last, now)).chain(current)
+    }
+
     /// The name of a connection's client.
     pub(in crate::shard) fn who(&self, session: SessionId) -> Option<&ClientName> {
         self.connected.get(&session).map(|client| &client.who)
@@ -344,6 +357,7 @@ impl Clients {
             let client = clients.entry(build).or_insert_with_key(|build| {
                 SeenClient::new(registry, queue, build.clone(), (false, 0))
             });
+            client.tokens.extend(self.tokens_of(&seen, now).map(|(token, _)| Arc::clone(token)));
             client.connected |= seen.connected;
             client.is_stopped &= seen.is_stopped(now);
             client.last_ms = client.last_ms.max(seen.last_ms);
@@ -365,6 +379,8 @@ pub(in crate::shard) struct SeenClient {
     pub(in crate::shard) connected: bool,
     is_stopped: bool,
     pub(in crate::shard) last_ms: Millis,
+    /// The names of its tokens, which only admins may see.
+    pub(in crate::shard) tokens: BTreeSet<Arc<str>>,
 }
 
 impl SeenClient {
@@ -376,9 +392,11 @@ impl SeenClient {
     ) -> SeenClient {
         let record = what.contract.and_then(|contract| version_with(registry, queue, &contract));
         let version = record.map_or(0, |record| record.version);
-        SeenClient { client, what, version, connected, is_stopped: !connected, last_ms }
+        let tokens = BTreeSet::new();
+        SeenClient { client, what, version, connected, is_stopped: !connected, last_ms, tokens }
     }
 
+    /// Converts the client, without its tokens.
     pub(in crate::shard) fn on_wire(self, clock: &Clock) -> wire::SchemaClient {
         wire::SchemaClient {
             client: self.client.name.to_string(),
@@ -395,6 +413,7 @@ impl SeenClient {
             connected: self.connected,
             stopped: self.is_stopped,
             last_seen_ms: clock.wall_at(self.last_ms),
+            tokens: Vec::new(),
         }
     }
 }

@@ -3,7 +3,7 @@
 
 use qwerq_core::dispatch::GroupKey;
 use qwerq_core::{Body, LeaseId, Millis, SubscriptionKey};
-use qwerq_proto::{CLAIM_REFUSED, Opcode, wire};
+use qwerq_proto::{CLAIM_REFUSED, FETCH_CLAIM, Opcode, wire};
 
 use crate::session::Requester;
 use crate::shard::Shard;
@@ -28,7 +28,10 @@ impl Shard {
         mut settle: wire::Settle,
     ) {
         let now = self.clock.now();
-        let to = SubscriptionKey { session: requester.session, number: subscription.into() };
+        let to = match subscription {
+            FETCH_CLAIM => SubscriptionKey::pull(requester.session, 0),
+            number => SubscriptionKey { session: requester.session, number: number.into() },
+        };
         let Some(session) = self.sessions.get(to.session) else { return };
         let may_consume = |key: GroupKey| {
             let queue = self.state.queue(key.queue).expect("a leased message's queue exists");

@@ -196,7 +196,11 @@ impl Shard {
     /// Like [`Shard::hold_consume`], for a FETCH.
     pub(super) fn hold_fetch(&mut self, requester: Requester, fetch: &wire::Fetch) -> bool {
         let Some(delay) = self.delay_for(&fetch.queue, &fetch.contract) else { return false };
-        if self.check_fetch(requester, fetch).is_err() {
+        // A front end cannot pass the notice on, so its client gets the error instead of a wait.
+        let session = self.sessions.get(requester.session);
+        let is_front_end = session.is_some_and(|it| it.caller.interface.converts_replies());
+        if (is_front_end && delay == Delay::Missing) || self.check_fetch(requester, fetch).is_err()
+        {
             return false;
         }
 

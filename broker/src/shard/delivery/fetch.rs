@@ -7,11 +7,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use qwerq_core::dispatch::{Bounds, GroupKey, Subscribe};
-use qwerq_core::{Delivery, Millis, Seq, SessionId, SubscriptionKey};
+use qwerq_core::{Delivery, Format, Millis, Seq, SessionId, SubscriptionKey};
 use qwerq_proto::name::DEFAULT_GROUP;
 use qwerq_proto::{ErrorCode, MAX_FRAME_BYTES, Opcode, encode_frame, encode_payload_frame, wire};
 
 use super::consume::{check_group_and_timeout, or_default};
+use super::early::Delay;
 use super::misreads::{Surroundings, TypedConsumer, WARNINGS_BYTES};
 use super::receipts::LeasedReplies;
 use super::{Deliveries, put_delivered};
@@ -46,6 +47,8 @@ pub(in crate::shard) struct Fetch {
     requester: Requester,
     subscribe: Subscribe,
     detached: bool,
+    /// Whether the leases of long jobs are stored.
+    is_durable: bool,
     receipts: Option<WithReceipts>,
     typed: Option<Box<TypedConsumer>>,
     /// The deadline, or `None` if the fetch does not wait.
@@ -235,6 +238,9 @@ impl Shard {
         receipts: Option<WithReceipts>,
     ) -> Result<Fetch, wire::Error> {
         self.check_fetch(requester, fetch)?;
+        if self.delay_for(&fetch.queue, &fetch.contract) == Some(Delay::Missing) {
+            self.may_create_for(&fetch.queue, true)?;
+        }
         let queue = self.queue_to_consume(&fetch.queue)?;
         if fetch.group.is_empty() && self.is_stream(queue) {
             let text = format!(
@@ -270,6 +276,10 @@ impl Shard {
             requester,
             subscribe,
             detached: fetch.detached,
+            is_durable: match fetch.detached {
+                true => receipts.is_none() && self.state.format() >= Format::DETACHED_LEASES,
+                false => fetch.claims,
+            },
             receipts,
             typed,
             until,
@@ -340,6 +350,9 @@ impl Shard {
             Some(with) => dispatch.open_pull_with_receipts(key, &fetch.subscribe, with.runs),
         }
         let now = self.clock.now();
+        if fetch.is_durable {
+            dispatch.allow_claims(now, key);
+        }
         if is_behind {
             // The fetch receives messages once its client has caught up.
             dispatch.throttle(requester.session);

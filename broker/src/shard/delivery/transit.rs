@@ -155,7 +155,7 @@ impl Shard {
         };
 
         // A lease from before a restart shows no progress of this connection.
-        if self.leader.dispatch.queue_of(newest).is_some() {
+        if self.leader.dispatch.has_granted(newest) {
             transit.arrived(&mut self.leader.dispatch, now, newest.counter);
         }
         if transit.has_advanced {

@@ -1,7 +1,7 @@
 """Tracks, renews and settles the leases of one client.
 
-Settlements are batched into notes, which `session` sends as frames. A subscription's begun
-messages keep their leases when the connection ends, and the next connection claims them. All other
+Settlements are batched into notes, which `session` sends as frames. The messages that the program
+has keep their leases when the connection ends, and the next connection claims them. All other
 leases end with their connection.
 """
 
@@ -11,7 +11,7 @@ from functools import partial
 from math import inf
 from threading import get_ident
 from time import monotonic
-from typing import NamedTuple, cast
+from typing import NamedTuple
 
 from . import opcode, wire
 from .codec import encode, utf8
@@ -105,6 +105,9 @@ INTERRUPTED = UNSETTLED._replace(delay_ms=0)
 It skips the backoff, so that later messages do not overtake. A loop that has ended by itself may
 have failed, so its message backs off.
 """
+
+FETCH_CLAIM = 0xFFFF_FFFF
+"""Stands for the subscription in the claim of a fetched message."""
 
 HELD = 0
 LOST = 1
@@ -567,7 +570,8 @@ class Leases:
             length = lease.length or lease.grant.length
             lease.renewed_at = now
             lease.ends_at = now + length
-            subscription = cast(int, lease.grant.source)
+            source = lease.grant.source
+            subscription = source if isinstance(source, int) else FETCH_CLAIM
             claim = LeaseAction(
                 opcode.EXTEND_VISIBILITY, length_ms=milliseconds(length), claim=subscription
             )
@@ -604,8 +608,7 @@ class Leases:
                 note.fail(stale_lease())
 
     def _is_claimable(self, lease: Lease) -> bool:
-        is_subscribed = isinstance(lease.grant.source, int)
-        return is_subscribed and monotonic() <= lease.ends_at
+        return not lease.grant.detached and monotonic() <= lease.ends_at
 
     def close(self) -> None:
         """Gives up all leases and notes, after `disconnected`."""

@@ -607,6 +607,7 @@ class BaseQueue(Generic[T, Group, Body, Records]):  # noqa: UP046
             contract=self._fingerprint,
             reads=None if reads is None else Reads(list(reads)),
             descriptors=self._descriptors(),
+            claims=True,
         )
         request = Request(opcode.FETCH, encode(message), opcode.FETCHED, may_wait=True)
         payload, session = await self._client._connection.request(request)

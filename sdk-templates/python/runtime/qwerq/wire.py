@@ -308,6 +308,7 @@ class Fetch:
     contract: bytes = b""
     reads: Reads | None = None
     descriptors: bytes = b""
+    claims: bool = False
 
 
 @dataclass

@@ -423,6 +423,7 @@ export class Client implements AsyncDisposable {
       descriptors: contract.descriptors,
       startAt: startAt && wireStartAt(startAt),
       reads: reads && { fields: [...reads] },
+      claims: true,
     });
     const reply = await this.#ask(Opcode.Fetch, fetch, Opcode.Fetched, { mayWait: true, signal: options.signal });
     const now = performance.now();

@@ -1,6 +1,6 @@
 // The leases that one client holds: who still has them, when they must be renewed, and what is to be said about them.
 //
-// A settlement is noted here; `session` turns the notes into frames, many leases each. A subscription's begun
+// A settlement is noted here; `session` turns the notes into frames, many leases each. The program's
 // messages keep their leases when the connection ends, and the next connection claims them. All other leases end with their connection.
 
 import { Link } from "./chain.js";
@@ -35,6 +35,9 @@ export const RAN_OUT = "the lease ran out after max_lease";
 
 /** Why an attempt fails that has outlasted the grace period. */
 export const CONSUMER_ENDED = "the consumer ended before it had settled the message";
+
+/** Stands for the subscription in the claim of a fetched message. */
+const FETCH_CLAIM = 0xffff_ffff;
 
 /** The reason in the RECALL for a refused claim. */
 const CLAIM_REFUSED = "the lease ended while the client was disconnected";
@@ -220,7 +223,7 @@ export class Leases {
 
   /** Whether the next connection could claim all leases. */
   get areClaimable(): boolean {
-    return this.#chain.values().every((lease) => this.#isClaimable(lease));
+    return this.#chain.values().every((lease) => lease.renew);
   }
 
   /** Whether waiting messages have gone back to the broker since the last time. */
@@ -474,7 +477,7 @@ export class Leases {
   release(): void {
     this.#noteSurvivors();
     for (const lease of this.#held()) {
-      if (!lease.detached && !this.#isClaimable(lease)) {
+      if (!lease.detached && !lease.renew) {
         this.#lose(lease, "the broker is going away");
         this.#write({ opcode: Opcode.Release }, lease.id, undefined);
       }
@@ -489,7 +492,8 @@ export class Leases {
     this.#notes = queued.filter(({ say }) => settles(say)).map((note) => ({ ...note, say: { ...note.say, claim: 0 } }));
     for (const lease of this.#held()) {
       lease.renewedAt = performance.now();
-      this.#write({ opcode: Opcode.ExtendVisibility, visibilityTimeoutMs: BigInt(lease.lengthMs), claim: lease.source as number }, lease.id, undefined);
+      const claim = typeof lease.source === "number" ? lease.source : FETCH_CLAIM;
+      this.#write({ opcode: Opcode.ExtendVisibility, visibilityTimeoutMs: BigInt(lease.lengthMs), claim }, lease.id, undefined);
     }
     // Of the other notes only `extend` is still needed, and it has to follow its lease's claim.
     this.#notes.push(...queued.filter(({ say, waiters }) => !settles(say) && waiters !== undefined));
@@ -499,7 +503,7 @@ export class Leases {
   disconnected(): void {
     this.#noteSurvivors();
     for (const lease of this.#held()) {
-      if (!this.#isClaimable(lease)) {
+      if (!lease.renew) {
         this.#lose(lease, CONNECTION_ENDED);
       } else if (lease.run === undefined && lease.holder !== "program") {
         this.#withdraw(lease);
@@ -524,10 +528,6 @@ export class Leases {
   /** Rejects the pending confirmations with `stale-lease`. Their notes stay queued for the next connection. */
   failWaiters(): void {
     this.#notes.filter(({ leases }) => leases.length > 0).forEach((note) => failNote(note, staleLease()));
-  }
-
-  #isClaimable({ source, renew }: Lease): boolean {
-    return renew && typeof source === "number";
   }
 
   #noteSurvivors(): void {

@@ -1,7 +1,8 @@
 //! Claims, which let a running job keep its lease across a restart or a change of leader.
 //!
 //! The leader stores the leases of long jobs. The next leader restores them as *unclaimed*, and
-//! waits for their clients to present the lease ids on new connections.
+//! waits for their clients to present the lease ids on new connections. A detached lease has no
+//! connection to lose, so it needs no claim, and simply runs for its full length again.
 //!
 //! The end of a stored lease is always committed before its message is redelivered. So a lease
 //! that can still be claimed is the latest delivery of its message.
@@ -25,8 +26,10 @@ const SCAN_INTERVAL_MS: Millis = 100;
 const LEASES_PER_TURN: usize = 10_000;
 
 impl Dispatch {
-    /// Makes the leases of a new subscription claimable, and attaches those that its connection has
-    /// already claimed for it. Call it after [`Dispatch::count_slots`].
+    /// Makes the leases of a new subscription or pull claimable, and attaches those that its
+    /// connection has already claimed for it. Call it after [`Dispatch::count_slots`].
+    ///
+    /// A detached pull needs [`Format::DETACHED_LEASES`](crate::Format::DETACHED_LEASES).
     pub fn allow_claims(&mut self, now: Millis, key: SubscriptionKey) {
         let Some(subscription) = self.subscriptions.get_mut(&key) else { return };
         subscription.claims = true;
@@ -42,7 +45,8 @@ impl Dispatch {
     }
 
     /// Moves a lease of an earlier connection to the subscription `to`, which need not be open, and
-    /// renews it. `may_consume` returns whether the connection may consume for a group.
+    /// renews it. For a fetched message, `to` is the connection's pull 0. A detached lease stays as
+    /// it is. `may_consume` returns whether the connection may consume for a group.
     ///
     /// # Errors
     /// Returns [`Rejection::StaleLease`] if the lease cannot be claimed, and changes nothing.
@@ -54,6 +58,9 @@ impl Dispatch {
         may_consume: impl FnOnce(GroupKey) -> bool,
     ) -> Result<(), Rejection> {
         let (counter, lease) = self.leases.running(id)?;
+        if lease.holder == Holder::Anybody {
+            return Ok(());
+        }
         // The broker may not have noticed yet that the client's previous connection is dead.
         let is_from_earlier_connection = lease.subscription.session <= to.session;
         if lease.claiming == Claiming::Never
@@ -124,11 +131,11 @@ impl Dispatch {
 
     /// Creates a closed subscription that holds claimed leases, and returns its serial.
     fn add_placeholder(&mut self, key: SubscriptionKey, group: GroupKey) -> u64 {
-        // It has no credit, and all of its leases count as started.
+        // It has no credit. Its leases count as started, but fetched ones are handled in order.
         let mut placeholder = Subscription::new(&Subscribe {
             group,
             bounds: Bounds { messages: 0, bytes: 0 },
-            concurrency: u32::MAX,
+            concurrency: if key.is_pull() { 1 } else { u32::MAX },
             visibility_timeout_ms: 0,
         });
         self.opened += 1;
@@ -167,12 +174,25 @@ impl Dispatch {
         }
     }
 
+    /// Stores a detached lease again if its duration changes. A renewal for the same duration costs
+    /// no write, because a restored lease runs for its full length anyway.
+    pub(super) fn note_extension(&mut self, counter: u64, length_ms: u64) {
+        let Lease { holder, claiming, .. } = self.leases[counter];
+        if holder == Holder::Anybody
+            && claiming == Claiming::Stored
+            && self.leases.length_ms(counter) != length_ms
+        {
+            self.leases.claims.extended.push(counter);
+        }
+    }
+
     /// Returns the next time at which [`Dispatch::take_claimable`] may have entries.
     #[must_use]
     #[inline]
     pub fn claimable_due(&self) -> Option<Millis> {
         let claims = &self.leases.claims;
-        if claims.releasing.is_empty() { claims.next_scan } else { Some(0) }
+        let is_idle = claims.releasing.is_empty() && claims.extended.is_empty();
+        if is_idle { claims.next_scan } else { Some(0) }
     }
 
     /// Returns the entries that release stored leases and those that store the leases of long jobs.
@@ -194,36 +214,61 @@ impl Dispatch {
             }
         }
 
+        // All extensions are stored now, because their replies follow this batch.
+        let mut due = std::mem::take(&mut self.leases.claims.extended);
+        due.retain(|counter| self.is_running(*counter));
         if self.leases.claims.next_scan.is_some_and(|at| at <= now) {
-            let (due, has_others) = self.scan(now);
-            let count = due.len().min(LEASES_PER_TURN);
-            for counter in &due[..count] {
-                let (group, record) = self.leases.store(*counter);
-                entries.entry(group).or_insert_with_key(empty).stored.push(record);
-            }
-            let scans_again = has_others || count < due.len();
+            let (mut long, has_others) = self.scan(now);
+            let has_more = long.len() > LEASES_PER_TURN;
+            long.truncate(LEASES_PER_TURN);
+            due.extend(long);
+            self.take_long_detached(now, &mut due);
+            let scans_again = has_others || has_more || !self.leases.claims.detached.is_empty();
             self.leases.claims.next_scan = scans_again.then_some(now + SCAN_INTERVAL_MS);
+        }
+        for counter in due {
+            let (group, record) = self.leases.store(counter);
+            entries.entry(group).or_insert_with_key(empty).stored.push(record);
         }
         entries.into_values().collect()
     }
 
-    /// Returns the leases to store now, and whether others may have to be stored later.
+    /// Moves the detached leases that must be stored now to `due`.
+    fn take_long_detached(&mut self, now: Millis, due: &mut Vec<u64>) {
+        let old = now.saturating_sub(STORE_AFTER_MS);
+        let count_max = due.len() + LEASES_PER_TURN;
+        while let Some(&counter) = self.leases.claims.detached.front() {
+            if self.is_running(counter) {
+                let is_long = self.is_draining || self.leases[counter].granted_at <= old;
+                if !is_long || due.len() == count_max {
+                    return;
+                }
+                due.push(counter);
+            }
+            self.leases.claims.detached.pop_front();
+        }
+    }
+
+    /// Returns the leases of connections to store now, and whether others may have to be stored
+    /// later.
     ///
     /// The broker cannot know exactly which handlers have started. So once the oldest job of a
-    /// subscription is long, all of its old leases are stored.
+    /// subscription is long, all of its old leases are stored. A program has all the messages of a
+    /// fetch from the start.
     fn scan(&self, now: Millis) -> (Vec<u64>, bool) {
         let old = now.saturating_sub(STORE_AFTER_MS);
         let mut due = Vec::new();
         let mut has_others = false;
         let subscriptions = self.subscriptions.values().chain(self.closed.values());
-        for subscription in subscriptions.filter(|subscription| subscription.claims) {
+        for subscription in subscriptions.filter(|it| it.claims && !it.is_detached()) {
             let mut has_long_job = false;
             for counter in self.leases.of(subscription.leases) {
                 let Some(lease) = self.leases.get(counter).filter(|lease| !lease.is_settling())
                 else {
                     continue;
                 };
-                has_long_job |= lease.progress.may_have_begun_by(old);
+                has_long_job |=
+                    lease.subscription.is_pull() || lease.progress.may_have_begun_by(old);
                 if lease.claiming == Claiming::Stored {
                     continue;
                 }

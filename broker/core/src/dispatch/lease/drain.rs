@@ -2,7 +2,7 @@
 //! have their leases stored.
 
 use crate::dispatch::Dispatch;
-use crate::dispatch::table::record::{Claiming, Holder};
+use crate::dispatch::table::record::{Claiming, Holder, Lease};
 use crate::ids::Millis;
 
 /// How long a drain lets short jobs finish before it stores all claimable leases.
@@ -23,26 +23,32 @@ impl Dispatch {
         self.is_draining = false;
     }
 
-    /// Whether every lease of a connection is settled or stored, once all proposals are committed.
-    /// A stopping worker's leases must be settled, because it may exit before it can claim them.
+    /// Whether every job is settled or has a stored lease, once all proposals are committed.
     #[must_use]
     pub fn is_drained(&self) -> bool {
         self.leases.iter().all(|(_, lease)| {
-            let is_open = || !self.closed.contains_key(&(lease.subscription, lease.serial));
-            lease.holder != Holder::Connection
-                || lease.is_settling()
-                || (lease.claiming == Claiming::Stored && is_open())
+            let awaits_store = lease.claiming == Claiming::Unstored
+                && lease.holder != Holder::Unclaimed
+                && !lease.is_settling();
+            !awaits_store && !self.must_finish(lease)
         })
     }
 
     /// Whether a drain has to wait for a handler to finish, and not only for leases to be stored.
     #[must_use]
     pub fn waits_for_handlers(&self) -> bool {
-        self.leases.iter().any(|(_, lease)| {
-            let is_closed = || self.closed.contains_key(&(lease.subscription, lease.serial));
-            lease.holder == Holder::Connection
-                && !lease.is_settling()
-                && (lease.claiming == Claiming::Never || is_closed())
-        })
+        self.leases.iter().any(|(_, lease)| self.must_finish(lease))
+    }
+
+    /// Whether a lease would end with its connection. So does that of a stopping worker, which may
+    /// exit before it can claim it.
+    fn must_finish(&self, lease: &Lease) -> bool {
+        let is_stopping = || {
+            !lease.subscription.is_pull()
+                && self.closed.contains_key(&(lease.subscription, lease.serial))
+        };
+        lease.holder == Holder::Connection
+            && !lease.is_settling()
+            && (lease.claiming == Claiming::Never || is_stopping())
     }
 }

@@ -63,7 +63,7 @@ impl Leases {
         }
 
         if subscription.claims {
-            self.claims.schedule_scan(now);
+            self.claims.granted(now, counter, lease.holder);
         }
         live.withdraw(to, subscription);
         self.attach(subscription, counter, lease);
@@ -184,11 +184,16 @@ impl Dispatch {
         self.lease(id).filter(|lease| lease.is_detached()).map(|lease| lease.group)
     }
 
-    /// Looks up a lease of the current epoch, and verifies its secret.
+    /// Whether this leader has granted the lease, which is still active. Only then is the counter
+    /// in its id the number of the lease.
+    #[must_use]
+    pub fn has_granted(&self, id: LeaseId) -> bool {
+        id.epoch == self.leases.ids.epoch && self.lease(id).is_some()
+    }
+
+    /// Looks up a lease, and verifies its secret.
     fn lease(&self, id: LeaseId) -> Option<&Lease> {
-        self.leases
-            .get(id.counter)
-            .filter(|lease| id.epoch == self.leases.ids.epoch && lease.secret == id.secret)
+        self.leases.get(self.leases.number_of(id)?).filter(|lease| lease.secret == id.secret)
     }
 
     /// Ends an active lease, and removes it from its group.

@@ -61,8 +61,8 @@ impl Dispatch {
 }
 
 impl Leases {
-    /// Restores the stored leases of a rebuilt group. They run until their deadlines, or wait for
-    /// claims.
+    /// Restores the stored leases of a rebuilt group. One with a receipt runs until its
+    /// deadline, a detached one for its full length, and the others wait for claims.
     pub(crate) fn restore(&mut self, context: Context<'_>, live: &mut GroupDispatch) {
         let Context { queue, group, now } = context;
         for (&seq, stored) in &group.leases.running {
@@ -95,20 +95,23 @@ impl Leases {
             };
             match stored.claim {
                 None => self.insert(counter, lease, &mut List::default()),
-                Some(Claim { secret, length_ms }) => {
+                Some(Claim { secret, length_ms, detached_ms }) => {
                     let lease = Lease {
                         secret,
                         visibility_timeout_ms: length_ms,
                         claiming: Claiming::Stored,
                         ..lease
                     };
-                    self.insert_unclaimed(now, counter, lease);
+                    match detached_ms {
+                        Some(length_ms) => self.insert_detached(now, counter, lease, length_ms),
+                        None => self.insert_unclaimed(now, counter, lease),
+                    }
                     self.claims.add_alias(stored.id, counter);
                     live.restored.insert(seq);
 
                     // A message with an ordering key holds back only that key.
                     let key = meta.properties.key;
-                    if key == 0 {
+                    if key == 0 && detached_ms.is_none() {
                         live.returns.pending.insert(seq);
                     }
                     // With a receipt key, `restore_keys` locks the ordering keys.

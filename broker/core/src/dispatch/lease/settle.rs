@@ -149,11 +149,10 @@ impl Dispatch {
     ) -> Result<(), Rejection> {
         let counter = self.leases.check(session, id)?;
         let at_delivery = self.leases[counter].visibility_timeout_ms;
-        self.leases.restart(
-            now,
-            counter,
-            if visibility_timeout_ms == 0 { at_delivery } else { visibility_timeout_ms },
-        );
+        let length_ms =
+            if visibility_timeout_ms == 0 { at_delivery } else { visibility_timeout_ms };
+        self.note_extension(counter, length_ms);
+        self.leases.restart(now, counter, length_ms);
         Ok(())
     }
 }

@@ -1,6 +1,6 @@
 //! [`Claims`]: the table's bookkeeping for claimable leases. `lease/claims.rs` has the rules.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use crate::dispatch::GroupKey;
 use crate::dispatch::lease_id::LeaseId;
@@ -24,14 +24,21 @@ pub(crate) struct Claims {
     ids: BTreeMap<u64, (u64, u64)>,
     /// Stored leases whose release is not proposed yet.
     pub(crate) releasing: Vec<u64>,
+    /// The detached leases that are not stored, oldest first. Some may have ended.
+    pub(crate) detached: VecDeque<u64>,
+    /// The stored detached leases whose new duration is not proposed yet.
+    pub(crate) extended: Vec<u64>,
     /// When to look for long jobs next. `None` if all claimable leases are stored.
     pub(crate) next_scan: Option<Millis>,
 }
 
 impl Claims {
-    /// Schedules a scan, so that a lease granted at `now` will be found.
+    /// Schedules a scan that will find a lease which has just been granted.
     #[inline]
-    pub(crate) fn schedule_scan(&mut self, now: Millis) {
+    pub(crate) fn granted(&mut self, now: Millis, counter: u64, holder: Holder) {
+        if holder == Holder::Anybody {
+            self.detached.push_back(counter);
+        }
         self.next_scan.get_or_insert(now + STORE_AFTER_MS);
     }
 
@@ -73,14 +80,33 @@ impl Leases {
         self.restart(now, counter, CLAIM_WINDOW_MS);
     }
 
+    /// Adds a restored lease that anybody may settle, and lets it run for `length_ms`.
+    pub(crate) fn insert_detached(
+        &mut self,
+        now: Millis,
+        counter: u64,
+        lease: Lease,
+        length_ms: u64,
+    ) {
+        let deadline = now.saturating_add(lease.visibility_timeout_ms);
+        self.insert(
+            counter,
+            Lease { holder: Holder::Anybody, deadline, ..lease },
+            &mut List::default(),
+        );
+        self.restart(now, counter, length_ms);
+    }
+
     /// Marks a lease as stored, and returns its group and its record.
     pub(crate) fn store(&mut self, counter: u64) -> (GroupKey, (Seq, StoredLease)) {
-        let id = (self.ids.epoch, counter);
+        let LeaseId { epoch, counter: number, secret } = self.id_of(counter, &self[counter]);
+        let current_ms = self.length_ms(counter);
         let (lease, _) = self.get_mut_and_next(counter).expect("the scan has found it");
         lease.claiming = Claiming::Stored;
 
-        let Lease { group, seq, attempt, granted_at, deadline, secret, .. } = *lease;
-        let claim = Some(Claim { secret, length_ms: lease.visibility_timeout_ms });
-        (group, (seq, StoredLease { id, attempt, granted_at, deadline, claim }))
+        let Lease { group, seq, attempt, granted_at, deadline, .. } = *lease;
+        let detached_ms = (lease.holder == Holder::Anybody).then_some(current_ms);
+        let claim = Some(Claim { secret, length_ms: lease.visibility_timeout_ms, detached_ms });
+        (group, (seq, StoredLease { id: (epoch, number), attempt, granted_at, deadline, claim }))
     }
 }

@@ -202,6 +202,11 @@ impl Leases {
             .map(|slot| (&mut slot.lease, slot.links[ListKind::Subscription as usize].after))
     }
 
+    /// Returns the duration of an active lease at its grant or last extension.
+    pub(crate) fn length_ms(&self, number: u64) -> u64 {
+        self.slots.get(number).expect("the lease is active").length_ms
+    }
+
     /// Returns the most recently assigned number.
     pub(crate) fn newest(&self) -> u64 {
         self.newest

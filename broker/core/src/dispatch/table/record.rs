@@ -20,7 +20,8 @@ pub(crate) enum Holder {
     Unclaimed,
 }
 
-/// Whether a lease can be claimed on another connection.
+/// Whether a lease can be claimed on another connection. A detached lease needs no claim, but
+/// reaches later leaders in the same way.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Claiming {
     /// Its client does not claim leases.

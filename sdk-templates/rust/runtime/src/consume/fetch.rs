@@ -84,6 +84,7 @@ impl Client {
             }),
             reads: declared.reads_to_wire(),
             descriptors: declared.descriptors,
+            claims: true,
         };
         let reply = self.exchange(Encoded::new(op::Fetch, &request)).await?;
         let arrivals = Fetched::decode(&reply.payload)?.arrivals;

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use qwerq_proto::FETCH_CLAIM;
 use tokio::time::Instant;
 
-use super::{Held, Leases, Slot, Stage};
+use super::{Held, Keep, Leases, Slot, Stage};
 use crate::error::Error;
 use crate::id::LeaseId;
 use crate::lease::settlement::{LeaseAction, NOTE_LEASES_MAX, Note};
@@ -21,23 +22,13 @@ pub(crate) struct Carried {
 }
 
 impl Held {
-    /// Returns whether a subscription has handed the message to the program, which still has it.
+    /// Returns whether the program has the message, and the client renews its lease.
     pub(super) fn is_claimable(&self) -> bool {
-        self.subscription.is_some() && self.renew && matches!(self.stage, Stage::Taken(_))
+        self.renew && matches!(self.stage, Stage::Taken(_))
     }
 }
 
 impl Leases {
-    /// Returns whether the program holds fetched messages, whose leases cannot be claimed.
-    pub(crate) fn has_fetched(&self) -> bool {
-        let is_fetched = |held: &Held| held.subscription.is_none() && held.is_in_use();
-        self.state
-            .lock()
-            .slots
-            .iter()
-            .any(|slot| matches!(slot, Slot::Held(held) if is_fetched(held)))
-    }
-
     /// Ends the leases that cannot be claimed after a disconnect, and returns their settlements.
     /// `unanswered` notes are queued again.
     pub(crate) fn suspend(&self, mut unanswered: Vec<Note>) -> Vec<Note> {
@@ -46,7 +37,7 @@ impl Leases {
         let is_wanted = |note: &Note| note.outcome.is_some() || note.action.settlement().is_some();
         unanswered.extend(state.notes.drain(..).filter(is_wanted));
 
-        state.lose(|held| held.subscription.is_none());
+        state.lose(|held| held.keep == Keep::Detached);
         state.give_back(|held| !held.is_claimable());
         std::mem::replace(&mut state.notes, unanswered)
     }
@@ -65,19 +56,26 @@ impl Leases {
     pub(crate) fn resume(&self, now: Instant) -> Vec<(Note, Option<u32>)> {
         let mut state = self.state.lock();
         state.closed = false;
-        let mut claims = BTreeMap::<_, Vec<LeaseId>>::new();
+        let mut running = Vec::new();
         for slot in &mut state.slots {
             if let Slot::Held(held) = slot {
                 held.renewed_at = now;
-                claims.entry((held.subscription, held.length_ms)).or_default().push(held.lease);
+                running.push(&*held);
             }
+        }
+        // The broker takes the first claimed message of a fetch for the one in progress.
+        running.sort_by_key(|held| held.order);
+        let mut claims = BTreeMap::<_, Vec<LeaseId>>::new();
+        for held in running {
+            let claim = held.subscription.unwrap_or(FETCH_CLAIM);
+            claims.entry((claim, held.length_ms)).or_default().push(held.lease);
         }
 
         let mut notes = Vec::new();
-        for ((subscription, length_ms), leases) in claims {
+        for ((claim, length_ms), leases) in claims {
             for leases in leases.chunks(NOTE_LEASES_MAX) {
                 let action = LeaseAction::Extend { length_ms, waiting: false };
-                notes.push((Note { action, leases: leases.to_vec(), outcome: None }, subscription));
+                notes.push((Note { action, leases: leases.to_vec(), outcome: None }, Some(claim)));
             }
         }
 

@@ -47,10 +47,9 @@ impl Session {
         match &mut self.phase {
             Phase::Running | Phase::Deposed { .. } => None,
             Phase::Draining { until, leader, given_back } => {
-                let needs_connection = self.leases.has_fetched() || self.leases.has_settlements();
                 let quiet = self.sent.is_empty()
                     && self.out.is_empty()
-                    && !needs_connection
+                    && !self.leases.has_settlements()
                     && self.shared.calls_held.load(Ordering::Relaxed) == 0;
                 (quiet || (*given_back && now >= *until))
                     .then(|| Exit::GoAway { leader: leader.take() })

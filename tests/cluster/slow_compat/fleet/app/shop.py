@@ -3,7 +3,7 @@
 `web` calls `checkout`, which calls `payment` and then publishes a receipt. `pages`
 calls `search` with a short deadline, `export` makes one call that never gets a reply, and
 `reports` makes one slow call after another. `backups` steadily makes calls that are too slow for a
-stop, and `invoices` fetches jobs that make a call. Their leases end with the connection.
+stop, and `invoices` fetches jobs that make a call. 0.2.0 cannot claim their leases.
 
 `catalog` is a fast method and `quotes` a slower one. `browse` and `compare` call them with the
 default timeout, but give up much earlier. `rush` makes 250 calls a second, and `scripts` makes each
