@@ -71,7 +71,7 @@ fn session(broker: &Broker, secret: &str) -> LocalSession {
     )
 }
 
-async fn create(session: &mut LocalSession, name: &str, dead_letter_queue: &str) {
+async fn create(session: &LocalSession, name: &str, dead_letter_queue: &str) {
     let options = wire::QueueOptions {
         max_deliveries: Some(1),
         dead_letter_queue: Some(dead_letter_queue.into()),
@@ -83,12 +83,7 @@ async fn create(session: &mut LocalSession, name: &str, dead_letter_queue: &str)
         .expect("it is new");
 }
 
-async fn publish(
-    session: &mut LocalSession,
-    queue: &str,
-    item: wire::PublishItem,
-    attachment: &[u8],
-) {
+async fn publish(session: &LocalSession, queue: &str, item: wire::PublishItem, attachment: &[u8]) {
     let publish = wire::Publish {
         queue: queue.into(),
         items: vec![wire::PublishItem { attachment: Bytes::copy_from_slice(attachment), ..item }],
@@ -113,14 +108,14 @@ fn waiting(queue: &str) -> Receive {
     }
 }
 
-async fn one(session: &mut LocalSession, receive: Receive) -> Received {
+async fn one(session: &LocalSession, receive: Receive) -> Received {
     let mut received = session.receive(receive).await.expect("the queue exists");
     assert_eq!(received.len(), 1, "{received:?}");
     received.remove(0)
 }
 
 async fn redeem(
-    session: &mut LocalSession,
+    session: &LocalSession,
     (queue, group): (&str, &str),
     receipt: &Bytes,
     how: Redemption,
@@ -134,7 +129,7 @@ async fn redeem(
     session.redeem(redeem).await.map(|outcomes| outcomes[0]).map_err(|error| error.name)
 }
 
-async fn give_back(session: &mut LocalSession, queue: &str, received: &Received) {
+async fn give_back(session: &LocalSession, queue: &str, received: &Received) {
     assert_eq!(
         redeem(session, (queue, ""), &received.receipt, Redemption::Hide { for_ms: 0 }).await,
         Ok(Redeemed::Done)
@@ -148,10 +143,10 @@ fn an_attachment_follows_its_message_and_is_hidden_from_other_clients() {
     let payload = "p".repeat(1 << 20);
     with_broker(data.path(), async |mut session| {
         for (name, target) in [("last", "none"), ("failed", "last"), ("orders", "failed")] {
-            create(&mut session, name, target).await;
+            create(&session, name, target).await;
         }
         publish(
-            &mut session,
+            &session,
             "orders",
             wire::PublishItem { delay_ms: Some(20), ..item(&payload) },
             &attachment,
@@ -160,12 +155,12 @@ fn an_attachment_follows_its_message_and_is_hidden_from_other_clients() {
     });
     with_broker(data.path(), async |mut session| {
         for (queue, deliveries, source) in [("orders", 1, None), ("failed", 2, Some("orders"))] {
-            let got = one(&mut session, waiting(queue)).await;
+            let got = one(&session, waiting(queue)).await;
             assert_eq!(
                 (got.deliveries, got.source_queue.as_deref(), got.attachment == attachment),
                 (deliveries, source, true)
             );
-            give_back(&mut session, queue, &got).await;
+            give_back(&session, queue, &got).await;
         }
 
         let step = MoveStep { from: "last".into(), to: "orders".into(), ..Default::default() };
@@ -174,12 +169,12 @@ fn an_attachment_follows_its_message_and_is_hidden_from_other_clients() {
             Ok((1, None))
         );
 
-        let got = one(&mut session, waiting("orders")).await;
+        let got = one(&session, waiting("orders")).await;
         assert_eq!(
             (got.deliveries, got.message.headers.len(), got.attachment == attachment),
             (1, 0, true)
         );
-        give_back(&mut session, "orders", &got).await;
+        give_back(&session, "orders", &got).await;
 
         let peeked = session
             .ask_encoded(
@@ -200,10 +195,10 @@ fn an_attachment_follows_its_message_and_is_hidden_from_other_clients() {
             .ask(op::Redrive, &wire::Redrive { letters, ..Default::default() })
             .await
             .expect("it is there");
-        let got = one(&mut session, waiting("orders")).await;
+        let got = one(&session, waiting("orders")).await;
         assert!(got.attachment == attachment && got.message.payload == payload);
 
-        give_back(&mut session, "orders", &got).await;
+        give_back(&session, "orders", &got).await;
         let letters = Some(wire::DeadLetters {
             queue: "orders".into(),
             id: got.message.id,
@@ -212,7 +207,7 @@ fn an_attachment_follows_its_message_and_is_hidden_from_other_clients() {
         let redrive =
             wire::Redrive { letters, payload: Some("corrected".into()), ..Default::default() };
         session.ask(op::Redrive, &redrive).await.expect("it is there");
-        assert_eq!(one(&mut session, waiting("orders")).await.attachment, "");
+        assert_eq!(one(&session, waiting("orders")).await.attachment, "");
     });
 }
 
@@ -223,14 +218,14 @@ fn a_receipt_survives_a_restart_and_is_bound_to_its_group_and_queue() {
         let publish =
             wire::Publish { queue: "orders".into(), items: vec![item("a")], ..Default::default() };
         session.ask(op::Publish, &publish).await.expect("it creates the queue");
-        one(&mut session, waiting("orders")).await.receipt
+        one(&session, waiting("orders")).await.receipt
     });
     with_broker(data.path(), async |mut session| {
         for (group, outcome) in
             [("billing", Redeemed::Invalid), ("default", Redeemed::Done), ("", Redeemed::Gone)]
         {
             assert_eq!(
-                redeem(&mut session, ("orders", group), &receipt, Redemption::Settle).await,
+                redeem(&session, ("orders", group), &receipt, Redemption::Settle).await,
                 Ok(outcome)
             );
         }
@@ -239,11 +234,11 @@ fn a_receipt_survives_a_restart_and_is_bound_to_its_group_and_queue() {
             .ask(op::QueueDelete, &wire::QueueName { name: "orders".into() })
             .await
             .expect("it is there");
-        create(&mut session, "orders", "none").await;
-        publish(&mut session, "orders", item("b"), b"").await;
-        one(&mut session, waiting("orders")).await;
+        create(&session, "orders", "none").await;
+        publish(&session, "orders", item("b"), b"").await;
+        one(&session, waiting("orders")).await;
         assert_eq!(
-            redeem(&mut session, ("orders", ""), &receipt, Redemption::Settle).await,
+            redeem(&session, ("orders", ""), &receipt, Redemption::Settle).await,
             Ok(Redeemed::Invalid)
         );
     });
@@ -254,13 +249,13 @@ fn a_dropped_receive_takes_nothing_and_one_receive_gets_all_messages_of_a_key() 
     with_new_broker(async |mut first| {
         create(&mut first, "orders", "none").await;
         let [mut second, mut third, mut gone] = [(); 3].map(|()| session(first.broker(), ""));
-        let info = async |session: &mut LocalSession| -> wire::QueueInfo {
+        let info = async |session: &LocalSession| -> wire::QueueInfo {
             session
                 .ask(op::QueueInfo, &wire::QueueName { name: "orders".into() })
                 .await
                 .expect("it is there")
         };
-        let until_waiting = async |session: &mut LocalSession, count| {
+        let until_waiting = async |session: &LocalSession, count| {
             while info(session).await.groups.first().is_none_or(|group| group.consumers != count) {}
         };
         tokio::select! {
@@ -349,7 +344,7 @@ fn front_ends_create_no_queue_implicitly_and_their_view_follows_changes() {
         );
         assert_eq!(labels().await.as_deref(), Some("b c"));
 
-        create(&mut session, "orders.eu", "none").await;
+        create(&session, "orders.eu", "none").await;
         let options = Some(wire::QueueOptions {
             dead_letter_queue: Some("orders.eu".into()),
             ..Default::default()
@@ -388,7 +383,7 @@ fn front_ends_create_no_queue_implicitly_and_their_view_follows_changes() {
 }
 
 /// Creates a token whose secret is its name, and opens a session for it.
-async fn token(admin: &mut LocalSession, name: &str, rights: &[(&str, &str)]) -> LocalSession {
+async fn token(admin: &LocalSession, name: &str, rights: &[(&str, &str)]) -> LocalSession {
     let rights = rights
         .iter()
         .map(|(right, queues)| wire::TokenRight {

@@ -13,7 +13,7 @@ use qwerq_http::HttpState;
 use qwerq_http::dashboard::{Problem, caller};
 use qwerq_proto::op::Operation;
 use qwerq_proto::{ErrorCode, op, wire};
-use qwerq_web::server::Peer;
+use qwerq_web::peer::Peer;
 use qwerq_web::stored_types::StoredTypes;
 
 use super::frame::{Appearance, ErrorPage, Frame, Section};
@@ -156,7 +156,7 @@ impl Visit {
             .get(queue)
             .filter(|_| self.caller().principal.knows(queue))?;
         let version = contract.active()?;
-        let typed = self.state.contracts().version(&mut self.session, queue, version.version).await;
+        let typed = self.state.contracts().version(&self.session, queue, version.version).await;
         Some(LoadedContract {
             version: Arc::clone(version),
             message: typed.map(|typed| typed.types.message.clone()),
@@ -170,8 +170,7 @@ impl Visit {
         queue: &str,
         message: &wire::Delivered,
     ) -> Option<LoadedContract> {
-        let typed =
-            types.of_message(self.state.contracts(), &mut self.session, queue, message).await?;
+        let typed = types.of_message(self.state.contracts(), &self.session, queue, message).await?;
         Some(LoadedContract { version: typed.version, message: typed.descriptor })
     }
 
@@ -183,7 +182,7 @@ impl Visit {
     ) -> Option<MessageDescriptor> {
         let version = tracked.result_version;
         StoredTypes::default()
-            .of_answer(self.state.contracts(), &mut self.session, queue, version, tracked.result())
+            .of_answer(self.state.contracts(), &self.session, queue, version, tracked.result())
             .await
     }
 

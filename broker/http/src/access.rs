@@ -7,6 +7,7 @@
 //! without a preflight. So requests that change something are checked for both; `extract.rs` checks
 //! the content type. `login.rs` keeps the logins.
 
+use std::borrow::Cow;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
@@ -15,10 +16,10 @@ use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use qwerq_broker::front_end::{Broker, Caller, Interface};
+use qwerq_broker::front_end::{Broker, Interface};
 use qwerq_broker::token::{Principal, Tokens};
 use qwerq_proto::ErrorCode;
-use qwerq_web::server::Peer;
+use qwerq_web::peer::Peer;
 
 use super::login::{Logins, end_with_login};
 use super::problem::Problem;
@@ -159,12 +160,12 @@ impl Access {
         if host.contains('@') {
             return false;
         }
-        let name = authority.host().to_ascii_lowercase();
+        let name = authority.host();
         let address = name.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
-        name == "localhost"
+        name.eq_ignore_ascii_case("localhost")
             || name.parse::<Ipv4Addr>().is_ok()
             || address.is_some_and(|address| address.parse::<Ipv6Addr>().is_ok())
-            || self.allowed_hosts.contains(&name)
+            || self.allowed_hosts.iter().any(|allowed| name.eq_ignore_ascii_case(allowed))
     }
 }
 
@@ -196,22 +197,31 @@ pub(crate) async fn without_token(
         access.check_name(request)?;
         access.check_origin(request).map(|()| None)
     };
-    guarded(&access, request, next, checks).await
+    guarded(&access, request, |request| next.run(request), checks).await
 }
 
 /// Middleware for all other routes: it checks the token first, or the host name if the broker has
 /// no tokens.
-pub(crate) async fn guard(
-    State(access): State<Arc<Access>>,
+pub(crate) fn guard<F: Future<Output = Response>>(
+    access: &Access,
     request: Request,
-    next: Next,
-) -> Response {
+    next: impl FnOnce(Request) -> F,
+) -> impl Future<Output = Response> {
     let checks = |access: &Access, request: &Request| {
         let principal = access.check_token(request)?;
-        access.check_name(request)?;
-        access.check_origin(request).map(|()| Some(principal))
+        if !is_forwarded(request) {
+            access.check_name(request)?;
+            access.check_origin(request)?;
+        }
+        Ok(Some(principal))
     };
-    guarded(&access, request, next, checks).await
+    guarded(access, request, next, checks)
+}
+
+/// Whether a follower has forwarded the request. The client has addressed that node, so its rules
+/// for hosts and origins apply, and it adds the CORS headers.
+fn is_forwarded(request: &Request) -> bool {
+    request.extensions().get::<Peer>().is_some_and(|peer| peer.is_forwarded)
 }
 
 /// The access checks for a group of routes. Checks that authenticate a token return its owner.
@@ -227,7 +237,7 @@ async fn authorize(access: &Access, request: &mut Request, checks: Checks) -> Re
     if let Some(address) =
         token_sender(request).filter(|_| decided.as_ref().is_err_and(is_unknown_token))
     {
-        access.broker.learn_tokens(Some(address)).await?;
+        Box::pin(access.broker.learn_tokens(Some(address))).await?;
         decided = checks(access, request);
     }
     if let Some(principal) = decided? {
@@ -237,8 +247,13 @@ async fn authorize(access: &Access, request: &mut Request, checks: Checks) -> Re
 }
 
 /// Runs `checks` and then the handler, and handles CORS.
-async fn guarded(access: &Access, mut request: Request, next: Next, checks: Checks) -> Response {
-    let foreign = access.allowed_origin(&request);
+async fn guarded<F: Future<Output = Response>>(
+    access: &Access,
+    mut request: Request,
+    next: impl FnOnce(Request) -> F,
+    checks: Checks,
+) -> Response {
+    let foreign = access.allowed_origin(&request).filter(|_| !is_forwarded(&request));
     let response = match authorize(access, &mut request, checks).await {
         // A browser sends no token with a preflight, so the preflight is answered before the token
         // is checked. It reveals only which origins are allowed.
@@ -257,16 +272,9 @@ async fn guarded(access: &Access, mut request: Request, next: Next, checks: Chec
 
 /// Adds the authenticated caller to the request as an extension.
 fn attach_caller(request: &mut Request, principal: Principal) {
-    let peer = request
-        .extensions()
-        .get::<Peer>()
-        .map_or_else(String::new, |peer| peer.address.to_string());
-    request.extensions_mut().insert(Arc::new(Caller {
-        principal,
-        peer: peer.into(),
-        interface: Interface::Http,
-        reveal: Default::default(),
-    }));
+    let peer = request.extensions().get::<Peer>().expect("the entrance adds it to each request");
+    let caller = peer.caller(principal, Interface::Http);
+    request.extensions_mut().insert(caller);
 }
 
 /// The client's address, if the request has presented a token.
@@ -353,10 +361,8 @@ fn bearer(headers: &HeaderMap) -> Option<&str> {
 
 /// Every host that the request names, in its target and in its Host headers. Proxies and servers
 /// differ in which one they use, so all of them must be allowed.
-fn named_hosts(request: &Request) -> impl Iterator<Item = String> {
-    let target = request.uri().authority().map(|authority| authority.as_str().to_owned());
+fn named_hosts(request: &Request) -> impl Iterator<Item = Cow<'_, str>> {
+    let target = request.uri().authority().map(|authority| authority.as_str().into());
     let headers = request.headers().get_all(header::HOST).iter();
-    target
-        .into_iter()
-        .chain(headers.map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned()))
+    target.into_iter().chain(headers.map(|value| String::from_utf8_lossy(value.as_bytes())))
 }

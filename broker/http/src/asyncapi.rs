@@ -60,12 +60,12 @@ pub(crate) struct AsyncApiQuery {
 )]
 pub(crate) async fn asyncapi_json(
     State(state): State<HttpState>,
-    Session(mut session): Session,
+    Session(session): Session,
     Query(query): Query<AsyncApiQuery>,
     target: Uri,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let mut queues = listed(&mut session, query.search.unwrap_or_default()).await?;
+    let mut queues = listed(&session, query.search.unwrap_or_default()).await?;
     queues.retain(|queue| !name::is_dlq(&queue.name));
 
     let asked = authority(&target, &headers);
@@ -174,7 +174,7 @@ impl Writer {
 
         if let Some(contract) = &queue.contract
             && let Some(typed) =
-                self.state.contracts.version(&mut self.session, &queue.name, contract.version).await
+                self.state.contracts.version(&self.session, &queue.name, contract.version).await
         {
             entries.schemas(&queue.name, &typed.types.message);
             if let Some(reply) = &typed.types.reply {
@@ -198,10 +198,7 @@ fn authority(target: &Uri, headers: &HeaderMap) -> Option<Authority> {
 
 /// Returns every queue whose name contains `search`. It fetches them in pages, so that the shard is
 /// never busy for long.
-async fn listed(
-    session: &mut LocalSession,
-    search: String,
-) -> Result<Vec<wire::QueueInfo>, Problem> {
+async fn listed(session: &LocalSession, search: String) -> Result<Vec<wire::QueueInfo>, Problem> {
     const LIMIT: u32 = 500;
     let mut list = wire::QueueList { search, limit: LIMIT, ..wire::QueueList::default() };
     let mut queues = Vec::new();

@@ -20,17 +20,17 @@ pub(crate) async fn with_timeout(
     request: Request,
     next: Next,
 ) -> Response {
-    run(limit, request, |request| next.run(request)).await
+    run(limit, request, async |request| Ok(next.run(request).await)).await
 }
 
 /// Runs `handle`, and responds with a timeout error if it takes longer than `limit`.
-pub(crate) async fn run<F: Future<Output = Response>>(
+pub(crate) async fn run<F: Future<Output = Result<Response, Problem>>>(
     limit: Duration,
     request: Request,
     handle: impl FnOnce(Request) -> F,
 ) -> Response {
     match within(limit, request, handle).await {
-        Ok(response) => response,
+        Ok(response) => response.unwrap_or_else(Problem::into_response),
         Err(Overdue::Unread(error)) => (
             [(header::CONNECTION, "close")],
             Problem::from(error).with_status(StatusCode::REQUEST_TIMEOUT),

@@ -9,9 +9,15 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use qwerq_broker::front_end::{Broker, Interface};
 use qwerq_proto::{ErrorCode, wire};
+use qwerq_web::forward::FromLeader;
 
 /// Records the request from `peer` if `response` denies it access.
 pub(crate) fn record(broker: &Broker, peer: Option<SocketAddr>, response: &Response) {
+    // The leader has recorded its own refusal.
+    if response.extensions().get::<FromLeader>().is_some() {
+        return;
+    }
+
     // The sign-in page replaces the problem response, and does not carry its error.
     let of_page = (response.status() == StatusCode::UNAUTHORIZED)
         .then(|| ErrorCode::Unauthorized.with(ErrorCode::Unauthorized.summary()));

@@ -7,13 +7,15 @@
 use std::pin::Pin;
 use std::sync::Arc;
 
+use axum::body::Body;
 use axum::extract::{FromRequest, FromRequestParts, Request};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode, header};
 use bytes::Bytes;
-use qwerq_broker::front_end::{Caller, LocalSession};
-use qwerq_proto::ErrorCode;
-use qwerq_web::server::client_name;
+use percent_encoding::percent_decode_str;
+use qwerq_broker::front_end::{Caller, ClientId, LocalSession};
+use qwerq_proto::{ErrorCode, wire};
+use qwerq_web::peer::{Peer, client_name};
 use qwerq_web::{body, json_lists};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -23,6 +25,7 @@ use utoipa::ToSchema;
 use super::HttpState;
 use super::json_text;
 use super::problem::Problem;
+use super::route::queue_and_rest;
 
 /// The kind of a body, according to its Content-Type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,14 +45,13 @@ impl BodyKind {
             return None;
         };
         let value = value.to_str().ok()?;
-        let essence = value.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
-        match essence.as_str() {
-            "application/json" => Some(BodyKind::Json),
-            "application/x-protobuf" | "application/protobuf" | "application/octet-stream" => {
-                Some(BodyKind::Raw)
-            }
-            _ => None,
+        let essence = value.split(';').next().unwrap_or_default().trim();
+        let is = |name: &str| essence.eq_ignore_ascii_case(name);
+        if is("application/json") {
+            return Some(BodyKind::Json);
         }
+        let raw = ["application/x-protobuf", "application/protobuf", "application/octet-stream"];
+        raw.into_iter().any(is).then_some(BodyKind::Raw)
     }
 }
 
@@ -66,6 +68,25 @@ impl<S: Send + Sync, T: DeserializeOwned + Send> FromRequestParts<S> for Path<T>
             Err(rejection) => Err(Problem::new(
                 ErrorCode::InvalidArgument,
                 format!("the path is not valid: {}", rejection.body_text()),
+            )),
+        }
+    }
+}
+
+/// The queue in a path below `/api/v1/queues/`. Unlike [`Path`], it needs no router.
+#[derive(Debug)]
+pub(crate) struct QueueName(pub(crate) String);
+
+impl<S: Send + Sync> FromRequestParts<S> for QueueName {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<QueueName, Problem> {
+        let (queue, _) = queue_and_rest(parts.uri.path()).expect("it is the route of a queue");
+        match percent_decode_str(queue).decode_utf8() {
+            Ok(queue) => Ok(QueueName(queue.into_owned())),
+            Err(_) => Err(Problem::new(
+                ErrorCode::InvalidArgument,
+                "the path is not valid: the name of the queue is not UTF-8",
             )),
         }
     }
@@ -150,15 +171,26 @@ impl<S: Send + Sync> FromRequest<S> for RawBody {
 
         let entries_memory: fn(&[u8]) -> _ =
             if kind == BodyKind::Json { json_lists::check_body } else { |_| Ok(0) };
-        body::read(request, entries_memory).await.map(RawBody).map_err(|error| {
-            match error.known_code() {
-                Some(ErrorCode::Unsupported) => {
-                    Problem::from(error).with_status(StatusCode::UNSUPPORTED_MEDIA_TYPE)
-                }
-                _ => error.into(),
-            }
-        })
+        let (head, body) = request.into_parts();
+        read_body(head.extensions.get(), &head.headers, body, entries_memory).await.map(RawBody)
     }
+}
+
+/// Reads a body within the memory budget; see [`body::read`].
+pub(crate) async fn read_body(
+    peer: Option<&Peer>,
+    headers: &HeaderMap,
+    body: Body,
+    entries_memory: fn(&[u8]) -> Result<u64, wire::Error>,
+) -> Result<Bytes, Problem> {
+    body::read(peer, headers, body, entries_memory).await.map_err(|error| {
+        match error.known_code() {
+            Some(ErrorCode::Unsupported) => {
+                Problem::from(error).with_status(StatusCode::UNSUPPORTED_MEDIA_TYPE)
+            }
+            _ => error.into(),
+        }
+    })
 }
 
 /// Parses a body that must be a JSON object.
@@ -247,14 +279,41 @@ impl FromRequestParts<HttpState> for Session {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, state: &HttpState) -> Result<Session, Problem> {
-        // A page cannot set its User-Agent, which would name the browser.
-        let client = if parts.headers.contains_key("qwerq-dashboard") {
-            "dashboard".to_owned()
-        } else {
-            client_name(&parts.headers, "http")
-        };
-        Ok(Session(state.session(caller(parts)?, &client)))
+        Ok(Session(state.session(caller(parts)?, agent_name(&parts.headers))))
     }
+}
+
+/// The sender of a request about messages, whose sessions last beyond the request.
+#[derive(Debug)]
+pub(crate) struct Sender {
+    pub(crate) peer: Peer,
+    caller: Arc<Caller>,
+}
+
+impl Sender {
+    /// Returns the session that the connection keeps for this caller and `client`.
+    pub(crate) fn session(&self, state: &HttpState, client: ClientId<'_>) -> LocalSession {
+        self.peer.sessions().get(&state.broker, &self.caller, client)
+    }
+}
+
+impl<S: Send + Sync> FromRequestParts<S> for Sender {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Sender, Problem> {
+        let peer = parts.extensions.get::<Peer>().expect("the entrance adds it to each request");
+        Ok(Sender { peer: peer.clone(), caller: caller(parts)? })
+    }
+}
+
+/// Returns the client that the User-Agent names.
+pub(crate) fn user_agent(headers: &HeaderMap) -> ClientId<'_> {
+    ClientId::named(agent_name(headers))
+}
+
+fn agent_name(headers: &HeaderMap) -> &str {
+    // A page cannot set its User-Agent, which would name the browser.
+    if headers.contains_key("qwerq-dashboard") { "dashboard" } else { client_name(headers, "http") }
 }
 
 /// Returns the caller that the access check authenticated.

@@ -4,7 +4,7 @@
 //! It is a [front end](qwerq_broker::front_end): it reaches the broker through sessions and
 //! read-only views, and knows neither the shard, the journal nor the store. `access.rs` checks
 //! access, once for each group of routes. `routes!` adds a route to its group and to the OpenAPI
-//! document. Only WebSockets are added without it. See `router`, then `api/`.
+//! document. Only WebSockets are added without it. See `entrance.rs`, `router`, then `api/`.
 //!
 //! Each log line names its target, `qwerq_broker::http::MODULE`, because operators filter the
 //! broker's log by `RUST_LOG=qwerq_broker`.
@@ -22,8 +22,10 @@ mod asyncapi;
 pub mod dashboard;
 mod deadline;
 mod denials;
+mod entrance;
 mod events;
 mod extract;
+mod forwarding;
 mod generator_workarounds;
 mod json_text;
 mod login;
@@ -41,20 +43,24 @@ mod reveal;
 mod router_totals;
 mod ws;
 
+use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::{Request, State};
 use axum::http::{StatusCode, header};
-use axum::middleware::from_fn_with_state;
+use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
 use axum::{Extension, Router};
-use qwerq_broker::front_end::{Broker, Caller, FrontEnd, HTTP, LocalSession, Port, Task};
+use qwerq_broker::front_end::{
+    Broker, Caller, FORWARDED_HTTP, FrontEnd, HTTP, LocalSession, Port, Task,
+};
 use qwerq_broker::metrics::GroupsOf;
 use qwerq_json::ProblemBody;
 use qwerq_proto::ErrorCode;
 use qwerq_web::contracts::TypeCache;
+use qwerq_web::forward::Forwarder;
 use qwerq_web::server::{self, Site};
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -64,6 +70,7 @@ use utoipa_axum::router::OpenApiRouter;
 use access::Access;
 use dashboard::Dashboard;
 use deadline::with_timeout;
+use entrance::Entrance;
 use problem::Problem;
 use proto_text::ProtoText;
 
@@ -84,7 +91,19 @@ pub fn front_end(port: u16, proto_text: Arc<dyn ProtoText>, dashboard: Dashboard
 
 /// State shared by all routes. Cheap to clone.
 #[derive(Clone)]
-pub struct HttpState {
+pub struct HttpState(Arc<Components>);
+
+impl Deref for HttpState {
+    type Target = Components;
+
+    fn deref(&self) -> &Components {
+        &self.0
+    }
+}
+
+/// The contents of [`HttpState`].
+pub struct Components {
+    forwarder: Forwarder,
     leader_changes: Arc<metrics::LeaderChanges>,
     access: Arc<Access>,
     broker: Broker,
@@ -99,7 +118,8 @@ impl HttpState {
         let config = broker.config();
         let access =
             Arc::new(Access::new(broker.clone(), &config.allowed_hosts, &config.allowed_origins));
-        HttpState {
+        HttpState(Arc::new(Components {
+            forwarder: Forwarder::new(broker.clone(), FORWARDED_HTTP),
             leader_changes: Arc::default(),
             access,
             contracts: TypeCache::new(&broker),
@@ -107,7 +127,7 @@ impl HttpState {
             feed: events::Feed::default(),
             proto_text,
             dashboard,
-        }
+        }))
     }
 
     /// Opens a session for the sender of a request. `contract clients` shows it under the name
@@ -135,12 +155,13 @@ impl HttpState {
 /// which the broker returns to the operating system once it is ready.
 fn serve(port: Port, broker: Broker, proto_text: Arc<dyn ProtoText>, dashboard: Dashboard) -> Task {
     let connections_max = broker.config().http_connections;
-    let (router, _) = router(HttpState::new(broker, proto_text, dashboard));
+    let state = HttpState::new(broker, proto_text, dashboard);
+    let (router, _) = router(state.clone());
     Box::pin(server::serve(
         port,
         Site {
             clients: "HTTP clients",
-            router,
+            handler: Arc::new(Entrance::new(state, router)),
             refuse: |_, error| Problem::from(error).into_response(),
             connections_max,
             probes: &["/healthz", "/readyz"],
@@ -161,7 +182,18 @@ fn router(state: HttpState) -> (Router, OpenApi) {
         router.method_not_allowed_fallback(method_not_allowed)
     };
     let access = state.access();
-    let rest = |timeout| from_fn_with_state((state.broker.clone(), timeout), middleware::rest);
+    let rest = |timeout| {
+        let step = move |State(state): State<HttpState>, request: Request, next: Next| async move {
+            middleware::rest(&state, timeout, request, |request| next.run(request)).await
+        };
+        from_fn_with_state(state.clone(), step)
+    };
+    let guard = async |State(state): State<HttpState>, request: Request, next: Next| {
+        access::guard(state.access(), request, |request| next.run(request)).await
+    };
+    let around_all = async |State(state): State<HttpState>, request: Request, next: Next| {
+        middleware::all(&state.broker, request, |request| next.run(request)).await
+    };
     let when_ready = || from_fn_with_state(state.broker.clone(), middleware::when_ready);
     let long_polls = api::long_poll_routes().route_layer(rest(api::LONG_POLL_TIMEOUT));
     let immediate =
@@ -179,11 +211,10 @@ fn router(state: HttpState) -> (Router, OpenApi) {
         guarded().merge(pages).route_layer(from_fn_with_state(REQUEST_TIMEOUT, with_timeout));
     let guarded = group(pages.merge(api))
         .fallback(not_found)
-        .layer(from_fn_with_state(Arc::clone(access), access::guard))
+        .layer(from_fn_with_state(state.clone(), guard))
         .layer(from_fn_with_state(state.dashboard, dashboard::instead_of_problems));
     let all = group(probes()).merge(scraped).merge(open).merge(guarded);
-    let all =
-        all.layer(from_fn_with_state(state.broker.clone(), middleware::all)).with_state(state);
+    let all = all.layer(from_fn_with_state(state.clone(), around_all)).with_state(state);
     (all, document)
 }
 

@@ -12,13 +12,12 @@ use std::time::{Duration, Instant};
 use axum::Extension;
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, StatusCode, header};
-use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use qwerq_broker::front_end::Caller;
 use qwerq_broker::token::Principal;
 use qwerq_json::ProblemBody;
 use qwerq_proto::ErrorCode;
-use qwerq_web::server::Peer;
+use qwerq_web::peer::Peer;
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
 use tokio::sync::watch;
@@ -143,13 +142,17 @@ fn digest(id: &str) -> [u8; 32] {
 /// Runs a request after the access check. A request that was authenticated by a login, such as a
 /// waiting fetch, is cancelled when the login ends. A WebSocket outlives its request, so it gets
 /// the [`LoginEnd`] and must watch it itself.
-pub(crate) async fn end_with_login(access: &Access, mut request: Request, next: Next) -> Response {
+pub(crate) async fn end_with_login<F: Future<Output = Response>>(
+    access: &Access,
+    mut request: Request,
+    next: impl FnOnce(Request) -> F,
+) -> Response {
     let needs_token = request
         .extensions()
         .get::<Arc<Caller>>()
         .is_some_and(|caller| !matches!(caller.principal, Principal::Anonymous(_)));
     if !needs_token || request.headers().contains_key(header::AUTHORIZATION) {
-        return next.run(request).await;
+        return next(request).await;
     }
 
     if let Some(end) = access
@@ -159,7 +162,7 @@ pub(crate) async fn end_with_login(access: &Access, mut request: Request, next: 
         request.extensions_mut().insert(end.clone());
         tokio::select! {
             biased;
-            response = next.run(request) => return response,
+            response = next(request) => return response,
             () = end.reached() => {}
         }
     }

@@ -2,6 +2,7 @@
 //!
 //! For each request, every axum layer clones all the layers beneath it, so the cost grows with the
 //! square of their number. Add a step to one of these functions instead of adding a layer.
+//! `entrance.rs` calls `all` and `rest` without the router.
 
 use std::time::Duration;
 
@@ -10,30 +11,47 @@ use axum::middleware::Next;
 use axum::response::Response;
 use qwerq_broker::front_end::{Broker, Phase};
 use qwerq_proto::ErrorCode;
-use qwerq_web::server::Peer;
+use qwerq_web::peer::Peer;
 
+use crate::forwarding::{self, Place};
 use crate::problem::Problem;
-use crate::{access, deadline, denials, reveal};
+use crate::{HttpState, access, deadline, denials, reveal};
 
 /// Middleware for all routes. It adds the security headers, and audits refused requests.
-pub(crate) async fn all(State(broker): State<Broker>, request: Request, next: Next) -> Response {
+pub(crate) async fn all<F: Future<Output = Response>>(
+    broker: &Broker,
+    request: Request,
+    next: impl FnOnce(Request) -> F,
+) -> Response {
     let peer = request.extensions().get::<Peer>().map(|peer| peer.address);
-    let mut response = next.run(request).await;
+    let mut response = next(request).await;
 
     access::add_security_headers(response.headers_mut());
-    denials::record(&broker, peer, &response);
+    denials::record(broker, peer, &response);
     response
 }
 
-/// Middleware for REST routes. It checks readiness, reads `reveal`, and sets a timeout.
-pub(crate) async fn rest(
-    State((broker, timeout)): State<(Broker, Duration)>,
-    mut request: Request,
-    next: Next,
-) -> Result<Response, Problem> {
-    check_ready(&broker)?;
-    reveal::take(&mut request)?;
-    Ok(deadline::run(timeout, request, |request| next.run(request)).await)
+/// Middleware for REST routes. It checks readiness, sets a timeout, forwards a follower's request,
+/// and reads `reveal`.
+pub(crate) async fn rest<F: Future<Output = Response>>(
+    state: &HttpState,
+    timeout: Duration,
+    request: Request,
+    next: impl FnOnce(Request) -> F,
+) -> Response {
+    let steps = async |mut request: Request| {
+        check_ready(&state.broker)?;
+        if state.broker.may_follow() {
+            // Boxed, so that the future of every other request stays small.
+            match Box::pin(forwarding::forward(state, request)).await? {
+                Place::Leader(response) => return Ok(response),
+                Place::Here(returned) => request = returned,
+            }
+        }
+        reveal::take(&mut request)?;
+        Ok(next(request).await)
+    };
+    deadline::run(timeout, request, steps).await
 }
 
 /// Middleware for other routes that need the shard.

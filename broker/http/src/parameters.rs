@@ -29,6 +29,12 @@ pub(crate) fn declared(operation: &Operation) -> impl Iterator<Item = String> {
     })
 }
 
+/// Whether the request changes something, and has a query or a body that no handler reads.
+pub(crate) fn needs_check(request: &Request) -> bool {
+    let method = request.method();
+    !method.is_safe() && (request.uri().query().is_some() || method == Method::DELETE)
+}
+
 /// Refuses the request, or leaves only the `declared` parameters in its query.
 pub(crate) async fn check(request: &mut Request, declared: &[String]) -> Result<(), Problem> {
     if let Some(query) = request.uri().query() {

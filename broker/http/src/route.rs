@@ -33,6 +33,18 @@ macro_rules! routes {
     }};
 }
 
+/// Returns the path of a `#[utoipa::path]` handler, and the handler as the router would call it.
+macro_rules! handler {
+    ($handler:path) => {{
+        let mut schemas = Vec::new();
+        let (path, operation, _) = ::utoipa_axum::routes!(@resolve_types $handler : schemas);
+        let handler = $crate::route::AnyHandler::new(&operation, |request, state| {
+            ::axum::handler::Handler::call($handler, request, state)
+        });
+        (path, handler)
+    }};
+}
+
 /// The schemas, operations and handlers of one path.
 pub type Route = UtoipaMethodRouter<HttpState>;
 
@@ -48,7 +60,7 @@ pub fn add(
 ) {
     let (_, paths, router) = route;
     let (path, operation, methods) = description;
-    let handler = AnyHandler { run: handler, declared: parameters::declared(&operation).collect() };
+    let handler = AnyHandler::new(&operation, handler);
 
     for method in &methods {
         *router = std::mem::take(router).on(method.to_method_filter(), handler.clone());
@@ -56,25 +68,48 @@ pub fn add(
     paths.add_path_operation(&path, methods, operation);
 }
 
+/// Splits `/api/v1/queues/QUEUE/REST` into the queue, which is still percent-encoded, and the rest.
+pub(crate) fn queue_and_rest(path: &str) -> Option<(&str, &str)> {
+    path.strip_prefix("/api/v1/queues/")?.split_once('/').filter(|(queue, _)| !queue.is_empty())
+}
+
+/// The handler of any route.
 #[derive(Clone)]
-struct AnyHandler {
+pub(crate) struct AnyHandler {
     run: fn(Request, HttpState) -> ResponseFuture,
     /// The names of its query parameters.
     declared: Arc<[String]>,
 }
 
-impl Handler<AnyHandler, HttpState> for AnyHandler {
-    type Future = ResponseFuture;
+impl AnyHandler {
+    pub(crate) fn new(
+        operation: &Operation,
+        run: fn(Request, HttpState) -> ResponseFuture,
+    ) -> AnyHandler {
+        AnyHandler { run, declared: parameters::declared(operation).collect() }
+    }
 
-    fn call(self, mut request: Request, state: HttpState) -> ResponseFuture {
-        if request.method().is_safe() {
+    /// Checks the parameters of a request that changes something, and runs the handler.
+    pub(crate) fn run(&self, mut request: Request, state: &HttpState) -> ResponseFuture {
+        let state = state.clone();
+        if !parameters::needs_check(&request) {
             return (self.run)(request, state);
         }
+
+        let AnyHandler { run, declared } = self.clone();
         Box::pin(async move {
-            match parameters::check(&mut request, &self.declared).await {
-                Ok(()) => (self.run)(request, state).await,
+            match parameters::check(&mut request, &declared).await {
+                Ok(()) => run(request, state).await,
                 Err(problem) => problem.into_response(),
             }
         })
+    }
+}
+
+impl Handler<AnyHandler, HttpState> for AnyHandler {
+    type Future = ResponseFuture;
+
+    fn call(self, request: Request, state: HttpState) -> ResponseFuture {
+        self.run(request, &state)
     }
 }

@@ -10,7 +10,7 @@ use axum::response::{IntoResponse, Response};
 use hyper_util::rt::TokioIo;
 use qwerq_broker::front_end::{Phase, Stream};
 use qwerq_proto::ErrorCode;
-use qwerq_web::server::Peer;
+use qwerq_web::peer::Peer;
 use tungstenite::handshake::derive_accept_key;
 
 use super::HttpState;

@@ -9,6 +9,7 @@ use axum::http::{HeaderMap, header};
 use qwerq_broker::front_end::{Broker, Caller, Interface};
 use qwerq_broker::token::Principal;
 use qwerq_proto::{ErrorCode, wire};
+use qwerq_web::peer::Peer;
 
 use crate::parameter::is_word;
 use crate::request::text_of;
@@ -41,13 +42,13 @@ impl Credential<'_> {
     }
 }
 
-/// Authenticates a request from `address`. A refusal is recorded in the audit trail.
+/// Authenticates a request from `peer`. A refusal is recorded in the audit trail.
 pub(crate) async fn admit(
     broker: &Broker,
     headers: &HeaderMap,
-    address: SocketAddr,
+    peer: &Peer,
 ) -> Result<Arc<Caller>, wire::Error> {
-    let peer = address.to_string();
+    let address = peer.address;
     // A browser sends this header with every POST, and a page cannot prevent that.
     let principal = match headers.contains_key(header::ORIGIN) {
         true => Err(ErrorCode::OriginRefused.with(
@@ -55,23 +56,18 @@ pub(crate) async fn admit(
         )),
         false => identify(broker, Credential::of(headers).token, address).await,
     };
-    let principal =
-        principal.inspect_err(|error| broker.record_refused_login(&peer, Interface::Sqs, error))?;
-    Ok(Arc::new(Caller {
-        principal,
-        peer: peer.into(),
-        interface: Interface::Sqs,
-        reveal: Default::default(),
-    }))
+    let principal = principal.inspect_err(|error| {
+        broker.record_refused_login(&address.to_string(), Interface::Sqs, error)
+    })?;
+    Ok(peer.caller(principal, Interface::Sqs))
 }
 
 /// Returns whether a browser is using a host name that a web page may have pointed at this port.
 /// Such a GET request has no `Origin` header.
 pub(crate) fn may_be_dns_rebinding(headers: &HeaderMap) -> bool {
-    let is_browser = text_of(headers, header::USER_AGENT.as_str())
-        .is_some_and(|agent| agent.starts_with("Mozilla/"));
-    let host =
-        text_of(headers, header::HOST.as_str()).and_then(|host| host.parse::<Authority>().ok());
+    let is_browser =
+        text_of(headers, header::USER_AGENT).is_some_and(|agent| agent.starts_with("Mozilla/"));
+    let host = text_of(headers, header::HOST).and_then(|host| host.parse::<Authority>().ok());
     is_browser
         && !host.is_some_and(|host| {
             host.host() == "localhost"

@@ -14,7 +14,6 @@ mod access;
 mod actions;
 pub mod declared;
 mod error;
-mod forward;
 mod message;
 mod names;
 mod parameter;
@@ -24,13 +23,12 @@ mod settings;
 
 use std::sync::Arc;
 
-use axum::Router;
 use qwerq_broker::front_end::{Broker, FrontEnd, Port, Task};
 use qwerq_web::contracts::TypeCache;
+use qwerq_web::forward::Forwarder;
 use qwerq_web::server::{self, Site};
 
 use actions::{Attempts, MoveTasks};
-use forward::Forwarder;
 use protocol::Protocol;
 
 /// The name of this front end, used in the ready line and between cluster nodes.
@@ -55,15 +53,14 @@ fn serve(port: Port, broker: Broker) -> Task {
     let connections_max = broker.config().http_connections;
     let endpoint = Endpoint {
         contracts: TypeCache::new(&broker),
+        forwarder: Forwarder::new(broker.clone(), NAME),
         broker,
         attempts: Attempts::default(),
         move_tasks: MoveTasks::default(),
-        forwarder: Forwarder::default(),
     };
-    let router = Router::new().fallback(request::answer).with_state(Arc::new(endpoint));
     let site = Site {
         clients: "SQS clients",
-        router,
+        handler: Arc::new(endpoint),
         refuse: |headers, error| Protocol::of(headers).refusal(&error.into()),
         connections_max,
         probes: &[],

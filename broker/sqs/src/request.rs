@@ -4,23 +4,24 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Extension;
-use axum::extract::{Request, State};
+use axum::extract::Request;
+use axum::http::header::AsHeaderName;
 use axum::http::request::Parts;
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderValue, Method, header};
 use axum::response::Response;
 use bytes::Bytes;
-use qwerq_broker::front_end::{Caller, Phase};
+use qwerq_broker::front_end::{Caller, ClientId, Phase, Task};
 use qwerq_proto::ErrorCode;
 use qwerq_web::body;
 use qwerq_web::deadline::{Overdue, within};
-use qwerq_web::server::{Peer, client_name};
+use qwerq_web::forward::{FORWARDED_PROTO, Failure};
+use qwerq_web::peer::{Peer, client_name};
+use qwerq_web::server::Handler;
 
 use crate::access::{self, Credential};
 use crate::actions::{self, Call};
 use crate::error::{Error, Kind};
-use crate::forward::{self, FORWARDED_PROTO, Incoming};
 use crate::names::Location;
 use crate::protocol::Protocol;
 use crate::{Endpoint, NAME};
@@ -34,19 +35,25 @@ const RECEIVE: &str = "ReceiveMessage";
 /// immediately.
 const EMPTY_ANSWER_DELAY: Duration = Duration::from_millis(100);
 
-/// How long a follower that is shutting down waits for the leader's response to a receive, which
-/// may contain messages.
-const FORWARDED_RECEIVE_GRACE: Duration = Duration::from_millis(250);
-
 /// SQS maps this header to the system attribute `AWSTraceHeader`.
-pub(crate) const TRACE_ID: &str = "x-amzn-trace-id";
+const TRACE_ID: &str = "x-amzn-trace-id";
+
+/// A request whose body has been read.
+#[derive(Clone, Copy)]
+struct Incoming<'a> {
+    head: &'a Parts,
+    body: &'a Bytes,
+}
+
+impl Handler for Endpoint {
+    fn handle(self: Arc<Self>, peer: Peer, request: Request) -> Task<Response> {
+        let peer = self.forwarder.sender(peer, request.headers());
+        Box::pin(answer(self, peer, request))
+    }
+}
 
 /// Answers a request for any path.
-pub(crate) async fn answer(
-    State(endpoint): State<Arc<Endpoint>>,
-    Extension(peer): Extension<Peer>,
-    request: Request,
-) -> Response {
+async fn answer(endpoint: Arc<Endpoint>, peer: Peer, request: Request) -> Response {
     let protocol = Protocol::of(request.headers());
     match within(TIMEOUT, request, |request| handle(&endpoint, &peer, protocol, request)).await {
         Ok(Ok(response)) => response,
@@ -74,9 +81,9 @@ async fn handle(
     };
     let body = match head.method {
         Method::GET | Method::HEAD => Bytes::new(),
-        _ => body::read(Request::from_parts(head.clone(), body), protocol.entries_memory()).await?,
+        _ => body::read(Some(peer), &head.headers, body, protocol.entries_memory()).await?,
     };
-    let request = Incoming { head: &head, body: &body, scheme: location(&head, peer).scheme };
+    let request = Incoming { head: &head, body: &body };
     match async { run(endpoint, peer, protocol, caller?, request).await }.await {
         // Some consumers exit on the first 5xx from a poll, which every restart and election would
         // cause.
@@ -127,8 +134,7 @@ async fn authenticate(
             .with("the broker is starting; try again in a moment")
             .into());
     }
-    let address = forward::first_sender(broker, &head.headers).unwrap_or(peer.address);
-    Ok(access::admit(broker, &head.headers, address).await?)
+    Ok(access::admit(broker, &head.headers, peer).await?)
 }
 
 /// Runs the action locally, or forwards it to the leader.
@@ -141,28 +147,19 @@ async fn run(
 ) -> Result<Response, Error> {
     let broker = &endpoint.broker;
     let head = request.head;
-    // The leader does not know that this node is shutting down, so its long poll would outlast this
-    // process.
-    let ends_poll = async {
-        broker.drains().await;
-        tokio::time::sleep(FORWARDED_RECEIVE_GRACE).await;
-        is_receive(protocol, request)
-    };
-    let forwarded = tokio::select! {
-        biased;
-        forwarded = endpoint.forwarder.forward(broker, peer, request) => forwarded?,
-        true = ends_poll => return Err(Kind::ServiceUnavailable.with("This node is shutting down. Retry the request.")),
-    };
-    if let Some(response) = forwarded {
+    // Boxed, so that the future of every other request stays small.
+    if broker.may_follow()
+        && let Some(response) = Box::pin(forward(endpoint, peer, protocol, request)).await?
+    {
         return Ok(response);
     }
 
     let (action, parameters) = protocol.read(head, request.body.clone())?;
     // The first word names the SDK and its version.
-    let client = client_name(&head.headers, NAME);
+    let client = client_name(&head.headers, NAME).split(' ').next().unwrap_or(NAME);
     let mut call = Call {
         endpoint,
-        session: broker.session(caller, client.split(' ').next().unwrap_or(NAME)),
+        session: peer.sessions().get(broker, &caller, ClientId::named(client)),
         peer,
         location: location(head, peer),
         path: head.uri.path(),
@@ -172,10 +169,46 @@ async fn run(
     Ok(protocol.answer(&action, result))
 }
 
+/// Returns the leader's response, or `None` if this node leads.
+async fn forward(
+    endpoint: &Endpoint,
+    peer: &Peer,
+    protocol: Protocol,
+    request: Incoming<'_>,
+) -> Result<Option<Response>, Error> {
+    let ends_poll = async {
+        endpoint.forwarder.ends_long_polls().await;
+        is_receive(protocol, request)
+    };
+    tokio::select! {
+        biased;
+        forwarded = endpoint.forwarder.forward(peer, request.head, request.body) => forwarded.map_err(not_forwarded),
+        true = ends_poll => Err(Kind::ServiceUnavailable.with("This node is shutting down. Retry the request.")),
+    }
+}
+
+fn not_forwarded(failure: Failure) -> Error {
+    let (kind, leader, why) = match failure {
+        Failure::NoLeader(error) | Failure::ClientGone(error) => return error.into(),
+        Failure::NotReached { leader, why } => {
+            (Kind::ServiceUnavailable, leader, format!("its SQS port cannot be reached: {why}"))
+        }
+        Failure::Unsupported { leader, why } => {
+            let remedy = "start all nodes with --sqs-port and the same TLS settings";
+            (Kind::Misconfigured, leader, format!("{why}; {remedy}"))
+        }
+        Failure::Lost { leader } => {
+            let why = "it has not answered; the request may have taken effect";
+            (Kind::ServiceUnavailable, leader, why.to_owned())
+        }
+    };
+    kind.with(format!("Node {leader} leads the cluster, and {why}."))
+}
+
 /// Returns the scheme and host that the client used, even through a proxy, for building queue URLs.
 fn location<'a>(head: &'a Parts, peer: &Peer) -> Location<'a> {
     const HOST_BYTES_MAX: usize = 300;
-    let host = text_of(&head.headers, header::HOST.as_str())
+    let host = text_of(&head.headers, header::HOST)
         .filter(|host| host.len() <= HOST_BYTES_MAX && host.parse::<Authority>().is_ok());
     let is_encrypted = text_of(&head.headers, FORWARDED_PROTO)
         .map_or(peer.is_encrypted, |scheme| scheme.starts_with("https"));
@@ -187,6 +220,6 @@ fn location<'a>(head: &'a Parts, peer: &Peer) -> Location<'a> {
 }
 
 /// The value of a header, if it is ASCII.
-pub(crate) fn text_of<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+pub(crate) fn text_of(headers: &HeaderMap, name: impl AsHeaderName) -> Option<&str> {
     headers.get(name)?.to_str().ok()
 }

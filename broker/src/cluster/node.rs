@@ -196,6 +196,13 @@ struct Running {
 }
 
 impl View {
+    /// Whether the shard serves clients, and Raft still reports this node as the leader.
+    fn is_serving(&self) -> bool {
+        self.lock().as_ref().is_some_and(|Running { flags, .. }| {
+            flags.leads().is_some() && flags.serving.load(Ordering::Acquire) != 0
+        })
+    }
+
     fn lock(&self) -> MutexGuard<'_, Option<Running>> {
         self.running.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -239,7 +246,9 @@ impl Node {
             let view = Arc::clone(&view);
             let identity = Arc::clone(&identity);
             let hops = Hops::new(Arc::clone(&identity));
-            Cluster::new(move || view.status(&identity), sender).with_hops(hops)
+            let for_hops = Arc::clone(&view);
+            Cluster::new(move || view.status(&identity), sender)
+                .with_hops(hops, move || for_hops.is_serving())
         };
         let changes = Arc::new(tokio::sync::Mutex::new(receiver));
         Ok((

@@ -325,6 +325,8 @@ pub(crate) type Changes =
 #[derive(Clone)]
 pub(crate) struct Cluster {
     status: Arc<dyn Fn() -> ClusterStatus + Send + Sync>,
+    /// Whether the node serves clients. `None` on a simulated node.
+    is_serving: Option<Arc<dyn Fn() -> bool + Send + Sync>>,
     changes: Changes,
     /// Held by the client that polls in [`Cluster::await_leader`].
     pub(super) leader_poll: Arc<Mutex<()>>,
@@ -344,12 +346,28 @@ impl Cluster {
         status: impl Fn() -> ClusterStatus + Send + Sync + 'static,
         changes: Changes,
     ) -> Cluster {
-        Cluster { status: Arc::new(status), changes, leader_poll: Arc::default(), hops: None }
+        Cluster {
+            status: Arc::new(status),
+            is_serving: None,
+            changes,
+            leader_poll: Arc::default(),
+            hops: None,
+        }
     }
 
-    /// Adds the connections to the leader's front ends, for a node that has ports.
-    pub(crate) fn with_hops(self, hops: Hops) -> Cluster {
-        Cluster { hops: Some(Arc::new(hops)), ..self }
+    /// Adds the connections to the leader's front ends, for a node that has ports. `is_serving`
+    /// answers [`Cluster::may_follow`] for each of their requests, so it must be cheap.
+    pub(crate) fn with_hops(
+        self,
+        hops: Hops,
+        is_serving: impl Fn() -> bool + Send + Sync + 'static,
+    ) -> Cluster {
+        Cluster { hops: Some(Arc::new(hops)), is_serving: Some(Arc::new(is_serving)), ..self }
+    }
+
+    /// Whether this node has ports, and does not serve clients as the leader.
+    pub(crate) fn may_follow(&self) -> bool {
+        self.is_serving.as_ref().is_some_and(|is_serving| !is_serving())
     }
 
     /// Returns the current status, as this node sees it.

@@ -28,7 +28,7 @@ use crate::session::{Budget, Caller, Interface, action_of_change};
 use crate::shard::ConsumerInfo;
 use crate::token::{Right, Tokens};
 
-use super::LocalSession;
+use super::{ClientId, LocalSession};
 
 /// A future that can be spawned.
 pub type Task<T = ()> = Pin<Box<dyn Future<Output = T> + Send>>;
@@ -51,9 +51,10 @@ impl Broker {
     }
 
     /// Opens a session for `caller`. `qwer-q contract clients` lists it under the name `client`.
+    /// A [`SessionCache`](super::SessionCache) has the sessions that requests share.
     #[must_use]
     pub fn session(&self, caller: Arc<Caller>, client: &str) -> LocalSession {
-        LocalSession::open(self.clone(), caller, client)
+        LocalSession::open(self.clone(), caller, ClientId::named(client))
     }
 
     /// Serves the binary protocol over a WebSocket. `upgraded` yields the stream after the
@@ -304,12 +305,14 @@ impl Broker {
             .unwrap_or_else(|| vec![Vec::new(); count])
     }
 
-    /// The queue of each lease, or `None` for a stale lease.
-    pub async fn leased_from(&self, leases: Vec<Bytes>) -> Vec<Option<Arc<str>>> {
-        self.shared
-            .query(move |shard| Ok(leases.iter().map(|lease| shard.leased_from(lease)).collect()))
-            .await
-            .unwrap_or_default()
+    /// Checks that a lease does not belong to another queue than `queue`.
+    ///
+    /// # Errors
+    /// `stale-lease`.
+    pub async fn check_lease_queue(&self, queue: String, lease: Bytes) -> Result<(), wire::Error> {
+        let checked =
+            self.shared.query(move |shard| Ok(shard.check_lease_queue(Some(&queue), &lease)));
+        checked.await.unwrap_or(Ok(()))
     }
 
     /// Returns the consumers of `queue`, or of all queues, that `caller` may see. Returns `None` if

@@ -7,13 +7,17 @@ use std::sync::Arc;
 use qwerq_proto::secret::Secret;
 use tokio::sync::OwnedSemaphorePermit;
 
-use crate::cluster::{ClusterStatus, Member, Role};
+use crate::cluster::{Cluster, ClusterStatus, Member, Role};
 use crate::net::connection;
 
 use super::{Broker, Stream};
 
 /// The name under which a node offers the port of the binary protocol to other nodes.
 pub(crate) const PROTOCOL_PORT: &str = "protocol";
+
+/// The name under which a node offers its HTTP port for forwarded requests. A node that would take
+/// the follower for their client offers the port only as [`HTTP`](super::HTTP).
+pub const FORWARDED_HTTP: &str = "forwarded-http";
 
 /// The buffer of a connection inside the process.
 const PIPE_BYTES: usize = 64 << 10;
@@ -29,6 +33,12 @@ pub struct Hop {
 }
 
 impl Broker {
+    /// Whether requests may have to be forwarded, because this is a node that does not lead.
+    #[must_use]
+    pub fn may_follow(&self) -> bool {
+        self.shared.cluster.as_ref().is_some_and(Cluster::may_follow)
+    }
+
     /// Connects to the front end `name` of `leader`, a member in `status`.
     ///
     /// # Errors

@@ -1,77 +1,113 @@
 //! An in-process session. A front end sends requests through it exactly as a client does through a
 //! connection.
 //!
-//! Requests go through `requests::handle` and come back through an outbox, so no broker logic is
-//! duplicated. It knows neither JSON nor paths. `local_requests.rs` has the requests that only a
-//! front end can make.
+//! Requests go through `net/requests.rs` and come back through an outbox, so no broker logic is
+//! duplicated. It knows neither JSON nor paths. `replies.rs` matches replies to requests,
+//! `pending.rs` cancels dropped ones, and `local_requests.rs` has the requests that only a front
+//! end can make.
 
-use std::future::ready;
-use std::pin::{Pin, pin};
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Instant;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use prost::{DecodeError, Message};
 use qwerq_proto::op::Operation;
-use qwerq_proto::{ErrorCode, Frame, FrameDecoder, MAX_FRAME_BYTES, Opcode, wire};
-use tokio::time::timeout;
+use qwerq_proto::{ErrorCode, Frame, MAX_FRAME_BYTES, Opcode, excerpt, secret, wire};
 
-use crate::limits::QUORUM_TIMEOUT;
 use crate::metrics::{Refusal, Sent};
+use crate::net::Shared;
 use crate::net::requests::{self, Client};
-use crate::session::{Caller, MemoryPermit, Outbox, action_of};
+use crate::session::{Caller, MemoryPermit, action_of};
 use crate::shard::Command;
 use crate::token::Right;
 
 use super::Broker;
+use super::pending::{OnDrop, Pending};
+use super::replies::Replies;
 
-/// An in-process session. Dropping it closes the session and cancels its pending requests.
+/// The program behind a session, as `qwer-q contract clients` lists it.
+#[derive(Debug, Clone, Copy)]
+pub struct ClientId<'a> {
+    /// Its name.
+    pub name: &'a str,
+    /// Its version, or empty.
+    pub version: &'a str,
+}
+
+impl ClientId<'_> {
+    /// A program that reports no version.
+    #[must_use]
+    pub fn named(name: &str) -> ClientId<'_> {
+        ClientId { name, version: "" }
+    }
+}
+
+/// A handle of an in-process session. The session closes with its last handle.
+///
+/// Several requests may run at once, and each must be polled until it ends or is dropped. Dropping
+/// a fetch or a call cancels it. The last reply counts against the memory budget until the next
+/// one arrives, or the handle is dropped.
 #[derive(Debug)]
-pub struct LocalSession {
-    pub(super) broker: Broker,
+pub struct LocalSession(pub(super) Arc<Open>);
+
+/// The state that the handles of a session share.
+#[derive(Debug)]
+pub(super) struct Open {
+    broker: Broker,
     pub(super) client: Client,
-    outbox: Arc<Outbox>,
-    received: BytesMut,
-    last_request: u32,
+    version: Box<str>,
+    pub(super) replies: Arc<Replies>,
+}
+
+impl Open {
+    /// Whether the shard has ended the session.
+    pub(super) fn is_closed(&self) -> bool {
+        self.replies.outbox.is_closed()
+    }
 }
 
 impl LocalSession {
-    /// Opens a session for `caller`. `name` is its name in the list of clients.
-    pub(super) fn open(broker: Broker, caller: Arc<Caller>, name: &str) -> LocalSession {
+    /// Opens a session for `caller`.
+    pub(super) fn open(broker: Broker, caller: Arc<Caller>, client: ClientId<'_>) -> LocalSession {
         let shared = &broker.shared;
         let session = shared.new_session();
         let outbox = shared.new_outbox();
+        let version = excerpt(&secret::hidden(client.version));
         shared.calls.opened_by_front_end(session, Arc::clone(&outbox));
-        let opened = Command::Opened {
+        shared.send(Command::Opened {
             session,
             outbox: Arc::clone(&outbox),
             caller: Arc::clone(&caller),
-            client: name.into(),
-            client_version: "".into(),
+            client: client.name.into(),
+            client_version: version.clone(),
             application: "".into(),
             schema_events: false,
             any_node: false,
-        };
-        shared.send(opened);
-        LocalSession {
+        });
+
+        LocalSession(Arc::new(Open {
             broker,
-            client: Client::new(session, caller, name, &outbox),
-            outbox,
-            received: BytesMut::new(),
-            last_request: 0,
-        }
+            client: Client::new(session, caller, client.name, &outbox),
+            version: (*version).into(),
+            replies: Arc::new(Replies::new(session, outbox)),
+        }))
     }
 
     /// Returns the caller who owns the session.
     #[must_use]
     pub fn caller(&self) -> &Arc<Caller> {
-        &self.client.caller
+        &self.0.client.caller
     }
 
     /// The broker of this session.
     #[must_use]
     pub fn broker(&self) -> &Broker {
-        &self.broker
+        &self.0.broker
+    }
+
+    pub(super) fn shared(&self) -> &Arc<Shared> {
+        &self.0.broker.shared
     }
 
     /// Checks a permission before the front end prepares a request with this opcode. A refusal is
@@ -80,19 +116,17 @@ impl LocalSession {
     /// # Errors
     /// `forbidden`.
     pub fn demand(&self, opcode: Opcode, right: Right, queue: &str) -> Result<(), wire::Error> {
-        self.caller().principal.demand(right, queue).inspect_err(|error| {
-            self.broker.shared.denied(self.caller(), &action_of(opcode), error)
-        })
+        self.caller()
+            .principal
+            .demand(right, queue)
+            .inspect_err(|error| self.shared().denied(self.caller(), &action_of(opcode), error))
     }
 
     /// Returns all pages of CLIENT_LIST, for one queue or for all that the caller may look at.
     ///
     /// # Errors
     /// `not-leader`. For one queue also `forbidden` and `queue-not-found`.
-    pub async fn clients(
-        &mut self,
-        queue: Option<&str>,
-    ) -> Result<Vec<wire::ClientUse>, wire::Error> {
+    pub async fn clients(&self, queue: Option<&str>) -> Result<Vec<wire::ClientUse>, wire::Error> {
         // In the request, an empty name would select all queues.
         if queue == Some("") {
             return Err(crate::shard::queue_not_found(""));
@@ -116,9 +150,7 @@ impl LocalSession {
     /// `forbidden`.
     pub fn demand_consume(&self, opcode: Opcode, queue: &str) -> Result<(), wire::Error> {
         let demanded = self.caller().principal.demand_group(queue, None);
-        demanded.inspect_err(|error| {
-            self.broker.shared.denied(self.caller(), &action_of(opcode), error)
-        })
+        demanded.inspect_err(|error| self.shared().denied(self.caller(), &action_of(opcode), error))
     }
 
     /// Like [`LocalSession::demand`], but accepts any permission for the queue.
@@ -126,9 +158,10 @@ impl LocalSession {
     /// # Errors
     /// `forbidden`.
     pub fn demand_any(&self, opcode: Opcode, queue: &str) -> Result<(), wire::Error> {
-        self.caller().principal.demand_any(queue).inspect_err(|error| {
-            self.broker.shared.denied(self.caller(), &action_of(opcode), error)
-        })
+        self.caller()
+            .principal
+            .demand_any(queue)
+            .inspect_err(|error| self.shared().denied(self.caller(), &action_of(opcode), error))
     }
 
     /// Records messages for `queue` that the front end itself has refused. They are ignored unless
@@ -139,12 +172,12 @@ impl LocalSession {
         queue: &str,
         refusals: impl IntoIterator<Item = Refusal<'a>>,
     ) {
-        let shared = &self.broker.shared;
+        let shared = self.shared();
         if self.caller().principal.may(right, queue) {
             let exists = shared.registry.get(queue).is_some();
             shared
                 .metrics
-                .note_refusals(Sent { queue, exists, sender: self.client.sender() }, refusals);
+                .note_refusals(Sent { queue, exists, sender: self.0.client.sender() }, refusals);
         }
     }
 
@@ -153,7 +186,7 @@ impl LocalSession {
     /// # Errors
     /// The broker's refusal.
     pub async fn ask<O: Operation>(
-        &mut self,
+        &self,
         _: O,
         request: &O::Request,
     ) -> Result<O::Reply, wire::Error> {
@@ -164,92 +197,71 @@ impl LocalSession {
     /// Like [`LocalSession::ask`], with encoded payloads. The future is boxed, so that it is
     /// compiled once and not for each operation.
     pub fn ask_encoded(
-        &mut self,
+        &self,
         opcode: Opcode,
         request: Vec<u8>,
     ) -> Pin<Box<dyn Future<Output = Result<Bytes, wire::Error>> + Send + '_>> {
         Box::pin(async move {
-            let length = request.len();
-            if length > MAX_FRAME_BYTES as usize {
-                let text = format!(
-                    "the request has {length} bytes, at most {MAX_FRAME_BYTES} fit in one frame"
-                );
-                return Err(ErrorCode::FrameTooLarge
-                    .with(text)
-                    .detail("bytes", length)
-                    .detail("limit", MAX_FRAME_BYTES));
-            }
-
+            check_size(request.len())?;
+            let pending = Pending::new(self);
             let frame = Frame {
                 opcode: opcode as u8,
-                request_id: Some(self.next_request()),
+                request_id: Some(pending.id),
                 payload: request.into(),
             };
-
-            // The front end has reserved the memory when it read the request.
-            let room = MemoryPermit::none(&self.broker.shared.budget.requests);
-            requests::handle(&self.broker.shared, &self.client, frame, Some(room), Instant::now())
+            let reserved = Some(self.reserved());
+            requests::handle(self.shared(), &self.0.client, frame, reserved, Instant::now())
                 .await?;
-            Ok(self.answer(opcode).await?.payload)
+
+            let on_drop = match opcode {
+                Opcode::Fetch => OnDrop::Release,
+                Opcode::Call => OnDrop::Cancel,
+                _ => OnDrop::Finish,
+            };
+            pending.reply(on_drop).await
         })
     }
 
-    /// The id of a new request.
-    pub(super) fn next_request(&mut self) -> u32 {
-        self.last_request += 1;
-        self.last_request
+    /// Like asking for PUBLISH, but the payloads reach the shard without being copied.
+    ///
+    /// # Errors
+    /// The broker's refusal.
+    pub async fn publish(&self, publish: wire::Publish) -> Result<wire::PublishAck, wire::Error> {
+        let bytes = publish.encoded_len();
+        check_size(bytes)?;
+
+        let own = self.session_for_parts(&publish);
+        let session = own.as_ref().unwrap_or(self);
+        let pending = Pending::new(session);
+        let (shared, client) = (session.shared(), &session.0.client);
+        requests::handle_publish(shared, client, pending.id, publish, bytes, self.reserved())
+            .await?;
+        decode_answer(Opcode::Publish, pending.reply(OnDrop::Finish).await?)
     }
 
-    /// Waits for the reply to the last request, which had this opcode.
-    pub(super) async fn answer(&mut self, opcode: Opcode) -> Result<Frame, wire::Error> {
-        loop {
-            let frame = self.next_frame().await?;
-            // Skips the replies to requests whose future was dropped. An error without a request id
-            // ends the session, as when this node does not lead its cluster.
-            if frame.request_id != Some(self.last_request)
-                && !(frame.request_id.is_none() && frame.opcode == Opcode::Error as u8)
-            {
-                continue;
-            }
-            return match frame.opcode == Opcode::Error as u8 {
-                false => Ok(frame),
-                true => Err(wire::Error::decode(frame.payload).unwrap_or_else(|_| {
-                    ErrorCode::Internal
-                        .with(format!("cannot decode the error reply to {}", opcode.name()))
-                })),
-            };
-        }
+    /// Opens another session for a publish that has parts of a fan-in. After a conflict, the shard
+    /// refuses a session's parts until that session repeats their waiting message, which a client
+    /// may do on another connection.
+    pub(super) fn session_for_parts(&self, publish: &wire::Publish) -> Option<LocalSession> {
+        publish.items.iter().any(|item| item.part.is_some()).then(|| {
+            let client = ClientId { name: self.0.client.sender().client, version: &self.0.version };
+            LocalSession::open(self.broker().clone(), Arc::clone(self.caller()), client)
+        })
     }
 
-    async fn next_frame(&mut self) -> Result<Frame, wire::Error> {
-        // Do not limit the broker's own replies. The frame limit is meant for untrusted peers.
-        let decoder = FrameDecoder::new(u32::MAX);
-        loop {
-            let decoded = decoder.decode(&mut self.received);
-            match decoded.map_err(|error| {
-                ErrorCode::Internal.with(format!("the broker's reply is malformed: {error}"))
-            })? {
-                Some(frame) => return Ok(frame),
-                None => match self.outbox.take(Vec::new()).await {
-                    Some(frames) => {
-                        if let Some(cluster) = &self.broker.shared.cluster
-                            && timeout(QUORUM_TIMEOUT, self.outbox.fenced(pin!(ready(())))).await
-                                != Ok(Some(()))
-                        {
-                            return Err(cluster.status().not_leader());
-                        }
-                        self.received.extend_from_slice(&frames);
-                        self.outbox.wrote(frames.len());
-                    }
-                    None => {
-                        return Err(ErrorCode::Draining.with(
-                            "the broker is shutting down; retry the request after it restarts",
-                        ));
-                    }
-                },
-            }
-        }
+    /// An empty permit, because the front end has reserved the memory when it read the request.
+    pub(super) fn reserved(&self) -> MemoryPermit {
+        MemoryPermit::none(&self.shared().budget.requests)
     }
+}
+
+/// Refuses a request that a client of the protocol could not send either.
+fn check_size(bytes: usize) -> Result<(), wire::Error> {
+    if bytes <= MAX_FRAME_BYTES as usize {
+        return Ok(());
+    }
+    let text = format!("the request has {bytes} bytes, at most {MAX_FRAME_BYTES} fit in one frame");
+    Err(ErrorCode::FrameTooLarge.with(text).detail("bytes", bytes).detail("limit", MAX_FRAME_BYTES))
 }
 
 pub(super) fn decode_answer<Answer: Message + Default>(
@@ -266,8 +278,12 @@ fn undecodable(opcode: Opcode, error: &DecodeError) -> wire::Error {
 
 impl Drop for LocalSession {
     fn drop(&mut self) {
-        let session = self.client.session;
-        self.broker.shared.calls.closed(session, false);
-        self.broker.shared.send(Command::Closed { session, graceful: true });
+        self.0.replies.outbox.forget_written();
+    }
+}
+
+impl Drop for Open {
+    fn drop(&mut self) {
+        self.replies.close(&self.broker.shared);
     }
 }

@@ -1,5 +1,5 @@
 //! Requests that are available only to front ends: labels of a new queue, attachments of
-//! deliveries, receipts, and moves between any two queues.
+//! deliveries, receipts, settlements within one queue, and moves between any two queues.
 //!
 //! Each request passes the permission check, and is answered through the session's outbox, as those
 //! of the protocol are. None creates a queue implicitly. `session/local.rs` has their types and
@@ -10,7 +10,6 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use prost::Message;
-use qwerq_core::SessionId;
 use qwerq_core::dispatch::{KEY_BATCH_MAX, Redeemed};
 use qwerq_core::entry::MESSAGES_PER_ENTRY_MAX;
 use qwerq_proto::{ErrorCode, Opcode, wire};
@@ -20,8 +19,9 @@ use crate::net::requests;
 use crate::policies::QueueView;
 use crate::session::local::{
     self, LocalRequest, MoveStep, QueueChange, QueueNames, Receive, ReceivedFields, Redeem,
+    SettleLeases,
 };
-use crate::session::{Caller, Claim, MemoryPermit, Requester, action_of};
+use crate::session::{Caller, Claim, Requester, action_of};
 use crate::shard::{
     ATTEMPTS, Command, FIRST_FAILED_AT, PublishCommand, REDEEMED, SOURCE_QUEUE, WithReceipts,
 };
@@ -29,6 +29,7 @@ use crate::timestamp;
 use crate::token::Right;
 
 use super::local::decode_answer;
+use super::pending::{OnDrop, Pending};
 use super::{Broker, LocalSession};
 
 /// A message that [`LocalSession::receive`] has leased.
@@ -83,24 +84,13 @@ impl Received {
     }
 }
 
-/// Cancels a request when dropped, unless the broker handle has been taken out.
-struct CancelOnDrop(Option<Broker>, SessionId, u32);
-
-impl Drop for CancelOnDrop {
-    fn drop(&mut self) {
-        if let Some(broker) = &self.0 {
-            broker.shared.send(Command::Cancel(self.1, wire::Cancel { request_id: self.2 }));
-        }
-    }
-}
-
 impl LocalSession {
     /// Creates a queue without a group. It needs `manage`, and `publish` for a dead letter queue
     /// that it names.
     ///
     /// # Errors
     /// Those of QUEUE_CREATE. `queue-exists` whatever options the queue has.
-    pub async fn create_queue(&mut self, change: QueueChange) -> Result<(), wire::Error> {
+    pub async fn create_queue(&self, change: QueueChange) -> Result<(), wire::Error> {
         self.request(Opcode::QueueCreate, LocalRequest::Create(Box::new(change))).await
     }
 
@@ -109,7 +99,7 @@ impl LocalSession {
     ///
     /// # Errors
     /// Those of QUEUE_UPDATE.
-    pub async fn update_queue(&mut self, change: QueueChange) -> Result<(), wire::Error> {
+    pub async fn update_queue(&self, change: QueueChange) -> Result<(), wire::Error> {
         self.request(Opcode::QueueUpdate, LocalRequest::Update(Box::new(change))).await
     }
 
@@ -127,13 +117,15 @@ impl LocalSession {
     /// Those of PUBLISH. If the queue does not exist, the result of each item is `queue-not-found`,
     /// and so is the error.
     pub async fn publish_existing(
-        &mut self,
+        &self,
         publish: wire::Publish,
         violations: Vec<(usize, wire::Error)>,
     ) -> Result<wire::PublishAck, wire::Error> {
+        let own = self.session_for_parts(&publish);
+        let session = own.as_ref().unwrap_or(self);
         let mut claim = local::claim(Right::Publish, &publish.queue);
         claim.items = &publish.items;
-        let requester = self.permit(Opcode::Publish, claim)?;
+        let (pending, requester) = session.permit(Opcode::Publish, claim)?;
         let items = publish.items.len();
         let bytes = publish.encoded_len();
         check_count("messages", items, qwerq_proto::PUBLISH_ITEMS_MAX)?;
@@ -147,19 +139,15 @@ impl LocalSession {
             return Err(ErrorCode::MessageTooLarge.with(text));
         }
 
-        let shared = &self.broker.shared;
-        let mut place = self.client.enter_window(bytes as u64)?;
-        // The front end has reserved the memory when it read the request.
-        place.keep(
-            MemoryPermit::none(&shared.budget.requests),
-            bytes as u64 + items as u64 * ITEM_MEMORY_BYTES,
-        );
+        let client = &session.0.client;
+        let mut place = client.enter_window(bytes as u64)?;
+        place.keep(self.reserved(), bytes as u64 + items as u64 * ITEM_MEMORY_BYTES);
         let mut command = PublishCommand::new(requester, publish, Some(place), Instant::now());
         command.may_create = false;
         command.violations = violations;
-        requests::submit_publish(shared, &self.client, command).await;
+        requests::submit_publish(self.shared(), client, command).await;
         let ack: wire::PublishAck =
-            decode_answer(Opcode::Publish, self.answer(Opcode::Publish).await?.payload)?;
+            decode_answer(Opcode::Publish, pending.reply(OnDrop::Finish).await?)?;
         let refusal = ack.results.first().and_then(|result| result.error.as_ref());
         refusal
             .filter(|error| error.known_code() == Some(ErrorCode::QueueNotFound))
@@ -171,8 +159,8 @@ impl LocalSession {
     ///
     /// # Errors
     /// Those of FETCH.
-    pub async fn receive(&mut self, receive: Receive) -> Result<Vec<Received>, wire::Error> {
-        let requester =
+    pub async fn receive(&self, receive: Receive) -> Result<Vec<Received>, wire::Error> {
+        let (pending, requester) =
             self.permit(Opcode::Fetch, local::consuming(&receive.queue, &receive.group))?;
         let Receive { queue, group, max, wait_ms, visibility_timeout_ms, runs } = receive;
         check_count("messages", max as usize, KEY_BATCH_MAX)?;
@@ -187,19 +175,28 @@ impl LocalSession {
             detached: true,
             ..wire::Fetch::default()
         };
-        self.broker.shared.send(Command::Receive(requester, Box::new(fetch), with));
-        let mut waiting = CancelOnDrop(
-            (wait_ms > 0).then(|| self.broker.clone()),
-            requester.session,
-            requester.request_id.unwrap_or(0),
-        );
-        let answer = self.answer(Opcode::Fetch).await;
-        waiting.0 = None;
-        decode_answer::<Encoded>(Opcode::Fetch, answer?.payload)?
+        self.shared().send(Command::Receive(requester, Box::new(fetch), with));
+        decode_answer::<Encoded>(Opcode::Fetch, pending.reply(OnDrop::Cancel).await?)?
             .messages
             .into_iter()
             .map(Received::decode)
             .collect()
+    }
+
+    /// Sends ACK, NACK, REJECT, RELEASE or EXTEND_VISIBILITY for leases of `queue`, and waits for
+    /// the confirmation. A lease of another queue is refused as stale. It needs `consume`.
+    ///
+    /// # Errors
+    /// `forbidden`, and those of every request.
+    pub async fn settle(
+        &self,
+        opcode: Opcode,
+        queue: String,
+        settle: wire::Settle,
+    ) -> Result<wire::Settled, wire::Error> {
+        self.demand_consume(opcode, &queue)?;
+        let settle = wire::Settle { confirm: true, ..settle };
+        self.request(opcode, LocalRequest::Settle(SettleLeases { opcode, queue, settle })).await
     }
 
     /// Redeems receipts, and returns one outcome for each once the changes are durable. It needs
@@ -207,7 +204,7 @@ impl LocalSession {
     ///
     /// # Errors
     /// `forbidden`, `queue-not-found`, and those of every request.
-    pub async fn redeem(&mut self, redeem: Redeem) -> Result<Vec<Redeemed>, wire::Error> {
+    pub async fn redeem(&self, redeem: Redeem) -> Result<Vec<Redeemed>, wire::Error> {
         check_count("receipts", redeem.receipts.len(), MESSAGES_PER_ENTRY_MAX)?;
         let outcomes: Vec<u8> = self.request(Opcode::Ack, LocalRequest::Redeem(redeem)).await?;
         Ok(outcomes.into_iter().map(|outcome| REDEEMED[usize::from(outcome)]).collect())
@@ -218,27 +215,34 @@ impl LocalSession {
     ///
     /// # Errors
     /// Those of REDRIVE.
-    pub async fn move_messages(&mut self, step: MoveStep) -> Result<wire::Redriven, wire::Error> {
+    pub async fn move_messages(&self, step: MoveStep) -> Result<wire::Redriven, wire::Error> {
         self.request(Opcode::Redrive, LocalRequest::Move(step)).await
     }
 
     /// Sends a local request and waits for its reply. A refusal is recorded in the audit trail
     /// under the opcode `like`.
     async fn request<Answer: Message + Default>(
-        &mut self,
+        &self,
         like: Opcode,
         request: LocalRequest,
     ) -> Result<Answer, wire::Error> {
-        let requester = self.permit(like, request.claim())?;
-        self.broker.shared.send(Command::Local(requester, Box::new(request)));
-        decode_answer(like, self.answer(like).await?.payload)
+        let (pending, requester) = self.permit(like, request.claim())?;
+        self.shared().send(Command::Local(requester, Box::new(request)));
+        decode_answer(like, pending.reply(OnDrop::Finish).await?)
     }
 
-    fn permit(&mut self, like: Opcode, claim: Claim<'_>) -> Result<Requester, wire::Error> {
-        let place = (self.client.session, Some(self.next_request()));
-        self.caller()
-            .permit(place, claim)
-            .inspect_err(|error| self.broker.shared.denied(self.caller(), &action_of(like), error))
+    /// Checks the permissions of a new request, and assigns its id.
+    fn permit(
+        &self,
+        like: Opcode,
+        claim: Claim<'_>,
+    ) -> Result<(Pending<'_>, Requester), wire::Error> {
+        let pending = Pending::new(self);
+        let requester = self
+            .caller()
+            .permit((self.0.client.session, Some(pending.id)), claim)
+            .inspect_err(|error| self.shared().denied(self.caller(), &action_of(like), error))?;
+        Ok((pending, requester))
     }
 }
 

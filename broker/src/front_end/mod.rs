@@ -10,6 +10,9 @@ mod handle;
 mod hop;
 mod local;
 mod local_requests;
+mod pending;
+mod replies;
+mod session_cache;
 mod stand_in;
 mod threads;
 
@@ -33,12 +36,13 @@ pub use crate::shard::ConsumerInfo;
 pub use crate::system::set_notsent_lowat;
 pub use crate::tls::{Tls, is_spoken as speaks_tls};
 pub use handle::{Broker, Stream, Task};
-pub use hop::Hop;
 pub(crate) use hop::PROTOCOL_PORT;
-pub use local::LocalSession;
+pub use hop::{FORWARDED_HTTP, Hop};
+pub use local::{ClientId, LocalSession};
 pub use local_requests::Received;
 pub use qwerq_core::dispatch::{Redeemed, Redemption};
 pub use qwerq_core::options::Labels;
+pub use session_cache::SessionCache;
 pub use stand_in::StandIn;
 pub(crate) use threads::Threads;
 

@@ -12,22 +12,26 @@ use super::Broker;
 use super::{FrontEnd, Port, Task};
 use crate::net::Shared;
 
-const THREADS: usize = 2;
+/// The limits for the number of threads, which is otherwise the number of cores. With two, a probe
+/// passes one long task. More than the maximum would only wait for the single shard.
+const THREADS_MIN: usize = 2;
+const THREADS_MAX: usize = 16;
 
-/// Tasks that a thread runs before it polls its sockets again. Tasks may be long, and a probe must
-/// not wait for many of them.
-const EVENT_INTERVAL: u32 = 2;
+/// Tasks that a busy thread runs before it polls its sockets again. Tasks may be long, and a probe
+/// must not wait for many of them, but each poll is a system call.
+const EVENT_INTERVAL: u32 = 16;
 
 /// A runtime for one front end. Dropping it ends its tasks without waiting for them.
 pub(crate) struct Threads(Option<Runtime>);
 
 impl Threads {
     pub(crate) fn start(name: &str) -> io::Result<Threads> {
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let mut builder = Builder::new_multi_thread();
         builder
             .enable_all()
             .thread_name(name)
-            .worker_threads(THREADS)
+            .worker_threads(cores.clamp(THREADS_MIN, THREADS_MAX))
             .event_interval(EVENT_INTERVAL);
         Ok(Threads(Some(builder.build()?)))
     }

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use bytes::Bytes;
 use prost::{DecodeError, Message};
 use qwerq_contracts::registry::QueueContract;
 use qwerq_core::SessionId;
@@ -27,8 +28,8 @@ use crate::limits::{
 use crate::metrics::Sender;
 use crate::session::publish::Publish;
 use crate::session::{
-    Caller, Claim, Encoded, Item, Items, MemoryPermit, Operation, Outbox, PublishPermit, Request,
-    Requester, Window, action_of, lists, publish, reserved_fields,
+    BareItems, Caller, Claim, Encoded, Item, Items, MemoryPermit, Operation, Outbox, PublishPermit,
+    Request, Requester, Window, action_of, lists, publish, reserved_fields,
 };
 use crate::shard::{ChangeRequest, Command, FieldLanes, PublishCommand, Traced, for_each_item};
 use crate::token::Right;
@@ -185,12 +186,50 @@ pub(crate) async fn handle(
     reserved: Option<MemoryPermit>,
     received: Instant,
 ) -> Result<(), wire::Error> {
-    let place = (client.session, frame.request_id);
-    match dispatch(shared, client, frame, reserved, received).await {
+    let request_id = frame.request_id;
+    let handled = dispatch(shared, client, frame, reserved, received).await;
+    conclude(shared, client, request_id, handled)
+}
+
+/// Like [`handle`], for a front end's PUBLISH, whose encoding would have `bytes` bytes.
+pub(crate) async fn handle_publish(
+    shared: &Arc<Shared>,
+    client: &Client,
+    request_id: u32,
+    publish: wire::Publish,
+    bytes: usize,
+    reserved: MemoryPermit,
+) -> Result<(), wire::Error> {
+    let received = Instant::now();
+    let request_id = Some(request_id);
+    let incoming = Incoming { shared, client, opcode: Opcode::Publish, request_id };
+    let Some(Request::Publish(Encoded { claim, .. })) = Request::of(Opcode::Publish, Bytes::new())
+    else {
+        unreachable!("PUBLISH is a request")
+    };
+
+    let handled = async {
+        let headers = publish.items.iter().map(|item| item.headers.len()).sum();
+        let counts =
+            lists::check_publish_counts(publish.items.len(), headers).map_err(Refused::Request)?;
+        let place = admit_publish(incoming, bytes as u64, counts, Some(reserved)).await?;
+        permit_publish(incoming, BareItems::default(), publish, claim, place, received).await
+    };
+    conclude(shared, client, request_id, handled.await)
+}
+
+/// Sends the error of a refused request as its reply, unless it must close the connection.
+fn conclude(
+    shared: &Shared,
+    client: &Client,
+    request_id: Option<u32>,
+    handled: Result<(), Refused>,
+) -> Result<(), wire::Error> {
+    match handled {
         Ok(()) => Ok(()),
         Err(Refused::Connection(error)) => Err(error),
         Err(Refused::Request(error)) => {
-            answer(shared, place, Opcode::Error, &error);
+            answer(shared, (client.session, request_id), Opcode::Error, &error);
             Ok(())
         }
     }
@@ -245,7 +284,7 @@ async fn route(
 
     // No `_` arm: a new row of the table must get a handler.
     match request {
-        Request::Publish(request) => publish(shared, incoming, request, reserved, received).await?,
+        Request::Publish(request) => publish(incoming, request, reserved, received).await?,
         Request::Heartbeat(_) => shared.send(Command::Heartbeat(session)),
         Request::Ack(request)
         | Request::Nack(request)
@@ -502,10 +541,8 @@ fn answer(
     shared.send(Command::Reply { session, frames });
 }
 
-/// Admits a PUBLISH to the window, reserves its memory, decodes it, and passes it on for
-/// validation.
+/// Admits a PUBLISH, decodes it, and passes it on for validation.
 async fn publish(
-    shared: &Shared,
     incoming: Incoming<'_>,
     request: Encoded<wire::Publish>,
     reserved: Option<MemoryPermit>,
@@ -513,12 +550,28 @@ async fn publish(
 ) -> Result<(), Refused> {
     let bytes = request.payload.len() as u64;
     let (items, headers) = lists::check_publish(&request.payload).map_err(Refused::Request)?;
+    // Reserve the memory before decoding, because many small items take more memory than their
+    // encoded size.
+    let place = admit_publish(incoming, bytes, (items, headers), reserved).await?;
+
+    let (bare, rest) =
+        publish::decode(request.payload, items).map_err(|error| incoming.malformed(&error))?;
+    permit_publish(incoming, bare, rest, request.claim, place, received).await
+}
+
+/// Admits a publish to its connection's window, and reserves its memory.
+#[inline]
+async fn admit_publish(
+    incoming: Incoming<'_>,
+    bytes: u64,
+    (items, headers): (usize, usize),
+    reserved: Option<MemoryPermit>,
+) -> Result<PublishPermit, Refused> {
+    let shared = incoming.shared;
     // A small frame cannot hold enough headers to affect memory.
     let headers = if bytes > ALLOWANCE_BYTES { headers } else { 0 };
     let mut place = incoming.client.enter_window(bytes).map_err(Refused::Request)?;
 
-    // Reserve the memory before decoding, because many small items take more memory than their
-    // encoded size.
     let memory = bytes + items as u64 * ITEM_MEMORY_BYTES + headers as u64 * ENTRY_MEMORY_BYTES;
     // The results and the reply take about as much again as the decoded items.
     shared.budget.check_headroom(2 * (memory - bytes)).await.map_err(Refused::Request)?;
@@ -526,11 +579,22 @@ async fn publish(
         Some(reserved) => place.keep(reserved, memory),
         None => place.reserve_memory(&shared.budget.requests, memory).await,
     }
+    Ok(place)
+}
 
-    let (bare, rest) =
-        publish::decode(request.payload, items).map_err(|error| incoming.malformed(&error))?;
+/// Checks the permissions of an admitted publish, and submits it. `bare` are its leading items.
+#[inline]
+async fn permit_publish(
+    incoming: Incoming<'_>,
+    bare: BareItems,
+    rest: wire::Publish,
+    claim: fn(&wire::Publish) -> Claim<'_>,
+    place: PublishPermit,
+    received: Instant,
+) -> Result<(), Refused> {
+    let shared = incoming.shared;
     // Only the options of an item can need a further permission.
-    let (requester, mut rest) = incoming.permit(rest, request.claim)?;
+    let (requester, mut rest) = incoming.permit(rest, claim)?;
     if !rest.descriptors.is_empty() {
         let wire::Publish { queue, contract, descriptors: sent, .. } = &mut rest;
         descriptors::record(shared, requester.session, queue, contract, sent).await;

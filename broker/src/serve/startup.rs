@@ -14,7 +14,7 @@ use crate::calls::Calls;
 use crate::cluster::{Cluster, ClusterConfig, Endpoints, FrontEnds, Node};
 use crate::config::Config;
 use crate::files::Reserve;
-use crate::front_end::{FrontEnd, HTTP, PROTOCOL_PORT, Task, Threads};
+use crate::front_end::{FORWARDED_HTTP, FrontEnd, HTTP, PROTOCOL_PORT, Task, Threads};
 use crate::metrics::Metrics;
 use crate::net::Shared;
 use crate::policies::Policies;
@@ -154,10 +154,9 @@ async fn bind(
 fn offered_front_ends(addresses: &Addresses, tls: Option<Arc<Tls>>) -> FrontEnds {
     let ports =
         addresses.front_ends.iter().map(|(name, address)| ((*name).to_owned(), address.port()));
-    FrontEnds::new(
-        ports.chain([(PROTOCOL_PORT.to_owned(), addresses.broker.port())]).collect(),
-        tls,
-    )
+    let protocol = (PROTOCOL_PORT.to_owned(), addresses.broker.port());
+    let forwarded = addresses.front_end(HTTP).map(|http| (FORWARDED_HTTP.to_owned(), http.port()));
+    FrontEnds::new(ports.chain([protocol]).chain(forwarded).collect(), tls)
 }
 
 /// Creates the components that connections and the shard share.

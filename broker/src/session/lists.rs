@@ -127,6 +127,17 @@ pub(crate) fn check_publish(request: &[u8]) -> Result<(usize, usize), wire::Erro
         items += 1;
         each_entry(item, List::HEADERS.path[1], |_| headers += 1);
     });
+    check_publish_counts(items, headers)
+}
+
+/// Like [`check_publish`], for a PUBLISH whose items and headers are counted already.
+///
+/// # Errors
+/// `invalid-argument` if there are too many.
+pub(crate) fn check_publish_counts(
+    items: usize,
+    headers: usize,
+) -> Result<(usize, usize), wire::Error> {
     Ok((List::ITEMS.limit(Opcode::Publish, items)?, List::HEADERS.limit(Opcode::Publish, headers)?))
 }
 

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use qwerq_core::dispatch::Redemption;
-use qwerq_proto::wire;
+use qwerq_proto::{Opcode, wire};
 
 use crate::token::Right;
 
@@ -55,6 +55,15 @@ pub struct Redeem {
     pub receipts: Vec<(Bytes, Redemption)>,
 }
 
+/// Settles or extends leases, provided that they belong to one queue.
+#[derive(Debug)]
+pub struct SettleLeases {
+    /// ACK, NACK, REJECT, RELEASE or EXTEND_VISIBILITY.
+    pub(crate) opcode: Opcode,
+    pub(crate) queue: String,
+    pub(crate) settle: wire::Settle,
+}
+
 /// One step of moving a queue's messages to other queues. Each message moves atomically, and its
 /// attempts restart at 1. Messages that a consumer holds or has hidden are skipped.
 #[derive(Debug, Clone, Default)]
@@ -92,6 +101,8 @@ pub enum LocalRequest {
     Create(Box<QueueChange>),
     /// Changes a queue.
     Update(Box<QueueChange>),
+    /// See [`SettleLeases`].
+    Settle(SettleLeases),
     /// See [`Redeem`].
     Redeem(Redeem),
     /// See [`MoveStep`].
@@ -104,6 +115,10 @@ impl LocalRequest {
         match self {
             LocalRequest::Create(change) | LocalRequest::Update(change) => {
                 with_options(Some(&change.options), claim(Right::Manage, &change.name))
+            }
+            // The shard checks the group of each lease.
+            LocalRequest::Settle(leases) => {
+                Claim { need: Need::Nothing, ..claim(Right::Consume, &leases.queue) }
             }
             LocalRequest::Redeem(redeem) => consuming(&redeem.queue, &redeem.group),
             // Only the shard knows the sources of dead letters, so it checks the permission for

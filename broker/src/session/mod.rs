@@ -23,7 +23,7 @@ mod window;
 pub use budget::{Budget, MemoryPermit};
 pub use caller::{Caller, Interface};
 pub(crate) use headers::{RESERVED_HEADER, check_headers};
-pub(crate) use items::{Item, Items};
+pub(crate) use items::{BareItems, Item, Items};
 pub(crate) use offload::offload;
 pub use outbox::Outbox;
 pub(crate) use outbox::{DirectWrite, Fence};

@@ -196,7 +196,7 @@ impl Outbox {
     }
 
     /// Returns whether the fence allows writing. It only applies while released frames are unsent.
-    fn may_write(&self) -> bool {
+    pub(crate) fn may_write(&self) -> bool {
         self.fence.get().is_none_or(|fence| fence.is_open()) || !self.has_unsent_replies()
     }
 
@@ -406,6 +406,22 @@ impl Outbox {
         drop(inner);
         self.read.notify_one();
         caught_up
+    }
+
+    /// Stops counting the memory of the taken frames, if all of them have been written. Otherwise
+    /// it counts until the next [`Outbox::take`].
+    pub(crate) fn forget_written(&self) {
+        let mut inner = self.lock();
+        let before = inner.memory();
+        if inner.unread() + inner.taken as u64 == before {
+            inner.taken = 0;
+            self.count(before, &inner);
+        }
+    }
+
+    /// Whether the outbox accepts no more frames.
+    pub(crate) fn is_closed(&self) -> bool {
+        self.lock().closed
     }
 
     /// Wakes the writer.

@@ -379,7 +379,9 @@ impl Shard {
                 opcode,
                 settle @ wire::Settle { claim: Some(number), .. },
             ) => self.claim(requester, opcode, number, settle),
-            Command::Settle(requester, opcode, settle) => self.settle(requester, opcode, &settle),
+            Command::Settle(requester, opcode, settle) => {
+                self.settle(requester, opcode, &settle, None)
+            }
             Command::Progress(requester, progress) => self.progress(requester, &progress),
             Command::Operation(requester, operation) => {
                 self.operate(context, requester, &operation)?

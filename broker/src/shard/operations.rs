@@ -164,6 +164,10 @@ impl Shard {
         let handled = match request {
             LocalRequest::Create(change) => self.committer(context).create_with_labels(change),
             LocalRequest::Update(change) => self.committer(context).update_with_labels(change),
+            LocalRequest::Settle(leases) => {
+                self.settle(requester, leases.opcode, &leases.settle, Some(&leases.queue));
+                return Ok(());
+            }
             LocalRequest::Redeem(redeem) => deferred(self.redeem(requester, redeem)),
             LocalRequest::Move(step) => {
                 let moved = self.committer(context).move_messages(requester, step);

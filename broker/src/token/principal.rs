@@ -40,6 +40,16 @@ impl Principal {
         }
     }
 
+    /// Whether both come from the same token. A token that was replaced counts as another one.
+    pub(crate) fn is(&self, other: &Principal) -> bool {
+        match (self, other) {
+            (Principal::Anonymous(own), Principal::Anonymous(other)) => Arc::ptr_eq(own, other),
+            (Principal::Admin, Principal::Admin) => true,
+            (Principal::Token(own), Principal::Token(other)) => Arc::ptr_eq(own, other),
+            _ => false,
+        }
+    }
+
     /// Returns whether it has `right` for a whole queue. A permission that is limited to groups
     /// does not count.
     #[must_use]

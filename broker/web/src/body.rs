@@ -1,12 +1,13 @@
 //! Reads a request body within the broker's memory budget, without parsing it.
 
-use axum::extract::rejection::BytesRejection;
-use axum::extract::{DefaultBodyLimit, FromRequest, Request};
-use axum::http::{HeaderMap, StatusCode, header};
-use bytes::Bytes;
+use axum::body::Body;
+use axum::http::{HeaderMap, header};
+use bytes::{Bytes, BytesMut};
+use http_body_util::BodyExt;
+use hyper::body::Body as _;
 use qwerq_proto::{ErrorCode, MAX_FRAME_BYTES, wire};
 
-use super::server::Peer;
+use super::peer::Peer;
 
 /// Maximum size of a request body, in bytes. It equals the protocol's frame limit.
 pub const BYTES_MAX: usize = MAX_FRAME_BYTES as usize;
@@ -19,10 +20,12 @@ pub const BYTES_MAX: usize = MAX_FRAME_BYTES as usize;
 /// `invalid-argument` for a truncated one, `storage-full` for a large one near the memory limit, or
 /// the error of `entries_memory`.
 pub async fn read(
-    mut request: Request,
+    peer: Option<&Peer>,
+    headers: &HeaderMap,
+    body: Body,
     entries_memory: fn(&[u8]) -> Result<u64, wire::Error>,
 ) -> Result<Bytes, wire::Error> {
-    if let Some(encoding) = encoding_of(request.headers()) {
+    if let Some(encoding) = encoding_of(headers) {
         let text = format!(
             "the body is compressed ({encoding}), and the broker would store it without \
              decompressing it; send it without Content-Encoding"
@@ -30,23 +33,47 @@ pub async fn read(
         return Err(ErrorCode::Unsupported.with(text));
     }
 
-    let peer = request.extensions().get::<Peer>().cloned();
-    if let Some(peer) = &peer {
-        let length = length_of(request.headers());
+    let connection = peer.map(|peer| &peer.link.state);
+    if let Some(connection) = connection {
+        let length = length_of(headers);
         // A chunked body may be tiny, so it is checked only after it has arrived.
-        if !request.headers().contains_key(header::TRANSFER_ENCODING) {
-            peer.check_headroom(length).await?;
+        if !headers.contains_key(header::TRANSFER_ENCODING) {
+            connection.check_headroom(length).await?;
         }
-        peer.reserve(length).await;
+        connection.reserve(length).await;
     }
 
-    DefaultBodyLimit::max(BYTES_MAX).apply(&mut request);
-    let body = Bytes::from_request(request, &()).await.map_err(unread)?;
+    let body = collect(body, BYTES_MAX).await?;
     let entries_memory = entries_memory(&body)?;
-    if let Some(peer) = &peer {
-        peer.body_read(body.len(), entries_memory).await?;
+    if let Some(connection) = connection {
+        connection.body_read(body.len() as u64, entries_memory).await?;
     }
     Ok(body)
+}
+
+/// Reads a body of at most `bytes_max` bytes. One that arrives in one piece is not copied.
+pub(crate) async fn collect(mut body: Body, bytes_max: usize) -> Result<Bytes, wire::Error> {
+    let declared = body.size_hint().exact().and_then(|length| usize::try_from(length).ok());
+    let mut collected = BytesMut::new();
+    while let Some(frame) = body.frame().await {
+        let frame = frame.map_err(|error| {
+            ErrorCode::InvalidArgument.with(format!("the body cannot be read: {error}"))
+        })?;
+        let Ok(piece) = frame.into_data() else { continue };
+        if collected.len() + piece.len() > bytes_max {
+            let text = format!("the body is longer than {bytes_max} bytes");
+            return Err(ErrorCode::FrameTooLarge.with(text).detail("limit", bytes_max));
+        }
+
+        if collected.is_empty() {
+            if declared == Some(piece.len()) {
+                return Ok(piece);
+            }
+            collected.reserve(declared.unwrap_or(0).min(bytes_max));
+        }
+        collected.extend_from_slice(&piece);
+    }
+    Ok(collected.freeze())
 }
 
 /// The Content-Encoding of a body, if it has one.
@@ -67,14 +94,4 @@ fn length_of(headers: &HeaderMap) -> u64 {
     let length =
         headers.get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
     if is_chunked { most } else { length.unwrap_or(0).min(most) }
-}
-
-fn unread(rejection: BytesRejection) -> wire::Error {
-    match rejection.status() {
-        StatusCode::PAYLOAD_TOO_LARGE => ErrorCode::FrameTooLarge
-            .with(format!("the body is longer than {BYTES_MAX} bytes"))
-            .detail("limit", BYTES_MAX),
-        _ => ErrorCode::InvalidArgument
-            .with(format!("the body cannot be read: {}", rejection.body_text())),
-    }
 }

@@ -20,7 +20,7 @@ use qwerq_broker::front_end::{
 };
 use qwerq_proto::wire;
 use socket2::SockRef;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
 use tokio::time::{Instant, Sleep, sleep};
@@ -140,6 +140,16 @@ impl Connection {
             self.lock().request = Some(permit);
         }
         Ok(())
+    }
+
+    /// Reserves memory for reading the response of another server. The request's own reservation
+    /// ends first, because others may be waiting for it.
+    pub(crate) async fn reserve_for_response(&self, bytes: u64) -> Option<MemoryPermit> {
+        if bytes <= ALLOWANCE_BYTES {
+            return None;
+        }
+        self.shrink_to(0);
+        Some(self.budget.take_for_request(bytes).await)
     }
 
     /// Shrinks the reservation to the body alone, while the request waits for another client.
@@ -335,7 +345,7 @@ impl AsyncRead for Socket {
                 }
                 Poll::Pending => return socket.reading.wait(context, &socket.connection).map(Err),
             }
-            match socket.stream.try_read_buf(buffer) {
+            match read_now(&socket.stream, buffer) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 read => {
                     socket.reading.moved(*read.as_ref().unwrap_or(&0));
@@ -344,6 +354,18 @@ impl AsyncRead for Socket {
             }
         }
     }
+}
+
+/// Reads without waiting. A read that leaves room in the buffer has emptied the socket, so it also
+/// clears the socket's readiness. That saves the next read, which would find nothing.
+fn read_now(stream: &TcpStream, buffer: &mut ReadBuf<'_>) -> io::Result<usize> {
+    let mut read = 0;
+    let outcome = stream.try_io(Interest::READABLE, || {
+        read = stream.try_read_buf(buffer)?;
+        let is_emptied = read > 0 && buffer.remaining() > 0;
+        if is_emptied { Err(io::ErrorKind::WouldBlock.into()) } else { Ok(0) }
+    });
+    if read > 0 { Ok(read) } else { outcome }
 }
 
 impl AsyncWrite for Socket {

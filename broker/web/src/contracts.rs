@@ -107,7 +107,7 @@ impl TypeCache {
     /// Returns `forbidden`, or `schema-invalid` if the types cannot be built.
     pub async fn active(
         &self,
-        session: &mut LocalSession,
+        session: &LocalSession,
         needed_for: Opcode,
         queue: &str,
     ) -> Result<Option<Typed>, wire::Error> {
@@ -123,7 +123,7 @@ impl TypeCache {
     /// may not know the queue, or if its types cannot be built.
     pub async fn version(
         &self,
-        session: &mut LocalSession,
+        session: &LocalSession,
         queue: &str,
         version: u32,
     ) -> Option<Typed> {
@@ -138,7 +138,7 @@ impl TypeCache {
 
     async fn typed(
         &self,
-        session: &mut LocalSession,
+        session: &LocalSession,
         queue: &str,
         versions: &Arc<QueueContract>,
         version: &Arc<ContractVersion>,
@@ -157,7 +157,7 @@ impl TypeCache {
     /// lack of it, because consumers need the types to drain the queue.
     async fn load(
         &self,
-        session: &mut LocalSession,
+        session: &LocalSession,
         queue: &str,
         version: &ContractVersion,
     ) -> Result<Arc<Types>, wire::Error> {

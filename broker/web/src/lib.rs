@@ -1,5 +1,5 @@
 //! Shared code for the HTTP front ends: connections with their limits, bodies within the memory
-//! budget, deadlines, and payloads in JSON.
+//! budget, deadlines, forwarding to the leader, and payloads in JSON.
 //!
 //! It defines no routes. It returns protocol errors, which each front end renders in its own
 //! format. See `server.rs`.
@@ -14,9 +14,11 @@ pub mod body;
 mod connection;
 pub mod contracts;
 pub mod deadline;
+pub mod forward;
 mod half_close;
 pub mod json_lists;
 mod kept_types;
 mod limiter;
+pub mod peer;
 pub mod server;
 pub mod stored_types;

@@ -32,7 +32,7 @@ impl StoredTypes {
     pub async fn of_message(
         &mut self,
         cache: &TypeCache,
-        session: &mut LocalSession,
+        session: &LocalSession,
         queue: &str,
         message: &wire::Delivered,
     ) -> Option<MessageType> {
@@ -51,7 +51,7 @@ impl StoredTypes {
     pub async fn of_answer(
         &mut self,
         cache: &TypeCache,
-        session: &mut LocalSession,
+        session: &LocalSession,
         queue: &str,
         version: u32,
         payload: &[u8],
@@ -64,7 +64,7 @@ impl StoredTypes {
     async fn for_payload(
         &mut self,
         cache: &TypeCache,
-        session: &mut LocalSession,
+        session: &LocalSession,
         queue: &str,
         written: &ContractVersion,
         (side, payload): (Side, &[u8]),
@@ -85,7 +85,7 @@ impl StoredTypes {
     async fn load(
         &mut self,
         cache: &TypeCache,
-        session: &mut LocalSession,
+        session: &LocalSession,
         queue: &str,
         version: &ContractVersion,
         side: Side,

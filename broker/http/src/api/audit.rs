@@ -48,7 +48,7 @@ pub(crate) struct AuditPage {
     responses((status = 200, description = "Records, the newest first", body = AuditPage))
 )]
 pub(crate) async fn list(
-    Session(mut session): Session,
+    Session(session): Session,
     Query(query): Query<AuditQuery>,
 ) -> Result<Json<AuditPage>, Problem> {
     const LIMIT: usize = 100;

@@ -29,7 +29,7 @@ pub(super) fn long_poll_routes() -> OpenApiRouter<HttpState> {
     get, path = "/api/v1/backup", tag = "operation",
     responses((status = 200, description = "The file of the backup", body = Vec<u8>, content_type = "application/octet-stream"))
 )]
-pub(crate) async fn backup(Session(mut session): Session) -> Result<Response, Problem> {
+pub(crate) async fn backup(Session(session): Session) -> Result<Response, Problem> {
     let first = session.ask(op::Backup, &wire::Backup::default()).await?;
     let (sender, parts) = mpsc::channel(1);
     tokio::spawn(async move {
@@ -47,7 +47,7 @@ pub(crate) async fn backup(Session(mut session): Session) -> Result<Response, Pr
 
 /// Streams the parts until the backup is complete or the client disconnects.
 async fn send(
-    mut session: LocalSession,
+    session: LocalSession,
     mut part: wire::BackupPart,
     body: &mpsc::Sender<io::Result<Bytes>>,
 ) -> Result<(), wire::Error> {

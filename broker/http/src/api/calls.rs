@@ -11,7 +11,7 @@ use qwerq_broker::front_end::LocalSession;
 use qwerq_broker::token::Right;
 use qwerq_json::{CallAnswer, Payload, headers};
 use qwerq_proto::{ErrorCode, Opcode, op, wire};
-use qwerq_web::server::Peer;
+use qwerq_web::peer::Peer;
 use qwerq_web::stored_types::StoredTypes;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -87,7 +87,7 @@ struct ReplyHead {
 )]
 pub(crate) async fn call(
     State(state): State<HttpState>,
-    Session(mut session): Session,
+    Session(session): Session,
     Path(queue): Path<String>,
     peer: Option<Extension<Peer>>,
     request_headers: HeaderMap,
@@ -114,7 +114,7 @@ pub(crate) async fn call(
         ));
     }
 
-    let typed = state.contracts.active(&mut session, Opcode::Call, &queue).await?;
+    let typed = state.contracts.active(&session, Opcode::Call, &queue).await?;
     let (payload, contract) = match is_raw {
         true => (body, Bytes::new()),
         false => {
@@ -158,7 +158,7 @@ pub(crate) async fn call(
     }
 
     let reply_type = StoredTypes::default()
-        .of_answer(&state.contracts, &mut session, &queue, reply.schema_version, &reply.payload)
+        .of_answer(&state.contracts, &session, &queue, reply.schema_version, &reply.payload)
         .await;
     let payload = Payload::new(&reply.payload, reply_type.as_ref());
     Ok(Json(CallAnswer { payload, headers: headers(&reply.headers), schema_version })

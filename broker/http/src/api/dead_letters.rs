@@ -124,7 +124,7 @@ pub(crate) struct LetterPage {
 )]
 pub(crate) async fn list(
     State(state): State<HttpState>,
-    Session(mut session): Session,
+    Session(session): Session,
     Path(queue): Path<String>,
     Query(query): Query<LettersQuery>,
 ) -> Result<Json<LetterPage>, Problem> {
@@ -168,7 +168,7 @@ pub(crate) async fn list(
         letters.max = u32::try_from(limit - page.messages.len()).expect("1,000 at most");
     }
 
-    let messages = decode_all(&mut session, &state.contracts, &queue, &page.messages).await;
+    let messages = decode_all(&session, &state.contracts, &queue, &page.messages).await;
     let holder = dead_letter_queue(&session, &queue).await;
     let own = format!("{queue}{}", name::DLQ_SUFFIX);
     let messages = messages.into_iter().zip(&page.messages).map(|(message, delivered)| {
@@ -227,7 +227,7 @@ pub(crate) struct LetterKinds {
     responses((status = 200, description = "Their kinds, the most frequent first", body = LetterKinds))
 )]
 pub(crate) async fn by_error(
-    Session(mut session): Session,
+    Session(session): Session,
     Path(queue): Path<String>,
     Query(KindsQuery { group, reason, error, filter, since, until }): Query<KindsQuery>,
 ) -> Result<Json<LetterKinds>, Problem> {
@@ -352,12 +352,12 @@ impl RedriveRequest {
 )]
 pub(crate) async fn redrive(
     State(state): State<HttpState>,
-    Session(mut session): Session,
+    Session(session): Session,
     Path(queue): Path<String>,
     JsonBody(request): JsonBody<RedriveRequest>,
 ) -> Result<Json<Redriven>, Problem> {
     let target = request.to.clone().unwrap_or_else(|| source(queue.clone()));
-    let typed = state.contracts.active(&mut session, Opcode::Redrive, &target).await?;
+    let typed = state.contracts.active(&session, Opcode::Redrive, &target).await?;
     let payload = request.payload(typed.as_ref())?;
     let (pace, positions) = request.pace()?.unzip();
     let RedriveRequest {
@@ -436,7 +436,7 @@ pub(crate) async fn redrive(
     responses((status = 200, description = "The number purged", body = Purged))
 )]
 pub(crate) async fn purge(
-    Session(mut session): Session,
+    Session(session): Session,
     Path(queue): Path<String>,
     JsonBody(choice): JsonBody<LetterChoice>,
 ) -> Result<Json<Purged>, Problem> {
@@ -456,12 +456,12 @@ pub(crate) async fn purge(
             }
         }
     }
-    Ok(Json(Purged { purged, kept: kept_in_own_dlq(&mut session, &queue).await, searched }))
+    Ok(Json(Purged { purged, kept: kept_in_own_dlq(&session, &queue).await, searched }))
 }
 
 /// How many dead letters `QUEUE.dlq` holds, if the purge was for a named dead letter queue and the
 /// caller may see them.
-async fn kept_in_own_dlq(session: &mut LocalSession, queue: &str) -> Option<u64> {
+async fn kept_in_own_dlq(session: &LocalSession, queue: &str) -> Option<u64> {
     if name::is_dlq(&dead_letter_queue(session, queue).await) {
         return None;
     }

@@ -55,7 +55,7 @@ pub(crate) struct DelayedPage {
 )]
 pub(crate) async fn list_delayed(
     State(state): State<HttpState>,
-    Session(mut session): Session,
+    Session(session): Session,
     Path(queue): Path<String>,
     Query(query): Query<DelayedQuery>,
 ) -> Result<Json<DelayedPage>, Problem> {
@@ -70,7 +70,7 @@ pub(crate) async fn list_delayed(
     for stored in page.messages {
         let mut descriptor = None;
         if let Some(message) = &stored.message {
-            let typed = types.of_message(&state.contracts, &mut session, &queue, message).await;
+            let typed = types.of_message(&state.contracts, &session, &queue, message).await;
             descriptor = typed.and_then(|typed| typed.descriptor);
         }
         let mut message = DelayedMessage::new(&queue, stored, descriptor.as_ref());
@@ -105,7 +105,7 @@ impl Cancel {
     responses((status = 200, description = "Whether there was such a message", body = Cancelled))
 )]
 pub(crate) async fn cancel_delayed(
-    Session(mut session): Session,
+    Session(session): Session,
     Path(queue): Path<String>,
     JsonBody(cancel): JsonBody<Cancel>,
 ) -> Result<Json<Cancelled>, Problem> {
@@ -121,7 +121,7 @@ pub(crate) async fn cancel_delayed(
     responses((status = 204, description = "The message is due for all groups"))
 )]
 pub(crate) async fn run_delayed(
-    Session(mut session): Session,
+    Session(session): Session,
     Path(queue): Path<String>,
     JsonBody(name): JsonBody<Cancel>,
 ) -> Result<StatusCode, Problem> {
@@ -146,7 +146,7 @@ pub(crate) struct SetRelease {
     responses((status = 200, description = "The message is due or a dead letter, as at its deadline", body = Released))
 )]
 pub(crate) async fn release_set(
-    Session(mut session): Session,
+    Session(session): Session,
     Path(queue): Path<String>,
     JsonBody(release): JsonBody<SetRelease>,
 ) -> Result<Json<Released>, Problem> {

@@ -48,7 +48,7 @@ pub(crate) struct Explanations {
     responses((status = 200, description = "Explanations", body = Explanations))
 )]
 pub(crate) async fn explain(
-    Session(mut session): Session,
+    Session(session): Session,
     Path(queue): Path<String>,
     Query(query): Query<ExplainQuery>,
 ) -> Result<Json<Explanations>, Problem> {

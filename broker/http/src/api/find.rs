@@ -6,7 +6,7 @@ use axum::{Extension, Json};
 use qwerq_broker::token::Right;
 use qwerq_json::{Findings, MessageStatus, TrackedMessage, non_empty};
 use qwerq_proto::{ErrorCode, FIND_VALUE_BYTES_MAX, op, wire};
-use qwerq_web::server::Peer;
+use qwerq_web::peer::Peer;
 use qwerq_web::stored_types::StoredTypes;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -66,7 +66,7 @@ pub(crate) struct FoundMessages {
 )]
 pub(crate) async fn find_messages(
     State(state): State<HttpState>,
-    Session(mut session): Session,
+    Session(session): Session,
     peer: Option<Extension<Peer>>,
     Query(query): Query<FindQuery>,
 ) -> Result<Json<FoundMessages>, Problem> {
@@ -119,7 +119,7 @@ pub(crate) async fn find_messages(
     let (found, notes) = findings.end();
     let mut messages = Vec::with_capacity(found.len());
     for (queue, tracked) in &found {
-        messages.push(decode_tracked(&mut session, &state.contracts, queue, tracked).await);
+        messages.push(decode_tracked(&session, &state.contracts, queue, tracked).await);
     }
     Ok(Json(FoundMessages { messages, notes, next }))
 }
@@ -154,7 +154,7 @@ pub(crate) struct MessageStatusQuery {
 )]
 pub(crate) async fn message_status(
     State(state): State<HttpState>,
-    Session(mut session): Session,
+    Session(session): Session,
     peer: Option<Extension<Peer>>,
     Path((queue, id)): Path<(String, String)>,
     Query(query): Query<MessageStatusQuery>,
@@ -169,7 +169,7 @@ pub(crate) async fn message_status(
         Peer::while_there(peer.as_deref(), session.ask(op::MessageStatus, &request)).await??;
     let version = status.result_version;
     let result_type = StoredTypes::default()
-        .of_answer(&state.contracts, &mut session, &request.queue, version, status.result())
+        .of_answer(&state.contracts, &session, &request.queue, version, status.result())
         .await;
     Ok(Json(MessageStatus::new(status, result_type.as_ref())))
 }

@@ -74,7 +74,7 @@ pub(crate) struct FinishedPage {
 )]
 pub(crate) async fn list_finished(
     State(state): State<HttpState>,
-    Session(mut session): Session,
+    Session(session): Session,
     Path(queue): Path<String>,
     Query(query): Query<FinishedQuery>,
 ) -> Result<Json<FinishedPage>, Problem> {
@@ -99,7 +99,7 @@ pub(crate) async fn list_finished(
             bytes += record.encoded_len();
             list.max -= 1;
             page.messages
-                .push(decode_tracked(&mut session, &state.contracts, &list.queue, record).await);
+                .push(decode_tracked(&session, &state.contracts, &list.queue, record).await);
         }
         Searched::add(&mut page.searched, step.searched);
         page.next = step.next;
@@ -132,7 +132,7 @@ pub(crate) struct RecordsEnd {
     responses((status = 200, description = "The number purged", body = Purged))
 )]
 pub(crate) async fn purge_finished(
-    Session(mut session): Session,
+    Session(session): Session,
     Path(name): Path<String>,
     Query(RecordsEnd { end_record }): Query<RecordsEnd>,
     NoBody: NoBody,

@@ -80,7 +80,7 @@ pub(crate) struct MessageStates {
     responses((status = 200, description = "Messages that the group has received and not settled", body = MessageStates))
 )]
 pub(crate) async fn list_messages(
-    Session(mut session): Session,
+    Session(session): Session,
     Path((queue, group)): Path<(String, String)>,
     Query(query): Query<StatesQuery>,
 ) -> Result<Json<MessageStates>, Problem> {
@@ -110,14 +110,13 @@ pub(crate) struct MessageInGroup {
 )]
 pub(crate) async fn show_message(
     State(state): State<HttpState>,
-    Session(mut session): Session,
+    Session(session): Session,
     Path(path): Path<MessagePath>,
 ) -> Result<Json<MessageInGroup>, Problem> {
     let name = path.into_wire()?;
     let mut info = session.ask(op::MessageGet, &name).await?;
-    let message = decode_all(&mut session, &state.contracts, &name.queue, info.message.as_slice())
-        .await
-        .pop();
+    let message =
+        decode_all(&session, &state.contracts, &name.queue, info.message.as_slice()).await.pop();
     let stack = info.stacks.remove(&name.group);
     let state = info.states.pop().map(|state| MessageState { stack, ..state.into() });
     let found = message.zip(state).map(|(message, state)| Json(MessageInGroup { state, message }));
@@ -151,7 +150,7 @@ impl GroupPath {
     responses((status = 200, description = "Their kinds, the most frequent first", body = RetryingKinds))
 )]
 pub(crate) async fn retrying_by_error(
-    Session(mut session): Session,
+    Session(session): Session,
     Path(path): Path<GroupPath>,
 ) -> Result<Json<RetryingKinds>, Problem> {
     Ok(Json(session.ask(op::RetryingByError, &path.into_wire()?).await?.into()))
@@ -166,7 +165,7 @@ pub(crate) async fn retrying_by_error(
     request_body = Nothing, responses((status = 200, description = "Their next attempts are due", body = Retried))
 )]
 pub(crate) async fn retry_all_messages(
-    Session(mut session): Session,
+    Session(session): Session,
     Path(path): Path<GroupPath>,
     NoBody: NoBody,
 ) -> Result<Json<Retried>, Problem> {
@@ -184,7 +183,7 @@ pub(crate) async fn retry_all_messages(
     request_body = Nothing, responses((status = 204, description = "Its next attempt is due"))
 )]
 pub(crate) async fn retry_message(
-    Session(mut session): Session,
+    Session(session): Session,
     Path(path): Path<MessagePath>,
     NoBody: NoBody,
 ) -> Result<StatusCode, Problem> {
@@ -210,7 +209,7 @@ pub(crate) struct RejectReason {
     request_body = RejectReason, responses((status = 204, description = "The message is a dead letter"))
 )]
 pub(crate) async fn reject_message(
-    Session(mut session): Session,
+    Session(session): Session,
     Path(path): Path<MessagePath>,
     RawBody(body): RawBody,
 ) -> Result<StatusCode, Problem> {
@@ -234,7 +233,7 @@ pub(crate) async fn reject_message(
     request_body = Nothing, responses((status = 204, description = "The message is settled"))
 )]
 pub(crate) async fn drop_message(
-    Session(mut session): Session,
+    Session(session): Session,
     Path(path): Path<MessagePath>,
     NoBody: NoBody,
 ) -> Result<StatusCode, Problem> {

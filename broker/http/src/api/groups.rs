@@ -67,14 +67,14 @@ pub(crate) struct Commit {
     offset: u64,
 }
 
-async fn groups_of(session: &mut LocalSession, name: String) -> Result<Vec<Group>, Problem> {
+async fn groups_of(session: &LocalSession, name: String) -> Result<Vec<Group>, Problem> {
     let request = wire::QueueName { name };
     let queue = session.ask(op::QueueInfo, &request).await?;
     Ok(Group::all(&queue, &session.ask(op::ControlsGet, &request).await?))
 }
 
 async fn group_of(
-    session: &mut LocalSession,
+    session: &LocalSession,
     queue: String,
     group: &str,
 ) -> Result<Json<Group>, Problem> {
@@ -95,10 +95,10 @@ async fn group_of(
     responses((status = 200, description = "Groups, by name", body = Groups))
 )]
 pub(crate) async fn list(
-    Session(mut session): Session,
+    Session(session): Session,
     Path(queue): Path<String>,
 ) -> Result<Json<Groups>, Problem> {
-    let groups = groups_of(&mut session, queue).await?;
+    let groups = groups_of(&session, queue).await?;
     Ok(Json(Groups { groups }))
 }
 
@@ -109,10 +109,10 @@ pub(crate) async fn list(
     responses((status = 200, description = "The group", body = Group))
 )]
 pub(crate) async fn info(
-    Session(mut session): Session,
+    Session(session): Session,
     Path((queue, group)): Path<(String, String)>,
 ) -> Result<Json<Group>, Problem> {
-    group_of(&mut session, queue, &group).await
+    group_of(&session, queue, &group).await
 }
 
 /// Create a group
@@ -126,7 +126,7 @@ pub(crate) async fn info(
     responses((status = 200, description = "The group", body = Group))
 )]
 pub(crate) async fn create(
-    Session(mut session): Session,
+    Session(session): Session,
     Path((queue, group)): Path<(String, String)>,
     Query(ForceQuery { force }): Query<ForceQuery>,
     JsonBody(new): JsonBody<NewGroup>,
@@ -160,7 +160,7 @@ pub(crate) async fn create(
         let request = wire::GroupRequest { queue: queue.clone(), group: group.clone(), start_at };
         session.ask(op::GroupCreate, &request).await?;
     }
-    group_of(&mut session, queue, &group).await.map(|Json(group)| Json(Group { notes, ..group }))
+    group_of(&session, queue, &group).await.map(|Json(group)| Json(Group { notes, ..group }))
 }
 
 /// Change a group's option overrides or filter
@@ -173,7 +173,7 @@ pub(crate) async fn create(
     responses((status = 200, description = "The group", body = Group))
 )]
 pub(crate) async fn update(
-    Session(mut session): Session,
+    Session(session): Session,
     Path((queue, group)): Path<(String, String)>,
     Query(ForceQuery { force }): Query<ForceQuery>,
     JsonBody(options): JsonBody<GroupOptions>,
@@ -186,7 +186,7 @@ pub(crate) async fn update(
         ..wire::Control::default()
     };
     let reply = session.ask(op::Control, &request).await?;
-    group_of(&mut session, queue, &group)
+    group_of(&session, queue, &group)
         .await
         .map(|Json(group)| Json(Group { notes: reply.notes, ..group }))
 }
@@ -202,7 +202,7 @@ pub(crate) async fn update(
     )))
 )]
 pub(crate) async fn delete(
-    Session(mut session): Session,
+    Session(session): Session,
     Path((queue, group)): Path<(String, String)>,
 ) -> Result<Response, Problem> {
     let request = wire::GroupRequest { queue, group, start_at: None };
@@ -238,7 +238,7 @@ pub(crate) struct PreviewQuery {
     responses((status = 200, description = "The counts", body = GroupEffect))
 )]
 pub(crate) async fn preview(
-    Session(mut session): Session,
+    Session(session): Session,
     Path((queue, group)): Path<(String, String)>,
     Query(query): Query<PreviewQuery>,
 ) -> Result<Json<GroupEffect>, Problem> {
@@ -282,7 +282,7 @@ pub(crate) async fn preview(
     responses((status = 200, description = "The group", body = Group))
 )]
 pub(crate) async fn seek(
-    Session(mut session): Session,
+    Session(session): Session,
     Path((queue, group)): Path<(String, String)>,
     JsonBody(to): JsonBody<SeekTo>,
 ) -> Result<Json<Group>, Problem> {
@@ -290,7 +290,7 @@ pub(crate) async fn seek(
     let request = wire::GroupRequest { queue: queue.clone(), group: group.clone(), start_at };
     let mut effect = GroupEffect::from(session.ask(op::Seek, &request).await?);
     let notes = std::mem::take(&mut effect.notes);
-    let Json(group) = group_of(&mut session, queue, &group).await?;
+    let Json(group) = group_of(&session, queue, &group).await?;
     Ok(Json(Group { effect: Some(effect), notes, ..group }))
 }
 
@@ -302,7 +302,7 @@ pub(crate) async fn seek(
     responses((status = 200, description = "The group", body = Group))
 )]
 pub(crate) async fn commit(
-    Session(mut session): Session,
+    Session(session): Session,
     Path((queue, group)): Path<(String, String)>,
     JsonBody(commit): JsonBody<Commit>,
 ) -> Result<Json<Group>, Problem> {
@@ -311,5 +311,5 @@ pub(crate) async fn commit(
     let request =
         wire::CommitOffset { queue: queue.clone(), group: group.clone(), offset: commit.offset };
     session.ask(op::CommitOffset, &request).await?;
-    group_of(&mut session, queue, &group).await
+    group_of(&session, queue, &group).await
 }

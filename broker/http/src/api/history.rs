@@ -35,10 +35,10 @@ pub(crate) struct HistoryQuery {
     responses((status = 200, description = "Steps and marks", body = History))
 )]
 pub(crate) async fn history(
-    Session(mut session): Session,
+    Session(session): Session,
     Query(query): Query<HistoryQuery>,
 ) -> Result<Json<History>, Problem> {
-    ask(&mut session, String::new(), &query).await
+    ask(&session, String::new(), &query).await
 }
 
 /// Get the history of a queue
@@ -50,7 +50,7 @@ pub(crate) async fn history(
     responses((status = 200, description = "Steps and marks", body = History))
 )]
 pub(crate) async fn queue_history(
-    Session(mut session): Session,
+    Session(session): Session,
     Path(queue): Path<String>,
     Query(query): Query<HistoryQuery>,
 ) -> Result<Json<History>, Problem> {
@@ -60,11 +60,11 @@ pub(crate) async fn queue_history(
             "the queue name is empty; use /api/v1/history for totals across all queues",
         ));
     }
-    ask(&mut session, queue, &query).await
+    ask(&session, queue, &query).await
 }
 
 async fn ask(
-    session: &mut LocalSession,
+    session: &LocalSession,
     queue: String,
     query: &HistoryQuery,
 ) -> Result<Json<History>, Problem> {

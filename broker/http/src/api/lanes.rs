@@ -55,7 +55,7 @@ pub(crate) struct LaneQuery {
     responses((status = 200, description = "Lanes, the largest first", body = Lanes))
 )]
 pub(crate) async fn list(
-    Session(mut session): Session,
+    Session(session): Session,
     Path(queue): Path<String>,
     Query(query): Query<LaneQuery>,
 ) -> Result<Json<Lanes>, Problem> {
@@ -122,11 +122,11 @@ fn target(queue: String, group: Option<String>, lane: String) -> Result<Target, 
     responses((status = 200, description = "Updated", body = Controlled))
 )]
 pub(crate) async fn update(
-    Session(mut session): Session,
+    Session(session): Session,
     Path(queue): Path<String>,
     JsonBody(LaneUpdate { lane, group, options }): JsonBody<LaneUpdate>,
 ) -> Result<Json<Controlled>, Problem> {
-    control(&mut session, target(queue, group, lane)?, Change::Update(options.0)).await
+    control(&session, target(queue, group, lane)?, Change::Update(options.0)).await
 }
 
 /// Pause a lane
@@ -136,12 +136,11 @@ pub(crate) async fn update(
     responses((status = 200, description = "The pause", body = Controlled))
 )]
 pub(crate) async fn pause(
-    Session(mut session): Session,
+    Session(session): Session,
     Path(queue): Path<String>,
     JsonBody(LanePause { lane, group, for_ms }): JsonBody<LanePause>,
 ) -> Result<Json<Controlled>, Problem> {
-    control(&mut session, target(queue, group, lane)?, Change::Pause(wire::PauseFor { for_ms }))
-        .await
+    control(&session, target(queue, group, lane)?, Change::Pause(wire::PauseFor { for_ms })).await
 }
 
 /// Resume a lane
@@ -151,9 +150,9 @@ pub(crate) async fn pause(
     responses((status = 200, description = "The pauses that remain, as notes", body = Controlled))
 )]
 pub(crate) async fn resume(
-    Session(mut session): Session,
+    Session(session): Session,
     Path(queue): Path<String>,
     JsonBody(LaneResume { lane, group }): JsonBody<LaneResume>,
 ) -> Result<Json<Controlled>, Problem> {
-    control(&mut session, target(queue, group, lane)?, Change::Resume(true)).await
+    control(&session, target(queue, group, lane)?, Change::Resume(true)).await
 }

@@ -1,24 +1,24 @@
 //! Fetching and settling messages. The lease of a fetched message does not depend on the
 //! connection. It lasts until its timeout, and any client that has its id can settle it.
 
+use axum::Json;
 use axum::extract::{FromRequest, FromRequestParts, Request, State};
 use axum::http::HeaderMap;
 use axum::response::Response;
-use axum::{Extension, Json};
 use bytes::Bytes;
 use qwerq_broker::front_end::LocalSession;
 use qwerq_broker::token::Right;
 use qwerq_json::{Message, ProblemBody};
 use qwerq_proto::op::Operation;
 use qwerq_proto::{ErrorCode, Opcode, excerpt, op, wire};
-use qwerq_web::server::Peer;
+use qwerq_web::peer::Peer;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 
 use crate::HttpState;
-use crate::extract::{JsonBody, Path, Session};
+use crate::extract::{JsonBody, QueueName, Sender, user_agent};
 use crate::problem::Problem;
 
 use super::message::{self, ResponseFormat, decode_all};
@@ -87,9 +87,8 @@ pub(crate) struct FetchAnswer {
 )]
 pub(crate) async fn fetch(
     State(state): State<HttpState>,
-    Session(mut session): Session,
-    Path(queue): Path<String>,
-    peer: Option<Extension<Peer>>,
+    sender: Sender,
+    QueueName(queue): QueueName,
     headers: HeaderMap,
     JsonBody(request): JsonBody<FetchRequest>,
 ) -> Result<Response, Problem> {
@@ -108,6 +107,7 @@ pub(crate) async fn fetch(
         return Err(Problem::new(ErrorCode::InvalidArgument, text));
     }
 
+    let session = sender.session(&state, user_agent(&headers));
     let fetch = wire::Fetch {
         queue: queue.clone(),
         group: request.group,
@@ -121,10 +121,10 @@ pub(crate) async fn fetch(
         ..wire::Fetch::default()
     };
     let fetched: wire::Fetched =
-        Peer::while_there(peer.as_deref(), session.ask(op::Fetch, &fetch)).await??;
+        Peer::while_there(Some(&sender.peer), session.ask(op::Fetch, &fetch)).await??;
     let messages = match format {
         ResponseFormat::Json => {
-            decode_all(&mut session, &state.contracts, &queue, &fetched.messages).await
+            decode_all(&session, &state.contracts, &queue, &fetched.messages).await
         }
         ResponseFormat::Raw => Vec::new(),
     };
@@ -256,7 +256,7 @@ pub(crate) async fn ack(
     State(state): State<HttpState>,
     leases: Leases<AckRequest>,
 ) -> Result<Json<SettleAnswer>, Problem> {
-    let Leases { mut session, queue, request: AckRequest { lease_ids, result } } = leases;
+    let Leases { session, queue, request: AckRequest { lease_ids, result } } = leases;
     let mut settle = wire::Settle::default();
     if let Some(result) = result {
         session.demand_consume(Opcode::Ack, &queue)?;
@@ -267,7 +267,7 @@ pub(crate) async fn ack(
             ));
         }
 
-        let typed = state.contracts.active(&mut session, Opcode::Ack, &queue).await?;
+        let typed = state.contracts.active(&session, Opcode::Ack, &queue).await?;
         match result.into_bytes(typed.as_ref()) {
             Ok(bytes) => {
                 settle.result = Some(bytes);
@@ -353,8 +353,9 @@ impl<R: DeserializeOwned> FromRequest<HttpState> for Leases<R> {
 
     async fn from_request(request: Request, state: &HttpState) -> Result<Leases<R>, Problem> {
         let (mut parts, body) = request.into_parts();
-        let Session(session) = Session::from_request_parts(&mut parts, state).await?;
-        let Path(queue) = Path::from_request_parts(&mut parts, state).await?;
+        let sender = Sender::from_request_parts(&mut parts, state).await?;
+        let session = sender.session(state, user_agent(&parts.headers));
+        let QueueName(queue) = QueueName::from_request_parts(&mut parts, state).await?;
         let JsonBody(request) =
             JsonBody::from_request(Request::from_parts(parts, body), state).await?;
         Ok(Leases { session, queue, request })
@@ -364,12 +365,14 @@ impl<R: DeserializeOwned> FromRequest<HttpState> for Leases<R> {
 impl<R: Settlement> Leases<R> {
     async fn settle<O: Operation<Request = wire::Settle, Reply = wire::Settled>>(
         self,
-        operation: O,
+        _: O,
     ) -> Result<Json<SettleAnswer>, Problem> {
-        let Leases { mut session, queue, request } = self;
+        let Leases { session, queue, request } = self;
         session.demand_consume(O::OPCODE, &queue)?;
         // Report a missing queue only to callers with the `look` permission.
-        if session.caller().principal.may(Right::Look, &queue) {
+        if session.caller().principal.may(Right::Look, &queue)
+            && session.broker().queue(&queue).await.is_none()
+        {
             session.ask(op::QueueInfo, &wire::QueueName { name: queue.clone() }).await?;
         }
 
@@ -378,22 +381,14 @@ impl<R: Settlement> Leases<R> {
             .iter()
             .map(|lease| lease_id(lease, "lease_ids"))
             .collect::<Result<Vec<_>, _>>()?;
-        let queues = session.broker().leased_from(lease_ids.clone()).await;
-        let is_foreign =
-            |at: &usize| queues.get(*at).and_then(Option::as_ref).is_some_and(|of| **of != *queue);
-        let (foreign, own): (Vec<usize>, Vec<usize>) = (0..leases.len()).partition(is_foreign);
-        let lease_ids = own.iter().map(|at| lease_ids[*at].clone()).collect();
         let settled =
-            session.ask(operation, &wire::Settle { lease_ids, confirm: true, ..settle }).await?;
-        let stale = settled.refused.into_iter().map(|refused| {
-            let at = own[usize::try_from(refused.index).expect("32 bits fit")];
-            (at, refused.error.unwrap_or_else(|| ErrorCode::StaleLease.with("the lease is stale")))
+            session.settle(O::OPCODE, queue, wire::Settle { lease_ids, ..settle }).await?;
+        let mut refused = settled.refused.into_iter().map(|refused| {
+            let lease = &leases[usize::try_from(refused.index).expect("32 bits fit")];
+            let error =
+                refused.error.unwrap_or_else(|| ErrorCode::StaleLease.with("the lease is stale"));
+            (lease.clone(), Problem::from(error))
         });
-        let foreign = foreign.iter().map(|at| (*at, wrong_queue_error(&queue)));
-        let mut refused: Vec<(usize, wire::Error)> = stale.chain(foreign).collect();
-        refused.sort_by_key(|(at, _)| *at);
-        let mut refused =
-            refused.into_iter().map(|(at, error)| (leases[at].clone(), Problem::from(error)));
         if settled.settled == 0
             && let Some((lease_id, problem)) = refused.next()
         {
@@ -405,10 +400,6 @@ impl<R: Settlement> Leases<R> {
             .collect();
         Ok(Json(SettleAnswer { settled: settled.settled, refused }))
     }
-}
-
-pub(super) fn wrong_queue_error(queue: &str) -> wire::Error {
-    ErrorCode::StaleLease.with(format!("the lease does not belong to queue `{queue}`"))
 }
 
 /// Parses a lease id. `field` names the body field for the error.

@@ -21,7 +21,7 @@ const TREE_BYTES_MAX: usize = 64 << 10;
 
 /// Converts messages, decoding each with the contract version that accepted it.
 pub(crate) async fn decode_all(
-    session: &mut LocalSession,
+    session: &LocalSession,
     contracts: &TypeCache,
     queue: &str,
     delivered: &[wire::Delivered],
@@ -54,7 +54,7 @@ pub(crate) fn compact(body: &mut Option<Body>) {
 
 /// Converts a message in one group, with its result.
 pub(crate) async fn decode_tracked(
-    session: &mut LocalSession,
+    session: &LocalSession,
     contracts: &TypeCache,
     queue: &str,
     tracked: &wire::Tracked,

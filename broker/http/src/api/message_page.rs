@@ -71,8 +71,8 @@ impl PageWriter {
     }
 
     async fn next_part(&mut self) -> Result<Vec<Message>, wire::Error> {
-        let found = self.scan.next_part(&mut self.session).await?;
-        Ok(decode_all(&mut self.session, &self.state.contracts, &self.queue, &found).await)
+        let found = self.scan.next_part(&self.session).await?;
+        Ok(decode_all(&self.session, &self.state.contracts, &self.queue, &found).await)
     }
 
     /// Sends `part` and the following ones as fast as the client reads them. Returns the last piece

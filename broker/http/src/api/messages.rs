@@ -8,14 +8,15 @@ use bytes::Bytes;
 use qwerq_broker::front_end::LocalSession;
 use qwerq_broker::token::Right;
 use qwerq_json::{ProblemBody, Published, durability_word, id_text};
-use qwerq_proto::{ErrorCode, Opcode, op, wire};
+use qwerq_proto::{ErrorCode, Opcode, wire};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 
 use crate::HttpState;
 use crate::extract::{
-    BodyKind, OneOrMany, Path, Query, RawBody, Session, parse_element, parse_one_or_many,
+    BodyKind, OneOrMany, Path, Query, QueueName, RawBody, Sender, Session, parse_element,
+    parse_one_or_many, user_agent,
 };
 use crate::problem::{Problem, status_of};
 
@@ -132,12 +133,13 @@ pub(crate) struct PublishQuery {
 )]
 pub(crate) async fn publish(
     State(state): State<HttpState>,
-    Session(mut session): Session,
-    Path(queue): Path<String>,
+    sender: Sender,
+    QueueName(queue): QueueName,
     Query(query): Query<PublishQuery>,
     headers: HeaderMap,
     body: Result<RawBody, Problem>,
 ) -> Result<Response, Problem> {
+    let session = sender.session(&state, user_agent(&headers));
     // A message that is refused here never reaches the broker, so record the refusal here.
     let refused = |session: &LocalSession, problem: &Problem, sent: &[u8]| {
         record_refusals(session, Right::Publish, &queue, [(problem, sent)])
@@ -150,14 +152,14 @@ pub(crate) async fn publish(
         let item = NewMessage::of_raw(&headers).and_then(|message| message.item_with(body.clone()));
         let mut item = item.inspect_err(|problem| refused(&session, problem, &body))?;
         key.add_to(&mut item, 0);
-        return publish_one(&mut session, queue, item.into(), Bytes::new())
+        return publish_one(&session, queue, item.into(), Bytes::new())
             .await
             .map(IntoResponse::into_response);
     }
 
     let messages = parse_one_or_many::<NewMessage>(&body)
         .inspect_err(|problem| refused(&session, problem, &body))?;
-    let typed = state.contracts.active(&mut session, Opcode::Publish, &queue).await?;
+    let typed = state.contracts.active(&session, Opcode::Publish, &queue).await?;
     let contract = typed.as_ref().map(|typed| typed.fingerprint()).unwrap_or_default();
     let keeps_invalid = typed.is_some()
         && !query.atomic
@@ -174,7 +176,7 @@ pub(crate) async fn publish(
         OneOrMany::One(message) => {
             let item =
                 convert(message, 0).inspect_err(|problem| refused(&session, problem, &body))?;
-            publish_one(&mut session, queue, item, contract).await.map(IntoResponse::into_response)
+            publish_one(&session, queue, item, contract).await.map(IntoResponse::into_response)
         }
         OneOrMany::Many(messages) => {
             let mut items = Vec::new();
@@ -213,13 +215,13 @@ pub(crate) async fn publish(
                 contract,
                 ..wire::Publish::default()
             };
-            publish_many(&mut session, publish, items).await.map(IntoResponse::into_response)
+            publish_many(&session, publish, items).await.map(IntoResponse::into_response)
         }
     }
 }
 
 async fn publish_one(
-    session: &mut LocalSession,
+    session: &LocalSession,
     queue: String,
     Converted { item, violation }: Converted,
     contract: Bytes,
@@ -242,12 +244,12 @@ async fn publish_one(
 }
 
 async fn send(
-    session: &mut LocalSession,
+    session: &LocalSession,
     publish: wire::Publish,
     violations: Vec<(usize, wire::Error)>,
 ) -> Result<wire::PublishAck, wire::Error> {
     if violations.is_empty() {
-        session.ask(op::Publish, &publish).await
+        session.publish(publish).await
     } else {
         session.publish_existing(publish, violations).await
     }
@@ -255,7 +257,7 @@ async fn send(
 
 /// Publishes the items that are `Ok`, and collects the results of all items.
 async fn publish_many(
-    session: &mut LocalSession,
+    session: &LocalSession,
     mut publish: wire::Publish,
     items: Vec<Result<Converted, Problem>>,
 ) -> Result<PublishedMany, Problem> {
@@ -384,7 +386,7 @@ pub(crate) struct PeekQuery {
 )]
 pub(crate) async fn look(
     State(state): State<HttpState>,
-    Session(mut session): Session,
+    Session(session): Session,
     Path(queue): Path<String>,
     Query(query): Query<PeekQuery>,
     headers: HeaderMap,
@@ -407,7 +409,7 @@ pub(crate) async fn look(
     // A raw response cannot carry a cursor, so continue the search here.
     loop {
         let mut scan = Scan::new(from.clone(), Some(1), filter.clone())?;
-        let found = scan.next_part(&mut session).await?;
+        let found = scan.next_part(&session).await?;
         match scan.next {
             Some(next) if found.is_empty() && scan.searched.is_some() => from.from_seq = next,
             _ => return message::raw(&queue, &found),

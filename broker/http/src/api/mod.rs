@@ -49,7 +49,8 @@ use std::time::Duration;
 
 use utoipa_axum::router::OpenApiRouter;
 
-use super::HttpState;
+use super::entrance::DirectRoute;
+use super::{HttpState, REQUEST_TIMEOUT};
 
 /// The timeout of requests that wait for a message or a reply. It is longer than any wait that a
 /// client can ask for.
@@ -94,4 +95,18 @@ pub(super) fn long_poll_routes() -> OpenApiRouter<HttpState> {
         .merge(calls::long_poll_routes())
         .merge(cluster::long_poll_routes())
         .merge(backup::long_poll_routes())
+}
+
+/// The routes that run for each message, and so bypass the router. Their handlers must take the
+/// queue as [`QueueName`](crate::extract::QueueName), because only the router provides `Path`.
+pub(super) fn direct_routes() -> Vec<DirectRoute> {
+    vec![
+        DirectRoute::new(REQUEST_TIMEOUT, handler!(messages::publish)),
+        DirectRoute::new(LONG_POLL_TIMEOUT, handler!(leases::fetch)),
+        DirectRoute::new(REQUEST_TIMEOUT, handler!(leases::ack)),
+        DirectRoute::new(REQUEST_TIMEOUT, handler!(leases::nack)),
+        DirectRoute::new(REQUEST_TIMEOUT, handler!(leases::reject)),
+        DirectRoute::new(REQUEST_TIMEOUT, handler!(leases::release)),
+        DirectRoute::new(REQUEST_TIMEOUT, handler!(leases::extend)),
+    ]
 }

@@ -57,7 +57,7 @@ impl Target {
 
 /// Sends a CONTROL.
 pub(super) async fn control(
-    session: &mut LocalSession,
+    session: &LocalSession,
     Target { queue, group, lane }: Target,
     change: Change,
 ) -> Result<Json<Controlled>, Problem> {
@@ -88,11 +88,11 @@ pub(super) fn one_group(name: String) -> Result<String, Problem> {
     responses((status = 200, description = "The pause", body = Controlled))
 )]
 pub(crate) async fn pause_queue(
-    Session(mut session): Session,
+    Session(session): Session,
     Path(queue): Path<String>,
     JsonBody(PauseFor { for_ms }): JsonBody<PauseFor>,
 ) -> Result<Json<Controlled>, Problem> {
-    control(&mut session, Target::queue(queue), Change::Pause(wire::PauseFor { for_ms })).await
+    control(&session, Target::queue(queue), Change::Pause(wire::PauseFor { for_ms })).await
 }
 
 /// Resume a queue
@@ -104,11 +104,11 @@ pub(crate) async fn pause_queue(
     responses((status = 200, description = "The pauses that remain, as notes", body = Controlled))
 )]
 pub(crate) async fn resume_queue(
-    Session(mut session): Session,
+    Session(session): Session,
     Path(queue): Path<String>,
     NoBody: NoBody,
 ) -> Result<Json<Controlled>, Problem> {
-    control(&mut session, Target::queue(queue), Change::Resume(true)).await
+    control(&session, Target::queue(queue), Change::Resume(true)).await
 }
 
 /// Pause a group
@@ -122,12 +122,11 @@ pub(crate) async fn resume_queue(
     responses((status = 200, description = "The pause", body = Controlled))
 )]
 pub(crate) async fn pause_group(
-    Session(mut session): Session,
+    Session(session): Session,
     Path((queue, group)): Path<(String, String)>,
     JsonBody(PauseFor { for_ms }): JsonBody<PauseFor>,
 ) -> Result<Json<Controlled>, Problem> {
-    control(&mut session, Target::group(queue, group)?, Change::Pause(wire::PauseFor { for_ms }))
-        .await
+    control(&session, Target::group(queue, group)?, Change::Pause(wire::PauseFor { for_ms })).await
 }
 
 /// Resume a group
@@ -140,9 +139,9 @@ pub(crate) async fn pause_group(
     responses((status = 200, description = "The pauses that remain, as notes", body = Controlled))
 )]
 pub(crate) async fn resume_group(
-    Session(mut session): Session,
+    Session(session): Session,
     Path((queue, group)): Path<(String, String)>,
     NoBody: NoBody,
 ) -> Result<Json<Controlled>, Problem> {
-    control(&mut session, Target::group(queue, group)?, Change::Resume(true)).await
+    control(&session, Target::group(queue, group)?, Change::Resume(true)).await
 }

@@ -141,7 +141,7 @@ impl Scan {
     /// Returns the rest of the page, or as much of it as the memory limit allows at a time.
     pub(crate) async fn next_part(
         &mut self,
-        session: &mut LocalSession,
+        session: &LocalSession,
     ) -> Result<Vec<wire::Delivered>, wire::Error> {
         // A reply that the limit has shortened is a little below `page_bytes`, and ends the part.
         let enough_bytes = self.bytes + session.broker().budget().page_bytes() / 2;

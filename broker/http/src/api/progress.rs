@@ -1,16 +1,17 @@
 //! /api/v1/queues/{queue}/progress: reports a handler's progress on a fetched message.
 
-use axum::http::StatusCode;
+use axum::extract::State;
+use axum::http::{HeaderMap, StatusCode};
 use qwerq_proto::{ErrorCode, Opcode, op, wire};
 use serde::Deserialize;
 use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 
 use crate::HttpState;
-use crate::extract::{JsonBody, Path, Session};
+use crate::extract::{JsonBody, Path, Sender, user_agent};
 use crate::problem::Problem;
 
-use super::leases::{lease_id, wrong_queue_error};
+use super::leases::lease_id;
 
 pub(super) fn routes() -> OpenApiRouter<HttpState> {
     OpenApiRouter::new().routes(routes!(report_progress))
@@ -40,16 +41,16 @@ pub(crate) struct ProgressRequest {
     responses((status = 204, description = "The broker has it"))
 )]
 pub(crate) async fn report_progress(
-    Session(mut session): Session,
+    State(state): State<HttpState>,
+    sender: Sender,
     Path(queue): Path<String>,
+    headers: HeaderMap,
     JsonBody(request): JsonBody<ProgressRequest>,
 ) -> Result<StatusCode, Problem> {
+    let session = sender.session(&state, user_agent(&headers));
     session.demand_consume(Opcode::Progress, &queue)?;
     let lease_id = lease_id(&request.lease_id, "lease_id")?;
-    let leased_from = session.broker().leased_from(vec![lease_id.clone()]).await;
-    if leased_from.iter().flatten().any(|of| **of != *queue) {
-        return Err(wrong_queue_error(&queue).into());
-    }
+    session.broker().check_lease_queue(queue, lease_id.clone()).await?;
 
     let progress =
         wire::Progress { lease_id, confirm: true, percent: request.percent, text: request.text };

@@ -31,10 +31,7 @@ pub(super) fn routes() -> OpenApiRouter<HttpState> {
 }
 
 /// Fetches a queue's controls, and builds its JSON object.
-async fn with_controls(
-    session: &mut LocalSession,
-    queue: wire::QueueInfo,
-) -> Result<Queue, Problem> {
+async fn with_controls(session: &LocalSession, queue: wire::QueueInfo) -> Result<Queue, Problem> {
     let controls =
         session.ask(op::ControlsGet, &wire::QueueName { name: queue.name.clone() }).await?;
     Ok(Queue::new(queue, controls))
@@ -68,7 +65,7 @@ pub(crate) struct ListQuery {
     responses((status = 200, description = "Queues and streams by name, dead letter queues among them", body = QueuePage))
 )]
 pub(crate) async fn list(
-    Session(mut session): Session,
+    Session(session): Session,
     Query(query): Query<ListQuery>,
 ) -> Result<Json<QueuePage>, Problem> {
     let limit = limit(query.limit, PAGE, PAGE_MAX)?;
@@ -94,11 +91,11 @@ pub(crate) async fn list(
     responses((status = 200, description = "The queue", body = Queue))
 )]
 pub(crate) async fn info(
-    Session(mut session): Session,
+    Session(session): Session,
     Path(name): Path<String>,
 ) -> Result<Json<Queue>, Problem> {
     let queue = session.ask(op::QueueInfo, &wire::QueueName { name }).await?;
-    with_controls(&mut session, queue).await.map(Json)
+    with_controls(&session, queue).await.map(Json)
 }
 
 /// Create a queue
@@ -111,13 +108,13 @@ pub(crate) async fn info(
     responses((status = 200, description = "The queue", body = Queue))
 )]
 pub(crate) async fn create(
-    Session(mut session): Session,
+    Session(session): Session,
     Path(name): Path<String>,
     JsonBody(options): JsonBody<QueueOptions>,
 ) -> Result<Json<Queue>, Problem> {
     let create = wire::QueueCreate { name, options: Some(options.into()), sets_up: false };
     let queue = session.ask(op::QueueCreate, &create).await?;
-    with_controls(&mut session, queue).await.map(Json)
+    with_controls(&session, queue).await.map(Json)
 }
 
 /// Whether a change of options or filters may do harm.
@@ -139,7 +136,7 @@ pub(crate) struct ForceQuery {
     responses((status = 200, description = "The queue", body = Queue))
 )]
 pub(crate) async fn update(
-    Session(mut session): Session,
+    Session(session): Session,
     Path(name): Path<String>,
     Query(ForceQuery { force }): Query<ForceQuery>,
     JsonBody(options): JsonBody<QueueOptions>,
@@ -177,7 +174,7 @@ pub(crate) struct DeleteQuery {
     responses((status = 204, description = "Deleted"))
 )]
 pub(crate) async fn delete(
-    Session(mut session): Session,
+    Session(session): Session,
     Path(name): Path<String>,
     Query(query): Query<DeleteQuery>,
 ) -> Result<StatusCode, Problem> {
@@ -225,7 +222,7 @@ pub(crate) struct PurgeEnd {
     responses((status = 200, description = "The number purged", body = Purged))
 )]
 pub(crate) async fn purge(
-    Session(mut session): Session,
+    Session(session): Session,
     Path(name): Path<String>,
     Query(PurgeEnd { end_seq, end_delayed }): Query<PurgeEnd>,
     NoBody: NoBody,
@@ -260,7 +257,7 @@ pub(crate) struct PurgeChoice {
     responses((status = 200, description = "The number purged", body = Purged))
 )]
 pub(crate) async fn purge_messages(
-    Session(mut session): Session,
+    Session(session): Session,
     Path(name): Path<String>,
     JsonBody(PurgeChoice { lane, filter, dry_run, finished }): JsonBody<PurgeChoice>,
 ) -> Result<Json<Purged>, Problem> {

@@ -32,7 +32,7 @@ pub(crate) struct Refusals {
     responses((status = 200, description = "The refusals, the newest first", body = Refusals))
 )]
 pub(crate) async fn refusals(
-    Session(mut session): Session,
+    Session(session): Session,
     Path(name): Path<String>,
 ) -> Result<Json<Refusals>, Problem> {
     let found = session.ask(op::RefusalsGet, &wire::QueueName { name }).await?;

@@ -49,7 +49,7 @@ pub(crate) struct SchedulesQuery {
 }
 
 async fn listed(
-    session: &mut LocalSession,
+    session: &LocalSession,
     queue: String,
     query: SchedulesQuery,
 ) -> Result<Json<Schedules>, Problem> {
@@ -65,10 +65,10 @@ async fn listed(
     responses((status = 200, description = "Schedules, by queue and name", body = Schedules))
 )]
 pub(crate) async fn list_all(
-    Session(mut session): Session,
+    Session(session): Session,
     Query(query): Query<SchedulesQuery>,
 ) -> Result<Json<Schedules>, Problem> {
-    listed(&mut session, String::new(), query).await
+    listed(&session, String::new(), query).await
 }
 
 /// List the schedules of a queue
@@ -78,11 +78,11 @@ pub(crate) async fn list_all(
     responses((status = 200, description = "Schedules, by name", body = Schedules))
 )]
 pub(crate) async fn list(
-    Session(mut session): Session,
+    Session(session): Session,
     Path(queue): Path<String>,
     Query(query): Query<SchedulesQuery>,
 ) -> Result<Json<Schedules>, Problem> {
-    listed(&mut session, queue, query).await
+    listed(&session, queue, query).await
 }
 
 /// Get a schedule
@@ -93,7 +93,7 @@ pub(crate) async fn list(
 )]
 pub(crate) async fn info(
     State(state): State<HttpState>,
-    Session(mut session): Session,
+    Session(session): Session,
     Path((queue, name)): Names,
 ) -> Result<Json<Schedule>, Problem> {
     let info = session
@@ -101,7 +101,7 @@ pub(crate) async fn info(
         .await?;
     let typed = state
         .contracts
-        .active(&mut session, Opcode::ScheduleInfo, &info.queue)
+        .active(&session, Opcode::ScheduleInfo, &info.queue)
         .await
         .unwrap_or_default();
     Ok(Json(Schedule::new(info, typed.as_ref().map(|typed| &typed.types.message))))
@@ -118,11 +118,11 @@ pub(crate) async fn info(
 )]
 pub(crate) async fn create(
     State(state): State<HttpState>,
-    Session(mut session): Session,
+    Session(session): Session,
     Path(names): Names,
     JsonBody(settings): JsonBody<ScheduleSettings>,
 ) -> Result<Json<Schedule>, Problem> {
-    set(&state, &mut session, Opcode::ScheduleCreate, names, settings).await
+    set(&state, &session, Opcode::ScheduleCreate, names, settings).await
 }
 
 /// Change a schedule
@@ -136,16 +136,16 @@ pub(crate) async fn create(
 )]
 pub(crate) async fn update(
     State(state): State<HttpState>,
-    Session(mut session): Session,
+    Session(session): Session,
     Path(names): Names,
     JsonBody(settings): JsonBody<ScheduleSettings>,
 ) -> Result<Json<Schedule>, Problem> {
-    set(&state, &mut session, Opcode::ScheduleUpdate, names, settings).await
+    set(&state, &session, Opcode::ScheduleUpdate, names, settings).await
 }
 
 async fn set(
     state: &HttpState,
-    session: &mut LocalSession,
+    session: &LocalSession,
     opcode: Opcode,
     (queue, name): (String, String),
     settings: ScheduleSettings,
@@ -172,7 +172,7 @@ async fn set(
     responses((status = 204, description = "Deleted"))
 )]
 pub(crate) async fn delete(
-    Session(mut session): Session,
+    Session(session): Session,
     Path((queue, name)): Names,
 ) -> Result<StatusCode, Problem> {
     session
@@ -191,7 +191,7 @@ pub(crate) async fn delete(
     responses((status = 200, description = "The schedule", body = Schedule))
 )]
 pub(crate) async fn pause(
-    Session(mut session): Session,
+    Session(session): Session,
     Path((queue, name)): Names,
     NoBody: NoBody,
 ) -> Result<Json<Schedule>, Problem> {
@@ -213,7 +213,7 @@ pub(crate) async fn pause(
     responses((status = 200, description = "The schedule", body = Schedule))
 )]
 pub(crate) async fn resume(
-    Session(mut session): Session,
+    Session(session): Session,
     Path((queue, name)): Names,
     NoBody: NoBody,
 ) -> Result<Json<Schedule>, Problem> {
@@ -236,7 +236,7 @@ pub(crate) async fn resume(
     responses((status = 200, description = "The schedule", body = Schedule))
 )]
 pub(crate) async fn run(
-    Session(mut session): Session,
+    Session(session): Session,
     Path((queue, name)): Names,
     headers: HeaderMap,
     NoBody: NoBody,

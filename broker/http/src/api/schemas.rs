@@ -46,7 +46,7 @@ pub(crate) struct Versions {
     get, path = "/api/v1/schemas", tag = "schemas",
     responses((status = 200, description = "The active version of every contract, by queue", body = Versions))
 )]
-pub(crate) async fn list(Session(mut session): Session) -> Result<Json<Versions>, Problem> {
+pub(crate) async fn list(Session(session): Session) -> Result<Json<Versions>, Problem> {
     let listed = session.ask(op::SchemaList, &wire::SchemaList::default()).await?;
     Ok(Json(Versions { versions: listed.versions.into_iter().map(SchemaVersion::from).collect() }))
 }
@@ -66,7 +66,7 @@ pub(crate) struct HistoryQuery {
     responses((status = 200, description = "Every version, by number", body = Versions))
 )]
 pub(crate) async fn history(
-    Session(mut session): Session,
+    Session(session): Session,
     Path(queue): Path<String>,
     Query(query): Query<HistoryQuery>,
 ) -> Result<Json<Versions>, Problem> {
@@ -122,7 +122,7 @@ impl From<wire::SchemaResponse> for Registered {
     responses((status = 200, description = "The version, which is active now", body = Registered))
 )]
 pub(crate) async fn register(
-    Session(mut session): Session,
+    Session(session): Session,
     ProposedContract(register): ProposedContract,
 ) -> Result<Json<Registered>, Problem> {
     let registered = session.ask(op::SchemaRegister, &register).await?;
@@ -148,7 +148,7 @@ pub(crate) struct ServiceRegistered {
 )]
 pub(crate) async fn register_service(
     State(state): State<HttpState>,
-    Session(mut session): Session,
+    Session(session): Session,
     JsonBody(candidate): JsonBody<ServiceCandidate>,
 ) -> Result<Json<ServiceRegistered>, Problem> {
     // The queues are not known until the service is compiled. So before running the compiler,
@@ -205,7 +205,7 @@ fn refused(queue: &str, checked: &wire::SchemaResponse) -> Problem {
     responses((status = 200, description = "The verdict", body = Verdict))
 )]
 pub(crate) async fn check(
-    Session(mut session): Session,
+    Session(session): Session,
     ProposedContract(register): ProposedContract,
 ) -> Result<Json<Verdict>, Problem> {
     let dry_run = wire::SchemaRegister { dry_run: true, force: false, ..register };
@@ -219,7 +219,7 @@ pub(crate) async fn check(
     responses((status = 204, description = "Deleted"))
 )]
 pub(crate) async fn delete(
-    Session(mut session): Session,
+    Session(session): Session,
     Path(queue): Path<String>,
 ) -> Result<StatusCode, Problem> {
     session.ask(op::SchemaDelete, &wire::QueueName { name: queue }).await?;
@@ -265,11 +265,11 @@ pub(crate) enum Format {
     )))
 )]
 pub(crate) async fn version(
-    Session(mut session): Session,
+    Session(session): Session,
     Path((queue, version)): Path<(String, String)>,
     Query(query): Query<FormatQuery>,
 ) -> Result<Response, Problem> {
-    let schema = schema_of(&mut session, queue, number(&version)?).await?;
+    let schema = schema_of(&session, queue, number(&version)?).await?;
     match query.format {
         Format::Json => Ok(Json(Schema::new(
             schema.version.unwrap_or_default(),
@@ -310,7 +310,7 @@ fn one_text(files: &[wire::SourceFile]) -> String {
 }
 
 async fn schema_of(
-    session: &mut LocalSession,
+    session: &LocalSession,
     queue: String,
     version: u32,
 ) -> Result<wire::SchemaResponse, Problem> {
@@ -350,7 +350,7 @@ pub(crate) struct Activation {
     responses((status = 200, description = "The version, which is active now", body = Registered))
 )]
 pub(crate) async fn activate(
-    Session(mut session): Session,
+    Session(session): Session,
     Path((queue, version)): Path<(String, String)>,
     JsonBody(activation): JsonBody<Activation>,
 ) -> Result<Json<Registered>, Problem> {
@@ -371,7 +371,7 @@ pub(crate) async fn activate(
     responses((status = 200, description = "The version", body = SchemaVersion))
 )]
 pub(crate) async fn retire(
-    Session(mut session): Session,
+    Session(session): Session,
     Path((queue, version)): Path<(String, String)>,
     NoBody: NoBody,
 ) -> Result<Json<SchemaVersion>, Problem> {
@@ -401,13 +401,13 @@ pub(crate) struct DiffQuery {
     responses((status = 200, description = "What changed", body = SchemaDiff))
 )]
 pub(crate) async fn diff(
-    Session(mut session): Session,
+    Session(session): Session,
     Path(queue): Path<String>,
     Query(query): Query<DiffQuery>,
 ) -> Result<Json<SchemaDiff>, Problem> {
-    let from = schema_of(&mut session, queue.clone(), at_least_one(query.from)?).await?;
+    let from = schema_of(&session, queue.clone(), at_least_one(query.from)?).await?;
     let to = schema_of(
-        &mut session,
+        &session,
         queue.clone(),
         query.to.map(at_least_one).transpose()?.unwrap_or_default(),
     )
@@ -473,7 +473,7 @@ pub(crate) struct SchemaClients {
     responses((status = 200, description = "Clients that are connected, or were in the last thirty days", body = SchemaClients))
 )]
 pub(crate) async fn clients(
-    Session(mut session): Session,
+    Session(session): Session,
     Path(queue): Path<String>,
 ) -> Result<Json<SchemaClients>, Problem> {
     let found = session.clients(Some(&queue)).await?;

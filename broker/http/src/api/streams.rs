@@ -48,7 +48,7 @@ pub(crate) struct ReadQuery {
 )]
 pub(crate) async fn read(
     State(state): State<HttpState>,
-    Session(mut session): Session,
+    Session(session): Session,
     Path(queue): Path<String>,
     Query(query): Query<ReadQuery>,
 ) -> Result<Response, Problem> {

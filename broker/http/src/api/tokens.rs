@@ -53,8 +53,8 @@ pub(crate) struct Rotation {
 
 /// List all tokens
 #[utoipa::path(get, path = "/api/v1/tokens", tag = "access", responses((status = 200, description = "Tokens, by name", body = Tokens)))]
-pub(crate) async fn list(Session(mut session): Session) -> Result<Json<Tokens>, Problem> {
-    let listed = listed(&mut session).await?;
+pub(crate) async fn list(Session(session): Session) -> Result<Json<Tokens>, Problem> {
+    let listed = listed(&session).await?;
     Ok(Json(Tokens {
         tokens: listed.tokens.into_iter().map(Token::from).collect(),
         open: listed.open,
@@ -70,7 +70,7 @@ pub(crate) async fn list(Session(mut session): Session) -> Result<Json<Tokens>, 
     responses((status = 200, description = "The token's secret", body = Secret))
 )]
 pub(crate) async fn create(
-    Session(mut session): Session,
+    Session(session): Session,
     JsonBody(new): JsonBody<NewToken>,
 ) -> Result<Json<Secret>, Problem> {
     let secret = token::new_secret(&new.name);
@@ -94,10 +94,10 @@ pub(crate) async fn create(
     responses((status = 200, description = "The token", body = Token))
 )]
 pub(crate) async fn info(
-    Session(mut session): Session,
+    Session(session): Session,
     Path(name): Path<String>,
 ) -> Result<Json<Token>, Problem> {
-    let found = listed(&mut session).await?.tokens.into_iter().find(|token| token.name == name);
+    let found = listed(&session).await?.tokens.into_iter().find(|token| token.name == name);
     found
         .map(|token| Json(token.into()))
         .ok_or_else(|| session.broker().tokens().not_found(&name).into())
@@ -111,7 +111,7 @@ pub(crate) async fn info(
     responses((status = 204, description = "Revoked"))
 )]
 pub(crate) async fn revoke(
-    Session(mut session): Session,
+    Session(session): Session,
     Path(name): Path<String>,
 ) -> Result<StatusCode, Problem> {
     session.ask(op::TokenRevoke, &wire::TokenRevoke { name }).await?;
@@ -125,7 +125,7 @@ pub(crate) async fn revoke(
     responses((status = 200, description = "The new secret", body = Secret))
 )]
 pub(crate) async fn rotate(
-    Session(mut session): Session,
+    Session(session): Session,
     Path(name): Path<String>,
     JsonBody(rotation): JsonBody<Rotation>,
 ) -> Result<Json<Secret>, Problem> {
@@ -139,7 +139,7 @@ pub(crate) async fn rotate(
     Ok(Json(Secret { name, secret: secret.expose().to_owned() }))
 }
 
-async fn listed(session: &mut LocalSession) -> Result<wire::TokenListResponse, Problem> {
+async fn listed(session: &LocalSession) -> Result<wire::TokenListResponse, Problem> {
     Ok(session.ask(op::TokenList, &wire::TokenList {}).await?)
 }
 

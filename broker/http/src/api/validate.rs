@@ -58,11 +58,11 @@ pub(crate) struct Valid {
 )]
 pub(crate) async fn validate(
     State(state): State<HttpState>,
-    Session(mut session): Session,
+    Session(session): Session,
     Path(queue): Path<String>,
     JsonBody(Payload { body, payload_text, payload_base64 }): JsonBody<Payload>,
 ) -> Result<Json<Valid>, Problem> {
-    let Some(typed) = state.contracts.active(&mut session, Opcode::SchemaGet, &queue).await? else {
+    let Some(typed) = state.contracts.active(&session, Opcode::SchemaGet, &queue).await? else {
         let error = ErrorCode::SchemaNotFound
             .with(format!("queue `{queue}` has no contract, so no payload can be checked"));
         return Err(error.detail("queue", &queue).into());

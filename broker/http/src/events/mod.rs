@@ -19,7 +19,7 @@ use axum::extract::ws::{CloseFrame, Message, WebSocket, WebSocketUpgrade, close_
 use axum::response::Response;
 use qwerq_broker::front_end::{Caller, LocalSession};
 use qwerq_proto::{ErrorCode, op, wire};
-use qwerq_web::server::Peer;
+use qwerq_web::peer::Peer;
 use tokio::time::timeout;
 
 use super::HttpState;

@@ -21,7 +21,7 @@ use std::sync::Arc;
 use qwerq_broker::front_end::{LocalSession, Phase, QueueView};
 use qwerq_broker::token::Right;
 use qwerq_proto::{ErrorCode, Opcode, excerpt};
-use qwerq_web::server::Peer;
+use qwerq_web::peer::Peer;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 

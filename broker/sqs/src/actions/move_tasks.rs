@@ -274,7 +274,7 @@ async fn queue(
 /// stays in the source queue, and the task continues.
 async fn run(
     endpoint: Arc<Endpoint>,
-    mut session: LocalSession,
+    session: LocalSession,
     id: String,
     (from, to): (String, String),
     rate: Option<u32>,

@@ -8,7 +8,7 @@ use prost::Message as _;
 use qwerq_broker::front_end::{Receive, Received, Redeem, Redeemed, Redemption};
 use qwerq_contracts::json;
 use qwerq_proto::Opcode;
-use qwerq_web::server::Peer;
+use qwerq_web::peer::Peer;
 use qwerq_web::stored_types::StoredTypes;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};

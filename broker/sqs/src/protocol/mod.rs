@@ -6,7 +6,7 @@ mod xml;
 
 use axum::body::Body;
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::Response;
 use bytes::Bytes;
 use qwerq_proto::wire;
@@ -18,7 +18,7 @@ use crate::message::uuid;
 use crate::request::text_of;
 
 /// The header that names the action in the JSON protocol.
-pub(crate) const TARGET: &str = "x-amz-target";
+const TARGET: HeaderName = HeaderName::from_static("x-amz-target");
 
 /// The JSON that an action without a result returns.
 const NO_RESULT: &[u8] = b"null";
@@ -33,7 +33,7 @@ pub(crate) enum Protocol {
 
 impl Protocol {
     pub(crate) fn of(headers: &HeaderMap) -> Protocol {
-        let content_type = text_of(headers, header::CONTENT_TYPE.as_str()).unwrap_or_default();
+        let content_type = text_of(headers, header::CONTENT_TYPE).unwrap_or_default();
         let is_json = content_type.contains("json")
             || (headers.contains_key(TARGET) && !content_type.contains("form-urlencoded"));
         if is_json { Protocol::Json } else { Protocol::Query }

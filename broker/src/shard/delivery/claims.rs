@@ -55,7 +55,7 @@ impl Shard {
             self.send_recall_frames(to.session, &refused, CLAIM_REFUSED, true);
         }
         if settle.confirm || !settle.lease_ids.is_empty() {
-            self.settle(requester, opcode, &settle);
+            self.settle(requester, opcode, &settle, None);
         }
     }
 }

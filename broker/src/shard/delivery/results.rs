@@ -79,6 +79,7 @@ impl Shard {
         requester: Requester,
         settle: &wire::Settle,
         result: &Bytes,
+        queue: Option<&str>,
     ) {
         let [lease_id] = &settle.lease_ids[..] else {
             let text = format!(
@@ -91,7 +92,9 @@ impl Shard {
             return;
         };
 
-        let outcome = self.end_with_result(now, requester, lease_id, settle, result);
+        let outcome = self
+            .check_lease_queue(queue, lease_id)
+            .and_then(|()| self.end_with_result(now, requester, lease_id, settle, result));
         match &outcome {
             Ok(()) => self.deps.metrics.acked.add(1),
             Err(error) => self.deps.metrics.refused(error),

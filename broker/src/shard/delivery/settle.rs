@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use prost::Message;
 use qwerq_core::{LeaseId, Millis, Proposal, Rejection, SessionId};
-use qwerq_proto::{ErrorCode, MAX_FRAME_BYTES, Opcode, wire};
+use qwerq_proto::{ErrorCode, MAX_FRAME_BYTES, Opcode, excerpt, wire};
 
 use crate::limits::{DEAD_LETTER_TEXT_BYTES_MAX, SNOOZE_MS_MAX, VISIBILITY_TIMEOUT_MS_MAX};
 use crate::session::Requester;
@@ -28,6 +28,8 @@ pub(super) struct Settlement<'a> {
     is_snooze: bool,
     /// Whether the session's token is limited to groups, so that each lease needs a check.
     is_limited: bool,
+    /// The queue to which the leases must belong, if the request names one.
+    queue: Option<&'a str>,
 }
 
 impl<'a> Settlement<'a> {
@@ -47,6 +49,7 @@ impl<'a> Settlement<'a> {
             stack: truncated(&request.stack),
             is_snooze: opcode == Opcode::Nack && request.snooze,
             is_limited,
+            queue: None,
         }
     }
 
@@ -65,22 +68,24 @@ impl<'a> Settlement<'a> {
 
 impl Shard {
     /// Settles or extends each lease of a request, and queues the confirmation if it asks for one.
+    /// With `queue`, the leases of other queues are refused.
     pub(in crate::shard) fn settle(
         &mut self,
         requester: Requester,
         opcode: Opcode,
         request: &wire::Settle,
+        queue: Option<&str>,
     ) {
         let now = self.clock.now();
         let session = requester.session;
         self.note_leases_received(now, session, &request.lease_ids);
         if let (Opcode::Ack, Some(result)) = (opcode, &request.result) {
-            return self.ack_with_result(now, requester, request, result);
+            return self.ack_with_result(now, requester, request, result, queue);
         }
 
         let is_limited = self.group_scoped_principal(session).is_some();
-        let outcome =
-            self.settle_leases(&Settlement::new(now, session, opcode, request, is_limited));
+        let settlement = Settlement::new(now, session, opcode, request, is_limited);
+        let outcome = self.settle_leases(&Settlement { queue, ..settlement });
         if self.leader.dispatch.has_due_settlements() {
             self.settle_held(now);
         }
@@ -142,6 +147,7 @@ impl Shard {
         lease_id: &Bytes,
     ) -> Result<bool, wire::Error> {
         let id = reply::lease_id(lease_id)?;
+        self.check_lease_queue(settlement.queue, lease_id)?;
         if settlement.is_limited {
             self.check_lease(settlement.session, settlement.opcode, id)?;
         }
@@ -149,6 +155,22 @@ impl Shard {
             check_snooze(settlement.request.delay_ms)?;
         }
         self.apply_settlement(settlement, id)
+    }
+
+    /// Refuses a lease of another queue than the one that its request names.
+    #[inline]
+    pub(crate) fn check_lease_queue(
+        &self,
+        queue: Option<&str>,
+        lease_id: &[u8],
+    ) -> Result<(), wire::Error> {
+        match queue {
+            Some(queue) if self.leased_from(lease_id).is_some_and(|own| *own != *queue) => {
+                let text = format!("the lease does not belong to queue `{}`", excerpt(queue));
+                Err(ErrorCode::StaleLease.with(text))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Settles a lease, and adds the resulting proposal to the batch. Returns `false` if the lease's

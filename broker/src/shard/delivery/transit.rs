@@ -118,6 +118,11 @@ impl Shard {
             return;
         };
 
+        // A front end reads at once, and its session may serve many workers.
+        if session.caller.interface.converts_replies() {
+            return;
+        }
+
         let transit = &mut session.transit;
         if transit.frames.is_empty() && transit.untracked_bytes + bytes <= UNTRACKED_BYTES_MAX {
             transit.untracked_bytes += bytes;
