@@ -55,8 +55,8 @@ ENV PATH=/usr/local/bin QWERQ_DATA_DIR=/data QWERQ_BIND=0.0.0.0
 # Kubernetes can verify `runAsNonRoot` only for a numeric user.
 USER 10001:10001
 VOLUME /data
-# Clients, HTTP, Raft, and SQS (off unless QWERQ_SQS_PORT=9324).
-EXPOSE 9876 9877 9878 9324
+# Clients, HTTP, Raft, gRPC (off unless QWERQ_GRPC_PORT=9880), and SQS (off unless QWERQ_SQS_PORT=9324).
+EXPOSE 9876 9877 9878 9880 9324
 HEALTHCHECK --interval=5s --timeout=3s --start-period=30s CMD ["qwer-q", "health"]
 ENTRYPOINT ["qwer-q"]
 CMD ["serve"]

@@ -81,6 +81,8 @@ pub struct Config {
     pub http_port: u16,
     /// The port of the SQS API, or `None` to disable it. 0 picks a free port.
     pub sqs_port: Option<u16>,
+    /// The same for the port of gRPC and Connect.
+    pub grpc_port: Option<u16>,
     /// The directory for all durable data.
     pub data_dir: PathBuf,
     /// Whether queues without a mode of their own accept messages without a contract.
@@ -160,6 +162,7 @@ impl Config {
             port: 0,
             http_port: 0,
             sqs_port: None,
+            grpc_port: None,
             data_dir: data_dir.to_owned(),
             schema_mode: SchemaMode::Permissive,
             batch_interval: Duration::ZERO,

@@ -297,7 +297,7 @@ fn every_form_of_an_import_that_runs_upwards_is_found() {
 }
 
 fn front_end_sources() -> Vec<(PathBuf, String)> {
-    sources(&["dashboard/src", "http/src", "sqs/src", "web/src"])
+    sources(&["dashboard/src", "grpc/src", "http/src", "sqs/src", "web/src"])
 }
 
 /// Returns the path and the text of each source in these folders of `broker/`.

@@ -3571,7 +3571,7 @@ pub struct AuditRecord {
     /// The address of the client.
     #[prost(string, tag = "4")]
     pub from: ::prost::alloc::string::String,
-    /// How the request came: `protocol`, `websocket`, `http`, `sqs` or `setup`.
+    /// How the request came: `protocol`, `websocket`, `http`, `sqs`, `grpc` or `setup`.
     #[prost(string, tag = "5")]
     pub by: ::prost::alloc::string::String,
     /// The client's self-reported name.

@@ -50,10 +50,12 @@ pub struct Broker {
     pub http: SocketAddr,
     /// The address of the SQS port, if it is enabled.
     pub sqs: Option<SocketAddr>,
+    /// The address of the gRPC port, if it is enabled.
+    pub grpc: Option<SocketAddr>,
 }
 
-/// A ready process with its protocol, HTTP and SQS addresses.
-type Ready = (Child, SocketAddr, SocketAddr, Option<SocketAddr>);
+/// A ready process with its protocol, HTTP, SQS and gRPC addresses.
+type Ready = (Child, SocketAddr, SocketAddr, [Option<SocketAddr>; 2]);
 
 impl Broker {
     /// Starts a broker on an empty directory with extra `serve` flags, and waits until it is ready.
@@ -70,7 +72,7 @@ impl Broker {
             .iter()
             .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
             .collect();
-        let (child, address, http, sqs) = spawn(&[], &data, &args, &environment);
+        let (child, address, http, [sqs, grpc]) = spawn(&[], &data, &args, &environment);
         Broker {
             child,
             runner: Vec::new(),
@@ -82,6 +84,7 @@ impl Broker {
             address,
             http,
             sqs,
+            grpc,
         }
     }
 
@@ -99,7 +102,7 @@ impl Broker {
     /// Starts a broker on the test's own data directory. `runner` is a wrapper that execs the
     /// binary, such as `nsenter`, and may be empty.
     pub fn start_via(runner: Vec<String>, data: PathBuf) -> Broker {
-        let (child, address, http, sqs) = spawn(&runner, &data, &[], &[]);
+        let (child, address, http, [sqs, grpc]) = spawn(&runner, &data, &[], &[]);
         Broker {
             child,
             runner,
@@ -111,12 +114,13 @@ impl Broker {
             address,
             http,
             sqs,
+            grpc,
         }
     }
 
     /// Like [`Broker::start_via`], but returns the exit status if the broker refuses to start.
     pub fn try_start_via(runner: Vec<String>, data: PathBuf) -> Result<Broker, ExitStatus> {
-        let (child, address, http, sqs) = try_spawn(&runner, &data, &[], &[])?;
+        let (child, address, http, [sqs, grpc]) = try_spawn(&runner, &data, &[], &[])?;
         Ok(Broker {
             child,
             runner,
@@ -128,6 +132,7 @@ impl Broker {
             address,
             http,
             sqs,
+            grpc,
         })
     }
 
@@ -179,7 +184,7 @@ impl Broker {
         data: PathBuf,
         directory: Option<tempfile::TempDir>,
     ) -> Broker {
-        let (child, address, http, sqs) = ready;
+        let (child, address, http, [sqs, grpc]) = ready;
         let (runner, args, environment) = Default::default();
         Broker {
             child,
@@ -192,6 +197,7 @@ impl Broker {
             address,
             http,
             sqs,
+            grpc,
         }
     }
 
@@ -250,12 +256,13 @@ impl Broker {
 
     /// Restarts the broker on the same directory, with new ports.
     pub fn restart(&mut self) {
-        let (child, address, http, sqs) =
+        let (child, address, http, [sqs, grpc]) =
             spawn(&self.runner, &self.data, &self.args, &self.environment);
         self.child = child;
         self.address = address;
         self.http = http;
         self.sqs = sqs;
+        self.grpc = grpc;
     }
 
     /// Restarts the broker on the same directory without waiting until it is ready. Returns its
@@ -408,7 +415,12 @@ fn until_ready(mut child: Child, stdout: ChildStdout) -> Result<Ready, ExitStatu
         address_in(&line, name)
             .unwrap_or_else(|| panic!("the broker says that it is ready, not {line:?}"))
     };
-    Ok((child, address("broker"), address("http"), address_in(&line, "sqs")))
+    Ok((
+        child,
+        address("broker"),
+        address("http"),
+        ["sqs", "grpc"].map(|name| address_in(&line, name)),
+    ))
 }
 
 /// Extracts the address of a port from the broker's "ready" line.

@@ -17,6 +17,7 @@ pub mod child;
 pub mod cli;
 pub mod collector;
 pub mod compaction;
+pub mod connect;
 pub mod conversation;
 pub mod corpus;
 pub mod disk;

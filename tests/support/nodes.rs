@@ -29,6 +29,7 @@ struct Running {
     http: SocketAddr,
     raft: SocketAddr,
     sqs: Option<SocketAddr>,
+    grpc: Option<SocketAddr>,
 }
 
 /// A cluster.
@@ -277,8 +278,8 @@ impl Nodes {
                 link.forward_to(raft);
             }
         }
-        self.running
-            .insert(id, Running { child, client, http, raft, sqs: address_in(&line, "sqs") });
+        let [sqs, grpc] = ["sqs", "grpc"].map(|name| address_in(&line, name));
+        self.running.insert(id, Running { child, client, http, raft, sqs, grpc });
     }
 
     /// Returns a node's log.
@@ -302,6 +303,11 @@ impl Nodes {
     /// Returns a node's SQS address, if that port is enabled.
     pub fn sqs(&self, id: u64) -> Option<SocketAddr> {
         self.running[&id].sqs
+    }
+
+    /// Returns a node's gRPC address, if that port is enabled.
+    pub fn grpc(&self, id: u64) -> Option<SocketAddr> {
+        self.running[&id].grpc
     }
 
     /// Returns a node's real cluster address, which the links forward to.

@@ -164,6 +164,7 @@ pub(crate) const AREAS: &[Area] = &[
         needs: &[COMPARISONS, TYPESCRIPT, BROWSER, ASYNCAPI, OPENAPI],
         ..NOTHING
     },
+    Area { name: "grpc", crates: &["qwerq-grpc"], ..NOTHING },
     Area { name: "sqs", crates: &["qwerq-sqs"], needs: &[SQS_SDKS], ..NOTHING },
     Area {
         name: "cluster",

@@ -93,6 +93,10 @@ fn access(config: &Config, is_open: bool) -> GroupView {
         fact("port", config.port.to_string()),
         fact("metrics-port", config.http_port.to_string()),
         fact("sqs-port", config.sqs_port.map_or_else(|| "off".to_owned(), |port| port.to_string())),
+        fact(
+            "grpc-port",
+            config.grpc_port.map_or_else(|| "off".to_owned(), |port| port.to_string()),
+        ),
         fact("auth-token", if config.auth_token.is_some() { "set" } else { "not set" }),
         fact("allowed-hosts", list(&config.allowed_hosts)),
         fact("allowed-origins", list(&config.allowed_origins)),

@@ -20,6 +20,7 @@ use qwerq_broker::front_end::{Broker, Interface};
 use qwerq_broker::token::{Principal, Tokens};
 use qwerq_proto::ErrorCode;
 use qwerq_web::peer::Peer;
+use qwerq_web::token::bearer;
 
 use super::login::{Logins, end_with_login};
 use super::problem::Problem;
@@ -347,16 +348,6 @@ pub(crate) fn add_security_headers(headers: &mut HeaderMap) {
         // A page with its own scripts and styles has set its own policy.
         headers.entry(name).or_insert(HeaderValue::from_static(value));
     }
-}
-
-/// Returns the bearer token, if the request has exactly one Authorization header.
-fn bearer(headers: &HeaderMap) -> Option<&str> {
-    let mut values = headers.get_all(header::AUTHORIZATION).iter();
-    let (value, None) = (values.next()?, values.next()) else {
-        return None;
-    };
-    let (scheme, token) = std::str::from_utf8(value.as_bytes()).ok()?.split_once(' ')?;
-    scheme.eq_ignore_ascii_case("bearer").then_some(token)
 }
 
 /// Every host that the request names, in its target and in its Host headers. Proxies and servers

@@ -38,7 +38,6 @@ mod parts;
 mod problem;
 mod problem_view;
 pub mod proto_text;
-mod readiness;
 mod reveal;
 mod router_totals;
 mod ws;
@@ -165,6 +164,7 @@ fn serve(port: Port, broker: Broker, proto_text: Arc<dyn ProtoText>, dashboard: 
             refuse: |_, error| Problem::from(error).into_response(),
             connections_max,
             probes: &["/healthz", "/readyz"],
+            has_http2: false,
         },
     ))
 }
@@ -268,7 +268,7 @@ async fn readyz(
     State(state): State<HttpState>,
     extract::Query(query): extract::Query<ReadyQuery>,
 ) -> Response {
-    match readiness::refusal(&state.broker, query.leader) {
+    match qwerq_web::readiness::refusal(&state.broker, query.leader) {
         None => "ready\n".into_response(),
         Some(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")).into_response(),
     }

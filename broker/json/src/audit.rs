@@ -23,7 +23,7 @@ pub struct AuditRecord {
     /// The address of the client.
     #[schema(example = "10.0.0.7:51312")]
     pub from: String,
-    /// The transport: `protocol`, `websocket`, `http`, `sqs` or `setup`.
+    /// The transport: `protocol`, `websocket`, `http`, `sqs`, `grpc` or `setup`.
     #[schema(example = "protocol")]
     pub by: String,
     /// The name of the client.

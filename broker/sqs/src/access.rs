@@ -1,21 +1,27 @@
 //! Authenticates requests. The access key id is the token, and the signature is ignored. Requests
 //! from web pages are refused.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, header};
 use qwerq_broker::front_end::{Broker, Caller, Interface};
-use qwerq_broker::token::Principal;
-use qwerq_proto::{ErrorCode, wire};
+use qwerq_proto::wire;
 use qwerq_web::peer::Peer;
+use qwerq_web::token::Gate;
 
 use crate::parameter::is_word;
 use crate::request::text_of;
 
 /// The region used in ARNs if the request names none.
 const REGION: &str = "us-east-1";
+
+const GATE: Gate = Gate {
+    interface: Interface::Sqs,
+    port: "SQS",
+    remedy: "the access key id must be a token of this broker; the secret key may be anything",
+};
 
 /// The token and region from the `Authorization` header.
 #[derive(Clone, Copy)]
@@ -48,18 +54,7 @@ pub(crate) async fn admit(
     headers: &HeaderMap,
     peer: &Peer,
 ) -> Result<Arc<Caller>, wire::Error> {
-    let address = peer.address;
-    // A browser sends this header with every POST, and a page cannot prevent that.
-    let principal = match headers.contains_key(header::ORIGIN) {
-        true => Err(ErrorCode::OriginRefused.with(
-            "the SQS port rejects requests with an Origin header; web pages must use the REST API",
-        )),
-        false => identify(broker, Credential::of(headers).token, address).await,
-    };
-    let principal = principal.inspect_err(|error| {
-        broker.record_refused_login(&address.to_string(), Interface::Sqs, error)
-    })?;
-    Ok(peer.caller(principal, Interface::Sqs))
+    GATE.admit(broker, peer, headers, Credential::of(headers).token).await
 }
 
 /// Returns whether a browser is using a host name that a web page may have pointed at this port.
@@ -73,37 +68,6 @@ pub(crate) fn may_be_dns_rebinding(headers: &HeaderMap) -> bool {
             host.host() == "localhost"
                 || host.host().trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
         })
-}
-
-/// Looks up a token. A cluster node fetches the latest tokens before it refuses one. An address
-/// that sends many wrong tokens is throttled.
-async fn identify(
-    broker: &Broker,
-    token: &str,
-    address: SocketAddr,
-) -> Result<Principal, wire::Error> {
-    let mut principal = look_up(broker, token);
-    if is_wrong(&principal) && !token.is_empty() {
-        broker.learn_tokens(Some(address.ip())).await?;
-        principal = look_up(broker, token);
-        if is_wrong(&principal) {
-            broker.tokens().refuse(Some(address.ip())).await;
-        }
-    }
-    principal
-}
-
-fn look_up(broker: &Broker, token: &str) -> Result<Principal, wire::Error> {
-    let unknown = || {
-        ErrorCode::Unauthorized.with(
-            "the access key id must be a token of this broker; the secret key may be anything",
-        )
-    };
-    broker.tokens().authenticate(token)?.ok_or_else(unknown)
-}
-
-fn is_wrong(principal: &Result<Principal, wire::Error>) -> bool {
-    principal.as_ref().is_err_and(|error| error.known_code() == Some(ErrorCode::Unauthorized))
 }
 
 #[cfg(test)]

@@ -64,6 +64,7 @@ fn serve(port: Port, broker: Broker) -> Task {
         refuse: |headers, error| Protocol::of(headers).refusal(&error.into()),
         connections_max,
         probes: &[],
+        has_http2: false,
     };
     Box::pin(server::serve(port, site))
 }

@@ -11,8 +11,7 @@ use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderValue, Method, header};
 use axum::response::Response;
 use bytes::Bytes;
-use qwerq_broker::front_end::{Caller, ClientId, Phase, Task};
-use qwerq_proto::ErrorCode;
+use qwerq_broker::front_end::{Caller, ClientId, Task};
 use qwerq_web::body;
 use qwerq_web::deadline::{Overdue, within};
 use qwerq_web::forward::{FORWARDED_PROTO, Failure};
@@ -75,10 +74,11 @@ async fn handle(
 ) -> Result<Response, Error> {
     let (head, body) = request.into_parts();
     check_method(&head, protocol)?;
-    let caller = match authenticate(endpoint, peer, &head).await {
-        Err(error) if error.kind != Kind::ServiceUnavailable => return Err(error),
-        caller => caller,
-    };
+    let caller =
+        match access::admit(&endpoint.broker, &head.headers, peer).await.map_err(Error::from) {
+            Err(error) if error.kind != Kind::ServiceUnavailable => return Err(error),
+            caller => caller,
+        };
     let body = match head.method {
         Method::GET | Method::HEAD => Bytes::new(),
         _ => body::read(Some(peer), &head.headers, body, protocol.entries_memory()).await?,
@@ -121,20 +121,6 @@ fn check_method(head: &Parts, protocol: Protocol) -> Result<(), Error> {
         }
     };
     Err(Kind::MethodNotAllowed.with(text))
-}
-
-async fn authenticate(
-    endpoint: &Endpoint,
-    peer: &Peer,
-    head: &Parts,
-) -> Result<Arc<Caller>, Error> {
-    let broker = &endpoint.broker;
-    if broker.phase() == Phase::Starting {
-        return Err(ErrorCode::Starting
-            .with("the broker is starting; try again in a moment")
-            .into());
-    }
-    Ok(access::admit(broker, &head.headers, peer).await?)
 }
 
 /// Runs the action locally, or forwards it to the leader.

@@ -41,6 +41,14 @@ impl ClientId<'_> {
     pub fn named(name: &str) -> ClientId<'_> {
         ClientId { name, version: "" }
     }
+
+    /// A program that has named itself in a request. Long texts are cut.
+    #[must_use]
+    pub fn declared<'a>(name: &'a str, version: &'a str) -> ClientId<'a> {
+        const BYTES_MAX: usize = 1 << 10;
+        let cut = |text: &'a str| &text[..text.floor_char_boundary(BYTES_MAX)];
+        ClientId { name: cut(name), version: cut(version) }
+    }
 }
 
 /// A handle of an in-process session. The session closes with its last handle.
@@ -73,13 +81,14 @@ impl LocalSession {
         let shared = &broker.shared;
         let session = shared.new_session();
         let outbox = shared.new_outbox();
+        let name = secret::hidden(client.name);
         let version = excerpt(&secret::hidden(client.version));
         shared.calls.opened_by_front_end(session, Arc::clone(&outbox));
         shared.send(Command::Opened {
             session,
             outbox: Arc::clone(&outbox),
             caller: Arc::clone(&caller),
-            client: client.name.into(),
+            client: excerpt(&name),
             client_version: version.clone(),
             application: "".into(),
             schema_events: false,
@@ -88,7 +97,7 @@ impl LocalSession {
 
         LocalSession(Arc::new(Open {
             broker,
-            client: Client::new(session, caller, client.name, &outbox),
+            client: Client::new(session, caller, &name, &outbox),
             version: (*version).into(),
             replies: Arc::new(Replies::new(session, outbox)),
         }))

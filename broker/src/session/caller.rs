@@ -31,6 +31,8 @@ pub enum Interface {
     Http,
     /// The SQS port.
     Sqs,
+    /// The port of gRPC and Connect.
+    Grpc,
     /// The in-process connection that configures the broker at startup.
     Setup,
 }
@@ -38,7 +40,13 @@ pub enum Interface {
 impl Interface {
     /// Whether a front end converts the replies to another format.
     pub(crate) fn converts_replies(self) -> bool {
-        matches!(self, Interface::Http | Interface::Sqs)
+        matches!(self, Interface::Http | Interface::Sqs | Interface::Grpc)
+    }
+
+    /// The bytes of messages that one fetch may return, unless a single message is larger. gRPC's
+    /// stubs refuse a response above 4 MiB, which must also hold the keys of 1,000 deliveries.
+    pub(crate) fn fetch_bytes_max(self) -> u64 {
+        if self == Interface::Grpc { 2 << 20 } else { u64::MAX }
     }
 }
 
@@ -49,6 +57,7 @@ impl fmt::Display for Interface {
             Interface::WebSocket => "websocket",
             Interface::Http => "http",
             Interface::Sqs => "sqs",
+            Interface::Grpc => "grpc",
             Interface::Setup => "setup",
         })
     }

@@ -141,7 +141,25 @@ impl Tls {
         socket: S,
         until: Instant,
     ) -> io::Result<TlsStream<S>> {
-        let acceptor = TlsAcceptor::from(Arc::clone(&self.credentials.load().server));
+        self.accept_for(&[], socket, until).await
+    }
+
+    /// Like [`Tls::accept`], and offers these application protocols (ALPN), the preferred one first.
+    ///
+    /// # Errors
+    /// Also fails if the client asks only for other protocols.
+    pub async fn accept_for<S: AsyncRead + AsyncWrite + Unpin>(
+        &self,
+        protocols: &[&[u8]],
+        socket: S,
+        until: Instant,
+    ) -> io::Result<TlsStream<S>> {
+        let mut server = Arc::clone(&self.credentials.load().server);
+        if !protocols.is_empty() {
+            Arc::make_mut(&mut server).alpn_protocols =
+                protocols.iter().map(|it| it.to_vec()).collect();
+        }
+        let acceptor = TlsAcceptor::from(server);
         let handshake = match timeout_at(until, acceptor.accept(socket)).await {
             Ok(handshake) => handshake,
             Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "the TLS handshake timed out")),

@@ -33,7 +33,7 @@ pub async fn read(
         return Err(ErrorCode::Unsupported.with(text));
     }
 
-    let connection = peer.map(|peer| &peer.link.state);
+    let connection = peer.map(Peer::state);
     if let Some(connection) = connection {
         let length = length_of(headers);
         // A chunked body may be tiny, so it is checked only after it has arrived.

@@ -1,5 +1,5 @@
 //! The state of an HTTP connection: whether it is idle, the memory reserved for its request and
-//! response, and whether the client is making progress.
+//! response, and whether the client is making progress. Each stream of HTTP/2 has such a state too.
 //!
 //! Memory for a body is reserved before the body is read, and released once the response is
 //! written. A client is disconnected if it stalls while holding memory that others are waiting for.
@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::Shutdown;
 use std::pin::Pin;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -25,9 +26,15 @@ use tokio::net::TcpStream;
 use tokio::sync::Notify;
 use tokio::time::{Instant, Sleep, sleep};
 
+use crate::streams::Stream;
+
 /// Bytes of memory per byte of request body: for the body, its parsed form, and the frame built
 /// from that.
 const MEMORY_PER_BYTE: u64 = 4;
+
+/// The size up to which the response of a stream does not count against the budget. It is less than
+/// a connection's allowance, because a connection has many streams.
+const STREAM_ALLOWANCE_BYTES: u64 = 4 << 10;
 
 /// How often a stalled client is checked for holding memory that others wait for.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -58,14 +65,18 @@ impl IdleConnections {
     }
 }
 
-/// One connection.
+/// One connection, or one of its streams.
 #[derive(Debug)]
 pub(crate) struct Connection {
-    idle: Arc<IdleConnections>,
+    /// `None` for a stream.
+    idle: Option<Arc<IdleConnections>>,
+    /// `None` for a connection, and for a stream that was refused.
+    pub(crate) stream: Option<Stream>,
     /// Notified when other connections need the slot.
     pub(crate) close: Arc<Notify>,
     state: Mutex<State>,
-    budget: Arc<Budget>,
+    pub(crate) budget: Arc<Budget>,
+    written_bytes: AtomicU64,
 }
 
 #[derive(Debug, Default)]
@@ -83,11 +94,30 @@ impl Connection {
         let close = Arc::default();
         let state = State { idle: Some(idle.enter(&close)), ..State::default() };
         Connection {
-            idle: Arc::clone(idle),
+            idle: Some(Arc::clone(idle)),
+            stream: None,
             close,
             state: Mutex::new(state),
             budget: Arc::clone(budget),
+            written_bytes: AtomicU64::new(0),
         }
+    }
+
+    /// Creates the state of one of this connection's streams.
+    pub(crate) fn for_stream(&self, stream: Option<Stream>) -> Connection {
+        Connection {
+            idle: None,
+            stream,
+            close: Arc::clone(&self.close),
+            state: Mutex::default(),
+            budget: Arc::clone(&self.budget),
+            written_bytes: AtomicU64::new(0),
+        }
+    }
+
+    /// Returns how much has been written to the socket.
+    pub(crate) fn written_bytes(&self) -> u64 {
+        self.written_bytes.load(Ordering::Relaxed)
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -97,15 +127,16 @@ impl Connection {
 
     /// Marks the connection as busy at the start of a request.
     pub(crate) fn begin(&self) {
-        if let Some(number) = self.lock().idle.take() {
-            self.idle.lock().1.remove(&number);
+        if let (Some(idle), Some(number)) = (&self.idle, self.lock().idle.take()) {
+            idle.lock().1.remove(&number);
         }
     }
 
     /// Marks the connection as idle, and releases its memory, once the response is written.
-    fn end(&self) {
+    pub(crate) fn end(&self) {
         let mut state = self.lock();
-        *state = State { idle: Some(self.idle.enter(&self.close)), ..State::default() };
+        let idle = self.idle.as_ref().map(|idle| idle.enter(&self.close));
+        *state = State { idle, ..State::default() };
     }
 
     /// Checks that the memory limit leaves enough to read a body of this length.
@@ -142,6 +173,23 @@ impl Connection {
         Ok(())
     }
 
+    /// Adds to the reservation, for a body that is larger once it is decompressed or decoded.
+    pub(crate) async fn reserve_more(&self, body_bytes: u64, entries_memory: u64) {
+        let memory = body_bytes.saturating_mul(MEMORY_PER_BYTE) + entries_memory;
+        if memory <= ALLOWANCE_BYTES {
+            return;
+        }
+        let permit = self.lock().request.take();
+        let permit = match permit {
+            Some(mut permit) => {
+                permit.take_more(memory).await;
+                permit
+            }
+            None => self.budget.take_for_request(memory).await,
+        };
+        self.lock().request = Some(permit);
+    }
+
     /// Reserves memory for reading the response of another server. The request's own reservation
     /// ends first, because others may be waiting for it.
     pub(crate) async fn reserve_for_response(&self, bytes: u64) -> Option<MemoryPermit> {
@@ -168,19 +216,36 @@ impl Connection {
 
     /// Wraps a response body so that its memory is counted until it has been written.
     pub(crate) fn answer(self: &Arc<Connection>, body: Body) -> ResponseBody {
-        let bytes = body.size_hint().exact().unwrap_or_default();
-        if bytes > ALLOWANCE_BYTES {
+        let bytes = body.size_hint().lower();
+        if bytes > self.answer_allowance() {
             let permit = self.budget.count_answer(bytes);
             self.lock().answer = Some(permit);
+            if let Some(stream) = &self.stream {
+                stream.count_answer();
+            }
         }
         ResponseBody { body, written: Arc::new(Written(Arc::clone(self))) }
     }
 
-    /// Returns whether the connection holds memory that others are waiting for.
-    fn blocks_others(&self) -> bool {
+    fn answer_allowance(&self) -> u64 {
+        if self.stream.is_some() { STREAM_ALLOWANCE_BYTES } else { ALLOWANCE_BYTES }
+    }
+
+    /// Returns whether the connection holds memory or a permit that others are waiting for.
+    pub(crate) fn blocks_others(&self) -> bool {
         let state = self.lock();
         (state.request.is_some() && self.budget.has_waiting_request())
             || (state.answer.is_some() && self.budget.has_too_many_answers())
+            || self.stream.as_ref().is_some_and(Stream::blocks_others)
+    }
+
+    /// Logs that a connection is closed because it has stalled.
+    pub(crate) fn log_stall() {
+        tracing::warn!(
+            target: "qwerq_broker::http::visit",
+            "an HTTP client has stalled and other connections need the memory; closing its \
+             connection"
+        );
     }
 }
 
@@ -228,7 +293,7 @@ impl hyper::body::Body for ResponseBody {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
         let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
-        let part = |bytes: Bytes| match bytes.len() as u64 > ALLOWANCE_BYTES {
+        let part = |bytes: Bytes| match bytes.len() as u64 > self.written.0.answer_allowance() {
             true => Bytes::from_owner(Part { bytes, _written: Arc::clone(&self.written) }),
             false => bytes,
         };
@@ -292,11 +357,7 @@ impl Progress {
             ready!(timer.as_mut().poll(context));
             self.timer = None;
             if now - since >= STALL_TIMEOUT && connection.blocks_others() {
-                tracing::warn!(
-                    target: "qwerq_broker::http::visit",
-                    "an HTTP client has stalled and other connections need the memory; closing \
-                     its connection"
-                );
+                Connection::log_stall();
                 return Poll::Ready(io::ErrorKind::TimedOut.into());
             }
         }
@@ -321,7 +382,9 @@ impl Socket {
             match write(&self.stream) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 written => {
-                    self.writing.moved(*written.as_ref().unwrap_or(&0));
+                    let bytes = *written.as_ref().unwrap_or(&0);
+                    self.writing.moved(bytes);
+                    self.connection.written_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
                     return Poll::Ready(written);
                 }
             }

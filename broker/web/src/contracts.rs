@@ -125,7 +125,7 @@ impl TypeCache {
     /// See [`TypeCache::active`].
     pub async fn declared(
         &self,
-        session: &mut LocalSession,
+        session: &LocalSession,
         needed_for: Opcode,
         queue: &str,
         fingerprint: &[u8],
@@ -139,6 +139,36 @@ impl TypeCache {
             Some(version) => self.typed(session, queue, &contract, version).await.map(Some),
             None => Ok(None),
         }
+    }
+
+    /// Returns the version that converts the JSON of a client: the one that it has declared if the
+    /// queue knows that, or else the active one.
+    ///
+    /// # Errors
+    /// Those of [`TypeCache::active`], and `contract-unknown` if the client has declared a version
+    /// and the queue has no contract, because its JSON would be stored as text.
+    pub async fn for_json(
+        &self,
+        session: &LocalSession,
+        needed_for: Opcode,
+        queue: &str,
+        fingerprint: &[u8],
+    ) -> Result<Option<Typed>, wire::Error> {
+        if let Some(declared) = self.declared(session, needed_for, queue, fingerprint).await? {
+            return Ok(Some(declared));
+        }
+        let active = self.active(session, needed_for, queue).await?;
+        if active.is_none()
+            && !fingerprint.is_empty()
+            && session.broker().queue(queue).await.is_some()
+        {
+            let text = format!(
+                "queue `{queue}` has no contract, so JSON cannot be converted for it; run `qwer-q \
+                 apply` first"
+            );
+            return Err(ErrorCode::ContractUnknown.with(text).detail("queue", queue));
+        }
+        Ok(active)
     }
 
     /// Returns a version of a queue's contract. Returns `None` if it does not exist, if the caller

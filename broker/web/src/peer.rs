@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use hyper::HeaderMap;
 use hyper::header;
-use qwerq_broker::front_end::{Caller, Interface, MemoryPermit, SessionCache};
+use qwerq_broker::front_end::{Caller, Interface, MemoryPermit, RequestTrace, SessionCache};
 use qwerq_broker::token::Principal;
 use qwerq_proto::{ErrorCode, wire};
 use tokio::io::Interest;
@@ -15,6 +15,8 @@ use tokio::net::TcpStream;
 use super::connection::Connection;
 use super::half_close::LongPoll;
 use super::limiter::Slot;
+use super::streams::Pools;
+pub use super::streams::Wait;
 
 /// The sender of a request. A WebSocket keeps its peer until it closes, so it still counts towards
 /// the connection limit.
@@ -27,6 +29,8 @@ pub struct Peer {
     /// Whether a node of the cluster has forwarded the request from `address`.
     pub is_forwarded: bool,
     pub(crate) link: Arc<Link>,
+    /// The state of the request's stream, with HTTP/2.
+    stream: Option<Arc<Connection>>,
 }
 
 /// The parts of a connection that its requests share.
@@ -36,6 +40,7 @@ pub(crate) struct Link {
     pub(crate) state: Arc<Connection>,
     pub(crate) long_poll: Arc<LongPoll>,
     pub(crate) slot: Slot,
+    pub(crate) pools: Arc<Pools>,
     pub(crate) sessions: SessionCache,
     /// The address of the socket's other end, as text.
     address: Arc<str>,
@@ -47,16 +52,44 @@ impl Peer {
         address: SocketAddr,
         slot: Slot,
         state: Connection,
+        pools: Arc<Pools>,
     ) -> Peer {
         let link = Link {
             stream: Arc::new(socket),
             state: Arc::new(state),
             long_poll: Arc::default(),
             slot,
+            pools,
             sessions: SessionCache::default(),
             address: address.to_string().into(),
         };
-        Peer { address, is_encrypted: false, is_forwarded: false, link: Arc::new(link) }
+        Peer {
+            address,
+            is_encrypted: false,
+            is_forwarded: false,
+            link: Arc::new(link),
+            stream: None,
+        }
+    }
+
+    /// Returns the sender of the request on a stream of this connection.
+    pub(crate) fn on_stream(&self, state: Arc<Connection>) -> Peer {
+        Peer { stream: Some(state), ..self.clone() }
+    }
+
+    /// Returns the state that holds the request's memory.
+    pub(crate) fn state(&self) -> &Arc<Connection> {
+        self.stream.as_ref().unwrap_or(&self.link.state)
+    }
+
+    /// Lets the request wait for another client, or returns `None` if so many requests wait that
+    /// others would be blocked.
+    #[must_use]
+    pub fn may_wait(&self) -> Option<Wait> {
+        match &self.state().stream {
+            Some(stream) => stream.wait(),
+            None => self.link.pools.wait_on_connection(),
+        }
     }
 
     /// Replaces a node with the client whose request it has forwarded.
@@ -88,12 +121,12 @@ impl Peer {
 
     /// Reserves memory for reading the response of another server, waiting if necessary.
     pub(crate) async fn reserve_for_response(&self, bytes: u64) -> Option<MemoryPermit> {
-        self.link.state.reserve_for_response(bytes).await
+        self.state().reserve_for_response(bytes).await
     }
 
     /// Releases the memory that the request does not need while it waits for another client.
     pub fn waits(&self, body_bytes: usize) {
-        self.link.state.waits(body_bytes as u64);
+        self.state().waits(body_bytes as u64);
     }
 
     /// Awaits a future that depends on another client, unless this client disconnects first.
@@ -106,7 +139,8 @@ impl Peer {
         peer: Option<&Peer>,
         answer: impl Future<Output = T>,
     ) -> Result<T, wire::Error> {
-        let Some(Peer { link, .. }) = peer else { return Ok(answer.await) };
+        // With HTTP/2, hyper drops the request when its client leaves.
+        let Some(Peer { link, stream: None, .. }) = peer else { return Ok(answer.await) };
         let _wait = link.long_poll.begin();
         tokio::select! {
             biased;
@@ -127,4 +161,10 @@ pub fn client_name<'a>(headers: &'a HeaderMap, unnamed: &'a str) -> &'a str {
         .filter(|agent| !agent.is_empty());
     let name = agent.unwrap_or(unnamed);
     &name[..name.floor_char_boundary(BYTES_MAX)]
+}
+
+/// Returns the trace context in the headers of a request.
+#[must_use]
+pub fn request_trace(headers: &HeaderMap) -> RequestTrace {
+    RequestTrace::of(|name| headers.get_all(name).iter().filter_map(|value| value.to_str().ok()))
 }

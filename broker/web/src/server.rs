@@ -24,8 +24,10 @@ use tokio::time::{Instant, timeout};
 
 use super::connection::{Connection, ResponseBody, Socket};
 use super::half_close::Probing;
+use super::http2;
 use super::limiter::Limiter;
 use super::peer::Peer;
+use super::streams::Pools;
 
 /// How long a client may take to send the head of its next request. This is also the idle timeout.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
@@ -37,7 +39,7 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const HEAD_BYTES_MAX: usize = 64 * 1024;
 
 /// How long an idle connection may take to close gracefully after it is signalled.
-const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
+pub(crate) const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Produces the responses of a port.
 pub trait Handler: Send + Sync {
@@ -58,6 +60,8 @@ pub struct Site {
     pub connections_max: usize,
     /// The paths of health probes, which are served even beyond that limit.
     pub probes: &'static [&'static str],
+    /// Whether clients may use HTTP/2. Such a site has no probes.
+    pub has_http2: bool,
 }
 
 /// Serves HTTP to at most `connections_max` clients at a time until the port stops. Then it answers
@@ -73,6 +77,7 @@ pub async fn serve(port: Port, site: Site) {
         connections_max,
         !probes.is_empty(),
     );
+    let pools = Arc::new(Pools::new(connections_max));
     let (stop, stopped) = watch::channel(false);
     let mut connections = JoinSet::new();
     loop {
@@ -83,7 +88,7 @@ pub async fn serve(port: Port, site: Site) {
                     // It holds no slot, so it is not listed as idle: closing it would free nothing.
                     state.begin();
                 }
-                let peer = Peer::new(socket, address, slot, state);
+                let peer = Peer::new(socket, address, slot, state, Arc::clone(&pools));
                 let site = site.clone();
                 let stopped = stopped.clone();
                 match tls.clone() {
@@ -114,16 +119,32 @@ fn socket_of(Peer { link, .. }: &Peer) -> Socket {
 
 async fn serve_plain(peer: Peer, site: Site, stopped: watch::Receiver<bool>) {
     let socket = socket_of(&peer);
-    serve_stream(peer, socket, site, stopped).await;
+    if !site.has_http2 {
+        return serve_stream(peer, socket, site, stopped).await;
+    }
+
+    // Without TLS, a client of HTTP/2 begins with a preface, which looks like the method `PRI`.
+    let mut start = [0; 3];
+    tokio::select! {
+        peeked = timeout(HEAD_TIMEOUT, peer.link.stream.peek(&mut start)) => {
+            let Ok(Ok(_)) = peeked else { return };
+        }
+        () = peer.link.state.close.notified() => return,
+    }
+    match &start {
+        b"PRI" => Box::pin(http2::serve(peer, socket, site, stopped)).await,
+        _ => serve_stream(peer, socket, site, stopped).await,
+    }
 }
 
 /// Serves a TLS client, or a plaintext client if TLS is optional. Otherwise it refuses the requests
 /// of a plaintext client.
 async fn serve_either(mut peer: Peer, tls: Arc<Tls>, site: Site, stopped: watch::Receiver<bool>) {
     let until = Instant::now() + HANDSHAKE_TIMEOUT;
+    let protocols: &[&[u8]] = if site.has_http2 { &[b"h2", b"http/1.1"] } else { &[] };
     let handshake = async {
         match speaks_tls(&peer.link.stream, until).await? {
-            true => tls.accept(socket_of(&peer), until).await.map(Some),
+            true => tls.accept_for(protocols, socket_of(&peer), until).await.map(Some),
             false => Ok(None),
         }
     };
@@ -137,7 +158,10 @@ async fn serve_either(mut peer: Peer, tls: Arc<Tls>, site: Site, stopped: watch:
     match handshake {
         Ok(Some(stream)) => {
             peer.is_encrypted = true;
-            serve_stream(peer, stream, site, stopped).await;
+            match stream.get_ref().1.alpn_protocol() {
+                Some(b"h2") => Box::pin(http2::serve(peer, stream, site, stopped)).await,
+                _ => serve_stream(peer, stream, site, stopped).await,
+            }
         }
         Ok(None) if tls.is_optional() => serve_plain(peer, site, stopped).await,
         Ok(None) => {

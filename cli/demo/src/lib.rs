@@ -42,6 +42,9 @@ Examples:
   qwer-q demo --port 0 --metrics-port 0
   qwer-q demo --bind 0.0.0.0   # in a container";
 
+/// The gRPC port that the manual uses.
+const GRPC_PORT: u16 = 9880;
+
 /// Arguments of `qwer-q demo`.
 #[derive(Debug, Args)]
 pub struct DemoArgs {
@@ -54,6 +57,10 @@ pub struct DemoArgs {
     /// that is in use]
     #[arg(long, value_name = "PORT")]
     metrics_port: Option<u16>,
+    /// TCP port for gRPC and Connect; 0 picks a free port [default: 9880, or a free one if that is
+    /// in use]
+    #[arg(long, value_name = "PORT")]
+    grpc_port: Option<u16>,
 }
 
 /// Runs the demo until a signal ends it.
@@ -81,11 +88,14 @@ pub fn run(args: &DemoArgs, server: &'static Server<Failure>) -> Result<(), Fail
     };
     let port = choose_port(args.port, BROKER_PORT);
     let http_port = choose_port(args.metrics_port, HTTP_PORT);
+    // With `--port 0`, several demos may start at once, and would all find the usual port free.
+    let grpc_port = choose_port(args.grpc_port.or(args.port.filter(|port| *port == 0)), GRPC_PORT);
     let data_dir = folder.path().display().to_string();
     let config = (server.config)(&[
         bind_flag,
         ("port", &port),
         ("metrics-port", &http_port),
+        ("grpc-port", &grpc_port),
         ("data-dir", &data_dir),
         ("durability", "interval"),
     ])?;

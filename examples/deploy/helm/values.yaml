@@ -21,6 +21,9 @@ tlsSecret: ""
 # The port for clients of SQS, such as 9324. 0: none.
 sqsPort: 0
 
+# The port for clients of gRPC and Connect, such as 9880. 0: none.
+grpcPort: 0
+
 # Further flags of `qwer-q serve`, without their dashes, such as `max-bytes: 4GiB`.
 settings: {}
 

@@ -1,7 +1,8 @@
 //! `qwer-q serve`: reads the settings and runs the broker.
 //!
 //! `settings.rs` defines the settings, and `sources.rs` collects their values. The broker itself is
-//! the crate `qwerq-broker`, and its other ports are the crates `qwerq-http` and `qwerq-sqs`.
+//! the crate `qwerq-broker`, and its other ports are the crates `qwerq-http`, `qwerq-sqs` and
+//! `qwerq-grpc`.
 
 mod admin_token;
 mod declared;
@@ -171,7 +172,9 @@ fn front_ends(config: &Config) -> Vec<FrontEnd> {
         Arc::new(ProtoCompiler),
         qwerq_dashboard::dashboard(),
     );
-    std::iter::once(http).chain(config.sqs_port.map(qwerq_sqs::front_end)).collect()
+    let optional =
+        [config.sqs_port.map(qwerq_sqs::front_end), config.grpc_port.map(qwerq_grpc::front_end)];
+    std::iter::once(http).chain(optional.into_iter().flatten()).collect()
 }
 
 /// SIGTERM, SIGQUIT and Ctrl-C drain the broker. Other signals that end a process by default, such
@@ -252,6 +255,7 @@ fn config(settings: Settings, log_lines_dropped: Arc<AtomicU64>) -> Result<Confi
         port: settings.port,
         http_port: settings.metrics_port,
         sqs_port: settings.sqs_port,
+        grpc_port: settings.grpc_port,
         data_dir: settings.data_dir,
         schema_mode: match settings.schema_mode {
             settings::SchemaMode::Permissive => SchemaMode::Permissive,

@@ -51,6 +51,8 @@ pub(crate) struct Settings {
     pub(crate) metrics_port: u16,
     /// TCP port of the SQS API, or `None` if it is off. 0 lets the system choose.
     pub(crate) sqs_port: Option<u16>,
+    /// The same for the port of gRPC and Connect.
+    pub(crate) grpc_port: Option<u16>,
     /// The qwerq.toml that is applied before the broker is ready.
     pub(crate) apply: Option<PathBuf>,
     pub(crate) data_dir: PathBuf,
@@ -121,6 +123,7 @@ impl Default for Settings {
             port: qwerq_proto::BROKER_PORT,
             metrics_port: qwerq_proto::HTTP_PORT,
             sqs_port: None,
+            grpc_port: None,
             apply: None,
             data_dir: PathBuf::from("./qwerq-data"),
             bind: IpAddr::V4(Ipv4Addr::LOCALHOST),
@@ -225,6 +228,14 @@ pub(crate) const BROKER_SETTINGS: &[BrokerSetting] = &[
         default: "off",
         doc: "TCP port for the Amazon SQS-compatible API, such as 9324; 0 picks a free port.",
         set: |s, text| store(&mut s.sqs_port, (text != "off").then(|| port(text)).transpose()),
+    },
+    BrokerSetting {
+        flag: "grpc-port",
+        short: None,
+        placeholder: "PORT",
+        default: "off",
+        doc: "TCP port for gRPC and Connect, such as 9880; 0 picks a free port.",
+        set: |s, text| store(&mut s.grpc_port, (text != "off").then(|| port(text)).transpose()),
     },
     BrokerSetting {
         flag: "apply",

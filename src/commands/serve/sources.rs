@@ -273,7 +273,7 @@ impl Sources {
 
     /// Kubernetes sets QWERQ_PORT=tcp://... in every pod beside a service named `qwerq`.
     fn drop_injected_ports(&mut self) {
-        for variable in ["QWERQ_PORT", "QWERQ_METRICS_PORT", "QWERQ_SQS_PORT"] {
+        for variable in ["QWERQ_PORT", "QWERQ_METRICS_PORT", "QWERQ_SQS_PORT", "QWERQ_GRPC_PORT"] {
             if self.environment.get(variable).is_some_and(|value| value.starts_with("tcp://")) {
                 self.environment.remove(variable);
                 self.warnings.push(format!(

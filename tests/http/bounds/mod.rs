@@ -3,9 +3,10 @@
 //! Each case runs with and without permission.
 //!
 //! The requests are derived from the opcode table and wire.proto (`protocol.rs`), and from the
-//! OpenAPI document (`rest.rs`), so new requests and fields are covered automatically. `limits.rs`
+//! OpenAPI document (`rest.rs`) and rpc.proto (`grpc.rs`), so new requests and fields are covered automatically. `limits.rs`
 //! has individual cases at the limits. `QWERQ_SEED` chooses the order and the control characters.
 
+mod grpc;
 mod limits;
 mod protocol;
 mod rest;
@@ -140,8 +141,10 @@ fn every_field_is_bounded(huge_bytes: usize, step: usize) {
     // glibc keeps freed buffers in per-thread arenas. With one arena, the measurement does not
     // depend on the number of cores.
     let environment = [("QWERQ_AUTH_TOKEN", ADMIN), ("MALLOC_ARENA_MAX", "1")];
-    let mut broker =
-        Broker::start_with(&["--durability", "none", "--memory-budget", &budget], &environment);
+    let mut broker = Broker::start_with(
+        &["--durability", "none", "--memory-budget", &budget, "--grpc-port", "0"],
+        &environment,
+    );
     let stranger = token(&broker, "stranger", &[("publish", "others")]);
     let texts = Texts::new(huge_bytes, &control);
     let mut cases = protocol::cases(&texts);
@@ -152,6 +155,7 @@ fn every_field_is_bounded(huge_bytes: usize, step: usize) {
         "{of_protocol} of {} cases are of the protocol",
         cases.len()
     );
+    cases.extend(grpc::cases(&texts));
     shuffle(&mut cases, &mut random);
 
     let before = peak_bytes(&broker);

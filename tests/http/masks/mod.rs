@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 
 use self::scene::{CONTRACT, SECRET, Scene, assert_is_clean, order, secret};
 use crate::rights::{ADMIN, request, token};
-use crate::support::browser;
 use crate::support::cli::{contains_all, stdout};
+use crate::support::{browser, connect};
 
 const UNMARKED: &str = r#"syntax = "proto3"; message Order { string id = 1; string code = 2; }"#;
 const MARKED: &str = r#"syntax = "proto3";
@@ -74,6 +74,34 @@ fn consumers_and_their_filters_get_the_real_values() {
         serde_json::from_str(&scene.run_ok(&worker, "consume orders -g risk -n 1 --json")).unwrap();
     assert_eq!(consumed["body"]["card"], order("ada")["card"]);
     assert_eq!(consumed["body"]["pin"], order("ada")["pin"]);
+}
+
+#[test]
+fn the_grpc_port_shows_secrets_only_to_a_worker() {
+    let scene = Scene::empty();
+    scene.register("orders", CONTRACT);
+    let call = |token: &str, method, body| {
+        let port = scene.broker.grpc.expect("the port is on");
+        connect::call(port, token, "q_orders.c_active", method, &body)
+    };
+    call(&scene.manager, "Publish", json!({"body": order("ada")})).ok();
+    for wrong in [json!({"pin": secret("refused")}), json!({"code": [secret("refused")]})] {
+        let refused = call(&scene.manager, "Publish", json!({"body": wrong}));
+        assert_eq!(refused.status, 400);
+    }
+    assert_eq!(call(&scene.viewer, "Take", json!({"waitMs": 0})).status, 403);
+
+    let worker = token(&scene.broker, "worker", &[("consume", "orders")]);
+    let job = call(&worker, "Take", json!({})).ok()["jobs"][0].take();
+    assert_eq!(job["body"]["card"], order("ada")["card"]);
+    let error = format!("cannot use {}", secret("code"));
+    call(&worker, "Reject", json!({"lease": job["delivery"]["lease"], "error": error})).ok();
+
+    for path in ["/queues/orders/refusals", "/queues/orders/dlq"] {
+        assert_is_clean(path, &scene.ask(&scene.viewer, "GET", path, Value::Null).ok().to_string());
+    }
+    let log = std::fs::read_to_string(scene.folder.path().join("log")).expect("the broker logs");
+    assert_is_clean("the log", &log);
 }
 
 #[test]

@@ -94,7 +94,7 @@ impl Scene {
         let folder = tempfile::tempdir().expect("a folder");
         std::fs::write(folder.path().join("order.proto"), CONTRACT).expect("it is writable");
         let script = format!(
-            "exec env QWERQ_AUTH_TOKEN={ADMIN} RUST_LOG=debug \"$@\" --sqs-port 0 2>>'{}'",
+            "exec env QWERQ_AUTH_TOKEN={ADMIN} RUST_LOG=debug \"$@\" --sqs-port 0 --grpc-port 0 2>>'{}'",
             folder.path().join("log").display()
         );
         let runner = ["sh", "-c", &script, "sh"].map(str::to_owned).into();

@@ -6,6 +6,7 @@ mod calls;
 mod clients;
 mod controls;
 mod dead_letters;
+mod declared;
 mod delayed;
 mod documents;
 mod filters;
@@ -21,6 +22,7 @@ mod records;
 mod refusals;
 mod schedules;
 mod schemas;
+mod trace_context;
 mod unknown_parameters;
 
 mod slow {

@@ -11,7 +11,7 @@ use qwerq_broker::front_end::LocalSession;
 use qwerq_broker::token::Right;
 use qwerq_json::{CallAnswer, Payload, headers};
 use qwerq_proto::{ErrorCode, Opcode, op, wire};
-use qwerq_web::peer::Peer;
+use qwerq_web::peer::{Peer, request_trace};
 use qwerq_web::stored_types::StoredTypes;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -129,7 +129,7 @@ pub(crate) async fn call(
         }
     };
     let headers_of_request = request.headers.into_wire();
-    let call = wire::Call {
+    let mut call = wire::Call {
         queue: queue.clone(),
         payload,
         headers: headers_of_request,
@@ -137,6 +137,7 @@ pub(crate) async fn call(
         contract,
         ..wire::Call::default()
     };
+    request_trace(&request_headers).add_to_call(&state.broker, &mut call);
     if let Some(peer) = &peer {
         peer.waits(call.payload.len());
     }

@@ -21,7 +21,8 @@ use crate::HttpState;
 use crate::extract::{JsonBody, QueueName, Sender, user_agent};
 use crate::problem::Problem;
 
-use super::message::{self, ResponseFormat, decode_all};
+use super::declared;
+use super::message::{self, ResponseFormat, decode_as};
 use super::result::NewResult;
 use super::start_at;
 
@@ -61,6 +62,15 @@ pub(crate) struct FetchRequest {
     /// `time=2026-12-01T11:48:03Z`. Ignored if the group exists.
     #[schema(example = "beginning")]
     from: Option<String>,
+    /// The fingerprint of the contract version that the worker was written for. The broker then
+    /// withholds messages that this version would misread, and a `body` has its field names.
+    contract: Option<String>,
+    /// The fields that the worker reads, such as `lines.article`. Default: all.
+    reads: Option<Vec<String>>,
+    /// The name of the worker's service. Default: the User-Agent.
+    client: String,
+    /// The version of that service.
+    client_version: String,
 }
 
 /// Deliveries.
@@ -77,7 +87,7 @@ pub(crate) struct FetchAnswer {
 /// payload, with the other fields in the header `qwerq-message`.
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/fetch", tag = "messages",
-    params(("queue" = String, Path, description = "The queue, which is created if it does not exist")), request_body = FetchRequest,
+    params(("queue" = String, Path, description = "The queue, which is created if it does not exist, unless the request has a `contract`")), request_body = FetchRequest,
     responses(
         (status = 200, description = "Deliveries", content(
             (FetchAnswer = "application/json"), (Vec<u8> = "application/x-protobuf"), (Vec<u8> = "application/octet-stream"),
@@ -107,7 +117,8 @@ pub(crate) async fn fetch(
         return Err(Problem::new(ErrorCode::InvalidArgument, text));
     }
 
-    let session = sender.session(&state, user_agent(&headers));
+    let client = declared::client(&request.client, &request.client_version, &headers);
+    let session = sender.session(&state, client);
     let fetch = wire::Fetch {
         queue: queue.clone(),
         group: request.group,
@@ -116,15 +127,21 @@ pub(crate) async fn fetch(
         visibility_timeout_ms: request.visibility_timeout_ms,
         detached: true,
         start_at: request.from.as_deref().map(start_at::parse).transpose()?,
-        contract: Bytes::new(),
-        reads: None,
+        contract: declared::fingerprint(request.contract.as_deref())?,
+        reads: request.reads.map(|fields| wire::Reads { fields }),
         ..wire::Fetch::default()
+    };
+    let reader = match format {
+        ResponseFormat::Json => {
+            state.contracts.declared(&session, Opcode::Fetch, &queue, &fetch.contract).await?
+        }
+        ResponseFormat::Raw => None,
     };
     let fetched: wire::Fetched =
         Peer::while_there(Some(&sender.peer), session.ask(op::Fetch, &fetch)).await??;
     let messages = match format {
         ResponseFormat::Json => {
-            decode_all(&session, &state.contracts, &queue, &fetched.messages).await
+            decode_as(&session, &state.contracts, &queue, &fetched.messages, reader.as_ref()).await
         }
         ResponseFormat::Raw => Vec::new(),
     };

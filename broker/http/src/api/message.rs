@@ -7,7 +7,7 @@ use qwerq_broker::front_end::LocalSession;
 use qwerq_core::MessageId;
 use qwerq_json::{Body, Message, TrackedMessage};
 use qwerq_proto::{ErrorCode, wire};
-use qwerq_web::contracts::TypeCache;
+use qwerq_web::contracts::{TypeCache, Typed};
 use qwerq_web::stored_types::StoredTypes;
 use serde::Serialize;
 
@@ -26,12 +26,27 @@ pub(crate) async fn decode_all(
     queue: &str,
     delivered: &[wire::Delivered],
 ) -> Vec<Message> {
+    decode_as(session, contracts, queue, delivered, None).await
+}
+
+/// Like [`decode_all`]. With a `reader`, the queue's own messages are decoded with that version, as
+/// a generated client would decode them.
+pub(crate) async fn decode_as(
+    session: &LocalSession,
+    contracts: &TypeCache,
+    queue: &str,
+    delivered: &[wire::Delivered],
+    reader: Option<&Typed>,
+) -> Vec<Message> {
     let mut types = StoredTypes::default();
     let mut messages = Vec::with_capacity(delivered.len());
     let mut bytes = 0;
     for delivered in delivered {
         let typed = types.of_message(contracts, session, queue, delivered).await;
-        let descriptor = typed.as_ref().and_then(|typed| typed.descriptor.as_ref());
+        let descriptor = match (&typed, reader) {
+            (Some(written), Some(reader)) if !written.is_foreign => Some(&reader.types.message),
+            (written, _) => written.as_ref().and_then(|written| written.descriptor.as_ref()),
+        };
         let mut message = Message::new(queue, delivered, descriptor);
         if typed.is_some_and(|typed| typed.is_foreign) {
             message = message.with_raw_payload(&delivered.payload);

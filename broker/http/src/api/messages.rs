@@ -4,11 +4,11 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
-use bytes::Bytes;
-use qwerq_broker::front_end::LocalSession;
+use qwerq_broker::front_end::{LocalSession, RequestTrace};
 use qwerq_broker::token::Right;
 use qwerq_json::{ProblemBody, Published, durability_word, id_text};
 use qwerq_proto::{ErrorCode, Opcode, wire};
+use qwerq_web::peer::request_trace;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
@@ -16,10 +16,11 @@ use utoipa_axum::router::OpenApiRouter;
 use crate::HttpState;
 use crate::extract::{
     BodyKind, OneOrMany, Path, Query, QueueName, RawBody, Sender, Session, parse_element,
-    parse_one_or_many, user_agent,
+    parse_one_or_many,
 };
 use crate::problem::{Problem, status_of};
 
+use super::declared;
 use super::idempotency_key::IdempotencyKey;
 use super::message::{self, ResponseFormat};
 use super::message_page::{MessagePage, PageWriter};
@@ -108,6 +109,15 @@ pub(crate) struct PublishQuery {
     /// For an array, store either all messages or none.
     #[serde(default)]
     atomic: bool,
+    /// The fingerprint of the contract version that the publisher was written for. A `body` then has
+    /// its field names. Default: the active version.
+    contract: Option<String>,
+    /// The name of the publisher's service. Default: the User-Agent.
+    #[serde(default)]
+    client: String,
+    /// The version of that service.
+    #[serde(default)]
+    client_version: String,
 }
 
 /// Publish messages
@@ -120,7 +130,7 @@ pub(crate) struct PublishQuery {
 #[utoipa::path(
     post, path = "/api/v1/queues/{queue}/messages", tag = "messages",
     params(
-        ("queue" = String, Path, description = "The queue, which is created if it does not exist"), PublishQuery,
+        ("queue" = String, Path, description = "The queue, which is created if it does not exist, unless the request has a `contract`"), PublishQuery,
         ("Idempotency-Key" = Option<String>, Header, description = "The idempotency key of each message that has none of its own; in an array, numbered as KEY, KEY#1, KEY#2"),
         ("qwerq-message" = Option<String>, Header, description = "With a raw payload: the other fields of the message, in JSON"),
     ),
@@ -139,7 +149,8 @@ pub(crate) async fn publish(
     headers: HeaderMap,
     body: Result<RawBody, Problem>,
 ) -> Result<Response, Problem> {
-    let session = sender.session(&state, user_agent(&headers));
+    let client = declared::client(&query.client, &query.client_version, &headers);
+    let session = sender.session(&state, client);
     // A message that is refused here never reaches the broker, so record the refusal here.
     let refused = |session: &LocalSession, problem: &Problem, sent: &[u8]| {
         record_refusals(session, Right::Publish, &queue, [(problem, sent)])
@@ -148,19 +159,28 @@ pub(crate) async fn publish(
     session.demand(Opcode::Publish, Right::Publish, &queue)?;
     let key =
         IdempotencyKey::of(&headers).inspect_err(|problem| refused(&session, problem, &body))?;
+    let trace = request_trace(&headers);
+    let mut publish = wire::Publish {
+        queue: queue.clone(),
+        contract: declared::fingerprint(query.contract.as_deref())?,
+        ..wire::Publish::default()
+    };
     if BodyKind::of(&headers) == Some(BodyKind::Raw) {
         let item = NewMessage::of_raw(&headers).and_then(|message| message.item_with(body.clone()));
         let mut item = item.inspect_err(|problem| refused(&session, problem, &body))?;
         key.add_to(&mut item, 0);
-        return publish_one(&session, queue, item.into(), Bytes::new())
+        return publish_one(&session, publish, &trace, item.into())
             .await
             .map(IntoResponse::into_response);
     }
 
     let messages = parse_one_or_many::<NewMessage>(&body)
         .inspect_err(|problem| refused(&session, problem, &body))?;
-    let typed = state.contracts.active(&session, Opcode::Publish, &queue).await?;
-    let contract = typed.as_ref().map(|typed| typed.fingerprint()).unwrap_or_default();
+    let typed =
+        state.contracts.for_json(&session, Opcode::Publish, &queue, &publish.contract).await?;
+    if let Some(typed) = typed.as_ref().filter(|_| publish.contract.is_empty()) {
+        publish.contract = typed.fingerprint();
+    }
     let keeps_invalid = typed.is_some()
         && !query.atomic
         && state.broker.queue(&queue).await.is_some_and(|view| view.dead_letters_invalid());
@@ -176,7 +196,7 @@ pub(crate) async fn publish(
         OneOrMany::One(message) => {
             let item =
                 convert(message, 0).inspect_err(|problem| refused(&session, problem, &body))?;
-            publish_one(&session, queue, item, contract).await.map(IntoResponse::into_response)
+            publish_one(&session, publish, &trace, item).await.map(IntoResponse::into_response)
         }
         OneOrMany::Many(messages) => {
             let mut items = Vec::new();
@@ -208,31 +228,20 @@ pub(crate) async fn publish(
                 return Err(first.after(&text).detail("index", at));
             }
 
-            let publish = wire::Publish {
-                queue,
-                items: Vec::new(),
-                atomic: query.atomic,
-                contract,
-                ..wire::Publish::default()
-            };
-            publish_many(&session, publish, items).await.map(IntoResponse::into_response)
+            publish.atomic = query.atomic;
+            publish_many(&session, publish, &trace, items).await.map(IntoResponse::into_response)
         }
     }
 }
 
 async fn publish_one(
     session: &LocalSession,
-    queue: String,
+    mut publish: wire::Publish,
+    trace: &RequestTrace,
     Converted { item, violation }: Converted,
-    contract: Bytes,
 ) -> Result<Json<Published>, Problem> {
-    let publish = wire::Publish {
-        queue,
-        items: vec![item],
-        atomic: false,
-        contract,
-        ..wire::Publish::default()
-    };
+    publish.items = vec![item];
+    trace.add_to_publish(session.broker(), &mut publish);
     let ack =
         send(session, publish, violation.into_iter().map(|violation| (0, violation)).collect())
             .await?;
@@ -259,6 +268,7 @@ async fn send(
 async fn publish_many(
     session: &LocalSession,
     mut publish: wire::Publish,
+    trace: &RequestTrace,
     items: Vec<Result<Converted, Problem>>,
 ) -> Result<PublishedMany, Problem> {
     let atomic = publish.atomic;
@@ -279,6 +289,7 @@ async fn publish_many(
     let mut results = Vec::new().into_iter();
     let mut durability = "";
     if !publish.items.is_empty() {
+        trace.add_to_publish(session.broker(), &mut publish);
         let ack = send(session, publish, violations).await?;
         durability = durability_word(ack.durability());
         results = ack.results.into_iter();

@@ -12,6 +12,7 @@ mod candidate;
 pub(super) mod clients;
 mod cluster;
 mod dead_letters;
+mod declared;
 mod delayed;
 mod explain;
 mod find;

@@ -324,6 +324,7 @@ impl Shard {
                 true => ALLOWANCE_BYTES,
                 false => session.outbox.page_bytes(session.caller.interface.converts_replies()),
             };
+            let bytes_max = bytes_max.min(session.caller.interface.fetch_bytes_max());
             fetch.subscribe.bounds.bytes = fetch.subscribe.bounds.bytes.min(bytes_max);
         }
         if is_behind && !fetch.can_wait() {

@@ -89,6 +89,7 @@ impl Shard {
         let missing = match self.state.queue_named(queue) {
             None if is_consumer
                 && !matches!(command, Command::Receive(..))
+                && !command.session().is_some_and(|session| self.uses_grpc(session))
                 && self.may_create(queue).is_ok() =>
             {
                 Missing::Queue(queue)

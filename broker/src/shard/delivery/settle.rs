@@ -9,12 +9,15 @@ use qwerq_core::{LeaseId, Millis, Proposal, Rejection, SessionId};
 use qwerq_proto::{ErrorCode, MAX_FRAME_BYTES, Opcode, excerpt, wire};
 
 use crate::limits::{DEAD_LETTER_TEXT_BYTES_MAX, SNOOZE_MS_MAX, VISIBILITY_TIMEOUT_MS_MAX};
-use crate::session::Requester;
+use crate::session::{Interface, Requester};
 use crate::shard::Shard;
 use crate::shard::connections::reply;
 use crate::shard::dead_letters::postponed::not_written_yet;
 use crate::shard::delivery::failed_attempts::FailureReport;
 use crate::shard::records::SettleDetails;
+
+/// For how long a worker can renew a lease over gRPC.
+const GRPC_RENEWAL_MS_MAX: Millis = 12 * 60 * 60 * 1_000;
 
 /// The values that all leases of one request share.
 pub(super) struct Settlement<'a> {
@@ -209,6 +212,8 @@ impl Shard {
         id: LeaseId,
     ) -> Result<Option<Proposal>, Rejection> {
         let Settlement { now, session, request, reason, .. } = *settlement;
+        let is_overdue = settlement.opcode == Opcode::ExtendVisibility
+            && self.is_past_renewals(now, session, id);
         let dispatch = &mut self.leader.dispatch;
         match settlement.opcode {
             Opcode::Ack => dispatch.ack(session, id).map(Some).inspect(|_| self.traces.acking(id)),
@@ -217,12 +222,25 @@ impl Shard {
             }
             Opcode::Reject => dispatch.reject(&self.state, now, session, id, reason).map(Some),
             Opcode::Release => dispatch.release(session, id).map(|()| None),
+            _ if is_overdue => Err(Rejection::StaleLease { why: "has been renewed for 12 hours" }),
             _ => {
                 let timeout_ms = request.visibility_timeout_ms.min(VISIBILITY_TIMEOUT_MS_MAX);
                 dispatch.note_progress(now, session, id, request.waiting);
                 dispatch.extend(now, session, id, timeout_ms).map(|()| None)
             }
         }
+    }
+
+    /// Whether a lease must no longer be renewed. The client libraries stop by themselves, but a
+    /// worker on plain gRPC stubs would renew the lease of a hung job for ever.
+    fn is_past_renewals(&self, now: Millis, session: SessionId, id: LeaseId) -> bool {
+        let is_old = |granted_at: Millis| now.saturating_sub(granted_at) > GRPC_RENEWAL_MS_MAX;
+        self.uses_grpc(session) && self.leader.dispatch.granted_at(id).is_some_and(is_old)
+    }
+
+    /// Whether a session belongs to the gRPC port.
+    pub(super) fn uses_grpc(&self, session: SessionId) -> bool {
+        self.sessions.get(session).is_some_and(|it| it.caller.interface == Interface::Grpc)
     }
 
     /// Ends a lease for a later retry that does not count as a failed attempt.

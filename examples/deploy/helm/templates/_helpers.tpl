@@ -96,6 +96,9 @@ volumeMounts:
 {{- if and (eq $flag "sqs-port") $.Values.sqsPort }}
 {{- fail (printf "remove settings.%s: sqsPort sets it" $key) }}
 {{- end }}
+{{- if and (eq $flag "grpc-port") $.Values.grpcPort }}
+{{- fail (printf "remove settings.%s: grpcPort sets it" $key) }}
+{{- end }}
 {{- /* Helm would print 10000000 as 1e+07, and Kubernetes would expand $(NAME). */}}
 {{- $text := kindIs "string" $value | ternary $value (toJson $value) | replace "$" "$$" }}
 - {{ printf "--%s=%s" $flag $text | quote }}

@@ -15,6 +15,9 @@ spec:
     {{- with .Values.sqsPort }}
     - { name: sqs, port: {{ int . }}, targetPort: sqs }
     {{- end }}
+    {{- with .Values.grpcPort }}
+    - { name: grpc, port: {{ int . }}, targetPort: grpc }
+    {{- end }}
 ---
 # Gives each pod a name in DNS.
 apiVersion: v1

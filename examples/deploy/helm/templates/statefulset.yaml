@@ -85,6 +85,9 @@ spec:
             {{- with .Values.sqsPort }}
             - --sqs-port={{ int . }}
             {{- end }}
+            {{- with .Values.grpcPort }}
+            - --grpc-port={{ int . }}
+            {{- end }}
             {{- include "qwer-q.settings" . | nindent 12 }}
           env:
             - name: POD_INDEX
@@ -101,6 +104,9 @@ spec:
             - { name: cluster, containerPort: 9878 }
             {{- with .Values.sqsPort }}
             - { name: sqs, containerPort: {{ int . }} }
+            {{- end }}
+            {{- with .Values.grpcPort }}
+            - { name: grpc, containerPort: {{ int . }} }
             {{- end }}
           # /healthz answers during recovery too, so a long start needs no startup probe.
           livenessProbe:

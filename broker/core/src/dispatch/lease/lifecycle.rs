@@ -10,7 +10,7 @@ use crate::dispatch::select::group_dispatch::GroupDispatch;
 use crate::dispatch::table::Leases;
 use crate::dispatch::table::record::{Claiming, Holder, Lease, Stage};
 use crate::dispatch::{Delivery, Dispatch, GroupKey};
-use crate::ids::{QueueId, Seq, SubscriptionKey};
+use crate::ids::{Millis, QueueId, Seq, SubscriptionKey};
 use crate::options::OnFailure;
 
 impl Leases {
@@ -182,6 +182,12 @@ impl Dispatch {
     #[must_use]
     pub fn group_of_detached(&self, id: LeaseId) -> Option<GroupKey> {
         self.lease(id).filter(|lease| lease.is_detached()).map(|lease| lease.group)
+    }
+
+    /// Returns when a lease began, or `None` if it is stale.
+    #[must_use]
+    pub fn granted_at(&self, id: LeaseId) -> Option<Millis> {
+        self.lease(id).map(|lease| lease.granted_at)
     }
 
     /// Whether this leader has granted the lease, which is still active. Only then is the counter

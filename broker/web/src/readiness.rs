@@ -1,11 +1,12 @@
-//! Determines whether the broker is ready for requests, for /readyz.
+//! Determines whether the broker is ready for requests, for health checks.
 
 use std::borrow::Cow;
 
 use qwerq_broker::front_end::{Broker, ClusterStatus, NodeState, Phase, Role};
 
-/// Why the broker is not ready, or `None` when it is.
-pub(crate) fn refusal(broker: &Broker, leader: bool) -> Option<Cow<'static, str>> {
+/// Why the broker is not ready, or `None` when it is. With `leader`, a follower is not ready.
+#[must_use]
+pub fn refusal(broker: &Broker, leader: bool) -> Option<Cow<'static, str>> {
     match broker.phase() {
         Phase::Starting => Some("starting".into()),
         Phase::Draining => Some("draining".into()),
