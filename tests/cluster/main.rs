@@ -32,6 +32,8 @@ mod failover;
 mod filters;
 // A new format needs nodes that read it.
 mod formats;
+// REST requests that followers forward to the leader.
+mod forwarding;
 // Each node keeps its own history and refusals.
 mod history;
 // A retry, a reject and a drop of one message under a new leader.

@@ -5,6 +5,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures_util::FutureExt;
+use futures_util::future::join_all;
 use prost::Message as _;
 use qwerq_broker::front_end::{
     Broker, Caller, FrontEnd, Interface, LocalSession, MoveStep, QueueChange, QueueNames, Receive,
@@ -241,6 +243,53 @@ fn a_receipt_survives_a_restart_and_is_bound_to_its_group_and_queue() {
             redeem(&session, ("orders", ""), &receipt, Redemption::Settle).await,
             Ok(Redeemed::Invalid)
         );
+    });
+}
+
+fn waiting_fetch(queue: &str) -> wire::Fetch {
+    wire::Fetch { queue: queue.into(), wait_ms: 60_000, detached: true, ..Default::default() }
+}
+
+#[test]
+fn concurrent_requests_share_a_session_and_each_gets_its_own_reply() {
+    with_new_broker(async |session| {
+        let fetch = async |queue| {
+            let fetched = session.ask(op::Fetch, &waiting_fetch(queue)).await.expect("it exists");
+            assert_eq!(fetched.messages[0].payload, queue);
+        };
+        let queues = ["a", "b", "c"];
+        for queue in queues {
+            create(&session, queue, "none").await;
+        }
+
+        // The first fetch reads for all. It ends first, and then the last one.
+        let publishing = async {
+            for queue in ["a", "c", "b"] {
+                publish(&session, queue, item(queue), b"").await;
+            }
+        };
+        tokio::join!(join_all(queues.map(fetch)), publishing);
+    });
+}
+
+#[test]
+fn a_dropped_fetch_releases_its_messages_without_using_an_attempt() {
+    with_new_broker(async |first| {
+        create(&first, "orders", "none").await;
+        let gone = session(first.broker(), "");
+        let fetch = wire::Fetch { visibility_timeout_ms: 3_600_000, ..waiting_fetch("orders") };
+
+        // The fetch is sent by its first poll, and its reply is never read.
+        let mut dropped = Box::pin(gone.ask(op::Fetch, &fetch));
+        assert!(dropped.as_mut().now_or_never().is_none());
+        publish(&first, "orders", item("a"), b"").await;
+        let name = wire::QueueName { name: "orders".into() };
+        while first.ask(op::QueueInfo, &name).await.expect("it exists").in_flight == 0 {}
+        drop(dropped);
+        drop(gone);
+
+        let fetched = first.ask(op::Fetch, &fetch).await.expect("it exists");
+        assert_eq!(fetched.messages[0].attempt, 1);
     });
 }
 

@@ -1,4 +1,5 @@
-//! A minimal HTTP client that sends each request on a new connection and reads the whole response.
+//! A minimal HTTP client that reads whole responses. Each request has a connection of its own,
+//! unless it is sent through a [`Connection`].
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -39,19 +40,74 @@ pub fn ask_by_tls(
     ask_on(trusted.wrap_tls(connect_with_timeout(address)), address, method, path, headers, body)
 }
 
+/// A connection that stays open between requests.
+pub struct Connection {
+    stream: TimeoutReader<TcpStream>,
+    address: SocketAddr,
+    local_address: SocketAddr,
+}
+
+impl Connection {
+    pub fn open(address: SocketAddr) -> Connection {
+        let stream = connect(address);
+        let local_address = stream.local_addr().expect("an address");
+        let stream = TimeoutReader::new("a request over HTTP is answered", stream);
+        Connection { stream, address, local_address }
+    }
+
+    /// The client's address, as the broker sees it.
+    pub fn local_address(&self) -> SocketAddr {
+        self.local_address
+    }
+
+    /// Like [`ask`]. The response must have a Content-Length.
+    pub fn ask(
+        &mut self,
+        method: &str,
+        path: &str,
+        headers: &[(&str, &str)],
+        body: &[u8],
+    ) -> Answer {
+        self.send(method, path, headers, body);
+        self.receive()
+    }
+
+    /// Sends a request without waiting for its response.
+    pub fn send(&mut self, method: &str, path: &str, headers: &[(&str, &str)], body: &[u8]) {
+        let head = head_of(self.address, method, path, headers, body);
+        self.stream.write_all(&[head.as_bytes(), body].concat()).expect("the connection is open");
+    }
+
+    /// Reads the next response.
+    pub fn receive(&mut self) -> Answer {
+        let mut head = Vec::new();
+        while !head.ends_with(b"\r\n\r\n") {
+            let mut byte = [0];
+            self.stream.read_exact(&mut byte).expect("the response has a head");
+            head.extend(byte);
+        }
+
+        let head = String::from_utf8(head).expect("a head is text");
+        let mut answer = Answer { status: status_in(&head), head, body: Vec::new() };
+        let length = answer.header("content-length").and_then(|length| length.parse().ok());
+        answer.body.resize(length.expect("the response has a length"), 0);
+        self.stream.read_exact(&mut answer.body).expect("the body is complete");
+        answer
+    }
+}
+
 fn connect_with_timeout(address: SocketAddr) -> TimeoutReader<TcpStream> {
     TimeoutReader::new("a request over HTTP is answered", connect(address))
 }
 
-fn ask_on(
-    mut stream: impl Read + Write,
+fn head_of(
     address: SocketAddr,
     method: &str,
     path: &str,
     headers: &[(&str, &str)],
     body: &[u8],
-) -> Answer {
-    let mut head = format!("{method} {path} HTTP/1.1\r\nConnection: close\r\n");
+) -> String {
+    let mut head = format!("{method} {path} HTTP/1.1\r\n");
     if !headers.iter().any(|(name, _)| name.eq_ignore_ascii_case("host")) {
         head.push_str(&format!("Host: localhost:{}\r\n", address.port()));
     }
@@ -62,7 +118,23 @@ fn ask_on(
     if !body.is_empty() || !matches!(method, "GET" | "HEAD" | "DELETE" | "OPTIONS") {
         head.push_str(&format!("Content-Length: {}\r\n", body.len()));
     }
-    head.push_str("\r\n");
+    head + "\r\n"
+}
+
+fn status_in(head: &str) -> u16 {
+    head.split(' ').nth(1).expect("a status line").parse().expect("a number")
+}
+
+fn ask_on(
+    mut stream: impl Read + Write,
+    address: SocketAddr,
+    method: &str,
+    path: &str,
+    headers: &[(&str, &str)],
+    body: &[u8],
+) -> Answer {
+    let headers = [&[("Connection", "close")], headers].concat();
+    let head = head_of(address, method, path, &headers, body);
     // The broker may refuse the request and close before it has read everything. The response has
     // the reason.
     let _ = stream.write_all(head.as_bytes()).and_then(|()| stream.write_all(body));
@@ -73,7 +145,7 @@ fn ask_on(
         .position(|window| window == b"\r\n\r\n")
         .unwrap_or_else(|| panic!("{method} {path}: {bytes:?} has a head"));
     let head = String::from_utf8(bytes[..end].to_vec()).expect("a head is text");
-    let status = head.split(' ').nth(1).expect("a status line").parse().expect("a number");
+    let status = status_in(&head);
     let body = bytes.split_off(end + 4);
     let chunked = head.to_ascii_lowercase().contains("transfer-encoding: chunked");
     let may_stream = matches!(path, "/api/v1/backup" | "/api/v1/asyncapi.json")

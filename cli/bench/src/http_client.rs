@@ -59,7 +59,17 @@ impl HttpClient {
 
     /// Sends a request and returns the response body. Any status but 200 is an error.
     pub(crate) fn send(&mut self, request: &Request) -> io::Result<Vec<u8>> {
-        self.0.get_mut().write_all(request.0.as_bytes())?;
+        self.write(request)?;
+        self.read()
+    }
+
+    /// Sends a request without waiting for its response.
+    pub(crate) fn write(&mut self, request: &Request) -> io::Result<()> {
+        self.0.get_mut().write_all(request.0.as_bytes())
+    }
+
+    /// Returns the body of the next response. Any status but 200 is an error.
+    pub(crate) fn read(&mut self) -> io::Result<Vec<u8>> {
         let mut head = String::new();
         while !head.ends_with("\r\n\r\n") {
             if self.0.read_line(&mut head)? == 0 {

@@ -35,6 +35,7 @@ mod pairs;
 mod process;
 mod publish;
 mod records;
+mod requests;
 mod round_trip;
 mod scenario;
 mod single;

@@ -69,6 +69,9 @@ pub(crate) enum Scenario {
     Sqs,
     /// Publish nested JSON of 1 KiB over REST and SQS, singly and in batches
     Json,
+    /// The broker's CPU time for a request with one small message over REST and SQS, compared with
+    /// the binary protocol
+    Requests,
     /// Read a queue, the statistics and a page of messages over REST
     RestReads,
     /// The commands peek, queue dump, consume and queue load on a backlog of 50,000 messages
@@ -129,6 +132,7 @@ impl Scenario {
                 | Scenario::Tls
                 | Scenario::Sqs
                 | Scenario::Json
+                | Scenario::Requests
                 | Scenario::RestReads
                 | Scenario::Commands
                 | Scenario::Stalls
@@ -233,6 +237,9 @@ impl Bench {
             Scenario::Tls => self.tls(measurements).await,
             Scenario::Sqs => self.sqs(measurements).await,
             Scenario::Json => crate::json::publishes(&self.launch, &self.load)
+                .await
+                .map(|all| measurements.add_all(all)),
+            Scenario::Requests => crate::requests::run(&self.launch, &self.load)
                 .await
                 .map(|all| measurements.add_all(all)),
             Scenario::RestReads => crate::json::reads(&self.launch, &self.load)

@@ -72,6 +72,14 @@ fn json_publishes_and_rest_reads_are_compared_with_another_binary() {
 }
 
 #[test]
+fn the_requests_scenario_compares_rest_and_sqs_with_the_protocol() {
+    let value = run_bench(&["--scenario", "requests", "--messages", "200", "--durability", "none"]);
+    for name in ["requests.rest.cpu_over_protocol", "requests.sqs.cpu_over_protocol"] {
+        assert!(value(name) > 0.0, "{name}");
+    }
+}
+
+#[test]
 fn draining_a_backlog_is_compared_with_another_binary() {
     let flags = "--scenario drain --messages 500 --payload-bytes 4096 --durability none --pairs 1";
     let value = run_bench(&flags.split(' ').chain(["--compare", binary()]).collect::<Vec<_>>());

@@ -102,6 +102,10 @@ fn options_and_unique_keys_of_an_upgraded_leader_reach_the_last_release() {
 
     transfer(&nodes, 2);
     check_features(&nodes, 2);
+    // That leader would take the follower for the client, so nothing is forwarded to it.
+    let json = [("Content-Type", "application/json")];
+    ask(nodes.http(1), "POST", "/api/v1/queues/unique/fetch", &json, b"{}")
+        .problem(503, "not-leader");
     until_format(&nodes, &[1, 2, 3], Format::PREVIOUS);
 
     for id in [2, 3] {

@@ -4,6 +4,7 @@
 mod access;
 mod calls;
 mod clients;
+mod connections;
 mod controls;
 mod dead_letters;
 mod delayed;
