@@ -102,6 +102,7 @@ async fn measure(bench: &Bench, launch: &Launch, scenario: Scenario) -> Result<V
         }
         Scenario::Json => json::publishes(launch, &load).await?,
         Scenario::Requests => crate::requests::run(launch, &load).await?,
+        Scenario::Grpc => crate::requests::run_grpc(launch, &load).await?,
         Scenario::RestReads => json::reads(launch, &load).await?,
         Scenario::Commands => bench.commands(launch).await?,
         Scenario::Latency => {
@@ -171,8 +172,8 @@ async fn measure(bench: &Bench, launch: &Launch, scenario: Scenario) -> Result<V
                 Failure::usage(format!("--compare does not measure {}", super::name(scenario)));
             return Err(failure.next_step(
                 "name publish, rules, dedup, round-trip, drain, groups, keys, latency, call, \
-                 json, requests, rest-reads, commands, cluster, memory or stalls with --scenario, \
-                 and a size with --payload-bytes",
+                 json, requests, grpc, rest-reads, commands, cluster, memory or stalls with \
+                 --scenario, and a size with --payload-bytes",
             ));
         }
     })

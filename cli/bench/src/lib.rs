@@ -20,6 +20,7 @@ mod dedup;
 mod drain;
 mod fairness;
 mod footprint;
+mod grpc_client;
 mod http_client;
 mod in_process;
 mod json;

@@ -64,6 +64,7 @@ struct Addresses {
     broker: String,
     http: String,
     sqs: Option<String>,
+    grpc: Option<String>,
 }
 
 impl BrokerProcess {
@@ -174,6 +175,12 @@ impl BrokerProcess {
             .as_ref()
             .and_then(|ready| ready.sqs.clone())
             .expect("it is ready, and has been started with --sqs-port")
+    }
+
+    /// Returns the `127.0.0.1:port` address for gRPC.
+    pub(crate) fn grpc_address(&self) -> String {
+        let address = self.addresses.as_ref().and_then(|ready| ready.grpc.clone());
+        address.expect("it is ready, and has been started with --grpc-port")
     }
 
     /// Returns the bytes that the broker has passed to write calls.
@@ -291,7 +298,12 @@ fn ready_file(data: &Path) -> PathBuf {
 fn addresses(ready: &str) -> Option<Addresses> {
     let line = ready.lines().next().filter(|_| ready.contains('\n'))?;
     let after = |word: &str| line.split_once(word)?.1.split([',', ' ']).next().map(str::to_owned);
-    Some(Addresses { broker: after("broker ")?, http: after("http ")?, sqs: after("sqs ") })
+    Some(Addresses {
+        broker: after("broker ")?,
+        http: after("http ")?,
+        sqs: after("sqs "),
+        grpc: after("grpc "),
+    })
 }
 
 fn spawn(launch: &Launch, data: &Path, flags: &[String]) -> Result<Child, Failure> {
@@ -367,6 +379,7 @@ mod tests {
             broker: "127.0.0.1:4000".to_owned(),
             http: "127.0.0.1:4001".to_owned(),
             sqs: None,
+            grpc: None,
         };
         let line = "qwer-q 0.1.0 is ready: broker 127.0.0.1:4000, http 127.0.0.1:4001";
         assert_eq!(addresses(&format!("{line}\n")), Some(both.clone()));

@@ -1,5 +1,5 @@
-//! The scenario `requests`: the broker's CPU time for a request with one small message, over REST
-//! and SQS, compared with the binary protocol.
+//! The scenarios `requests` and `grpc`: the broker's CPU time for a request with one small message,
+//! over REST, SQS and gRPC, compared with the binary protocol.
 //!
 //! One thread sends the same prepared request on all connections, and then reads all responses.
 //! Client libraries differ in speed, which would change the size of the broker's batches.
@@ -9,8 +9,10 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use prost::Message;
 use qwerq::NewSchema;
 use qwerq_cli_support::failure::Failure;
+use qwerq_contracts::rpc::Package;
 use qwerq_proto::{
     FrameDecoder, MAX_FRAME_BYTES, Opcode, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, encode_frame,
     wire,
@@ -18,6 +20,7 @@ use qwerq_proto::{
 use serde_json::json;
 
 use crate::compare::Values;
+use crate::grpc_client::{Call, GrpcClient};
 use crate::http_client::{HttpClient, Request};
 use crate::load::{Load, compile};
 use crate::pairs::short;
@@ -28,6 +31,9 @@ const QUEUE: &str = "qwerq-bench-requests";
 
 /// The number of connections, each with one request in flight.
 const CONNECTIONS: usize = 200;
+
+/// The number of messages in a batch.
+const BATCH: usize = 100;
 
 /// How often each API is measured. They take turns, so that noise affects all of them.
 const TURNS: usize = 5;
@@ -55,6 +61,8 @@ enum Api {
     /// With the encoded PUBLISH.
     Protocol(Vec<u8>),
     Http(Request),
+    /// With all requests on one connection.
+    Grpc(Call),
 }
 
 /// The work that the broker has done for one API.
@@ -71,10 +79,65 @@ impl Total {
     }
 }
 
-/// Measures all three APIs on one broker.
+/// Measures the protocol, REST and SQS on one broker.
 pub(crate) async fn run(launch: &Launch, load: &Load) -> Result<Values, Failure> {
     let broker = BrokerProcess::start_with(launch, vec!["--sqs-port=0".to_owned()])?;
-    let target = Target::of(&broker);
+    let path = format!("/api/v1/queues/{QUEUE}/messages");
+    let rest = Request::post(&path, &format!(r#"{{"body": {ORDER}}}"#));
+    let sqs = Request::sqs("SendMessage", QUEUE, json!({"MessageBody": ORDER}));
+    let apis = [
+        (broker.address(), Api::Protocol(publish_frame(1))),
+        (broker.http_address(), Api::Http(rest)),
+        (broker.sqs_address(), Api::Http(sqs)),
+    ];
+
+    let [protocol, rest, sqs] = measure(&broker, load, apis, 1).await?;
+    Ok(vec![
+        ("requests.protocol.cpu_us".to_owned(), protocol, "us"),
+        ("requests.rest.cpu_us".to_owned(), rest, "us"),
+        ("requests.sqs.cpu_us".to_owned(), sqs, "us"),
+        ("requests.rest.cpu_over_protocol".to_owned(), rest / protocol, "x"),
+        ("requests.sqs.cpu_over_protocol".to_owned(), sqs / protocol, "x"),
+    ])
+}
+
+/// Measures the protocol and gRPC, with one message in each request and with a batch.
+pub(crate) async fn run_grpc(launch: &Launch, load: &Load) -> Result<Values, Failure> {
+    // Both the body of a message and the messages of a batch have the number 1.
+    let field = |bytes: &[u8]| bytes.to_vec().encode_to_vec();
+    let message = field(PAYLOAD);
+    let batch = field(&message).repeat(BATCH);
+    let package = Package { queue: QUEUE.to_owned(), contract: None };
+
+    let mut values = Vec::new();
+    for (name, method, request, count) in
+        [("single", "Publish", message, 1), ("batch", "PublishBatch", batch, BATCH)]
+    {
+        let broker = BrokerProcess::start_with(launch, vec!["--grpc-port=0".to_owned()])?;
+        let call = Call::new(&format!("/{package}.Queue/{method}"), &request);
+        let apis = [
+            (broker.address(), Api::Protocol(publish_frame(count))),
+            (broker.grpc_address(), Api::Grpc(call)),
+        ];
+        let [protocol, grpc] = measure(&broker, load, apis, count).await?;
+        values.extend([
+            (format!("grpc.{name}.protocol_cpu_us"), protocol, "us"),
+            (format!("grpc.{name}.cpu_us"), grpc, "us"),
+            (format!("grpc.{name}.cpu_over_protocol"), grpc / protocol, "x"),
+        ]);
+    }
+    Ok(values)
+}
+
+/// Returns the broker's microseconds for one message with each API, given with its address. Each
+/// request has `count` messages.
+async fn measure<const N: usize>(
+    broker: &BrokerProcess,
+    load: &Load,
+    apis: [(String, Api); N],
+    count: usize,
+) -> Result<[f64; N], Failure> {
+    let target = Target::of(broker);
     let client = target.connect(1).await?;
     let schema = NewSchema {
         queue: QUEUE.to_owned(),
@@ -85,23 +148,14 @@ pub(crate) async fn run(launch: &Launch, load: &Load) -> Result<Values, Failure>
     target.fresh_queue(&client, QUEUE).await?;
     client.register_schema(schema).await?;
 
-    let path = format!("/api/v1/queues/{QUEUE}/messages");
-    let rest = Request::post(&path, &format!(r#"{{"body": {ORDER}}}"#));
-    let sqs = Request::sqs("SendMessage", QUEUE, json!({"MessageBody": ORDER}));
-    let apis = [
-        (broker.address(), Api::Protocol(publish_frame())),
-        (broker.http_address(), Api::Http(rest)),
-        (broker.sqs_address(), Api::Http(sqs)),
-    ];
-
     let load = Load { connections: CONNECTIONS, ..short(load) };
-    let mut totals = [Total::default(); 3];
+    let mut totals = [Total::default(); N];
     for _ in 0..TURNS {
         for ((address, api), total) in apis.iter().zip(&mut totals) {
             let mut connections = blocking(address, api, open_all).await?;
             let mut pace = load.pace();
             let before = broker.cpu_time()?;
-            let (sent, still_open) = blocking(address, api, move |_, api| {
+            let (sent, _still_open) = blocking(address, api, move |_, api| {
                 while pace.due_blocking(1) > 0 {
                     round(&mut connections, api)?;
                 }
@@ -109,7 +163,7 @@ pub(crate) async fn run(launch: &Launch, load: &Load) -> Result<Values, Failure>
             })
             .await?;
             total.cpu += broker.cpu_time()?.saturating_sub(before);
-            total.messages += sent * still_open.len() as u64;
+            total.messages += sent * (CONNECTIONS * count) as u64;
         }
     }
 
@@ -121,14 +175,7 @@ pub(crate) async fn run(launch: &Launch, load: &Load) -> Result<Values, Failure>
     }
     client.close().await?;
 
-    let [protocol, rest, sqs] = totals.map(Total::cpu_us);
-    Ok(vec![
-        ("requests.protocol.cpu_us".to_owned(), protocol, "us"),
-        ("requests.rest.cpu_us".to_owned(), rest, "us"),
-        ("requests.sqs.cpu_us".to_owned(), sqs, "us"),
-        ("requests.rest.cpu_over_protocol".to_owned(), rest / protocol, "x"),
-        ("requests.sqs.cpu_over_protocol".to_owned(), sqs / protocol, "x"),
-    ])
+    Ok(totals.map(Total::cpu_us))
 }
 
 /// Runs blocking socket calls on a thread of their own.
@@ -143,10 +190,13 @@ async fn blocking<T: Send + 'static>(
         .map_err(|error| Failure::failed(format!("a request to {address} failed: {error}")))
 }
 
-fn publish_frame() -> Vec<u8> {
+fn publish_frame(count: usize) -> Vec<u8> {
     let item = wire::PublishItem { payload: PAYLOAD.into(), ..wire::PublishItem::default() };
-    let publish =
-        wire::Publish { queue: QUEUE.to_owned(), items: vec![item], ..wire::Publish::default() };
+    let publish = wire::Publish {
+        queue: QUEUE.to_owned(),
+        items: vec![item; count],
+        ..wire::Publish::default()
+    };
     let mut frame = Vec::new();
     encode_frame(&mut frame, Opcode::Publish, Some(1), &publish);
     frame
@@ -155,17 +205,20 @@ fn publish_frame() -> Vec<u8> {
 enum Connection {
     Protocol(FrameClient),
     Http(HttpClient),
+    Grpc(GrpcClient),
 }
 
 fn open_all(address: &str, api: &Api) -> io::Result<Vec<Connection>> {
     let open = |_| match api {
         Api::Protocol(_) => FrameClient::connect(address).map(Connection::Protocol),
         Api::Http(_) => HttpClient::connect(address).map(Connection::Http),
+        Api::Grpc(_) => GrpcClient::connect(address).map(Connection::Grpc),
     };
-    (0..CONNECTIONS).map(open).collect()
+    let count = if matches!(api, Api::Grpc(_)) { 1 } else { CONNECTIONS };
+    (0..count).map(open).collect()
 }
 
-/// Publishes one message on each connection.
+/// Sends [`CONNECTIONS`] requests at once, and waits for their replies.
 fn round(connections: &mut [Connection], api: &Api) -> io::Result<()> {
     for connection in connections.iter_mut() {
         match (connection, api) {
@@ -173,12 +226,14 @@ fn round(connections: &mut [Connection], api: &Api) -> io::Result<()> {
                 client.stream.write_all(frame)?
             }
             (Connection::Http(client), Api::Http(request)) => client.write(request)?,
+            (Connection::Grpc(client), Api::Grpc(call)) => client.call(call, CONNECTIONS)?,
             _ => unreachable!("the connections were opened for this API"),
         }
     }
     connections.iter_mut().try_for_each(|connection| match connection {
         Connection::Protocol(client) => client.expect(Opcode::PublishAck),
         Connection::Http(client) => client.read().map(drop),
+        Connection::Grpc(_) => Ok(()),
     })
 }
 

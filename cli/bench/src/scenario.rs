@@ -72,6 +72,8 @@ pub(crate) enum Scenario {
     /// The broker's CPU time for a request with one small message over REST and SQS, compared with
     /// the binary protocol
     Requests,
+    /// The same over gRPC, for one message and for a batch of 100
+    Grpc,
     /// Read a queue, the statistics and a page of messages over REST
     RestReads,
     /// The commands peek, queue dump, consume and queue load on a backlog of 50,000 messages
@@ -133,6 +135,7 @@ impl Scenario {
                 | Scenario::Sqs
                 | Scenario::Json
                 | Scenario::Requests
+                | Scenario::Grpc
                 | Scenario::RestReads
                 | Scenario::Commands
                 | Scenario::Stalls
@@ -240,6 +243,9 @@ impl Bench {
                 .await
                 .map(|all| measurements.add_all(all)),
             Scenario::Requests => crate::requests::run(&self.launch, &self.load)
+                .await
+                .map(|all| measurements.add_all(all)),
+            Scenario::Grpc => crate::requests::run_grpc(&self.launch, &self.load)
                 .await
                 .map(|all| measurements.add_all(all)),
             Scenario::RestReads => crate::json::reads(&self.launch, &self.load)

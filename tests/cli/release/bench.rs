@@ -80,6 +80,14 @@ fn the_requests_scenario_compares_rest_and_sqs_with_the_protocol() {
 }
 
 #[test]
+fn the_grpc_scenario_compares_single_publishes_and_batches_with_the_protocol() {
+    let value = run_bench(&["--scenario", "grpc", "--messages", "200", "--durability", "none"]);
+    for name in ["grpc.single.cpu_over_protocol", "grpc.batch.cpu_over_protocol"] {
+        assert!(value(name) > 0.0, "{name}");
+    }
+}
+
+#[test]
 fn draining_a_backlog_is_compared_with_another_binary() {
     let flags = "--scenario drain --messages 500 --payload-bytes 4096 --durability none --pairs 1";
     let value = run_bench(&flags.split(' ').chain(["--compare", binary()]).collect::<Vec<_>>());

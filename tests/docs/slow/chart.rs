@@ -413,12 +413,17 @@ fn an_upgrade_is_refused_if_its_first_restart_would_lose_the_quorum() {
 }
 
 #[test]
-fn the_port_of_sqs_reaches_the_broker_and_the_service() {
+fn the_ports_of_sqs_and_grpc_reach_the_broker_and_the_service() {
     let Some(chart) = Chart::new() else { return };
-    let objects = chart.render("mq", &json!({ "sqsPort": 9324 }));
+    let objects = chart.render("mq", &json!({ "sqsPort": 9324, "grpcPort": 9880 }));
     contains_all(
         &object(&objects, "StatefulSet").to_string(),
-        &["--sqs-port=9324", r#""containerPort":9324"#],
+        &[
+            "--sqs-port=9324",
+            r#""containerPort":9324"#,
+            "--grpc-port=9880",
+            r#""containerPort":9880"#,
+        ],
     );
     contains_all(&object(&objects, "Service").to_string(), &[r#""port":9324"#]);
     contains_all(&chart.refusal("mq", &json!({ "sqsPort": 9877 })), &["sqsPort"]);
