@@ -15,70 +15,70 @@ use tokio::runtime::{Builder, Runtime};
 use crate::Order;
 use crate::support::patience::awaited;
 
-pub const INVALID_ARGUMENT: u32 = 3;
-pub const NOT_FOUND: u32 = 5;
-pub const PERMISSION_DENIED: u32 = 7;
-pub const UNAVAILABLE: u32 = 14;
-pub const UNAUTHENTICATED: u32 = 16;
+pub(crate) const INVALID_ARGUMENT: u32 = 3;
+pub(crate) const NOT_FOUND: u32 = 5;
+pub(crate) const PERMISSION_DENIED: u32 = 7;
+pub(crate) const UNAVAILABLE: u32 = 14;
+pub(crate) const UNAUTHENTICATED: u32 = 16;
 
 /// A failed call.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Status {
-    pub code: u32,
+pub(crate) struct Status {
+    pub(crate) code: u32,
     /// The trailer `qwerq-error`.
-    pub error: String,
+    pub(crate) error: String,
     /// The percent-encoded message.
-    pub message: String,
+    pub(crate) message: String,
 }
 
 impl Status {
-    pub fn kind(&self) -> (u32, &str) {
+    pub(crate) fn kind(&self) -> (u32, &str) {
         (self.code, &self.error)
     }
 }
 
 /// A call whose response has not been read. Dropping it cancels the call.
-pub struct Started {
+pub(crate) struct Started {
     response: ResponseFuture,
-    pub body: SendStream<Bytes>,
+    pub(crate) body: SendStream<Bytes>,
 }
 
 /// One connection.
-pub struct Grpc {
+pub(crate) struct Grpc {
     runtime: Runtime,
     sender: SendRequest<Bytes>,
     /// The package of the service below `qwerq`, such as `q_orders.c_active`.
-    pub service: String,
+    pub(crate) service: String,
     /// The metadata of each call.
-    pub metadata: Vec<(&'static str, String)>,
+    pub(crate) metadata: Vec<(&'static str, String)>,
 }
 
 /// Returns a message with its five-byte prefix.
-pub fn framed(is_compressed: bool, message: &[u8]) -> Bytes {
+pub(crate) fn framed(is_compressed: bool, message: &[u8]) -> Bytes {
     let length = u32::try_from(message.len()).expect("it is below 4 GiB").to_be_bytes();
     [&[u8::from(is_compressed)][..], &length, message].concat().into()
 }
 
-pub fn order(id: &str, options: PublishOptions) -> QueueMessage {
+pub(crate) fn order(id: &str, options: PublishOptions) -> QueueMessage {
     let body = Order { id: id.to_owned(), seconds: 60 }.encode_to_vec();
     QueueMessage { body: Some(body.into()), options: Some(Box::new(options)) }
 }
 
-pub fn lease_of(job: &Job) -> rpc::Leases {
+pub(crate) fn lease_of(job: &Job) -> rpc::Leases {
     rpc::Leases { leases: vec![delivery_of(job).lease.clone()] }
 }
 
-pub fn delivery_of(job: &Job) -> &rpc::Delivery {
+pub(crate) fn delivery_of(job: &Job) -> &rpc::Delivery {
     job.delivery.as_ref().expect("each job has one")
 }
 
 impl Grpc {
-    pub fn connect(address: SocketAddr, service: &str) -> Grpc {
+    pub(crate) fn connect(address: SocketAddr, service: &str) -> Grpc {
         Grpc::connect_with(&h2::client::Builder::new(), address, service)
     }
 
     /// Connects a client whose flow control admits no byte of a response's body.
-    pub fn connect_without_window(address: SocketAddr, service: &str) -> Grpc {
+    pub(crate) fn connect_without_window(address: SocketAddr, service: &str) -> Grpc {
         Grpc::connect_with(h2::client::Builder::new().initial_window_size(0), address, service)
     }
 
@@ -96,7 +96,7 @@ impl Grpc {
     }
 
     /// Sends the headers of a call. `method` is one of the queue's service, or a whole path.
-    pub fn open(&self, method: &str) -> Started {
+    pub(crate) fn open(&self, method: &str) -> Started {
         let path = match method.contains('/') {
             true => method.to_owned(),
             false => format!("qwerq.{}.Orders/{method}", self.service),
@@ -115,19 +115,22 @@ impl Grpc {
     }
 
     /// Sends a whole call, whose body has its prefix already.
-    pub fn start_raw(&self, method: &str, body: Bytes) -> Started {
+    pub(crate) fn start_raw(&self, method: &str, body: Bytes) -> Started {
         let mut started = self.open(method);
         // The broker may have refused the call after its headers.
         let _ = started.body.send_data(body, true);
         started
     }
 
-    pub fn start(&self, method: &str, request: &impl Message) -> Started {
+    pub(crate) fn start(&self, method: &str, request: &impl Message) -> Started {
         self.start_raw(method, framed(false, &request.encode_to_vec()))
     }
 
     /// Waits for the reply of a call.
-    pub fn finish<Reply: Message + Default>(&self, started: Started) -> Result<Reply, Status> {
+    pub(crate) fn finish<Reply: Message + Default>(
+        &self,
+        started: Started,
+    ) -> Result<Reply, Status> {
         let read = async {
             let (head, mut body) = started.response.await.expect("a response").into_parts();
             if head.headers.contains_key("grpc-status") {
@@ -149,7 +152,7 @@ impl Grpc {
         self.runtime.block_on(awaited("the call is answered", read))
     }
 
-    pub fn call<Reply: Message + Default>(
+    pub(crate) fn call<Reply: Message + Default>(
         &self,
         method: &str,
         request: &impl Message,
@@ -157,25 +160,25 @@ impl Grpc {
         self.finish(self.start(method, request))
     }
 
-    pub fn publish(&self, id: &str) -> Result<rpc::Published, Status> {
+    pub(crate) fn publish(&self, id: &str) -> Result<rpc::Published, Status> {
         self.call("Publish", &order(id, PublishOptions::default()))
     }
 
     /// Takes the messages that are ready.
-    pub fn take(&self, request: TakeRequest) -> Result<Vec<Job>, Status> {
+    pub(crate) fn take(&self, request: TakeRequest) -> Result<Vec<Job>, Status> {
         let request = TakeRequest { wait_ms: Some(0), ..request };
         self.call::<rpc::QueueTaken>("Take", &request).map(|taken| taken.jobs)
     }
 
     #[track_caller]
-    pub fn take_one(&self) -> Job {
+    pub(crate) fn take_one(&self) -> Job {
         let request = TakeRequest { wait_ms: Some(60_000), ..TakeRequest::default() };
         self.call::<rpc::QueueTaken>("Take", &request).expect("a Take works").jobs.remove(0)
     }
 
     /// Calls a method that settles leases, and returns those that were lost.
     #[track_caller]
-    pub fn settle(&self, method: &str, request: &impl Message) -> Vec<String> {
+    pub(crate) fn settle(&self, method: &str, request: &impl Message) -> Vec<String> {
         self.call::<rpc::Settled>(method, request).expect("a lost lease is no error").lost
     }
 }

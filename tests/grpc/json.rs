@@ -43,7 +43,7 @@ fn a_mistake_is_refused_with_its_name() {
         assert!(refused.status == status && refused.text().contains(says), "{}", refused.text());
     }
     let refusals = rest(&broker, "GET", "queues/orders/refusals", &Value::Null).ok();
-    assert_eq!(refusals["refusals"][0]["path"], "seconds");
+    assert_eq!(refusals["refusals"][0]["field"], "seconds");
 }
 
 #[test]

@@ -70,7 +70,7 @@ fn contract(fields: &str) -> Value {
 /// Registers a version, and returns its fingerprint.
 fn register(broker: &Broker, queue: &str, fields: &str) -> String {
     let registered = rest(broker, "POST", &format!("schemas/{queue}"), &contract(fields)).ok();
-    registered["version"]["fingerprint"].as_str().expect("a fingerprint").to_owned()
+    registered["fingerprint"].as_str().expect("a fingerprint").to_owned()
 }
 
 /// Returns a figure of the queue `orders`, such as `consumers`.

@@ -28,7 +28,7 @@ struct Reply {
 }
 
 #[derive(Message)]
-struct List<T: Message + Default> {
+struct List<T: Message + Default + std::fmt::Debug> {
     #[prost(message, repeated, tag = "1")]
     items: Vec<T>,
 }

@@ -16,7 +16,7 @@ fn register(broker: &Broker, fields: &str, force: bool) -> Answer {
 /// Registers a version by force, and returns its fingerprint.
 fn version(broker: &Broker, fields: &str) -> String {
     let registered = register(broker, fields, true).ok();
-    registered["version"]["fingerprint"].as_str().expect("a fingerprint").to_owned()
+    registered["fingerprint"].as_str().expect("a fingerprint").to_owned()
 }
 
 fn publish(broker: &Broker, query: &str, body: &Value) -> Answer {
@@ -105,7 +105,7 @@ fn a_refusal_shows_an_admin_the_token_and_group_of_a_worker_without_a_name() {
     let for_admin = send(ADMIN, "schemas/bills", contract("reserved 1;"));
     let named = "in group archive with the token archiver";
     assert!(for_admin.text().contains(named), "{}", for_admin.text());
-    let for_team = send(&token("team", "--manage"), "schemas/bills", contract("reserved 1;"));
+    let for_team = send(&token("team", "--contract"), "schemas/bills", contract("reserved 1;"));
     assert!(for_team.status == 409 && !for_team.text().contains("archiver"), "{}", for_team.text());
 }
 

@@ -269,3 +269,44 @@ fn check_snooze(delay_ms: Option<u64>) -> Result<(), wire::Error> {
         )))
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::session::Caller;
+    use crate::shard::Command;
+    use crate::shard::tests::{CLIENT, Stepped};
+
+    #[tokio::test]
+    async fn only_the_grpc_port_stops_renewing_a_lease_after_12_hours() {
+        let data = tempfile::tempdir().expect("a folder");
+        let mut stepped = Stepped::start(data.path());
+        stepped.publish(1, "q", wire::PublishItem::default());
+        let fetch = wire::Fetch {
+            queue: "q".to_owned(),
+            visibility_timeout_ms: GRPC_RENEWAL_MS_MAX,
+            detached: true,
+            ..wire::Fetch::default()
+        };
+        stepped.send(Command::Fetch(CLIENT, Box::new(fetch)));
+        while stepped.turn() {}
+        let fetched = stepped.frames().await.pop().expect("a FETCHED").payload;
+        let lease_id = wire::Fetched::decode(fetched).unwrap().messages.remove(0).lease_id;
+        let renewal =
+            wire::Settle { lease_ids: vec![lease_id], confirm: true, ..Default::default() };
+
+        for (hours, interface, renewed) in
+            [(11, Interface::Grpc, 1), (2, Interface::Grpc, 0), (0, Interface::Http, 1)]
+        {
+            let session = stepped.shard.sessions.get_mut(CLIENT.session).expect("it is open");
+            session.caller = Arc::new(Caller { interface, ..Caller::clone(&session.caller) });
+            stepped.shard.clock.skip(hours * 3_600_000);
+            stepped.send(Command::Settle(CLIENT, Opcode::ExtendVisibility, renewal.clone()));
+            while stepped.turn() {}
+            let reply = stepped.frames().await.pop().expect("a confirmation").payload;
+            assert_eq!(wire::Settled::decode(reply).unwrap().settled, renewed, "{interface}");
+        }
+    }
+}
